@@ -1,6 +1,9 @@
 //! A client of Kafka's protocol that sends what it is told to, in whatever version; and a
-//! [`member`] of a group by one of Kafka's own libraries.
+//! [`member`] of a group by one of Kafka's own libraries. [`java`] fetches the jars of Apache
+//! Kafka, and [`apache`] starts a cluster of it.
 
+pub mod apache;
+pub mod java;
 pub mod member;
 pub mod sources;
 
