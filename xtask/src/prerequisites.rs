@@ -52,6 +52,18 @@ const TESTS: &[Need] = &[
 ];
 
 const JUDGES: &[Need] = &[
+    // Debian 12's packages of these two are too old: franz-go needs Go 1.26, which Go 1.21 or later
+    // fetches by itself, and @platformatic/kafka needs Node.js 20.19.
+    Need {
+        what: "Go",
+        packages: &["golang-go"],
+        present: || runs("go"),
+    },
+    Need {
+        what: "Node.js with npm",
+        packages: &["nodejs", "npm"],
+        present: || runs("node") && runs("npm"),
+    },
     Need {
         what: "make",
         packages: &["make"],

@@ -5,6 +5,7 @@
 pub mod apache;
 pub mod java;
 pub mod member;
+pub mod node;
 pub mod sources;
 
 use std::time::Duration;

@@ -7,9 +7,11 @@
 mod brokers;
 mod by_name;
 mod crates;
+mod franz_go;
 mod kafka_python;
 mod librdkafka;
 mod list;
+mod node;
 
 use std::process::ExitCode;
 
@@ -37,6 +39,10 @@ enum Judge {
     Rskafka,
     /// The Python client that does
     KafkaPython,
+    /// A Go client, also with connections that break at random
+    FranzGo,
+    /// Our scripts for kafkajs and @platformatic/kafka
+    Node,
 }
 
 #[tokio::main]
@@ -58,6 +64,8 @@ async fn run() -> Result<()> {
             Judge::Rdkafka => crates::RDKAFKA.judge(&folder, &args.only).await?,
             Judge::Rskafka => crates::RSKAFKA.judge(&folder, &args.only).await?,
             Judge::KafkaPython => kafka_python::judge(&folder, &args.only).await?,
+            Judge::FranzGo => franz_go::judge(&folder, &args.only).await?,
+            Judge::Node => node::judge(&folder, &args.only).await?,
         }
     }
     Ok(())
