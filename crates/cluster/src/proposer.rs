@@ -37,13 +37,13 @@ pub fn check(command: &Command, from: BrokerId) -> Result<(), NotItsBusiness> {
         | Command::RestoreTopic(_)
         | Command::AddPartitions(_)
         | Command::RaiseFeatureLevel(_)
+        | Command::ElectPreferredLeaders
         | Command::AlterTopicConfigs(_) => return Ok(()),
         Command::CreateTopic(_)
         | Command::PurgeTopics(_)
         | Command::ForgetPurged { .. }
         | Command::InitCluster(_)
-        | Command::MarkBroker(_)
-        | Command::ElectPreferredLeaders => Only::MetadataLeader,
+        | Command::MarkBroker(_) => Only::MetadataLeader,
     };
     if only == Only::Broker(from) || mutant::is_on(Mutant::TrustClaimedPeer) {
         return Ok(());
@@ -57,7 +57,7 @@ mod tests {
 
     use super::*;
     use crate::command::DeleteTopic;
-    use crate::ids::BrokerIncarnation;
+    use crate::ids::{BrokerIncarnation, MetadataIndex};
 
     #[test]
     fn a_broker_proposes_about_itself_and_for_its_clients() {
@@ -84,6 +84,8 @@ mod tests {
             at_once: false,
         });
         assert_eq!(check(&deletion, id(2)), Ok(()));
-        assert!(check(&Command::ElectPreferredLeaders, id(1)).is_err());
+        assert_eq!(check(&Command::ElectPreferredLeaders, id(2)), Ok(()));
+        let through = MetadataIndex(1);
+        assert!(check(&Command::ForgetPurged { through }, id(1)).is_err());
     }
 }

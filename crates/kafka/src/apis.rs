@@ -54,7 +54,7 @@ macro_rules! apis {
 // What higher versions bring, and why they are not served: Produce 13 names topics by id alone, as
 // do OffsetCommit 10 and OffsetFetch 10; Fetch 17 and 18 are for followers; ListOffsets 9 asks for
 // what a remote store has; FindCoordinator 5 and InitProducerId 5 belong to transactions;
-// DescribeCluster 2 lists fenced brokers; Metadata 13 has one more error.
+// Metadata 13 has one more error.
 apis! {
     Produce 0 (3) to 12, ProduceRequest => ProduceResponse, records::PRODUCE;
     Fetch 4 to 16, FetchRequest => FetchResponse, records::FETCH;
@@ -96,14 +96,28 @@ apis! {
     ElectLeaders 0 to 2, ElectLeadersRequest => ElectLeadersResponse, tools::ELECT_LEADERS;
     IncrementalAlterConfigs 0 to 1,
         IncrementalAlterConfigsRequest => IncrementalAlterConfigsResponse, cluster::INCREMENTAL_ALTER_CONFIGS;
+    AlterPartitionReassignments 0 to 1,
+        AlterPartitionReassignmentsRequest => AlterPartitionReassignmentsResponse, tools::ALTER_PARTITION_REASSIGNMENTS;
     ListPartitionReassignments 0 to 0,
         ListPartitionReassignmentsRequest => ListPartitionReassignmentsResponse, tools::LIST_PARTITION_REASSIGNMENTS;
     OffsetDelete 0 to 0, OffsetDeleteRequest => OffsetDeleteResponse, groups::OFFSET_DELETE;
     DescribeClientQuotas 0 to 1,
         DescribeClientQuotasRequest => DescribeClientQuotasResponse, tools::DESCRIBE_CLIENT_QUOTAS;
+    AlterClientQuotas 0 to 1,
+        AlterClientQuotasRequest => AlterClientQuotasResponse, tools::ALTER_CLIENT_QUOTAS;
+    DescribeUserScramCredentials 0 to 0,
+        DescribeUserScramCredentialsRequest => DescribeUserScramCredentialsResponse, tools::DESCRIBE_USER_SCRAM_CREDENTIALS;
+    AlterUserScramCredentials 0 to 0,
+        AlterUserScramCredentialsRequest => AlterUserScramCredentialsResponse, tools::ALTER_USER_SCRAM_CREDENTIALS;
     DescribeQuorum 0 to 2, DescribeQuorumRequest => DescribeQuorumResponse, tools::DESCRIBE_QUORUM;
-    DescribeCluster 0 to 1,
+    UpdateFeatures 0 to 2,
+        UpdateFeaturesRequest => UpdateFeaturesResponse, tools::UPDATE_FEATURES;
+    DescribeCluster 0 to 2,
         DescribeClusterRequest => DescribeClusterResponse, cluster::DESCRIBE_CLUSTER;
+    DescribeProducers 0 to 0,
+        DescribeProducersRequest => DescribeProducersResponse, tools::DESCRIBE_PRODUCERS;
+    ListTransactions 0 to 2,
+        ListTransactionsRequest => ListTransactionsResponse, tools::LIST_TRANSACTIONS;
     ConsumerGroupHeartbeat 0 to 1,
         ConsumerGroupHeartbeatRequest => ConsumerGroupHeartbeatResponse, groups::CONSUMER_GROUP_HEARTBEAT;
     ConsumerGroupDescribe 0 to 1,

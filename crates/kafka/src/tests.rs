@@ -91,9 +91,9 @@ impl<'a> Writer<'a> {
                 let length = self.count(200);
                 self.out.put_bytes(0xff, length);
             }
-            Kind::Int32s => {
+            Kind::Numbers(bytes) => {
                 let count = self.count(4);
-                self.out.put_bytes(0x11, 4 * count);
+                self.out.put_bytes(0x11, bytes * count);
             }
             Kind::Texts => (0..self.count(4)).for_each(|_| self.value(Kind::Text)),
             Kind::List(fields) => {

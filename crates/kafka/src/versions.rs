@@ -2,13 +2,17 @@
 //! authenticates, and in a version that may be newer than any that is known here.
 
 use bytes::Bytes;
-use kafka_protocol::messages::api_versions_response::ApiVersion;
+use kafka_protocol::messages::api_versions_response::{ApiVersion, FinalizedFeatureKey, SupportedFeatureKey};
 use kafka_protocol::messages::{ApiKey, ApiVersionsRequest, ApiVersionsResponse};
 use tidelog_types::ErrorCode;
 
 use crate::apis::{APIS, Api};
 use crate::errors;
 use crate::request::{self, Refused};
+
+/// The one feature version of Kafka (KIP-584) that applies here, and its level: groups by KIP-848
+/// are always on.
+pub const GROUP_VERSION: (&str, i16) = ("group.version", 1);
 
 /// What is served. A client of version 3 and newer that does not name its software in letters,
 /// digits, `-` and `.` gets INVALID_REQUEST (KIP-511).
@@ -18,7 +22,20 @@ pub fn answer(request: &ApiVersionsRequest, version: i16) -> ApiVersionsResponse
         let code = errors::code(ErrorCode::InvalidRequest, ApiKey::ApiVersions, version);
         return ApiVersionsResponse::default().with_error_code(code);
     }
-    ApiVersionsResponse::default().with_api_keys(APIS.iter().map(range).collect())
+    let (name, level) = GROUP_VERSION;
+    let supported = SupportedFeatureKey::default()
+        .with_name(name.into())
+        .with_min_version(level)
+        .with_max_version(level);
+    let finalized = FinalizedFeatureKey::default()
+        .with_name(name.into())
+        .with_min_version_level(level)
+        .with_max_version_level(level);
+    ApiVersionsResponse::default()
+        .with_api_keys(APIS.iter().map(range).collect())
+        .with_supported_features(vec![supported])
+        .with_finalized_features_epoch(0)
+        .with_finalized_features(vec![finalized])
 }
 
 /// The frame of the answer to an ApiVersions request of a version that is not served: it says which

@@ -129,6 +129,8 @@ async fn kafka_w22_configs_are_told_as_asked_and_changed_one_by_one() -> Result<
     };
     let policy = "cleanup.policy";
     ensure!(alter(&mut client, vec![change(policy, 2, Some("compact"))]).await? == 0);
+    let both = &describe(&mut client, None).await?[policy];
+    ensure!(both.value.as_deref() == Some("delete,compact"), "{both:?}");
     ensure!(
         alter(
             &mut client,
@@ -264,6 +266,43 @@ async fn who_looks_for_controllers_is_told_that_there_are_only_brokers() -> Resu
         let request = DescribeClusterRequest::default().with_endpoint_type(kind);
         let answer = client.ask(1, &request).await?;
         ensure!(answer.error_code == code, "{answer:?}");
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_broker_shows_its_log_level() -> Result<()> {
+    let (_cluster, address) = serve(&["--log", "warn,tidelog=debug"]).await?;
+    let mut client = KafkaClient::connect(&address).await?;
+    let loggers = DescribeConfigsResource::default()
+        .with_resource_type(8)
+        .with_resource_name(text("1"));
+    let request = DescribeConfigsRequest::default().with_resources(vec![loggers]);
+    let answer = client.ask(4, &request).await?;
+    let root = answer.results[0].configs.first().context("no logger")?;
+    ensure!(
+        (root.name.as_str(), root.value.as_deref(), root.config_source) == ("root", Some("WARN"), 6),
+        "{root:?}"
+    );
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_brokers_throttle_can_be_cleared_but_not_set() -> Result<()> {
+    let (_cluster, address) = serve(&[]).await?;
+    let mut client = KafkaClient::connect(&address).await?;
+    for (operation, value, code) in [(1, None, 0), (0, Some("1000"), 42)] {
+        let change = AlterableConfig::default()
+            .with_name(text("leader.replication.throttled.rate"))
+            .with_config_operation(operation)
+            .with_value(value.map(text));
+        let broker = AlterConfigsResource::default()
+            .with_resource_type(4)
+            .with_resource_name(text("1"))
+            .with_configs(vec![change]);
+        let request = IncrementalAlterConfigsRequest::default().with_resources(vec![broker]);
+        let answer = client.ask(1, &request).await?;
+        ensure!(answer.responses[0].error_code == code, "{answer:?}");
     }
     Ok(())
 }

@@ -1,6 +1,7 @@
 //! What Kafka's protocol asks of a broker, byte by byte: what its schemas do not show, and clients
 //! have stumbled over elsewhere. `kafka_w…` numbers follow one list through the workspace.
 
+mod absent;
 mod admin;
 mod everything;
 mod fetch;

@@ -4,9 +4,10 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use kafka_protocol::messages::consumer_group_heartbeat_request::TopicPartitions;
+use kafka_protocol::messages::leave_group_request::MemberIdentity;
 use kafka_protocol::messages::{
     ApiKey, ConsumerGroupDescribeRequest, ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse,
-    FetchRequest, OffsetCommitRequest, OffsetCommitResponse,
+    FetchRequest, LeaveGroupRequest, OffsetCommitRequest, OffsetCommitResponse,
 };
 use kafka_protocol::protocol::StrBytes;
 use tidelog_record::Compression;
@@ -61,6 +62,47 @@ pub(crate) async fn ask(client: &mut KafkaClient, key: ApiKey, version: i16) -> 
         let answer = client.ask(version, &request).await?;
         ensure!(answer.groups[0].error_code == NOT_FOUND, "{answer:?}");
     }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_administrator_removes_members_by_id_or_instance_id() -> Result<()> {
+    let (_cluster, address) = serve(&[]).await?;
+    let mut client = KafkaClient::connect(&address).await?;
+    let text = StrBytes::from_static_str;
+    for (member, instance) in [("stays", None), ("dynamic", None), ("static", Some("host"))] {
+        let request = join(member).with_instance_id(instance.map(text));
+        wait::until("a coordinator", PATIENCE, async || {
+            let joined = client.ask(1, &request).await?;
+            ensure!(joined.error_code == 0, "{joined:?}");
+            Ok(())
+        })
+        .await?;
+    }
+    let named = [
+        ("", None),
+        ("stays", Some("host")),
+        ("dynamic", None),
+        ("", Some("host")),
+    ];
+    let named = named.map(|(member, instance)| {
+        MemberIdentity::default()
+            .with_member_id(text(member))
+            .with_group_instance_id(instance.map(text))
+    });
+    let request = LeaveGroupRequest::default()
+        .with_group_id(group_id("polled"))
+        .with_members(named.into());
+    let mut admin = KafkaClient::connect(&address).await?;
+    let left = admin.ask(5, &request).await?;
+    let codes: Vec<_> = left.members.iter().map(|member| member.error_code).collect();
+    ensure!(codes == [UNKNOWN_MEMBER, UNKNOWN_MEMBER, 0, 0], "{left:?}");
+    let request = ConsumerGroupDescribeRequest::default().with_group_ids(vec![group_id("polled")]);
+    let members = admin.ask(1, &request).await?.groups.remove(0).members;
+    ensure!(
+        members.len() == 1 && members[0].member_id == text("stays"),
+        "{members:?}"
+    );
     Ok(())
 }
 

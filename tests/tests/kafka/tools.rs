@@ -10,17 +10,20 @@ use kafka_protocol::messages::elect_leaders_request::TopicPartitions;
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::{
     ApiKey, ApiVersionsRequest, CreateAclsRequest, DeleteAclsRequest, DescribeAclsRequest,
-    DescribeClientQuotasRequest, DescribeLogDirsRequest, DescribeQuorumRequest,
-    DescribeTopicPartitionsRequest, ElectLeadersRequest, ListConfigResourcesRequest,
-    ListPartitionReassignmentsRequest, MetadataRequest, SaslAuthenticateRequest, SaslHandshakeRequest,
+    DescribeClientQuotasRequest, DescribeClusterRequest, DescribeLogDirsRequest, DescribeProducersRequest,
+    DescribeQuorumRequest, DescribeTopicPartitionsRequest, ElectLeadersRequest, InitProducerIdRequest,
+    ListConfigResourcesRequest, ListPartitionReassignmentsRequest, MetadataRequest, SaslAuthenticateRequest,
+    SaslHandshakeRequest, describe_producers_request,
 };
 use kafka_protocol::protocol::StrBytes;
-use tidelog_record::Compression;
-use tidelog_tests::kafka::KafkaClient;
+use tidelog_record::{BatchBuilder, Compression, NewRecord};
+use tidelog_tests::cluster::{Cluster, READY};
+use tidelog_tests::kafka::{self, KafkaClient};
 use tidelog_tests::program::Program;
 use tidelog_tests::wait;
+use tidelog_types::{ProducerEpoch, ProducerId, ProducerStamp, Sequence};
 
-use super::{batch, offsets, serve, store, topic};
+use super::{PATIENCE, absent, batch, offsets, serve, store, topic};
 
 const UNKNOWN_TOPIC: i16 = 3;
 const ILLEGAL_SASL_STATE: i16 = 34;
@@ -125,7 +128,11 @@ pub(crate) async fn ask(client: &mut KafkaClient, key: ApiKey, version: i16) -> 
                 .await?;
             (answer.topics[0].error_code, 0)
         }
-        other => anyhow::bail!("{other:?} is announced, and this test does not ask it"),
+        ApiKey::DescribeProducers => {
+            let answer = client.ask(version, &producers_of(&[9])).await?;
+            (answer.topics[0].partitions[0].error_code, UNKNOWN_TOPIC)
+        }
+        _ => return absent::ask(client, key, version).await,
     };
     ensure!(code.0 == code.1, "{key:?} {version}: {code:?}");
     Ok(())
@@ -223,4 +230,82 @@ async fn a_broker_tells_how_much_it_keeps_of_each_partition() -> Result<()> {
         Ok(())
     })
     .await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_fenced_broker_is_listed_only_on_request() -> Result<()> {
+    let mut cluster = Cluster::prepare(3, false, &kafka::LISTEN)?;
+    cluster.start_all()?;
+    cluster.wait_ready(READY).await?;
+    cluster.broker(3).kill()?;
+    let mut client = KafkaClient::connect(&kafka::address(cluster.broker(1))?).await?;
+    let all = [(1, false), (2, false), (3, true)];
+    for (with_fenced, expected) in [(true, &all[..]), (false, &all[..2])] {
+        let request = DescribeClusterRequest::default().with_include_fenced_brokers(with_fenced);
+        wait::until("the list of brokers", PATIENCE, async || {
+            let brokers = client.ask(2, &request).await?.brokers;
+            let listed: Vec<_> = brokers
+                .iter()
+                .map(|one| (one.broker_id.0, one.is_fenced))
+                .collect();
+            ensure!(listed == expected, "{listed:?}");
+            Ok(())
+        })
+        .await?;
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_partition_lists_its_producers_with_their_last_sequence() -> Result<()> {
+    let (_cluster, address) = serve(&[]).await?;
+    let mut client = KafkaClient::connect(&address).await?;
+    let request = InitProducerIdRequest::default().with_transactional_id(None);
+    let id = client.ask(4, &request).await?.producer_id;
+    let mut builder = BatchBuilder::new(Compression::None);
+    for timestamp_ms in [5, 6, 7] {
+        builder.append(NewRecord::new(timestamp_ms, None, Some(b"v")))?;
+    }
+    let stamp = ProducerStamp {
+        id: ProducerId(id.0.cast_unsigned()),
+        epoch: ProducerEpoch(0),
+        base_sequence: Sequence::ZERO,
+    };
+    store(&mut client, builder.build(Some(stamp))?.into_bytes()).await?;
+    let answer = client.ask(0, &producers_of(&[0, 0])).await?;
+    let partitions = answer.topics[0].partitions.iter();
+    let listed: Vec<_> = partitions
+        .flat_map(|partition| &partition.active_producers)
+        .map(|one| (one.producer_id, one.last_sequence, one.last_timestamp))
+        .collect();
+    ensure!(listed == [(id, 2, 7)], "{answer:?}");
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn every_broker_elects_leaders_and_lists_producers() -> Result<()> {
+    let mut cluster = Cluster::prepare(3, false, &kafka::LISTEN)?;
+    cluster.start_all()?;
+    cluster.wait_ready(READY).await?;
+    Program::of(&cluster).ok(&["topic", "create", "t", "-p", "1"])?;
+    let elect = ElectLeadersRequest::default().with_topic_partitions(None);
+    for id in 1..=3 {
+        let mut client = KafkaClient::connect(&kafka::address(cluster.broker(id))?).await?;
+        wait::until("answers without errors", PATIENCE, async || {
+            let answer = client.ask(0, &producers_of(&[0])).await?;
+            ensure!(answer.topics[0].partitions[0].error_code == 0, "{answer:?}");
+            let answer = client.ask(2, &elect).await?;
+            ensure!(answer.replica_election_results.is_empty(), "{answer:?}");
+            Ok(())
+        })
+        .await?;
+    }
+    Ok(())
+}
+
+fn producers_of(partitions: &[i32]) -> DescribeProducersRequest {
+    let wanted = describe_producers_request::TopicRequest::default()
+        .with_name(topic("t"))
+        .with_partition_indexes(partitions.to_vec());
+    DescribeProducersRequest::default().with_topics(vec![wanted])
 }

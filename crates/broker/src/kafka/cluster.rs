@@ -52,18 +52,19 @@ pub(super) struct Node {
 
 /// The brokers that serve clients, at the listener that this one came in by.
 pub(super) fn nodes(call: &Call, image: &ClusterImage) -> BTreeMap<BrokerId, Node> {
-    let node = |id: BrokerId| {
-        let address = call.caller.listener.address(image, id);
-        let address: HostPort = address.parse().ok()?;
-        let node = Node {
-            id: node_id(id),
-            host: text(address.host()),
-            port: address.port().into(),
-        };
-        Some((id, node))
-    };
     let serving = serving(&image.brokers, call.api.topics.about().broker);
-    serving.filter_map(node).collect()
+    serving
+        .filter_map(|id| Some((id, node(call, image, id)?)))
+        .collect()
+}
+
+fn node(call: &Call, image: &ClusterImage, id: BrokerId) -> Option<Node> {
+    let address: HostPort = call.caller.listener.address(image, id).parse().ok()?;
+    Some(Node {
+        id: node_id(id),
+        host: text(address.host()),
+        port: address.port().into(),
+    })
 }
 
 /// The brokers that serve, as far as this one can know. While it is out itself its word may be old,
@@ -97,8 +98,12 @@ pub(super) async fn metadata(call: Call, request: MetadataRequest) -> MetadataRe
     if call.api.settings.auto_create_topics && (call.version() < 4 || request.allow_auto_topic_creation) {
         make_missing(&call, named.as_deref().unwrap_or_default()).await;
     }
-    let image = call.api.topics.image();
+    // A broker that is fenced during the wait is listed once more. librdkafka forgets a partition's
+    // new leader for up to a second if the same answer drops the old one.
+    let mut listed = nodes(&call, &call.api.topics.image());
+    let image = call.api.topics.image_after_failovers().await;
     let nodes = nodes(&call, &image);
+    listed.extend(nodes.clone());
     let tells_operations = request.include_topic_authorized_operations;
     let topics = match named {
         None => call
@@ -116,7 +121,7 @@ pub(super) async fn metadata(call: Call, request: MetadataRequest) -> MetadataRe
                 .collect()
         }
     };
-    let brokers = nodes.values().cloned().map(|node| {
+    let brokers = listed.into_values().map(|node| {
         MetadataResponseBroker::default()
             .with_node_id(node.id)
             .with_host(node.host)
@@ -262,8 +267,15 @@ pub(super) async fn describe(call: Call, request: DescribeClusterRequest) -> Des
     }
     let image = call.api.topics.image();
     let nodes = nodes(&call, &image);
-    let brokers = nodes.values().cloned().map(|node| {
+    let with_fenced = request.include_fenced_brokers;
+    let brokers = image
+        .brokers
+        .values()
+        .filter(|broker| with_fenced || nodes.contains_key(&broker.id))
+        .filter_map(|broker| Some((node(&call, &image, broker.id)?, broker.fenced)));
+    let brokers = brokers.map(|(node, is_fenced)| {
         DescribeClusterBroker::default()
+            .with_is_fenced(with_fenced && is_fenced)
             .with_broker_id(node.id)
             .with_host(node.host)
             .with_port(node.port)

@@ -1,6 +1,6 @@
 //! Configs of topics, and what brokers say of theirs.
 
-use std::collections::{BTreeMap, BTreeSet, HashSet};
+use std::collections::{BTreeMap, HashSet};
 
 use futures::stream::{self, StreamExt as _};
 use tidelog_cluster::configs::{EffectiveConfig, NEW_TOPIC_RETENTION_MS, RETENTION_MS, is_known, is_list};
@@ -18,7 +18,9 @@ use tidelog_kafka::messages::{
     AlterConfigsRequest, AlterConfigsResponse, DescribeConfigsRequest, DescribeConfigsResponse,
     IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse,
 };
+use tidelog_types::limits::DEFAULT_MAX_MESSAGE_BYTES;
 use tidelog_types::{ErrorCode, Refusal};
+use tracing::{Level, enabled};
 
 use super::{Call, text};
 use crate::service::TopicRef;
@@ -27,12 +29,22 @@ use crate::service::topics::{ConfigChanges, MAX_CHANGE_WAIT};
 /// What has configs, as Kafka numbers it.
 pub(super) const TOPIC: i8 = 2;
 pub(super) const BROKER: i8 = 4;
+const LOGGERS: i8 = 8;
+const GROUP: i8 = 32;
+/// The operation that takes a config back.
+const DELETE: i8 = 1;
+/// The source of a logger's level. Tools show no other.
+const FROM_LOGGER: i8 = 6;
+const ROOT_LOGGER: &str = "root";
 /// Changes of one request that are under way at a time.
 const AT_ONCE: usize = 32;
 
 /// Where a value comes from, as Kafka numbers it: the topic's own, or a default. How long a new
 /// topic keeps its records is written into it here, and a default for Kafka's clients.
 pub(super) fn source(config: &EffectiveConfig) -> i8 {
+    if config.name == ROOT_LOGGER {
+        return FROM_LOGGER;
+    }
     let is_default = config.is_default || (config.name == RETENTION_MS && config.value == new_retention());
     if is_default { 5 } else { 1 }
 }
@@ -81,15 +93,39 @@ fn describe_one(call: &Call, resource: &DescribeConfigsResource) -> Result<Vec<E
         }
         // Defaults of all brokers that were changed while they run: there are none.
         BROKER if resource.resource_name.is_empty() => Ok(Vec::new()),
-        BROKER => {
-            let id = call.api.topics.about().broker.to_string();
-            if resource.resource_name.as_str() != id {
-                let text = format!("this is broker {id}, and knows the configs of no other: ask that one");
-                return Err(Refusal::new(ErrorCode::InvalidRequest, text));
-            }
-            Ok(of_broker(call))
-        }
+        BROKER => check_broker(call, &resource.resource_name).map(|()| of_broker(call)),
+        LOGGERS => check_broker(call, &resource.resource_name).map(|()| vec![root_logger()]),
+        // A group cannot override anything.
+        GROUP => Ok(Vec::new()),
         _ => Err(no_configs(resource.resource_type)),
+    }
+}
+
+fn check_broker(call: &Call, name: &str) -> Result<(), Refusal> {
+    let id = call.api.topics.about().broker.to_string();
+    if name != id {
+        let text = format!("this is broker {id}, and knows the configs of no other: ask that one");
+        return Err(Refusal::new(ErrorCode::InvalidRequest, text));
+    }
+    Ok(())
+}
+
+/// The log level of everything that `log.filter` does not name.
+fn root_logger() -> EffectiveConfig {
+    let levels = [
+        ("TRACE", enabled!(target: "root", Level::TRACE)),
+        ("DEBUG", enabled!(target: "root", Level::DEBUG)),
+        ("INFO", enabled!(target: "root", Level::INFO)),
+        ("WARN", enabled!(target: "root", Level::WARN)),
+        ("ERROR", enabled!(target: "root", Level::ERROR)),
+    ];
+    let level = levels
+        .into_iter()
+        .find_map(|(level, is_on)| is_on.then_some(level));
+    EffectiveConfig {
+        name: ROOT_LOGGER,
+        value: level.unwrap_or("OFF").to_owned(),
+        is_default: true,
     }
 }
 
@@ -98,7 +134,7 @@ fn replication_factor(topic: &TopicImage) -> u32 {
     first.map_or(1, |partition| partition.replicas.len() as u32)
 }
 
-/// What new topics get here.
+/// Which broker this is, and what new topics get here.
 fn of_broker(call: &Call) -> Vec<EffectiveConfig> {
     let defaults = call.api.topics.defaults();
     let config = |name, value: String| EffectiveConfig {
@@ -106,7 +142,15 @@ fn of_broker(call: &Call) -> Vec<EffectiveConfig> {
         value,
         is_default: true,
     };
+    let about = call.api.topics.about();
     vec![
+        config("broker.id", about.broker.to_string()),
+        config("node.id", about.broker.to_string()),
+        config("log.dirs", about.data_dir.to_string()),
+        config("log.cleanup.policy", "delete".to_owned()),
+        config("log.retention.ms", new_retention()),
+        config("message.max.bytes", DEFAULT_MAX_MESSAGE_BYTES.to_string()),
+        config("delete.topic.enable", true.to_string()),
         config(
             "auto.create.topics.enable",
             call.api.settings.auto_create_topics.to_string(),
@@ -146,9 +190,8 @@ fn config_type(config: &EffectiveConfig) -> i8 {
 
 fn no_configs(kind: i8) -> Refusal {
     let what = match kind {
-        8 => "loggers of brokers",
         16 => "subscriptions to clients' metrics",
-        32 => "groups",
+        GROUP => "groups",
         _ => "resources of this kind",
     };
     let text = format!("{what} have no configs here: topics and brokers have");
@@ -208,7 +251,13 @@ pub(super) async fn alter(
     let altered = request.resources.into_iter().map(|resource| async move {
         let named = (resource.resource_type, &resource.resource_name);
         let changes = |topic: &TopicImage| altered(topic, &resource.configs);
-        let altered = alter_one(call, named, validate_only, changes).await;
+        let only_deletes = resource.configs.iter().all(|one| one.config_operation == DELETE);
+        // A broker has no dynamic configs, so they are gone already. Tools clear throttles so.
+        let altered = if resource.resource_type == BROKER && only_deletes {
+            Ok(())
+        } else {
+            alter_one(call, named, validate_only, changes).await
+        };
         let (code, message) = altered.map_or_else(|refused| call.told(&refused), |()| (0, None));
         AlteredResource::default()
             .with_error_code(code)
@@ -222,7 +271,6 @@ pub(super) async fn alter(
 
 fn altered(topic: &TopicImage, configs: &[AlterableConfig]) -> Result<ConfigChanges, Refusal> {
     const SET: i8 = 0;
-    const DELETE: i8 = 1;
     const APPEND: i8 = 2;
     const SUBTRACT: i8 = 3;
     let mut changes = ConfigChanges::default();
@@ -260,15 +308,14 @@ fn words(topic: &TopicImage, name: &str, change: &str, adds: bool) -> String {
     let configs = topic.configs.effective(replication_factor(topic));
     let now = configs.iter().find(|config| config.name == name);
     let words = now.into_iter().flat_map(|now| now.value.split(','));
-    let mut words: BTreeSet<&str> = words.filter(|word| !word.is_empty()).collect();
-    for word in change.split(',').map(str::trim).filter(|word| !word.is_empty()) {
-        if adds {
-            words.insert(word);
-        } else {
-            words.remove(word);
-        }
+    let change = change.split(',').map(str::trim);
+    let mut left_out = HashSet::from([""]);
+    if !adds {
+        left_out.extend(change.clone());
     }
-    words.into_iter().collect::<Vec<_>>().join(",")
+    // Each word stands once, and new ones come last, as in Kafka.
+    let words = words.chain(change).filter(|word| left_out.insert(word));
+    words.collect::<Vec<_>>().join(",")
 }
 
 async fn alter_one(
@@ -279,7 +326,7 @@ async fn alter_one(
 ) -> Result<(), Refusal> {
     match kind {
         TOPIC => {}
-        BROKER => {
+        BROKER | LOGGERS => {
             let text =
                 "a broker's settings stand in its configuration: change them there, and start it again";
             return Err(Refusal::new(ErrorCode::InvalidRequest, text));

@@ -10,8 +10,8 @@ use tidelog_kafka::{HELD_PER_BYTE, Refused, Request, versions};
 use super::frames::Held;
 use super::said::{Begun, at_once, to_its_end};
 use super::{
-    Call, cluster, commits, configs, fetch, group_admin, groups, members, offsets, partitions, polled,
-    produce, tools, topics,
+    Call, absent, cluster, commits, configs, fetch, group_admin, groups, members, offsets, partitions,
+    polled, produce, producers, tools, topics,
 };
 
 /// Without a coordinator for transactions this client asks for one 50 times.
@@ -64,6 +64,13 @@ pub(super) async fn begin(call: Call, request: Request, held: &mut Held) -> Begu
         ApiKey::ElectLeaders => answered(call, request, partitions::elect_leaders),
         ApiKey::ListPartitionReassignments => answered(call, request, partitions::list_moves),
         ApiKey::DescribeTopicPartitions => answered(call, request, partitions::describe),
+        ApiKey::AlterPartitionReassignments => answered(call, request, absent::move_replicas),
+        ApiKey::AlterClientQuotas => answered(call, request, absent::alter_quotas),
+        ApiKey::DescribeUserScramCredentials => answered(call, request, absent::describe_users),
+        ApiKey::AlterUserScramCredentials => answered(call, request, absent::alter_users),
+        ApiKey::UpdateFeatures => answered(call, request, absent::update_features),
+        ApiKey::DescribeProducers => answered(call, request, producers::describe),
+        ApiKey::ListTransactions => answered(call, request, absent::list_transactions),
         // Clients are not told of these.
         key => {
             let refused = Refused::Unsupported {

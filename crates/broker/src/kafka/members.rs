@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use tidelog_group::{
     ClassicAnswer, ClassicAsk, ClassicGeneration, ClassicJoin, ClassicLeaver, ClassicProtocol, ClassicSync,
-    InstanceId, MemberId,
+    InstanceId, MemberDescription, MemberId,
 };
 use tidelog_kafka::StrBytes;
 use tidelog_kafka::messages::join_group_response::JoinGroupResponseMember;
@@ -19,7 +19,7 @@ use tidelog_types::printable::is_printable;
 use tidelog_types::{ErrorCode, GroupId, Refusal};
 
 use super::groups::{group_id, instance_id};
-use super::{Call, millis, once_ready, text};
+use super::{Call, millis, once_ready, polled, text};
 
 /// How long a request waits for a coordinator that still reads its state.
 const LOADS_WITHIN: Duration = Duration::from_secs(1);
@@ -235,8 +235,31 @@ async fn leave_all(
         })
     };
     let members = named.iter().map(leaver).collect::<Result<Vec<_>, Refusal>>()?;
-    match call.ask(&group, ClassicAsk::Leave(members)).await? {
-        ClassicAnswer::Left(left) => Ok(left),
-        other => Err(other_answer(&other)),
+    let mut left = match call.ask(&group, ClassicAsk::Leave(members.clone())).await? {
+        ClassicAnswer::Left(left) => left,
+        other => return Err(other_answer(&other)),
+    };
+    if left.iter().any(Result::is_ok) {
+        return Ok(left);
+    }
+    // Administrators remove members of KIP-848 by this request, too.
+    let mut known = match call.api.groups.describe(&call.caller, &group).await {
+        Ok(described) if described.protocol_type.is_none() => described.members,
+        Err(refused) if refused.code != ErrorCode::GroupIdNotFound => return Err(refused),
+        _ => return Ok(left),
+    };
+    for (leaver, left) in members.iter().zip(&mut left) {
+        if let Some(index) = known.iter().position(|member| names(leaver, member)) {
+            *left = polled::remove(call, group.clone(), known.swap_remove(index)).await;
+        }
+    }
+    Ok(left)
+}
+
+fn names(leaver: &ClassicLeaver, member: &MemberDescription) -> bool {
+    let is_instance = leaver.instance_id == member.value.instance_id;
+    match &leaver.member {
+        Some(id) => *id == member.member && (leaver.instance_id.is_none() || is_instance),
+        None => leaver.instance_id.is_some() && is_instance,
     }
 }

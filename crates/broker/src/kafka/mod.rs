@@ -11,7 +11,9 @@
 //! - [`members`]: classic groups; [`polled`]: KIP-848; [`commits`], [`groups`]: committed offsets
 //! - [`topics`], [`partitions`], [`configs`], [`group_admin`]: administration; [`tools`]: what
 //!   Kafka's own tools ask besides; [`authorized`]: what a client may do
+//! - [`producers`]: idempotent producers, for tools; [`absent`]: features that Tidelog lacks
 
+mod absent;
 mod authorized;
 mod cluster;
 mod commits;
@@ -28,6 +30,7 @@ mod overtaking;
 mod partitions;
 mod polled;
 mod produce;
+mod producers;
 mod rope;
 mod said;
 mod tools;

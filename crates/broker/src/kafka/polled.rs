@@ -144,20 +144,31 @@ async fn leave(
         .lock()
         .await
         .remove(&(group.clone(), member.clone()));
-    let mut seat = match seat {
+    let seat = match seat {
         Some(seat) => seat,
         None => {
             let known = known(call, &group, &member).await?;
             open(call, as_known(group, known)).await?.1
         }
     };
-    seat.stream.leave(request.member_epoch == WILL_BE_BACK).await;
-    let until = Instant::now() + ANSWERS_WITHIN;
-    // It has left when its stream ends, and need not know how.
-    while let Ok(Some(_)) = seat.next(until).await {}
+    vacate(seat, request.member_epoch == WILL_BE_BACK).await;
     Ok(ConsumerGroupHeartbeatResponse::default()
         .with_member_id(Some(text(member.as_str())))
         .with_member_epoch(request.member_epoch))
+}
+
+/// Removes a member on behalf of an administrator.
+pub(super) async fn remove(call: &Call, group: GroupId, member: MemberDescription) -> Result<(), Refusal> {
+    let (_, seat) = open(call, as_known(group, member)).await?;
+    vacate(seat, false).await;
+    Ok(())
+}
+
+async fn vacate(mut seat: Seat, keeps_instance: bool) {
+    seat.stream.leave(keeps_instance).await;
+    let until = Instant::now() + ANSWERS_WITHIN;
+    // It has left when its stream ends, and need not know how.
+    while let Ok(Some(_)) = seat.next(until).await {}
 }
 
 /// A member that joins, or that came by another connection before, as it says itself.

@@ -126,7 +126,7 @@ fn created(call: &Call, name: TopicName, made: Result<Made, Refusal>) -> Creatab
     let answer = CreatableTopicResult::default().with_name(name);
     match made {
         Ok(made) => {
-            let configs = made.configs.effective(made.replication_factor);
+            let configs = made.configs.effective_for_kafka(made.replication_factor);
             let configs = configs.into_iter().map(|config| {
                 CreatableTopicConfigs::default()
                     .with_name(text(config.name))

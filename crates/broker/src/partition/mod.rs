@@ -48,6 +48,7 @@ mod offsets;
 )]
 mod partition;
 mod produce;
+mod producers;
 mod readers;
 mod retention;
 mod state;

@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use futures::future::join_all;
-use tidelog_types::{ErrorCode, LeaderEpoch, Offset, PartitionIndex, Refusal};
+use tidelog_types::{
+    ErrorCode, LeaderEpoch, Offset, PartitionIndex, ProducerState, Refusal, TopicIdPartition,
+};
 use tokio::time::{Instant, sleep_until, timeout_at};
 
 use super::access::Operation;
@@ -82,6 +84,25 @@ impl LogService {
     ) -> Result<Offset, Refusal> {
         let target = self.resolve(caller, Operation::Describe, topic, partition)?;
         self.shared.replicas.target(target.id)?.log_start()
+    }
+
+    /// The idempotent producers that this broker's replica of a partition remembers.
+    pub fn producers(
+        &self,
+        caller: &Caller,
+        topic: &TopicRef,
+        partition: PartitionIndex,
+    ) -> Result<Vec<ProducerState>, Refusal> {
+        let id = match self.resolve(caller, Operation::Read, topic, partition) {
+            // A follower answers, too.
+            Err(refused) if refused.code == ErrorCode::NotLeaderOrFollower => {
+                let image = self.shared.metadata.image();
+                let topic_id = topic.find(&image, caller, Operation::Read)?.id;
+                TopicIdPartition { topic_id, partition }
+            }
+            target => target?.id,
+        };
+        self.shared.replicas.target(id)?.producers()
     }
 
     /// The largest leader epoch of a log that is at most the one asked for, and the offset after

@@ -46,7 +46,8 @@ pub(crate) enum Kind {
     Text,
     /// Bytes or records; they may be null.
     Bytes,
-    Int32s,
+    /// Any number of integers, by the length of each in bytes.
+    Numbers(usize),
     Texts,
     /// Any number of parts that have these fields.
     List(&'static [Field]),
@@ -128,7 +129,11 @@ const fn bytes(name: &'static str) -> Field {
 }
 
 const fn int32s(name: &'static str) -> Field {
-    field(name, Kind::Int32s)
+    field(name, Kind::Numbers(4))
+}
+
+const fn int64s(name: &'static str) -> Field {
+    field(name, Kind::Numbers(8))
 }
 
 const fn texts(name: &'static str) -> Field {

@@ -1,6 +1,6 @@
 //! What tools ask of a cluster beside its topics: disks, elections, the quorum, rights and quotas.
 
-use super::{NEVER, Shape, bytes, flag, int8, int32, int32s, list, maybe, text};
+use super::{NEVER, Shape, bytes, flag, int8, int16, int32, int32s, int64, int64s, list, maybe, text, texts};
 
 pub(crate) const SASL_HANDSHAKE: Shape = Shape {
     compact_from: NEVER,
@@ -102,5 +102,89 @@ pub(crate) const DESCRIBE_CLIENT_QUOTAS: Shape = Shape {
             &[text("entity_type"), int8("match_type"), text("match")],
         ),
         flag("strict"),
+    ],
+};
+
+pub(crate) const ALTER_CLIENT_QUOTAS: Shape = Shape {
+    compact_from: 1,
+    fields: &[
+        list(
+            "entries",
+            &[
+                list("entity", &[text("entity_type"), text("entity_name")]),
+                // The value is a float of the same length.
+                list("ops", &[text("key"), int64("value"), flag("remove")]),
+            ],
+        ),
+        flag("validate_only"),
+    ],
+};
+
+pub(crate) const ALTER_PARTITION_REASSIGNMENTS: Shape = Shape {
+    compact_from: 0,
+    fields: &[
+        int32("timeout_ms"),
+        flag("allow_replication_factor_change").from(1),
+        list(
+            "topics",
+            &[
+                text("name"),
+                list("partitions", &[int32("partition_index"), int32s("replicas")]),
+            ],
+        ),
+    ],
+};
+
+pub(crate) const DESCRIBE_USER_SCRAM_CREDENTIALS: Shape = Shape {
+    compact_from: 0,
+    fields: &[list("users", &[text("name")])],
+};
+
+pub(crate) const ALTER_USER_SCRAM_CREDENTIALS: Shape = Shape {
+    compact_from: 0,
+    fields: &[
+        list("deletions", &[text("name"), int8("mechanism")]),
+        list(
+            "upsertions",
+            &[
+                text("name"),
+                int8("mechanism"),
+                int32("iterations"),
+                bytes("salt"),
+                bytes("salted_password"),
+            ],
+        ),
+    ],
+};
+
+pub(crate) const UPDATE_FEATURES: Shape = Shape {
+    compact_from: 0,
+    fields: &[
+        int32("timeout_ms"),
+        list(
+            "feature_updates",
+            &[
+                text("feature"),
+                int16("max_version_level"),
+                flag("allow_downgrade").until(0),
+                int8("upgrade_type").from(1),
+            ],
+        ),
+        flag("validate_only").from(1),
+    ],
+};
+
+pub(crate) const DESCRIBE_PRODUCERS: Shape = Shape {
+    compact_from: 0,
+    fields: &[list("topics", &[text("name"), int32s("partition_indexes")])],
+};
+
+pub(crate) const LIST_TRANSACTIONS: Shape = Shape {
+    compact_from: 0,
+    fields: &[
+        texts("state_filters"),
+        int64s("producer_id_filters"),
+        int64("duration_filter").from(1),
+        text("transactional_id_pattern").from(2),
     ],
 };

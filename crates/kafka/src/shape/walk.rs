@@ -96,9 +96,9 @@ impl<'a> Walk<'a> {
                 let bytes = self.count(name)?;
                 self.skip(bytes, name)
             }
-            Kind::Int32s => {
-                let count = self.entries(4, name)?;
-                self.skip(count.saturating_mul(4), name)
+            Kind::Numbers(bytes) => {
+                let count = self.entries(bytes, name)?;
+                self.skip(count.saturating_mul(bytes), name)
             }
             Kind::Texts => {
                 let count = self.entries(SLICE, name)?;
@@ -229,7 +229,7 @@ fn held_by(fields: &[Field]) -> usize {
     let held = fields.iter().map(|field| match field.kind {
         Kind::Fixed(bytes) => bytes,
         Kind::Text | Kind::Bytes => SLICE,
-        Kind::Int32s | Kind::Texts | Kind::List(_) => LIST,
+        Kind::Numbers(_) | Kind::Texts | Kind::List(_) => LIST,
         Kind::Part(fields) | Kind::Maybe(fields) => held_by(fields),
     });
     (held.sum::<usize>() + TAGGED).next_multiple_of(8)
