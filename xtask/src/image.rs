@@ -60,6 +60,14 @@ pub(crate) fn make(built: &Built, tag: &str) -> Result<()> {
     result
 }
 
+/// Makes an image of the base system alone.
+pub(crate) fn make_base(tag: &str) -> Result<()> {
+    prerequisites::for_image()?;
+    let mut import = Command::new("docker");
+    import.arg("import").arg(base_archive()?).arg(tag);
+    run(import, "docker import")
+}
+
 fn assemble(rootfs: &Path, binary: &Path, tag: &str) -> Result<()> {
     let base = base_archive()?;
     std::fs::create_dir_all(rootfs).with_context(|| format!("creating {}", rootfs.display()))?;

@@ -72,7 +72,11 @@ const MAY_NAME: &[(&str, &[&str])] = &[
         ],
     ),
     ("tidelog-proto", &["types", "record"]),
-    ("tidelog-storage", &["types", "log", "record", "proto"]),
+    ("tidelog-rocksdb-build", &[]),
+    (
+        "tidelog-storage",
+        &["types", "log", "record", "proto", "rocksdb-build"],
+    ),
     ("tidelog-metadata", &["types", "cluster", "storage", "proto"]),
     (
         "tidelog-broker",

@@ -10,8 +10,10 @@ mod install;
 mod layering;
 mod messages;
 mod numbers;
+mod package;
 mod places;
 mod prerequisites;
+mod progress;
 mod prose;
 mod proving;
 mod run;
@@ -50,12 +52,14 @@ enum Command {
     Nightly(proving::NightlyArgs),
     /// Build the runtime image tidelog:local, without any registry
     Image(image::ImageArgs),
+    /// Build a .deb with a systemd unit, and a .tar.gz
+    Package(package::PackageArgs),
     /// Measure what the docs record, on a release build
     Measure(run::MeasureArgs),
     /// All 336,776 departures of 2013 through three brokers, a leader killed twice, replicas
     /// compared byte for byte
     FullYear(run::FullYearArgs),
-    /// Run tests that others wrote for Kafka's brokers: librdkafka's
+    /// Run Kafka's clients and tools, and their own tests, against three brokers
     Judges(proving::JudgesArgs),
     /// Upgrade three brokers from a program of feature level 1 under load, back and forth
     Upgrade(proving::UpgradeArgs),
@@ -86,6 +90,7 @@ fn run_command() -> Result<()> {
         Command::Judges(args) => proving::judges(&args),
         Command::Nightly(args) => proving::nightly(&args),
         Command::Image(args) => image::image(&args),
+        Command::Package(args) => package::package(&args),
         Command::Measure(args) => run::measure(&args),
         Command::FullYear(args) => run::full_year(&args),
         Command::Upgrade(args) => proving::upgrade(&args),

@@ -1,5 +1,6 @@
 //! Building the product once, and running the demo and measurements against a private copy of it.
 
+use std::io::IsTerminal as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
@@ -7,7 +8,7 @@ use anyhow::{Context, Result, bail};
 use clap::Args;
 use serde_json::Value;
 
-use crate::prerequisites;
+use crate::{prerequisites, progress};
 
 /// What a first build costs, as the README says it too.
 const FIRST_BUILD: &str = "the first time it compiles RocksDB, about 8 minutes on two cores, and then the rest; later it takes seconds";
@@ -22,6 +23,15 @@ const FOR_TESTS: [&str; 8] = [
     "tidelog-log",
     "--features",
     "tidelog-log/conformance",
+];
+/// The program just as `cargo build --release` builds it, and the demo on the same dependencies.
+const FOR_DEMO: [&str; 6] = [
+    "--release",
+    "--package=tidelog",
+    "--package=tidelog-tests",
+    "--no-default-features",
+    "--bin=tidelog",
+    "--bin=demo",
 ];
 /// The client's examples, which tests run as users do.
 const EXAMPLES: [&str; 3] = ["--examples", "--package", "tidelog-client"];
@@ -51,7 +61,7 @@ pub(crate) struct DemoArgs {
 
 #[derive(Args)]
 pub(crate) struct MeasureArgs {
-    /// What to measure: footprint | throughput | failover | rebalance | storm | groups |
+    /// What to measure: footprint | throughput | failover | kills | rebalance | storm | groups |
     /// partitions | offsets | snapshots | retention | purge | turnover | compaction | week
     what: String,
     /// Passed on, e.g. --seconds 60
@@ -77,9 +87,8 @@ pub(crate) fn absolute(path: &str) -> std::io::Result<PathBuf> {
 /// `cargo xtask demo`.
 pub(crate) fn demo(args: &DemoArgs) -> Result<()> {
     prerequisites::for_build()?;
-    let built = Built::product(Profile::Release)?;
-    eprintln!("building the program that runs it, as for tests: it sends few records");
-    built.add_programs(&[&["--bin", "demo"], &FOR_TESTS[..]].concat())?;
+    Profile::Release.announce();
+    let built = Built::build_programs(&FOR_DEMO)?;
     eprintln!("demo: {} s of load, a minute in all", args.seconds);
     let seconds = args.seconds.to_string();
     let mut demo = built.harness("demo")?;
@@ -177,8 +186,7 @@ impl Built {
 
     /// Builds the product alone. For [`Profile::Release`] that is just what `cargo build --release`
     /// does: who has run one of the two finds everything compiled by the other. Built together with
-    /// other packages, dependencies would get those packages' features too, and RocksDB be compiled
-    /// again.
+    /// other packages, dependencies would get those packages' features too, and be compiled again.
     pub(crate) fn product(profile: Profile) -> Result<Self> {
         profile.announce();
         Self::build_programs(&["--bins", "--package", "tidelog", "--profile", profile.name()])
@@ -194,13 +202,20 @@ impl Built {
     }
 
     fn add_programs(&self, words: &[&str]) -> Result<()> {
-        let output = Command::new(env!("CARGO"))
+        let mut cargo = Command::new(env!("CARGO"))
             .args(["build", "--locked"])
             .args(words)
             .args(["--message-format", "json-render-diagnostics"])
-            .stderr(Stdio::inherit())
-            .output()
+            .args(std::io::stderr().is_terminal().then_some("--color=always"))
+            .stdout(Stdio::piped())
+            .stderr(Stdio::piped())
+            .spawn()
             .context("running cargo build")?;
+        let messages = cargo.stderr.take().context("cargo has no stderr")?;
+        let output = std::thread::scope(|scope| {
+            scope.spawn(|| progress::relay(messages, &build_folder()));
+            cargo.wait_with_output()
+        })?;
         if !output.status.success() {
             bail!("the build failed");
         }
@@ -263,4 +278,17 @@ pub(crate) fn run(mut command: Command, what: &str) -> Result<()> {
         bail!("{what} failed ({status})");
     }
     Ok(())
+}
+
+/// What a program prints; failing is an error.
+pub(crate) fn output_of(program: &str, words: &[&str]) -> Result<String> {
+    let command = format!("{program} {}", words.join(" "));
+    let output = Command::new(program)
+        .args(words)
+        .output()
+        .with_context(|| format!("running {command}"))?;
+    if !output.status.success() {
+        bail!("{command}: {}", String::from_utf8_lossy(&output.stderr).trim());
+    }
+    String::from_utf8(output.stdout).with_context(|| format!("reading what {command} says"))
 }

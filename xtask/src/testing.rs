@@ -4,18 +4,21 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::process::Command;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result};
 use clap::Args;
 use serde_json::Value;
 
-use crate::run::{Built, cargo, run};
-use crate::{image, prerequisites};
+use crate::run::{Built, cargo, output_of, run};
+use crate::{image, package, prerequisites};
 
 /// The image of the program under test.
 const TEST_IMAGE: &str = "tidelog:test";
+/// A system without Tidelog, to install its packages on.
+const BASE_IMAGE: &str = "tidelog-base:test";
 /// The crate whose tests start the `tidelog` program, which they name by its path and not among
 /// their dependencies.
 const STARTS_THE_PROGRAM: &str = "tidelog-tests";
+const SIMULATION: &str = "tidelog-sim";
 const PROGRAM: &str = "tidelog";
 
 #[derive(Args)]
@@ -46,6 +49,13 @@ impl Runner {
             Self::CargoTest => command.args(["test", "--locked", "--no-fail-fast"]),
         };
         command
+    }
+
+    fn profile_flag(self) -> &'static str {
+        match self {
+            Self::Nextest => "--cargo-profile",
+            Self::CargoTest => "--profile",
+        }
     }
 }
 
@@ -84,10 +94,29 @@ pub(crate) fn test(args: &TestArgs) -> Result<()> {
     if image::engine_answers() {
         image::make(&built, TEST_IMAGE)?;
         tests.env("TIDELOG_IMAGE", TEST_IMAGE);
+        image::make_base(BASE_IMAGE)?;
+        let packages = built.folder().join("packages");
+        package::make(&built, &packages)?;
+        tests.env("TIDELOG_BASE_IMAGE", BASE_IMAGE);
+        tests.env("TIDELOG_PACKAGES", packages);
     } else {
-        eprintln!("test: no Docker engine answers here: the compose file will NOT be tested");
+        eprintln!(
+            "test: no Docker engine answers here: the compose file and the packages will NOT be tested"
+        );
     }
     run(tests, "the tests")?;
+    if args.rest.is_empty() && reached.as_ref().is_none_or(|crates| crates.contains(SIMULATION)) {
+        let mut seeds = runner.command();
+        seeds.args([
+            runner.profile_flag(),
+            "sim",
+            "--package",
+            SIMULATION,
+            "--test",
+            "seeds",
+        ]);
+        run(seeds, "the simulation's seeds")?;
+    }
     if args.rest.is_empty() && reached.is_none() {
         built_apart(runner)?;
         // nextest does not run the examples in the documentation.
@@ -190,18 +219,6 @@ fn reached(crates: &BTreeMap<String, Member>, files: &[&Path]) -> BTreeSet<Strin
     }
 }
 
-fn output_of(program: &str, words: &[&str]) -> Result<String> {
-    let command = format!("{program} {}", words.join(" "));
-    let output = Command::new(program)
-        .args(words)
-        .output()
-        .with_context(|| format!("running {command}"))?;
-    if !output.status.success() {
-        bail!("{command}: {}", String::from_utf8_lossy(&output.stderr).trim());
-    }
-    String::from_utf8(output.stdout).with_context(|| format!("reading what {command} says"))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -233,7 +250,10 @@ mod tests {
             reached_from(&["crates/group/src/lib.rs"]),
             [PROGRAM, "tidelog-group", STARTS_THE_PROGRAM]
         );
-        assert_eq!(reached_from(&["tests/tests/groups.rs"]), [STARTS_THE_PROGRAM]);
+        assert_eq!(
+            reached_from(&["tests/tests/cluster/groups.rs"]),
+            [STARTS_THE_PROGRAM]
+        );
         assert_eq!(reached_from(&["README.md"]), [STARTS_THE_PROGRAM]);
         assert!(reached_from(&[]).is_empty());
     }

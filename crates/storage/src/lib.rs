@@ -10,3 +10,6 @@ pub use rocks::fuzz;
 pub use rocks::{
     DirectoryMeta, OpenError, ReadOnlyStore, RocksOptions, RocksStore, Space, create_dir_durably,
 };
+
+// Links what its build script compiled.
+use tidelog_rocksdb_build as _;

@@ -1,0 +1,144 @@
+//! Compiles the RocksDB sources that `librocksdb-sys` brings.
+//!
+//! That crate's own script parses the same headers for each of 340 files, does so again for each
+//! profile, and computes checksums in software unless `RUSTFLAGS` name CPU features. What happens
+//! here depends on `ROCKSDB_LIB_DIR`, which switches that script's compilation off:
+//!
+//! - [`OURS`], as `.cargo/config.toml` sets it: RocksDB is compiled in a few large parts, into a
+//!   folder that all profiles share.
+//! - Not set, as with `cargo install --git`: only the checksums are compiled, and the linker takes
+//!   them in place of the slow ones.
+//! - Anything else: the user's library is linked as it is.
+
+use std::env;
+use std::error::Error;
+use std::fmt::Write as _;
+use std::fs::{self, File};
+use std::hash::{DefaultHasher, Hash as _, Hasher as _};
+use std::path::{Path, PathBuf};
+
+type Result<T> = std::result::Result<T, Box<dyn Error>>;
+
+const OURS: &str = "built-by-tidelog";
+/// More parts use more cores and less memory each; fewer take less CPU time in all.
+const PARTS: usize = 12;
+/// What RocksDB may count on under Linux.
+const DEFINES: [&str; 10] = [
+    "NDEBUG",
+    "HAVE_ALIGNED_NEW",
+    "HAVE_UINT128_EXTENSION",
+    "OS_LINUX",
+    "ROCKSDB_PLATFORM_POSIX",
+    "ROCKSDB_LIB_IO_POSIX",
+    "ROCKSDB_SCHED_GETCPU_PRESENT",
+    "ROCKSDB_AUXV_GETAUXVAL_PRESENT",
+    "ROCKSDB_FALLOCATE_PRESENT",
+    "ROCKSDB_RANGESYNC_PRESENT",
+];
+
+fn main() -> Result<()> {
+    println!("cargo::rerun-if-env-changed=ROCKSDB_LIB_DIR");
+    let sources = PathBuf::from(env::var("DEP_ROCKSDB_CARGO_MANIFEST_DIR")?);
+    println!("cargo::rustc-link-search=native={}", env::var("OUT_DIR")?);
+    static_cpp_library(&sources)?;
+    match env::var_os("ROCKSDB_LIB_DIR") {
+        Some(folder) if folder == OURS => library(&sources),
+        Some(_) => Ok(()),
+        None => checksums(&sources),
+    }
+}
+
+/// The same compiler flags for every profile.
+fn compiler(sources: &Path) -> Result<cc::Build> {
+    let mut build = cc::Build::new();
+    build.cpp(true).std("c++20").opt_level(2).debug(false);
+    build.warnings(false).inherit_rustflags(false);
+    build.includes(["", "rocksdb", "rocksdb/include"].map(|folder| sources.join(folder)));
+    build.flags(["-include", "cstdint"]);
+    for name in DEFINES {
+        build.define(name, None);
+    }
+    match env::var("CARGO_CFG_TARGET_ARCH")?.as_str() {
+        "x86_64" => build.flags(["-msse4.2", "-mpclmul"]),
+        "aarch64" => build.flag("-march=armv8-a+crc+aes+crypto"),
+        _ => &mut build,
+    };
+    Ok(build)
+}
+
+/// Lets the linker find the C++ library as an archive first, where the system has one: the program
+/// then needs only glibc and libgcc.
+fn static_cpp_library(sources: &Path) -> Result<()> {
+    let mut ask = compiler(sources)?.try_get_compiler()?.to_command();
+    let found = String::from_utf8(ask.arg("-print-file-name=libstdc++.a").output()?.stdout)?;
+    let found = Path::new(found.trim());
+    if found.is_absolute() {
+        fs::copy(found, Path::new(&env::var("OUT_DIR")?).join("libstdc++.a"))?;
+    }
+    Ok(())
+}
+
+fn checksums(sources: &Path) -> Result<()> {
+    let files = ["crc32c.cc", "crc32c_arm64.cc"].map(|name| sources.join("rocksdb/util").join(name));
+    let mut build = compiler(sources)?;
+    build.files(files).link_lib_modifier("+whole-archive");
+    Ok(build.try_compile("rocksdb_checksums")?)
+}
+
+fn library(sources: &Path) -> Result<()> {
+    let mut build = compiler(sources)?;
+    let folder = shared_folder(&build)?;
+    let work = folder.join("work");
+    let archive = folder.join("librocksdb.a");
+    fs::create_dir_all(&folder)?;
+    // A build of another profile may be compiling it at this moment.
+    let lock = File::create(folder.join("lock"))?;
+    lock.lock()?;
+    if !archive.exists() {
+        fs::create_dir_all(&work)?;
+        build.files(write_parts(sources, &work)?).out_dir(&work);
+        // `librocksdb-sys` tells the linker its name.
+        build.cargo_metadata(false).try_compile("rocksdb")?;
+        fs::rename(work.join("librocksdb.a"), &archive)?;
+        fs::remove_dir_all(&work)?;
+    }
+    // Under a second name it stays for this build if somebody deletes the shared folder.
+    let out = PathBuf::from(env::var("OUT_DIR")?);
+    let linked = out.join("librocksdb.a");
+    let _ = fs::remove_file(&linked);
+    fs::hard_link(&archive, &linked).or_else(|_| fs::copy(&archive, &linked).map(drop))?;
+    Ok(())
+}
+
+/// `target/rocksdb/HASH`, where the hash stands for compiler, flags and the sources' version.
+fn shared_folder(build: &cc::Build) -> Result<PathBuf> {
+    let tool = build.try_get_compiler()?;
+    let version = tool.to_command().arg("--version").output()?.stdout;
+    let mut hasher = DefaultHasher::new();
+    (tool.path(), tool.args(), version).hash(&mut hasher);
+    // It is target/PROFILE/build/PACKAGE/out.
+    let out = PathBuf::from(env::var("OUT_DIR")?);
+    let target = out.ancestors().nth(4).unwrap_or(&out);
+    Ok(target.join(format!("rocksdb/{:016x}", hasher.finish())))
+}
+
+/// Files that each include some of the sources, as RocksDB's own `make unity.a` includes all.
+fn write_parts(sources: &Path, folder: &Path) -> Result<Vec<PathBuf>> {
+    let list = fs::read_to_string(sources.join("rocksdb_lib_sources.txt"))?;
+    // The crate has this generated file in its root.
+    let names = list
+        .split_whitespace()
+        .filter(|name| *name != "util/build_version.cc");
+    let names: Vec<_> = names.chain(["build_version.cc"]).collect();
+    let mut parts = Vec::new();
+    for (number, names) in names.chunks(names.len().div_ceil(PARTS)).enumerate() {
+        let mut text = String::new();
+        for name in names {
+            writeln!(text, "#include \"{name}\"")?;
+        }
+        let part = folder.join(format!("part-{number}.cc"));
+        fs::write(&part, text)?;
+        parts.push(part);
+    }
+    Ok(parts)
+}
