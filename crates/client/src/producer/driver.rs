@@ -17,6 +17,7 @@ use super::handle::Shared;
 use super::links::{LinkEvent, Links, News};
 use super::partition::Partition;
 use super::queue::closed;
+use super::stall::StallWarnings;
 use crate::backoff;
 use crate::client::Client;
 use crate::error::{Error, Result};
@@ -44,6 +45,7 @@ pub(crate) struct Context {
     pub(crate) client: Client,
     pub(crate) settings: Settings,
     pub(crate) links: Links,
+    pub(crate) stalls: StallWarnings,
     started: Instant,
     /// The producer id and epoch that new lines begin with.
     identity: Option<Identity>,
@@ -101,6 +103,7 @@ impl Driver {
             client,
             settings,
             links,
+            stalls: StallWarnings::default(),
             started: Instant::now(),
             identity: None,
             identities: FuturesUnordered::new(),

@@ -18,6 +18,7 @@ mod links;
 mod partition;
 mod queue;
 mod send_error;
+mod stall;
 mod sticky;
 #[cfg(test)]
 mod tests;

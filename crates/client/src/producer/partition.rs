@@ -14,6 +14,7 @@ use super::division::{Division, Share};
 use super::driver::Context;
 use super::links::{Outcome, Outgoing, Route};
 use super::queue::{NextBatch, PartitionQueue, SendRule};
+use super::stall::WARN_AFTER;
 use super::topics::Topic;
 use crate::error::{Error, ErrorKind, Result};
 use crate::wire::Refused;
@@ -40,6 +41,8 @@ pub(crate) struct Partition {
     leader: Option<(BrokerId, LeaderEpoch)>,
     /// The timer that is set for it.
     wake: Option<Duration>,
+    /// Since when it has records and none was acknowledged.
+    waits_since: Option<Duration>,
 }
 
 #[derive(Debug)]
@@ -109,6 +112,7 @@ impl Partition {
             next_batch: 0,
             leader: None,
             wake: None,
+            waits_since: None,
         }
     }
 
@@ -139,6 +143,7 @@ impl Partition {
             patient_until.filter(|until| *until > now),
             oldest.map(|at| at + context.settings.delivery_timeout),
             self.line.next_wake(now),
+            self.warn_of_stall(oldest.is_some(), context, now),
         ];
         context.set_timer(self.queue.id, &mut self.wake, wake.into_iter().flatten().min());
         if !is_held_up {
@@ -149,6 +154,22 @@ impl Partition {
         news.then(|| (other, Arc::clone(&self.topic)))
     }
 
+    /// Says why records wait, if they have for long. Returns when to look again.
+    fn warn_of_stall(&mut self, has_queued: bool, context: &mut Context, now: Duration) -> Option<Duration> {
+        let has_work = has_queued || !self.line.is_empty();
+        self.waits_since = has_work.then(|| self.waits_since.unwrap_or(now));
+        let due = self.waits_since? + context.settings.linger + WARN_AFTER;
+        Some(context.stalls.check(due, now, || {
+            let why = self.line.last_error();
+            let why = why.map_or_else(|| "no broker has answered yet".to_owned(), Error::to_string);
+            tracing::warn!(
+                "records for {} are waiting, each for up to {} s: {why}",
+                self.queue.partition,
+                context.settings.delivery_timeout.as_secs()
+            );
+        }))
+    }
+
     /// Notes that the partition's timer rang.
     pub(crate) fn timer_rang(&mut self) {
         self.wake = None;
@@ -157,7 +178,10 @@ impl Partition {
     /// Tells the line how an attempt ended.
     pub(crate) fn attempted(&mut self, batch: BatchId, outcome: Outcome, context: &mut Context) {
         let answer = match outcome {
-            Outcome::Answered(Ok(base_offset)) => Answer::Stored { base_offset },
+            Outcome::Answered(Ok(base_offset)) => {
+                self.waits_since = None;
+                Answer::Stored { base_offset }
+            }
             Outcome::Answered(Err(refusal)) => {
                 let id = Some(self.topic.id);
                 let at_once = context.client.inner.learn(&self.queue.partition, id, &refusal);

@@ -1,0 +1,42 @@
+//! Warns when records wait and none of their partition is acknowledged.
+
+use std::time::Duration;
+
+/// How long records wait beyond their linger before the first warning.
+pub(super) const WARN_AFTER: Duration = Duration::from_secs(1);
+/// The time between two warnings of a producer, however many partitions stall.
+const WARN_EVERY: Duration = Duration::from_secs(10);
+
+/// When a producer may warn next.
+#[derive(Debug, Default)]
+pub(crate) struct StallWarnings {
+    next: Duration,
+}
+
+impl StallWarnings {
+    /// Calls `warn` if a partition that counts as stalled from `due` on is to be reported now.
+    /// Returns when to ask again.
+    pub(super) fn check(&mut self, due: Duration, now: Duration, warn: impl FnOnce()) -> Duration {
+        if due.max(self.next) <= now {
+            warn();
+            self.next = now + WARN_EVERY;
+        }
+        due.max(self.next)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn stalled_partitions_share_one_warning_in_ten_seconds() {
+        let mut warnings = StallWarnings::default();
+        let mut warned = Vec::new();
+        let again = [(1, 0), (1, 1), (1, 1), (5, 5), (1, 11)].map(|(due, now)| {
+            let (due, now) = (Duration::from_secs(due), Duration::from_secs(now));
+            warnings.check(due, now, || warned.push(now.as_secs())).as_secs()
+        });
+        assert_eq!((warned, again), (vec![1, 11], [1, 11, 11, 11, 21]));
+    }
+}
