@@ -6,10 +6,10 @@
 
 use std::time::Duration;
 
-use tidelog_types::ErrorCode;
+use tidelog_types::{ErrorCode, TopicId};
 use tokio::time::Instant;
 
-use super::types::TopicDescription;
+use super::types::{DeletedListing, DeletedTopic, TopicDescription, TopicKey, TopicListings};
 use super::{Admin, LAGGING, Tries};
 use crate::connection::Channel;
 use crate::error::{Error, ErrorKind, Result};
@@ -72,5 +72,80 @@ impl Admin {
                 ),
             )),
         })
+    }
+}
+
+impl TopicKey {
+    pub(super) fn names(&self, name: &str, id: TopicId) -> bool {
+        match self {
+            Self::Name(own) => own == name,
+            Self::Id(own) => *own == id,
+        }
+    }
+}
+
+/// The answer to a deletion, if these lists show that it was made.
+pub(super) fn deleted(
+    topic: &TopicKey,
+    at_once: bool,
+    living: &TopicListings,
+    restorable: &[DeletedListing],
+) -> Option<DeletedTopic> {
+    let is_stale = living.answered_by.as_ref().is_some_and(|broker| broker.stale);
+    let lives = living.topics.iter().any(|it| topic.names(&it.name, it.topic_id));
+    let kept = restorable.iter().filter(|it| topic.names(&it.name, it.topic_id));
+    let kept = kept.max_by_key(|it| it.deleted_ms);
+    if is_stale || lives || (at_once && kept.is_some()) {
+        return None;
+    }
+    Some(DeletedTopic {
+        topic_id: kept.map(|it| it.topic_id),
+        restorable_until_ms: kept.map(|it| it.restorable_until_ms),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::admin::types::{BrokerStanding, TopicListing};
+
+    #[test]
+    fn a_deletion_without_an_answer_counts_once_the_topic_is_seen_to_be_gone() {
+        let id = |number| TopicId::from_slice(&[number; 16]).unwrap();
+        let kept = [1, 3, 2].map(|number| DeletedListing {
+            name: "orders".to_owned(),
+            topic_id: id(number),
+            partitions: 1,
+            deleted_ms: number.into(),
+            restorable_until_ms: 100,
+        });
+        let orders = TopicKey::Name("orders".to_owned());
+        let mut living = TopicListings {
+            topics: Vec::new(),
+            answered_by: None,
+        };
+        let newest = deleted(&orders, false, &living, &kept).unwrap();
+        assert_eq!(newest.topic_id, Some(id(3)));
+        assert!(deleted(&orders, true, &living, &kept).is_none());
+        let for_good = deleted(&orders, true, &living, &[]).unwrap();
+        assert_eq!(for_good.restorable_until_ms, None);
+
+        let mut cut_off = living.clone();
+        cut_off.answered_by = Some(BrokerStanding {
+            broker_id: 1,
+            since_contact: None,
+            stale: true,
+            unready_reasons: Vec::new(),
+        });
+        assert!(deleted(&orders, false, &cut_off, &kept).is_none());
+        living.topics.push(TopicListing {
+            name: "orders".to_owned(),
+            topic_id: id(4),
+            partitions: 1,
+            replication_factor: 1,
+            internal: false,
+        });
+        assert!(deleted(&orders, false, &living, &kept).is_none());
+        assert!(deleted(&TopicKey::Id(id(1)), false, &living, &kept).is_some());
     }
 }

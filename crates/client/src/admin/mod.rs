@@ -128,22 +128,9 @@ impl Admin {
     async fn delete(&self, topic: TopicKey, at_once: bool) -> Result<DeletedTopic> {
         let call = |channel, left| wire::delete_topic(channel, topic.clone(), at_once, left);
         let found = async || {
-            let listed = self.list_deleted_topics().await.ok()?.into_iter();
-            let mut listed = listed.filter(|deleted| match &topic {
-                TopicKey::Name(name) => deleted.name == *name,
-                TopicKey::Id(id) => deleted.topic_id == *id,
-            });
-            // Another topic may have had the name, and have it still.
-            let is_there = match &topic {
-                TopicKey::Name(name) => self.describe_topic(name).await.is_ok(),
-                TopicKey::Id(_) => false,
-            };
-            let deleted = listed.next().filter(|_| !at_once && !is_there)?;
-            let deleted = DeletedTopic {
-                topic_id: Some(deleted.topic_id),
-                restorable_until_ms: Some(deleted.restorable_until_ms),
-            };
-            Some(Ok((deleted, 0)))
+            let living = self.list_topics(true).await.ok()?;
+            let restorable = self.list_deleted_topics().await.ok()?;
+            change::deleted(&topic, at_once, &living, &restorable).map(|deleted| Ok((deleted, 0)))
         };
         let (deleted, index) = self.change(call, found).await?;
         match &topic {
@@ -171,21 +158,20 @@ impl Admin {
         let name = name.unwrap_or_default();
         let call = |channel, left| wire::restore_topic(channel, topic.clone(), name.to_owned(), left);
         let found = async || {
-            let name = match &topic {
-                _ if !name.is_empty() => name,
-                TopicKey::Name(name) => name,
-                TopicKey::Id(_) => return None,
-            };
             // As long as there is one to restore, the topic of that name is another one.
             let listed = self.list_deleted_topics().await.ok()?;
-            let is_left = |deleted: &DeletedListing| match &topic {
-                TopicKey::Name(name) => deleted.name == *name,
-                TopicKey::Id(id) => deleted.topic_id == *id,
-            };
-            if listed.iter().any(is_left) {
+            if listed.iter().any(|left| topic.names(&left.name, left.topic_id)) {
                 return None;
             }
-            let made = self.made(name, |_| true).await?;
+            let name = match &topic {
+                TopicKey::Name(_) if !name.is_empty() => name.to_owned(),
+                TopicKey::Name(name) => name.clone(),
+                TopicKey::Id(id) => {
+                    let mut living = self.list_topics(false).await.ok()?.topics.into_iter();
+                    living.find(|living| living.topic_id == *id)?.name
+                }
+            };
+            let made = self.made(&name, |_| true).await?;
             Some(made.map(|topic| (topic.name, topic.topic_id, 0)))
         };
         let (name, id, index) = self.change(call, found).await?;
@@ -308,9 +294,9 @@ impl Admin {
     }
 
     /// Deletes the records of partitions below these offsets, at most up to the high watermark:
-    /// `OFFSET_OUT_OF_RANGE` otherwise. Gives where each log begins from now on; a batch goes as a
-    /// whole, so that may be a little lower than asked for. Once it is answered, no replica brings
-    /// the records back.
+    /// `OFFSET_OUT_OF_RANGE` otherwise. Gives where each log begins from now on: below feature
+    /// level 3 that may be lower than asked for, because only whole batches go. Once it is
+    /// answered, no replica brings the records back.
     ///
     /// Groups that had not read them go on behind them. After an error some of the partitions may
     /// have been dealt with; asking again does no harm.

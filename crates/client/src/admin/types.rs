@@ -184,7 +184,8 @@ pub struct CreatedTopic {
 /// A topic that was deleted.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DeletedTopic {
-    /// The id of the topic, by which it can be restored; `None` if the broker is too old to tell.
+    /// The id of the topic, by which it can be restored; `None` if the broker is too old to tell,
+    /// or if it is gone for good and the answer got lost.
     pub topic_id: Option<TopicId>,
     /// Until when it can be restored, milliseconds since 1970; `None` if it is gone for good.
     pub restorable_until_ms: Option<i64>,
