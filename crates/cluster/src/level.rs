@@ -77,6 +77,12 @@ pub fn check_record_deletion(image: &ClusterImage) -> Result<(), Refusal> {
     of_level(image, SECOND, "deleting the oldest records of a topic")
 }
 
+/// Whether records are deleted up to the exact offset, and not by whole batches. An older program
+/// cannot copy a log that starts inside a batch.
+pub fn deletes_inside_batches(image: &ClusterImage) -> bool {
+    image.feature_level >= THIRD
+}
+
 /// Refuses members of Kafka's classic protocol while an older program may coordinate their group:
 /// that one does not know what they are.
 pub fn check_classic_groups(image: &ClusterImage) -> Result<(), Refusal> {

@@ -473,7 +473,7 @@ impl<B: Stored> Log<B> {
     fn append(&mut self, partition: impl Display, batches: &[B], append_ms: i64) -> Result<(), StoreError> {
         let mut end = self.end;
         for info in batches.iter().map(Stored::info) {
-            if info.base_offset != end {
+            if !info.continues(self.start, end) {
                 return Err(StoreError::Failed(format!(
                     "an append to {partition} begins at {}, its log ends at {end}",
                     info.base_offset

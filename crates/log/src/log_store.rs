@@ -47,9 +47,9 @@ pub trait LogStore: Send + Sync + 'static {
     /// Enqueues batches at the end of the log: all of them, with their epoch and producer changes,
     /// in one atomic write.
     ///
-    /// The first batch must begin at the log end, each other one where the one before it ended:
-    /// else the store is poisoned before anything of it is written. To a partition that was deleted
-    /// it does nothing, as do the other calls that only enqueue.
+    /// Each batch must [continue](tidelog_types::BatchInfo::continues) the log: else the store is
+    /// poisoned before anything of it is written. To a partition that was deleted it does nothing,
+    /// as do the other calls that only enqueue.
     fn append(&self, append: Append);
 
     /// Enqueues the removal of everything from an offset on. It is synced before it is reported, as
@@ -70,7 +70,7 @@ pub trait LogStore: Send + Sync + 'static {
     /// epochs and its producers stay as they are, so nothing is reported; who reads meanwhile gets
     /// the old batches or the new ones.
     ///
-    /// What is replaced begins at the log start or behind it, and ends at the log end or before it:
+    /// Each batch that is replaced ends behind the log start, and at the log end or before it:
     /// else the store is poisoned before anything of it is written. And it is what is stored there:
     /// who has read it makes sure that nothing was truncated, trimmed or begun anew since. The
     /// space is freed later.

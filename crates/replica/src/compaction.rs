@@ -95,13 +95,17 @@ pub struct Settled {
 impl Settled {
     /// Whether a batch still stands in the log now that stood there `before`.
     pub fn still_has(&self, before: &Self, batch: &BatchInfo) -> bool {
-        self.cuts == before.cuts && batch.base_offset >= self.log_start
+        self.cuts == before.cuts && !self.has_trimmed(before, batch)
     }
 
-    /// Whether the log starts by now in the midst of what was to become one batch: the rest of that
-    /// still has its records, and the pass was in vain.
-    pub fn starts_within(&self, batch: &BatchInfo) -> bool {
-        batch.base_offset < self.log_start && self.log_start < batch.end_offset()
+    /// Whether the log start has moved into what was to become one batch: the rest of that still
+    /// has its records, and the pass was in vain.
+    pub fn starts_within(&self, before: &Self, batch: &BatchInfo) -> bool {
+        self.has_trimmed(before, batch) && self.log_start < batch.end_offset()
+    }
+
+    fn has_trimmed(&self, before: &Self, batch: &BatchInfo) -> bool {
+        self.log_start > batch.base_offset.max(before.log_start)
     }
 }
 
@@ -650,9 +654,11 @@ mod tests {
         assert!(
             [50, 55]
                 .iter()
-                .all(|start| !settled(*start, 120, 1).starts_within(&batch))
+                .all(|start| !settled(*start, 120, 1).starts_within(&before, &batch))
         );
-        assert!(settled(51, 120, 1).starts_within(&batch));
+        assert!(settled(51, 120, 1).starts_within(&before, &batch));
+        let inside = settled(52, 120, 1);
+        assert!(inside.still_has(&inside, &batch) && !inside.starts_within(&inside, &batch));
         assert!(
             !settled(10, 120, 2).still_has(&before, &batch),
             "it may be another one"

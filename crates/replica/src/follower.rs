@@ -193,7 +193,7 @@ impl Follower {
         let mut end = log.log_end;
         let mut latest = log.epochs.latest();
         for batch in batches {
-            if batch.base_offset != end || batch.last_offset < batch.base_offset {
+            if !batch.continues(log.log_start, end) {
                 return Err(InvalidFetch::Gap {
                     base_offset: batch.base_offset,
                     log_end: end,

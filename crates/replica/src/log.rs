@@ -134,13 +134,21 @@ impl ReplicaLog {
 
     /// Takes note of a batch that is enqueued at the end.
     pub(crate) fn push(&mut self, batch: &BatchInfo, now: Duration) -> Option<EpochEntry> {
-        assert_eq!(
-            batch.base_offset, self.log_end,
-            "a batch begins where the log ends"
+        assert!(
+            batch.continues(self.log_start, self.log_end),
+            "a batch continues its log"
         );
         self.producers.replay(batch, now);
+        if batch.base_offset < self.log_start {
+            // Records of it were deleted, so it is committed.
+            self.producers.committed(batch.end_offset());
+        }
+        let readable = BatchInfo {
+            base_offset: self.log_end,
+            ..*batch
+        };
         self.log_end = batch.end_offset();
-        self.epochs.replay(batch)
+        self.epochs.replay(&readable)
     }
 
     /// Moves the written end; an older report changes nothing.

@@ -478,10 +478,7 @@ impl Replica {
     /// Moves the log start of a leader's log, at most to the high watermark (trim, retention).
     /// Followers hear of it when they fetch. Where an epoch is named, only as its leader.
     ///
-    /// The new log start is where a batch begins, or the high watermark: the driver takes any other
-    /// wish down to the first offset of the batch that holds it. A store appends whole batches
-    /// where its log ends, so a follower that began anew inside of a batch could take none
-    /// ([`InvalidFetch::Gap`]), however often it fetched.
+    /// The new log start may lie inside a batch, which then stays whole in every replica's store.
     pub fn trim(
         &mut self,
         leader_epoch: Option<LeaderEpoch>,

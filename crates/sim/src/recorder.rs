@@ -85,6 +85,8 @@ pub struct Seen {
     pub merged_batches: u64,
     /// Followers' logs that ended within one of them.
     pub cut_batches: u64,
+    /// Batches with records that were sent to a follower whose log starts inside of them.
+    pub trimmed_batches: u64,
     /// Changes of min.insync.replicas.
     pub alterations: u64,
     /// Topics that were restored after their deletion.
@@ -158,6 +160,7 @@ impl Seen {
             ("batches compacted", &mut self.compacted_batches),
             ("emptied batches made one", &mut self.merged_batches),
             ("and sent in part", &mut self.cut_batches),
+            ("partly deleted batches copied", &mut self.trimmed_batches),
             ("changes of min.insync.replicas", &mut self.alterations),
             ("topics restored", &mut self.restored_topics),
             ("partitions added", &mut self.added_partitions),

@@ -50,6 +50,7 @@ fn invariants_hold_and_the_runs_get_somewhere() {
         compacted_batches: 50_000,
         merged_batches: 1000,
         cut_batches: 1,
+        trimmed_batches: 1,
         alterations: 50,
         restored_topics: 50,
         added_partitions: 50,

@@ -26,6 +26,13 @@ impl BatchInfo {
         self.last_offset.next()
     }
 
+    /// Whether it can be appended to a log: it begins at the log end, or the log is empty and
+    /// starts inside of it. A follower's log does so when records were deleted up to there.
+    pub fn continues(&self, log_start: Offset, log_end: Offset) -> bool {
+        let holds_the_end = self.base_offset <= log_end && log_end <= self.last_offset;
+        holds_the_end && (self.base_offset == log_end || log_start == log_end)
+    }
+
     /// How many offsets it covers: at least 1.
     pub const fn offset_count(&self) -> u64 {
         self.last_offset.0 - self.base_offset.0 + 1

@@ -165,7 +165,7 @@ impl ReplicaManager {
                 }
                 Err(error) => {
                     log.is_damaged |= error.is_damage();
-                    let partition = partition.id();
+                    let partition = partition.name();
                     tracing::warn!(%partition, %error, "compaction is tried again in ten minutes");
                     Some(RETRY)
                 }
@@ -321,7 +321,9 @@ impl Partition {
     fn replace(&self, settled: &Settled, mut batches: Vec<Replacement>) -> bool {
         let state = self.state.lock();
         let now = state.replica().settled();
-        let is_in_vain = batches.iter().any(|new| now.starts_within(&new.batch.info));
+        let is_in_vain = batches
+            .iter()
+            .any(|new| now.starts_within(settled, &new.batch.info));
         batches.retain(|new| now.still_has(settled, &new.batch.info));
         if !batches.is_empty() {
             let context = &self.context;

@@ -20,8 +20,8 @@ pub struct DeletedRecords {
 }
 
 impl Partition {
-    /// Deletes the records below an offset, or all that are committed. A batch goes as a whole: of
-    /// the one that holds the offset, all records stay.
+    /// Deletes the records below an offset, or all that are committed. Unless it `is_exact`, all
+    /// records of the batch that holds the offset stay.
     ///
     /// Answers once every in-sync replica has that on stable storage. REQUEST_TIMED_OUT if they do
     /// not in time: the records are unreadable at this leader then, and may come back with another
@@ -30,11 +30,16 @@ impl Partition {
         self: &Arc<Self>,
         leader_epoch: Option<LeaderEpoch>,
         before: Option<Offset>,
+        is_exact: bool,
         timeout: Duration,
     ) -> Result<DeletedRecords, Refusal> {
         let deadline = Instant::now() + timeout;
         let (before, leader_epoch) = self.deletable(leader_epoch, before)?;
-        let log_start = self.batch_start(before).await?;
+        let log_start = if is_exact {
+            before
+        } else {
+            self.batch_start(before).await?
+        };
         if let Some(done) = self.delete_below(leader_epoch, log_start)? {
             match timeout_at(deadline, done).await {
                 Ok(Ok(outcome)) => outcome?,

@@ -109,7 +109,7 @@ impl Partition {
                 high_watermark,
             } => {
                 tracing::error!(
-                    partition = %self.id(), %new_end, %high_watermark,
+                    partition = %self.name(), %new_end, %high_watermark,
                     "committed records were cut off"
                 );
             }
@@ -177,7 +177,7 @@ impl Partition {
                 // The follower stays where it is: its log cannot be read, and every read of it says
                 // so.
                 Err(error) => {
-                    tracing::error!(partition = %partition.id(), %error, "cannot rebuild producers");
+                    tracing::error!(partition = %partition.name(), %error, "cannot rebuild producers");
                 }
             }
         };

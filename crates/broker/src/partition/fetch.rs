@@ -284,7 +284,7 @@ impl Partition {
     }
 
     pub(crate) fn unreadable(&self, error: &StoreError) -> Refusal {
-        tracing::error!(partition = %self.id(), %error, "read failed");
+        tracing::error!(partition = %self.name(), %error, "read failed");
         let code = match error {
             StoreError::Corrupt { .. } => ErrorCode::CorruptMessage,
             StoreError::Failed(_) | StoreError::UnknownPartition(_) | StoreError::AlreadyExists { .. } => {

@@ -129,6 +129,9 @@ impl ReplicaManager {
 fn show(partition: &Arc<Partition>, image: &ClusterImage, plan: &Plan) {
     if let Some(registration) = image.kept_partition(partition.id()) {
         let topic = image.topic(partition.id().topic_id);
+        if let Some(topic) = topic {
+            partition.topic.get_or_init(|| topic.name.clone());
+        }
         match topic {
             None => partition.suspend(),
             Some(topic) if topic.name.is_internal() => {

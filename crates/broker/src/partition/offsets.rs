@@ -122,8 +122,9 @@ impl Partition {
         let Some(from) = lookup.map_err(|error| self.unreadable(&error))? else {
             return Ok(None);
         };
+        let log_start = self.log_start()?;
         let look = move |_, batch| {
-            let found = first_in(batch, timestamp_ms)?;
+            let found = first_in(batch, log_start, timestamp_ms)?;
             Ok(if found.is_some() {
                 Break(found)
             } else {
@@ -148,7 +149,8 @@ impl Partition {
             let Some((from, _)) = batch.filter(may_be_newer) else {
                 return Ok(newest);
             };
-            let look = |newest, batch| newest_in(batch, newest).map(Continue);
+            let log_start = self.log_start()?;
+            let look = move |newest, batch| newest_in(batch, log_start, newest).map(Continue);
             let found = self.look_through(from, until, None, look).await?;
             newest = match (found, newest) {
                 (Some(found), Some(later)) if found.1 < later.1 => Some(later),
@@ -214,9 +216,9 @@ fn newest_batch(
     Ok(newest)
 }
 
-fn first_in(batch: Bytes, timestamp_ms: i64) -> Result<Option<(Offset, i64)>, Refusal> {
+fn first_in(batch: Bytes, log_start: Offset, timestamp_ms: i64) -> Result<Option<(Offset, i64)>, Refusal> {
     let mut found = None;
-    each_since(batch, timestamp_ms, |offset, at| {
+    each_since(batch, log_start, timestamp_ms, |offset, at| {
         found = Some((offset, at));
         Break(())
     })?;
@@ -224,10 +226,14 @@ fn first_in(batch: Bytes, timestamp_ms: i64) -> Result<Option<(Offset, i64)>, Re
 }
 
 /// The first of the newest records of a batch, or the one that was found before.
-fn newest_in(batch: Bytes, before: Option<(Offset, i64)>) -> Result<Option<(Offset, i64)>, Refusal> {
+fn newest_in(
+    batch: Bytes,
+    log_start: Offset,
+    before: Option<(Offset, i64)>,
+) -> Result<Option<(Offset, i64)>, Refusal> {
     let mut newest = before;
     let newer_ms = before.map_or(0, |before| before.1.saturating_add(1));
-    each_since(batch, newer_ms, |offset, at| {
+    each_since(batch, log_start, newer_ms, |offset, at| {
         if newest.is_none_or(|newest| newest.1 < at) {
             newest = Some((offset, at));
         }
@@ -236,9 +242,10 @@ fn newest_in(batch: Bytes, before: Option<(Offset, i64)>) -> Result<Option<(Offs
     Ok(newest)
 }
 
-/// Gives offset and time of each record that is as new, until `look` has seen enough.
+/// Gives offset and time of each undeleted record that is as new, until `look` has seen enough.
 fn each_since(
     batch: Bytes,
+    log_start: Offset,
     timestamp_ms: i64,
     mut look: impl FnMut(Offset, i64) -> ControlFlow<()>,
 ) -> Result<(), Refusal> {
@@ -252,7 +259,8 @@ fn each_since(
         .map_err(|error| damaged(error.to_string()))?;
     for record in &records {
         let record = record.map_err(|error| damaged(error.to_string()))?;
-        if record.timestamp_ms >= timestamp_ms && look(record.offset, record.timestamp_ms).is_break() {
+        let is_wanted = record.offset >= log_start && record.timestamp_ms >= timestamp_ms;
+        if is_wanted && look(record.offset, record.timestamp_ms).is_break() {
             break;
         }
     }

@@ -1,12 +1,12 @@
 //! One replica of a partition, as the broker holds it.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use parking_lot::Mutex;
 use tidelog_replica::link::LinkWork;
 use tidelog_replica::{Assignment, Effect, PartitionStatus, Replica};
-use tidelog_types::{BrokerId, ErrorCode, LocalPartition, Offset, Refusal, TopicIdPartition};
+use tidelog_types::{BrokerId, ErrorCode, LocalPartition, Offset, Refusal, TopicIdPartition, TopicName};
 
 use super::context::Context;
 use super::state::{State, indeterminate};
@@ -14,6 +14,8 @@ use super::state::{State, indeterminate};
 /// One partition replica of this broker.
 pub struct Partition {
     id: TopicIdPartition,
+    /// Set once the metadata has shown its topic.
+    pub(super) topic: OnceLock<TopicName>,
     /// The store's name for its log.
     pub(super) local: LocalPartition,
     pub(super) context: Arc<Context>,
@@ -29,6 +31,7 @@ impl Partition {
     ) -> Arc<Self> {
         Arc::new(Self {
             id,
+            topic: OnceLock::new(),
             local,
             context,
             state: Mutex::new(State::new(id, replica)),
@@ -38,6 +41,14 @@ impl Partition {
     /// The topic's id and the partition's index.
     pub fn id(&self) -> TopicIdPartition {
         self.id
+    }
+
+    /// Its name in log lines: `orders-3`, or with the topic's id while the name is unknown.
+    pub fn name(&self) -> String {
+        match self.topic.get() {
+            Some(topic) => format!("{topic}-{}", self.id.partition),
+            None => self.id.to_string(),
+        }
     }
 
     /// What an operator sees of it.

@@ -494,7 +494,7 @@ async fn who_deletes_records_is_told_once_they_cannot_come_back() {
         let _appended = rig.manager.append(id, produce).unwrap();
     }
     settle();
-    let delete = |before| partition.delete_records(None, Some(Offset(before)), PATIENCE);
+    let delete = |before| partition.delete_records(None, Some(Offset(before)), false, PATIENCE);
     assert_eq!(delete(4).await.unwrap_err().code, ErrorCode::OffsetOutOfRange);
     let mut deleting = std::pin::pin!(delete(2));
     assert!(futures::poll!(&mut deleting).is_pending(), "nothing is synced");
@@ -507,7 +507,7 @@ async fn who_deletes_records_is_told_once_they_cannot_come_back() {
         "it is gone already"
     );
 
-    let mut late = std::pin::pin!(partition.delete_records(None, None, PATIENCE));
+    let mut late = std::pin::pin!(partition.delete_records(None, None, false, PATIENCE));
     assert!(futures::poll!(&mut late).is_pending());
     rig.delete(id);
     assert_eq!(late.await.unwrap_err().code, ErrorCode::UnknownTopicOrPartition);

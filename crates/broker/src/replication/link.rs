@@ -250,7 +250,7 @@ impl Link {
             AnswerError::Batch(_) => Taken::Refused,
         };
         if taken == Taken::Refused {
-            tracing::warn!(partition = %partition.id(), leader = %self.leader, %error, "answer not taken");
+            tracing::warn!(partition = %partition.name(), leader = %self.leader, %error, "answer not taken");
         }
         taken
     }

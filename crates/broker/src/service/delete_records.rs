@@ -46,9 +46,10 @@ impl LogService {
                 );
                 return Err(Refusal::new(ErrorCode::PolicyViolation, text));
             }
+            let is_exact = level::deletes_inside_batches(&self.image());
             let partition = self.shared.replicas.target(target.id)?;
             partition
-                .delete_records(wanted.leader_epoch, wanted.before, timeout)
+                .delete_records(wanted.leader_epoch, wanted.before, is_exact, timeout)
                 .await
         });
         join_all(deleted).await

@@ -287,6 +287,10 @@ impl RefLog {
             other => other.map_or(LeaderEpoch(1), LeaderEpoch::next),
         };
         let mut base = self.end;
+        if self.start == self.end && producer.is_some() {
+            // Some empty logs start inside their first batch.
+            base = Offset(base.0.saturating_sub(u64::from(batches[0].0 / 2)));
+        }
         let mut made = Vec::new();
         for &(count, payload_bytes, lead_ms) in batches {
             let timestamp_ms = base.0 as i64 + lead_ms;
@@ -360,7 +364,7 @@ impl RefLog {
     }
 
     /// One batch with that payload in the place of at most `count`, from the picked one on; `None`
-    /// if no batch begins at the log start or behind it.
+    /// if the log is empty.
     pub fn make_replace(
         &self,
         partition: LocalPartition,
@@ -368,8 +372,7 @@ impl RefLog {
         count: usize,
         payload_bytes: usize,
     ) -> Option<Replace> {
-        let infos = self.batches.iter().map(|batch| batch.info);
-        let infos: Vec<_> = infos.filter(|info| info.base_offset >= self.start).collect();
+        let infos: Vec<_> = self.batches.iter().map(|batch| batch.info).collect();
         let first = *infos.get(pick.checked_rem(infos.len())?)?;
         let same_epoch = infos
             .into_iter()

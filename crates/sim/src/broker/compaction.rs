@@ -142,7 +142,9 @@ impl Process {
         };
         let now = partition.replica.settled();
         let mut batches = std::mem::take(&mut pass.batches);
-        let is_in_vain = batches.iter().any(|batch| now.starts_within(&batch.info));
+        let is_in_vain = batches
+            .iter()
+            .any(|batch| now.starts_within(&pass.settled, &batch.info));
         batches.retain(|batch| now.still_has(&pass.settled, &batch.info));
         for batch in &batches {
             context.history.seen.compacted_batches += 1;

@@ -215,6 +215,10 @@ impl Process {
             context.history.seen.cut_batches += 1;
             *first = first.emptied(rest);
         }
+        let is_trimmed = batches
+            .first()
+            .is_some_and(|first| first.info.base_offset < range.from);
+        context.history.seen.trimmed_batches += u64::from(is_trimmed);
         batches
     }
 

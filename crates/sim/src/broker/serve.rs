@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use tidelog_cluster::level;
 use tidelog_history::What;
 use tidelog_types::{ErrorCode, LeaderEpoch, Offset, Refusal, TopicIdPartition};
 
@@ -207,11 +208,10 @@ impl Process {
         };
         let log = partition.replica.log();
         let wanted = Offset(log.high_watermark().0.saturating_sub(back)).max(log.log_start());
-        // Any offset may be wished for. The log begins with the batch that holds it, as
-        // `Replica::trim` asks.
         let holding = self.disk.read(id, wanted, Offset::MAX, 1);
         let log_start = holding
             .first()
+            .filter(|_| !level::deletes_inside_batches(&self.applied.image))
             .map_or(wanted, |batch| batch.info.base_offset.max(log.log_start()));
         let (is_committed, effects) = partition.replica.delete_records(None, log_start)?;
         let deletion = Deletion {

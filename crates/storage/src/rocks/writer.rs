@@ -43,6 +43,16 @@ impl LogTail {
         }
     }
 
+    /// Deletes all batches and their index entries. The next batch begins at `next`.
+    fn clear(&mut self, db: &Db, changes: &mut Changes, local: LocalPartition, next: Offset) {
+        for family in [Family::Records, Family::Times] {
+            let (from, until) = (keys::partition_start(local), keys::partition_end(local));
+            changes.delete_range(db, family, &from, &until);
+        }
+        self.times = TimeCursor::EMPTY;
+        self.reclaimed = next;
+    }
+
     /// What is to be deleted so that nothing is left below an offset: where the last deletion
     /// ended, and no less. RocksDB keeps each range that it deletes until a compaction, and ranges
     /// that overlap cost every read their number squared.
@@ -148,11 +158,15 @@ impl Writer {
             return Ok(());
         };
         for batch in &append.batches {
-            if batch.info.base_offset != log.end {
+            if !batch.info.continues(log.start, log.end) {
                 return Err(StoreError::Failed(format!(
                     "an append to {local} begins at {}, its log ends at {}",
                     batch.info.base_offset, log.end
                 )));
+            }
+            if batch.info.base_offset < log.start {
+                // Trimmed batches that are still stored may have the same offsets.
+                log.clear(db, &mut stage.changes, local, batch.info.base_offset);
             }
             log.end = batch.info.end_offset();
             stage.changes.put(
@@ -320,17 +334,11 @@ impl Writer {
         };
         tail.begin_anew(start);
         shared.cache.remove(local);
-        *log = LogTail {
-            reclaimed: start,
-            ..LogTail::new(start, start, TimeCursor::EMPTY)
-        };
-        tail.set_index(log.times.end());
         let db = &shared.engine.db;
         let mut changes = Changes::default();
-        for family in [Family::Records, Family::Times] {
-            let (from, until) = (keys::partition_start(local), keys::partition_end(local));
-            changes.delete_range(db, family, &from, &until);
-        }
+        (log.start, log.end) = (start, start);
+        log.clear(db, &mut changes, local, start);
+        tail.set_index(log.times.end());
         for kind in [StateKind::Epoch, StateKind::Producer] {
             let (from, until) = (keys::state_key(local, kind), keys::state_kind_end(local, kind));
             changes.delete_range(db, Family::State, &from, &until);
@@ -516,7 +524,10 @@ fn progress(partition: LocalPartition, log: &LogTail) -> Progress {
 /// Checks that batches take the place of others within their log, and says between which offsets.
 fn check_replacements(replace: &Replace, log: &LogTail) -> Result<Range<Offset>, StoreError> {
     let local = replace.partition;
-    let mut from = log.start;
+    // The first batch may hold the log start.
+    let first = replace.batches.first().and_then(|new| new.replaced.first());
+    let first = first.filter(|old| old.end_offset() > log.start);
+    let mut from = first.map_or(log.start, |old| old.base_offset.min(log.start));
     for new in &replace.batches {
         let info = new.batch.info;
         let fits = if info.base_offset < from || info.end_offset() > log.end {

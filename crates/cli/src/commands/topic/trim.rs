@@ -66,7 +66,7 @@ impl FromStr for To {
 #[derive(Debug, Serialize)]
 struct Shown<'a> {
     topic: &'a str,
-    /// False after a dry run.
+    /// Whether any record was deleted.
     trimmed: bool,
     partitions: Vec<Trimmed>,
 }
@@ -105,7 +105,7 @@ pub(super) async fn run(flags: &Flags) -> Result<()> {
     let records: u64 = planned.values().map(|trimmed| trimmed.records).sum();
     let mut shown = Shown {
         topic: &flags.name,
-        trimmed: !flags.dry_run,
+        trimmed: false,
         partitions: planned.values().copied().collect(),
     };
     if !flags.dry_run && records > 0 {
@@ -122,10 +122,21 @@ pub(super) async fn run(flags: &Flags) -> Result<()> {
             trimmed(partition, *known, log_start.unwrap_or(known.before))
         });
         shown.partitions = gone.collect();
+        shown.trimmed = shown.partitions.iter().any(|trimmed| trimmed.records > 0);
     }
-    output::show(flags.output.output, &shown, |_| columns(&shown))?;
+    output::show(flags.output.output, &shown, |_| columns(&shown, flags.dry_run))?;
     if flags.dry_run {
         crate::tell!("nothing was deleted: leave --dry-run out to do it");
+    } else if records == 0 {
+        crate::tell!("nothing was deleted: the topic has no records before that point");
+    } else if shown
+        .partitions
+        .iter()
+        .map(|trimmed| trimmed.records)
+        .sum::<u64>()
+        < records
+    {
+        crate::tell!("some records stay: until `tidelog cluster finalize`, only whole batches are deleted");
     }
     Ok(())
 }
@@ -217,11 +228,11 @@ fn trimmed(partition: &TopicPartition, known: Known, log_start: u64) -> Trimmed 
     }
 }
 
-fn columns(shown: &Shown<'_>) -> Columns {
-    let (deleted, begins) = if shown.trimmed {
-        ("DELETED", "BEGINS")
-    } else {
+fn columns(shown: &Shown<'_>, dry_run: bool) -> Columns {
+    let (deleted, begins) = if dry_run {
         ("WOULD-DELETE", "WOULD-BEGIN")
+    } else {
+        ("DELETED", "BEGINS")
     };
     let mut columns = Columns::new(&["PARTITION", deleted, "ABOUT", begins, "END"]);
     for trimmed in &shown.partitions {
