@@ -369,6 +369,16 @@ async fn a_disk_that_can_hold_no_more_files_is_a_full_one() -> Result<()> {
     let refused = hasty.build().await?.send(Record::to(KEPT).value("while")).await;
     let refused = refused.err().context("a record was taken")?.to_string();
     ensure!(refused.contains("DISK_FULL"), "not refused by name: {refused}");
+    let input = tempfile::NamedTempFile::new()?;
+    std::fs::write(&input, "while\n")?;
+    let input = input.path().to_string_lossy();
+    wait::until("produce to say why it waits", PATIENCE, async || {
+        let told = stderr(&program.run(&["produce", KEPT, &input, "--timeout", "3s"])?);
+        let is_warning = |line: &str| line.contains("are waiting") && line.contains("DISK_FULL");
+        ensure!(told.lines().any(is_warning), "{told}");
+        Ok(())
+    })
+    .await?;
 
     // Without one file to spare it starts all the same, and serves again once there is room.
     cluster.kill_all()?;

@@ -108,7 +108,60 @@ async fn a_topic_is_trimmed_on_the_command_line() -> Result<()> {
     let trimmed = program.json(&["topic", "trim", TOPIC, "--to", "3", "-o", "json"])?;
     ensure!(trimmed["trimmed"] == true && trimmed["partitions"][0]["log_start"] == 3);
     ensure!(log_start(&client, &partition).await? == 3);
+    let again = program.json(&["topic", "trim", TOPIC, "--to", "3", "-o", "json"])?;
+    ensure!(again["trimmed"] == false, "nothing was left to delete: {again}");
     program.ok(&["topic", "trim", TOPIC, "--to", "end", "--partition", "0"])?;
     ensure!(log_start(&client, &partition).await? == 5);
     Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_trim_inside_a_batch_is_exact_on_every_replica() -> Result<()> {
+    let (mut cluster, client, partition) = start().await?;
+    // Broker 3 will have to copy a log that starts inside its only batch.
+    cluster.broker(3).stop().await?;
+    let producer = client.producer().linger(PATIENCE).build().await?;
+    let mut deliveries = Vec::new();
+    for number in 0..1000 {
+        deliveries.push(
+            producer
+                .enqueue(Record::to(TOPIC).value(number.to_string()))
+                .await?,
+        );
+    }
+    producer.flush().await?;
+    futures::future::try_join_all(deliveries).await?;
+    let admin = client.admin();
+    let starts = admin.delete_records([(partition.clone(), 500)]).await?;
+    ensure!(starts[&partition] == 500, "{starts:?}");
+
+    for (started, stopped) in [(3, 1), (1, 2), (2, 3)] {
+        cluster.broker(started).start()?;
+        cluster.broker(started).wait_ready(READY).await?;
+        in_sync(&client, TOPIC, 3, PATIENCE).await?;
+        cluster.broker(stopped).stop().await?;
+        for from in [OffsetAt::Earliest, OffsetAt::Timestamp(0)] {
+            let found = admin.list_offsets([(partition.clone(), from)]).await?;
+            ensure!(found[&partition].offset == 500, "{from:?}: {found:?}");
+        }
+        let mut consumer = client.consumer().topic(TOPIC, OffsetAt::Earliest).build().await?;
+        let first = tokio::time::timeout(PATIENCE, consumer.recv()).await??;
+        ensure!(first.offset == 500 && first.value.as_deref() == Some(b"500"));
+    }
+    let dirs: Vec<_> = cluster.brokers().iter().map(Broker::data_dir).collect();
+    ensure!(replicas::compare(&dirs)? == 2, "each broker has the one batch");
+    let running = dirs[0].to_string_lossy();
+    let dump = [
+        "log",
+        "dump",
+        &running,
+        "--topic",
+        TOPIC,
+        "--records",
+        "-f",
+        "%t %o\\n",
+    ];
+    let dump = Program::of(&cluster).run(&dump)?;
+    ensure!(dump.stdout.starts_with(b"orders 500\n"), "{}", stderr(&dump));
+    replicas::verify(dirs[2])
 }

@@ -34,6 +34,18 @@ const ELSEWHERE: &[(&str, &str)] = &[
         "tests/compose, of which the image is made in the same way",
     ),
     ("cargo xtask install", ".ci/run"),
+    (
+        "cargo xtask package",
+        "tests/packages.rs, whose packages are made in the same way",
+    ),
+    (
+        "sudo apt-get install ./target/packages/tidelog_*.deb",
+        "tests/packages.rs",
+    ),
+    (
+        "sudo systemctl enable --now tidelog",
+        "tests/packages.rs, which runs the unit's command",
+    ),
     ("docker-compose up -d", "tests/compose"),
 ];
 
@@ -105,10 +117,12 @@ impl Stage {
                 examples = examples.display()
             ),
         )?;
-        program(
-            &bin.join("docker-compose"),
-            &format!("case \"docker-compose $*\" in\n{elsewhere}{unknown}"),
-        )?;
+        for name in ["docker-compose", "sudo"] {
+            program(
+                &bin.join(name),
+                &format!("case \"{name} $*\" in\n{elsewhere}{unknown}"),
+            )?;
+        }
         let stand_in = python::programs().join("grpcurl.py");
         program(
             &bin.join("grpcurl"),

@@ -1,0 +1,31 @@
+//! Tests of real brokers, one module a theme. They are one program because each program costs
+//! seconds to compile and link.
+
+mod bad_input;
+mod command_line;
+mod compaction;
+mod damage;
+mod delete_records;
+mod documented;
+mod examples;
+mod foreign_cluster;
+mod full_disk;
+mod group_bad_input;
+mod groups;
+mod hanging_disk;
+mod kafka_clients;
+mod log_amounts;
+mod logging;
+mod looking_after;
+mod lost_disk;
+mod one_way;
+mod packages;
+mod produce_consume;
+mod python;
+mod retention;
+mod shipped;
+mod signals;
+mod starting;
+mod survival;
+mod topic_made_anew;
+mod topics_change;

@@ -1,0 +1,62 @@
+//! The packages, each in a clean container without a network.
+//!
+//! Wherever a Docker engine answers, `cargo xtask test` makes them and names their folder in
+//! `TIDELOG_PACKAGES`, and an image without Tidelog in `TIDELOG_BASE_IMAGE`.
+
+use std::process::Command;
+
+use anyhow::{Context, Result, ensure};
+use tidelog_tests::program::stderr;
+
+/// Shell functions for the main job.
+const FUNCTIONS: &str = r#"
+healthy() { until tidelog cluster health; do kill -0 $!; sleep 0.2; done; }
+produce() { healthy; tidelog topic create orders; echo placed | tidelog produce orders; }
+consume() { healthy; test "$(tidelog consume orders --from beginning --until-end)" = placed; }
+"#;
+
+fn in_a_container(script: &str) -> Result<()> {
+    let Ok(packages) = std::env::var("TIDELOG_PACKAGES") else {
+        eprintln!("SKIPPED: no Docker engine answers here: the packages were NOT tested");
+        return Ok(());
+    };
+    let image = std::env::var("TIDELOG_BASE_IMAGE").context("TIDELOG_BASE_IMAGE")?;
+    let output = Command::new("docker")
+        .args(["run", "--rm", "--init", "--network=none", "--volume"])
+        .args([&format!("{packages}:/packages:ro"), &image])
+        .args(["timeout", "180", "bash", "-exc", &format!("{FUNCTIONS}{script}")])
+        .output()?;
+    ensure!(output.status.success(), "{}", stderr(&output));
+    Ok(())
+}
+
+#[test]
+fn the_deb_serves_and_keeps_records_when_purged() -> Result<()> {
+    // The container has no systemd: `start` runs the unit's command as the unit's user.
+    in_a_container(
+        r#"
+        unit() { sed -n "s/^$1=//p" /lib/systemd/system/tidelog.service; }
+        start() { setpriv --reuid $(unit User) --regid $(unit User) --init-groups $(unit ExecStart) "$@" & }
+        dpkg --install /packages/*.deb
+        start; produce; kill $!; wait $!
+        dpkg --purge tidelog
+        test ! -e /usr/bin/tidelog
+        dpkg --install /packages/*.deb
+        start; consume; kill $!; wait $!
+        start --node-id 2; wait $! || status=$?
+        test "$status" = "$(unit RestartPreventExitStatus)"
+        "#,
+    )
+}
+
+#[test]
+fn the_archive_serves_without_a_cpp_library() -> Result<()> {
+    in_a_container(
+        "
+        rm /usr/lib/*/libstdc++.so*
+        tar -xf /packages/*.tar.gz && cd tidelog-* && PATH=$PWD:$PATH
+        tidelog server --config tidelog.toml &
+        produce; consume
+        ",
+    )
+}
