@@ -64,6 +64,17 @@ const JUDGES: &[Need] = &[
         packages: &["nodejs", "npm"],
         present: || runs("node") && runs("npm"),
     },
+    // Kafka's broker needs Java 17 or later.
+    Need {
+        what: "a JDK",
+        packages: &["default-jdk-headless"],
+        present: || runs("javac"),
+    },
+    Need {
+        what: "Maven",
+        packages: &["maven"],
+        present: || runs("mvn"),
+    },
     Need {
         what: "make",
         packages: &["make"],

@@ -20,6 +20,11 @@ impl ClassPath {
         Self::fetch(scratch, "kafka")
     }
 
+    /// Kafka's clients alone, which are a far smaller download. The jars are kept in `scratch`.
+    pub fn clients(scratch: &Path) -> Result<Self> {
+        Self::fetch(scratch, "clients")
+    }
+
     /// MirrorMaker 2. The jars are kept in `scratch`.
     pub fn mirror_maker(scratch: &Path) -> Result<Self> {
         Self::fetch(scratch, "mirror-maker")
@@ -62,7 +67,9 @@ impl ClassPath {
     fn fetch(scratch: &Path, profile: &str) -> Result<Self> {
         let jars = std::path::absolute(scratch)?.join(format!("jars-{profile}"));
         let mut maven = Command::new("mvn");
+        let options = std::env::var("MAVEN_OPTS").unwrap_or_default();
         maven
+            .env("MAVEN_OPTS", format!("-XX:TieredStopAtLevel=1 {options}"))
             .args([
                 "--batch-mode",
                 "--quiet",

@@ -32,3 +32,16 @@ pub(crate) async fn serve(unknown_topics: UnknownTopics) -> Result<Cluster> {
     cluster.wait_ready(READY).await?;
     Ok(cluster)
 }
+
+/// Starts brokers with the settings of the Kafka that they are compared with.
+pub(crate) async fn serve_for_java(brokers: u32) -> Result<Cluster> {
+    let mut cluster = Cluster::prepare(brokers, false, &kafka::LISTEN)?;
+    for id in 1..=brokers {
+        let broker = cluster.broker(id);
+        broker.set_env("TIDELOG__GROUPS__INITIAL_REBALANCE_DELAY_MS", "0");
+        broker.set_env("TIDELOG__GROUPS__HEARTBEAT_MS", "500");
+    }
+    cluster.start_all()?;
+    cluster.wait_ready(READY).await?;
+    Ok(cluster)
+}

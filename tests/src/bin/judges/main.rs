@@ -8,16 +8,27 @@ mod brokers;
 mod by_name;
 mod crates;
 mod franz_go;
+mod java;
+mod jvm;
 mod kafka_python;
+mod kafka_tools;
 mod librdkafka;
 mod list;
+mod mirror_maker;
 mod node;
 
+use std::path::Path;
 use std::process::ExitCode;
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use clap::{Parser, ValueEnum};
 use tidelog_tests::kafka::sources;
+
+/// The judges of `--short`, each with how the names of its tests begin.
+const SHORT: [(Judge, &[&str]); 2] = [
+    (Judge::Java, &["producer/", "classic/", "consumer/", "admin/"]),
+    (Judge::Node, &["producers_", "group_reset_"]),
+];
 
 #[derive(Parser)]
 struct Args {
@@ -27,6 +38,9 @@ struct Args {
     /// Only tests whose names begin so; repeatable
     #[arg(long, value_name = "NAME")]
     only: Vec<String>,
+    /// A choice of tests that is cheap enough for every change
+    #[arg(long, conflicts_with_all = ["judges", "only"])]
+    short: bool,
 }
 
 #[derive(Clone, Copy, ValueEnum)]
@@ -43,6 +57,12 @@ enum Judge {
     FranzGo,
     /// Our scripts for kafkajs and @platformatic/kafka
     Node,
+    /// Our Java programs, whose outcomes are compared with those on Apache Kafka
+    Java,
+    /// 100 commands of Kafka's own tools; always all of them
+    KafkaTools,
+    /// A move from Apache Kafka, as docs/moving-from-kafka.md describes it
+    MirrorMaker,
 }
 
 #[tokio::main]
@@ -53,20 +73,52 @@ async fn main() -> ExitCode {
 async fn run() -> Result<()> {
     let args = Args::parse();
     let folder = sources::folder()?;
-    let judges = if args.judges.is_empty() {
-        Judge::value_variants()
-    } else {
-        &args.judges
-    };
-    for judge in judges {
-        match judge {
-            Judge::Librdkafka => librdkafka::judge(&args.only).await?,
-            Judge::Rdkafka => crates::RDKAFKA.judge(&folder, &args.only).await?,
-            Judge::Rskafka => crates::RSKAFKA.judge(&folder, &args.only).await?,
-            Judge::KafkaPython => kafka_python::judge(&folder, &args.only).await?,
-            Judge::FranzGo => franz_go::judge(&folder, &args.only).await?,
-            Judge::Node => node::judge(&folder, &args.only).await?,
+    let mut failed = Vec::new();
+    for (judge, only) in args.chosen() {
+        if let Err(error) = judge.run(&folder, &only, args.short).await {
+            let name = judge.name();
+            eprintln!("{name} failed: {error:#}");
+            failed.push(name);
         }
     }
+    ensure!(failed.is_empty(), "these judges failed: {}", failed.join(", "));
     Ok(())
+}
+
+impl Args {
+    /// The judges to run, each with its `--only`.
+    fn chosen(&self) -> Vec<(Judge, Vec<String>)> {
+        if self.short {
+            let owned = |only: &[&str]| only.iter().map(ToString::to_string).collect();
+            return SHORT.map(|(judge, only)| (judge, owned(only))).into();
+        }
+        let judges = if self.judges.is_empty() {
+            Judge::value_variants()
+        } else {
+            &self.judges
+        };
+        judges.iter().map(|judge| (*judge, self.only.clone())).collect()
+    }
+}
+
+impl Judge {
+    async fn run(self, folder: &Path, only: &[String], is_short: bool) -> Result<()> {
+        match self {
+            Self::Librdkafka => librdkafka::judge(only).await,
+            Self::Rdkafka => crates::RDKAFKA.judge(folder, only).await,
+            Self::Rskafka => crates::RSKAFKA.judge(folder, only).await,
+            Self::KafkaPython => kafka_python::judge(folder, only).await,
+            Self::FranzGo => franz_go::judge(folder, only).await,
+            Self::Node => node::judge(folder, only).await,
+            Self::Java if is_short => java::judge_by_record(folder, only).await,
+            Self::Java => java::judge(folder, only).await,
+            Self::KafkaTools => kafka_tools::judge(folder).await,
+            Self::MirrorMaker => mirror_maker::judge(folder).await,
+        }
+    }
+
+    fn name(self) -> String {
+        let value = self.to_possible_value().expect("no judge is skipped");
+        value.get_name().to_owned()
+    }
 }

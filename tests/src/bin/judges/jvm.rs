@@ -1,0 +1,149 @@
+//! What the judges that run Java share: our programs, a Kafka to compare with, and Kafka's tools.
+
+use std::path::{Path, PathBuf};
+use std::process::Stdio;
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use serde::Deserialize;
+use serde_json::json;
+use tidelog_tests::kafka::apache::{ApacheKafka, Options};
+use tidelog_tests::kafka::java::{ClassPath, QUICK};
+use tidelog_tests::python::scratch;
+use tidelog_tests::wait;
+use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader, Lines};
+use tokio::process::{Child, ChildStdout, Command};
+use tokio::time::{interval, timeout};
+
+/// How long one command of a tool may take.
+const PATIENCE: Duration = Duration::from_mins(2);
+
+/// Kafka's command-line tools, in one JVM that ends when this is dropped.
+pub(crate) struct Tools {
+    child: Child,
+    answers: Lines<BufReader<ChildStdout>>,
+}
+
+/// How a command ended.
+#[derive(Deserialize)]
+pub(crate) struct Ended {
+    pub(crate) code: i32,
+    /// Standard output and standard error.
+    pub(crate) output: String,
+}
+
+impl Tools {
+    /// Starts the JVM in `folder`.
+    pub(crate) fn start(folder: &Path) -> Result<Self> {
+        let mut java = java(&class_path()?, folder);
+        let mut child = java
+            .arg("Tools")
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .spawn()?;
+        let answers = BufReader::new(child.stdout.take().context("the JVM's output")?).lines();
+        Ok(Self { child, answers })
+    }
+
+    /// Runs a command. Its words have no spaces, and may stand in single quotes.
+    pub(crate) async fn run(&mut self, command: &str, input: &str) -> Result<Ended> {
+        let words: Vec<_> = command
+            .split_whitespace()
+            .map(|word| word.trim_matches('\''))
+            .collect();
+        let line = format!("{}\n", json!({ "words": words, "input": input }));
+        let commands = self.child.stdin.as_mut().context("the JVM's input")?;
+        commands.write_all(line.as_bytes()).await?;
+        let answer = timeout(PATIENCE, self.answers.next_line()).await;
+        let answer = answer.with_context(|| format!("{command} hangs"))??;
+        let answer = answer.with_context(|| format!("{command} ended the JVM"))?;
+        Ok(serde_json::from_str(&answer)?)
+    }
+
+    /// Runs a command that must succeed.
+    pub(crate) async fn ok(&mut self, command: &str) -> Result<Ended> {
+        let ended = self.run(command, "").await?;
+        ensure!(ended.is_success(), "{command}: {}", ended.output);
+        Ok(ended)
+    }
+}
+
+impl Ended {
+    /// Some tools print an exception and exit with 0.
+    pub(crate) fn is_success(&self) -> bool {
+        self.code == 0 && !self.output.contains("Exception")
+    }
+
+    /// Whether a line has this text, in which `*` stands for any. Runs of spaces count as one.
+    pub(crate) fn has(&self, pattern: &str) -> bool {
+        self.output.lines().any(|line| {
+            let line = line.split_whitespace().collect::<Vec<_>>().join(" ");
+            let mut parts = pattern.split('*');
+            parts
+                .try_fold(line.as_str(), |rest, part| Some(rest.split_once(part)?.1))
+                .is_some()
+        })
+    }
+}
+
+/// Kafka's jars and our programs.
+pub(crate) fn class_path() -> Result<ClassPath> {
+    let scratch = std::path::absolute(scratch()?)?;
+    ClassPath::kafka(&scratch)?
+        .with_compiled(&place("judges/java"), &scratch.join("judges-java"))?
+        .with_compiled(&place("judges/java/full"), &scratch.join("judges-java-full"))
+}
+
+/// Kafka's clients, and those of our programs that need no more.
+pub(crate) fn clients_class_path() -> Result<ClassPath> {
+    let scratch = std::path::absolute(scratch()?)?;
+    ClassPath::clients(&scratch)?.with_compiled(&place("judges/java"), &scratch.join("judges-java"))
+}
+
+/// A JVM that keeps its files in `folder`, and is killed when it is dropped.
+pub(crate) fn java(class_path: &ClassPath, folder: &Path) -> Command {
+    let mut java = Command::from(class_path.java(QUICK));
+    java.arg(format!("-Djava.io.tmpdir={}", folder.display()));
+    java.current_dir(folder).kill_on_drop(true);
+    java
+}
+
+/// Starts one node of Kafka whose groups form quickly, with `more` properties.
+pub(crate) async fn kafka(more: &[&str]) -> Result<ApacheKafka> {
+    let properties = [
+        "auto.create.topics.enable=false",
+        "offsets.topic.num.partitions=1",
+        "transaction.state.log.num.partitions=1",
+        "group.initial.rebalance.delay.ms=0",
+        "group.consumer.min.heartbeat.interval.ms=500",
+        "group.consumer.heartbeat.interval.ms=500",
+    ];
+    let options = Options {
+        properties: &[&properties[..], more].concat(),
+        ..Options::default()
+    };
+    ApacheKafka::start(&ClassPath::kafka(&scratch()?)?, options).await
+}
+
+/// Like [`wait::until`], for a probe that runs programs: it is repeated once a second at most.
+pub(crate) async fn until(
+    what: &str,
+    deadline: Duration,
+    mut probe: impl AsyncFnMut() -> Result<()>,
+) -> Result<()> {
+    let mut pace = interval(Duration::from_secs(1));
+    wait::until(what, deadline, async || {
+        pace.tick().await;
+        probe().await
+    })
+    .await
+}
+
+/// Reads a file by its path from this package.
+pub(crate) fn read(path: &str) -> Result<String> {
+    std::fs::read_to_string(place(path)).with_context(|| format!("reading {path}"))
+}
+
+fn place(path: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join(path)
+}
