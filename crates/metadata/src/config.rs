@@ -62,6 +62,12 @@ pub struct RaftConfig {
     pub snapshot_timeout: Duration,
 }
 
+/// For how long after a leader's call openraft refuses every vote, even if that leader is dead. It
+/// is the shortest election timeout that openraft accepts as its maximum with this heartbeat.
+pub(crate) fn openraft_lease(heartbeat: Duration) -> Duration {
+    heartbeat + Duration::from_millis(2)
+}
+
 impl Default for RaftConfig {
     fn default() -> Self {
         Self {

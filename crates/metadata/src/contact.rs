@@ -12,6 +12,9 @@ pub(crate) struct LastContact {
     known: Mutex<Known>,
     /// Somebody lost the leader.
     lost: Notify,
+    /// Held while this node votes, and while it decides to stand. A vote is noted only once it is
+    /// synced, and a node that stood meanwhile would unseat the leader that it has just elected.
+    pub(crate) ballot: tokio::sync::Mutex<()>,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -41,6 +44,7 @@ impl LastContact {
                 is_new: is_member,
             }),
             lost: Notify::new(),
+            ballot: tokio::sync::Mutex::default(),
         }
     }
 

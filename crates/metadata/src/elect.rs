@@ -28,7 +28,7 @@ use tidelog_cluster::voting::{FIRST_TURN, MAX_TERMS_SKIPPED, Poll, term_after_st
 use tidelog_types::BrokerId;
 use tokio_util::sync::CancellationToken;
 
-use crate::config::RaftConfig;
+use crate::config::{RaftConfig, openraft_lease};
 use crate::contact::LastContact;
 use crate::node_id::RaftNodeId;
 use crate::office::{self, Office};
@@ -77,7 +77,7 @@ impl Elections {
         }
         let patience = match follows {
             Follows::Leader(leader) => {
-                let dial = self.opinions.peers.dial(leader, DIAL_TIMEOUT).await;
+                let dial = self.dial(leader, is_lost).await;
                 if dial == Dial::Refused {
                     self.contact.note_refusal();
                 } else if self.contact.age() < self.quiet() {
@@ -91,6 +91,16 @@ impl Elections {
         let from = (last + patience.at_least).max(Instant::now());
         tokio::time::sleep_until((from + within(patience.and_up_to)).into()).await;
         self.stand(follows, last, patience.since).await;
+    }
+
+    /// Dials the leader; twice if its connection has just broken, because a dying process may lose
+    /// its connections a moment before its listener.
+    async fn dial(&self, leader: BrokerId, is_lost: bool) -> Dial {
+        let dial = self.opinions.peers.dial(leader, DIAL_TIMEOUT).await;
+        if !is_lost || dial != Dial::Unclear {
+            return dial;
+        }
+        self.opinions.peers.dial(leader, DIAL_TIMEOUT).await
     }
 
     /// Silence for so long is suspicious.
@@ -125,7 +135,11 @@ impl Elections {
         };
         let mut pause = SPREAD;
         while is_so_still() {
-            if self.opinions.come_to(is_my_turn).await && is_so_still() {
+            if self.opinions.come_to(is_my_turn).await {
+                let _ballot = self.contact.ballot.lock().await;
+                if !is_so_still() {
+                    return;
+                }
                 tracing::info!(?follows, "{since}: calling an election");
                 self.call_election(is_new).await;
                 // The next attempt, if this one fails, is a whole round later.
@@ -192,7 +206,7 @@ impl Patience {
         let lease = timings.election_max;
         match dial {
             Dial::Refused => Self {
-                at_least: Duration::ZERO,
+                at_least: openraft_lease(timings.heartbeat),
                 and_up_to: SPREAD,
                 since: "the metadata leader refuses connections",
             },
@@ -231,7 +245,10 @@ mod tests {
         let timings = RaftConfig::default();
         let lease = timings.election_max;
         let refused = Patience::with(Dial::Refused, true, &timings);
-        assert_eq!((refused.at_least, refused.and_up_to), (Duration::ZERO, SPREAD));
+        assert_eq!(
+            (refused.at_least, refused.and_up_to),
+            (openraft_lease(timings.heartbeat), SPREAD)
+        );
         for dial in [Dial::Connected, Dial::Unclear] {
             let silent = Patience::with(dial, false, &timings);
             assert_eq!(silent.at_least, lease + timings.election_min);

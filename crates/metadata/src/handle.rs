@@ -502,7 +502,7 @@ fn raft_config(raft: &RaftConfig) -> Result<Config, StartError> {
     // Its lease is as long as its longest election timeout, also for a leader that is known to be
     // dead. Ours stands in `service.rs`, so this one is made as short as it may be.
     config.election_timeout_min = config.heartbeat_interval + 1;
-    config.election_timeout_max = config.heartbeat_interval + 2;
+    config.election_timeout_max = ms(crate::config::openraft_lease(raft.heartbeat));
     config.validate().map_err(timings)
 }
 

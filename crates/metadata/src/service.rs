@@ -23,6 +23,7 @@ use tonic::service::interceptor::InterceptedService;
 use tonic::{Request, Response, Status};
 
 use crate::codec::{DecodeError, command, outcome, raft, rpc};
+use crate::config::openraft_lease;
 use crate::contact::LastContact;
 use crate::handle::Metadata;
 use crate::node_id::RaftNodeId;
@@ -163,8 +164,10 @@ impl RaftCalls {
             return self.keeps_office();
         }
         let (contact, lease) = (&self.contact, self.metadata.election_max());
-        self.followed().is_some_and(|leader| leader != asker)
-            && is_in_office(contact.since_leader(), contact.leader_refuses(), lease)
+        let since = contact.since_leader();
+        // A vote that is promised and then refused costs a whole election timeout.
+        let is_gone = contact.leader_refuses() && since > Some(openraft_lease(self.metadata.heartbeat()));
+        self.followed().is_some_and(|leader| leader != asker) && is_in_office(since, is_gone, lease)
     }
 
     /// Dials a leader that is late, so that one whose process is gone is not taken for one in
@@ -333,6 +336,7 @@ impl raft_server::Raft for RaftCalls {
         if let Some(refusal) = self.refuse_while_led(from) {
             return Ok(Response::new(rpc::voted_to(&refusal)));
         }
+        let _ballot = self.contact.ballot.lock().await;
         let answer = self.raft.vote(request).await.map_err(|error| stopped(&error))?;
         if answer.vote_granted {
             // The candidate has its turn before this node stands.

@@ -2,9 +2,11 @@
 
 use openraft::raft::VoteRequest;
 use openraft::{CommittedLeaderId, Vote};
+use tidelog_proto::internal::v1::PreVoteRequest;
 use tidelog_proto::internal::v1::raft_client::RaftClient;
 
 use super::*;
+use crate::codec::raft::log_id_to;
 use crate::codec::rpc;
 use crate::peer::Lane;
 use crate::raft_types::LogId;
@@ -86,5 +88,59 @@ async fn the_only_voter_leads_on() {
     group.node(1).abdicate("a test wants it to");
     group.register(1, 11).await;
     assert!(group.node(1).is_leader());
+    group.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_vote_that_is_promised_right_after_the_leaders_death_is_granted() {
+    let (mut group, leader, term) = led().await;
+    let voter = group.follower_of(leader);
+    group.register(voter, 11).await;
+    for node in group.nodes.values() {
+        node.metadata.office().stand_aside();
+    }
+    group.stop(leader).await;
+    let (candidate, to_node) = (
+        group.node(group.follower_of(voter)),
+        group.node(voter).node_id().0,
+    );
+    let mut client = RaftClient::new(candidate.peers().channel(id(voter), Lane::Control).unwrap());
+    let greatest = LogId::new(CommittedLeaderId::new(term + 5, 0), u64::MAX);
+    let promised = async {
+        loop {
+            group.node(voter).contact().note_refusal();
+            let last_log_id = Some(log_id_to(&greatest));
+            let opinion = client.pre_vote(PreVoteRequest { to_node, last_log_id }).await;
+            if opinion.unwrap().get_ref().would_vote {
+                break;
+            }
+        }
+    };
+    tokio::time::timeout(DEADLINE, promised).await.unwrap();
+    let request = VoteRequest::new(Vote::new(term + 5, candidate.node_id().0), Some(greatest));
+    let answer = client.vote(rpc::vote_request_to(to_node, &request)).await;
+    assert!(answer.unwrap().get_ref().granted);
+    group.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_does_not_stand_while_it_votes() {
+    let (mut group, leader, _) = led().await;
+    let contacts = [1, 2, 3].map(|broker| group.node(broker).contact());
+    let mut ballots = Vec::new();
+    for contact in &contacts {
+        ballots.push(contact.ballot.lock().await);
+    }
+    group.stop(leader).await;
+    let mut metrics = group.node(group.follower_of(leader)).raft().metrics();
+    let term = metrics.borrow().current_term;
+    let stood = metrics.wait_for(|metrics| metrics.current_term > term);
+    assert!(
+        tokio::time::timeout(group.raft.election_max, stood)
+            .await
+            .is_err()
+    );
+    drop(ballots);
+    assert_ne!(group.leader().await, leader);
     group.shutdown().await;
 }
