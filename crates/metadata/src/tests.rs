@@ -16,6 +16,7 @@ use crate::peer::PeerPool;
 use crate::propose::{LocalProposal, MAX_COMMAND_BYTES, ProposeError};
 use crate::{DbError, FormError, Metadata, MetadataConfig, RaftConfig, StartError};
 
+mod failover;
 mod going_back;
 mod leadership;
 mod replacement;

@@ -38,6 +38,9 @@ pub const MAX_CREATE_WAIT: Duration = Duration::from_secs(30);
 const STARTING_REPLICATION_FACTOR: u32 = 3;
 /// Longest wait for metadata that a reader has seen elsewhere.
 const MAX_METADATA_WAIT: Duration = Duration::from_secs(5);
+/// How long after a broker's connection broke its fencing is waited for: enough for a container
+/// that led the metadata.
+const MAX_FAILOVER_WAIT: Duration = Duration::from_secs(2);
 
 /// The topics of the cluster, as clients look at them and change them. Cheap to clone.
 #[derive(Clone)]
@@ -247,6 +250,13 @@ impl TopicService {
 
     /// The metadata of this broker, as new as they are here.
     pub fn image(&self) -> Arc<ClusterImage> {
+        self.metadata.image()
+    }
+
+    /// The same, once a failover that has just begun is decided. Kafka's clients ask as soon as a
+    /// connection breaks, and some that are told the dead leader again do not ask for seconds.
+    pub async fn image_after_failovers(&self) -> Arc<ClusterImage> {
+        self.metadata.wait_for_failovers(MAX_FAILOVER_WAIT).await;
         self.metadata.image()
     }
 

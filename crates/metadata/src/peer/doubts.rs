@@ -1,6 +1,8 @@
 //! Brokers that this one calls in vain ([`tidelog_cluster::reaching::Doubts`]): they are dialled
 //! until they answer, and heartbeats name those that do not.
 
+use std::time::{Duration, Instant};
+
 use tidelog_cluster::reaching::{DIAL_TIMEOUT, DOUBT_INTERVAL};
 use tidelog_cluster::sessions::Dial;
 use tidelog_types::BrokerId;
@@ -12,8 +14,18 @@ use super::PeerPool;
 impl PeerPool {
     /// Notes that a call to a broker came to nothing, or to an end that nobody wanted.
     pub fn missed(&self, broker: BrokerId) {
+        if let Some(peer) = self.inner.peers.lock().get_mut(&broker) {
+            peer.missed.get_or_insert_with(Instant::now);
+        }
         self.inner.doubts.lock().missed(broker);
         self.inner.doubted.notify_one();
+    }
+
+    /// The brokers that have been in doubt for less than `limit`, and since when.
+    pub(crate) fn missed_within(&self, limit: Duration) -> Vec<(BrokerId, Instant)> {
+        let peers = self.inner.peers.lock();
+        let missed = peers.iter().filter_map(|(id, peer)| Some((*id, peer.missed?)));
+        missed.filter(|(_, since)| since.elapsed() < limit).collect()
     }
 
     /// The brokers that this one calls and cannot reach.

@@ -102,6 +102,8 @@ struct Peer {
     given_up: CancellationToken,
     /// When it last answered a call of this broker, or a dial.
     reached: Option<Instant>,
+    /// When a call to it first failed after that.
+    missed: Option<Instant>,
 }
 
 impl Peer {
@@ -112,6 +114,7 @@ impl Peer {
             channels: BTreeMap::new(),
             given_up: CancellationToken::new(),
             reached: None,
+            missed: None,
         }
     }
 
@@ -193,6 +196,7 @@ impl PeerPool {
     pub fn reached(&self, broker: BrokerId) {
         if let Some(peer) = self.inner.peers.lock().get_mut(&broker) {
             peer.reached = Some(Instant::now());
+            peer.missed = None;
         }
         self.inner.doubts.lock().reached(broker);
     }
@@ -298,23 +302,20 @@ impl PeerPool {
     /// first is there at once, and may hang; the second takes longer where hosts are far apart or
     /// busy.
     pub async fn call_back(&self, broker: BrokerId, timeout: Duration) -> Dial {
-        let answers = async {
-            let answered = match self.channel(broker, Lane::Control) {
-                Ok(channel) => ping(channel).await.is_ok(),
-                Err(_) => false,
-            };
-            if !answered {
-                // The dial says why not.
-                std::future::pending::<()>().await;
-            }
-        };
         tokio::select! {
-            () = answers => {
-                self.reached(broker);
-                Dial::Connected
-            }
+            () = self.answers(broker) => Dial::Connected,
             dial = self.dial(broker, timeout) => dial,
         }
+    }
+
+    /// Pings a broker once on the shared connection. Never returns if that fails.
+    pub(crate) async fn answers(&self, broker: BrokerId) {
+        if let Ok(channel) = self.channel(broker, Lane::Control)
+            && ping(channel).await.is_ok()
+        {
+            return self.reached(broker);
+        }
+        std::future::pending::<()>().await;
     }
 
     fn identity(&self, to: BrokerId) -> Identity {

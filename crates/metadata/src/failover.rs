@@ -1,0 +1,25 @@
+//! Waiting for the outcome of a failover that has just begun.
+
+use std::time::Duration;
+
+use tokio::time::timeout_at;
+
+use crate::Metadata;
+
+impl Metadata {
+    /// Waits until every broker to which this one lost a connection is fenced or answers again, but
+    /// no longer than `limit` from that loss. Until then the image may name a dead leader.
+    pub async fn wait_for_failovers(&self, limit: Duration) {
+        for (broker, since) in self.peers().missed_within(limit) {
+            let mut images = self.subscribe();
+            let decided = async {
+                tokio::select! {
+                    biased;
+                    _ = images.wait_for(|image| !image.is_unfenced(broker)) => {}
+                    () = self.peers().answers(broker) => {}
+                }
+            };
+            let _ = timeout_at((since + limit).into(), decided).await;
+        }
+    }
+}
