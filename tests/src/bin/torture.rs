@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::Result;
 use clap::Parser;
+use tidelog_tests::torture::nemesis::Fault;
 use tidelog_tests::torture::{self, ByKind, Kind, Plan, Report};
 
 #[derive(Parser)]
@@ -19,6 +20,9 @@ struct Args {
     /// Leave the brokers' data and logs where they are
     #[arg(long)]
     keep: bool,
+    /// Only this kind of fault
+    #[arg(long, value_enum)]
+    only: Option<Fault>,
 }
 
 fn minutes(text: &str) -> Result<f64, String> {
@@ -45,6 +49,7 @@ async fn run() -> Result<()> {
         faults_for: Duration::from_secs_f64(args.minutes * 60.0),
         seed,
         keep: args.keep,
+        only: args.only,
     })
     .await?;
     print(&report, began.elapsed());

@@ -39,12 +39,12 @@ impl Expected {
         start..=last.map_or(start, |((_, offset), _)| offset + 1)
     }
 
-    /// Records below `to` were to be deleted, and the partition begins at `start` now: at most
-    /// there, and not before where it began.
+    /// Records below `to` were to be deleted, and the partition begins at `start` now: exactly
+    /// there, also inside a batch.
     pub fn deleted(&mut self, partition: u32, start: u64, to: u64) -> Result<()> {
         let before = self.start(partition);
         ensure!(
-            (before..=to).contains(&start),
+            start == to.max(before),
             "partition {partition} began at {before}, and at {start} after records below {to} were deleted"
         );
         self.starts.insert(partition, start);
@@ -115,12 +115,13 @@ mod tests {
         let mut some = some();
         assert_eq!(some.bounds(0), 0..=4);
         assert_eq!(some.bounds(1), 0..=0);
-        some.deleted(0, 2, 3).expect("a batch goes as a whole");
+        some.deleted(0, 2, 3).expect_err("less than was asked for");
+        some.deleted(0, 2, 2).expect("what was asked for");
         assert_eq!(some.bounds(0), 2..=4);
         some.check(&found(2..4)).expect("the rest");
         some.check(&found(1..4)).expect_err("one is back");
         some.check(&found(3..4)).expect_err("one more is gone");
-        some.deleted(0, 1, 3).expect_err("the start went back");
+        some.deleted(0, 1, 1).expect_err("the start went back");
         some.deleted(0, 4, 3).expect_err("more than was asked for");
     }
 }

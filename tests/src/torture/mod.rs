@@ -8,8 +8,8 @@
 //!    [`recorder`], which shows each event to the checker at once.
 //!    Beside them a compacted topic is written to, which has only its [`keys`] to lose. A third
 //!    topic [`changes`]: it is trimmed, grown, deleted, restored and made anew.
-//! 3. The [`nemesis`] kills, pauses, cuts off and stops brokers, fills the disk of one of them, and
-//!    has their disks hang, one fault after another.
+//! 3. The [`nemesis`] kills, pauses, cuts off and stops brokers, fills the disk of one of them,
+//!    has their disks hang, and rolls the metadata leader's disk back, one fault after another.
 //! 4. [`settle`] heals everything, waits until the cluster lives, reads every partition to its end,
 //!    lets the group finish, and compares the replicas byte by byte.
 //!
@@ -23,6 +23,7 @@ pub mod members;
 pub mod nemesis;
 pub mod readers;
 pub mod recorder;
+mod rollback;
 pub mod senders;
 pub mod settle;
 
@@ -44,7 +45,7 @@ use changes::Changes;
 use keys::Keys;
 use librdkafka::Librdkafka;
 use members::Members;
-use nemesis::Nemesis;
+use nemesis::{Fault, Nemesis};
 use readers::Readers;
 use recorder::Recorder;
 use senders::Senders;
@@ -66,6 +67,8 @@ pub struct Plan {
     pub seed: u64,
     /// Whether the brokers' data and logs are left where they are.
     pub keep: bool,
+    /// The one kind of fault that strikes; `None` for all kinds.
+    pub only: Option<Fault>,
 }
 
 /// The clients that make the load.
@@ -171,7 +174,9 @@ pub async fn run(plan: Plan) -> Result<Report> {
                 let folder = nemesis.keep();
                 return Err(error.context(format!("the brokers' data and logs are in {}", folder.display())));
             }
-            done = nemesis.strike(&mut random) => done?,
+            done = nemesis.strike(&client, plan.only, &mut random) => {
+                done.with_context(|| format!("the brokers' data and logs are in {}", nemesis.keep().display()))?;
+            }
         }
         members.change(&mut random).await?;
     }

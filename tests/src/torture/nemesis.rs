@@ -10,8 +10,10 @@ use anyhow::Result;
 use rand::RngExt;
 use rand::rngs::StdRng;
 use rustix::process::Signal;
+use tidelog_client::Client;
 
 use super::BROKERS;
+use super::rollback::Rollback;
 use super::senders::Recovery;
 use crate::cluster::{Cluster, READY};
 use crate::disks::SlowDisks;
@@ -45,14 +47,16 @@ pub fn give_a_small_disk(cluster: &mut Cluster) -> Result<SmallDisk> {
 }
 
 /// One kind of fault.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Fault {
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, clap::ValueEnum)]
+pub enum Fault {
     /// SIGKILL of one broker.
     Kill,
     /// SIGKILL of two, a moment apart.
     KillTwo,
     /// SIGKILL of all of them at once.
     KillAll,
+    /// SIGKILL of all, and the metadata leader comes back with older metadata.
+    RollBack,
     /// SIGSTOP, then SIGCONT.
     Pause,
     /// An orderly stop.
@@ -78,10 +82,11 @@ enum Fault {
 }
 
 impl Fault {
-    const ALL: [(Self, u32); 14] = [
+    const ALL: [(Self, u32); 15] = [
         (Self::Kill, 5),
         (Self::KillTwo, 2),
         (Self::KillAll, 2),
+        (Self::RollBack, 3),
         (Self::Pause, 4),
         (Self::Stop, 2),
         (Self::CutOneWay, 3),
@@ -100,6 +105,7 @@ impl Fault {
             Self::Kill => "kill",
             Self::KillTwo => "kill two",
             Self::KillAll => "kill all",
+            Self::RollBack => "roll the metadata leader back",
             Self::Pause => "pause",
             Self::Stop => "stop in order",
             Self::CutOneWay => "cut one way",
@@ -114,10 +120,15 @@ impl Fault {
         }
     }
 
-    fn draw(random: &mut StdRng) -> Self {
-        let total: u32 = Self::ALL.iter().map(|(_, weight)| weight).sum();
+    /// Draws by weight, but none strikes twice before each has struck once.
+    fn draw(struck: &BTreeMap<Self, usize>, random: &mut StdRng) -> Self {
+        let mut choices = Self::ALL.to_vec();
+        if struck.len() < choices.len() {
+            choices.retain(|(fault, _)| !struck.contains_key(fault));
+        }
+        let total: u32 = choices.iter().map(|(_, weight)| weight).sum();
         let mut at = random.random_range(0..total);
-        for (fault, weight) in Self::ALL {
+        for (fault, weight) in choices {
             if at < weight {
                 return fault;
             }
@@ -157,9 +168,9 @@ impl Nemesis {
         }
     }
 
-    /// One fault, its healing, and a little calm.
-    pub async fn strike(&mut self, random: &mut StdRng) -> Result<()> {
-        let fault = Fault::draw(random);
+    /// One fault, its healing, and a little calm. The fault is drawn unless `only` names it.
+    pub async fn strike(&mut self, client: &Client, only: Option<Fault>, random: &mut StdRng) -> Result<()> {
+        let fault = only.unwrap_or_else(|| Fault::draw(&self.counts, random));
         *self.counts.entry(fault).or_default() += 1;
         self.recovery.ends();
         let one = random.random_range(1..=BROKERS);
@@ -169,10 +180,20 @@ impl Nemesis {
         if fault == Fault::FillDisk {
             self.disk.fill(random.random_range(LEFT_BYTES))?;
         }
+        let rollback = match fault {
+            Fault::RollBack => Some(Rollback::prepare(&mut self.cluster, client).await?),
+            _ => None,
+        };
         self.begin(fault, one, other).await?;
+        if let Some(rollback) = &rollback {
+            rollback.restore()?;
+        }
         tokio::time::sleep(away).await;
         self.heal().await?;
         self.recovery.begins();
+        if let Some(rollback) = rollback {
+            rollback.check(client).await?;
+        }
         tokio::time::sleep(calm).await;
         Ok(())
     }
@@ -184,7 +205,7 @@ impl Nemesis {
         match fault {
             Fault::Kill => self.kill(&[one]),
             Fault::KillTwo => self.kill(&[one, other]),
-            Fault::KillAll => self.kill(&(1..=BROKERS).collect::<Vec<_>>()),
+            Fault::KillAll | Fault::RollBack => self.kill(&(1..=BROKERS).collect::<Vec<_>>()),
             Fault::Pause => self.cluster.broker(one).signal(Signal::STOP),
             Fault::Stop => {
                 self.cluster.broker(one).stop().await?;
@@ -267,5 +288,22 @@ impl Nemesis {
     pub fn keep(&mut self) -> PathBuf {
         self.disk.keep();
         self.cluster.keep()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::ValueEnum;
+    use rand::SeedableRng;
+
+    use super::*;
+
+    #[test]
+    fn every_fault_strikes_before_any_strikes_twice() {
+        let (mut struck, mut random) = (BTreeMap::new(), StdRng::seed_from_u64(1));
+        for _ in Fault::value_variants() {
+            struck.insert(Fault::draw(&struck, &mut random), 1);
+        }
+        assert!(struck.keys().eq(Fault::value_variants()), "{struck:?}");
     }
 }
