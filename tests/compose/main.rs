@@ -6,21 +6,16 @@
 
 #![allow(clippy::unwrap_used, reason = "a test fails by it")]
 
-mod compose;
-
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use compose::Compose;
 use tidelog_client::{Client, NewTopic, OffsetReset, Record};
+use tidelog_tests::compose::{BOOTSTRAP, Compose, SERVICES};
 use tidelog_tests::scenario::in_sync;
 
 const TOPIC: &str = "orders";
 /// How long each step may take: what is asserted is that it happens, not how fast.
 const PATIENCE: Duration = Duration::from_secs(90);
-const SERVICES: [&str; 3] = ["tidelog-1", "tidelog-2", "tidelog-3"];
-/// Where the brokers serve the host, as the compose file says.
-const BOOTSTRAP: [&str; 3] = ["localhost:17171", "localhost:17271", "localhost:17371"];
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn three_containers_form_a_cluster_and_survive_the_loss_of_one() -> Result<()> {

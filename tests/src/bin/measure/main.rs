@@ -4,6 +4,7 @@
 mod failover;
 mod footprint;
 mod groups;
+mod kills;
 mod librdkafka;
 mod pace;
 mod partitions;
@@ -63,6 +64,8 @@ enum What {
         #[arg(long, value_enum)]
         only: Option<failover::Fault>,
     },
+    /// How long each client library waits when each broker in turn is killed
+    Kills(kills::Options),
     /// How soon a group's new member is handed its first record, and whether the other members
     /// notice
     Rebalance {
@@ -149,6 +152,7 @@ async fn run() -> Result<()> {
             partitions,
             idle_seconds,
         } => partitions::measure(partitions, idle_seconds).await,
+        What::Kills(options) => kills::measure(&options).await,
         What::Offsets => groups::loading::measure().await,
         What::Snapshots => groups::snapshots::measure().await,
         What::Retention => space::cut::measure().await,

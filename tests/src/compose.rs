@@ -3,13 +3,21 @@
 use std::ffi::{OsStr, OsString};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
-use std::time::Duration;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context, Result, bail, ensure};
-use tidelog_tests::wait;
+
+use crate::wait;
+
+/// The services of brokers 1, 2 and 3.
+pub const SERVICES: [&str; 3] = ["tidelog-1", "tidelog-2", "tidelog-3"];
+/// Where the brokers serve the host, as the compose file says.
+pub const BOOTSTRAP: [&str; 3] = ["localhost:17171", "localhost:17271", "localhost:17371"];
+/// Where they serve the host's Kafka clients.
+pub const KAFKA_BOOTSTRAP: &str = "localhost:19092,localhost:19192,localhost:19292";
 
 /// A project of containers. Dropping it removes them and their volumes.
-pub(crate) struct Compose {
+pub struct Compose {
     /// The program and its first arguments, before the verb.
     program: Vec<OsString>,
     file: PathBuf,
@@ -19,7 +27,7 @@ pub(crate) struct Compose {
 
 impl Compose {
     /// Starts the shipped compose file under a name of its own.
-    pub(crate) fn up(image: &OsStr) -> Result<Self> {
+    pub fn up(image: &OsStr) -> Result<Self> {
         let compose = Self {
             program: program()?,
             file: Path::new(env!("CARGO_MANIFEST_DIR")).join("../deploy/docker-compose.yml"),
@@ -31,35 +39,56 @@ impl Compose {
     }
 
     /// Takes everything down.
-    pub(crate) fn down(&self) -> Result<()> {
+    pub fn down(&self) -> Result<()> {
         self.run(&["down", "--volumes", "--timeout", "30"]).map(drop)
     }
 
     /// Kills a service with SIGKILL.
-    pub(crate) fn kill(&self, service: &str) -> Result<()> {
+    pub fn kill(&self, service: &str) -> Result<()> {
         self.run(&["kill", service]).map(drop)
     }
 
+    /// Kills a service, and returns when the engine sent the signal. The compose program's own
+    /// start is no part of a failover.
+    pub fn kill_timed(&self, service: &str) -> Result<SystemTime> {
+        let id = self.inspect(service, "{{.Id}}")?;
+        self.kill(service)?;
+        let now = UNIX_EPOCH.elapsed()?.as_secs_f64();
+        let mut events = Command::new("docker");
+        events
+            .args([
+                "events",
+                "--since=5m",
+                "--filter=event=kill",
+                "--format={{.TimeNano}}",
+            ])
+            .arg(format!("--until={now:.6}"))
+            .arg(format!("--filter=container={id}"));
+        let times = text(&finish(events)?);
+        let last = times.lines().last().context("the engine lists no kill")?;
+        Ok(UNIX_EPOCH + Duration::from_nanos(last.parse()?))
+    }
+
     /// Starts a container that was killed, on the data that it had.
-    pub(crate) fn start(&self, service: &str) -> Result<()> {
+    pub fn start(&self, service: &str) -> Result<()> {
         self.run(&["start", service]).map(drop)
     }
 
     /// Runs a command in a service's container: what it printed.
-    pub(crate) fn exec(&self, service: &str, words: &[&str]) -> Result<String> {
+    pub fn exec(&self, service: &str, words: &[&str]) -> Result<String> {
         let output = self.run(&[&["exec", "-T", service], words].concat())?;
         Ok(text(&output))
     }
 
     /// Stops every service in order: their exit codes.
-    pub(crate) fn stop(&self, services: &[&str]) -> Result<Vec<String>> {
+    pub fn stop(&self, services: &[&str]) -> Result<Vec<String>> {
         self.run(&["stop"])?;
         let code = |service: &&str| self.inspect(service, "{{.State.ExitCode}}");
         services.iter().map(code).collect()
     }
 
     /// Waits until the containers' own health checks pass.
-    pub(crate) async fn wait_healthy(&self, services: &[&str], deadline: Duration) -> Result<()> {
+    pub async fn wait_healthy(&self, services: &[&str], deadline: Duration) -> Result<()> {
         wait::until("the containers to be healthy", deadline, async || {
             for service in services {
                 let state = self.inspect(service, "{{.State.Health.Status}}")?;
@@ -75,7 +104,7 @@ impl Compose {
     }
 
     /// What the engine says of a service's container.
-    pub(crate) fn inspect(&self, service: &str, format: &str) -> Result<String> {
+    pub fn inspect(&self, service: &str, format: &str) -> Result<String> {
         // In some versions `ps` leaves out what does not run, unless it is asked for all.
         let id = text(&self.run(&["ps", "-a", "-q", service])?);
         let mut inspect = Command::new("docker");
