@@ -108,12 +108,13 @@ await run({
     }
   },
 
-  // kafkajs resets by committing the offset -2, and needs to get that back. It takes -1 for "no
-  // commit", and a member without `fromBeginning` then skips every record.
+  // kafkajs resets by committing the offset -2, and needs to get that back. `resolveOffsets`
+  // takes -1 for the end and commits that, so the group would skip every record.
   async group_reset_to_earliest_reads_everything (topic) {
     const admin = await createTopic(topic)
     await produce(topic, numbers(0, 5))
     await admin.resetOffsets({ groupId: topic, topic, earliest: true })
+    await admin.fetchOffsets({ groupId: topic, topics: [topic], resolveOffsets: true })
     assert.deepEqual(valuesOf(await consume(topic, 5, false)), numbers(0, 5))
   },
 
