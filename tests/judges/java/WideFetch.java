@@ -10,8 +10,9 @@ final class WideFetch extends Program {
     @Override
     void run() throws Exception {
         var all = new ArrayList<TopicPartition>();
-        for (var name : List.of("first", "second", "third")) {
-            all.addAll(create(name, 6_670));
+        // Each topic must be served within the 30 s that a broker waits for it.
+        for (int at = 0; at < 30; at++) {
+            all.addAll(create("wide-" + at, 667));
         }
         var written = all.stream().filter(one -> one.partition() % 100 == 0).toList();
         fill(written, 1);
