@@ -1,6 +1,7 @@
 //! What whole-cluster tests, the demo and the measurements share.
 //!
 //! - [`cluster`]: brokers as real processes, to be killed, paused and started again
+//! - [`compose`]: brokers as the containers of the shipped compose file
 //! - [`disks`]: disks that hang or are slow; [`clocks`]: wall clocks that are wrong; both by
 //!   libraries that `preload` compiles
 //! - [`documented`]: the commands of a document, to be run as they stand there
@@ -21,11 +22,14 @@
 
 pub mod clocks;
 pub mod cluster;
+pub mod compose;
 pub mod disks;
 pub mod documented;
 pub mod flights;
+#[cfg(feature = "full")]
 pub mod group;
 pub mod http2;
+#[cfg(feature = "full")]
 pub mod kafka;
 pub mod ledger;
 pub mod links;
@@ -36,6 +40,7 @@ pub mod replicas;
 pub mod scenario;
 pub mod small_disk;
 pub mod streams;
+#[cfg(feature = "full")]
 pub mod torture;
 pub mod wait;
 

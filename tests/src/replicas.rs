@@ -28,7 +28,7 @@ pub fn dump(data_dir: &Path) -> Result<BTreeMap<(String, u64), Replica>> {
     );
     let mut replicas: BTreeMap<_, Replica> = BTreeMap::new();
     for line in String::from_utf8(output.stdout)?.lines() {
-        let batch: Value = serde_json::from_str(line).context("reading a line of the dump")?;
+        let mut batch: Value = serde_json::from_str(line).context("reading a line of the dump")?;
         let topic = batch["topic_id"]
             .as_str()
             .context("a batch without a topic id")?
@@ -36,10 +36,12 @@ pub fn dump(data_dir: &Path) -> Result<BTreeMap<(String, u64), Replica>> {
         let partition = batch["partition"]
             .as_u64()
             .context("a batch without a partition")?;
+        // A broker that was killed may not have stored the name yet.
+        batch["topic"].take();
         replicas
             .entry((topic, partition))
             .or_default()
-            .push(line.to_owned());
+            .push(batch.to_string());
     }
     Ok(replicas)
 }

@@ -20,6 +20,8 @@ pub mod replication;
 pub mod server;
 pub mod service;
 mod ticks;
+mod topic_names;
 
 pub use server::{Addresses, Server, StartError};
 pub use tidelog_cluster::configs::{NAMES as TOPIC_CONFIGS, has_no_effect};
+pub use topic_names::read_topic_names;

@@ -42,6 +42,7 @@ mod config;
 mod contact;
 mod ears;
 mod elect;
+mod failover;
 pub mod forming;
 #[cfg(any(test, feature = "fuzzing"))]
 pub mod fuzz;
@@ -71,5 +72,5 @@ pub use handle::{Metadata, StartError};
 pub use node_id::RaftNodeId;
 pub use propose::ProposeError;
 pub use sleep::since_boot;
-pub use store::DbError;
+pub use store::{DbError, read_image};
 pub use tidelog_cluster::voting::MetadataLeader;

@@ -121,7 +121,7 @@ const EXAMPLES: &[(&str, &str)] = &[
     (
         "log verify",
         "  tidelog log verify /var/lib/tidelog
-  tidelog log verify /var/lib/tidelog --topic-id 67e55044-10b1-426f-9247-bb680e5fe0c8 --partition 3",
+  tidelog log verify /var/lib/tidelog --topic orders --partition 3",
     ),
     (
         "log stats",

@@ -9,10 +9,11 @@ use bytes::Bytes;
 use clap::{Args, Subcommand};
 use serde::Serialize;
 use sha2::{Digest, Sha256};
+use tidelog_broker::read_topic_names;
 use tidelog_log::StoredPartition;
 use tidelog_record::{Batch, MAX_OPENED_BYTES};
 use tidelog_storage::{ReadOnlyStore, RocksStore};
-use tidelog_types::BatchInfo;
+use tidelog_types::{BatchInfo, Offset};
 use uuid::Uuid;
 
 use crate::exit::{Exit, Failure};
@@ -38,6 +39,9 @@ pub(crate) struct PlaceFlags {
     /// A broker's data directory
     dir: PathBuf,
     /// Only this topic
+    #[arg(short, long, value_name = "NAME", conflicts_with = "topic_id")]
+    topic: Option<String>,
+    /// Only the topic with this id
     #[arg(long, value_name = "UUID")]
     topic_id: Option<Uuid>,
     /// Only this partition
@@ -71,6 +75,7 @@ pub(crate) struct StatsFlags {
 /// A batch as it is stored.
 #[derive(Debug, Serialize)]
 struct ShownBatch {
+    topic: Option<String>,
     topic_id: String,
     partition: u32,
     base_offset: u64,
@@ -88,9 +93,10 @@ struct ShownBatch {
 }
 
 impl ShownBatch {
-    fn new(partition: StoredPartition, batch: &Batch, bytes: &[u8]) -> Self {
+    fn new(partition: StoredPartition, topic: Option<String>, batch: &Batch, bytes: &[u8]) -> Self {
         let (info, header) = (batch.info(), batch.header());
         Self {
+            topic,
             topic_id: partition.partition.topic_id.to_string(),
             partition: partition.partition.partition.0,
             base_offset: info.base_offset.0,
@@ -133,8 +139,14 @@ fn open(dir: &Path) -> Result<ReadOnlyStore> {
 }
 
 /// The chosen partitions in the order of topic ids and numbers, which is the same in the
-/// directories of all replicas.
-fn chosen(store: &ReadOnlyStore, place: &PlaceFlags) -> Result<Vec<StoredPartition>> {
+/// directories of all replicas. Each comes with its topic's name, if the metadata has it.
+fn chosen(store: &ReadOnlyStore, place: &PlaceFlags) -> Result<Vec<(StoredPartition, Option<String>)>> {
+    // Records must stay readable where the metadata is damaged.
+    let names = read_topic_names(&place.dir).unwrap_or_else(|error| {
+        crate::tell!("tidelog: topics are shown by id, because their names cannot be read: {error}");
+        BTreeMap::new()
+    });
+    let name = |stored: &StoredPartition| names.get(&stored.partition.topic_id).map(ToString::to_string);
     let wanted: BTreeMap<_, _> = store
         .partitions()
         .into_iter()
@@ -144,9 +156,10 @@ fn chosen(store: &ReadOnlyStore, place: &PlaceFlags) -> Result<Vec<StoredPartiti
                 .partition
                 .is_none_or(|partition| stored.partition.partition.0 == partition)
         })
-        .map(|stored| (stored.partition, stored))
+        .filter(|stored| place.topic.is_none() || name(stored) == place.topic)
+        .map(|stored| (stored.partition, (stored, name(&stored))))
         .collect();
-    if wanted.is_empty() && (place.topic_id.is_some() || place.partition.is_some()) {
+    if wanted.is_empty() && (place.topic.is_some() || place.topic_id.is_some() || place.partition.is_some()) {
         let text = format!(
             "{} has no such partition; tidelog log stats lists those it has",
             place.dir.display()
@@ -156,22 +169,28 @@ fn chosen(store: &ReadOnlyStore, place: &PlaceFlags) -> Result<Vec<StoredPartiti
     Ok(wanted.into_values().collect())
 }
 
+fn name_or_id(partition: StoredPartition, topic: Option<String>) -> String {
+    topic.unwrap_or_else(|| partition.partition.topic_id.to_string())
+}
+
 fn dump(flags: &DumpFlags) -> Result<()> {
     let store = open(&flags.place.dir)?;
     let mut out = output::pieces();
     let wide = flags.output.output == OutputFormat::Wide;
     let mut columns = batch_columns(wide);
-    for partition in chosen(&store, &flags.place)? {
+    for (partition, topic) in chosen(&store, &flags.place)? {
+        let name = name_or_id(partition, topic.clone());
         // What lies below is deleted, by each broker when it gets to it.
         let log_start = store.load(partition.local)?.log_start;
         for bytes in store.batches(partition.local, log_start)? {
             let bytes = bytes.map_err(damaged)?;
             let batch = Batch::framed(bytes.clone()).map_err(damaged)?;
             if flags.records {
-                dump_records(partition, &batch, flags.format.as_ref(), &mut out)?;
+                let place = (name.as_str(), partition.partition.partition.0);
+                dump_records(place, &batch, log_start, flags.format.as_ref(), &mut out)?;
                 continue;
             }
-            let shown = ShownBatch::new(partition, &batch, &bytes);
+            let shown = ShownBatch::new(partition, topic.clone(), &batch, &bytes);
             match flags.output.output {
                 OutputFormat::Json => write_json_line(&mut out, &shown)?,
                 OutputFormat::Table | OutputFormat::Wide => columns.row(cells(&shown, wide)),
@@ -201,6 +220,7 @@ fn batch_columns(wide: bool) -> Columns {
     if wide {
         names.extend(["TIMESTAMP", "COMPRESSION", "PRODUCER"]);
     }
+    names.push("TOPIC");
     Columns::new(&names)
 }
 
@@ -226,22 +246,26 @@ fn cells(batch: &ShownBatch, wide: bool) -> Vec<String> {
         let timestamp = batch.max_timestamp.to_string();
         cells.extend([timestamp, batch.compression.to_owned(), output::or_dash(producer)]);
     }
+    cells.push(output::or_dash(batch.topic.as_ref()));
     cells
 }
 
 fn dump_records(
-    partition: StoredPartition,
+    (topic, partition): (&str, u32),
     batch: &Batch,
+    log_start: Offset,
     format: Option<&Format>,
     out: &mut impl Write,
 ) -> Result<()> {
-    let topic = partition.partition.topic_id.to_string();
     let records = batch.open(MAX_OPENED_BYTES).map_err(damaged)?;
     for record in &records {
         let record = record.map_err(damaged)?;
+        if record.offset < log_start {
+            continue;
+        }
         let shown = ShownRecord {
-            topic: &topic,
-            partition: partition.partition.partition.0,
+            topic,
+            partition,
             offset: record.offset.0,
             leader_epoch: batch.info().leader_epoch.0,
             timestamp_ms: record.timestamp_ms,
@@ -271,11 +295,12 @@ fn damaged(error: impl std::fmt::Display) -> Failure {
 fn verify(place: &PlaceFlags) -> Result<()> {
     let store = open(&place.dir)?;
     let (mut partitions, mut batches, mut problems) = (0_u64, 0_u64, 0_u64);
-    for partition in chosen(&store, place)? {
+    for (partition, topic) in chosen(&store, place)? {
         partitions += 1;
         let found = problems_of(&store, partition, &mut batches)?;
+        let name = name_or_id(partition, topic);
         for problem in &found {
-            output::line(&format!("{}: {problem}", partition.partition))?;
+            output::line(&format!("{name}-{}: {problem}", partition.partition.partition))?;
         }
         problems += found.len() as u64;
     }
@@ -342,6 +367,7 @@ fn check(bytes: Bytes) -> Result<BatchInfo, String> {
 
 #[derive(Debug, Serialize)]
 struct ShownPartition {
+    topic: Option<String>,
     topic_id: String,
     partition: u32,
     log_start: u64,
@@ -362,7 +388,7 @@ struct ShownEpoch {
 fn stats(flags: &StatsFlags) -> Result<()> {
     let store = open(&flags.place.dir)?;
     let mut shown = Vec::new();
-    for partition in chosen(&store, &flags.place)? {
+    for (partition, topic) in chosen(&store, &flags.place)? {
         let log = store.load(partition.local)?;
         let (mut batches, mut size) = (0, 0);
         for bytes in store.batches(partition.local, log.log_start)? {
@@ -371,6 +397,7 @@ fn stats(flags: &StatsFlags) -> Result<()> {
         }
         let epochs = log.epochs.iter();
         shown.push(ShownPartition {
+            topic,
             topic_id: partition.partition.topic_id.to_string(),
             partition: partition.partition.partition.0,
             log_start: log.log_start.0,
@@ -402,6 +429,7 @@ fn stats_columns(partitions: &[ShownPartition]) -> Columns {
         "PRODUCERS",
         "BATCHES",
         "BYTES",
+        "TOPIC",
     ];
     let mut columns = Columns::new(&names);
     for partition in partitions {
@@ -415,6 +443,7 @@ fn stats_columns(partitions: &[ShownPartition]) -> Columns {
             partition.producers.to_string(),
             partition.batches.to_string(),
             partition.bytes.to_string(),
+            output::or_dash(partition.topic.as_ref()),
         ]);
     }
     columns

@@ -100,7 +100,7 @@ fn completions_know_the_commands_by_asking_the_program() {
     };
     assert_eq!(out(&complete(&["tidelog", "log", "ver"])), "verify");
     assert_eq!(
-        out(&complete(&["tidelog", "log", "stats", "--topic"])),
+        out(&complete(&["tidelog", "log", "stats", "--topic-"])),
         "--topic-id"
     );
     assert_eq!(out(&complete(&["tidelog", "topic", "list", "-o", "j"])), "json");

@@ -25,7 +25,7 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use super::keys::{RAFT, STATE};
 use crate::codec::DecodeError;
 
-const DATABASE: &str = "db";
+pub(super) const DATABASE: &str = "db";
 const MARK: &str = "mark";
 /// How old the mark may become while writes follow each other closely; when there is nothing to do
 /// it is exact.
@@ -377,7 +377,7 @@ fn database_options() -> Options {
     options
 }
 
-fn families() -> Vec<ColumnFamilyDescriptor> {
+pub(super) fn families() -> Vec<ColumnFamilyDescriptor> {
     let family = |name| {
         let mut options = Options::default();
         options.set_write_buffer_size(WRITE_BUFFER_BYTES);

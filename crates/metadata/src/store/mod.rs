@@ -23,7 +23,8 @@ use db::Db;
 use log::LogStore;
 use snapshot::SnapshotFile;
 use state::StateMachine;
-use tidelog_storage::rocks::DiskWaits;
+use tidelog_cluster::ClusterImage;
+use tidelog_storage::rocks::{DiskWaits, open_unchanged, with_frozen};
 use tokio_util::sync::CancellationToken;
 
 /// An opened metadata folder.
@@ -34,6 +35,20 @@ pub(crate) struct Stores {
     pub(crate) agreement: Agreement,
     pub(crate) state: StateMachine,
     pub(crate) waits: Arc<DiskWaits>,
+}
+
+/// Reads the image in the metadata folder `path` of `data_dir` and changes nothing; a broker may
+/// run there. `None` if the folder has no database.
+pub fn read_image(data_dir: &Path, path: &Path) -> Result<Option<Arc<ClusterImage>>, DbError> {
+    if !Db::is_in(path) {
+        return Ok(None);
+    }
+    let read = |frozen: &Path| state::load(&open_unchanged(frozen, db::families())?);
+    let state = with_frozen(data_dir, &path.join(db::DATABASE), read).map_err(|error| DbError::Io {
+        what: "reading it",
+        source: std::io::Error::other(error),
+    })??;
+    Ok(Some(state.image))
 }
 
 /// Opens, or makes, the metadata folder at `path`. One that is another's, or that lost what its

@@ -11,7 +11,7 @@ use openraft::storage::RaftStateMachine;
 use openraft::{
     AnyError, EntryPayload, ErrorSubject, ErrorVerb, OptionalSend, RaftSnapshotBuilder, StorageIOError,
 };
-use rocksdb::{IteratorMode, WriteBatch};
+use rocksdb::{DB, IteratorMode, WriteBatch};
 use tidelog_cluster::{Change, ClusterImage, MetadataIndex, decide};
 use tidelog_types::crash::point;
 use tokio::sync::watch;
@@ -44,7 +44,7 @@ pub(crate) struct StateMachine {
 
 impl StateMachine {
     pub(crate) fn open(db: Arc<Db>, snapshots: Arc<SnapshotFile>) -> Result<Self, DbError> {
-        let state = load(&db)?;
+        let state = load(db.rocks())?;
         let published = Published {
             images: watch::Sender::new(Arc::clone(&state.image)),
             applied: watch::Sender::new(applied_index(&state)),
@@ -212,10 +212,11 @@ fn put_pointers(db: &Db, batch: &mut WriteBatch, state: &SnapshotState) {
     batch.put_cf(&family, StateKey::ImageIndex.bytes(), codec::encode(index));
 }
 
-fn load(db: &Db) -> Result<SnapshotState, DbError> {
+pub(super) fn load(db: &DB) -> Result<SnapshotState, DbError> {
     let mut applied = (None, StoredMembership::default());
     let (mut changes, mut index) = (Vec::new(), MetadataIndex(0));
-    for item in db.rocks().iterator_cf(&db.family(STATE), IteratorMode::Start) {
+    let family = db.cf_handle(STATE).expect("the database was opened with it");
+    for item in db.iterator_cf(&family, IteratorMode::Start) {
         let (_, value) = item?;
         match codec::decode(&value)? {
             Value::Applied(stored) => applied = applied_from(stored),

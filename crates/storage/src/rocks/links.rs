@@ -20,8 +20,6 @@ use std::sync::atomic::{AtomicU32, Ordering};
 
 use rustix::fs::{FlockOperation, flock};
 
-use super::directory::Layout;
-
 const PREFIX: &str = "look-";
 /// How often a look begins anew. A broker under load changes its manifest every few seconds, and
 /// linking takes milliseconds.
@@ -36,10 +34,10 @@ pub(crate) struct Links {
 
 impl Links {
     /// Gives every file of a directory's database a second name.
-    pub(crate) fn of(layout: &Layout) -> io::Result<Self> {
+    pub(crate) fn of(dir: &Path, database: &Path) -> io::Result<Self> {
         for _ in 0..MAX_ATTEMPTS {
-            let links = Self::make(&layout.dir)?;
-            match links.fill(&layout.database()) {
+            let links = Self::make(dir)?;
+            match links.fill(database) {
                 Ok(true) => return Ok(links),
                 Ok(false) => {}
                 // A file was deleted between the look at its name and the link.

@@ -58,7 +58,7 @@ pub use directory::{DirectoryMeta, OpenError, create_dir_durably};
 pub use options::{
     MAX_OPEN_FILES, MIN_MEMORY_BUDGET_BYTES, RocksOptions, direct_io_works, open_unchanged, safe_options,
 };
-pub use read_only::{BatchIter, ReadOnlyStore};
+pub use read_only::{BatchIter, ReadOnlyStore, with_frozen};
 pub use sync_mark::SyncMark;
 pub use waits::{DiskWaits, Wait, Waiting};
 
@@ -388,14 +388,17 @@ impl Drop for RocksStore {
 
 /// A filesystem as the operating system has it: nothing is owed.
 fn filesystem(path: &Path) -> std::io::Result<Space> {
-    let found = rustix::fs::statvfs(path)?;
-    Ok(Space {
+    Ok(space_of(&rustix::fs::statvfs(path)?))
+}
+
+fn space_of(found: &rustix::fs::StatVfs) -> Space {
+    Space {
         free_bytes: found.f_bavail * found.f_frsize,
         used_bytes: found.f_blocks.saturating_sub(found.f_bfree) * found.f_frsize,
         free_files: (found.f_files > 0).then_some(found.f_favail),
         owed_bytes: 0,
         total_bytes: found.f_blocks * found.f_frsize,
-    })
+    }
 }
 
 /// Waits for a thread, unless it is this one: the last handle may be dropped by a listener, on a

@@ -28,6 +28,22 @@ pub struct ReadOnlyStore {
     _held: Option<File>,
 }
 
+/// Calls `read` with a folder in which another database of the data directory `dir` stands still,
+/// even while a broker writes to it.
+pub fn with_frozen<T>(dir: &Path, database: &Path, read: impl FnOnce(&Path) -> T) -> Result<T, OpenError> {
+    let links = link_files(&Layout::new(dir), database)?;
+    Ok(read(links.as_ref().map_or(database, Links::folder)))
+}
+
+fn link_files(layout: &Layout, database: &Path) -> Result<Option<Links>, OpenError> {
+    match Links::of(&layout.dir, database) {
+        Ok(links) => Ok(Some(links)),
+        // Such as a copy on a disk that cannot be written. No broker changes it.
+        Err(_) if !layout.is_in_use() => Ok(None),
+        Err(error) => Err(layout.io("giving the files a second name, beside the broker,", error)),
+    }
+}
+
 impl ReadOnlyStore {
     pub(crate) fn open(dir: &Path) -> Result<Self, OpenError> {
         let layout = Layout::new(dir);
@@ -36,12 +52,7 @@ impl ReadOnlyStore {
             return Err(missing());
         }
         let held = freeing::hold(&layout.deleted());
-        let links = match Links::of(&layout) {
-            Ok(links) => Some(links),
-            // Such as a copy on a disk that cannot be written. No broker changes it.
-            Err(_) if !layout.is_in_use() => None,
-            Err(error) => return Err(layout.io("giving the files a second name, beside the broker,", error)),
-        };
+        let links = link_files(&layout, &layout.database())?;
         let database = match &links {
             Some(links) => links.folder().to_owned(),
             None => layout.database(),

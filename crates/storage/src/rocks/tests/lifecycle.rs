@@ -88,7 +88,7 @@ fn rocksdb_checksums_run_on_hardware() {
         .unwrap();
     assert!(
         line.contains("Supported on"),
-        "built without hardware CRC-32C, see .cargo/config.toml: {line}"
+        "built without hardware CRC-32C, see crates/rocksdb-build: {line}"
     );
 }
 

@@ -174,3 +174,15 @@ fn an_index_of_earlier_versions_counts_what_its_intervals_have_at_least() {
     let (store, _) = open(dir.path());
     assert_eq!(store.size_bytes(local), Ok(counted(5, 3)));
 }
+
+#[test]
+fn blocks_that_a_filesystem_reserves_are_neither_used_nor_free() {
+    let space = space_of(&rustix::fs::StatVfs {
+        f_frsize: 10,
+        f_blocks: 100,
+        f_bfree: 80,
+        f_bavail: 30,
+        ..rustix::fs::statvfs(".").unwrap()
+    });
+    assert_eq!((space.used_bytes, space.free_bytes), (200, 300));
+}
