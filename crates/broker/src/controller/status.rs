@@ -115,6 +115,16 @@ mod tests {
     use super::*;
 
     #[test]
+    fn one_report_of_being_unreached_is_no_warning() {
+        let unreached = Unreached::default();
+        let warns = [true, false, true, true, false].map(|is_reported| {
+            unreached.note(is_reported.then(|| "refused".to_owned()));
+            unreached.0.lock().is_logged
+        });
+        assert_eq!(warns, [false, false, false, true, false]);
+    }
+
+    #[test]
     fn the_fence_falls_a_session_after_the_answered_heartbeat_was_sent() {
         let fence = SelfFence::default();
         assert!(!fence.serves(), "before the first answer");

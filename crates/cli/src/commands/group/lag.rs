@@ -148,6 +148,17 @@ mod tests {
     }
 
     #[test]
+    fn a_lag_that_is_unknown_everywhere_is_not_zero() {
+        let group = ShownLag {
+            group: "g".to_owned(),
+            state: "Stable".to_owned(),
+            lag: 0,
+            partitions: vec![offset("a", 0, None)],
+        };
+        assert_eq!(by_topic(&[group]).text().split_whitespace().last(), Some("-"));
+    }
+
+    #[test]
     fn a_topic_s_line_sums_its_partitions_and_counts_the_unknown() {
         let group = ShownLag {
             group: "g".to_owned(),
