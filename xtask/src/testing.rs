@@ -128,21 +128,25 @@ pub(crate) fn test(args: &TestArgs) -> Result<()> {
 /// Processes that die at every crash point of their write paths, and the rules that are broken in
 /// tests of their own crate. Built apart: what is shipped has neither.
 fn built_apart(runner: Runner) -> Result<()> {
-    let tests = |packages: &[&str], features: &str, filter: &str| {
+    let tests = |filter: &str| {
         let mut tests = runner.command();
-        let packages = packages.iter().flat_map(|package| ["--package", package]);
-        tests.args(packages);
-        if runner == Runner::CargoTest {
-            tests.arg("--lib");
+        for (package, features) in [
+            (
+                "tidelog-metadata",
+                "tidelog-metadata/mutants,tidelog-metadata/failpoints",
+            ),
+            ("tidelog-storage", "tidelog-storage/failpoints"),
+            ("tidelog-group", "tidelog-group/mutants"),
+            // With these, dependencies have the features that they were compiled with already.
+            (PROGRAM, "tokio/test-util,rustix/param,rustix/pty"),
+        ] {
+            tests.args(["--package", package, "--features", features]);
         }
-        tests.args(["--features", features, filter]);
+        tests.args(["--lib", filter]);
         tests
     };
-    let crashing = "tidelog-metadata/mutants,tidelog-metadata/failpoints,tidelog-storage/failpoints";
-    let packages = ["tidelog-metadata", "tidelog-storage"];
-    run(tests(&packages, crashing, "crash"), "the crash points")?;
-    let mutants = tests(&["tidelog-group"], "tidelog-group/mutants", "mutant");
-    run(mutants, "the mutant of groups")
+    run(tests("crash"), "the crash points")?;
+    run(tests("mutant"), "the mutants of groups")
 }
 
 /// The crates that differ from a commit, committed or not, and all that depend on them. A change
