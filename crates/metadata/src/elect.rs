@@ -136,6 +136,13 @@ impl Elections {
         let mut pause = SPREAD;
         while is_so_still() {
             if self.opinions.come_to(is_my_turn).await {
+                // The last election came to nothing, perhaps because its votes came late.
+                if follows == Follows::Nobody && !is_new {
+                    drop(self.contact.ballot.lock().await);
+                    if is_so_still() {
+                        self.opinions.prepare_votes().await;
+                    }
+                }
                 let _ballot = self.contact.ballot.lock().await;
                 if !is_so_still() {
                     return;

@@ -173,3 +173,18 @@ async fn a_metadata_leader_whose_disk_hangs_is_succeeded_and_its_process_ends() 
     bench.cluster.broker(victim).start()?;
     bench.everybody_in_sync().await
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn voters_whose_syncs_outlast_a_heartbeat_elect_a_leader() -> Result<()> {
+    let mut bench = Bench::start().await?;
+    let old = wait::until("a leader", PATIENCE, async || bench.metadata_leader().await).await?;
+    for id in 1..=3 {
+        bench.disks.slow_down(bench.cluster.broker(id), SLOW_SYNC)?;
+    }
+    bench.cluster.broker(old).kill()?;
+    wait::until("other leaders", PATIENCE, async || {
+        ensure!(!bench.leaders().await?.contains(&old), "broker {old} still leads");
+        Ok(())
+    })
+    .await
+}
