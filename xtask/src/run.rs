@@ -102,11 +102,11 @@ pub(crate) fn demo(args: &DemoArgs) -> Result<()> {
 /// `cargo xtask measure`.
 pub(crate) fn measure(args: &MeasureArgs) -> Result<()> {
     prerequisites::for_build()?;
-    if args.what == "storm" {
-        // Its members are Kafka's clients.
+    if args.what == "storm" || args.what == "kills" {
+        // They run Kafka's clients.
         prerequisites::for_tests()?;
     }
-    if args.what == "librdkafka" {
+    if args.what == "librdkafka" || args.what == "kills" {
         prerequisites::for_judges()?;
     }
     let built = Built::measured_by("measure")?;

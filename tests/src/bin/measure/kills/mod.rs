@@ -27,9 +27,9 @@ const BROKERS: u32 = 3;
 const PARTITIONS: u32 = BROKERS;
 /// How long any one step may take.
 const PATIENCE: Duration = Duration::from_mins(2);
-/// How long every library writes undisturbed before a kill. Some refresh their metadata at most
-/// every 5 s, and one kill must not pay for the one before.
-const CALM: Duration = Duration::from_secs(6);
+/// How long every library writes undisturbed before a kill, so that one kill does not pay for the
+/// one before. franz-go asks for metadata once more 5 s after a failover, and then not for 5 s.
+const CALM: Duration = Duration::from_secs(11);
 
 #[derive(clap::Args)]
 pub(crate) struct Options {
