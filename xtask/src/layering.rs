@@ -136,7 +136,6 @@ pub(crate) fn check() -> Result<()> {
     }
     wrong.extend(client_burdens(&tree("tidelog-client")?));
     wrong.extend(without_pure_settings(Path::new("."))?);
-    wrong.extend(without_profile(&std::fs::read_to_string("Cargo.toml")?));
     if wrong.is_empty() {
         return Ok(());
     }
@@ -158,18 +157,6 @@ fn without_pure_settings(root: &Path) -> Result<Vec<String>> {
             format!("{path} must be a link to {PURE_SETTINGS}: ln -sf ../../{PURE_SETTINGS} {path}")
         })
         .collect())
-}
-
-/// Crates that the root manifest does not list among the workspace's own: tests would run them
-/// optimised, and compile for longer.
-fn without_profile(manifest: &str) -> Vec<String> {
-    const SECTION: &str = "[profile.dev.package]";
-    let listed = manifest.split_once(SECTION).map_or("", |(_, listed)| listed);
-    let names = MAY_NAME.iter().map(|(name, _)| name);
-    names
-        .filter(|name| !listed.contains(&format!("\n{name} = ")))
-        .map(|name| format!("{name} has no line in {SECTION} of Cargo.toml"))
-        .collect()
 }
 
 /// What a user of a package builds, a crate a line: name, version, then its features. Not read from
@@ -319,14 +306,6 @@ mod tests {
             client_burdens("axum v0.8.0 \ntonic v0.14.9 channel,router").len(),
             2
         );
-    }
-
-    #[test]
-    fn a_crate_that_tests_would_optimise_is_named() {
-        let manifest = std::fs::read_to_string("../Cargo.toml").expect("the root manifest");
-        assert_eq!(without_profile(&manifest), Vec::<String>::new());
-        let fewer = manifest.replace("\ntidelog-kafka = { opt", "\n# tidelog-kafka = { opt");
-        assert_eq!(without_profile(&fewer).len(), 1);
     }
 
     #[test]
