@@ -36,8 +36,8 @@ mod armed {
     /// A place at which a process may die.
     pub fn point(name: &'static str) {
         if let Some(hook) = HOOK.get() {
-            // `tests/tests/cluster/shipped.rs` looks for these words: they are in no program without the
-            // feature. The names of points may be, where nothing is optimised.
+            // `tests/tests/cluster/shipped.rs` looks for these words: they are in no program
+            // without the feature. The names of points may be, where nothing is optimised.
             hook.lock().expect("a hook of failpoints does not panic")(name);
         }
     }

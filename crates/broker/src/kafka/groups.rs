@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use futures::future::join_all;
-use tidelog_group::{CommitFailure, InstanceId, MemberEpoch, NamedOffset, by_topic};
+use tidelog_group::{CommitFailure, InstanceId, MemberEpoch, MemberId, NamedOffset, by_topic};
 use tidelog_kafka::StrBytes;
 use tidelog_kafka::messages::offset_delete_response::{
     OffsetDeleteResponsePartition, OffsetDeleteResponseTopic,
@@ -47,6 +47,20 @@ pub(super) fn group_id(id: &str) -> Result<GroupId, Refusal> {
 pub(super) fn instance_id(id: Option<&StrBytes>) -> Result<Option<InstanceId>, Refusal> {
     let invalid = |invalid| Refusal::new(ErrorCode::InvalidRequest, format!("{invalid}"));
     id.map(|id| id.parse().map_err(invalid)).transpose()
+}
+
+/// An id, which is empty where a member has none.
+pub(super) fn member_id(id: &str) -> Result<Option<MemberId>, Refusal> {
+    let invalid = |invalid| Refusal::new(ErrorCode::UnknownMemberId, format!("{invalid}"));
+    match id {
+        "" => Ok(None),
+        id => id.parse().map(Some).map_err(invalid),
+    }
+}
+
+pub(super) fn known_member(id: &str) -> Result<MemberId, Refusal> {
+    member_id(id)?
+        .ok_or_else(|| Refusal::new(ErrorCode::UnknownMemberId, "a member without an id: join first"))
 }
 
 /// As whom a client asks. One that chooses its partitions itself is no member.

@@ -18,7 +18,7 @@ use tidelog_kafka::messages::{
 use tidelog_types::printable::is_printable;
 use tidelog_types::{ErrorCode, GroupId, Refusal};
 
-use super::groups::{group_id, instance_id};
+use super::groups::{group_id, instance_id, known_member, member_id};
 use super::{Call, millis, once_ready, polled, text};
 
 /// How long a request waits for a coordinator that still reads its state.
@@ -38,20 +38,6 @@ impl Call {
         let ask = |_| self.api.groups.classic(&self.caller, group, asks.clone());
         once_ready(LOADS_WITHIN, ErrorCode::CoordinatorLoadInProgress, ask).await
     }
-}
-
-/// An id, which is empty where a member has none.
-pub(super) fn member_id(id: &str) -> Result<Option<MemberId>, Refusal> {
-    let invalid = |invalid| Refusal::new(ErrorCode::UnknownMemberId, format!("{invalid}"));
-    match id {
-        "" => Ok(None),
-        id => id.parse().map(Some).map_err(invalid),
-    }
-}
-
-pub(super) fn known_member(id: &str) -> Result<MemberId, Refusal> {
-    member_id(id)?
-        .ok_or_else(|| Refusal::new(ErrorCode::UnknownMemberId, "a member without an id: join first"))
 }
 
 /// An answer of another kind than was asked for: it cannot be.

@@ -21,8 +21,7 @@ use tidelog_types::{ErrorCode, GroupId, PartitionIndex, Refusal, TopicId, TopicI
 use tokio::sync::{Mutex, mpsc};
 use tokio::time::{Instant, timeout_at};
 
-use super::groups::{group_id, instance_id};
-use super::members::{known_member, member_id};
+use super::groups::{group_id, instance_id, known_member, member_id};
 use super::said::{Begun, at_once, to_its_end};
 use super::{Call, millis, text};
 use crate::group::MemberStream;
