@@ -136,13 +136,6 @@ impl Elections {
         let mut pause = SPREAD;
         while is_so_still() {
             if self.opinions.come_to(is_my_turn).await {
-                // The last election came to nothing, perhaps because its votes came late.
-                if follows == Follows::Nobody && !is_new {
-                    drop(self.contact.ballot.lock().await);
-                    if is_so_still() {
-                        self.opinions.prepare_votes().await;
-                    }
-                }
                 let _ballot = self.contact.ballot.lock().await;
                 if !is_so_still() {
                     return;
@@ -171,6 +164,8 @@ impl Elections {
         if let Err(error) = self.opinions.raft.trigger().elect().await {
             tracing::warn!(%error, "raft stopped");
         }
+        // This waits behind the sync of its own vote: only then are the others asked.
+        let _ = self.opinions.raft.with_raft_state(|_| ()).await;
     }
 
     /// Whom this node follows, if it may vote and leaves the office to nobody.

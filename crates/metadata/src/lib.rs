@@ -58,6 +58,7 @@ pub mod propose;
 mod quorum;
 mod raft_types;
 mod reach;
+mod runtime;
 pub mod service;
 mod sleep;
 mod store;

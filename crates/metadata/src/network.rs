@@ -20,6 +20,7 @@ use crate::node_id::RaftNodeId;
 use crate::peer::{Lane, PeerChannel, PeerPool};
 use crate::raft_types::TypeConfig;
 use crate::reach::Reach;
+use crate::runtime::VOTE_TIMEOUT;
 
 /// How long to leave a node alone that could not be reached.
 const BACKOFF: Duration = Duration::from_millis(100);
@@ -86,13 +87,12 @@ fn undecodable<E: std::error::Error>(error: DecodeError) -> Failure<E> {
     RPCError::Network(NetworkError::new(&error))
 }
 
-/// Waits for an answer as long as Raft allows. Whatever goes wrong, the node is left alone for a
-/// moment.
+/// Waits for an answer. Whatever goes wrong, the node is left alone for a moment.
 async fn within<T, E: std::error::Error>(
-    option: &RPCOption,
+    limit: Duration,
     call: impl Future<Output = Result<Response<T>, Status>>,
 ) -> Result<T, Failure<E>> {
-    match tokio::time::timeout(option.hard_ttl(), call).await {
+    match tokio::time::timeout(limit, call).await {
         Ok(Ok(response)) => Ok(response.into_inner()),
         Ok(Err(status)) => {
             tracing::debug!(%status, "a raft call failed");
@@ -112,7 +112,7 @@ impl RaftNetwork<TypeConfig> for Connection {
     ) -> Result<AppendEntriesResponse<u64>, Failure> {
         let message = rpc::append_to(self.target.0, request);
         let mut client = self.client()?;
-        let answer = within(&option, client.append_entries(message)).await;
+        let answer = within(option.hard_ttl(), client.append_entries(message)).await;
         if let Some(broker) = self.target.broker() {
             self.reach.note(broker, answer.as_ref().map(|_| ()));
         }
@@ -128,7 +128,7 @@ impl RaftNetwork<TypeConfig> for Connection {
     ) -> Result<InstallSnapshotResponse<u64>, Failure<InstallSnapshotError>> {
         let message = rpc::segment_to(self.target.0, request);
         let mut client = self.client()?;
-        let answer = within(&option, client.install_snapshot(message)).await?;
+        let answer = within(option.hard_ttl(), client.install_snapshot(message)).await?;
         self.note_reached();
         if let Some(mismatch) = answer.mismatch {
             let error = InstallSnapshotError::SnapshotMismatch(rpc::mismatch_from(mismatch));
@@ -141,14 +141,10 @@ impl RaftNetwork<TypeConfig> for Connection {
         Ok(InstallSnapshotResponse { vote })
     }
 
-    async fn vote(
-        &mut self,
-        request: VoteRequest<u64>,
-        option: RPCOption,
-    ) -> Result<VoteResponse<u64>, Failure> {
+    async fn vote(&mut self, request: VoteRequest<u64>, _: RPCOption) -> Result<VoteResponse<u64>, Failure> {
         let message = rpc::vote_request_to(self.target.0, &request);
         let mut client = self.client()?;
-        let answer = within(&option, client.vote(message)).await?;
+        let answer = within(VOTE_TIMEOUT, client.vote(message)).await?;
         rpc::voted_from(&answer).map_err(undecodable)
     }
 

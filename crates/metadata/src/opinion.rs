@@ -2,10 +2,8 @@
 //! by a leader that hears nobody. The rules stand in [`tidelog_cluster::voting`]; `service.rs`
 //! answers.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
-use openraft::raft::VoteRequest;
 use tidelog_cluster::voting::{OPINION_TIMEOUT, Opinion, Poll};
 use tidelog_proto::internal::v1 as pb;
 use tidelog_proto::internal::v1::raft_client::RaftClient;
@@ -13,15 +11,12 @@ use tokio::task::JoinSet;
 use tonic::Code;
 
 use crate::codec::raft::log_id_to;
-use crate::codec::rpc;
 use crate::node_id::RaftNodeId;
 use crate::peer::{Lane, PeerPool};
-use crate::raft_types::{LogId, Raft, Vote};
+use crate::raft_types::{LogId, Raft};
 
 /// How often it is looked at what the answers come to while some are missing.
 const LOOK_AGAIN: Duration = Duration::from_millis(20);
-/// How long a voter may take to sync a vote.
-const VOTE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Asks voters for their opinion of this node.
 #[derive(Clone)]
@@ -35,10 +30,19 @@ impl Opinions {
     /// soon as it is so, and "no" when nobody is left who might change it. What it comes to may
     /// depend on time: it is looked at again and again.
     pub(crate) async fn come_to(&self, this: impl Fn(&Poll, &[Vec<u64>]) -> bool) -> bool {
-        let (me, voters) = self.voters();
+        let (me, voters) = {
+            let metrics = self.raft.metrics();
+            let metrics = metrics.borrow();
+            let sets = metrics.membership_config.membership().get_joint_config();
+            let voters: Vec<Vec<u64>> = sets.iter().map(|set| set.iter().copied().collect()).collect();
+            (metrics.id, voters)
+        };
         let last = self.raft.data_metrics().borrow().last_log;
+        let mut others: Vec<u64> = voters.iter().flatten().copied().collect();
+        others.sort_unstable();
+        others.dedup();
         let mut asked = JoinSet::new();
-        for node in others(&voters, me) {
+        for node in others.into_iter().filter(|node| *node != me) {
             let peers = self.peers.clone();
             asked.spawn(async move { (node, ask(&peers, RaftNodeId(node), last).await) });
         }
@@ -56,57 +60,6 @@ impl Opinions {
         }
         true
     }
-
-    /// Asks for the votes of this node's next election ahead of it, and waits until a majority has
-    /// synced them. openraft waits only a heartbeat for a vote, which is too short for a slow disk.
-    ///
-    /// This elects nobody: the election asks again, and a vote that is repeated needs no sync.
-    pub(crate) async fn prepare_votes(&self) {
-        let (me, voters) = self.voters();
-        let vote = Vote::new(self.raft.metrics().borrow().current_term + 1, me);
-        let request = VoteRequest::new(vote, self.raft.data_metrics().borrow().last_log);
-        let mut asked = JoinSet::new();
-        for node in others(&voters, me) {
-            let (peers, message) = (self.peers.clone(), rpc::vote_request_to(node, &request));
-            asked.spawn(async move {
-                let channel = peers.channel(RaftNodeId(node).broker()?, Lane::Control).ok()?;
-                let mut client = RaftClient::new(channel);
-                let answer = tokio::time::timeout(VOTE_TIMEOUT, client.vote(message)).await;
-                let answer = rpc::voted_from(answer.ok()?.ok()?.get_ref()).ok()?;
-                answer.vote_granted.then_some(node)
-            });
-        }
-        let mut poll = Poll::by(me);
-        while !poll.may_stand(&voters)
-            && let Some(answer) = asked.join_next().await
-        {
-            if let Ok(Some(node)) = answer {
-                poll.answered(node, Opinion::UNASKED);
-            }
-        }
-        // A voter whose call is cancelled would not leave this node its turn.
-        asked.detach_all();
-    }
-
-    /// This node, and the sets of voters of which an election needs a majority each.
-    fn voters(&self) -> (u64, Vec<Vec<u64>>) {
-        let metrics = self.raft.metrics();
-        let metrics = metrics.borrow();
-        let sets = metrics.membership_config.membership().get_joint_config();
-        (
-            metrics.id,
-            sets.iter().map(|set| set.iter().copied().collect()).collect(),
-        )
-    }
-}
-
-fn others(voters: &[Vec<u64>], me: u64) -> BTreeSet<u64> {
-    voters
-        .iter()
-        .flatten()
-        .copied()
-        .filter(|node| *node != me)
-        .collect()
 }
 
 /// The opinion of one voter, if it answers.

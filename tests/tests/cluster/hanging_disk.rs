@@ -179,12 +179,19 @@ async fn voters_whose_syncs_outlast_a_heartbeat_elect_a_leader() -> Result<()> {
     let mut bench = Bench::start().await?;
     let old = wait::until("a leader", PATIENCE, async || bench.metadata_leader().await).await?;
     for id in 1..=3 {
-        bench.disks.slow_down(bench.cluster.broker(id), SLOW_SYNC)?;
+        bench
+            .disks
+            .slow_down(bench.cluster.broker(id), Duration::from_millis(300))?;
     }
     bench.cluster.broker(old).kill()?;
     wait::until("other leaders", PATIENCE, async || {
         ensure!(!bench.leaders().await?.contains(&old), "broker {old} still leads");
         Ok(())
     })
-    .await
+    .await?;
+    for id in 1..=3 {
+        bench.disks.mend(bench.cluster.broker(id))?;
+    }
+    bench.cluster.broker(old).start()?;
+    bench.everybody_in_sync().await
 }

@@ -1,0 +1,63 @@
+//! openraft's runtime: Tokio, except that `network.rs` decides how long a call may take.
+//!
+//! openraft waits for a vote no longer than its lease, which is one heartbeat here
+//! ([`crate::config::openraft_lease`]). Voters that need longer to sync would elect nobody.
+
+use std::time::Duration;
+
+use openraft::{AsyncRuntime, OptionalSend as Sendable, TokioRuntime as Tokio};
+
+/// How long a voter may take to answer. None of openraft's own timeouts is shorter.
+pub(crate) const VOTE_TIMEOUT: Duration = Duration::from_secs(2);
+
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(crate) struct Runtime;
+
+impl AsyncRuntime for Runtime {
+    type JoinError = <Tokio as AsyncRuntime>::JoinError;
+    type JoinHandle<T: Sendable + 'static> = <Tokio as AsyncRuntime>::JoinHandle<T>;
+    type Sleep = <Tokio as AsyncRuntime>::Sleep;
+    type Instant = <Tokio as AsyncRuntime>::Instant;
+    type TimeoutError = <Tokio as AsyncRuntime>::TimeoutError;
+    type Timeout<R, F: Future<Output = R> + Sendable> = tokio::time::Timeout<F>;
+    type ThreadLocalRng = <Tokio as AsyncRuntime>::ThreadLocalRng;
+    type OneshotSender<T: Sendable> = <Tokio as AsyncRuntime>::OneshotSender<T>;
+    type OneshotReceiver<T: Sendable> = <Tokio as AsyncRuntime>::OneshotReceiver<T>;
+    type OneshotReceiverError = <Tokio as AsyncRuntime>::OneshotReceiverError;
+
+    fn timeout<R, F: Future<Output = R> + Sendable>(limit: Duration, call: F) -> Self::Timeout<R, F> {
+        Tokio::timeout(limit.max(VOTE_TIMEOUT), call)
+    }
+
+    fn timeout_at<R, F: Future<Output = R> + Sendable>(end: Self::Instant, call: F) -> Self::Timeout<R, F> {
+        Tokio::timeout_at(end, call)
+    }
+
+    fn spawn<F>(task: F) -> Self::JoinHandle<F::Output>
+    where
+        F: Future + Sendable + 'static,
+        F::Output: Sendable + 'static,
+    {
+        Tokio::spawn(task)
+    }
+
+    fn sleep(time: Duration) -> Self::Sleep {
+        Tokio::sleep(time)
+    }
+
+    fn sleep_until(end: Self::Instant) -> Self::Sleep {
+        Tokio::sleep_until(end)
+    }
+
+    fn is_panic(error: &Self::JoinError) -> bool {
+        Tokio::is_panic(error)
+    }
+
+    fn thread_rng() -> Self::ThreadLocalRng {
+        Tokio::thread_rng()
+    }
+
+    fn oneshot<T: Sendable>() -> (Self::OneshotSender<T>, Self::OneshotReceiver<T>) {
+        Tokio::oneshot()
+    }
+}
