@@ -75,7 +75,7 @@ fn deb(program: &Path, work: &Path, folder: &Path) -> Result<PathBuf> {
          Architecture: {architecture}\n\
          Maintainer: The Tidelog project\n\
          Installed-Size: {size_kib}\n\
-         Depends: libc6 (>= {glibc}), libgcc-s1, passwd\n\
+         Depends: libc6 (>= {glibc}), libgcc-s1, libstdc++6, passwd\n\
          Section: database\n\
          Priority: optional\n\
          Description: partitioned, replicated log that speaks Kafka's protocol\n"

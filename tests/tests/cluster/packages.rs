@@ -44,7 +44,8 @@ fn the_deb_serves_and_keeps_records_when_purged() -> Result<()> {
         dpkg --install /packages/*.deb
         start; consume; kill $!; wait $!
         start --node-id 2; wait $! || status=$?
-        test "$status" = "$(unit RestartPreventExitStatus)"
+        test "$status" = 7
+        unit RestartPreventExitStatus | grep -x 7
         "#,
     )
 }
