@@ -11,7 +11,7 @@ use serde_json::Value;
 use crate::{prerequisites, progress};
 
 /// What a first build costs, as the README says it too.
-const FIRST_BUILD: &str = "the first time it compiles RocksDB, about 8 minutes on two cores, and then the rest; later it takes seconds";
+const FIRST_BUILD: &str = "the first build compiles RocksDB too: about 20 minutes on two slow cores";
 /// What the programs of tests are built of. The features are those that the workspace's tests turn
 /// on, so that nothing is compiled once for the programs and again for the tests.
 const FOR_TESTS: [&str; 8] = [
