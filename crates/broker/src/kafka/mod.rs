@@ -146,6 +146,12 @@ fn partition_index(number: i32) -> Decoded<PartitionIndex> {
     })
 }
 
+/// How long an administrator's change may take: at least a second. Some clients say that they do
+/// not wait, and expect the outcome all the same.
+fn change_timeout(ms: i32) -> Duration {
+    millis(ms).max(Duration::from_secs(1))
+}
+
 /// A time in milliseconds, which is signed on the wire; nothing below 0 is one.
 fn millis(ms: i32) -> Duration {
     Duration::from_millis(ms.max(0).unsigned_abs().into())

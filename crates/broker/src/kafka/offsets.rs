@@ -15,7 +15,7 @@ use tidelog_kafka::messages::{
 };
 use tidelog_types::{ErrorCode, LeaderEpoch, Offset, Refusal};
 
-use super::{Call, millis, partition_index};
+use super::{Call, change_timeout, partition_index};
 use crate::partition::{OffsetQuery, QueriedOffset};
 use crate::service::delete_records::PartitionDelete;
 use crate::service::offsets::{PartitionEpochQuery, PartitionOffsetQuery};
@@ -161,7 +161,7 @@ pub(super) async fn delete_records(call: Call, request: DeleteRecordsRequest) ->
             })
         }));
     }
-    let timeout = millis(request.timeout_ms);
+    let timeout = change_timeout(request.timeout_ms);
     let deleted = call
         .api
         .log

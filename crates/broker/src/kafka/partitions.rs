@@ -16,7 +16,7 @@ use tidelog_kafka::messages::{
 use tidelog_types::{BrokerId, ErrorCode, PartitionRegistration, Refusal, TopicName};
 
 use super::cluster::{self, node_id, nodes};
-use super::{Call, authorized, millis, partition_index, text};
+use super::{Call, authorized, change_timeout, partition_index, text};
 use crate::service::TopicRef;
 use crate::service::access::Operation;
 
@@ -139,7 +139,7 @@ pub(super) async fn elect_leaders(call: Call, request: ElectLeadersRequest) -> E
     let elected = if is_preferred {
         let topics = &call.api.topics;
         topics
-            .elect_preferred_leaders(&call.caller, millis(request.timeout_ms))
+            .elect_preferred_leaders(&call.caller, change_timeout(request.timeout_ms))
             .await
     } else {
         Ok(Arc::clone(&before))

@@ -18,16 +18,13 @@ use tidelog_kafka::messages::{
 use tidelog_types::{ErrorCode, Refusal};
 
 use super::configs::{source, trimmed};
-use super::{Call, millis, once_ready, text, topic_ref};
+use super::{Call, change_timeout, once_ready, text, topic_ref};
 use crate::service::TopicRef;
 use crate::service::access::Operation;
 use crate::service::topics::{NewPartitions, NewTopic};
 
 /// Changes of one request that are under way at a time.
 const AT_ONCE: usize = 32;
-/// What a change gets at the least: some clients say that they do not wait, and look at the topic
-/// at once.
-const LEAST_WAIT: Duration = Duration::from_secs(1);
 /// Why a change is tried again: brokers are missing that the replicas need. One that is started
 /// anew is soon back.
 const BROKERS_ARE_MISSING: ErrorCode = ErrorCode::LeaderNotAvailable;
@@ -43,7 +40,7 @@ struct Made {
 }
 
 pub(super) async fn create(call: Call, request: CreateTopicsRequest) -> CreateTopicsResponse {
-    let within = millis(request.timeout_ms).max(LEAST_WAIT);
+    let within = change_timeout(request.timeout_ms);
     let (mut seen, mut twice) = (HashSet::new(), HashSet::new());
     for topic in &request.topics {
         if !seen.insert(topic.name.clone()) {
@@ -152,7 +149,7 @@ fn created(call: &Call, name: TopicName, made: Result<Made, Refusal>) -> Creatab
 }
 
 pub(super) async fn delete(call: Call, request: DeleteTopicsRequest) -> DeleteTopicsResponse {
-    let within = millis(request.timeout_ms).max(LEAST_WAIT);
+    let within = change_timeout(request.timeout_ms);
     let named = request.topic_names.into_iter();
     let named = named.map(|name| DeleteTopicState::default().with_name(Some(name)));
     let call = &call;
@@ -176,7 +173,7 @@ pub(super) async fn delete(call: Call, request: DeleteTopicsRequest) -> DeleteTo
 }
 
 pub(super) async fn add_partitions(call: Call, request: CreatePartitionsRequest) -> CreatePartitionsResponse {
-    let within = millis(request.timeout_ms).max(LEAST_WAIT);
+    let within = change_timeout(request.timeout_ms);
     let (call, validate_only) = (&call, request.validate_only);
     let added = request.topics.into_iter().map(|topic| async move {
         let name = topic.name.clone();

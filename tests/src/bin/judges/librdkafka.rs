@@ -82,6 +82,12 @@ async fn run(tests: &Path, cluster: &Cluster, one: &Listed<'_>, seed: u32) -> Re
         "noautocreate" => ("classic", "noautocreate"),
         _ => ("classic", "default"),
     };
+    // Configs of groups are described as by Kafka 4; older brokers refuse that.
+    let version = if part == "DescribeConfigs" {
+        "4.0.0"
+    } else {
+        KAFKA_VERSION
+    };
     let mut command = Command::new("./test-runner");
     command
         // One part after the other, and none that has a broker of its own.
@@ -91,7 +97,7 @@ async fn run(tests: &Path, cluster: &Cluster, one: &Listed<'_>, seed: u32) -> Re
         .env("RDKAFKA_TEST_CONF", &config)
         .env("TESTS", test)
         .env("TEST_SEED", seed.to_string())
-        .env("TEST_KAFKA_VERSION", KAFKA_VERSION)
+        .env("TEST_KAFKA_VERSION", version)
         .env("TEST_CONSUMER_GROUP_PROTOCOL", protocol)
         .env("TEST_SCENARIO", scenario)
         // Its commands: here is one of the same name.
