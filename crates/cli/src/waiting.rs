@@ -1,6 +1,6 @@
 //! Tells the user what a command waits for, if nothing else was printed for a second.
 
-use std::sync::OnceLock;
+use std::sync::{Mutex, OnceLock};
 use std::time::{Duration, Instant};
 
 use tidelog_client::{Client, ErrorCode, TopicPartition};
@@ -15,22 +15,35 @@ pub(crate) const PATIENCE: Duration = Duration::from_secs(1);
 /// How long the search for similar names may take.
 const LOOK: Duration = Duration::from_secs(2);
 
-/// The brokers that the command asks, and when the first one answered.
-static ASKED: OnceLock<(String, Instant)> = OnceLock::new();
+/// The brokers that the command asks.
+static ASKED: OnceLock<String> = OnceLock::new();
+/// Since when it waits for them; `None` if it does not, or has said so.
+static SINCE: Mutex<Option<Instant>> = Mutex::new(None);
+
+fn since() -> std::sync::MutexGuard<'static, Option<Instant>> {
+    SINCE.lock().expect("nothing panics while it is held")
+}
 
 /// Notes that a broker has answered. From now on the command waits for the cluster's answer.
 pub(crate) fn connected(asked: String) {
-    let _ = ASKED.set((asked, Instant::now()));
+    let _ = ASKED.set(asked);
+    *since() = Some(Instant::now());
+}
+
+/// Asks the user something. That time is no wait for the cluster.
+pub(crate) fn for_the_user<T>(ask: impl FnOnce() -> T) -> T {
+    *since() = None;
+    let answer = ask();
+    *since() = Some(Instant::now());
+    answer
 }
 
 /// Tells the user when the cluster's answer is late. Never returns.
 pub(crate) async fn say_when_late() -> ! {
-    let mut told = false;
     loop {
         tokio::time::sleep(PATIENCE / 2).await;
-        if let Some((asked, since)) = ASKED.get()
-            && since.elapsed() >= PATIENCE
-            && !std::mem::replace(&mut told, true)
+        if let Some(asked) = ASKED.get()
+            && since().take_if(|since| since.elapsed() >= PATIENCE).is_some()
         {
             tell!("tidelog: waiting for an answer of {asked}");
         }
@@ -92,7 +105,7 @@ async fn not_there(client: &Client, topic: &str, within: Duration) -> Failure {
         Looked::Missing(missing) => Failure::new(
             Exit::NotFound,
             format!(
-                "{}: {missing}; `tidelog topic list` lists those that exist, `tidelog topic create {topic}` makes it",
+                "{}: {missing} (`tidelog topic list` lists those that exist, `tidelog topic create {topic}` makes it)",
                 ErrorCode::UnknownTopicOrPartition
             ),
         ),

@@ -13,6 +13,7 @@ async fn main() -> Result<()> {
     let bootstrap = std::env::args()
         .nth(1)
         .unwrap_or_else(|| "127.0.0.1:7171".to_owned());
+    println!("connecting to {bootstrap}");
     let client = Client::builder([bootstrap])
         .client_id("billing")
         .connect()

@@ -83,6 +83,8 @@ fn creates_and_alters(program: &Program) -> Result<()> {
     program.ok(&["topic", "alter", "orders", "--delete-config", "retention.ms"])?;
     let back = program.json(&["topic", "describe", "orders", "-o", "json"])?;
     assert_eq!(back["configs"]["retention.ms"], "604800000", "as a new topic");
+    let dry = program.run(&["topic", "trim", "kept", "--to", "end", "--dry-run"])?;
+    refused(&dry, 1, &["cannot be trimmed"])?;
     program.ok(&["topic", "delete", "kept", "--yes"])?;
 
     let flag = program.run(&["topic", "create", "x", "-c", "partitions=12"])?;
@@ -339,7 +341,7 @@ fn on_a_terminal(program: &Program, words: &[&str], answer: &str) -> Result<(Opt
     let mut screen = std::fs::File::from(terminal);
     let mut seen = String::new();
     let mut piece = [0; 256];
-    while !seen.contains("[y/N]") {
+    while !seen.contains("[y/N]") && !seen.contains("Ctrl-D ends") {
         let count = screen
             .read(&mut piece)
             .context("the command ended without a question")?;
@@ -352,6 +354,8 @@ fn on_a_terminal(program: &Program, words: &[&str], answer: &str) -> Result<(Opt
 
 fn asks_on_a_terminal(program: &Program) -> Result<()> {
     program.ok(&["topic", "create", "doomed", "-p", "1"])?;
+    let (code, told) = on_a_terminal(program, &["produce", "doomed"], "a\n\x04")?;
+    assert_eq!(code, Some(0), "{told}");
     let (code, asked) = on_a_terminal(program, &["topic", "delete", "doomed"], "n")?;
     assert_eq!(code, Some(1), "{asked}");
     assert!(
@@ -623,6 +627,31 @@ fn dev_may_serve_elsewhere_and_says_how_to_go_on() -> Result<()> {
         "Ctrl-C".to_owned(),
     ] {
         assert!(said.contains(&told), "{told}: {said}");
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_consumer_that_gets_nothing_says_so() -> Result<()> {
+    let cluster = Cluster::start(1).await?;
+    let program = Program::of(&cluster);
+    program.ok(&["topic", "create", "quiet"])?;
+    for group in [&[][..], &["--group", "g"]] {
+        let said = tempfile::NamedTempFile::new()?;
+        let mut consume = program.command(&["consume", "quiet", "--from", "beginning"])?;
+        consume.args(group).stderr(said.reopen()?);
+        let _consumer = tokio::process::Command::from(consume)
+            .kill_on_drop(true)
+            .spawn()?;
+        wait::until("a word", SOON, async || {
+            let said = std::fs::read_to_string(&said)?;
+            ensure!(
+                said.contains("waiting for records") || said.contains("nothing to read yet"),
+                "{said}"
+            );
+            Ok(())
+        })
+        .await?;
     }
     Ok(())
 }

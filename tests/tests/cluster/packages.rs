@@ -58,6 +58,7 @@ fn the_archive_serves_without_a_cpp_library() -> Result<()> {
         tar -xf /packages/*.tar.gz && cd tidelog-* && PATH=$PWD:$PATH
         tidelog server --config tidelog.toml &
         produce; consume
+        [[ -z $(tidelog topic list 2>&1 | grep warning) ]]
         ",
     )
 }

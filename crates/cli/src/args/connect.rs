@@ -5,12 +5,15 @@ use std::time::Duration;
 use anyhow::Result;
 use clap::Args;
 use tidelog_client::{Admin, Client};
+use tokio::net::TcpStream;
 
 use crate::exit::{Exit, Failure};
 use crate::{interrupt, waiting};
 
 /// How long connecting and each call are tried by default.
 const TIMEOUT: Duration = Duration::from_secs(10);
+/// How long this host may take to refuse a connection.
+const LOCAL_DIAL: Duration = Duration::from_millis(100);
 
 /// The first three brokers of `tidelog dev`, any of which may be gone.
 pub(crate) const DEFAULT_BOOTSTRAP: &str = "127.0.0.1:7171,127.0.0.1:7271,127.0.0.1:7371";
@@ -56,7 +59,12 @@ impl ConnectFlags {
 
     /// The client itself logs which address cannot be reached, and why.
     async fn connect(&self) -> Result<Client> {
-        let client = Client::builder([self.bootstrap.as_str()])
+        let addresses = if self.bootstrap == DEFAULT_BOOTSTRAP {
+            listening(DEFAULT_BOOTSTRAP).await
+        } else {
+            vec![self.bootstrap.as_str()]
+        };
+        let client = Client::builder(addresses)
             .client_id(&self.client_id)
             .connect_timeout(self.timeout());
         let what = || {
@@ -85,11 +93,38 @@ impl ConnectFlags {
     }
 }
 
+/// The local addresses at which something listens, or all if there is none. The default addresses
+/// are guesses, so those of a cluster with fewer brokers are worth no warning.
+async fn listening(addresses: &str) -> Vec<&str> {
+    let mut found = Vec::new();
+    for address in addresses.split(',') {
+        let dialled = tokio::time::timeout(LOCAL_DIAL, TcpStream::connect(address)).await;
+        if !matches!(dialled, Ok(Err(_))) {
+            found.push(address);
+        }
+    }
+    if found.is_empty() {
+        found.push(addresses);
+    }
+    found
+}
+
 #[cfg(test)]
 mod tests {
     use tidelog_broker::config::Config;
 
     use super::*;
+
+    #[tokio::test]
+    async fn guessed_addresses_are_dropped_only_if_another_one_listens() {
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let open = listener.local_addr().unwrap().to_string();
+        let socket = tokio::net::TcpSocket::new_v4().unwrap();
+        socket.bind("127.0.0.1:0".parse().unwrap()).unwrap();
+        let closed = socket.local_addr().unwrap().to_string();
+        assert_eq!(listening(&format!("{closed},{open}")).await, [&open]);
+        assert_eq!(listening(&closed).await, [&closed]);
+    }
 
     #[test]
     fn commands_look_for_every_broker_of_dev_by_themselves() {

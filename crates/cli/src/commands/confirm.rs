@@ -21,7 +21,7 @@ pub(crate) fn ask(flag: ConfirmFlag, question: &str) -> Result<()> {
     if flag.yes || !terminal {
         return Ok(());
     }
-    ask_on(question, &mut io::stderr().lock(), &mut io::stdin().lock())
+    crate::waiting::for_the_user(|| ask_on(question, &mut io::stderr().lock(), &mut io::stdin().lock()))
 }
 
 fn ask_on(question: &str, terminal: &mut impl Write, answers: &mut impl BufRead) -> Result<()> {

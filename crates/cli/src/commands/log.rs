@@ -161,7 +161,7 @@ fn chosen(store: &ReadOnlyStore, place: &PlaceFlags) -> Result<Vec<(StoredPartit
         .collect();
     if wanted.is_empty() && (place.topic.is_some() || place.topic_id.is_some() || place.partition.is_some()) {
         let text = format!(
-            "{} has no such partition; tidelog log stats lists those it has",
+            "{} has no such partition or topic; tidelog log stats lists those it has",
             place.dir.display()
         );
         return Err(Failure::new(Exit::NotFound, text).into());

@@ -92,7 +92,7 @@ pub enum OpenError {
         expected: ClusterId,
     },
     /// It holds no data directory (only when it is opened to be read).
-    #[error("{dir} holds no data directory")]
+    #[error("{dir} is no data directory of a broker")]
     Missing { dir: PathBuf },
     /// Files of it are gone.
     #[error("{dir} is incomplete: {what}; restore the missing files, or {REMEDY}")]

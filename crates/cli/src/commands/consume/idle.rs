@@ -1,4 +1,4 @@
-//! Why a member of a group has nothing to read.
+//! Why a consumer has nothing to read.
 
 use std::time::{Duration, Instant};
 
@@ -12,25 +12,36 @@ const LOOK: Duration = Duration::from_secs(2);
 /// The most members that are named.
 const MAX_NAMED: usize = 3;
 
-/// Tells once who has the partitions of a group, if this member has none for a second.
+/// Says once, after a second, who has the partitions of the group or that no record has come.
 pub(super) struct Idle {
     pub(super) client: Client,
-    pub(super) group: String,
+    pub(super) group: Option<String>,
     pub(super) since: Instant,
     pub(super) told: bool,
 }
 
 impl Idle {
-    pub(super) async fn look(&mut self, consumer: &Consumer) {
+    pub(super) async fn look(&mut self, consumer: &Consumer, has_read: bool) {
         if self.told || self.since.elapsed() < PATIENCE {
             return;
         }
         self.told = true;
+        let Some(group) = &self.group else {
+            if !has_read {
+                tell!("tidelog: waiting for records");
+            }
+            return;
+        };
         if !consumer.assignment().is_empty() {
+            if !has_read {
+                tell!(
+                    "tidelog: waiting for records; group {group} goes on where it committed, whatever --from says"
+                );
+            }
             return;
         }
         let admin = self.client.admin().timeout(LOOK);
-        if let Ok(group) = admin.describe_group(&self.group).await
+        if let Ok(group) = admin.describe_group(group).await
             && consumer.assignment().is_empty()
         {
             tell!("tidelog: {}", why(&group));

@@ -141,12 +141,12 @@ async fn consume(flags: &Flags, signalled: CancellationToken) -> Result<()> {
         unmarked: Vec::new(),
         unwritten: 0,
         group: flags.group.as_ref().map(|_| membership()),
-        idle: flags.group.as_ref().map(|group| Idle {
+        idle: Idle {
             client: client.clone(),
-            group: group.clone(),
+            group: flags.group.clone(),
             since: Instant::now(),
             told: false,
-        }),
+        },
         read: 0,
         is_shown: false,
     };

@@ -36,7 +36,7 @@ pub(super) struct Reading<'a> {
     /// How many of these records are printed.
     pub(super) unwritten: u64,
     pub(super) group: Option<Membership>,
-    pub(super) idle: Option<Idle>,
+    pub(super) idle: Idle,
     /// How many records were read, and whether one of them was shown.
     pub(super) read: u64,
     pub(super) is_shown: bool,
@@ -92,13 +92,11 @@ impl Reading<'_> {
                 None => {
                     self.flush().await?;
                     self.commit_starts().await;
-                    if let Some(idle) = &mut self.idle {
-                        idle.look(&self.consumer).await;
-                    }
+                    self.idle.look(&self.consumer, self.read > 0).await;
                     if self.at_end().await? {
                         break;
                     }
-                    let looks = self.stop.is_set() || self.group.is_some();
+                    let looks = self.stop.is_set() || self.group.is_some() || !self.idle.told;
                     tokio::select! {
                         () = signalled.cancelled() => break,
                         () = tokio::time::sleep(LOOK_INTERVAL), if looks => continue,

@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 use std::fs::File;
-use std::io::{self, BufRead, BufReader, Read};
+use std::io::{self, BufRead, BufReader, IsTerminal as _, Read};
 use std::path::{Path, PathBuf};
 
 use anyhow::Result;
@@ -48,6 +48,9 @@ pub(super) struct Source {
 /// Opens the files in order, or standard input if there are none.
 pub(super) fn sources(files: &[PathBuf], cut: Cut) -> Result<VecDeque<Source>> {
     if files.is_empty() {
+        if io::stdin().is_terminal() {
+            crate::tell!("tidelog: type the records; Ctrl-D ends");
+        }
         let input = BufReader::new(io::stdin());
         return Ok(VecDeque::from([spawn("the input".to_owned(), input, cut)]));
     }

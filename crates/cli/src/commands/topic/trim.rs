@@ -7,7 +7,7 @@ use anyhow::Result;
 use clap::Args;
 use indicatif::BinaryBytes;
 use serde::Serialize;
-use tidelog_client::{Admin, OffsetAt, PartitionOffset, TopicPartition};
+use tidelog_client::{Admin, OffsetAt, PartitionOffset, TopicDescription, TopicPartition};
 
 use crate::args::{ConnectFlags, MOMENT_SYNTAX, looks_like_moment, moment};
 use crate::commands::confirm::{self, ConfirmFlag};
@@ -99,7 +99,18 @@ pub(super) async fn run(flags: &Flags) -> Result<()> {
     let client = flags.connect.client().await?;
     let admin = client.admin().timeout(flags.connect.timeout());
     let all = crate::waiting::for_topic(&client, &flags.name, flags.connect.timeout()).await?;
-    let sizes = sizes(&admin, &flags.name).await;
+    let described = admin.describe_topic(&flags.name).await.ok();
+    let policy = described
+        .as_ref()
+        .and_then(|topic| topic.configs.get("cleanup.policy"));
+    if flags.dry_run && policy.is_some_and(|policy| !policy.contains("delete")) {
+        let text = format!(
+            "topic {} cannot be trimmed: its cleanup.policy lacks `delete`",
+            flags.name
+        );
+        return Err(Failure::new(Exit::Failed, text).into());
+    }
+    let sizes = sizes(described);
     let known = look_up(&admin, &sizes, chosen(flags, all)?, flags.to).await?;
     let planned = plan(&known)?;
     let records: u64 = planned.values().map(|trimmed| trimmed.records).sum();
@@ -157,8 +168,7 @@ fn chosen(flags: &Flags, all: Vec<TopicPartition>) -> Result<Vec<TopicPartition>
 }
 
 /// How large the logs of partitions are, bytes, as far as anybody tells: it is only shown.
-async fn sizes(admin: &Admin, topic: &str) -> BTreeMap<u32, u64> {
-    let described = admin.describe_topic(topic).await.ok();
+fn sizes(described: Option<TopicDescription>) -> BTreeMap<u32, u64> {
     let partitions = described.into_iter().flat_map(|topic| topic.partitions);
     partitions
         .filter_map(|partition| Some((partition.partition, partition.size_bytes?)))
