@@ -48,6 +48,13 @@ impl Runner {
             Self::Nextest => command.args(["nextest", "run", "--locked", "--no-tests=fail"]),
             Self::CargoTest => command.args(["test", "--locked", "--no-fail-fast"]),
         };
+        let cores = std::thread::available_parallelism().map_or(1, usize::from);
+        for name in ["RUST_TEST_THREADS", "NEXTEST_TEST_THREADS"] {
+            if std::env::var_os(name).is_none() {
+                // Many tests wait for timeouts and disks, so one more than there are cores.
+                command.env(name, (cores + 1).to_string());
+            }
+        }
         command
     }
 

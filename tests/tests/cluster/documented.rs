@@ -36,15 +36,15 @@ const ELSEWHERE: &[(&str, &str)] = &[
     ("cargo xtask install", ".ci/run"),
     (
         "cargo xtask package",
-        "tests/packages.rs, whose packages are made in the same way",
+        "packages.rs, whose packages are made in the same way",
     ),
     (
         "sudo apt-get install ./target/packages/tidelog_*.deb",
-        "tests/packages.rs",
+        "packages.rs",
     ),
     (
         "sudo systemctl enable --now tidelog",
-        "tests/packages.rs, which runs the unit's command",
+        "packages.rs, which runs the unit's command",
     ),
     ("docker-compose up -d", "tests/compose"),
 ];

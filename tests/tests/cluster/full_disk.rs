@@ -373,7 +373,7 @@ async fn a_disk_that_can_hold_no_more_files_is_a_full_one() -> Result<()> {
     std::fs::write(&input, "while\n")?;
     let input = input.path().to_string_lossy();
     wait::until("produce to say why it waits", PATIENCE, async || {
-        let told = stderr(&program.run(&["produce", KEPT, &input, "--timeout", "3s"])?);
+        let told = stderr(&program.run(&["produce", KEPT, &input, "--timeout", "3"])?);
         let is_warning = |line: &str| line.contains("are waiting") && line.contains("DISK_FULL");
         ensure!(told.lines().any(is_warning), "{told}");
         Ok(())

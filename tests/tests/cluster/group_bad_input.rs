@@ -365,22 +365,17 @@ async fn a_member_that_joins_and_dies_in_a_loop_holds_up_nobody_else() -> Result
             .await?;
         ensure!(answer.error.is_none() && answer.failures.is_empty(), "{answer:?}");
     }
-    let described = bench.client.admin().describe_group("churned").await?;
-    assert_eq!(
-        described.members.len(),
-        DEATHS + 1,
-        "each stays until its session ends"
-    );
+    let has_members = async |count: usize| {
+        let described = bench.client.admin().describe_group("churned").await?;
+        ensure!(described.members.len() == count, "{}", described.members.len());
+        Ok(())
+    };
+    wait::until("the dead to be removed", PATIENCE, async || has_members(1).await).await?;
     let leave = v1::SessionRequest {
         request: Some(Request::Leave(v1::Leave::default())),
     };
     resident.say.send(leave).await?;
-    wait::until("the resident's farewell", PATIENCE, async || {
-        let described = bench.client.admin().describe_group("churned").await?;
-        ensure!(described.members.len() == DEATHS, "{}", described.members.len());
-        Ok(())
-    })
-    .await
+    wait::until("the resident's farewell", PATIENCE, async || has_members(0).await).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -17,7 +17,7 @@ async fn topic_list_waits_until_the_cluster_has_formed() -> Result<()> {
     let mut cluster = Cluster::prepare(3, false, &[])?;
     cluster.broker(1).start()?;
     let program = Program::at(&cluster.broker(1).client_address());
-    let mut list = program.command(&["topic", "list", "--timeout", "60s"])?;
+    let mut list = program.command(&["topic", "list", "--timeout", "60"])?;
     let mut list = list.stdout(Stdio::null()).stderr(Stdio::piped()).spawn()?;
     let mut said = BufReader::new(list.stderr.take().context("no stderr")?).lines();
     let waits = said.any(|line| line.is_ok_and(|line| line.contains("waiting for the cluster to form")));
