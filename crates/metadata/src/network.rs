@@ -20,7 +20,7 @@ use crate::node_id::RaftNodeId;
 use crate::peer::{Lane, PeerChannel, PeerPool};
 use crate::raft_types::TypeConfig;
 use crate::reach::Reach;
-use crate::runtime::VOTE_TIMEOUT;
+use crate::runtime::SYNC_TIMEOUT;
 
 /// How long to leave a node alone that could not be reached.
 const BACKOFF: Duration = Duration::from_millis(100);
@@ -110,9 +110,14 @@ impl RaftNetwork<TypeConfig> for Connection {
         request: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<AppendEntriesResponse<u64>, Failure> {
+        let limit = if request.entries.is_empty() {
+            option.hard_ttl()
+        } else {
+            option.hard_ttl().max(SYNC_TIMEOUT)
+        };
         let message = rpc::append_to(self.target.0, request);
         let mut client = self.client()?;
-        let answer = within(option.hard_ttl(), client.append_entries(message)).await;
+        let answer = within(limit, client.append_entries(message)).await;
         if let Some(broker) = self.target.broker() {
             self.reach.note(broker, answer.as_ref().map(|_| ()));
         }
@@ -144,7 +149,7 @@ impl RaftNetwork<TypeConfig> for Connection {
     async fn vote(&mut self, request: VoteRequest<u64>, _: RPCOption) -> Result<VoteResponse<u64>, Failure> {
         let message = rpc::vote_request_to(self.target.0, &request);
         let mut client = self.client()?;
-        let answer = within(VOTE_TIMEOUT, client.vote(message)).await?;
+        let answer = within(SYNC_TIMEOUT, client.vote(message)).await?;
         rpc::voted_from(&answer).map_err(undecodable)
     }
 

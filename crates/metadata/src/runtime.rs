@@ -1,14 +1,14 @@
 //! openraft's runtime: Tokio, except that `network.rs` decides how long a call may take.
 //!
-//! openraft waits for a vote no longer than its lease, which is one heartbeat here
-//! ([`crate::config::openraft_lease`]). Voters that need longer to sync would elect nobody.
+//! openraft waits one heartbeat for an append, and as long for a vote
+//! ([`crate::config::openraft_lease`]). Voters that need longer to sync would keep no leader.
 
 use std::time::Duration;
 
 use openraft::{AsyncRuntime, OptionalSend as Sendable, TokioRuntime as Tokio};
 
-/// How long a voter may take to answer. None of openraft's own timeouts is shorter.
-pub(crate) const VOTE_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long a voter may take to sync and answer. None of openraft's own timeouts is shorter.
+pub(crate) const SYNC_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Runtime;
@@ -26,7 +26,7 @@ impl AsyncRuntime for Runtime {
     type OneshotReceiverError = <Tokio as AsyncRuntime>::OneshotReceiverError;
 
     fn timeout<R, F: Future<Output = R> + Sendable>(limit: Duration, call: F) -> Self::Timeout<R, F> {
-        Tokio::timeout(limit.max(VOTE_TIMEOUT), call)
+        Tokio::timeout(limit.max(SYNC_TIMEOUT), call)
     }
 
     fn timeout_at<R, F: Future<Output = R> + Sendable>(end: Self::Instant, call: F) -> Self::Timeout<R, F> {
