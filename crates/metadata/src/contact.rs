@@ -15,6 +15,8 @@ pub(crate) struct LastContact {
     /// Held while this node votes, and while it decides to stand. A vote is noted only once it is
     /// synced, and a node that stood meanwhile would unseat the leader that it has just elected.
     pub(crate) ballot: tokio::sync::Mutex<()>,
+    /// How long this node took to sync its last vote.
+    pub(crate) vote_took: Mutex<Duration>,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -45,6 +47,7 @@ impl LastContact {
             }),
             lost: Notify::new(),
             ballot: tokio::sync::Mutex::default(),
+            vote_took: Mutex::default(),
         }
     }
 

@@ -12,7 +12,7 @@
 //!    timeout more, unless that leader closed its connection before.
 //! 2. A node that was started anew, and may vote, asks at once. Where somebody leads it hears no.
 //! 3. A node that knows of no leader, because an election came to nothing, waits for an election
-//!    timeout from then on.
+//!    timeout from then on, and longer on a slow disk.
 //!
 //! The first election of a cluster is part of making it (`forming.rs`); if that comes to nothing,
 //! it is the third case.
@@ -33,10 +33,13 @@ use crate::contact::LastContact;
 use crate::node_id::RaftNodeId;
 use crate::office::{self, Office};
 use crate::opinion::Opinions;
+use crate::runtime::SYNC_TIMEOUT;
 
 const DIAL_TIMEOUT: Duration = Duration::from_millis(200);
 /// Longest random wait before the others are asked, again and again.
 const SPREAD: Duration = Duration::from_millis(140);
+/// How many syncs in a row may lie between a vote and the first word of its winner.
+const SYNCS_TO_LEAD: u32 = 4;
 
 pub(crate) struct Elections {
     pub(crate) opinions: Opinions,
@@ -86,7 +89,12 @@ impl Elections {
                 Patience::with(dial, self.contact.lost_leader().is_some(), &self.timings)
             }
             Follows::Nobody if is_new => Patience::AFTER_START,
-            Follows::Nobody => Patience::without_leader(&self.timings),
+            Follows::Nobody => {
+                let mut patience = Patience::without_leader(&self.timings);
+                let syncs = SYNCS_TO_LEAD * *self.contact.vote_took.lock();
+                patience.at_least += syncs.min(SYNC_TIMEOUT);
+                patience
+            }
         };
         let from = (last + patience.at_least).max(Instant::now());
         tokio::time::sleep_until((from + within(patience.and_up_to)).into()).await;
@@ -165,7 +173,9 @@ impl Elections {
             tracing::warn!(%error, "raft stopped");
         }
         // This waits behind the sync of its own vote: only then are the others asked.
+        let begun = Instant::now();
         let _ = self.opinions.raft.with_raft_state(|_| ()).await;
+        *self.contact.vote_took.lock() = begun.elapsed();
     }
 
     /// Whom this node follows, if it may vote and leaves the office to nobody.

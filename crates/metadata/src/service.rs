@@ -337,8 +337,10 @@ impl raft_server::Raft for RaftCalls {
             return Ok(Response::new(rpc::voted_to(&refusal)));
         }
         let _ballot = self.contact.ballot.lock().await;
+        let begun = tokio::time::Instant::now();
         let answer = self.raft.vote(request).await.map_err(|error| stopped(&error))?;
         if answer.vote_granted {
+            *self.contact.vote_took.lock() = begun.elapsed();
             // The candidate has its turn before this node stands.
             self.contact.note();
         }
