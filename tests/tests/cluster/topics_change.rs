@@ -242,6 +242,12 @@ async fn a_group_that_begins_at_the_end_reads_all_that_goes_to_partitions_added_
         consumers.push(group.build().await?);
     }
     wait::until("both members to know where they begin", PATIENCE, async || {
+        // A partition that changes hands before any commit begins at its end anew.
+        for consumer in &mut consumers {
+            assert!(futures::FutureExt::now_or_never(consumer.recv()).is_none());
+        }
+        let is_shared = consumers.iter().all(|one| !one.assignment().is_empty());
+        ensure!(is_shared, "a member has no partition yet");
         let positions = consumers.iter().flat_map(|consumer| {
             let assigned = consumer.assignment();
             assigned
