@@ -41,7 +41,7 @@ pub const KNOWN: [(Mutant, u64, Broken); 51] = [
     (Mutant::CutBeforeCopied, 0, By(Invariant::G12)),
     (Mutant::TrustClaimedPeer, 0, By(Invariant::M32)),
     (Mutant::ForgetRefusedFetch, 3, By(Invariant::L31)),
-    (Mutant::DropDeferredFetch, 5, By(Invariant::P33)),
+    (Mutant::DropDeferredFetch, 5, By(Invariant::L31)),
     (Mutant::ResumeStreamSilently, 0, By(Invariant::L31)),
     (Mutant::KeepEpochThoughTargetMoved, 2, By(Invariant::G14)),
     (Mutant::GrantWhileLeading, 27, By(Invariant::L31)),
@@ -60,7 +60,7 @@ pub const KNOWN: [(Mutant, u64, Broken); 51] = [
     (Mutant::MergeAcrossEpochs, 2, By(Invariant::P35)),
     (Mutant::MergeNeededStamps, 0, By(Invariant::P25)),
     (Mutant::SendWholeRuns, 28, By(Invariant::L31)),
-    (Mutant::DeleteByAbsence, 5, By(Invariant::P18)),
+    (Mutant::DeleteByAbsence, 6, By(Invariant::P18)),
     (Mutant::LeadOnAfterRestart, 8, By(Invariant::M26)),
 ];
 
