@@ -226,9 +226,30 @@ fn has_libclang() -> bool {
 
 fn holds_libclang(folder: &Path) -> bool {
     std::fs::read_dir(folder).is_ok_and(|entries| {
-        entries.flatten().any(|entry| {
-            let name = entry.file_name().to_string_lossy().into_owned();
-            name.starts_with("libclang.so") || name.starts_with("libclang-")
-        })
+        entries
+            .flatten()
+            .any(|entry| is_libclang(&entry.file_name().to_string_lossy()))
     })
+}
+
+/// `libclang-cpp` is another library, which other packages of LLVM bring along.
+fn is_libclang(name: &str) -> bool {
+    let versioned = name.strip_prefix("libclang-");
+    let has_version = versioned.is_some_and(|rest| rest.starts_with(|c: char| c.is_ascii_digit()));
+    name.starts_with("libclang.so") || (has_version && name.contains(".so"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn libclang_cpp_is_not_taken_for_libclang() {
+        for name in ["libclang.so", "libclang.so.1", "libclang-14.so.13"] {
+            assert!(is_libclang(name), "{name}");
+        }
+        for name in ["libclang-cpp.so.14", "libclang-cpp14.so", "libclangAST.a"] {
+            assert!(!is_libclang(name), "{name}");
+        }
+    }
 }
