@@ -24,6 +24,13 @@ fn messages(lines: &[Value]) -> Vec<&str> {
         .collect()
 }
 
+/// The lines which say that the broker took over partitions.
+fn gains(lines: &[Value]) -> impl Iterator<Item = &Value> {
+    lines
+        .iter()
+        .filter(|line| line["message"] == "this broker leads more partitions")
+}
+
 /// Each line is for people: flat, without the names of types and modules.
 fn is_plain(lines: &[Value]) -> Result<()> {
     for line in lines {
@@ -45,24 +52,29 @@ async fn a_failover_of_many_partitions_is_told_in_few_lines() -> Result<()> {
     let topic = NewTopic::new(TOPIC).partitions(PARTITIONS).replication_factor(3);
     client.admin().create_topic(topic).await?;
     in_sync(&client, TOPIC, 3, READY).await?;
-    let before = cluster.broker(1).log_lines()?.len();
+    // A broker gathers news for a second: that of the creation must not pass for the failover.
+    let starting = cluster.broker(1);
+    let before = wait::until("the new topic to be told of", READY, async || {
+        let lines = starting.log_lines()?;
+        let led: u64 = gains(&lines).filter_map(|line| line["count"].as_u64()).sum();
+        ensure!(led >= u64::from(PARTITIONS / 3), "{led} partitions");
+        Ok(lines.len())
+    })
+    .await?;
 
     cluster.broker(3).kill()?;
     let survivor = cluster.broker(1);
-    let told = wait::until("the failover to be told of", READY, async || {
+    wait::until("the failover to be told of, by names", READY, async || {
         let lines = survivor.log_lines()?.split_off(before);
-        let leads_more = messages(&lines)
-            .iter()
-            .any(|message| message.contains("leads more partitions"));
-        ensure!(leads_more, "{:?}", messages(&lines));
-        Ok(lines)
+        let is_named = |line: &Value| {
+            let named = line["partitions"].as_str().unwrap_or_default();
+            let is_topic = |topic| named.starts_with(&format!("{topic}-"));
+            (is_topic(TOPIC) || is_topic("__consumer_offsets")) && named.ends_with(" more")
+        };
+        ensure!(gains(&lines).any(is_named), "{lines:#?}");
+        Ok(())
     })
     .await?;
-    let named = told.iter().find_map(|line| line["partitions"].as_str());
-    ensure!(
-        named.is_some_and(|named| named.contains("__consumer_offsets-") && named.contains(" more")),
-        "topics have names: {named:?}"
-    );
 
     cluster.broker(3).start()?;
     cluster.broker(3).wait_ready(READY).await?;
