@@ -7,6 +7,7 @@ use tidelog_group::{
     MemberId, OffsetToCommit, Reply, RequestId, StreamId,
 };
 use tidelog_types::{GroupId, PartitionIndex, Refusal, TopicName};
+use tokio::sync::mpsc::error::TrySendError;
 use tokio::sync::{mpsc, oneshot};
 
 use crate::coordinator::Audience;
@@ -149,11 +150,16 @@ impl Audience<Coordinator> for GroupAudience {
         let Some(events) = self.streams.get(&stream) else {
             return Ok(());
         };
-        events.try_send(effect).map_err(|unsent| {
-            tracing::warn!(%stream, "a member's stream does not read its events and is cut off");
-            self.streams.remove(&stream);
-            unsent.into_inner()
-        })
+        match events.try_send(effect) {
+            // The owner of a closed stream reports how it ended. That report decides how long the
+            // member is waited for, so the stream must still be attached when it comes.
+            Ok(()) | Err(TrySendError::Closed(_)) => Ok(()),
+            Err(TrySendError::Full(effect)) => {
+                tracing::warn!(%stream, "a member's stream does not read its events and is cut off");
+                self.streams.remove(&stream);
+                Err(effect)
+            }
+        }
     }
 
     fn refuse(&mut self, request: Request, why: &Refusal) {

@@ -342,6 +342,32 @@ async fn a_broken_stream_that_is_cut_off_leaves_its_member() {
 }
 
 #[tokio::test]
+async fn a_member_that_dies_during_a_push_is_removed_soon() {
+    let rig = Rig::with(GroupConfig {
+        resume_timeout: Duration::ZERO,
+        ..GroupConfig::default()
+    });
+    rig.elect(1);
+    rig.served().await;
+    let (session, mut events) = rig.join("a").await;
+    next(&mut events).await;
+    drop(events);
+    // The answer finds the stream closed, before its owner reports the broken connection.
+    assert!(session.heartbeat(MemberEpoch(1)).await);
+    rig.commit("inventory", 5).await.unwrap().unwrap_err();
+    session.broke().await;
+    let removed = async {
+        let describe = || rig.groups.describe(rig.group.clone());
+        while describe().await.is_ok_and(|group| !group.members.is_empty()) {
+            tokio::task::yield_now().await;
+        }
+    };
+    tokio::time::timeout(PATIENCE, removed)
+        .await
+        .expect("the member was given a whole session");
+}
+
+#[tokio::test]
 async fn the_next_coordinator_knows_members_and_fences_by_their_epochs() {
     let rig = Rig::serving().await;
     let (_session, mut events) = rig.join("a").await;
