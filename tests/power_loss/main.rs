@@ -38,8 +38,9 @@ const VALUE_BYTES: usize = 3000;
 /// The first round loses everything that was not synced, the others what their seed says.
 const ROUNDS: u64 = 6;
 
-/// Memtables that nothing fills: all there is lies in WALs, and no file says how long those were.
-const ALL_IN_WALS: (&str, &str) = ("TIDELOG__BROKER__MEMORY_BUDGET", "1GiB");
+/// Memtables that nothing fills: only the logs have the records, and no flushed file says how long
+/// those were.
+const NO_FLUSH: (&str, &str) = ("TIDELOG__BROKER__MEMORY_BUDGET", "1GiB");
 
 /// The shim, compiled into a folder of its own.
 struct Shim {
@@ -181,7 +182,7 @@ impl Watched {
         .await
     }
 
-    /// From now on, syncs of WALs report success without doing anything.
+    /// From now on, syncs of log files and WALs report success without doing anything.
     fn lie(&self) -> Result<()> {
         (1..=3).try_for_each(|id| self.lie_on(id))
     }
@@ -298,13 +299,13 @@ async fn what_was_acknowledged_survives_a_power_loss_on_all_brokers_at_once() ->
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_disk_that_lies_about_its_syncs_is_noticed() -> Result<()> {
-    let mut watched = Watched::begin(&[ALL_IN_WALS]).await?;
+    let mut watched = Watched::begin(&[NO_FLUSH]).await?;
     watched.lie()?;
     let marks: Vec<PathBuf> = watched
         .cluster
         .brokers()
         .iter()
-        .map(|broker| broker.data_dir().join("mark"))
+        .map(|broker| broker.data_dir().join("batches/mark"))
         .collect();
     let read_marks = || {
         marks
@@ -374,7 +375,7 @@ async fn what_the_metadata_leaders_disk_forgets_is_known_to_its_successor() -> R
 /// above find it out.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_acknowledgement_before_the_sync_is_found_out() -> Result<()> {
-    let mut watched = Watched::begin(&[ALL_IN_WALS]).await?;
+    let mut watched = Watched::begin(&[NO_FLUSH]).await?;
     watched.everybody_in_sync().await?;
     let honest = watched.load().await?;
     watched.wait_acknowledged(200).await?;

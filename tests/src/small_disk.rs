@@ -68,6 +68,17 @@ impl SmallDisk {
         }
     }
 
+    /// Makes the filesystem smaller, so that about this many bytes are free. Unlike
+    /// [`Self::fill`], this takes no memory.
+    pub fn shrink_to_leave(&self, leave_bytes: u64) -> Result<()> {
+        let space = rustix::fs::statvfs(&self.at)?;
+        let size = (space.f_blocks - space.f_bfree) * space.f_frsize + leave_bytes;
+        let mut mount = Command::new("mount");
+        mount.args(["-o", &format!("remount,size={size}")]).arg(&self.at);
+        ensure!(mount.status()?.success(), "the filesystem was not made smaller");
+        Ok(())
+    }
+
     /// Creates empty files until the disk can hold no more than so many others.
     /// [`Self::make_room`] undoes it.
     pub fn fill_with_files(&self, leave_files: u64) -> Result<()> {

@@ -61,7 +61,7 @@ enum Command {
     FullYear(run::FullYearArgs),
     /// Run Kafka's clients and tools, and their own tests, against three brokers
     Judges(proving::JudgesArgs),
-    /// Upgrade three brokers from a program of feature level 1 under load, back and forth
+    /// Upgrade three brokers from a program of an earlier feature level under load, back and forth
     Upgrade(proving::UpgradeArgs),
 }
 

@@ -52,7 +52,7 @@ pub(crate) struct JudgesArgs {
 
 #[derive(Args)]
 pub(crate) struct UpgradeArgs {
-    /// The `tidelog` program of feature level 1, e.g. built from the sources of November 2026
+    /// The `tidelog` program of feature level 1 or 2, built from an earlier commit
     #[arg(long, value_name = "PROGRAM", value_parser = absolute)]
     from: PathBuf,
     /// Passed on, e.g. --seconds 300

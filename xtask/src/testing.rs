@@ -142,7 +142,10 @@ fn built_apart(runner: Runner) -> Result<()> {
                 "tidelog-metadata",
                 "tidelog-metadata/mutants,tidelog-metadata/failpoints",
             ),
-            ("tidelog-storage", "tidelog-storage/failpoints"),
+            (
+                "tidelog-storage",
+                "tidelog-storage/mutants,tidelog-storage/failpoints",
+            ),
             ("tidelog-group", "tidelog-group/mutants"),
             // With these, dependencies have the features that they were compiled with already.
             (PROGRAM, "tokio/test-util,rustix/param,rustix/pty"),

@@ -32,7 +32,8 @@ impl FeatureLevel {
     /// Clusters that never rose are at this one.
     pub const FIRST: Self = Self(1);
     /// The newest that this build speaks. 2: retention, topics that can be restored, more
-    /// partitions for a topic. 3: every topic config that Kafka's brokers take.
+    /// partitions for a topic. 3: every topic config that Kafka's brokers take, exact
+    /// deletion of records, log files.
     pub const NEWEST: Self = Self(3);
 }
 

@@ -83,6 +83,11 @@ pub fn deletes_inside_batches(image: &ClusterImage) -> bool {
     image.feature_level >= THIRD
 }
 
+/// Whether brokers keep batches in log files. An older program cannot open such a data directory.
+pub fn uses_log_files(image: &ClusterImage) -> bool {
+    image.feature_level >= THIRD
+}
+
 /// Refuses members of Kafka's classic protocol while an older program may coordinate their group:
 /// that one does not know what they are.
 pub fn check_classic_groups(image: &ClusterImage) -> Result<(), Refusal> {

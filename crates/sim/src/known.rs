@@ -65,10 +65,10 @@ pub const KNOWN: [(Mutant, u64, Broken); 51] = [
 ];
 
 /// About what is not simulated, and where they are noticed, by these invariants: the storage of the
-/// real Raft in the tests of the metadata crate, topics that are made anew under their names and
-/// classic groups in the random schedules of the group crate; topics that are purged, and a disk
-/// that forgets what one other voter alone has, in directed scenarios.
-pub const ELSEWHERE: [(Mutant, &str, &str); 11] = [
+/// real Raft and the log files in the crash tests of their crates, topics that are made anew under
+/// their names and classic groups in the random schedules of the group crate; topics that are
+/// purged, and a disk that forgets what one other voter alone has, in directed scenarios.
+pub const ELSEWHERE: [(Mutant, &str, &str); 15] = [
     (Mutant::AnswerVoteBeforeSync, "crash test", Invariant::M30.name()),
     (
         Mutant::PurgeBeforeSnapshotSync,
@@ -100,6 +100,10 @@ pub const ELSEWHERE: [(Mutant, &str, &str); 11] = [
         "directed scenario",
         Invariant::M27.name(),
     ),
+    (Mutant::ReportUnsyncedFrames, "crash test", Invariant::P24.name()),
+    (Mutant::IndexBeforeSync, "crash test", Invariant::C1.name()),
+    (Mutant::DeleteLogFileEarly, "crash test", Invariant::C1.name()),
+    (Mutant::KeepTornFrames, "crash test", Invariant::C2.name()),
 ];
 
 /// The invariant by which a mutant must be noticed, where others notice it, too, and it is the one

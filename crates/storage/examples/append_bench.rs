@@ -1,5 +1,6 @@
 //! How fast a data directory takes batches: throughput with everything shared, and the latency of
-//! one small append alone. And what a log costs that was trimmed many times.
+//! one small append alone. What a log costs that was trimmed many times, and how fast small batches
+//! are read from the disk. All of it for format 1, and then for format 2.
 //!
 //! ```text
 //! cargo run --release -p tidelog-storage --example append_bench -- [DIR] [GIB] [MEMORY_MIB]
@@ -26,6 +27,10 @@ const PARTITIONS: u32 = 6;
 const BATCH_BYTES: usize = 64 * 1024;
 /// Not yet durable, at most, bytes: what producers would have in flight.
 const MAX_IN_FLIGHT_BYTES: u64 = 16 * 1024 * 1024;
+/// Cold reads: of batches of this size, over so many partitions, so much a call.
+const COLD_BATCH_BYTES: usize = 4 * 1024;
+const COLD_PARTITIONS: [u32; 3] = [6, 64, 1000];
+const READ_BYTES: usize = 1024 * 1024;
 const SMALL_BYTES: usize = 1024;
 const SMALL_APPENDS: usize = 2000;
 /// How often a log is trimmed, one batch at a time.
@@ -83,35 +88,85 @@ fn main() -> anyhow::Result<()> {
     let parent = arguments.next().map_or_else(std::env::temp_dir, PathBuf::from);
     let gib: f64 = arguments.next().map_or(Ok(4.0), |text| text.parse())?;
     let memory_mib: usize = arguments.next().map_or(Ok(512), |text| text.parse())?;
-    let dir = tempfile::tempdir_in(parent)?;
-    let watch = Arc::new(Watch::default());
     let broker = BrokerId::new(1).expect("1 is a broker id");
     let options = RocksOptions {
         memory_budget: memory_mib * 1024 * 1024,
         ..RocksOptions::new(broker, None, DirectoryId(Uuid::from_u128(1)))
     };
-    let store = RocksStore::open(dir.path(), options, Arc::clone(&watch) as Arc<dyn StoreListener>)?;
+    let total_bytes = (gib * 1024.0 * 1024.0 * 1024.0) as u64;
+    for format in [1, 2] {
+        println!("format {format}");
+        let open = |dir: &Path| {
+            let watch = Arc::new(Watch::default());
+            let store = RocksStore::open(dir, options.clone(), Arc::clone(&watch) as _)?;
+            if format == 2 {
+                store.use_log_files()?;
+            }
+            anyhow::Ok((store, watch))
+        };
+        let dir = tempfile::tempdir_in(&parent)?;
+        let (store, watch) = open(dir.path())?;
+        appends(dir.path(), &store, &watch, total_bytes)?;
+        for partitions in COLD_PARTITIONS {
+            let dir = tempfile::tempdir_in(&parent)?;
+            let (store, watch) = open(dir.path())?;
+            let locals = create_all(&store, partitions)?;
+            flood(&store, &watch, &locals, COLD_BATCH_BYTES, total_bytes / 4)?;
+            for &local in &locals {
+                store.checkpoint(local, store.load(local)?.log_end);
+            }
+            store.close()?;
+            drop(store);
+            read_cold(dir.path(), &open(dir.path())?.0, &locals)?;
+        }
+    }
+    Ok(())
+}
+
+fn appends(dir: &Path, store: &RocksStore, watch: &Watch, total_bytes: u64) -> anyhow::Result<()> {
     println!("idle: {}", resident());
-    let locals = (0..PARTITIONS)
-        .map(|index| create(&store, index))
-        .collect::<Result<Vec<_>, _>>()?;
-    small(dir.path(), &store, &watch, create(&store, PARTITIONS)?, "before")?;
-    let trimmed = create(&store, PARTITIONS + 2)?;
-    fill(&store, &watch, trimmed);
-    large(&store, &watch, &locals, (gib * 1024.0 * 1024.0 * 1024.0) as u64)?;
-    small(
-        dir.path(),
-        &store,
-        &watch,
-        create(&store, PARTITIONS + 1)?,
-        "after",
-    )?;
-    trim(&store, trimmed)?;
+    let locals = create_all(store, PARTITIONS)?;
+    small(dir, store, watch, create(store, PARTITIONS)?, "before")?;
+    let trimmed = create(store, PARTITIONS + 2)?;
+    fill(store, watch, trimmed);
+    flood(store, watch, &locals, BATCH_BYTES, total_bytes)?;
+    small(dir, store, watch, create(store, PARTITIONS + 1)?, "after")?;
+    trim(store, trimmed)?;
     println!("at the end: {}", resident());
     let begun = Instant::now();
     store.close()?;
     println!("closing took {:.2} s", begun.elapsed().as_secs_f64());
     Ok(())
+}
+
+/// Reads one partition after the other, with nothing of the directory in the page cache.
+fn read_cold(dir: &Path, store: &RocksStore, locals: &[LocalPartition]) -> anyhow::Result<()> {
+    let files = ["db", "batches"].map(|folder| std::fs::read_dir(dir.join(folder)));
+    for file in files.into_iter().flatten().flatten() {
+        // A compaction may have deleted it meanwhile.
+        if let Ok(file) = File::open(file?.path()) {
+            rustix::fs::fadvise(file, 0, None, rustix::fs::Advice::DontNeed)?;
+        }
+    }
+    let (begun, mut bytes) = (Instant::now(), 0);
+    for &local in locals {
+        let mut from = Offset::ZERO;
+        loop {
+            let read = store.read(local, from, Offset::MAX, READ_BYTES)?;
+            if read.batches.is_empty() {
+                break;
+            }
+            bytes += read.batches.iter().map(bytes::Bytes::len).sum::<usize>();
+            from = read.next;
+        }
+    }
+    let speed = bytes as f64 / 1e6 / begun.elapsed().as_secs_f64();
+    println!("reading them from the disk, partition by partition: {speed:.0} MB/s");
+    Ok(())
+}
+
+fn create_all(store: &RocksStore, count: u32) -> Result<Vec<LocalPartition>, StoreError> {
+    (0..count).map(|index| create(store, index)).collect()
 }
 
 fn create(store: &RocksStore, index: u32) -> Result<LocalPartition, StoreError> {
@@ -122,18 +177,19 @@ fn create(store: &RocksStore, index: u32) -> Result<LocalPartition, StoreError> 
 }
 
 /// Appends to all partitions in turn, with a bound on what is in flight.
-fn large(
+fn flood(
     store: &RocksStore,
     watch: &Watch,
     locals: &[LocalPartition],
+    batch_bytes: usize,
     total_bytes: u64,
 ) -> anyhow::Result<()> {
-    let batches = total_bytes / BATCH_BYTES as u64;
-    let in_flight = MAX_IN_FLIGHT_BYTES / BATCH_BYTES as u64;
+    let batches = total_bytes / batch_bytes as u64;
+    let in_flight = MAX_IN_FLIGHT_BYTES / batch_bytes as u64;
     // Built ahead: the header's offset is not under the checksum, so only that is patched in the
     // loop.
     let template = BatchSpec {
-        payload_bytes: BATCH_BYTES - 61,
+        payload_bytes: batch_bytes - 61,
         ..BatchSpec::at(Offset::ZERO)
     }
     .build();
@@ -166,10 +222,12 @@ fn large(
     }
     watch.wait_total(already + batches);
     let seconds = begun.elapsed().as_secs_f64();
-    let megabytes = (batches * BATCH_BYTES as u64) as f64 / 1e6;
-    let gib = (batches * BATCH_BYTES as u64) as f64 / f64::from(1 << 30);
+    let megabytes = (batches * batch_bytes as u64) as f64 / 1e6;
+    let gib = (batches * batch_bytes as u64) as f64 / f64::from(1 << 30);
     println!(
-        "{batches} batches of 64 KiB to {PARTITIONS} partitions: {:.0} MB/s, {:.2} CPU s a GiB",
+        "{batches} batches of {} KiB to {} partitions: {:.0} MB/s, {:.2} CPU s a GiB",
+        batch_bytes / 1024,
+        locals.len(),
         megabytes / seconds,
         (cpu_seconds() - cpu) / gib
     );

@@ -7,7 +7,8 @@ const HEADER_BYTES: usize = 61;
 /// What the length field does not count: base offset and the field itself, bytes.
 const LENGTH_EXCLUDES_BYTES: usize = 12;
 const CRC_AT: usize = 17;
-const CHECKED_FROM: usize = 21;
+/// Where the part begins that the checksum covers.
+pub(crate) const CHECKED_FROM: usize = 21;
 
 /// What the storage reads of a batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

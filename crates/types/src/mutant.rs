@@ -140,6 +140,14 @@ pub enum Mutant {
     LeadOnAfterRestart,
     /// M27: a voter stands for election though another one's log ends later.
     StandBeforeWhoKnowsMore,
+    /// P24: the store reports frames as durable that no sync covered.
+    ReportUnsyncedFrames,
+    /// C1: the store's index takes changes whose frame is not durable.
+    IndexBeforeSync,
+    /// C1: a log file is deleted before the index is flushed without it.
+    DeleteLogFileEarly,
+    /// C2: the log goes on behind frames that recovery gave up.
+    KeepTornFrames,
 }
 
 /// Whether that rule is broken in what this thread does.
@@ -186,7 +194,7 @@ mod switched {
 
     impl Mutant {
         /// Every one of them.
-        pub const ALL: [Self; 62] = [
+        pub const ALL: [Self; 66] = [
             Self::AcknowledgeBeforeSync,
             Self::CountUnsyncedLeader,
             Self::ResumeOldEpoch,
@@ -249,6 +257,10 @@ mod switched {
             Self::ForgetMissedAssignment,
             Self::LeadOnAfterRestart,
             Self::StandBeforeWhoKnowsMore,
+            Self::ReportUnsyncedFrames,
+            Self::IndexBeforeSync,
+            Self::DeleteLogFileEarly,
+            Self::KeepTornFrames,
         ];
 
         /// Its name on a command line. The prefix is what a program that was built without mutants
@@ -317,6 +329,10 @@ mod switched {
                 Self::ForgetMissedAssignment => "mutant:forget-missed-assignment",
                 Self::LeadOnAfterRestart => "mutant:lead-on-after-restart",
                 Self::StandBeforeWhoKnowsMore => "mutant:stand-before-who-knows-more",
+                Self::ReportUnsyncedFrames => "mutant:report-unsynced-frames",
+                Self::IndexBeforeSync => "mutant:index-before-sync",
+                Self::DeleteLogFileEarly => "mutant:delete-log-file-early",
+                Self::KeepTornFrames => "mutant:keep-torn-frames",
             }
         }
 

@@ -1,7 +1,7 @@
-//! Upgrades three brokers of feature level 1 one after the other while records are produced and
-//! read, takes them back to the program before, and forward again. Once the cluster has risen to
-//! its new level the old program must refuse to start. In the end every record is there once. Run
-//! by `cargo xtask upgrade --from PROGRAM`.
+//! Upgrades three brokers of an earlier feature level one after the other while records are
+//! produced and read, takes them back to the program before, and forward again. Once the cluster
+//! has risen to its new level the old program must refuse to start. In the end every record is
+//! there once. Run by `cargo xtask upgrade --from PROGRAM`.
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -24,12 +24,14 @@ const ROUNDS: usize = 10;
 const BETWEEN: usize = 1000;
 /// How long reading may take once all records are sent.
 const PATIENCE: Duration = Duration::from_mins(1);
-/// What the old program says when the cluster is above what it knows.
-const TOO_NEW: &str = "start the newer version";
+/// What the old program says of a data directory at the new level.
+const TOO_NEW: &str = "has format 2, this program knows 1; run the version that wrote it";
+/// A topic config that only the new level has.
+const NEW_CONFIG: (&str, &str) = ("compression.type", "zstd");
 
 #[derive(Parser)]
 struct Args {
-    /// The `tidelog` program that the brokers ran before, of feature level 1
+    /// The `tidelog` program that the brokers ran before, of feature level 1 or 2
     #[arg(long, value_name = "PROGRAM")]
     from: PathBuf,
     /// Over how long the load is spread, seconds: the brokers must be upgraded by then
@@ -65,6 +67,7 @@ async fn run() -> Result<()> {
         Arc::clone(&read),
     );
     run.until_acknowledged(1).await?;
+    let retention_before = retention(&run).await?;
 
     println!("one broker is upgraded, and goes back");
     replace(&mut run, 1, new).await?;
@@ -81,9 +84,21 @@ async fn run() -> Result<()> {
 
     let level = run.client.admin().update_features().await?;
     println!("the cluster is at feature level {level}; the old program is tried once more");
+    for broker in run.cluster.brokers() {
+        wait::until("log files to be written", READY, async || {
+            let written = std::fs::metadata(broker.data_dir().join("batches/00000001.log"))?.len();
+            ensure!(written > 256 * 1024, "broker {}: {written} bytes", broker.id);
+            Ok(())
+        })
+        .await?;
+    }
     is_refused(run.cluster.broker(1), old).await?;
     replace(&mut run, 1, new).await?;
-    keeps_everything(&run).await?;
+    let retention_after = retention(&run).await?;
+    ensure!(
+        retention_before.unwrap_or_else(|| "-1".to_owned()) == retention_after.context("no retention.ms")?,
+        "the upgrade changed how long records are kept"
+    );
     let acknowledged = run.acknowledged();
     println!(
         "{acknowledged} of {} records are acknowledged; the rest is waited for",
@@ -133,22 +148,27 @@ async fn replace_all(run: &mut Run, program: Option<&Path>) -> Result<()> {
 /// Gives the refusal. An old broker that passes it on may not know its code.
 async fn keeps_level(run: &Run) -> Result<Error> {
     let admin = run.client.admin();
-    let change = ConfigChange::default().set("retention.ms", "1000");
+    let before = admin.describe_topic(Run::TOPIC).await?.configs;
+    let change = ConfigChange::default().set(NEW_CONFIG.0, NEW_CONFIG.1);
     let altered = admin.alter_topic_configs(Run::TOPIC, change).await;
-    let refused = altered.err().context("retention.ms could be set")?;
+    let refused = altered
+        .err()
+        .with_context(|| format!("{NEW_CONFIG:?} could be set"))?;
     let configs = admin.describe_topic(Run::TOPIC).await?.configs;
-    ensure!(configs.is_empty(), "{configs:?} are set after {refused}");
+    ensure!(configs == before, "{configs:?} are set after {refused}");
+    for broker in run.cluster.brokers() {
+        let log_files = broker.data_dir().join("batches");
+        ensure!(!log_files.exists(), "broker {} could not go back", broker.id);
+    }
     Ok(refused)
 }
 
-/// A topic of the old program keeps every record until somebody alters it.
-async fn keeps_everything(run: &Run) -> Result<()> {
+/// The topic's `retention.ms`. Programs of the first level tell none, and keep every record.
+async fn retention(run: &Run) -> Result<Option<String>> {
     let topic = run.client.admin().describe_topic(Run::TOPIC).await?;
-    let mut configs = topic.effective_configs.iter();
+    let mut configs = topic.effective_configs.into_iter();
     let retention = configs.find(|config| config.name == "retention.ms");
-    let retention = retention.context("the topic has no retention.ms")?;
-    ensure!(retention.value == "-1", "{retention:?}");
-    Ok(())
+    Ok(retention.map(|config| config.value))
 }
 
 /// The program ends by itself on this broker's data, and says why.

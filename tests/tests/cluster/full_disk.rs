@@ -462,3 +462,42 @@ async fn a_follower_with_a_full_disk_leaves_the_isr_and_returns() -> Result<()> 
     filling.everybody_runs()?;
     filling.check(KEPT).await
 }
+
+/// The topic that stays shares its log file with the one that goes, and has no room to be moved.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_deletion_without_room_to_move_batches_stops_no_broker() -> Result<()> {
+    let mut cluster = Cluster::prepare(1, false, &[])?;
+    // Its log files have 24 MiB.
+    let disk = SmallDisk::mount(cluster.brokers()[0].data_dir(), 6000)?;
+    cluster.start_all()?;
+    cluster.wait_ready(READY).await?;
+    let client = Client::builder(cluster.bootstrap()).connect().await?;
+    for topic in [KEPT, DELETED] {
+        client
+            .admin()
+            .create_topic(NewTopic::new(topic).partitions(1))
+            .await?;
+    }
+    let producer = client.producer().build().await?;
+    for number in 0..700 {
+        let [kept, deleted] =
+            [KEPT, DELETED].map(|topic| producer.send(Record::to(topic).value(value(number))));
+        tokio::try_join!(kept, deleted)?;
+    }
+    // Each start leaves a small file in which nothing lives.
+    for _ in 0..2 {
+        cluster.broker(1).stop().await?;
+        cluster.start_all()?;
+        cluster.wait_ready(READY).await?;
+    }
+    disk.shrink_to_leave(6 << 20)?;
+    client.admin().delete_topic_at_once(DELETED).await?;
+    let broker = cluster.broker(1);
+    wait::until("the broker to say that it has no room", PATIENCE, async || {
+        let said = broker.log_tail();
+        ensure!(said.contains("no room to move live batches"), "{said}");
+        Ok(())
+    })
+    .await?;
+    broker.stop().await
+}

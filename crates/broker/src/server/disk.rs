@@ -36,7 +36,7 @@ const RESERVE_PART: u64 = 20;
 const MAX_DEFAULT_RESERVE_BYTES: u64 = 2 * 1024 * 1024 * 1024;
 /// Few files are ever made at a time; other programs may take the rest.
 const RESERVE_FILES: u64 = 256;
-/// Every byte is written to the WAL and then to a key or blob file, before the WAL goes.
+/// A byte may be written to the log and then to a key or blob file, before the log goes.
 const WRITES_PER_BYTE: u64 = 2;
 
 /// Asks the data directory's filesystem; may block.

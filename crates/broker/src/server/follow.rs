@@ -3,9 +3,10 @@
 use std::sync::{Arc, OnceLock};
 
 use tidelog_cluster::image::ClusterImage;
+use tidelog_cluster::level;
 use tidelog_group::Topics;
 use tidelog_metadata::Metadata;
-use tidelog_storage::RocksStore;
+use tidelog_storage::{OpenError, RocksStore};
 use tidelog_types::BrokerEpoch;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -57,7 +58,10 @@ pub(super) fn start(tasks: &TaskTracker, bring_up: BringUp, disk: DiskWatch, sto
 impl BringUp {
     async fn run(self) {
         if let Err(reason) = self.enter().await {
-            self.fatal.fail(reason);
+            // A broker that is being stopped ends its metadata itself.
+            if !self.stopping.is_cancelled() {
+                self.fatal.fail(reason);
+            }
             return;
         }
         let registration = self
@@ -90,12 +94,13 @@ impl BringUp {
     /// order.
     async fn follow(&self, mut status: watch::Receiver<BrokerStatus>) -> Result<(), String> {
         let mut images = self.metadata.subscribe();
-        let mut registered = None;
+        let (mut registered, mut has_warned) = (None, false);
         loop {
             let epoch = status.borrow_and_update().epoch;
             let image = Arc::clone(&images.borrow_and_update());
             self.note_registration(&mut registered, epoch);
             self.note_topics(&image);
+            self.follow_level(&image, &mut has_warned).await?;
             self.replicas
                 .apply_image_on(image)
                 .await
@@ -105,6 +110,26 @@ impl BringUp {
                 changed = status.changed() => if changed.is_err() { return Ok(()) },
             }
         }
+    }
+
+    /// Changes the data directory's format once no broker can go back to an older program. If the
+    /// disk refuses, the store goes on as it is until the next change of the metadata.
+    async fn follow_level(&self, image: &ClusterImage, has_warned: &mut bool) -> Result<(), String> {
+        if self.store.uses_log_files() || !level::uses_log_files(image) {
+            return Ok(());
+        }
+        let store = Arc::clone(&self.store);
+        let changed = tokio::task::spawn_blocking(move || store.use_log_files()).await;
+        match changed.map_err(|error| error.to_string())? {
+            Ok(()) => tracing::info!("the data directory has format 2 from now on: records are written once"),
+            Err(error @ OpenError::Io { .. }) => {
+                if !std::mem::replace(has_warned, true) {
+                    tracing::warn!(%error, "records are still written twice; mend what the error names");
+                }
+            }
+            Err(error) => return Err(error.to_string()),
+        }
+        Ok(())
     }
 
     fn note_registration(&self, registered: &mut Option<BrokerEpoch>, epoch: Option<BrokerEpoch>) {

@@ -453,6 +453,7 @@ async fn open_store(
     options.memory_budget = config.memory_budget_bytes as usize;
     options.max_open_files = files.store;
     options.keeps_ballast = config.keeps_ballast;
+    options.reserve_bytes = config.reserve_bytes.unwrap_or(0);
     let dir = config.data_dir.clone();
     Ok(blocking(move || RocksStore::open(&dir, options, events)).await??)
 }

@@ -199,10 +199,10 @@ fn dump(flags: &DumpFlags) -> Result<()> {
     }
     out.flush()?;
     drop(out);
-    if flags.records || flags.output.output == OutputFormat::Json {
-        return Ok(());
+    if !flags.records && flags.output.output != OutputFormat::Json {
+        columns.print()?;
     }
-    columns.print()
+    check_complete(&store)
 }
 
 fn batch_columns(wide: bool) -> Columns {
@@ -287,6 +287,14 @@ fn dump_records(
     Ok(())
 }
 
+/// Fails a command that has shown what it found, if that may not be all.
+fn check_complete(store: &ReadOnlyStore) -> Result<()> {
+    match store.damage() {
+        Some(damage) => Err(damaged(format!("records may be missing above: {damage}")).into()),
+        None => Ok(()),
+    }
+}
+
 fn damaged(error: impl std::fmt::Display) -> Failure {
     let text = format!("{error}; tidelog log verify looks through the whole directory");
     Failure::new(Exit::Unhealthy, text)
@@ -295,6 +303,10 @@ fn damaged(error: impl std::fmt::Display) -> Failure {
 fn verify(place: &PlaceFlags) -> Result<()> {
     let store = open(&place.dir)?;
     let (mut partitions, mut batches, mut problems) = (0_u64, 0_u64, 0_u64);
+    if let Some(damage) = store.damage() {
+        output::line(damage)?;
+        problems += 1;
+    }
     for (partition, topic) in chosen(&store, place)? {
         partitions += 1;
         let found = problems_of(&store, partition, &mut batches)?;
@@ -415,7 +427,8 @@ fn stats(flags: &StatsFlags) -> Result<()> {
             bytes: size,
         });
     }
-    output::show(flags.output.output, &shown, |_| stats_columns(&shown))
+    output::show(flags.output.output, &shown, |_| stats_columns(&shown))?;
+    check_complete(&store)
 }
 
 fn stats_columns(partitions: &[ShownPartition]) -> Columns {

@@ -21,11 +21,6 @@ use super::keys;
 use super::reclaim::compact;
 use super::shared::Shared;
 
-/// Garbage below this is left alone, bytes.
-const MIN_GARBAGE_BYTES: u64 = 8 * 1024 * 1024;
-/// Garbage is collected once it is this part of what blob files hold, per cent. So they take at
-/// most 1.7 times what lives, and at most one and a half times what is freed is rewritten.
-const GARBAGE_PERCENT: u64 = 40;
 /// What one compaction rewrites at most, in memtables, unless keys are much of it: about as many
 /// are filled and flushed meanwhile. RocksDB slows writes down when it is 20 behind.
 const MEMTABLES_A_PASS: u64 = 8;
@@ -69,10 +64,14 @@ impl Collection {
         self.left = 0;
         while left > 0 {
             let blobs = BlobFiles::look(db, &records)?;
-            if !blobs.are_much_garbage() || shared.to_reclaim.is_stopped() {
+            let is_much = shared
+                .room
+                .garbage_limit()
+                .is_reached(blobs.garbage_bytes, blobs.total_bytes);
+            if !is_much || shared.to_reclaim.is_stopped() {
                 break;
             }
-            let free_bytes = super::filesystem(db.path()).map_or(0, |disk| disk.free_bytes);
+            let free_bytes = shared.room.disk().map_or(0, |disk| disk.free_bytes);
             let Some(files) = blobs.files_for_a_pass(free_bytes, self.pass_bytes) else {
                 tracing::warn!(
                     free_bytes,
@@ -143,11 +142,6 @@ impl BlobFiles {
         })
     }
 
-    fn are_much_garbage(&self) -> bool {
-        self.garbage_bytes >= MIN_GARBAGE_BYTES
-            && self.garbage_bytes * 100 >= self.total_bytes * GARBAGE_PERCENT
-    }
-
     /// How many files, the oldest, are collected at once while this much space is free. Only three
     /// quarters of the space are counted on, and each file as if all of it lived: others write
     /// meanwhile, and a compaction without room would end the store.
@@ -186,7 +180,6 @@ mod tests {
             garbage_bytes: 120 * MIB,
             key_bytes: MIB,
         };
-        assert!(blobs.are_much_garbage());
         let files = |free| blobs.files_for_a_pass(free * MIB, 1024 * MIB);
         assert_eq!(files(200), Some(100), "all that lives fits");
         assert_eq!(files(40), Some(15), "30 MiB are counted on");

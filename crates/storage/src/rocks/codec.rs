@@ -7,6 +7,8 @@ use tidelog_types::{
     RememberedBatch, Sequence, TopicId, TopicIdPartition,
 };
 
+use super::log_files::Position;
+
 /// The version that is written, and the newest that is read.
 const VERSION: u8 = 1;
 
@@ -166,6 +168,52 @@ pub(crate) fn decode_next_local(value: &[u8]) -> Result<u32, DecodeError> {
 
 pub(crate) fn encode_clean_shutdown(sequence: u64) -> Vec<u8> {
     encode(&pb::CleanShutdownRecord { sequence })
+}
+
+pub(crate) fn encode_position(at: Position) -> Vec<u8> {
+    let Position { frame, file, offset } = at;
+    encode(&pb::LogPositionRecord { frame, file, offset })
+}
+
+pub(crate) fn decode_position(value: &[u8]) -> Result<Position, DecodeError> {
+    const WHAT: &str = "log position";
+    let pb::LogPositionRecord { frame, file, offset } = decode(WHAT, value)?;
+    if frame == 0 {
+        return Err(malformed(WHAT, "its frame is 0"));
+    }
+    Ok(Position { frame, file, offset })
+}
+
+/// One partition's referenced batches in one log file.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Span {
+    pub(crate) offsets: std::ops::Range<Offset>,
+    pub(crate) bytes: u64,
+}
+
+pub(crate) fn encode_span(span: &Span) -> Vec<u8> {
+    encode(&pb::SpanRecord {
+        first_offset: span.offsets.start.0,
+        end_offset: span.offsets.end.0,
+        bytes: span.bytes,
+    })
+}
+
+pub(crate) fn decode_span(value: &[u8]) -> Result<Span, DecodeError> {
+    const WHAT: &str = "span of a log file";
+    let record: pb::SpanRecord = decode(WHAT, value)?;
+    Ok(Span {
+        offsets: checked_offset(WHAT, record.first_offset)?..checked_offset(WHAT, record.end_offset)?,
+        bytes: record.bytes,
+    })
+}
+
+pub(crate) fn encode_replaced(bytes: u64) -> Vec<u8> {
+    encode(&pb::ReplacedRecord { bytes })
+}
+
+pub(crate) fn decode_replaced(value: &[u8]) -> Result<u64, DecodeError> {
+    Ok(decode::<pb::ReplacedRecord>("count of replaced bytes", value)?.bytes)
 }
 
 fn encode(message: &impl Message) -> Vec<u8> {

@@ -1,20 +1,20 @@
 //! The database handle: families by name, and errors in our words.
 
-use std::path::Path;
 use std::sync::Arc;
 
 use rocksdb::properties::CUR_SIZE_ALL_MEM_TABLES;
-use rocksdb::{
-    BoundColumnFamily, ColumnFamilyDescriptor, DB, DBRawIterator, Options, ReadOptions, WriteBatch,
-};
+use rocksdb::{BoundColumnFamily, DB, DBRawIterator, ReadOptions};
 
-/// The column families.
+use super::log_files::FileReader;
+
+/// The column families. The numbers stand in log files: never change one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[repr(u8)]
 pub(crate) enum Family {
-    Records,
-    Times,
-    State,
-    Meta,
+    Records = 0,
+    Times = 1,
+    State = 2,
+    Meta = 3,
 }
 
 impl Family {
@@ -30,22 +30,13 @@ impl Family {
     }
 }
 
-/// An open database.
+/// An open database, and the log files that its references name.
 pub(crate) struct Db {
     pub(crate) inner: DB,
+    pub(crate) files: FileReader,
 }
 
 impl Db {
-    pub(crate) fn open(
-        options: &Options,
-        path: &Path,
-        families: Vec<ColumnFamilyDescriptor>,
-    ) -> Result<Self, rocksdb::Error> {
-        Ok(Self {
-            inner: DB::open_cf_descriptors(options, path, families)?,
-        })
-    }
-
     pub(crate) fn family(&self, family: Family) -> Arc<BoundColumnFamily<'_>> {
         self.inner
             .cf_handle(family.name())
@@ -73,29 +64,5 @@ impl Db {
         options.set_iterate_lower_bound(lower);
         options.set_iterate_upper_bound(upper);
         self.inner.raw_iterator_cf_opt(&self.family(family), options)
-    }
-}
-
-/// A write batch under construction, family by family.
-#[derive(Default)]
-pub(crate) struct Changes {
-    pub(crate) batch: WriteBatch,
-}
-
-impl Changes {
-    pub(crate) fn put(&mut self, db: &Db, family: Family, key: &[u8], value: &[u8]) {
-        self.batch.put_cf(&db.family(family), key, value);
-    }
-
-    pub(crate) fn delete(&mut self, db: &Db, family: Family, key: &[u8]) {
-        self.batch.delete_cf(&db.family(family), key);
-    }
-
-    pub(crate) fn delete_range(&mut self, db: &Db, family: Family, from: &[u8], until: &[u8]) {
-        self.batch.delete_range_cf(&db.family(family), from, until);
-    }
-
-    pub(crate) fn is_empty(&self) -> bool {
-        self.batch.is_empty()
     }
 }

@@ -2,9 +2,10 @@
 //!
 //! ```text
 //! <dir>/lock      held by the process that has the directory open
-//! <dir>/mark      the sync mark
+//! <dir>/mark      the sync mark of RocksDB's WAL
 //! <dir>/db/       RocksDB
-//! <dir>/deleted/  files that RocksDB deleted, and second names of the others
+//! <dir>/batches/  log files and their sync mark, in format 2
+//! <dir>/deleted/  files that were deleted, and second names of the others
 //! <dir>/ballast   room for the next start
 //! <dir>/look-*    second names of the database's files, for who looks into it
 //! ```
@@ -19,7 +20,8 @@ use tidelog_types::{BrokerId, ClusterId, DirectoryId, LocalPartition, Offset, To
 
 use super::codec::{self, DecodeError, DirectoryIdentity};
 use super::db::{Db, Family};
-use super::keys::{self, FORMAT_VERSION, MetaKind};
+use super::engine::cause;
+use super::keys::{self, FORMAT_LOG_FILES, FORMAT_WAL, MetaKind};
 use super::options::RocksOptions;
 
 /// Whose data directory it is.
@@ -55,17 +57,19 @@ fn database_remedy(detail: &str) -> String {
 }
 
 fn is_corruption(detail: &str) -> bool {
-    detail.starts_with("Corruption")
+    detail.contains("Corruption: ")
 }
 
-/// Why a data directory cannot be opened. Nothing in it was changed.
+/// Why a data directory cannot be opened. No stored batch was changed.
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
     /// Another process has it open.
     #[error("{dir} is in use by another process; stop it, or give this broker a data directory of its own")]
     Locked { dir: PathBuf },
     /// It was written by another version of the program.
-    #[error("{dir} has format {found}, this program knows {FORMAT_VERSION}; run the version that wrote it")]
+    #[error(
+        "{dir} has format {found}, this program knows up to {FORMAT_LOG_FILES}; run the version that wrote it"
+    )]
     Format {
         dir: PathBuf,
         /// Its format version.
@@ -112,6 +116,13 @@ pub enum OpenError {
         /// The one that was marked as synced.
         marked: u64,
     },
+    /// Frames that were synced are missing from the log files, or damaged.
+    #[error("{dir} lost synced writes: {what}; check the disk and {REMEDY}")]
+    LostFrames {
+        dir: PathBuf,
+        /// Where the log stops.
+        what: String,
+    },
     /// A partition's log has a hole or a damaged batch at its end, or its state cannot be read.
     #[error(
         "{dir} is damaged in {partition} ({local}) at offset {offset}: {what}; check the disk and {REMEDY}"
@@ -157,6 +168,7 @@ impl OpenError {
             | Self::ForeignCluster { .. }
             | Self::Incomplete { .. }
             | Self::LostWrites { .. }
+            | Self::LostFrames { .. }
             | Self::Damaged { .. } => true,
         }
     }
@@ -207,6 +219,16 @@ impl Layout {
 
     pub(crate) fn mark(&self) -> PathBuf {
         self.dir.join("mark")
+    }
+
+    pub(crate) fn log_files(&self) -> PathBuf {
+        self.dir.join("batches")
+    }
+
+    /// The sync mark of the log files: it holds a frame number. Programs that know only format 1
+    /// compare `mark` with RocksDB's sequence number before they look at the format.
+    pub(crate) fn log_mark(&self) -> PathBuf {
+        self.log_files().join("mark")
     }
 
     /// What the WALs hold, bytes.
@@ -287,7 +309,7 @@ impl Layout {
     pub(crate) fn store_error(&self, error: StoreError) -> OpenError {
         OpenError::Database {
             dir: self.dir.clone(),
-            detail: error.to_string(),
+            detail: cause(error),
         }
     }
 
@@ -325,7 +347,7 @@ impl Layout {
             return Ok(None);
         };
         let found = version.try_into().map_or(0, u32::from_be_bytes);
-        if found != FORMAT_VERSION {
+        if !(FORMAT_WAL..=FORMAT_LOG_FILES).contains(&found) {
             return Err(OpenError::Format {
                 dir: self.dir.clone(),
                 found,

@@ -3,17 +3,18 @@
 //!
 //! They leave with a compaction, which rewrites what lives in the same files too. One after every
 //! trim would write many times what was ever produced; so it waits until much would go with it.
-//! Large batches lie in blob files: there, few keys hold much.
+//! Large batches lie in log files and blob files: there, few keys hold much.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::{Duration, Instant};
 
+use rocksdb::CStrLike;
 use rocksdb::properties::LIVE_SST_FILES_SIZE;
-use rocksdb::{AsColumnFamilyRef, DB};
 use tidelog_types::{LocalPartition, Offset};
 
-use super::keys;
+use super::db::{Db, Family};
+use super::{keys, log_files};
 
 /// A compaction is worth its writes once this part of all keys goes with it.
 const PART_OF_KEYS: u64 = 4;
@@ -54,7 +55,7 @@ impl Emptied {
     }
 
     /// Whether a compaction is worth its writes now.
-    pub(crate) fn is_worth_it(&self, db: &DB, records: &impl AsColumnFamilyRef) -> bool {
+    pub(crate) fn is_worth_it(&self, db: &Db) -> bool {
         let Some(since) = self.since else {
             return false;
         };
@@ -67,26 +68,35 @@ impl Emptied {
             .iter()
             .map(|[from, until]| rocksdb::Range::new(from, until))
             .collect();
-        let emptied_bytes = db.get_approximate_sizes_cf(records, &ranges).iter().sum();
-        self.gone_bytes >= much_bytes(db, records)
-            || are_much(emptied_bytes, key_bytes(db, records), since.elapsed())
+        let records = db.family(Family::Records);
+        let emptied_bytes = db.inner.get_approximate_sizes_cf(&records, &ranges).iter().sum();
+        self.gone_bytes >= much_bytes(db) || are_much(emptied_bytes, key_bytes(db), since.elapsed())
     }
 }
 
 /// How many bytes of batches must go for a compaction to be worth its writes.
-pub(crate) fn much_bytes(db: &DB, records: &impl AsColumnFamilyRef) -> u64 {
-    let blob_bytes = db.property_int_value_cf(records, "rocksdb.live-blob-file-size");
-    much(key_bytes(db, records), blob_bytes.ok().flatten().unwrap_or(0))
+pub(crate) fn much_bytes(db: &Db) -> u64 {
+    let blob_bytes = of_records(db, "rocksdb.live-blob-file-size");
+    much(
+        key_bytes(db),
+        blob_bytes + log_files::total_bytes(db.files.folder()),
+    )
 }
 
-fn much(key_bytes: u64, blob_bytes: u64) -> u64 {
-    let part = (key_bytes + blob_bytes) / PART_OF_BATCHES;
+fn much(key_bytes: u64, batch_bytes: u64) -> u64 {
+    let part = (key_bytes + batch_bytes) / PART_OF_BATCHES;
     part.min(key_bytes * BATCHES_PER_KEYS).max(MIN_MUCH_BYTES)
 }
 
-fn key_bytes(db: &DB, records: &impl AsColumnFamilyRef) -> u64 {
-    let bytes = db.property_int_value_cf(records, LIVE_SST_FILES_SIZE);
-    bytes.ok().flatten().unwrap_or(0)
+fn key_bytes(db: &Db) -> u64 {
+    of_records(db, LIVE_SST_FILES_SIZE)
+}
+
+fn of_records(db: &Db, property: impl CStrLike) -> u64 {
+    let value = db
+        .inner
+        .property_int_value_cf(&db.family(Family::Records), property);
+    value.ok().flatten().unwrap_or(0)
 }
 
 fn are_much(emptied_bytes: u64, all_bytes: u64, waited: Duration) -> bool {

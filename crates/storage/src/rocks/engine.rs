@@ -1,18 +1,25 @@
-//! The two things that happen to the database: a write and a sync.
+//! Writes and syncs, in either format: through RocksDB's WAL, or through log files (`journal.rs`).
 
-use std::sync::Arc;
 #[cfg(test)]
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 
-use rocksdb::WriteOptions;
+use rocksdb::FlushOptions;
 use tidelog_log::StoreError;
+use tidelog_types::LocalPartition;
+use tidelog_types::mutant::{self, Mutant};
 
-use super::db::{Changes, Db};
+use super::changes::{Changes, write_logged};
+use super::db::{Db, Family};
+use super::journal::Journal;
+use super::keys;
 use super::waits::DiskWaits;
 
 /// Writes and syncs, and turns either's failure into the store's.
 pub(crate) struct Engine {
     pub(crate) db: Db,
+    /// Set in format 2, with the sequence number at which RocksDB's WAL ends for good.
+    journal: OnceLock<(Journal, u64)>,
     /// What waits for the disk.
     pub(crate) waits: Arc<DiskWaits>,
     #[cfg(test)]
@@ -26,6 +33,7 @@ pub(crate) struct Faults {
     writes_fail: AtomicBool,
     syncs_fail: AtomicBool,
     compactions_wait: AtomicBool,
+    all_batches_move: AtomicBool,
 }
 
 #[cfg(test)]
@@ -45,6 +53,15 @@ impl Faults {
         self.compactions_wait.store(true, Ordering::SeqCst);
     }
 
+    /// The cleaner's estimate says from now on that nothing lives in any log file.
+    pub(crate) fn move_all_batches(&self) {
+        self.all_batches_move.store(true, Ordering::SeqCst);
+    }
+
+    pub(crate) fn moves_all_batches(&self) -> bool {
+        self.all_batches_move.load(Ordering::SeqCst)
+    }
+
     /// Whether compactions are held.
     pub(crate) fn holds_compactions(&self) -> bool {
         self.compactions_wait.load(Ordering::SeqCst)
@@ -55,14 +72,27 @@ impl Engine {
     pub(crate) fn new(db: Db) -> Self {
         Self {
             db,
+            journal: OnceLock::new(),
             waits: Arc::default(),
             #[cfg(test)]
             faults: Faults::default(),
         }
     }
 
-    /// Writes to WAL and memtable. With `sync`, the WAL up to here is on stable storage when it
-    /// returns.
+    pub(crate) fn journal(&self) -> Option<&Journal> {
+        self.journal.get().map(|(journal, _)| journal)
+    }
+
+    /// Sends all later writes to log files. The WAL must be synced up to `wal_sequence`.
+    pub(crate) fn set_journal(&self, journal: Journal, wal_sequence: u64) {
+        assert!(
+            self.journal.set((journal, wal_sequence)).is_ok(),
+            "it is set once"
+        );
+    }
+
+    /// Writes to the log. With `sync`, everything up to here is on stable storage and in the index
+    /// when it returns.
     pub(crate) fn write(&self, changes: Changes, sync: bool) -> Result<(), StoreError> {
         #[cfg(test)]
         if self.faults.writes_fail.load(Ordering::SeqCst) {
@@ -70,11 +100,11 @@ impl Engine {
         }
         // Synced apart: RocksDB holds writes up when it compacts too slowly, on any disk. Only what
         // waits for the disk itself shows that it hangs.
-        self.db
-            .inner
-            .write_opt(changes.batch, &WriteOptions::default())
-            .map_err(|error| failed("a write", &error))?;
-        if sync { self.sync() } else { Ok(()) }
+        match self.journal() {
+            Some(journal) => journal.write(changes)?,
+            None => write_logged(&self.db, &changes).map_err(|error| failed("a write", &error))?,
+        }
+        if sync { self.settle() } else { Ok(()) }
     }
 
     /// Brings everything written so far to stable storage.
@@ -83,6 +113,13 @@ impl Engine {
         if self.faults.syncs_fail.load(Ordering::SeqCst) {
             return Err(StoreError::Failed("a sync failed: injected".to_owned()));
         }
+        if let Some(journal) = self.journal() {
+            return if mutant::is_on(Mutant::ReportUnsyncedFrames) {
+                Ok(())
+            } else {
+                journal.sync()
+            };
+        }
         let _waiting = self.waits.sync();
         self.db
             .inner
@@ -90,11 +127,49 @@ impl Engine {
             .map_err(|error| failed("a sync", &error))
     }
 
+    /// Brings everything written so far to stable storage and into the index.
+    pub(crate) fn settle(&self) -> Result<(), StoreError> {
+        self.sync()?;
+        self.catch_up(|_| true).map(drop)
+    }
+
+    /// Brings the written changes that a reader needs into the index; may wait for a sync. Returns
+    /// whether the index lacked any.
+    pub(crate) fn catch_up(&self, is_needed: impl Fn(&Changes) -> bool) -> Result<bool, StoreError> {
+        self.journal()
+            .map_or(Ok(false), |journal| journal.catch_up(&self.db, is_needed))
+    }
+
+    /// The same for all of a partition's keys in one family.
+    pub(crate) fn catch_up_on(&self, family: Family, local: LocalPartition) -> Result<bool, StoreError> {
+        let (from, until) = (keys::partition_start(local), keys::partition_end(local));
+        self.catch_up(|changes| changes.touches(family, &from, &until))
+    }
+
+    /// Writes the memtables of all families to files, as one atomic step, and waits for that.
+    pub(crate) fn flush(&self) -> Result<(), StoreError> {
+        let families = Family::ALL.map(|family| self.db.family(family));
+        self.db
+            .inner
+            .flush_cfs_opt(&families.each_ref(), &FlushOptions::default())
+            .map_err(|error| failed("a flush", &error))
+    }
+
+    /// RocksDB's sequence number of the last write to its WAL.
     pub(crate) fn sequence(&self) -> u64 {
-        self.db.inner.latest_sequence_number()
+        let ended = self.journal.get().map(|(_, sequence)| *sequence);
+        ended.unwrap_or_else(|| self.db.inner.latest_sequence_number())
     }
 }
 
 pub(crate) fn failed(what: &str, error: &rocksdb::Error) -> StoreError {
     StoreError::Failed(format!("{what} failed: {error}"))
+}
+
+/// What went wrong, without the advice to stop the broker.
+pub(crate) fn cause(error: StoreError) -> String {
+    match error {
+        StoreError::Failed(what) => what,
+        other => other.to_string(),
+    }
 }

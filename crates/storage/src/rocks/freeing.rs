@@ -1,8 +1,8 @@
 //! Deleted files give their room back in small steps.
 //!
 //! A filesystem frees all blocks of a deleted file at once, and syncs wait for that: one
-//! millisecond for each MiB where it tells the disk of them (ext4 with `discard`). RocksDB's files
-//! have 64 MiB and more, and a trim may end many of them. So each of its files has a second name,
+//! millisecond for each MiB where it tells the disk of them (ext4 with `discard`). Data files
+//! have 64 MiB and more, and a trim may end many of them. So each of them has a second name,
 //! in a folder beside the database. A file that is left with only that one was deleted, and is cut
 //! shorter step by step.
 //!
@@ -19,6 +19,7 @@ use std::time::{Duration, Instant, SystemTime};
 
 use rustix::fs::{FlockOperation, flock};
 
+use super::room::filesystem;
 use super::upkeep::Upkeep;
 
 /// How much is freed at once, bytes: what a sync may have to wait for. The second is the most,
@@ -45,9 +46,10 @@ const MIB: u64 = 1024 * 1024;
 /// takes none for another.
 pub(crate) struct Freeing {
     database: PathBuf,
+    log_files: PathBuf,
     names: PathBuf,
     min_room_bytes: u64,
-    /// When the database's folder last changed, if all was seen that there was then.
+    /// When either folder last changed, if all was seen that there was then.
     seen: Option<SystemTime>,
     /// Files without another name, and how large they are.
     deleted: BTreeMap<OsString, u64>,
@@ -57,12 +59,13 @@ pub(crate) struct Freeing {
 
 impl Freeing {
     /// Makes the folder of second names. An earlier process may have left some.
-    pub(crate) fn new(database: PathBuf, names: PathBuf) -> Self {
+    pub(crate) fn new(database: PathBuf, log_files: PathBuf, names: PathBuf) -> Self {
         if let Err(error) = std::fs::create_dir_all(&names) {
             tracing::warn!(%error, "deleted files are freed at once");
         }
         Self {
             database,
+            log_files,
             names,
             min_room_bytes: MIN_ROOM_BYTES,
             seen: None,
@@ -75,7 +78,7 @@ impl Freeing {
     /// deleted ones, until there is enough. Returns whether there was too little.
     pub(crate) fn make_room(&mut self) -> bool {
         let is_short = || {
-            let disk = super::filesystem(&self.database);
+            let disk = filesystem(&self.database);
             disk.is_ok_and(|disk| disk.free_bytes < self.min_room_bytes)
         };
         if !is_short() {
@@ -113,16 +116,26 @@ impl Freeing {
 
     /// Gives new files a second name, and looks which were deleted.
     fn look(&mut self) -> io::Result<()> {
-        let changed = std::fs::metadata(&self.database)?.modified()?;
+        let mut changed = std::fs::metadata(&self.database)?.modified()?;
+        let has_log_files = self.log_files.exists();
+        if has_log_files {
+            changed = changed.max(std::fs::metadata(&self.log_files)?.modified()?);
+        }
         if self.seen == Some(changed) {
             return Ok(());
         }
-        let living: HashMap<_, _> = files(&self.database)?
-            .map(|(inode, name)| (second_name(inode, &name), name))
+        let mut living: HashMap<_, _> = files(&self.database)?
+            .map(|(inode, name)| (second_name(inode, &name), self.database.join(name)))
             .collect();
+        if has_log_files {
+            // Their own ending is that of WALs, which go at another pace.
+            let second = |inode| OsString::from(format!("{inode}.data"));
+            let log_files = files(&self.log_files)?;
+            living.extend(log_files.map(|(inode, name)| (second(inode), self.log_files.join(name))));
+        }
         let named: HashSet<_> = files(&self.names)?.map(|(_, name)| name).collect();
-        for (second, name) in living.iter().filter(|(second, _)| !named.contains(*second)) {
-            match std::fs::hard_link(self.database.join(name), self.names.join(second)) {
+        for (second, path) in living.iter().filter(|(second, _)| !named.contains(*second)) {
+            match std::fs::hard_link(path, self.names.join(second)) {
                 // It was deleted just now.
                 Err(error) if error.kind() == ErrorKind::NotFound => {}
                 linked => linked?,
@@ -226,7 +239,7 @@ fn files(folder: &Path) -> io::Result<impl Iterator<Item = (u64, OsString)>> {
     let files = entries.into_iter().map(|entry| (entry.ino(), entry.file_name()));
     Ok(files.filter(|(_, name)| {
         let end = Path::new(name).extension();
-        ["blob", "log", "sst"]
+        ["blob", "data", "log", "sst"]
             .iter()
             .any(|large| end == Some(large.as_ref()))
     }))
@@ -278,7 +291,11 @@ mod tests {
     fn of(dir: &tempfile::TempDir) -> Freeing {
         Freeing {
             min_room_bytes: 0,
-            ..Freeing::new(dir.path().join("db"), dir.path().join("deleted"))
+            ..Freeing::new(
+                dir.path().join("db"),
+                dir.path().join("batches"),
+                dir.path().join("deleted"),
+            )
         }
     }
 
@@ -315,6 +332,20 @@ mod tests {
         let living = std::fs::metadata(freeing.database.join("000002.log")).unwrap();
         assert_eq!(living.len(), 5 * MIB);
         assert_eq!(freeing.ends(), ["log"]);
+    }
+
+    #[test]
+    fn a_deleted_log_file_is_freed_like_a_data_file() {
+        let (_dir, mut freeing) = two_files();
+        let file = freeing.log_files.join("00000001.log");
+        std::fs::create_dir(&freeing.log_files).unwrap();
+        std::fs::write(&file, [7; 100]).unwrap();
+        freeing.forget();
+        freeing.look().unwrap();
+        std::fs::remove_file(file).unwrap();
+        freeing.look().unwrap();
+        assert_eq!(freeing.ends(), ["blob", "data", "log"]);
+        assert_eq!(freeing.flow.iter().map(|(_, bytes)| bytes).sum::<u64>(), 100);
     }
 
     #[test]

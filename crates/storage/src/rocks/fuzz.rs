@@ -4,9 +4,12 @@
 //! It also runs in the crate's tests, over the committed values of released versions and damaged
 //! variants of them.
 
+use bytes::Bytes;
 use tidelog_types::{Offset, ProducerId};
 
-use super::{codec, keys, sync_mark};
+use super::changes::Changes;
+use super::reference::Reference;
+use super::{codec, keys, log_files, sync_mark};
 use crate::batch_header::BatchHeader;
 
 /// Reads the bytes as every kind of key and value there is.
@@ -18,6 +21,13 @@ pub fn target(data: &[u8]) {
     let _ = codec::decode_time_entry(data).map(codec::encode_time_entry);
     let _ = codec::decode_directory(data).map(|identity| codec::encode_directory(&identity));
     let _ = codec::decode_next_local(data).map(codec::encode_next_local);
+    let _ = codec::decode_position(data).map(codec::encode_position);
+    let _ = codec::decode_span(data).map(|span| codec::encode_span(&span));
+    let _ = codec::decode_replaced(data).map(codec::encode_replaced);
+    let _ = Reference::decode(data).map(|reference| reference.encode());
+    let _ = Changes::decode(Bytes::copy_from_slice(data), |_| Bytes::new()).map(|changes| changes.encode());
+    log_files::fuzz(data);
+    let _ = keys::parse_file_key(data);
     let _ = keys::parse_record_key(data);
     let _ = keys::parse_time_key(data);
     let _ = keys::parse_state_key(data);
@@ -71,6 +81,8 @@ mod tests {
                 header,
                 last,
                 vec![1; 12],
+                vec![1; 21],
+                b"\x03\x01\0\0\0\x01a\0\0\0\x01b".to_vec(),
                 vec![2; 20],
                 vec![0, 0, 0, 1, 4, 0, 0, 0, 9],
             ])

@@ -1,11 +1,11 @@
-//! Every key of the data directory's RocksDB. Layout 1; another layout needs another
-//! [`FORMAT_VERSION`] and a migration.
+//! Every key of the data directory's RocksDB. Another layout needs another format number and a
+//! migration.
 //!
 //! ```text
-//! records   local u32 ‖ base offset u64                    → RecordBatch v2
+//! records   local u32 ‖ base offset u64                    → RecordBatch v2, or a reference to one
 //! times     local u32 ‖ timestamp i64 ‖ base offset u64    → version byte ‖ protobuf (earlier: nothing)
 //! state     local u32 ‖ kind u8 [‖ epoch u32 | producer u64] → version byte ‖ protobuf
-//! meta      kind u8                                        → version byte ‖ protobuf (the format version: u32)
+//! meta      kind u8 [‖ log file u32 ‖ local u32]           → version byte ‖ protobuf (the format version: u32)
 //! ```
 //!
 //! All numbers are big-endian, timestamps with the sign bit turned, so that bytes sort as numbers
@@ -13,8 +13,10 @@
 
 use tidelog_types::{LeaderEpoch, LocalPartition, Offset, ProducerId};
 
-/// The layout that this code reads and writes.
-pub(crate) const FORMAT_VERSION: u32 = 1;
+/// The format of feature levels 1 and 2: RocksDB holds every batch, and its WAL is the log.
+pub(crate) const FORMAT_WAL: u32 = 1;
+/// The format of feature level 3: log files hold most batches, and RocksDB is their index.
+pub(crate) const FORMAT_LOG_FILES: u32 = 2;
 
 pub(crate) type RecordKey = [u8; 12];
 pub(crate) type TimeKey = [u8; 20];
@@ -49,6 +51,12 @@ pub(crate) enum MetaKind {
     Directory = 2,
     NextLocalPartition = 3,
     CleanShutdown = 4,
+    /// The last frame that the index contains.
+    LogPosition = 5,
+    /// Of a log file and a partition; see `spans.rs`.
+    Span = 6,
+    /// Of a log file and a partition: the bytes that compaction replaced.
+    Replaced = 7,
 }
 
 /// A `state` key, read.
@@ -139,6 +147,29 @@ pub(crate) fn meta_key(kind: MetaKind) -> [u8; 1] {
     [kind as u8]
 }
 
+/// The key of what is known of a partition in a log file.
+pub(crate) fn file_key(kind: MetaKind, file: u32, local: LocalPartition) -> [u8; 9] {
+    let mut key = [0; 9];
+    key[..5].copy_from_slice(&file_start(kind, file));
+    key[5..].copy_from_slice(&local.0.to_be_bytes());
+    key
+}
+
+/// Where a log file's keys of one kind begin.
+pub(crate) fn file_start(kind: MetaKind, file: u32) -> [u8; 5] {
+    let mut key = [kind as u8; 5];
+    key[1..].copy_from_slice(&file.to_be_bytes());
+    key
+}
+
+pub(crate) fn parse_file_key(key: &[u8]) -> Option<(u32, LocalPartition)> {
+    let key: &[u8; 9] = key.try_into().ok()?;
+    Some((
+        u32::from_be_bytes(key[1..5].try_into().ok()?),
+        local_of(&key[5..])?,
+    ))
+}
+
 /// Where a partition's keys begin, in every family but `meta`.
 pub(crate) fn partition_start(local: LocalPartition) -> [u8; 4] {
     local.0.to_be_bytes()
@@ -190,6 +221,7 @@ mod tests {
             [1, 2, 3, 4, 5, 0, 0, 0, 0, 0, 0, 0, 9]
         );
         assert_eq!(meta_key(MetaKind::CleanShutdown), [4]);
+        assert_eq!(file_key(MetaKind::Span, 9, local), [6, 0, 0, 0, 9, 1, 2, 3, 4]);
     }
 
     #[test]

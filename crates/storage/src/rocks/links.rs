@@ -10,7 +10,8 @@
 //! ```
 //!
 //! While it stays the same, no data file and no write-ahead log has come to belong to the database
-//! or left it: the links are the database of that moment.
+//! or left it: the links are the database of that moment. No log file that it needs was deleted
+//! either, since that takes a flush.
 
 use std::fs::{DirBuilder, File};
 use std::io::{self, ErrorKind};
@@ -19,6 +20,8 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use rustix::fs::{FlockOperation, flock};
+
+use super::log_files;
 
 const PREFIX: &str = "look-";
 /// How often a look begins anew. A broker under load changes its manifest every few seconds, and
@@ -33,11 +36,11 @@ pub(crate) struct Links {
 }
 
 impl Links {
-    /// Gives every file of a directory's database a second name.
-    pub(crate) fn of(dir: &Path, database: &Path) -> io::Result<Self> {
+    /// Gives every file of a directory's database a second name, and its log files if it has any.
+    pub(crate) fn of(dir: &Path, database: &Path, log_files: Option<&Path>) -> io::Result<Self> {
         for _ in 0..MAX_ATTEMPTS {
             let links = Self::make(dir)?;
-            match links.fill(database) {
+            match links.fill(database, log_files) {
                 Ok(true) => return Ok(links),
                 Ok(false) => {}
                 // A file was deleted between the look at its name and the link.
@@ -52,6 +55,29 @@ impl Links {
 
     pub(crate) fn folder(&self) -> &Path {
         &self.folder
+    }
+
+    /// Where the log files have their second names.
+    pub(crate) fn log_files(&self) -> PathBuf {
+        self.folder.join("batches")
+    }
+
+    /// A folder within `parent` in which RocksDB may open a database for writing without changing
+    /// it: it has symbolic links to the data files, and copies of the rest.
+    pub(crate) fn scratch(parent: &Path, database: &Path) -> io::Result<Self> {
+        let links = Self::make(parent)?;
+        for entry in std::fs::read_dir(std::path::absolute(database)?)? {
+            let entry = entry?;
+            let (path, name) = (entry.path(), entry.file_name());
+            let text = name.to_string_lossy();
+            let ends_with = |end: &str| path.extension() == Some(end.as_ref());
+            if ends_with("sst") || ends_with("blob") {
+                std::os::unix::fs::symlink(&path, links.folder.join(&name))?;
+            } else if ends_with("log") || text == "CURRENT" || text.starts_with("MANIFEST-") {
+                std::fs::copy(&path, links.folder.join(&name))?;
+            }
+        }
+        Ok(links)
     }
 
     fn make(dir: &Path) -> io::Result<Self> {
@@ -75,7 +101,7 @@ impl Links {
     }
 
     /// Whether the links are the database of one moment.
-    fn fill(&self, database: &Path) -> io::Result<bool> {
+    fn fill(&self, database: &Path, log_files: Option<&Path>) -> io::Result<bool> {
         let current = std::fs::read(database.join("CURRENT"))?;
         let manifest = String::from_utf8_lossy(&current).trim().to_owned();
         let copied = std::fs::copy(database.join(&manifest), self.folder.join(&manifest))?;
@@ -89,6 +115,15 @@ impl Links {
                     .any(|start| text.starts_with(start));
             if !is_own {
                 std::fs::hard_link(database.join(&name), self.folder.join(&name))?;
+            }
+        }
+        if let Some(folder) = log_files {
+            std::fs::create_dir(self.log_files())?;
+            for file in log_files::list(folder)? {
+                std::fs::hard_link(
+                    log_files::path(folder, file),
+                    log_files::path(&self.log_files(), file),
+                )?;
             }
         }
         let is_same = std::fs::read(database.join("CURRENT"))? == current

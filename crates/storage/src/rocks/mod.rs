@@ -4,33 +4,47 @@
 //!  callers ──▶ Queue ──▶ writer thread ──ticket──▶ sync thread ──▶ StoreListener::durable
 //!     │                     │  └─▶ StoreListener::written
 //!     │                     ▼
-//!     └─reads──▶ TailCache, RocksDB ◀── upkeep thread (errors, sync mark), reclaim thread (space)
+//!     └─reads──▶ TailCache, RocksDB, log files ◀── upkeep (errors, marks), reclaim, cleaner (space)
 //! ```
 //!
-//! A write goes to WAL and memtable and is readable at once; one WAL sync makes durable whatever
-//! was written since the last, of all partitions. The next write goes on while a sync runs.
+//! A write goes to the log and is readable at once; one sync makes durable whatever was written
+//! since the last, of all partitions. The next write goes on while a sync runs.
+//!
+//! In format 1 the log is RocksDB's WAL, and each batch is written again when its memtable is
+//! flushed. In format 2 the log is a series of our own files (`journal.rs`), in which most batches
+//! stay: RocksDB holds references to them.
 
 mod background;
 mod ballast;
 mod blobs;
+mod changes;
+mod cleaner;
 mod codec;
 mod db;
 mod directory;
 mod emptied;
 mod engine;
+mod entries;
 mod freeing;
 #[cfg(any(test, feature = "fuzzing"))]
 pub mod fuzz;
 mod health;
+mod journal;
 mod keys;
 mod links;
+mod log_files;
+mod migration;
 mod options;
 mod queue;
 mod read_only;
 mod reader;
 mod reclaim;
 mod recovery;
+mod reference;
+mod replay;
+mod room;
 mod shared;
+mod spans;
 mod sync_mark;
 mod sync_times;
 mod syncer;
@@ -44,10 +58,11 @@ mod writer;
 
 use std::fs::File;
 use std::path::Path;
-use std::sync::{Arc, mpsc};
+use std::sync::Arc;
 use std::thread::JoinHandle;
 
 use parking_lot::Mutex;
+use rocksdb::DB;
 use tidelog_log::{
     Append, BeginAnew, LogStore, ReadBatches, Replace, StoreError, StoreListener, StoredPartition, Truncate,
 };
@@ -59,48 +74,35 @@ pub use options::{
     MAX_OPEN_FILES, MIN_MEMORY_BUDGET_BYTES, RocksOptions, direct_io_works, open_unchanged, safe_options,
 };
 pub use read_only::{BatchIter, ReadOnlyStore, with_frozen};
+pub use room::Space;
 pub use sync_mark::SyncMark;
 pub use waits::{DiskWaits, Wait, Waiting};
 
 use self::ballast::Ballast;
 use self::blobs::Collection;
+use self::changes::Changes;
+use self::cleaner::{Cleaner, Cleaning};
 use self::codec::DirectoryIdentity;
-use self::db::{Changes, Db, Family};
+use self::db::{Db, Family};
 use self::directory::Layout;
 use self::emptied::Emptied;
 use self::engine::Engine;
 use self::freeing::Freeing;
 use self::health::Health;
-use self::keys::MetaKind;
+use self::journal::{Journal, io_failed};
+use self::keys::{FORMAT_LOG_FILES, MetaKind};
+use self::log_files::FileReader;
 use self::options::Budget;
-use self::queue::{Command, Queue, Reply};
+use self::queue::{Command, Queue};
 use self::reclaim::{Reclaimer, ToReclaim};
 use self::recovery::Found;
+use self::room::{Room, filesystem};
 use self::shared::Shared;
 use self::syncer::Tickets;
+use self::tails::Bounds;
 use self::upkeep::Upkeep;
 use self::writer::Writer;
-use crate::batch_header::BatchHeader;
 use crate::cache::TailCache;
-
-/// A filesystem's size, and what is left of it.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Space {
-    /// What an unprivileged process may still fill, bytes.
-    pub free_bytes: u64,
-    /// What files take, bytes. With `free_bytes` it is less than the whole where the filesystem
-    /// keeps room for the administrator.
-    pub used_bytes: u64,
-    /// How many files an unprivileged process may still create; `None` where there is no such
-    /// limit.
-    pub free_files: Option<u64>,
-    /// What the store will yet take of it for what it has accepted, bytes: everything in memtables
-    /// is written a second time before its WAL goes, what is queued both times, and the next WAL is
-    /// allocated ahead.
-    pub owed_bytes: u64,
-    /// All of it, bytes.
-    pub total_bytes: u64,
-}
 
 /// How often a read is begun anew because a truncation or a trim crossed it. Those of one partition
 /// are seconds apart.
@@ -113,9 +115,7 @@ const MAX_READ_ATTEMPTS: usize = 8;
 pub struct RocksStore {
     shared: Arc<Shared>,
     meta: DirectoryMeta,
-    layout: Layout,
     threads: Mutex<Option<Threads>>,
-    wal_ahead_bytes: u64,
     /// Keeps others out of the directory. Dropped after the database.
     _lock: File,
 }
@@ -125,6 +125,7 @@ struct Threads {
     syncer: JoinHandle<()>,
     upkeep: JoinHandle<SyncMark>,
     reclaim: JoinHandle<()>,
+    cleaner: JoinHandle<()>,
     freeing: JoinHandle<()>,
 }
 
@@ -166,21 +167,26 @@ impl RocksStore {
         }
         let mut mark =
             SyncMark::open(&layout.mark()).map_err(|error| layout.io("reading the sync mark", error))?;
-        let Found { tails, logs } = recovery::check_before_opening(&layout, &mark, &options)?;
+        let checked = recovery::check_before_opening(&layout, &mark, &options)?;
 
         layout.make_database_folder()?;
         links::remove_abandoned(dir);
-        let mut freeing = Freeing::new(layout.database(), layout.deleted());
+        let mut freeing = Freeing::new(layout.database(), layout.log_files(), layout.deleted());
         freeing.make_room();
         let disk = filesystem(dir).map_err(|error| layout.io("asking for free space", error))?;
-        let budget = Budget::of(options.memory_budget).on_disk(disk.total_bytes);
+        let mut budget = Budget::of(options.memory_budget).on_disk(disk.total_bytes);
+        budget.data_file = budget.data_file.min(options.max_data_file_bytes);
         let ballast = Ballast::new(dir, budget.start());
-        ballast.give_way(disk.free_bytes, layout.wal_bytes() + budget.wal_ahead());
+        let unflushed_bytes = layout.wal_bytes() + checked.replay_bytes();
+        ballast.give_way(disk.free_bytes, unflushed_bytes + budget.wal_ahead());
         ballast.give_way_to_files(disk.free_files);
         let database = options::store_options(&budget, options.max_open_files, direct_io_works(dir));
-        let db = Db::open(&database, &layout.database(), options::families(&budget))
+        let inner = DB::open_cf_descriptors(&database, layout.database(), options::families(&budget))
             .map_err(|error| layout.database_error(&error))?;
-        let engine = Engine::new(db);
+        let max_open = options::open_log_files(options.max_open_files);
+        let files = FileReader::new(layout.log_files(), max_open as usize);
+        let engine = Engine::new(Db { inner, files });
+        let Found { tails, logs } = checked.finish(&layout, &engine, &budget, mark.sequence())?;
         let (meta, next_local) = recovery::take_over(&layout, &engine, &options)?;
         let sequence = engine.sequence();
         engine.sync().map_err(|error| layout.store_error(error))?;
@@ -195,6 +201,12 @@ impl RocksStore {
             cluster: meta.cluster,
         };
         let shared = Arc::new(Shared {
+            layout: layout.clone(),
+            budget,
+            room: Room {
+                dir: dir.to_owned(),
+                reserve_bytes: options.reserve_bytes,
+            },
             engine,
             health: Health::new(listener),
             queue: Queue::default(),
@@ -203,6 +215,7 @@ impl RocksStore {
             cache: TailCache::new(budget.tail_cache),
             upkeep: Upkeep::default(),
             to_reclaim: ToReclaim::default(),
+            cleaning: Cleaning::new(budget.wals),
             identity: Mutex::new(identity),
         });
         for (&local, log) in &logs {
@@ -218,9 +231,7 @@ impl RocksStore {
         Ok(Arc::new(Self {
             shared,
             meta,
-            layout,
             threads: Mutex::new(Some(threads)),
-            wal_ahead_bytes: budget.wal_ahead(),
             _lock: lock,
         }))
     }
@@ -233,7 +244,9 @@ impl RocksStore {
 
     /// Whose directory it is. The cluster is the one adopted meanwhile, if it was.
     pub fn directory(&self) -> DirectoryMeta {
+        let journal = self.shared.engine.journal();
         DirectoryMeta {
+            format_version: journal.map_or(self.meta.format_version, |_| FORMAT_LOG_FILES),
             cluster: self.shared.identity.lock().cluster,
             ..self.meta
         }
@@ -246,7 +259,7 @@ impl RocksStore {
         match self.shared.identity.lock().cluster {
             Some(found) if found == cluster => return Ok(()),
             Some(found) => {
-                let dir = self.layout.dir.clone();
+                let dir = self.shared.layout.dir.clone();
                 return Err(OpenError::ForeignCluster {
                     dir,
                     found,
@@ -255,8 +268,26 @@ impl RocksStore {
             }
             None => {}
         }
-        self.ask(|reply| Command::AdoptCluster(cluster, reply))
-            .map_err(|error| self.layout.store_error(error))
+        self.shared
+            .ask(|reply| Command::AdoptCluster(cluster, reply))
+            .map_err(|error| self.shared.layout.store_error(error))
+    }
+
+    /// Whether the directory has format 2.
+    pub fn uses_log_files(&self) -> bool {
+        self.shared.engine.journal().is_some()
+    }
+
+    /// Changes the directory to format 2, for good; blocks for a few syncs. From then on most
+    /// batches are written once, and programs below feature level 3 refuse the directory.
+    ///
+    /// After [`OpenError::Io`] the store goes on in format 1, and this may be called again.
+    pub fn use_log_files(&self) -> Result<(), OpenError> {
+        let layout = &self.shared.layout;
+        let begun = self.shared.ask(Command::UseLogFiles);
+        begun
+            .map_err(|error| layout.store_error(error))?
+            .map_err(|error| layout.io("beginning the log files", error))
     }
 
     /// How large and how full the directory's filesystem is. May block for long on a remote
@@ -266,10 +297,11 @@ impl RocksStore {
         // What is queued is counted first: what is written meanwhile counts twice rather than not
         // at all.
         let queued = self.shared.queue.bytes() as u64;
+        let pending = self.shared.engine.journal().map_or(0, Journal::pending_bytes);
         let memtables = db.memtable_bytes();
-        let disk = filesystem(&self.layout.dir)?;
+        let disk = self.shared.room.disk()?;
         Ok(Space {
-            owed_bytes: memtables + 2 * queued + self.wal_ahead_bytes,
+            owed_bytes: memtables + pending + 2 * queued + self.shared.budget.wal_ahead(),
             ..disk
         })
     }
@@ -282,7 +314,7 @@ impl RocksStore {
     /// Deletes what was trimmed before this call and compacts, without waiting for the reclaim
     /// interval; blocks until done.
     pub fn reclaim(&self) -> Result<(), StoreError> {
-        self.ask(Command::Barrier)?;
+        self.shared.ask(Command::Barrier)?;
         // Ends when the reclaim thread drops the sender: it is done, or stopped.
         let _ = self.shared.to_reclaim.reclaim_now().recv();
         self.shared.health.check()
@@ -299,30 +331,17 @@ impl RocksStore {
         let mut mark = mark.ok_or_else(|| StoreError::Failed("the sync mark is gone".to_owned()))?;
         self.shared.health.retire();
         let engine = &self.shared.engine;
-        let failed = |error: rocksdb::Error| engine::failed("closing", &error);
-        for family in Family::ALL {
-            engine
-                .db
-                .inner
-                .flush_cf(&engine.db.family(family))
-                .map_err(failed)?;
-        }
+        engine.flush()?;
         let mut changes = Changes::default();
         let clean = codec::encode_clean_shutdown(engine.sequence());
-        changes.put(
-            &engine.db,
-            Family::Meta,
-            &keys::meta_key(MetaKind::CleanShutdown),
-            &clean,
-        );
+        changes.put(Family::Meta, &keys::meta_key(MetaKind::CleanShutdown), &clean);
         engine.write(changes, true)?;
-        engine
-            .db
-            .inner
-            .flush_cf(&engine.db.family(Family::Meta))
-            .map_err(failed)?;
-        mark.record(engine.sequence())
-            .map_err(|error| StoreError::Failed(format!("writing the sync mark failed: {error}")))
+        engine.flush()?;
+        let marked = match engine.journal() {
+            Some(journal) => journal.keep_mark(&engine.waits),
+            None => mark.record(engine.sequence()),
+        };
+        marked.map_err(|error| io_failed("writing the sync mark", &error))
     }
 
     /// Ends the threads once everything queued is written and synced; gives the mark for the last
@@ -333,10 +352,12 @@ impl RocksStore {
         let health = &self.shared.health;
         self.shared.upkeep.stop();
         self.shared.to_reclaim.stop();
+        self.shared.cleaning.stop();
         self.shared.queue.close();
         join(health, threads.writer);
         join(health, threads.syncer);
         let mark = join(health, threads.upkeep);
+        join(health, threads.cleaner);
         join(health, threads.freeing);
         let reclaiming = Reclaiming {
             shared: &self.shared,
@@ -345,22 +366,50 @@ impl RocksStore {
         Some((mark, reclaiming))
     }
 
-    /// Gives the writer a command and waits for its answer.
-    fn ask<T>(&self, command: impl FnOnce(Reply<T>) -> Command) -> Result<T, StoreError> {
-        self.shared.health.check()?;
-        let (reply, answer) = mpsc::sync_channel(1);
-        self.shared.queue.push(command(reply));
-        answer.recv().unwrap_or_else(|_| {
-            self.shared.health.check()?;
-            Err(StoreError::Failed("the store was closed".to_owned()))
-        })
+    /// Reads from the disk. The index may lack the newest batches: it is brought up to date only if
+    /// the read gets that far.
+    fn read_stored(
+        &self,
+        partition: LocalPartition,
+        bounds: Bounds,
+        (from, until): (Offset, Offset),
+        max_bytes: usize,
+    ) -> Result<reader::Found, StoreError> {
+        let (from, until) = bounds.clamp(from, until);
+        let read = || {
+            reader::read(
+                &self.shared.engine.db,
+                partition,
+                bounds,
+                (from, until),
+                max_bytes,
+            )
+        };
+        self.catch_up_below(partition, from.next())?;
+        let found = read()?;
+        if found.is_full || found.read.next >= until {
+            return Ok(found);
+        }
+        // Another thread may have applied the rest meanwhile, so it is read again in any case.
+        self.catch_up_below(partition, until)?;
+        read()
+    }
+
+    /// Brings a partition's batches that begin below an offset into the index.
+    fn catch_up_below(&self, partition: LocalPartition, below: Offset) -> Result<bool, StoreError> {
+        let (from, until) = (
+            keys::partition_start(partition),
+            keys::record_key(partition, below),
+        );
+        let is_needed = |changes: &Changes| changes.touches(Family::Records, &from, &until);
+        self.shared.engine.catch_up(is_needed)
     }
 
     /// Says of batches that come from the disk when the last of them was appended.
     fn dated(
         &self,
         partition: LocalPartition,
-        (mut read, last): (ReadBatches, Option<BatchHeader>),
+        reader::Found { mut read, last, .. }: reader::Found,
     ) -> Result<ReadBatches, StoreError> {
         if let Some(last) = last {
             // Before the index is read: what is not in it yet is no newer than that.
@@ -383,21 +432,6 @@ impl RocksStore {
 impl Drop for RocksStore {
     fn drop(&mut self) {
         self.stop();
-    }
-}
-
-/// A filesystem as the operating system has it: nothing is owed.
-fn filesystem(path: &Path) -> std::io::Result<Space> {
-    Ok(space_of(&rustix::fs::statvfs(path)?))
-}
-
-fn space_of(found: &rustix::fs::StatVfs) -> Space {
-    Space {
-        free_bytes: found.f_bavail * found.f_frsize,
-        used_bytes: found.f_blocks.saturating_sub(found.f_bfree) * found.f_frsize,
-        free_files: (found.f_files > 0).then_some(found.f_favail),
-        owed_bytes: 0,
-        total_bytes: found.f_blocks * found.f_frsize,
     }
 }
 
@@ -428,6 +462,7 @@ impl Drop for PanicGuard {
             self.0.health.poison(panicked());
             self.0.queue.abandon();
             self.0.tickets.close();
+            self.0.cleaning.stop();
         }
     }
 }
@@ -464,6 +499,9 @@ fn spawn(
         })?,
         upkeep: guarded(shared, "store-upkeep", move |shared| upkeep::run(shared, mark))?,
         reclaim: guarded(shared, "store-reclaim", move |shared| reclaimer.run(shared))?,
+        cleaner: guarded(shared, "store-clean", |shared| {
+            Cleaner::new(shared.budget.records_memtable as u64).run(shared);
+        })?,
         freeing: guarded(shared, "store-free", move |shared| freeing.run(&shared.upkeep))?,
     })
 }
@@ -475,16 +513,19 @@ impl LogStore for RocksStore {
     }
 
     fn create(&self, partition: TopicIdPartition) -> Result<LocalPartition, StoreError> {
-        self.ask(|reply| Command::Create(partition, reply))
+        self.shared.ask(|reply| Command::Create(partition, reply))
     }
 
     fn delete(&self, partition: LocalPartition) -> Result<(), StoreError> {
-        self.ask(|reply| Command::Delete(partition, reply))
+        self.shared.ask(|reply| Command::Delete(partition, reply))
     }
 
     fn load(&self, partition: LocalPartition) -> Result<PartitionLog, StoreError> {
-        self.ask(Command::Barrier)?;
+        self.shared.ask(Command::Barrier)?;
         let bounds = self.shared.tails.get(partition)?.bounds();
+        for family in [Family::Records, Family::State] {
+            self.shared.engine.catch_up_on(family, partition)?;
+        }
         reader::load(&self.shared.engine.db, partition, bounds)
     }
 
@@ -512,9 +553,9 @@ impl LogStore for RocksStore {
     }
 
     fn sync(&self) -> Result<(), StoreError> {
-        self.ask(Command::Barrier)?;
+        self.shared.ask(Command::Barrier)?;
         // Here and not on the write thread, which others wait for.
-        let synced = self.shared.engine.sync();
+        let synced = self.shared.engine.settle();
         if let Err(error) = &synced {
             self.shared.health.poison(error.clone());
         }
@@ -561,13 +602,7 @@ impl LogStore for RocksStore {
         let tail = self.shared.tails.get(partition)?;
         for _ in 0..MAX_READ_ATTEMPTS {
             let bounds = tail.bounds();
-            let read = reader::read(
-                &self.shared.engine.db,
-                partition,
-                bounds,
-                (from, until),
-                max_bytes,
-            );
+            let read = self.read_stored(partition, bounds, (from, until), max_bytes);
             let now = self.shared.tails.get(partition)?.bounds();
             // What was trimmed meanwhile may be gone, and is not missing.
             let is_missing = read.is_err() && now.start == bounds.start;
@@ -587,7 +622,15 @@ impl LogStore for RocksStore {
     ) -> Result<Option<Offset>, StoreError> {
         self.shared.health.check()?;
         let bounds = self.shared.tails.get(partition)?.bounds();
-        reader::offset_for_timestamp(&self.shared.engine.db, partition, bounds, timestamp_ms)
+        let search = || reader::offset_for_timestamp(&self.shared.engine.db, partition, bounds, timestamp_ms);
+        self.catch_up_below(partition, bounds.start.next())?;
+        match search()? {
+            None if self.shared.engine.journal().is_some() => {
+                self.catch_up_below(partition, bounds.end)?;
+                search()
+            }
+            found => Ok(found),
+        }
     }
 
     fn size_bytes(&self, partition: LocalPartition) -> Result<u64, StoreError> {
@@ -596,8 +639,9 @@ impl LogStore for RocksStore {
     }
 
     fn intervals(&self, partition: LocalPartition, most: usize) -> Result<LogIntervals, StoreError> {
-        self.ask(Command::Barrier)?;
+        self.shared.ask(Command::Barrier)?;
         let end = self.shared.tails.get(partition)?.index();
+        self.shared.engine.catch_up_on(Family::Times, partition)?;
         times::intervals(&self.shared.engine.db, partition, end, most)
     }
 

@@ -23,6 +23,8 @@ pub const MIN_MEMORY_BUDGET_BYTES: usize = 32 * MIB;
 const MIN_BLOB_BYTES: u64 = KIB as u64;
 /// Memtable of a family that holds little: state, times, meta, bytes.
 const SMALL_MEMTABLE_BYTES: usize = 4 * MIB;
+/// More than a start ever replays, bytes. A memtable takes only what it holds.
+const SCRATCH_MEMTABLE_BYTES: usize = 4096 * MIB;
 /// Memtables of `records` are between these, bytes.
 const RECORDS_MEMTABLE_BYTES: std::ops::RangeInclusive<usize> = 4 * MIB..=128 * MIB;
 /// How much of a blob file is read at once where blobs are moved, bytes.
@@ -30,10 +32,10 @@ const BLOB_READAHEAD_BYTES: u64 = 2 * 1024 * 1024;
 /// WALs together take at most this part of the filesystem, so that a small one is not filled by
 /// what is on its way.
 const WAL_PART_OF_DISK: u64 = 16;
-/// A blob file is at most this part of the filesystem, within these bounds: collecting garbage from
-/// one needs room for a copy of what lives in it, and must find it on a disk that is nearly full.
-const BLOB_FILE_PART_OF_DISK: u64 = 256;
-const BLOB_FILE_BYTES: std::ops::RangeInclusive<u64> = MIB as u64..=256 * MIB as u64;
+/// A blob file or log file is at most this part of the filesystem, within these bounds: collecting
+/// garbage from one needs room for a copy of what lives in it, also on a disk that is nearly full.
+const DATA_FILE_PART_OF_DISK: u64 = 256;
+const DATA_FILE_BYTES: std::ops::RangeInclusive<u64> = MIB as u64..=256 * MIB as u64;
 /// RocksDB's own log, bytes a file and files kept.
 const INFO_LOG_BYTES: usize = 8 * MIB;
 const INFO_LOG_FILES: usize = 4;
@@ -60,6 +62,11 @@ pub struct RocksOptions {
     /// Whether some room is kept for a start on a full disk: about 330 MiB with the usual memory
     /// budget, at most an eighth of the disk.
     pub keeps_ballast: bool,
+    /// The owner refuses writes below so much free space, bytes. Near it, garbage is collected
+    /// sooner and no ballast is made.
+    pub reserve_bytes: u64,
+    /// A log file or blob file ends once it has this size, bytes; on a small disk sooner.
+    pub max_data_file_bytes: u64,
 }
 
 impl RocksOptions {
@@ -73,6 +80,8 @@ impl RocksOptions {
             max_open_files: MAX_OPEN_FILES,
             reclaim_interval: Duration::from_mins(1),
             keeps_ballast: true,
+            reserve_bytes: 0,
+            max_data_file_bytes: *DATA_FILE_BYTES.end(),
         }
     }
 }
@@ -86,10 +95,10 @@ pub(crate) struct Budget {
     pub(crate) block_cache: usize,
     /// Recent batches, bytes.
     pub(crate) tail_cache: usize,
-    /// All WALs, bytes.
+    /// All WALs, or what is written to log files between two flushes of the index, bytes.
     pub(crate) wals: u64,
-    /// One blob file, bytes.
-    pub(crate) blob_file: u64,
+    /// One blob file or log file, bytes.
+    pub(crate) data_file: u64,
 }
 
 impl Budget {
@@ -102,7 +111,7 @@ impl Budget {
             block_cache: total / 16,
             tail_cache: total / 4,
             wals: 4 * records_memtable as u64,
-            blob_file: *BLOB_FILE_BYTES.end(),
+            data_file: *DATA_FILE_BYTES.end(),
         }
     }
 
@@ -123,8 +132,8 @@ impl Budget {
         let smallest = SMALL_MEMTABLE_BYTES as u64;
         Self {
             wals: self.wals.min((total_bytes / WAL_PART_OF_DISK).max(smallest)),
-            blob_file: (total_bytes / BLOB_FILE_PART_OF_DISK)
-                .clamp(*BLOB_FILE_BYTES.start(), *BLOB_FILE_BYTES.end()),
+            data_file: (total_bytes / DATA_FILE_PART_OF_DISK)
+                .clamp(*DATA_FILE_BYTES.start(), *DATA_FILE_BYTES.end()),
             ..self
         }
     }
@@ -195,10 +204,35 @@ pub fn direct_io_works(dir: &Path) -> bool {
     works
 }
 
+/// How many of the store's open files are log files that are being read.
+pub(crate) fn open_log_files(max_open_files: u32) -> u32 {
+    (max_open_files / 8).max(1)
+}
+
+/// Opens a database for a look that has frames to replay: they go to memtables, and no data file is
+/// written. `path` must be a folder of the look's own.
+pub(crate) fn open_scratch(path: &Path) -> Result<DB, rocksdb::Error> {
+    let unflushed = "avoid_flush_during_recovery=true;avoid_flush_during_shutdown=true";
+    let options = safe_options().get_options_from_string(unflushed)?;
+    let cache = Cache::new_lru_cache(Budget::of(MIN_MEMORY_BUDGET_BYTES).block_cache);
+    let names = Family::ALL.map(Family::name).into_iter();
+    let families = names.chain([rocksdb::DEFAULT_COLUMN_FAMILY_NAME]).map(|name| {
+        let mut options = family_options(&cache);
+        options.set_write_buffer_size(SCRATCH_MEMTABLE_BYTES);
+        options.set_disable_auto_compactions(true);
+        ColumnFamilyDescriptor::new(name, options)
+    });
+    DB::open_cf_descriptors(&options, path, families)
+}
+
 /// The options of the store's database.
 pub(crate) fn store_options(budget: &Budget, max_open_files: u32, direct_io: bool) -> Options {
     let mut options = safe_options();
-    options.set_max_open_files(max_open_files.cast_signed());
+    // Without the WAL, the families fit each other only if they are flushed together.
+    options.set_atomic_flush(true);
+    // Logs are read in sequence: the kernel may read ahead in blob files.
+    options.set_advise_random_on_open(false);
+    options.set_max_open_files((max_open_files - open_log_files(max_open_files)).cast_signed());
     options.set_use_direct_io_for_flush_and_compaction(direct_io);
     // Families that are hardly written would pin WALs for ever without it.
     options.set_max_total_wal_size(budget.wals);
@@ -213,7 +247,10 @@ pub(crate) fn families(budget: &Budget) -> Vec<ColumnFamilyDescriptor> {
         .map(|family| {
             let options = match family {
                 Family::Records => records_options(budget, &cache),
-                Family::Times | Family::State | Family::Meta => small_options(&cache),
+                // Each append of an idempotent producer writes to it, and a full memtable
+                // flushes all families.
+                Family::State => small_options(budget.records_memtable / 4, &cache),
+                Family::Times | Family::Meta => small_options(0, &cache),
             };
             ColumnFamilyDescriptor::new(family.name(), options)
         })
@@ -221,7 +258,7 @@ pub(crate) fn families(budget: &Budget) -> Vec<ColumnFamilyDescriptor> {
     // RocksDB always has it; nothing is kept there.
     families.push(ColumnFamilyDescriptor::new(
         rocksdb::DEFAULT_COLUMN_FAMILY_NAME,
-        small_options(&cache),
+        small_options(0, &cache),
     ));
     families
 }
@@ -232,7 +269,7 @@ fn records_options(budget: &Budget, cache: &Cache) -> Options {
     options.set_max_write_buffer_number(3);
     options.set_enable_blob_files(true);
     options.set_min_blob_size(MIN_BLOB_BYTES);
-    options.set_blob_file_size(budget.blob_file);
+    options.set_blob_file_size(budget.data_file);
     options.set_blob_compression_type(DBCompressionType::None);
     // Without it, each blob that is moved is read by itself.
     options.set_blob_compaction_readahead_size(BLOB_READAHEAD_BYTES);
@@ -242,10 +279,11 @@ fn records_options(budget: &Budget, cache: &Cache) -> Options {
     options
 }
 
-fn small_options(cache: &Cache) -> Options {
+fn small_options(memtable_bytes: usize, cache: &Cache) -> Options {
     let mut options = family_options(cache);
-    options.set_write_buffer_size(SMALL_MEMTABLE_BYTES);
-    options.set_max_write_buffer_number(2);
+    options.set_write_buffer_size(memtable_bytes.max(SMALL_MEMTABLE_BYTES));
+    // As many as `records` has, since all are switched together.
+    options.set_max_write_buffer_number(3);
     options
 }
 
@@ -270,8 +308,9 @@ mod tests {
     fn a_budget_bounds_what_may_be_taken_together() {
         for budget in [64 * MIB, 256 * MIB, 512 * MIB, 4096 * MIB] {
             let parts = Budget::of(budget);
-            let small = 4 * 2 * SMALL_MEMTABLE_BYTES;
-            let most = 3 * parts.records_memtable + parts.block_cache + parts.tail_cache + small;
+            let small = 4 * 3 * SMALL_MEMTABLE_BYTES;
+            let memtables = 3 * (parts.records_memtable + parts.records_memtable / 4);
+            let most = memtables + parts.block_cache + parts.tail_cache + small;
             assert!(most <= budget + small, "{budget}: {parts:?}");
         }
         assert_eq!(Budget::of(512 * MIB).records_memtable, 64 * MIB);
@@ -283,16 +322,16 @@ mod tests {
         let budget = Budget::of(512 * MIB);
         let large = budget.on_disk(1024 * 1024 * MIB as u64);
         assert_eq!(
-            (large.wals, large.blob_file),
+            (large.wals, large.data_file),
             (256 * MIB as u64, 256 * MIB as u64)
         );
         let small = budget.on_disk(320 * MIB as u64);
         assert_eq!(
-            (small.wals, small.blob_file),
+            (small.wals, small.data_file),
             (20 * MIB as u64, 5 * MIB as u64 / 4)
         );
         let tiny = budget.on_disk(MIB as u64);
-        assert_eq!((tiny.wals, tiny.blob_file), (4 * MIB as u64, MIB as u64));
+        assert_eq!((tiny.wals, tiny.data_file), (4 * MIB as u64, MIB as u64));
     }
 
     #[test]

@@ -33,6 +33,10 @@ pub(crate) enum Command {
     /// Answers once everything before it is written.
     Barrier(Reply<()>),
     AdoptCluster(ClusterId, Reply<()>),
+    /// Changes to format 2. An inner error left the directory in format 1, and whole.
+    UseLogFiles(Reply<std::io::Result<()>>),
+    /// Ends the log file that is being written.
+    Roll(Reply<()>),
 }
 
 impl Command {

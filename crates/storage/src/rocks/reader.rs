@@ -1,191 +1,82 @@
 //! Reading batches, state and timestamps out of an open database, for writing or not.
 
-use bytes::Bytes;
-use rocksdb::DBRawIterator;
+use std::ops::Range;
+
 use tidelog_log::{ReadBatches, StoreError};
 use tidelog_types::{EpochEntry, LocalPartition, Offset, PartitionLog};
 
 use super::codec;
 use super::db::{Db, Family};
 use super::engine::failed;
+use super::entries::Entries;
 use super::keys::{self, StateId, StateKind};
 use super::tails::Bounds;
 use crate::batch_header::BatchHeader;
 
-/// The batches of one partition that begin in a range, in offset order, each verified. An item is
-/// an error where one is damaged, and those behind it follow as far as RocksDB can find them.
-pub(crate) struct Batches<'a> {
-    local: LocalPartition,
-    iterator: DBRawIterator<'a>,
-    state: State,
-    /// Where the next batch is looked for: what RocksDB cannot read has no key to go by.
-    expected: Offset,
+/// What a read found on the disk.
+pub(crate) struct Found {
+    pub(crate) read: ReadBatches,
+    /// The header of the last batch.
+    pub(crate) last: Option<BatchHeader>,
+    /// Whether it ended for its limit of bytes.
+    pub(crate) is_full: bool,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum State {
-    /// The iterator stands at the item to come.
-    Placed,
-    /// It stands at the item before that.
-    Passed,
-    /// RocksDB could not read, and lost its place.
-    Lost,
-    Ended,
-}
-
-/// A batch as it was stored.
-pub(crate) struct StoredBatch {
-    pub(crate) header: BatchHeader,
-    pub(crate) bytes: Bytes,
-}
-
-impl<'a> Batches<'a> {
-    /// From the batch that holds `from`, or the first after it, up to the first that begins at
-    /// `until`.
-    pub(crate) fn new(db: &'a Db, local: LocalPartition, from: Offset, until: Offset) -> Self {
-        let lower = keys::record_key(local, Offset::ZERO);
-        let mut iterator = db.range(Family::Records, &lower, &keys::record_key(local, until));
-        let target = keys::record_key(local, from);
-        iterator.seek_for_prev(target);
-        let holds = iterator
-            .value()
-            .zip(base_of(&iterator))
-            .is_some_and(|(bytes, base)| {
-                // What cannot be read counts as holding it: the caller is to meet the damage.
-                BatchHeader::verify(bytes, base).map_or(base <= from, |header| header.end_offset() > from)
-            });
-        if !holds && iterator.status().is_ok() {
-            iterator.seek(target);
-        }
-        Self {
-            local,
-            iterator,
-            state: State::Placed,
-            expected: from,
-        }
-    }
-
-    fn current(&self) -> Option<Result<StoredBatch, StoreError>> {
-        let Some((key, bytes)) = self.iterator.item() else {
-            return self.iterator.status().err().map(|error| Err(self.failed(&error)));
-        };
-        let Some((_, base)) = keys::parse_record_key(key) else {
-            return Some(Err(self.corrupt(
-                self.expected,
-                format!("a record key is {} bytes long", key.len()),
-            )));
-        };
-        Some(match BatchHeader::verify(bytes, base) {
-            Ok(header) => Ok(StoredBatch {
-                header,
-                bytes: Bytes::copy_from_slice(bytes),
-            }),
-            Err(what) => Err(self.corrupt(base, what)),
-        })
-    }
-
-    fn failed(&self, error: &rocksdb::Error) -> StoreError {
-        match error.kind() {
-            rocksdb::ErrorKind::Corruption => self.corrupt(self.expected, error.to_string()),
-            _ => StoreError::Failed(format!("reading {} failed: {error}", self.local)),
-        }
-    }
-
-    fn corrupt(&self, offset: Offset, what: String) -> StoreError {
-        StoreError::Corrupt {
-            partition: self.local,
-            offset,
-            what,
-        }
-    }
-}
-
-impl Iterator for Batches<'_> {
-    type Item = Result<StoredBatch, StoreError>;
-
-    fn next(&mut self) -> Option<Self::Item> {
-        let was = std::mem::replace(&mut self.state, State::Passed);
-        match was {
-            State::Placed => {}
-            State::Passed => self.iterator.next(),
-            // Most likely the batch that was expected: what comes behind it.
-            State::Lost => self
-                .iterator
-                .seek(keys::record_key(self.local, self.expected.next())),
-            State::Ended => {
-                self.state = State::Ended;
-                return None;
-            }
-        }
-        let current = self.current();
-        if let Some(Ok(batch)) = &current {
-            self.expected = batch.header.end_offset();
-        }
-        if !self.iterator.valid() {
-            let is_lost = current.is_some() && was != State::Lost;
-            self.state = if is_lost { State::Lost } else { State::Ended };
-        }
-        current
-    }
-}
-
-fn base_of(iterator: &DBRawIterator<'_>) -> Option<Offset> {
-    iterator
-        .key()
-        .and_then(keys::parse_record_key)
-        .map(|(_, base)| base)
-}
-
-/// Reads what lies within the bounds, and gives the header of the last batch, too. What stands
-/// before a damaged or missing batch is handed over; the read that begins there fails, and none
-/// goes past it.
+/// Reads what lies within the bounds. What stands before a damaged or missing batch is handed over;
+/// the read that begins there fails, and none goes past it.
 pub(crate) fn read(
     db: &Db,
     local: LocalPartition,
     bounds: Bounds,
     (from, until): (Offset, Offset),
     max_bytes: usize,
-) -> Result<(ReadBatches, Option<BatchHeader>), StoreError> {
+) -> Result<Found, StoreError> {
     let (from, until) = bounds.clamp(from, until);
-    let mut read = ReadBatches {
-        batches: Vec::new(),
-        next: from,
-        append_ms: None,
+    let mut found = Found {
+        read: ReadBatches {
+            next: from,
+            ..ReadBatches::default()
+        },
+        last: None,
+        is_full: false,
     };
     if from >= until {
-        return Ok((read, None));
+        return Ok(found);
     }
-    let (mut bytes, mut last) = (0, None);
-    for batch in Batches::new(db, local, from, until) {
-        let found = batch.and_then(|batch| {
-            continues(local, &read, batch.header)?;
-            Ok(batch)
-        });
-        let batch = match found {
-            Ok(batch) => batch,
-            Err(_) if !read.batches.is_empty() => break,
-            Err(error) => return Err(error),
-        };
-        let size_bytes = batch.bytes.len();
-        bytes += size_bytes;
-        if bytes > max_bytes && !read.batches.is_empty() {
+    let mut entries = Entries::new(db, local, from, until);
+    let (mut wanted, mut bytes, mut unreadable) = (Vec::new(), 0, None);
+    while !found.is_full
+        && let Some(entry) = entries.next()
+    {
+        let Ok(entry) = entry.map_err(|error| unreadable = Some(error)) else {
             break;
+        };
+        let size_bytes = entry.size_bytes();
+        bytes += size_bytes;
+        if bytes <= max_bytes || wanted.is_empty() {
+            wanted.push(entry);
         }
-        read.next = batch.header.end_offset();
-        last = Some(batch.header);
-        read.batches.push(batch.bytes);
         // Batches of a partition are much alike, and one that is read in vain costs as much as one
         // that is answered.
-        if bytes + size_bytes > max_bytes {
-            break;
-        }
+        found.is_full = bytes + size_bytes > max_bytes;
     }
-    if read.batches.is_empty() {
+    for batch in entries.load(wanted).into_iter().chain(unreadable.map(Err)) {
+        let next = batch.and_then(|batch| continues(local, &found.read, batch.header).map(|()| batch));
+        let batch = match next {
+            Ok(batch) => batch,
+            Err(_) if found.last.is_some() => break,
+            Err(error) => return Err(error),
+        };
+        found.read.next = batch.header.end_offset();
+        found.read.batches.push(batch.bytes);
+        found.last = Some(batch.header);
+    }
+    if found.last.is_none() {
         // The bounds say that there is something.
         let what = format!("nothing is stored from there to {until}");
         return Err(corrupt_at(local, from, what));
     }
-    Ok((read, last))
+    Ok(found)
 }
 
 /// Checks that a batch is the next one of a read: what is missing is not passed over.
@@ -210,37 +101,24 @@ fn corrupt_at(partition: LocalPartition, offset: Offset, what: String) -> StoreE
     }
 }
 
-/// The last batch that begins below `below`.
+/// The offsets of the last batch that begins below `below`. No log file is read for it.
 pub(crate) fn last_batch(
     db: &Db,
     local: LocalPartition,
     below: Offset,
-) -> Result<Option<BatchHeader>, StoreError> {
+) -> Result<Option<Range<Offset>>, StoreError> {
     if below == Offset::ZERO {
         return Ok(None);
     }
-    // `from` lies just below the end of the range, so there is at most one batch: the one that
-    // holds it, or the last before it.
-    let lower = keys::record_key(local, Offset::ZERO);
-    let mut iterator = db.range(Family::Records, &lower, &keys::record_key(local, below));
-    iterator.seek_to_last();
-    let batches = Batches {
-        local,
-        iterator,
-        state: State::Placed,
-        expected: below,
-    };
-    batches
-        .current()
-        .transpose()
-        .map(|found| found.map(|batch| batch.header))
+    let last = Entries::last_below(db, local, below).next().transpose()?;
+    Ok(last.map(|entry| entry.base..entry.end_offset()))
 }
 
 /// Whether batches that end below a log start are still stored.
 pub(crate) fn holds_batches_below(db: &Db, local: LocalPartition, start: Offset) -> bool {
-    let first = Batches::new(db, local, Offset::ZERO, start).next();
+    let first = Entries::new(db, local, Offset::ZERO, start).next();
     // A damaged one below the log start may go as well.
-    first.is_some_and(|batch| batch.map_or(true, |batch| batch.header.end_offset() <= start))
+    first.is_some_and(|entry| entry.map_or(true, |entry| entry.end_offset() <= start))
 }
 
 /// What a partition remembers beside its batches.
@@ -357,7 +235,7 @@ pub(crate) fn offset_for_timestamp(
     if from >= bounds.end {
         return Ok(None);
     }
-    for batch in Batches::new(db, local, from, bounds.end) {
+    for batch in Entries::new(db, local, from, bounds.end).batches() {
         let header = batch?.header;
         if header.max_timestamp_ms >= timestamp_ms {
             return Ok(Some(header.base_offset));

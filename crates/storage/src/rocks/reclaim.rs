@@ -1,6 +1,7 @@
 //! The reclaim thread: once a reclaim interval, or sooner when much was trimmed, it has what was
 //! trimmed deleted, in one write for all partitions. When that is much (`emptied.rs`), it compacts
 //! the keys there, so that disk use really falls. Then it looks after the blob files (`blobs.rs`).
+//! Log files are the cleaner's (`cleaner.rs`).
 //!
 //! A compaction may take minutes; nothing waits for this thread. When the store ends, it is given
 //! up; that space comes back by RocksDB's own compactions after the next start.
@@ -14,10 +15,9 @@ use parking_lot::{Condvar, Mutex};
 use rocksdb::{BottommostLevelCompaction, CompactOptions};
 use tidelog_types::{LocalPartition, Offset};
 
-use super::Space;
 use super::ballast::Ballast;
 use super::blobs::Collection;
-use super::db::{Db, Family};
+use super::db::Family;
 use super::emptied::{self, Emptied};
 use super::keys;
 use super::queue::Command;
@@ -27,10 +27,6 @@ use super::shared::Shared;
 /// now. So is that of much that was trimmed. Long enough for all partitions of a topic to come
 /// together.
 const SOON: Duration = Duration::from_secs(2);
-/// Room is short below this part of the filesystem, and below so many bytes: twice what a broker
-/// keeps in reserve, so that it need not refuse anybody.
-const SHORT_PART_OF_DISK: u64 = 10;
-const MOST_SHORT_BYTES: u64 = 2 * 1024 * 1024 * 1024;
 
 /// What is waiting to be done.
 #[derive(Default)]
@@ -167,7 +163,7 @@ impl Reclaimer {
         let db = &shared.engine.db;
         let mut last = Instant::now();
         loop {
-            let much_bytes = emptied::much_bytes(&db.inner, &db.family(Family::Records));
+            let much_bytes = emptied::much_bytes(db);
             let interval = if self.collection.is_under_way() {
                 Duration::ZERO
             } else {
@@ -188,6 +184,13 @@ impl Reclaimer {
         if !work.trimmed.is_empty() {
             delete(shared, work.trimmed, &mut self.emptied);
         }
+        // Compactions and the cleaner go by the index. A failure is the writer's to meet.
+        let _ = shared.engine.catch_up(|_| true);
+        let cleaned = shared.cleaning.request();
+        if is_asked_for {
+            // Ends when the cleaner drops the sender.
+            let _ = cleaned.recv();
+        }
         self.emptied.gone_bytes += work.gone_bytes;
         let deleted = work
             .deleted
@@ -196,8 +199,7 @@ impl Reclaimer {
         for (local, offsets) in work.replaced.into_iter().chain(deleted) {
             self.emptied.add(local, offsets);
         }
-        if is_urgent || is_room_short(db) || self.emptied.is_worth_it(&db.inner, &db.family(Family::Records))
-        {
+        if is_urgent || shared.room.is_short() || self.emptied.is_worth_it(db) {
             compact_emptied(shared, &mut self.emptied);
         }
         // Also without new work: what had no room before may have it now.
@@ -209,8 +211,8 @@ impl Reclaimer {
             tracing::warn!(%error, "blob files could not be collected; tried again later");
         }
         if let Some(kept) = &self.ballast
-            && let Ok(disk) = super::filesystem(db.inner.path())
-            && let spare_bytes = spare_bytes_of(disk).saturating_sub(db.memtable_bytes())
+            && let Ok(disk) = shared.room.disk()
+            && let spare_bytes = shared.room.spare_bytes(disk).saturating_sub(db.memtable_bytes())
             && let Err(error) = kept
                 .keep(spare_bytes)
                 .and_then(|()| kept.keep_files(disk.free_files))
@@ -224,30 +226,16 @@ impl Reclaimer {
 /// Deletes what lies below log starts.
 fn delete(shared: &Shared, trimmed: HashMap<LocalPartition, Offset>, emptied: &mut Emptied) {
     let trimmed: Vec<_> = trimmed.into_iter().collect();
-    let (reply, answer) = mpsc::sync_channel(1);
-    shared.queue.push(Command::Reclaim(trimmed.clone(), reply));
-    // No answer: the store failed or is being closed. What was not deleted is again below the log
+    // An error: the store failed or is being closed. What was not deleted is again below the log
     // start after the next start.
-    if matches!(answer.recv(), Ok(Ok(()))) {
+    if shared
+        .ask(|reply| Command::Reclaim(trimmed.clone(), reply))
+        .is_ok()
+    {
         for (local, below) in trimmed {
             emptied.add(local, Offset::ZERO..below);
         }
     }
-}
-
-/// Whether the filesystem is so full that what can be freed is freed at once.
-fn is_room_short(db: &Db) -> bool {
-    spare_bytes(db) == Some(0)
-}
-
-/// How much may be taken before room is short, if the filesystem says.
-fn spare_bytes(db: &Db) -> Option<u64> {
-    super::filesystem(db.inner.path()).ok().map(spare_bytes_of)
-}
-
-fn spare_bytes_of(disk: Space) -> u64 {
-    let short = (disk.total_bytes / SHORT_PART_OF_DISK).min(MOST_SHORT_BYTES);
-    disk.free_bytes.saturating_sub(short)
 }
 
 fn compact_emptied(shared: &Shared, emptied: &mut Emptied) {

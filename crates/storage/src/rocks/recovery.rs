@@ -2,38 +2,99 @@
 //! memory.
 
 use std::collections::HashMap;
-use std::path::Path;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use rocksdb::DB;
 use tidelog_log::StoreError;
-use tidelog_types::{LocalPartition, Offset, TopicIdPartition};
+use tidelog_types::{DirectoryId, LocalPartition, Offset, TopicIdPartition};
 
-use super::codec;
-use super::db::{Changes, Db, Family};
+use super::changes::Changes;
+use super::db::{Db, Family};
 use super::directory::{DirectoryMeta, Layout, OpenError};
 use super::engine::Engine;
-use super::keys::{self, FORMAT_VERSION, MetaKind, StateKind};
-use super::options::{self, Budget, RocksOptions};
-use super::reader::{self, Batches};
+use super::entries::Entries;
+use super::journal::Journal;
+use super::keys::{self, FORMAT_WAL, MetaKind, StateKind};
+use super::log_files::{Appender, FileReader, Scan};
+use super::options::{self, Budget, MAX_OPEN_FILES, RocksOptions};
 use super::sync_mark::SyncMark;
 use super::tails::{Tail, Tails};
 use super::times::TimeCursor;
 use super::writer::LogTail;
+use super::{codec, reader, replay};
 
 /// Opens a directory's database without changing anything in it, not even RocksDB's own log.
 pub(crate) fn open_read_only(layout: &Layout, budget: &Budget) -> Result<Db, OpenError> {
-    open_files_read_only(layout, &layout.database(), budget)
+    open_files_read_only(layout, &layout.database(), layout.log_files(), budget)
 }
 
-/// The same with the database's files under other names, as [`super::links`] makes them.
+/// The same with the files under other names, as [`super::links`] makes them.
 pub(crate) fn open_files_read_only(
     layout: &Layout,
     database: &Path,
+    log_files: PathBuf,
     budget: &Budget,
 ) -> Result<Db, OpenError> {
     let inner = options::open_unchanged(database, options::families(budget))
         .map_err(|error| layout.database_error(&error))?;
-    Ok(Db { inner })
+    let files = FileReader::new(log_files, options::open_log_files(MAX_OPEN_FILES) as usize);
+    Ok(Db { inner, files })
+}
+
+/// What the checks before the opening found.
+pub(crate) enum Checked {
+    /// Format 1, or a fresh directory.
+    Wal(Found),
+    /// Format 2: its partitions are known only after the replay.
+    LogFiles(Box<Replay>),
+}
+
+/// A whole log, of which the index may lack the last frames.
+pub(crate) struct Replay {
+    scan: Scan,
+    directory: DirectoryId,
+    mark: SyncMark,
+}
+
+impl Checked {
+    /// What the log holds beyond the index, bytes.
+    pub(crate) fn replay_bytes(&self) -> u64 {
+        match self {
+            Self::Wal(_) => 0,
+            Self::LogFiles(replay) => replay.scan.later_bytes(),
+        }
+    }
+
+    /// Brings the opened database up to date with the log, and gives what is in it. `wal_sequence`
+    /// is what the WAL's mark says.
+    pub(crate) fn finish(
+        self,
+        layout: &Layout,
+        engine: &Engine,
+        budget: &Budget,
+        wal_sequence: u64,
+    ) -> Result<Found, OpenError> {
+        let Replay {
+            scan,
+            directory,
+            mark,
+        } = match self {
+            Self::Wal(found) => return Ok(found),
+            Self::LogFiles(replay) => *replay,
+        };
+        // First, since the index must not get ahead of what is durable.
+        let next = scan
+            .repair()
+            .map_err(|error| layout.io("syncing the log", error))?;
+        replay::apply(&engine.db, &scan).map_err(|error| layout.store_error(error))?;
+        let found = find_partitions(layout, &engine.db)?;
+        let waits = Arc::clone(&engine.waits);
+        let appender = Appender::create(&layout.log_files(), directory, next, budget.data_file, waits)
+            .map_err(|error| layout.io("beginning a log file", error))?;
+        engine.set_journal(Journal::new(appender, mark), wal_sequence);
+        Ok(found)
+    }
 }
 
 /// Every partition of a directory, and where its log begins and ends.
@@ -52,18 +113,26 @@ pub(crate) fn check_before_opening(
     layout: &Layout,
     mark: &SyncMark,
     options: &RocksOptions,
-) -> Result<Found, OpenError> {
+) -> Result<Checked, OpenError> {
+    let log_mark = layout
+        .log_mark()
+        .exists()
+        .then(|| SyncMark::open(&layout.log_mark()));
+    let log_mark = log_mark
+        .transpose()
+        .map_err(|error| layout.io("reading the sync mark of the log files", error))?;
+    let marked_frame = log_mark.as_ref().map_or(0, SyncMark::sequence);
+    // Without a sync, creating the directory was cut short.
+    let was_synced = mark.sequence() > 0 || marked_frame > 0;
     let incomplete = |what: &str| OpenError::Incomplete {
         dir: layout.dir.clone(),
         what: what.to_owned(),
     };
     if !layout.has_database() {
-        // Sequence 0: nothing was ever synced, so creating it was cut short.
-        let begun = mark.sequence() > 0;
-        return if begun {
+        return if was_synced {
             Err(incomplete("the database's CURRENT file is gone"))
         } else {
-            Ok(Found::default())
+            Ok(Checked::Wal(Found::default()))
         };
     }
     let known = DB::list_cf(&options::safe_options(), layout.database())
@@ -72,10 +141,10 @@ pub(crate) fn check_before_opening(
         .iter()
         .all(|family| known.iter().any(|name| name == family.name()));
     if !whole {
-        return if mark.sequence() > 0 {
+        return if was_synced {
             Err(incomplete("a column family is gone"))
         } else {
-            Ok(Found::default())
+            Ok(Checked::Wal(Found::default()))
         };
     }
     let db = open_read_only(layout, &Budget::of(options.memory_budget))?;
@@ -87,10 +156,33 @@ pub(crate) fn check_before_opening(
             marked: mark.sequence(),
         });
     }
-    if let Some((meta, _)) = layout.read_meta(&db)? {
-        layout.check_owner(&meta, options)?;
+    let meta = layout.read_meta(&db)?.map(|(meta, _)| meta);
+    if let Some(meta) = &meta {
+        layout.check_owner(meta, options)?;
     }
-    find_partitions(layout, &db)
+    let lost = |what: &str| OpenError::LostFrames {
+        dir: layout.dir.clone(),
+        what: what.to_owned(),
+    };
+    let Some(DirectoryMeta { directory, .. }) = meta.filter(|meta| meta.format_version > FORMAT_WAL) else {
+        if marked_frame > 0 {
+            return Err(lost("its database is older than its log files"));
+        }
+        return find_partitions(layout, &db).map(Checked::Wal);
+    };
+    let mark = log_mark.ok_or_else(|| incomplete("the file `batches/mark` is gone"))?;
+    if let Some(name) = replay::missing_file(&db).map_err(|error| layout.store_error(error))? {
+        return Err(incomplete(&format!("the file `batches/{name}` is gone")));
+    }
+    let scan = replay::scan(&db, directory, marked_frame).map_err(|error| layout.store_error(error))?;
+    match scan.damage() {
+        Some(what) => Err(lost(what)),
+        None => Ok(Checked::LogFiles(Box::new(Replay {
+            scan,
+            directory,
+            mark,
+        }))),
+    }
 }
 
 /// Reads whose directory it is, or makes it this broker's if it is fresh. Gives also the next local
@@ -101,8 +193,10 @@ pub(crate) fn take_over(
     options: &RocksOptions,
 ) -> Result<(DirectoryMeta, u32), OpenError> {
     if let Some((meta, next)) = layout.read_meta(&engine.db)? {
+        // The replay may have named its cluster.
+        layout.check_owner(&meta, options)?;
         let mut changes = Changes::default();
-        changes.delete(&engine.db, Family::Meta, &keys::meta_key(MetaKind::CleanShutdown));
+        changes.delete(Family::Meta, &keys::meta_key(MetaKind::CleanShutdown));
         engine
             .write(changes, true)
             .map_err(|error| layout.store_error(error))?;
@@ -114,8 +208,8 @@ pub(crate) fn take_over(
         cluster: options.cluster,
     };
     let mut changes = Changes::default();
-    let mut put = |kind, value: &[u8]| changes.put(&engine.db, Family::Meta, &keys::meta_key(kind), value);
-    put(MetaKind::FormatVersion, &FORMAT_VERSION.to_be_bytes());
+    let mut put = |kind, value: &[u8]| changes.put(Family::Meta, &keys::meta_key(kind), value);
+    put(MetaKind::FormatVersion, &FORMAT_WAL.to_be_bytes());
     put(MetaKind::Directory, &codec::encode_directory(&identity));
     put(MetaKind::NextLocalPartition, &codec::encode_next_local(0));
     engine
@@ -128,7 +222,7 @@ pub(crate) fn take_over(
     } = identity;
     Ok((
         DirectoryMeta {
-            format_version: FORMAT_VERSION,
+            format_version: FORMAT_WAL,
             directory,
             broker,
             cluster,
@@ -158,7 +252,7 @@ pub(crate) fn list_partitions(layout: &Layout, db: &Db) -> Result<Tails, OpenErr
             .map_err(|error| layout.store_error_in(partition, error))?;
         // A damaged last batch ends where it begins: the rest of the log can still be looked at.
         let end = match reader::last_batch(db, local, Offset::MAX) {
-            Ok(last) => last.map_or(start, |batch| batch.end_offset()),
+            Ok(last) => last.map_or(start, |batch| batch.end),
             Err(StoreError::Corrupt { offset, .. }) => offset,
             Err(error) => return Err(layout.store_error_in(partition, error)),
         };
@@ -198,7 +292,7 @@ fn recover_log(db: &Db, local: LocalPartition) -> Result<LogTail, StoreError> {
     let start = reader::offset_of(db, local, StateKind::LogStart)?;
     let checkpoint = reader::offset_of(db, local, StateKind::HighWatermark)?;
     let last = reader::last_batch(db, local, Offset::MAX)?;
-    let end = last.map_or(start, |batch| batch.end_offset().max(start));
+    let end = last.map_or(start, |batch| batch.end.max(start));
     if checkpoint > end {
         let what = format!("the log ends there, and {checkpoint} was committed");
         return Err(StoreError::Corrupt {
@@ -218,7 +312,7 @@ fn check_contiguity(db: &Db, local: LocalPartition, from: Offset, end: Offset) -
         return Ok(());
     }
     let mut expected = None;
-    for batch in Batches::new(db, local, from, end) {
+    for batch in Entries::new(db, local, from, end).batches() {
         let header = batch?.header;
         let gap = expected.map_or(header.base_offset > from, |expected| {
             header.base_offset != expected

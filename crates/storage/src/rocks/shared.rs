@@ -1,20 +1,28 @@
 //! What the store's handle and its threads share.
 
-use std::sync::Arc;
+use std::sync::{Arc, mpsc};
 
 use parking_lot::Mutex;
+use tidelog_log::StoreError;
 
+use super::cleaner::Cleaning;
 use super::codec::DirectoryIdentity;
+use super::directory::Layout;
 use super::engine::Engine;
 use super::health::Health;
-use super::queue::Queue;
+use super::options::Budget;
+use super::queue::{Command, Queue, Reply};
 use super::reclaim::ToReclaim;
+use super::room::Room;
 use super::syncer::Tickets;
 use super::tails::Tails;
 use super::upkeep::Upkeep;
 use crate::cache::TailCache;
 
 pub(crate) struct Shared {
+    pub(crate) layout: Layout,
+    pub(crate) budget: Budget,
+    pub(crate) room: Room,
     pub(crate) engine: Engine,
     pub(crate) health: Health,
     pub(crate) queue: Queue,
@@ -23,5 +31,19 @@ pub(crate) struct Shared {
     pub(crate) cache: TailCache,
     pub(crate) upkeep: Upkeep,
     pub(crate) to_reclaim: ToReclaim,
+    pub(crate) cleaning: Cleaning,
     pub(crate) identity: Mutex<DirectoryIdentity>,
+}
+
+impl Shared {
+    /// Gives the writer a command and waits for its answer.
+    pub(crate) fn ask<T>(&self, command: impl FnOnce(Reply<T>) -> Command) -> Result<T, StoreError> {
+        self.health.check()?;
+        let (reply, answer) = mpsc::sync_channel(1);
+        self.queue.push(command(reply));
+        answer.recv().unwrap_or_else(|_| {
+            self.health.check()?;
+            Err(StoreError::Failed("the store was closed".to_owned()))
+        })
+    }
 }

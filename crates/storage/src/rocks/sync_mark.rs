@@ -44,6 +44,11 @@ impl SyncMark {
         }
     }
 
+    /// The sequence of a mark that may belong to another process.
+    pub(crate) fn peek(path: &Path) -> io::Result<u64> {
+        Ok(Self::read(File::open(path)?)?.sequence)
+    }
+
     /// The last sequence recorded; 0 if none ever was.
     pub fn sequence(&self) -> u64 {
         self.sequence

@@ -5,13 +5,14 @@ mod damage;
 mod intervals;
 mod kill;
 mod lifecycle;
+mod log_files;
 mod reads;
 mod refusals;
 mod replaced;
 mod sizes;
 mod trims;
 
-use std::sync::Arc;
+use std::sync::{Arc, mpsc};
 
 use tidelog_log::conformance::{BatchSpec, Recorder};
 use tidelog_log::{BatchToAppend, BeginAnew, Progress};
@@ -22,6 +23,7 @@ use tidelog_types::{
 use uuid::Uuid;
 
 use super::*;
+use crate::batch_header::BatchHeader;
 
 const KIB: usize = 1024;
 
@@ -32,10 +34,36 @@ fn options() -> RocksOptions {
     }
 }
 
+/// What a directory has at least.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Format {
+    Wal,
+    LogFiles,
+}
+
+const FORMATS: [Format; 2] = [Format::Wal, Format::LogFiles];
+
+impl Format {
+    fn open(self, dir: &Path, options: RocksOptions, listener: Arc<dyn StoreListener>) -> Arc<RocksStore> {
+        let store = RocksStore::open(dir, options, listener).unwrap();
+        if self == Self::LogFiles {
+            store.use_log_files().unwrap();
+        }
+        store
+    }
+}
+
 fn open(dir: &Path) -> (Arc<RocksStore>, Arc<Recorder>) {
+    open_as(dir, Format::LogFiles)
+}
+
+fn open_as(dir: &Path, format: Format) -> (Arc<RocksStore>, Arc<Recorder>) {
+    open_with(dir, format, options())
+}
+
+fn open_with(dir: &Path, format: Format, options: RocksOptions) -> (Arc<RocksStore>, Arc<Recorder>) {
     let recorder = Arc::new(Recorder::default());
-    let store = RocksStore::open(dir, options(), Arc::clone(&recorder) as Arc<dyn StoreListener>).unwrap();
-    (store, recorder)
+    (format.open(dir, options, Arc::clone(&recorder) as _), recorder)
 }
 
 fn refusal(dir: &Path, options: RocksOptions) -> OpenError {
@@ -104,7 +132,8 @@ fn read_bases(store: &RocksStore, local: LocalPartition, from: u64) -> Vec<u64> 
         .collect()
 }
 
-fn blob_bytes(dir: &Path) -> u64 {
+/// What key files, blob files and log files take.
+fn data_bytes(dir: &Path) -> u64 {
     let files = std::fs::read_dir(dir.join("db"))
         .unwrap()
         .map(|file| file.unwrap());
@@ -115,17 +144,16 @@ fn blob_bytes(dir: &Path) -> u64 {
     });
     // One may go while others are counted.
     let sizes = blobs.filter_map(|file| file.metadata().ok());
-    sizes.map(|file| file.len()).sum()
+    sizes.map(|file| file.len()).sum::<u64>() + super::log_files::total_bytes(&dir.join("batches"))
 }
 
 /// Waits for as long as a slow disk may need.
-fn wait_for_files(dir: &Path, what: &str, is_so: impl Fn(u64) -> bool) {
+fn wait_until(what: &str, is_so: impl Fn() -> bool) {
     let deadline = std::time::Instant::now() + std::time::Duration::from_mins(5);
-    while !is_so(blob_bytes(dir)) {
+    while !is_so() {
         assert!(
             std::time::Instant::now() < deadline,
-            "the files do not {what}: {} bytes",
-            blob_bytes(dir)
+            "waited in vain until {what}"
         );
         std::thread::sleep(std::time::Duration::from_millis(20));
     }
@@ -135,19 +163,36 @@ fn wait_for_files(dir: &Path, what: &str, is_so: impl Fn(u64) -> bool) {
 /// durable in the write-ahead log before that.
 fn wait_flushed(dir: &Path, written: u64) {
     const MEMTABLE_BYTES: u64 = 6 * 1024 * 1024;
-    wait_for_files(dir, "hold the log", |bytes| bytes + MEMTABLE_BYTES > written);
+    wait_until("the files hold the log", || {
+        data_bytes(dir) + MEMTABLE_BYTES > written
+    });
 }
 
-/// Every file of a directory and its bytes, but for the lock, which is opened by every process.
+/// Every file of a directory and its bytes, but for locks and the ballast.
 fn contents(dir: &Path) -> std::collections::BTreeMap<std::path::PathBuf, Vec<u8>> {
     let mut found = std::collections::BTreeMap::new();
-    for folder in [dir.to_owned(), dir.join("db")] {
-        for entry in std::fs::read_dir(folder).unwrap() {
+    for folder in [dir.to_owned(), dir.join("db"), dir.join("batches")] {
+        for entry in std::fs::read_dir(folder).into_iter().flatten() {
             let path = entry.unwrap().path();
-            if path.is_file() && !path.ends_with("lock") && !path.ends_with("db/LOCK") {
+            if path.is_file()
+                && !["lock", "db/LOCK", "ballast"]
+                    .iter()
+                    .any(|name| path.ends_with(name))
+            {
                 found.insert(path.clone(), std::fs::read(&path).unwrap());
             }
         }
     }
     found
+}
+
+/// A copy of a directory in which nothing changes meanwhile.
+fn copy_of(dir: &Path) -> tempfile::TempDir {
+    let copy = tempfile::tempdir().unwrap();
+    for (path, bytes) in contents(dir) {
+        let to = copy.path().join(path.strip_prefix(dir).unwrap());
+        std::fs::create_dir_all(to.parent().unwrap()).unwrap();
+        std::fs::write(to, bytes).unwrap();
+    }
+    copy
 }

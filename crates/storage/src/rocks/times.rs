@@ -18,11 +18,13 @@ use rocksdb::DBRawIterator;
 use tidelog_log::{BatchToAppend, Replacement, StoreError};
 use tidelog_types::{LocalPartition, LogInterval, LogIntervals, LogTail, Offset, UNKNOWN_APPEND_MS};
 
+use super::changes::Changes;
 use super::codec::{self, TimeEntry};
-use super::db::{Changes, Db, Family};
+use super::db::{Db, Family};
 use super::engine::failed;
+use super::entries::Entries;
 use super::keys;
-use super::reader::{self, Batches};
+use super::reader;
 use super::tails::IndexEnd;
 use crate::batch_header::BatchHeader;
 
@@ -102,7 +104,7 @@ impl TimeCursor {
         if from >= end {
             return Ok(());
         }
-        for batch in Batches::new(db, local, from, end) {
+        for batch in Entries::new(db, local, from, end).batches() {
             let batch = match batch {
                 // Below the checkpoint, as what is above was verified: for the one who reads it to
                 // find out.
@@ -137,7 +139,6 @@ impl TimeCursor {
     /// Goes past a batch, and writes an entry for it if one is due.
     pub(crate) fn advance(
         &mut self,
-        db: &Db,
         changes: &mut Changes,
         local: LocalPartition,
         batch: &BatchToAppend,
@@ -154,7 +155,7 @@ impl TimeCursor {
                 append_ms: Some(append_ms),
             };
             let key = keys::time_key(local, self.largest_ms, batch.info.base_offset);
-            changes.put(db, Family::Times, &key, &codec::encode_time_entry(entry));
+            changes.put(Family::Times, &key, &codec::encode_time_entry(entry));
             self.indexed_bytes = self.indexed_bytes.saturating_add(self.bytes_since_entry);
             self.bytes_since_entry = 0;
             self.since_ms = Some(append_ms);
@@ -231,11 +232,11 @@ impl TimeCursor {
         let Moved { entries, tail_bytes } = moved(&found, batches);
         let (before, after): (HashSet<_>, HashSet<_>) = (found.iter().collect(), entries.iter().collect());
         for entry in before.difference(&after) {
-            changes.delete(db, Family::Times, &entry.key(local));
+            changes.delete(Family::Times, &entry.key(local));
             self.indexed_bytes = self.indexed_bytes.saturating_sub(entry.interval_bytes);
         }
         for entry in after.difference(&before) {
-            changes.put(db, Family::Times, &entry.key(local), &entry.value());
+            changes.put(Family::Times, &entry.key(local), &entry.value());
             self.indexed_bytes = self.indexed_bytes.saturating_add(entry.interval_bytes);
         }
         self.bytes_since_entry = self.bytes_since_entry.saturating_add_signed(tail_bytes);
@@ -255,7 +256,7 @@ impl TimeCursor {
         let mut iterator = entries(db, local);
         iterator.seek_to_last();
         while let Some(entry) = Entry::at(&iterator, local)?.filter(|entry| entry.base_offset >= end) {
-            changes.delete(db, Family::Times, &entry.key(local));
+            changes.delete(Family::Times, &entry.key(local));
             if entry.base_offset >= self.counted_from {
                 self.indexed_bytes = self.indexed_bytes.saturating_sub(entry.interval_bytes);
             }
@@ -468,7 +469,7 @@ fn entries(db: &Db, local: LocalPartition) -> DBRawIterator<'_> {
 /// as doing so.
 fn spans(db: &Db, local: LocalPartition, base: Offset, start: Offset) -> Result<bool, StoreError> {
     match reader::last_batch(db, local, base.next()) {
-        Ok(batch) => Ok(batch.is_some_and(|batch| batch.base_offset == base && batch.end_offset() > start)),
+        Ok(batch) => Ok(batch.is_some_and(|batch| batch.start == base && batch.end > start)),
         Err(StoreError::Corrupt { .. }) => Ok(true),
         Err(error) => Err(error),
     }
@@ -492,6 +493,6 @@ pub(crate) fn trim(db: &Db, changes: &mut Changes, local: LocalPartition, below:
         .key()
         .map_or_else(|| keys::partition_end(local).to_vec(), <[u8]>::to_vec);
     if from < until {
-        changes.delete_range(db, Family::Times, &from, &until);
+        changes.delete_range(Family::Times, &from, &until);
     }
 }

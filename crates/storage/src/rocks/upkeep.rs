@@ -10,6 +10,7 @@ use parking_lot::{Condvar, Mutex};
 use tidelog_log::StoreError;
 
 use super::background::BackgroundWatch;
+use super::journal::io_failed;
 use super::shared::Shared;
 use super::sync_mark::SyncMark;
 
@@ -44,9 +45,9 @@ pub(crate) fn run(shared: &Shared, mut mark: SyncMark) -> SyncMark {
     let mut background = BackgroundWatch::default();
     while !shared.upkeep.wait(TICK) {
         let looked = background.look(&shared.engine.db.inner);
-        let done = looked
-            .map_err(StoreError::Failed)
-            .and_then(|()| keep_mark(shared, &mut mark));
+        let done = looked.map_err(StoreError::Failed).and_then(|()| {
+            keep_marks(shared, &mut mark).map_err(|error| io_failed("writing the sync mark", &error))
+        });
         if let Err(error) = done {
             shared.health.poison(error);
             break;
@@ -55,12 +56,14 @@ pub(crate) fn run(shared: &Shared, mut mark: SyncMark) -> SyncMark {
     mark
 }
 
-fn keep_mark(shared: &Shared, mark: &mut SyncMark) -> Result<(), StoreError> {
+fn keep_marks(shared: &Shared, mark: &mut SyncMark) -> std::io::Result<()> {
+    let engine = &shared.engine;
     let synced = shared.tickets.synced_sequence();
     if synced > mark.sequence() {
-        let _waiting = shared.engine.waits.write();
-        mark.record(synced)
-            .map_err(|error| StoreError::Failed(format!("writing the sync mark failed: {error}")))?;
+        let _waiting = engine.waits.write();
+        mark.record(synced)?;
     }
-    Ok(())
+    engine
+        .journal()
+        .map_or(Ok(()), |journal| journal.keep_mark(&engine.waits))
 }

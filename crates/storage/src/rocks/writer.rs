@@ -1,4 +1,4 @@
-//! The write thread: the only one that changes the database.
+//! The write thread: the only one that changes what logs hold.
 //!
 //! 1. It takes from the queue as many commands as may go together.
 //! 2. Appends, trims and checkpoints are staged into one write; any other command first sees that
@@ -14,12 +14,15 @@ use tidelog_log::{Append, BatchToAppend, BeginAnew, Progress, Replace, StoreErro
 use tidelog_types::crash::point;
 use tidelog_types::{ClusterId, LocalPartition, Offset, TopicIdPartition};
 
+use super::changes::Changes;
 use super::codec;
-use super::db::{Changes, Db, Family};
+use super::db::{Db, Family};
 use super::keys::{self, MetaKind, StateKind};
+use super::migration;
 use super::queue::{Command, Group};
 use super::reader;
 use super::shared::Shared;
+use super::spans;
 use super::tails::Tail;
 use super::times::{self, TimeCursor};
 
@@ -44,10 +47,10 @@ impl LogTail {
     }
 
     /// Deletes all batches and their index entries. The next batch begins at `next`.
-    fn clear(&mut self, db: &Db, changes: &mut Changes, local: LocalPartition, next: Offset) {
+    fn clear(&mut self, changes: &mut Changes, local: LocalPartition, next: Offset) {
         for family in [Family::Records, Family::Times] {
             let (from, until) = (keys::partition_start(local), keys::partition_end(local));
-            changes.delete_range(db, family, &from, &until);
+            changes.delete_range(family, &from, &until);
         }
         self.times = TimeCursor::EMPTY;
         self.reclaimed = next;
@@ -112,6 +115,7 @@ impl Writer {
                 break;
             }
             self.shared.queue.written(bytes);
+            self.shared.cleaning.written(bytes as u64);
         }
         self.shared.tickets.close();
     }
@@ -131,7 +135,12 @@ impl Writer {
                 }
             }
         }
-        self.commit(stage, false)
+        self.commit(stage, false)?;
+        // After the reports, so that no acknowledgement waits for the index.
+        let engine = &self.shared.engine;
+        engine
+            .journal()
+            .map_or(Ok(()), |journal| journal.keep_up(&engine.db))
     }
 
     fn perform_alone(&mut self, command: Command) -> Result<(), StoreError> {
@@ -144,6 +153,8 @@ impl Writer {
             Command::Reclaim(trimmed, reply) => answer(&reply, self.reclaim(&trimmed)),
             Command::Barrier(reply) => answer(&reply, Ok(())),
             Command::AdoptCluster(cluster, reply) => answer(&reply, self.adopt_cluster(cluster)),
+            Command::UseLogFiles(reply) => answer(&reply, migration::to_log_files(&self.shared)),
+            Command::Roll(reply) => answer(&reply, self.roll()),
             Command::Append(_) | Command::Checkpoint(..) | Command::Trim(..) => {
                 unreachable!("these are staged, never performed alone")
             }
@@ -152,7 +163,6 @@ impl Writer {
 
     fn stage_append(&mut self, stage: &mut Stage, append: Append) -> Result<(), StoreError> {
         let local = append.partition;
-        let db = &self.shared.engine.db;
         let Some(log) = self.logs.get_mut(&local) else {
             tracing::debug!(%local, "an append to a partition that was deleted");
             return Ok(());
@@ -166,29 +176,24 @@ impl Writer {
             }
             if batch.info.base_offset < log.start {
                 // Trimmed batches that are still stored may have the same offsets.
-                log.clear(db, &mut stage.changes, local, batch.info.base_offset);
+                log.clear(&mut stage.changes, local, batch.info.base_offset);
             }
             log.end = batch.info.end_offset();
-            stage.changes.put(
-                db,
-                Family::Records,
-                &keys::record_key(local, batch.info.base_offset),
-                &batch.bytes,
-            );
+            stage.changes.append(local, batch);
             log.times
-                .advance(db, &mut stage.changes, local, batch, append.append_ms);
+                .advance(&mut stage.changes, local, batch, append.append_ms);
         }
         for entry in &append.epochs {
             let value = codec::encode_epoch_start(entry.start_offset);
             stage
                 .changes
-                .put(db, Family::State, &keys::epoch_key(local, entry.epoch), &value);
+                .put(Family::State, &keys::epoch_key(local, entry.epoch), &value);
         }
         for producer in &append.producers {
             let value = codec::encode_producer(producer);
             stage
                 .changes
-                .put(db, Family::State, &keys::producer_key(local, producer.id), &value);
+                .put(Family::State, &keys::producer_key(local, producer.id), &value);
         }
         let batches = append.batches.into_iter();
         stage
@@ -204,17 +209,13 @@ impl Writer {
     fn stage_checkpoint(&mut self, stage: &mut Stage, local: LocalPartition, offset: Offset) {
         if self.logs.contains_key(&local) {
             let key = keys::state_key(local, StateKind::HighWatermark);
-            stage.changes.put(
-                &self.shared.engine.db,
-                Family::State,
-                &key,
-                &codec::encode_offset(offset),
-            );
+            stage
+                .changes
+                .put(Family::State, &key, &codec::encode_offset(offset));
         }
     }
 
     fn stage_trim(&mut self, stage: &mut Stage, local: LocalPartition, log_start: Offset) {
-        let db = &self.shared.engine.db;
         let Some(log) = self.logs.get_mut(&local) else {
             return;
         };
@@ -224,7 +225,7 @@ impl Writer {
             let key = keys::state_key(local, StateKind::LogStart);
             stage
                 .changes
-                .put(db, Family::State, &key, &codec::encode_offset(log_start));
+                .put(Family::State, &key, &codec::encode_offset(log_start));
             stage
                 .effects
                 .push(Effect::Log(local, LogEffect::Trimmed(log_start)));
@@ -274,6 +275,7 @@ impl Writer {
                 tail.raise_start(below);
                 let size_bytes = log.times.end().size_bytes;
                 // Here and not when it was staged: its entries may have been written just now.
+                shared.engine.catch_up_on(Family::Times, local)?;
                 log.times.trim(&shared.engine.db, local, below, log.end)?;
                 let gone_bytes = size_bytes.saturating_sub(log.times.end().size_bytes);
                 shared.to_reclaim.trimmed(local, below, gone_bytes);
@@ -290,14 +292,15 @@ impl Writer {
         };
         let shared = Arc::clone(&self.shared);
         let db = &shared.engine.db;
+        shared.engine.catch_up(|_| true)?;
         let end = truncated_end(db, local, log, truncate.to)?;
         let mut changes = Changes::default();
         for producer in &truncate.producers {
             let value = codec::encode_producer(producer);
-            changes.put(db, Family::State, &keys::producer_key(local, producer.id), &value);
+            changes.put(Family::State, &keys::producer_key(local, producer.id), &value);
         }
         for &producer in &truncate.forgotten {
-            changes.delete(db, Family::State, &keys::producer_key(local, producer));
+            changes.delete(Family::State, &keys::producer_key(local, producer));
         }
         let is_cut = end < log.end;
         if is_cut {
@@ -334,22 +337,21 @@ impl Writer {
         };
         tail.begin_anew(start);
         shared.cache.remove(local);
-        let db = &shared.engine.db;
         let mut changes = Changes::default();
         (log.start, log.end) = (start, start);
-        log.clear(db, &mut changes, local, start);
+        log.clear(&mut changes, local, start);
         tail.set_index(log.times.end());
         for kind in [StateKind::Epoch, StateKind::Producer] {
             let (from, until) = (keys::state_key(local, kind), keys::state_kind_end(local, kind));
-            changes.delete_range(db, Family::State, &from, &until);
+            changes.delete_range(Family::State, &from, &until);
         }
         for producer in &anew.producers {
             let value = codec::encode_producer(producer);
-            changes.put(db, Family::State, &keys::producer_key(local, producer.id), &value);
+            changes.put(Family::State, &keys::producer_key(local, producer.id), &value);
         }
         for kind in [StateKind::LogStart, StateKind::HighWatermark] {
             let key = keys::state_key(local, kind);
-            changes.put(db, Family::State, &key, &codec::encode_offset(start));
+            changes.put(Family::State, &key, &codec::encode_offset(start));
         }
         let progress = vec![progress(local, log)];
         let stage = Stage {
@@ -371,12 +373,25 @@ impl Writer {
         let replaced = check_replacements(replace, log)?;
         let db = &shared.engine.db;
         let mut changes = Changes::default();
+        if shared.engine.journal().is_some() {
+            let (from, until) = (
+                keys::partition_start(local),
+                keys::record_key(local, replaced.end),
+            );
+            let counts = [MetaKind::Replaced as u8, MetaKind::Replaced as u8 + 1];
+            shared.engine.catch_up(|pending| {
+                pending.touches(Family::Records, &from, &until)
+                    || pending.touches(Family::Meta, &counts[..1], &counts[1..])
+            })?;
+            shared.engine.catch_up_on(Family::Times, local)?;
+            spans::count_replaced(db, &mut changes, replace)?;
+        }
         for new in &replace.batches {
             for gone in &new.replaced[1..] {
-                changes.delete(db, Family::Records, &keys::record_key(local, gone.base_offset));
+                changes.delete(Family::Records, &keys::record_key(local, gone.base_offset));
             }
-            let key = keys::record_key(local, new.batch.info.base_offset);
-            changes.put(db, Family::Records, &key, &new.batch.bytes);
+            // What survived a compaction tends to live long: in a log file it would be moved later.
+            changes.put_batch(local, new.batch.info.base_offset, new.batch.bytes.clone());
         }
         let size_bytes = log.times.end().size_bytes;
         log.times.replace(db, &mut changes, local, &replace.batches)?;
@@ -398,17 +413,11 @@ impl Writer {
             return Err(StoreError::AlreadyExists { partition, local });
         }
         let local = LocalPartition(self.next_local);
-        let db = &self.shared.engine.db;
         let mut changes = Changes::default();
         let key = keys::state_key(local, StateKind::Partition);
-        changes.put(db, Family::State, &key, &codec::encode_partition(partition));
+        changes.put(Family::State, &key, &codec::encode_partition(partition));
         let next = codec::encode_next_local(self.next_local + 1);
-        changes.put(
-            db,
-            Family::Meta,
-            &keys::meta_key(MetaKind::NextLocalPartition),
-            &next,
-        );
+        changes.put(Family::Meta, &keys::meta_key(MetaKind::NextLocalPartition), &next);
         self.commit(
             Stage {
                 changes,
@@ -430,15 +439,9 @@ impl Writer {
         }
         self.shared.tails.remove(local);
         self.shared.cache.remove(local);
-        let db = &self.shared.engine.db;
         let mut changes = Changes::default();
         for family in [Family::Records, Family::Times, Family::State] {
-            changes.delete_range(
-                db,
-                family,
-                &keys::partition_start(local),
-                &keys::partition_end(local),
-            );
+            changes.delete_range(family, &keys::partition_start(local), &keys::partition_end(local));
         }
         self.commit(
             Stage {
@@ -454,7 +457,7 @@ impl Writer {
     /// Deletes what lies below log starts, all of them in one write, after their advance is on
     /// stable storage.
     fn reclaim(&mut self, trimmed: &[(LocalPartition, Offset)]) -> Result<(), StoreError> {
-        self.shared.engine.sync()?;
+        self.shared.engine.settle()?;
         let db = &self.shared.engine.db;
         let mut changes = Changes::default();
         for &(local, log_start) in trimmed {
@@ -467,12 +470,12 @@ impl Writer {
             }
             // A batch that spans the log start stays whole.
             let below = match reader::last_batch(db, local, log_start)? {
-                Some(batch) if batch.end_offset() > log_start => batch.base_offset,
+                Some(batch) if batch.end > log_start => batch.start,
                 _ => log_start,
             };
             if let Some(Range { start, end }) = log.reclaim(below) {
                 let (from, until) = (keys::record_key(local, start), keys::record_key(local, end));
-                changes.delete_range(db, Family::Records, &from, &until);
+                changes.delete_range(Family::Records, &from, &until);
                 times::trim(db, &mut changes, local, below);
             }
         }
@@ -485,6 +488,15 @@ impl Writer {
         )
     }
 
+    /// Begins a new log file, and moves the index's position into it.
+    fn roll(&mut self) -> Result<(), StoreError> {
+        let engine = &self.shared.engine;
+        engine.journal().map_or(Ok(()), |journal| {
+            journal.roll()?;
+            engine.write(Changes::default(), true)
+        })
+    }
+
     fn adopt_cluster(&mut self, cluster: ClusterId) -> Result<(), StoreError> {
         let shared = Arc::clone(&self.shared);
         let mut identity = shared.identity.lock();
@@ -494,12 +506,7 @@ impl Writer {
         };
         let mut changes = Changes::default();
         let key = keys::meta_key(MetaKind::Directory);
-        changes.put(
-            &shared.engine.db,
-            Family::Meta,
-            &key,
-            &codec::encode_directory(&adopted),
-        );
+        changes.put(Family::Meta, &key, &codec::encode_directory(&adopted));
         self.commit(
             Stage {
                 changes,
@@ -563,7 +570,7 @@ fn truncated_end(db: &Db, local: LocalPartition, log: LogTail, to: Offset) -> Re
     }
     let to = to.max(log.start);
     Ok(match reader::last_batch(db, local, to)? {
-        Some(batch) if batch.end_offset() > to => batch.base_offset.max(log.start),
+        Some(batch) if batch.end > to => batch.start.max(log.start),
         _ => to,
     })
 }
@@ -579,11 +586,10 @@ fn stage_cut(
     log.end = end;
     // A batch that spans the log start, cut there, begins below the new end.
     let first = match reader::last_batch(db, local, end)? {
-        Some(batch) if batch.end_offset() > end => batch.base_offset,
+        Some(batch) if batch.end > end => batch.start,
         _ => end,
     };
     changes.delete_range(
-        db,
         Family::Records,
         &keys::record_key(local, first),
         &keys::partition_end(local),
@@ -593,11 +599,11 @@ fn stage_cut(
         .iter()
         .filter(|entry| entry.start_offset >= end)
     {
-        changes.delete(db, Family::State, &keys::epoch_key(local, entry.epoch));
+        changes.delete(Family::State, &keys::epoch_key(local, entry.epoch));
     }
     if reader::offset_of(db, local, StateKind::HighWatermark)? > end {
         let key = keys::state_key(local, StateKind::HighWatermark);
-        changes.put(db, Family::State, &key, &codec::encode_offset(end));
+        changes.put(Family::State, &key, &codec::encode_offset(end));
     }
     Ok(())
 }

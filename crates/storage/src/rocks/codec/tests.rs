@@ -8,6 +8,10 @@ use uuid::Uuid;
 use super::*;
 
 const UUID: u128 = 0x0011_2233_4455_6677_8899_aabb_ccdd_eeff;
+const SPAN: Span = Span {
+    offsets: Offset(5)..Offset(7),
+    bytes: 300,
+};
 
 fn producer() -> ProducerState {
     let batch = |sequence, base, last| RememberedBatch {
@@ -77,6 +81,9 @@ fn values() -> Vec<(&'static str, Vec<u8>)> {
             "time-entry-appended",
             encode_time_entry(time_entry(Some(1_700_000_000_000))),
         ),
+        ("log-position", encode_position(Position::first_in(2, 9))),
+        ("span", encode_span(&SPAN)),
+        ("replaced", encode_replaced(300)),
     ]
 }
 
@@ -117,6 +124,12 @@ fn released_values_are_read() {
         None
     );
     assert_eq!(decode_next_local(&fixture["next-local"]), Ok(12));
+    assert_eq!(
+        decode_position(&fixture["log-position"]),
+        Ok(Position::first_in(2, 9))
+    );
+    assert_eq!(decode_span(&fixture["span"]), Ok(SPAN));
+    assert_eq!(decode_replaced(&fixture["replaced"]), Ok(300));
     assert_eq!(decode_time_entry(&fixture["time-entry"]), Ok(time_entry(None)));
     assert_eq!(
         decode_time_entry(&fixture["time-entry-appended"]),

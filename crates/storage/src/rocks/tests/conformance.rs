@@ -4,23 +4,31 @@ use tidelog_log::conformance::{Subject, check};
 
 use super::*;
 
-struct OnRocks {
+/// A directory that has format 2 from its opening with this number on; the first one has 0.
+struct OnRocks<const LOG_FILES_FROM: u32> {
     store: Arc<RocksStore>,
     dir: tempfile::TempDir,
+    openings: u32,
 }
 
-impl OnRocks {
-    fn open(dir: tempfile::TempDir, listener: Arc<dyn StoreListener>) -> Self {
+impl<const LOG_FILES_FROM: u32> OnRocks<LOG_FILES_FROM> {
+    fn open(dir: tempfile::TempDir, openings: u32, listener: Arc<dyn StoreListener>) -> Self {
+        let format = FORMATS[usize::from(openings >= LOG_FILES_FROM)];
+        let options = RocksOptions {
+            max_data_file_bytes: 256 * KIB as u64,
+            ..options()
+        };
         Self {
-            store: RocksStore::open(dir.path(), options(), listener).unwrap(),
+            store: format.open(dir.path(), options, listener),
             dir,
+            openings,
         }
     }
 }
 
-impl Subject for OnRocks {
+impl<const LOG_FILES_FROM: u32> Subject for OnRocks<LOG_FILES_FROM> {
     fn fresh(listener: Arc<dyn StoreListener>) -> Self {
-        Self::open(tempfile::tempdir().unwrap(), listener)
+        Self::open(tempfile::tempdir().unwrap(), 0, listener)
     }
 
     fn store(&self) -> &dyn LogStore {
@@ -34,13 +42,23 @@ impl Subject for OnRocks {
             self.store.reclaim().unwrap();
         }
         drop(self.store);
-        let restarted = Self::open(self.dir, listener);
+        let restarted = Self::open(self.dir, self.openings + 1, listener);
         assert_eq!(restarted.store.directory().was_clean, orderly);
         restarted
     }
 }
 
 #[test]
-fn rocksdb_conforms() {
-    check::<OnRocks>(48);
+fn format_1_conforms() {
+    check::<OnRocks<{ u32::MAX }>>(48);
+}
+
+#[test]
+fn format_2_conforms() {
+    check::<OnRocks<0>>(48);
+}
+
+#[test]
+fn a_directory_that_changes_its_format_conforms() {
+    check::<OnRocks<1>>(16);
 }

@@ -1,12 +1,12 @@
 //! Bits of a stopped broker's files are flipped: it is noticed at the start or by the read, and
 //! nothing else is ever served (C2).
 //!
-//! Fifty cases, each drawn by its seed: a kind of file, a file, a place in it, and how much is
-//! flipped. What may happen:
+//! Fifty cases for each format, each drawn by its seed: a kind of file, a file, a place in it, and
+//! how much is flipped. What may happen:
 //!
 //! - the store does not open, and says what to do;
 //! - it opens, and every read gives the very bytes that were appended or an error;
-//! - the damage lies in a part of the WAL that was written after the sync mark was brought up to
+//! - the damage lies in a part of the log that was written after the sync mark was brought up to
 //!   date, at most a second before the stop: then the end of a log may be missing, a prefix is
 //!   there. This is the residue that `docs/guarantees.md` states. Its cases are told apart by the
 //!   mark that they begin with, and what they lose is printed.
@@ -28,9 +28,9 @@ enum Kind {
     KeyFile,
     BlobFile,
     /// All of it marked as synced.
-    Wal,
+    Log,
     /// Its end not marked yet.
-    YoungWal,
+    YoungLog,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -41,6 +41,7 @@ struct Content {
 
 /// A stopped broker's directory, and what is in it.
 struct Template {
+    format: Format,
     dir: tempfile::TempDir,
     contents: BTreeMap<LocalPartition, Content>,
     /// The mark as it was before the last appends, and where the logs ended then.
@@ -70,9 +71,9 @@ impl Draw {
 }
 
 impl Template {
-    fn make() -> Self {
+    fn make(format: Format) -> Self {
         let dir = tempfile::tempdir().unwrap();
-        let (store, recorder) = open(dir.path());
+        let (store, recorder) = open_as(dir.path(), format);
         for index in 0..PARTITIONS {
             store.create(partition(index)).unwrap();
         }
@@ -81,11 +82,11 @@ impl Template {
         for local in 0..PARTITIONS {
             store.checkpoint(LocalPartition(local), Offset(ends[local as usize] / 2));
         }
-        // Everything lies in key and blob files.
+        // Nothing is left to replay.
         store.close().unwrap();
         drop(store);
 
-        let (store, recorder) = open(dir.path());
+        let (store, recorder) = open_as(dir.path(), format);
         // More than a memtable of records: it is flushed, and the WAL stays for what the other
         // families have in it.
         grow(&store, &recorder, &mut ends, 200);
@@ -95,15 +96,21 @@ impl Template {
             .zip(ends)
             .map(|(local, end)| (local, Offset(end)))
             .collect();
-        let mark_path = dir.path().join("mark");
-        let synced = store.shared.tickets.synced_sequence();
+        let synced_now = || match store.shared.engine.journal() {
+            Some(journal) => journal.syncer.synced(),
+            None => store.shared.tickets.synced_sequence(),
+        };
+        let synced = synced_now();
         grow(&store, &recorder, &mut ends, 10);
         let contents = contents_of(&store)
             .into_iter()
             .map(|(local, content)| (local, content.expect("nothing is damaged yet")));
         let contents = contents.collect();
-        let last = store.shared.tickets.synced_sequence();
+        let last = synced_now();
+        // As a kill leaves it.
+        let dir = copy_of(dir.path());
         drop(store);
+        let mark_path = mark_of(dir.path(), format);
         // Both marks are as a broker may leave them: it writes one once a second, here it is
         // written when the test says so.
         let at = |sequence| {
@@ -115,6 +122,7 @@ impl Template {
         let young_mark = at(synced);
         at(last);
         Self {
+            format,
             dir,
             contents,
             young_mark,
@@ -124,25 +132,23 @@ impl Template {
 
     /// A copy with one file damaged; which, for messages.
     fn damaged(&self, kind: Kind, draw: &mut Draw) -> (tempfile::TempDir, String) {
-        let copy = tempfile::tempdir().unwrap();
-        std::fs::create_dir(copy.path().join("db")).unwrap();
-        for (path, bytes) in contents(self.dir.path()) {
-            let relative = path.strip_prefix(self.dir.path()).unwrap();
-            std::fs::write(copy.path().join(relative), bytes).unwrap();
+        let copy = copy_of(self.dir.path());
+        if kind == Kind::YoungLog {
+            std::fs::write(mark_of(copy.path(), self.format), &self.young_mark).unwrap();
         }
-        if kind == Kind::YoungWal {
-            std::fs::write(copy.path().join("mark"), &self.young_mark).unwrap();
-        }
-        let files = files_of(copy.path(), kind);
+        let files = files_of(copy.path(), kind, self.format);
         let path = match kind {
             // Where what is not marked yet stands.
-            Kind::YoungWal => files.last().unwrap(),
+            Kind::YoungLog => files.last().unwrap(),
             _ => &files[draw.below(files.len() as u64) as usize],
         };
         let mut bytes = std::fs::read(path).unwrap();
-        let length = bytes.len() as u64;
+        // Without the zeros that were allocated ahead.
+        let length = bytes.iter().rposition(|byte| *byte != 0).unwrap() as u64 + 1;
         let at = match kind {
-            Kind::YoungWal => length - 1 - draw.below(length / 8),
+            // Each frame proves the one before it durable: only the last is in doubt.
+            Kind::YoungLog if self.format == Format::LogFiles => length - 1 - draw.below(2 * KIB as u64),
+            Kind::YoungLog => length - 1 - draw.below(length / 8),
             _ => draw.below(length),
         } as usize;
         // A single bit, or a few bytes on end.
@@ -183,7 +189,7 @@ impl Template {
             }
             assert_eq!(
                 kind,
-                Kind::YoungWal,
+                Kind::YoungLog,
                 "{local} is not what was synced, and nobody says so"
             );
             assert!(
@@ -257,22 +263,12 @@ fn grow(store: &RocksStore, recorder: &Recorder, ends: &mut [u64], rounds: u64) 
     }
 }
 
+/// Until RocksDB changes no file any more.
 fn wait_flushed(store: &RocksStore) {
-    let db = &store.shared.engine.db;
-    let records = db.family(Family::Records);
-    let deadline = std::time::Instant::now() + std::time::Duration::from_secs(20);
-    while db
-        .inner
-        .property_int_value_cf(&records, "rocksdb.num-immutable-mem-table")
-        .unwrap()
-        != Some(0)
-    {
-        assert!(
-            std::time::Instant::now() < deadline,
-            "the memtable is not flushed"
-        );
-        std::thread::yield_now();
-    }
+    let mut flushed_and_compacted = rocksdb::WaitForCompactOptions::default();
+    flushed_and_compacted.set_flush(false);
+    let db = &store.shared.engine.db.inner;
+    db.wait_for_compact(&flushed_and_compacted).unwrap();
 }
 
 /// Everything that can be read of each partition.
@@ -283,7 +279,7 @@ fn contents_of(store: &RocksStore) -> BTreeMap<LocalPartition, Result<Content, S
         while next < log.log_end {
             // From the disk: what is in memory is not what this is about.
             let bounds = store.shared.tails.get(local)?.bounds();
-            let (read, _) = reader::read(
+            let reader::Found { read, .. } = reader::read(
                 &store.shared.engine.db,
                 local,
                 bounds,
@@ -299,13 +295,22 @@ fn contents_of(store: &RocksStore) -> BTreeMap<LocalPartition, Result<Content, S
     locals().map(|local| (local, content(local))).collect()
 }
 
-fn files_of(dir: &Path, kind: Kind) -> Vec<PathBuf> {
+fn mark_of(dir: &Path, format: Format) -> PathBuf {
+    dir.join(if format == Format::Wal {
+        "mark"
+    } else {
+        "batches/mark"
+    })
+}
+
+fn files_of(dir: &Path, kind: Kind, format: Format) -> Vec<PathBuf> {
     let end = match kind {
         Kind::KeyFile => "sst",
         Kind::BlobFile => "blob",
-        Kind::Wal | Kind::YoungWal => "log",
+        Kind::Log | Kind::YoungLog => "log",
     };
-    let files = std::fs::read_dir(dir.join("db")).unwrap();
+    let is_log_file = end == "log" && format == Format::LogFiles;
+    let files = std::fs::read_dir(dir.join(if is_log_file { "batches" } else { "db" })).unwrap();
     let mut files: Vec<_> = files
         .map(|file| file.unwrap().path())
         .filter(|path| path.extension().is_some_and(|extension| extension == end))
@@ -317,18 +322,32 @@ fn files_of(dir: &Path, kind: Kind) -> Vec<PathBuf> {
 }
 
 #[test]
-fn flipped_bits_are_noticed_and_never_served() {
-    let template = Template::make();
-    assert!(files_of(template.dir.path(), Kind::KeyFile).len() > 4);
-    assert!(files_of(template.dir.path(), Kind::BlobFile).len() > 1);
+fn flipped_bits_in_format_1_are_noticed_and_never_served() {
+    let template = Template::make(Format::Wal);
+    assert!(files_of(template.dir.path(), Kind::KeyFile, Format::Wal).len() > 4);
+    assert!(files_of(template.dir.path(), Kind::BlobFile, Format::Wal).len() > 1);
+    let by_kind = flip_bits(&template);
+    assert!(by_kind["Log"].refused > 0, "{by_kind:?}");
+}
+
+#[test]
+fn flipped_bits_in_format_2_are_noticed_and_never_served() {
+    let by_kind = flip_bits(&Template::make(Format::LogFiles));
+    assert!(
+        by_kind["Log"].failed_reads + by_kind["Log"].refused > 0,
+        "{by_kind:?}"
+    );
+}
+
+fn flip_bits(template: &Template) -> BTreeMap<String, Outcomes> {
     let mut by_kind: BTreeMap<String, Outcomes> = BTreeMap::new();
     for seed in 0..CASES {
         let kind = [
             Kind::KeyFile,
             Kind::BlobFile,
-            Kind::Wal,
+            Kind::Log,
             Kind::KeyFile,
-            Kind::YoungWal,
+            Kind::YoungLog,
         ][(seed % 5) as usize];
         let (dir, what) = template.damaged(kind, &mut Draw(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15)));
         eprintln!("case {seed}: {what}");
@@ -345,22 +364,22 @@ fn flipped_bits_are_noticed_and_never_served() {
         by_kind["BlobFile"].failed_reads + by_kind["BlobFile"].refused > 0,
         "{by_kind:?}"
     );
-    assert!(by_kind["Wal"].refused > 0, "{by_kind:?}");
     assert!(
-        !by_kind["YoungWal"].lost_batches.is_empty(),
+        !by_kind["YoungLog"].lost_batches.is_empty(),
         "the residue is real: {by_kind:?}"
     );
+    by_kind
 }
 
 #[test]
 fn what_lies_behind_an_unreadable_batch_can_be_looked_at() {
     let dir = tempfile::tempdir().unwrap();
-    let (store, recorder) = open(dir.path());
+    let (store, recorder) = open_as(dir.path(), Format::Wal);
     let local = store.create(partition(0)).unwrap();
     fill(&store, &recorder, local, 0, 20, 24 * KIB);
     store.close().unwrap();
     drop(store);
-    let blob = files_of(dir.path(), Kind::BlobFile).remove(0);
+    let blob = files_of(dir.path(), Kind::BlobFile, Format::Wal).remove(0);
     let mut bytes = std::fs::read(&blob).unwrap();
     let middle = bytes.len() / 2;
     bytes[middle] ^= 1;
@@ -383,16 +402,17 @@ fn what_lies_behind_an_unreadable_batch_can_be_looked_at() {
 
 #[test]
 fn an_undamaged_copy_is_whole() {
-    let template = Template::make();
-    let mut outcomes = Outcomes::default();
-    template.judge(template.dir.path(), Kind::Wal, &mut outcomes);
-    assert_eq!(outcomes.harmless, 1, "{outcomes:?}");
+    for template in FORMATS.map(Template::make) {
+        let mut outcomes = Outcomes::default();
+        template.judge(template.dir.path(), Kind::Log, &mut outcomes);
+        assert_eq!(outcomes.harmless, 1, "{outcomes:?}");
+    }
 }
 
 #[test]
 fn a_batch_that_is_missing_below_the_checkpoint_is_not_passed_over() {
     let dir = tempfile::tempdir().unwrap();
-    let (store, recorder) = open(dir.path());
+    let (store, recorder) = open_as(dir.path(), Format::Wal);
     let local = store.create(partition(0)).unwrap();
     fill(&store, &recorder, local, 0, 6, KIB);
     store.checkpoint(local, Offset(60));
@@ -401,7 +421,7 @@ fn a_batch_that_is_missing_below_the_checkpoint_is_not_passed_over() {
     db.inner.delete_cf(&db.family(Family::Records), key).unwrap();
     store.close().unwrap();
     drop(store);
-    let (store, _) = open(dir.path());
+    let (store, _) = open_as(dir.path(), Format::Wal);
     assert_eq!(read_bases(&store, local, 0), [0, 10]);
     for offset in [20, 25] {
         let error = store

@@ -108,7 +108,7 @@ fn batches_from_the_disk_say_when_they_were_appended() {
 #[test]
 fn a_log_of_earlier_versions_has_no_known_age() {
     let dir = tempfile::tempdir().unwrap();
-    let (store, recorder) = open(dir.path());
+    let (store, recorder) = open_as(dir.path(), Format::Wal);
     let local = store.create(partition(0)).unwrap();
     fill(&store, &recorder, local, 0, 12, 50 * KIB);
     sizes::empty_index(&store);

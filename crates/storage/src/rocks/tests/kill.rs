@@ -2,8 +2,11 @@
 //! is there is a prefix.
 //!
 //! SIGKILL takes the process and leaves the kernel's page cache: this proves order, atomicity and
-//! recovery, not that the disk kept its word. Losing what was not synced is the in-memory model's
-//! part; pulling the plug is no unit test's.
+//! recovery, not that the disk kept its word. At crash points, what no sync covered of the log
+//! files is lost as well (`kill/points.rs`).
+
+#[cfg(feature = "failpoints")]
+mod points;
 
 use std::collections::BTreeMap;
 use std::io::{BufRead as _, BufReader, Write as _};
@@ -17,9 +20,12 @@ use super::*;
 const TEST: &str = "rocks::tests::kill::what_was_reported_durable_survives_a_kill";
 const DIR: &str = "TIDELOG_KILL_TEST_DIR";
 const FIRST: &str = "TIDELOG_KILL_TEST_FIRST_STEP";
+const FORMAT: &str = "TIDELOG_KILL_TEST_FORMAT";
 const PARTITIONS: u32 = 3;
 /// What the child lets pile up in the queue, bytes.
 const MAX_QUEUED_BYTES: usize = 512 * KIB;
+/// After how many steps the child has the cleaner empty its log files again.
+const CLEAN_EVERY: u64 = 100;
 
 /// How far apart two prefixes of the history lie that are the same, at the most: one truncation
 /// undoes few appends.
@@ -114,8 +120,14 @@ impl StoreListener for Teller {
 }
 
 /// Goes on with the history from a step on until it is killed, by others or at a point of its own.
-fn live(dir: &Path, first: usize) -> ! {
-    let store = RocksStore::open(dir, options(), Arc::new(Teller)).unwrap();
+fn live(dir: &Path, first: usize, format: Format) -> ! {
+    #[cfg(all(feature = "failpoints", feature = "mutants"))]
+    points::break_rule();
+    let options = RocksOptions {
+        max_data_file_bytes: 1024 * KIB as u64,
+        ..options()
+    };
+    let store = RocksStore::open(dir, options, Arc::new(Teller)).unwrap();
     let mut history = History::new();
     if store.partitions().unwrap().is_empty() {
         for index in 0..PARTITIONS {
@@ -126,8 +138,15 @@ fn live(dir: &Path, first: usize) -> ! {
         history.advance();
     }
     #[cfg(feature = "failpoints")]
-    points::arm();
-    loop {
+    points::arm(Arc::clone(&store));
+    if format == Format::LogFiles {
+        store.use_log_files().unwrap();
+        store.shared.engine.faults.move_all_batches();
+    }
+    for step in 1_u64.. {
+        if step.is_multiple_of(CLEAN_EVERY) {
+            drop(store.shared.cleaning.request());
+        }
         match history.advance() {
             Step::Append(append) => store.append(append),
             Step::Truncate(truncate) => store.truncate(truncate),
@@ -138,18 +157,20 @@ fn live(dir: &Path, first: usize) -> ! {
         }
         if store.queued_bytes() > MAX_QUEUED_BYTES {
             // Waits for the queue: a barrier.
-            store.load(LocalPartition(0)).unwrap();
+            store.shared.ask(Command::Barrier).unwrap();
         }
     }
+    unreachable!("it is killed before")
 }
 
 /// A child that goes on with the history.
-fn child(dir: &Path, first: usize) -> Process {
+fn child(dir: &Path, first: usize, format: Format) -> Process {
     let mut child = Process::new(std::env::current_exe().unwrap());
     child
         .args(["--exact", TEST, "--nocapture"])
         .env(DIR, dir)
         .env(FIRST, first.to_string())
+        .env(FORMAT, (format as usize).to_string())
         .stdout(Stdio::piped());
     child
 }
@@ -171,8 +192,8 @@ fn note(told: &mut Told, line: &str) -> bool {
 
 /// Lets a child live until it has told `lines` lines, and kills it. Gives what it told last of each
 /// partition.
-fn kill_after(dir: &Path, first: usize, lines: usize) -> Told {
-    let mut child = child(dir, first).spawn().unwrap();
+fn kill_after(dir: &Path, first: usize, format: Format, lines: usize) -> Told {
+    let mut child = child(dir, first, format).spawn().unwrap();
     let mut told = Told::new();
     let mut output = BufReader::new(child.stdout.take().unwrap()).lines();
     let mut heard = 0;
@@ -197,21 +218,24 @@ fn kill_after(dir: &Path, first: usize, lines: usize) -> Told {
 #[test]
 fn what_was_reported_durable_survives_a_kill() {
     if let Some(dir) = std::env::var_os(DIR) {
-        live(Path::new(&dir), std::env::var(FIRST).unwrap().parse().unwrap());
+        let number = |name| std::env::var(name).unwrap().parse::<usize>().unwrap();
+        live(Path::new(&dir), number(FIRST), FORMATS[number(FORMAT)]);
     }
-    let dir = tempfile::tempdir().unwrap();
-    let mut first = 0;
-    for lines in [1, 40, 7, 300, 90, 150] {
-        let told = kill_after(dir.path(), first, lines);
-        first = recovered(dir.path(), first, &told);
+    for format in FORMATS {
+        let dir = tempfile::tempdir().unwrap();
+        let mut first = 0;
+        for lines in [1, 40, 7, 300, 90, 150] {
+            let told = kill_after(dir.path(), first, format, lines);
+            first = recovered(dir.path(), first, &told);
+        }
+        assert!(first > 300, "the children got somewhere: {first}");
     }
-    assert!(first > 300, "the children got somewhere: {first}");
 }
 
 /// Opens what a child left that went on from `first`, and holds it against what it told. Says how
 /// far the history is.
 fn recovered(dir: &Path, first: usize, told: &Told) -> usize {
-    let (store, _) = open(dir);
+    let (store, _) = open_as(dir, Format::Wal);
     let (steps, history) = surviving_prefix(&store);
     for (&local, &(start, end)) in told {
         let at = reached_at(first, local, (start, end));
@@ -276,74 +300,4 @@ fn surviving_prefix(store: &RocksStore) -> (usize, History) {
         history.advance();
     }
     found.unwrap_or_else(|| panic!("no prefix of the history is what the store holds: {ends:?}"))
-}
-
-/// Crash points of the write path (`tidelog_types::crash`).
-#[cfg(feature = "failpoints")]
-mod points {
-    use std::os::unix::process::ExitStatusExt as _;
-
-    use super::*;
-
-    const POINT: &str = "TIDELOG_KILL_TEST_POINT";
-    const PASSING: &str = "TIDELOG_KILL_TEST_PASSING";
-    const SIGABRT: i32 = 6;
-
-    /// Every point of the write path, and at which passings a process dies there. The mark is
-    /// written once a second.
-    const POINTS: [(&str, &[u64]); 8] = [
-        ("crash:storage/write/begun", &[1, 2, 30, 200]),
-        ("crash:storage/write/written", &[1, 2, 30, 200]),
-        ("crash:storage/write/synced-alone", &[1, 2, 5]),
-        ("crash:storage/ticket/published", &[1, 2, 30, 200]),
-        ("crash:storage/sync/begun", &[1, 2, 30, 100]),
-        ("crash:storage/sync/done", &[1, 2, 30, 100]),
-        ("crash:storage/mark/written", &[1, 2]),
-        ("crash:storage/mark/synced", &[1, 2]),
-    ];
-
-    /// Makes this process die at the crash point that its environment names, at the n-th passing.
-    pub(super) fn arm() {
-        let (Ok(point), Ok(passing)) = (std::env::var(POINT), std::env::var(PASSING)) else {
-            return;
-        };
-        let mut left: u64 = passing.parse().unwrap();
-        tidelog_types::crash::arm(move |passed| {
-            if passed == point {
-                left -= 1;
-                if left == 0 {
-                    std::process::abort();
-                }
-            }
-        });
-    }
-
-    #[test]
-    fn what_was_reported_durable_survives_a_death_at_every_crash_point() {
-        for (point, passings) in POINTS {
-            let dir = tempfile::tempdir().unwrap();
-            let mut first = 0;
-            for passing in passings {
-                let dying = child(dir.path(), first)
-                    .env(POINT, point)
-                    .env(PASSING, passing.to_string())
-                    .output()
-                    .unwrap();
-                assert_eq!(
-                    dying.status.signal(),
-                    Some(SIGABRT),
-                    "{point} was not passed {passing} times"
-                );
-                let mut told = Told::new();
-                let said = String::from_utf8_lossy(&dying.stdout).into_owned();
-                // The last line may be cut short.
-                let whole = said.rfind('\n').map_or("", |end| &said[..end]);
-                for line in whole.lines() {
-                    note(&mut told, line);
-                }
-                first = recovered(dir.path(), first, &told);
-            }
-            assert!(first > 0, "{point}: the children got nowhere");
-        }
-    }
 }

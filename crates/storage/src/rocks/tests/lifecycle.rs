@@ -22,45 +22,49 @@ fn a_local_number_is_never_used_twice() {
 
 #[test]
 fn a_failed_write_poisons_once_and_for_all() {
-    let dir = tempfile::tempdir().unwrap();
-    let (store, recorder) = open(dir.path());
-    let local = store.create(partition(0)).unwrap();
-    fill(&store, &recorder, local, 0, 1, KIB);
-    store.shared.engine.faults.fail_writes(true);
-    store.append(append(local, vec![BatchSpec::at(Offset(10)).build()]));
-    recorder.wait_until("failure", |heard| !heard.failures.is_empty());
-    store.shared.engine.faults.fail_writes(false);
+    for format in FORMATS {
+        let dir = tempfile::tempdir().unwrap();
+        let (store, recorder) = open_as(dir.path(), format);
+        let local = store.create(partition(0)).unwrap();
+        fill(&store, &recorder, local, 0, 1, KIB);
+        store.shared.engine.faults.fail_writes(true);
+        store.append(append(local, vec![BatchSpec::at(Offset(10)).build()]));
+        recorder.wait_until("failure", |heard| !heard.failures.is_empty());
+        store.shared.engine.faults.fail_writes(false);
 
-    store.append(append(local, vec![BatchSpec::at(Offset(10)).build()]));
-    assert!(matches!(store.create(partition(1)), Err(StoreError::Failed(_))));
-    assert!(matches!(store.load(local), Err(StoreError::Failed(_))));
-    assert!(store.read_cached(local, Offset(0), Offset::MAX, 1).is_none());
-    assert!(store.close().is_err());
-    let heard = recorder.heard();
-    assert_eq!(heard.failures.len(), 1);
-    assert_eq!(heard.written_ends()[&local], Offset(10));
-    drop(store);
-    let (store, _) = open(dir.path());
-    assert!(!store.directory().was_clean);
-    assert_eq!(store.load(local).unwrap().log_end, Offset(10));
+        store.append(append(local, vec![BatchSpec::at(Offset(10)).build()]));
+        assert!(matches!(store.create(partition(1)), Err(StoreError::Failed(_))));
+        assert!(matches!(store.load(local), Err(StoreError::Failed(_))));
+        assert!(store.read_cached(local, Offset(0), Offset::MAX, 1).is_none());
+        assert!(store.close().is_err());
+        let heard = recorder.heard();
+        assert_eq!(heard.failures.len(), 1);
+        assert_eq!(heard.written_ends()[&local], Offset(10));
+        drop(store);
+        let (store, _) = open_as(dir.path(), format);
+        assert!(!store.directory().was_clean);
+        assert_eq!(store.load(local).unwrap().log_end, Offset(10));
+    }
 }
 
 #[test]
 fn nothing_is_durable_after_a_failed_sync() {
-    let dir = tempfile::tempdir().unwrap();
-    let (store, recorder) = open(dir.path());
-    let local = store.create(partition(0)).unwrap();
-    fill(&store, &recorder, local, 0, 1, KIB);
-    store.shared.engine.faults.fail_syncs(true);
-    store.append(append(local, vec![BatchSpec::at(Offset(10)).build()]));
-    recorder.wait_until("failure", |heard| !heard.failures.is_empty());
-    // Healed, so that only the poison can keep it from reporting.
-    store.shared.engine.faults.fail_syncs(false);
-    store.append(append(local, vec![BatchSpec::at(Offset(11)).build()]));
-    assert!(store.close().is_err());
-    let heard = recorder.heard();
-    assert_eq!(heard.durable_ends()[&local], Offset(10));
-    assert_eq!(heard.failures.len(), 1);
+    for format in FORMATS {
+        let dir = tempfile::tempdir().unwrap();
+        let (store, recorder) = open_as(dir.path(), format);
+        let local = store.create(partition(0)).unwrap();
+        fill(&store, &recorder, local, 0, 1, KIB);
+        store.shared.engine.faults.fail_syncs(true);
+        store.append(append(local, vec![BatchSpec::at(Offset(10)).build()]));
+        recorder.wait_until("failure", |heard| !heard.failures.is_empty());
+        // Healed, so that only the poison can keep it from reporting.
+        store.shared.engine.faults.fail_syncs(false);
+        store.append(append(local, vec![BatchSpec::at(Offset(11)).build()]));
+        assert!(store.close().is_err());
+        let heard = recorder.heard();
+        assert_eq!(heard.durable_ends()[&local], Offset(10));
+        assert_eq!(heard.failures.len(), 1);
+    }
 }
 
 #[test]
@@ -106,13 +110,9 @@ fn the_mark_is_kept_and_the_store_closes_while_a_compaction_runs() {
     let reclaiming = store.shared.to_reclaim.reclaim_now();
     fill(&store, &recorder, local, 0, 5, KIB);
 
-    let synced = store.shared.tickets.synced_sequence();
-    let deadline = std::time::Instant::now() + std::time::Duration::from_secs(20);
-    // Another handle reads what the thread writes.
-    while SyncMark::open(&dir.path().join("mark")).unwrap().sequence() < synced {
-        assert!(std::time::Instant::now() < deadline, "the mark stands still");
-        std::thread::yield_now();
-    }
+    let synced = store.shared.engine.journal().unwrap().syncer.synced();
+    let marked = || SyncMark::peek(&dir.path().join("batches/mark")).unwrap();
+    wait_until("the mark follows", || marked() >= synced);
     assert_eq!(
         reclaiming.try_recv(),
         Err(mpsc::TryRecvError::Empty),

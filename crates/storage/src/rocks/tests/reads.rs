@@ -70,7 +70,7 @@ fn what_is_appended_is_read_from_memory_and_from_disk() {
 #[test]
 fn reading_damage_below_the_checkpoint_is_an_error_never_bytes() {
     let dir = tempfile::tempdir().unwrap();
-    let (store, recorder) = open(dir.path());
+    let (store, recorder) = open_as(dir.path(), Format::Wal);
     let local = store.create(partition(0)).unwrap();
     fill(&store, &recorder, local, 0, 6, KIB);
     store.checkpoint(local, Offset(60));
@@ -83,7 +83,7 @@ fn reading_damage_below_the_checkpoint_is_an_error_never_bytes() {
         .unwrap();
     store.close().unwrap();
     drop(store);
-    let (store, _) = open(dir.path());
+    let (store, _) = open_as(dir.path(), Format::Wal);
     let before = store.read(local, Offset(5), Offset::MAX, usize::MAX).unwrap();
     assert_eq!(
         (before.batches.len(), before.next),
@@ -108,100 +108,106 @@ fn reading_damage_below_the_checkpoint_is_an_error_never_bytes() {
 
 #[test]
 fn looking_into_a_directory_changes_nothing_in_it() {
-    let dir = tempfile::tempdir().unwrap();
-    let (store, recorder) = open(dir.path());
-    let local = store.create(partition(0)).unwrap();
-    fill(&store, &recorder, local, 0, 10, KIB);
-    store.trim(local, Offset(15));
-    drop(store);
-    let listing = || {
-        let mut files: Vec<_> = std::fs::read_dir(dir.path().join("db"))
-            .unwrap()
-            .map(|file| file.unwrap())
-            .map(|file| {
-                (
-                    file.file_name(),
-                    file.metadata().unwrap().modified().unwrap(),
-                    file.metadata().unwrap().len(),
-                )
-            })
-            .collect();
-        files.sort();
-        files
-    };
-    let before = listing();
-    let inside = RocksStore::open_read_only(dir.path()).unwrap();
-    assert_eq!(
-        inside.partitions(),
-        [StoredPartition {
-            local,
-            partition: partition(0)
-        }]
-    );
-    let log = inside.load(local).unwrap();
-    assert_eq!((log.log_start, log.log_end), (Offset(15), Offset(100)));
-    assert_eq!(inside.batches(local, Offset(42)).unwrap().count(), 6);
-    assert_eq!(inside.directory().broker, BrokerId::new(1).unwrap());
-    drop(inside);
-    assert_eq!(listing(), before);
-    let empty = tempfile::tempdir().unwrap();
-    assert!(matches!(
-        RocksStore::open_read_only(empty.path()),
-        Err(OpenError::Missing { .. })
-    ));
+    for format in FORMATS {
+        let dir = tempfile::tempdir().unwrap();
+        let (store, recorder) = open_as(dir.path(), format);
+        let local = store.create(partition(0)).unwrap();
+        fill(&store, &recorder, local, 0, 10, KIB);
+        store.trim(local, Offset(15));
+        drop(store);
+        let listing = || {
+            let mut files: Vec<_> = std::fs::read_dir(dir.path().join("db"))
+                .unwrap()
+                .map(|file| file.unwrap())
+                .map(|file| {
+                    (
+                        file.file_name(),
+                        file.metadata().unwrap().modified().unwrap(),
+                        file.metadata().unwrap().len(),
+                    )
+                })
+                .collect();
+            files.sort();
+            files
+        };
+        let before = listing();
+        let inside = RocksStore::open_read_only(dir.path()).unwrap();
+        assert_eq!(
+            inside.partitions(),
+            [StoredPartition {
+                local,
+                partition: partition(0)
+            }]
+        );
+        let log = inside.load(local).unwrap();
+        assert_eq!((log.log_start, log.log_end), (Offset(15), Offset(100)));
+        assert_eq!(inside.batches(local, Offset(42)).unwrap().count(), 6);
+        assert_eq!(inside.directory().broker, BrokerId::new(1).unwrap());
+        drop(inside);
+        assert_eq!(listing(), before);
+        let empty = tempfile::tempdir().unwrap();
+        assert!(matches!(
+            RocksStore::open_read_only(empty.path()),
+            Err(OpenError::Missing { .. })
+        ));
+    }
 }
 
 #[test]
 fn a_look_beside_a_broker_shows_one_moment_whatever_the_broker_deletes() {
-    let dir = tempfile::tempdir().unwrap();
-    let (store, recorder) = open(dir.path());
-    let local = store.create(partition(0)).unwrap();
-    fill(&store, &recorder, local, 0, 100, 100 * KIB);
-    let before = RocksStore::open_read_only(dir.path()).unwrap();
-    // The files that the look knows are deleted now, and new ones take their place.
-    store.trim(local, Offset(1000));
-    fill(&store, &recorder, local, 1000, 300, 100 * KIB);
-    store.reclaim().unwrap();
-    let read: Result<Vec<_>, _> = before.batches(local, Offset(0)).unwrap().collect();
-    assert_eq!(read.unwrap().len(), 100);
-    drop(before);
-    drop(store);
-    let names = std::fs::read_dir(dir.path())
-        .unwrap()
-        .map(|entry| entry.unwrap().file_name());
-    assert!(
-        !names
-            .into_iter()
-            .any(|name| name.to_string_lossy().starts_with("look-"))
-    );
+    for format in FORMATS {
+        let dir = tempfile::tempdir().unwrap();
+        let (store, recorder) = open_as(dir.path(), format);
+        let local = store.create(partition(0)).unwrap();
+        fill(&store, &recorder, local, 0, 100, 100 * KIB);
+        let before = RocksStore::open_read_only(dir.path()).unwrap();
+        // The files that the look knows are deleted now, and new ones take their place.
+        store.trim(local, Offset(1000));
+        fill(&store, &recorder, local, 1000, 300, 100 * KIB);
+        store.reclaim().unwrap();
+        let read: Result<Vec<_>, _> = before.batches(local, Offset(0)).unwrap().collect();
+        assert_eq!(read.unwrap().len(), 100);
+        drop(before);
+        drop(store);
+        let names = std::fs::read_dir(dir.path())
+            .unwrap()
+            .map(|entry| entry.unwrap().file_name());
+        assert!(
+            !names
+                .into_iter()
+                .any(|name| name.to_string_lossy().starts_with("look-"))
+        );
+    }
 }
 
 #[test]
 fn looks_beside_a_broker_that_writes_find_every_log_whole() {
-    let dir = tempfile::tempdir().unwrap();
-    let (store, recorder) = open(dir.path());
-    let local = store.create(partition(0)).unwrap();
-    let stop = std::sync::atomic::AtomicBool::new(false);
-    std::thread::scope(|scope| {
-        scope.spawn(|| {
-            let mut base = 0;
-            while !stop.load(std::sync::atomic::Ordering::Relaxed) {
-                fill(&store, &recorder, local, base, 20, 100 * KIB);
-                base += 200;
-                store.trim(local, Offset(base.saturating_sub(1000)));
-            }
+    for format in FORMATS {
+        let dir = tempfile::tempdir().unwrap();
+        let (store, recorder) = open_as(dir.path(), format);
+        let local = store.create(partition(0)).unwrap();
+        let stop = std::sync::atomic::AtomicBool::new(false);
+        std::thread::scope(|scope| {
+            scope.spawn(|| {
+                let mut base = 0;
+                while !stop.load(std::sync::atomic::Ordering::Relaxed) {
+                    fill(&store, &recorder, local, base, 20, 100 * KIB);
+                    base += 200;
+                    store.trim(local, Offset(base.saturating_sub(1000)));
+                }
+            });
+            let looks = (0..40).map(|_| {
+                let inside = RocksStore::open_read_only(dir.path())?;
+                let log = inside.load(local).unwrap();
+                let batches = inside.batches(local, log.log_start).unwrap();
+                assert_eq!(batches.filter(Result::is_err).count(), 0);
+                Ok(())
+            });
+            let looks: Result<Vec<()>, OpenError> = looks.collect();
+            stop.store(true, std::sync::atomic::Ordering::Relaxed);
+            looks.unwrap();
         });
-        let looks = (0..40).map(|_| {
-            let inside = RocksStore::open_read_only(dir.path())?;
-            let log = inside.load(local).unwrap();
-            let batches = inside.batches(local, log.log_start).unwrap();
-            assert_eq!(batches.filter(Result::is_err).count(), 0);
-            Ok(())
-        });
-        let looks: Result<Vec<()>, OpenError> = looks.collect();
-        stop.store(true, std::sync::atomic::Ordering::Relaxed);
-        looks.unwrap();
-    });
+    }
 }
 
 #[test]

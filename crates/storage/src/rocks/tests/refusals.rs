@@ -57,7 +57,7 @@ fn a_directory_is_for_one_process_one_broker_and_one_cluster() {
 #[test]
 fn lost_writes_and_lost_files_are_refused_and_nothing_is_changed() {
     let dir = tempfile::tempdir().unwrap();
-    let (store, recorder) = open(dir.path());
+    let (store, recorder) = open_as(dir.path(), Format::Wal);
     let local = store.create(partition(0)).unwrap();
     fill(&store, &recorder, local, 0, 20, KIB);
     drop(store);
@@ -88,7 +88,7 @@ fn lost_writes_and_lost_files_are_refused_and_nothing_is_changed() {
 #[test]
 fn a_cut_wal_is_noticed_by_the_mark() {
     let dir = tempfile::tempdir().unwrap();
-    let (store, recorder) = open(dir.path());
+    let (store, recorder) = open_as(dir.path(), Format::Wal);
     let local = store.create(partition(0)).unwrap();
     fill(&store, &recorder, local, 0, 20, KIB);
     let synced = store.shared.tickets.synced_sequence();
@@ -113,7 +113,7 @@ fn a_cut_wal_is_noticed_by_the_mark() {
 #[test]
 fn a_hole_or_damage_past_the_checkpoint_is_refused_by_name() {
     let dir = tempfile::tempdir().unwrap();
-    let (store, recorder) = open(dir.path());
+    let (store, recorder) = open_as(dir.path(), Format::Wal);
     let local = store.create(partition(3)).unwrap();
     fill(&store, &recorder, local, 0, 6, KIB);
     store.checkpoint(local, Offset(25));
@@ -142,21 +142,16 @@ fn a_hole_or_damage_past_the_checkpoint_is_refused_by_name() {
     assert_eq!((*named, *offset), (partition(3), Offset(40)));
 
     // Damaged instead of missing: the read says so too.
-    let db = Db::open(
-        &safe_options(),
-        &dir.path().join("db"),
-        options::families(&Budget::of(0)),
-    )
-    .unwrap();
+    let families = options::families(&Budget::of(0));
+    let db = DB::open_cf_descriptors(&safe_options(), dir.path().join("db"), families).unwrap();
     let mut damaged = removed;
     damaged[100] ^= 1;
-    db.inner
-        .put_cf(
-            &db.family(Family::Records),
-            keys::record_key(local, Offset(40)),
-            &damaged,
-        )
-        .unwrap();
+    db.put_cf(
+        &db.cf_handle("records").unwrap(),
+        keys::record_key(local, Offset(40)),
+        &damaged,
+    )
+    .unwrap();
     drop(db);
     let error = refusal(dir.path(), options());
     assert!(
@@ -180,7 +175,7 @@ fn a_hole_or_damage_past_the_checkpoint_is_refused_by_name() {
 #[test]
 fn a_refused_directory_keeps_every_byte() {
     let dir = tempfile::tempdir().unwrap();
-    let (store, recorder) = open(dir.path());
+    let (store, recorder) = open_as(dir.path(), Format::Wal);
     let local = store.create(partition(0)).unwrap();
     fill(&store, &recorder, local, 0, 6, KIB);
     store.checkpoint(local, Offset(25));
@@ -216,4 +211,12 @@ fn a_refused_directory_keeps_every_byte() {
     let error = refusal(dir.path(), options());
     assert!(matches!(error, OpenError::LostWrites { .. }), "{error}");
     assert!(contents(dir.path()) == before, "lost writes");
+}
+
+#[test]
+fn corruption_that_a_read_meets_at_the_start_is_lasting() {
+    let failed = |what: &str| Layout::new(Path::new("data")).store_error(StoreError::Failed(what.to_owned()));
+    let damaged = failed("reading the timestamp index failed: Corruption: block checksum mismatch");
+    assert!(damaged.is_lasting() && damaged.to_string().contains("move the directory aside"));
+    assert!(!failed("reading the timestamp index failed: IO error: Too many open files").is_lasting());
 }

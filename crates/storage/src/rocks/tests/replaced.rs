@@ -46,44 +46,46 @@ fn replace(partition: LocalPartition, batches: Vec<Replacement>) -> Replace {
 
 #[test]
 fn a_batch_stands_for_those_that_went_and_their_space_is_freed() {
-    let dir = tempfile::tempdir().unwrap();
-    let (store, recorder) = open(dir.path());
-    let local = store.create(partition(0)).unwrap();
-    fill(&store, &recorder, local, 0, 600, 50 * KIB);
-    let (before, full) = (store.size_bytes(local).unwrap(), 600 * 50 * KIB as u64);
-    wait_flushed(dir.path(), full);
-    let (first, second) = (merged(&store, local, 0, 2900), merged(&store, local, 2910, 5900));
-    let gone = first.replaced.iter().chain(&second.replaced);
-    let gone_bytes: u64 = gone.map(|info| u64::from(info.size_bytes)).sum();
-    store.replace(replace(local, vec![first, second]));
+    for format in FORMATS {
+        let dir = tempfile::tempdir().unwrap();
+        let (store, recorder) = open_as(dir.path(), format);
+        let local = store.create(partition(0)).unwrap();
+        fill(&store, &recorder, local, 0, 600, 50 * KIB);
+        let (before, full) = (store.size_bytes(local).unwrap(), 600 * 50 * KIB as u64);
+        wait_flushed(dir.path(), full);
+        let (first, second) = (merged(&store, local, 0, 2900), merged(&store, local, 2910, 5900));
+        let gone = first.replaced.iter().chain(&second.replaced);
+        let gone_bytes: u64 = gone.map(|info| u64::from(info.size_bytes)).sum();
+        store.replace(replace(local, vec![first, second]));
 
-    let log = store.load(local).unwrap();
-    assert_eq!((log.log_start, log.log_end), (Offset::ZERO, Offset(6000)));
-    let left: Vec<u64> = [0, 2900, 2910]
-        .into_iter()
-        .chain((5900..6000).step_by(10))
-        .collect();
-    assert_eq!(read_bases(&store, local, 0), left);
-    assert_eq!(
-        read_bases(&store, local, 4000),
-        left[2..],
-        "the batch that holds it"
-    );
-    let size_bytes = before - gone_bytes + 2 * 61;
-    assert_eq!(store.size_bytes(local), Ok(size_bytes));
-    assert_eq!(store.offset_for_timestamp(local, 2905), Ok(Some(Offset(2910))));
-    assert_eq!(store.offset_for_timestamp(local, 5900), Ok(Some(Offset(5900))));
+        let log = store.load(local).unwrap();
+        assert_eq!((log.log_start, log.log_end), (Offset::ZERO, Offset(6000)));
+        let left: Vec<u64> = [0, 2900, 2910]
+            .into_iter()
+            .chain((5900..6000).step_by(10))
+            .collect();
+        assert_eq!(read_bases(&store, local, 0), left);
+        assert_eq!(
+            read_bases(&store, local, 4000),
+            left[2..],
+            "the batch that holds it"
+        );
+        let size_bytes = before - gone_bytes + 2 * 61;
+        assert_eq!(store.size_bytes(local), Ok(size_bytes));
+        assert_eq!(store.offset_for_timestamp(local, 2905), Ok(Some(Offset(2910))));
+        assert_eq!(store.offset_for_timestamp(local, 5900), Ok(Some(Offset(5900))));
 
-    store.reclaim().unwrap();
-    let freed = blob_bytes(dir.path());
-    assert!(freed < full / 3, "{full} bytes became {freed}");
-    store.close().unwrap();
-    drop(store);
+        store.reclaim().unwrap();
+        let freed = data_bytes(dir.path());
+        assert!(freed < full / 3, "{full} bytes became {freed}");
+        store.close().unwrap();
+        drop(store);
 
-    let (store, _) = open(dir.path());
-    assert_eq!(store.load(local), Ok(log));
-    assert_eq!(read_bases(&store, local, 0), left);
-    assert_eq!(store.size_bytes(local), Ok(size_bytes));
+        let (store, _) = open_as(dir.path(), format);
+        assert_eq!(store.load(local), Ok(log));
+        assert_eq!(read_bases(&store, local, 0), left);
+        assert_eq!(store.size_bytes(local), Ok(size_bytes));
+    }
 }
 
 #[test]

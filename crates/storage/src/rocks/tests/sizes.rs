@@ -147,7 +147,7 @@ fn the_entry_of_a_batch_that_spans_the_log_start_counts() {
 #[test]
 fn an_index_of_earlier_versions_counts_what_its_intervals_have_at_least() {
     let dir = tempfile::tempdir().unwrap();
-    let (store, recorder) = open(dir.path());
+    let (store, recorder) = open_as(dir.path(), Format::Wal);
     let local = store.create(partition(0)).unwrap();
     fill(&store, &recorder, local, 0, 50, 50 * KIB);
     let entries = empty_index(&store);
@@ -177,7 +177,7 @@ fn an_index_of_earlier_versions_counts_what_its_intervals_have_at_least() {
 
 #[test]
 fn blocks_that_a_filesystem_reserves_are_neither_used_nor_free() {
-    let space = space_of(&rustix::fs::StatVfs {
+    let space = room::space_of(&rustix::fs::StatVfs {
         f_frsize: 10,
         f_blocks: 100,
         f_bfree: 80,

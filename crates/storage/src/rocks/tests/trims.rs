@@ -6,60 +6,60 @@ use super::*;
 
 #[test]
 fn trimmed_space_is_really_freed() {
-    let dir = tempfile::tempdir().unwrap();
-    let (store, recorder) = open(dir.path());
-    let (a, b) = (
-        store.create(partition(0)).unwrap(),
-        store.create(partition(1)).unwrap(),
-    );
-    for round in 0..8 {
-        fill(&store, &recorder, a, round * 1000, 100, 32 * KIB);
-        fill(&store, &recorder, b, round * 10, 1, 32 * KIB);
+    for format in FORMATS {
+        let dir = tempfile::tempdir().unwrap();
+        let (store, recorder) = open_as(dir.path(), format);
+        let (a, b) = (
+            store.create(partition(0)).unwrap(),
+            store.create(partition(1)).unwrap(),
+        );
+        for round in 0..8 {
+            fill(&store, &recorder, a, round * 1000, 100, 32 * KIB);
+            fill(&store, &recorder, b, round * 10, 1, 32 * KIB);
+        }
+        let full = 8 * 101 * 32 * KIB as u64;
+        wait_flushed(dir.path(), full);
+        store.trim(a, Offset(7905));
+        assert_eq!(
+            read_bases(&store, a, 0),
+            (790..800).map(|n| n * 10).collect::<Vec<_>>()
+        );
+        store.reclaim().unwrap();
+        let left = data_bytes(dir.path());
+        assert!(left < full / 3, "{full} bytes became {left}");
+        assert_eq!(
+            read_bases(&store, b, 0).len(),
+            8,
+            "what others hold in those files is kept"
+        );
+        store.delete(a).unwrap();
+        store.reclaim().unwrap();
+        drop(store);
+        let (store, _) = open_as(dir.path(), format);
+        assert_eq!(read_bases(&store, b, 0).len(), 8);
     }
-    let full = 8 * 101 * 32 * KIB as u64;
-    wait_flushed(dir.path(), full);
-    store.trim(a, Offset(7905));
-    assert_eq!(
-        read_bases(&store, a, 0),
-        (790..800).map(|n| n * 10).collect::<Vec<_>>()
-    );
-    store.reclaim().unwrap();
-    let left = blob_bytes(dir.path());
-    assert!(left < full / 3, "{full} bytes became {left}");
-    assert_eq!(
-        read_bases(&store, b, 0).len(),
-        8,
-        "what others hold in those files is kept"
-    );
-    store.delete(a).unwrap();
-    store.reclaim().unwrap();
-    drop(store);
-    let (store, _) = open(dir.path());
-    assert_eq!(read_bases(&store, b, 0).len(), 8);
 }
 
 /// The next regular round would come in an hour.
 #[test]
 fn much_that_is_trimmed_is_freed_soon() {
-    let dir = tempfile::tempdir().unwrap();
-    let recorder = Arc::new(Recorder::default());
-    let options = RocksOptions {
-        reclaim_interval: Duration::from_hours(1),
-        ..options()
-    };
-    let store = RocksStore::open(
-        dir.path(),
-        options,
-        Arc::clone(&recorder) as Arc<dyn StoreListener>,
-    )
-    .unwrap();
-    let local = store.create(partition(0)).unwrap();
-    fill(&store, &recorder, local, 0, 320, 100 * KIB);
-    let written = 320 * 100 * KIB as u64;
-    wait_flushed(dir.path(), written);
-    store.trim(local, Offset(3100));
-    wait_for_files(dir.path(), "lose what was trimmed", |bytes| bytes < written / 4);
-    assert_eq!(read_bases(&store, local, 0).len(), 10);
+    for format in FORMATS {
+        let dir = tempfile::tempdir().unwrap();
+        let options = RocksOptions {
+            reclaim_interval: Duration::from_hours(1),
+            ..options()
+        };
+        let (store, recorder) = open_with(dir.path(), format, options);
+        let local = store.create(partition(0)).unwrap();
+        fill(&store, &recorder, local, 0, 320, 100 * KIB);
+        let written = 320 * 100 * KIB as u64;
+        wait_flushed(dir.path(), written);
+        store.trim(local, Offset(3100));
+        wait_until("the files lose what was trimmed", || {
+            data_bytes(dir.path()) < written / 4
+        });
+        assert_eq!(read_bases(&store, local, 0).len(), 10);
+    }
 }
 
 /// What retention leaves of an idle partition.

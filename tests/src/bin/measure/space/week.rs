@@ -86,7 +86,7 @@ async fn look(cluster: &Cluster, time: Duration) -> Result<Vec<Look>> {
             open += open_files(broker)?;
             let records = Files::under(&broker.data_dir().join("db"))?;
             let metadata = Files::under(&broker.data_dir().join("metadata/db"))?;
-            files += records.count + metadata.count;
+            files += records.count + Files::under(&broker.data_dir().join("batches"))?.count + metadata.count;
             metadata_bytes += metadata.bytes;
         }
         looks.push([

@@ -1,0 +1,344 @@
+//! One atomic change of the index: built by the writer, stored in a frame, applied to RocksDB.
+//!
+//! In a frame, each change is a byte for its kind, one for its family, and two strings. A string is
+//! a big-endian u32 and as many bytes.
+
+use bytes::{Buf as _, Bytes};
+use rocksdb::WriteBatch;
+use tidelog_log::BatchToAppend;
+use tidelog_types::{LocalPartition, Offset};
+
+use super::db::{Db, Family};
+use super::keys;
+use super::log_files::Position;
+use super::reference::Reference;
+
+/// The batches of one partition in one frame are a run. A run of this size is stored by reference.
+/// A shorter one is also copied into the index, which sorts it next to its partition's other
+/// batches: reading it from the log would cost a request to the disk for very little.
+pub(crate) const LONG_RUN_BYTES: usize = 8 * 1024;
+
+const PUT: u8 = 1;
+const DELETE: u8 = 2;
+const DELETE_RANGE: u8 = 3;
+const COPY: u8 = 4;
+
+/// Changes in the order in which they take effect.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(crate) struct Changes {
+    list: Vec<Change>,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+struct Change {
+    family: Family,
+    key: Vec<u8>,
+    action: Action,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+enum Action {
+    Put(Bytes),
+    Delete,
+    /// Up to this key, exclusive.
+    DeleteRange(Bytes),
+    /// Puts a batch that has no place in a frame yet.
+    Append {
+        batch: Bytes,
+        last_delta: u32,
+    },
+    /// Puts a batch of a short run. The frame has its bytes among the batches.
+    Copy(Bytes, Reference),
+}
+
+/// A long run: batches that only the log holds.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Run {
+    pub(crate) local: LocalPartition,
+    pub(crate) offsets: std::ops::Range<Offset>,
+    pub(crate) bytes: u64,
+}
+
+impl Changes {
+    pub(crate) fn put(&mut self, family: Family, key: &[u8], value: &[u8]) {
+        self.push(family, key, Action::Put(Bytes::copy_from_slice(value)));
+    }
+
+    pub(crate) fn delete(&mut self, family: Family, key: &[u8]) {
+        self.push(family, key, Action::Delete);
+    }
+
+    pub(crate) fn delete_range(&mut self, family: Family, from: &[u8], until: &[u8]) {
+        self.push(family, from, Action::DeleteRange(Bytes::copy_from_slice(until)));
+    }
+
+    /// Adds a batch at the end of a log.
+    pub(crate) fn append(&mut self, local: LocalPartition, new: &BatchToAppend) {
+        let action = Action::Append {
+            batch: new.bytes.clone(),
+            last_delta: new.info.last_offset.distance_from(new.info.base_offset) as u32,
+        };
+        let key = keys::record_key(local, new.info.base_offset);
+        self.push(Family::Records, &key, action);
+    }
+
+    /// Puts a batch into the index itself, however large it is.
+    pub(crate) fn put_batch(&mut self, local: LocalPartition, base: Offset, batch: Bytes) {
+        self.push(
+            Family::Records,
+            &keys::record_key(local, base),
+            Action::Put(batch),
+        );
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.list.is_empty()
+    }
+
+    /// Whether a key of a family in `from..until` changes.
+    pub(crate) fn touches(&self, family: Family, from: &[u8], until: &[u8]) -> bool {
+        let of_family = self.list.iter().filter(|change| change.family == family);
+        of_family
+            .filter(|change| &change.key[..] < until)
+            .any(|change| match &change.action {
+                Action::DeleteRange(end) => &end[..] > from,
+                _ => &change.key[..] >= from,
+            })
+    }
+
+    /// Gives each appended batch its place in the frame at this position, partition by partition.
+    /// Returns the batches in that order, and the long runs.
+    pub(crate) fn place(&mut self, frame: Position) -> (Vec<Bytes>, Vec<Run>) {
+        let mut appends: Vec<_> = self.list.iter_mut().filter_map(Append::of).collect();
+        appends.sort_by_key(|append| append.local);
+        let (mut batches, mut runs) = (Vec::with_capacity(appends.len()), Vec::new());
+        let mut offset = frame.batches_offset();
+        for run in appends.chunk_by_mut(|a, b| a.local == b.local) {
+            let bytes: usize = run.iter().map(|append| append.batch.len()).sum();
+            let is_long = bytes >= LONG_RUN_BYTES;
+            if is_long {
+                let first = run
+                    .iter()
+                    .map(|append| append.base)
+                    .fold(Offset::MAX, Offset::min);
+                let end = run.iter().map(Append::end).fold(first, Offset::max);
+                runs.push(Run {
+                    local: run[0].local,
+                    offsets: first..end,
+                    bytes: bytes as u64,
+                });
+            }
+            for append in run {
+                let batch = std::mem::take(&mut append.batch);
+                let reference = Reference::new(frame.file, offset, &batch, append.last_delta);
+                // The appender refuses a frame that is too long.
+                offset = offset.wrapping_add(reference.extent.bytes);
+                *append.action = if is_long {
+                    Action::Put(Bytes::copy_from_slice(&reference.encode()))
+                } else {
+                    Action::Copy(batch.clone(), reference)
+                };
+                batches.push(batch);
+            }
+        }
+        (batches, runs)
+    }
+
+    /// The changes as a frame stores them, after [`Changes::place`].
+    pub(crate) fn encode(&self) -> Vec<u8> {
+        let mut bytes = Vec::with_capacity(64 * self.list.len());
+        for Change { family, key, action } in &self.list {
+            let (kind, operand): (u8, &[u8]) = match action {
+                Action::Put(value) => (PUT, value),
+                Action::Delete => (DELETE, &[]),
+                Action::DeleteRange(until) => (DELETE_RANGE, until),
+                Action::Copy(_, reference) => (COPY, &reference.encode()),
+                Action::Append { .. } => unreachable!("batches are placed before they are encoded"),
+            };
+            bytes.extend([kind, *family as u8]);
+            for string in [key, operand] {
+                bytes.extend((string.len() as u32).to_be_bytes());
+                bytes.extend_from_slice(string);
+            }
+        }
+        bytes
+    }
+
+    /// Reads the changes of a frame; `None` if they are none. `copy` gives the value to put for a
+    /// batch of a short run.
+    pub(crate) fn decode(mut bytes: Bytes, mut copy: impl FnMut(Reference) -> Bytes) -> Option<Self> {
+        let mut changes = Self::default();
+        while !bytes.is_empty() {
+            let kind = bytes.try_get_u8().ok()?;
+            let number = bytes.try_get_u8().ok()?;
+            let family = Family::ALL.into_iter().find(|family| *family as u8 == number)?;
+            let (key, operand) = (string(&mut bytes)?, string(&mut bytes)?);
+            let action = match kind {
+                PUT => Action::Put(operand),
+                DELETE => Action::Delete,
+                DELETE_RANGE => Action::DeleteRange(operand),
+                COPY => {
+                    let reference = Reference::decode(&operand)?;
+                    Action::Copy(copy(reference), reference)
+                }
+                _ => return None,
+            };
+            changes.push(family, &key, action);
+        }
+        Some(changes)
+    }
+
+    /// Adds the changes to a write of RocksDB.
+    fn add_to(&self, db: &Db, write: &mut WriteBatch) {
+        let families = Family::ALL.map(|family| db.family(family));
+        for Change { family, key, action } in &self.list {
+            let family = &families[*family as usize];
+            match action {
+                Action::Put(value) | Action::Append { batch: value, .. } | Action::Copy(value, _) => {
+                    write.put_cf(family, key, value);
+                }
+                Action::Delete => write.delete_cf(family, key),
+                Action::DeleteRange(until) => write.delete_range_cf(family, &key[..], &until[..]),
+            }
+        }
+    }
+
+    fn push(&mut self, family: Family, key: &[u8], action: Action) {
+        let key = key.to_vec();
+        self.list.push(Change { family, key, action });
+    }
+}
+
+/// Writes to RocksDB's WAL and memtables.
+pub(crate) fn write_logged(db: &Db, changes: &Changes) -> Result<(), rocksdb::Error> {
+    let mut write = WriteBatch::default();
+    changes.add_to(db, &mut write);
+    db.inner.write(write)
+}
+
+/// Writes to the memtables alone, all of it at once.
+pub(crate) fn write_unlogged<'a>(
+    db: &Db,
+    all: impl IntoIterator<Item = &'a Changes>,
+) -> Result<(), rocksdb::Error> {
+    let mut write = WriteBatch::default();
+    for changes in all {
+        changes.add_to(db, &mut write);
+    }
+    db.inner.write_without_wal(write)
+}
+
+/// An appended batch, and the action that its place turns into another.
+struct Append<'a> {
+    local: LocalPartition,
+    base: Offset,
+    last_delta: u32,
+    batch: Bytes,
+    action: &'a mut Action,
+}
+
+impl<'a> Append<'a> {
+    fn of(change: &'a mut Change) -> Option<Self> {
+        let Action::Append { batch, last_delta } = &mut change.action else {
+            return None;
+        };
+        let (local, base) = keys::parse_record_key(&change.key)?;
+        Some(Self {
+            local,
+            base,
+            last_delta: *last_delta,
+            batch: std::mem::take(batch),
+            action: &mut change.action,
+        })
+    }
+
+    fn end(&self) -> Offset {
+        (self.base + u64::from(self.last_delta)).next()
+    }
+}
+
+fn string(bytes: &mut Bytes) -> Option<Bytes> {
+    let length = bytes.try_get_u32().ok()? as usize;
+    (length <= bytes.len()).then(|| bytes.split_to(length))
+}
+
+#[cfg(test)]
+mod tests {
+    use tidelog_log::conformance::BatchSpec;
+
+    use super::*;
+
+    fn batch(base: u64, payload_bytes: usize) -> BatchToAppend {
+        let spec = BatchSpec {
+            count: 10,
+            payload_bytes,
+            ..BatchSpec::at(Offset(base))
+        };
+        spec.build()
+    }
+
+    #[test]
+    fn long_runs_become_references_and_short_ones_copies() {
+        let (busy, quiet) = (LocalPartition(2), LocalPartition(1));
+        let half = LONG_RUN_BYTES / 2;
+        let appended = [
+            (busy, batch(0, half)),
+            (quiet, batch(0, half)),
+            (busy, batch(10, half)),
+        ];
+        let mut changes = Changes::default();
+        for (local, batch) in &appended {
+            changes.append(*local, batch);
+        }
+        let frame = Position::first_in(3, 1);
+        let (batches, runs) = changes.place(frame);
+        assert_eq!(batches, [1, 0, 2].map(|at| appended[at].1.bytes.clone()));
+        let size = batches[0].len() as u32;
+        let run = Run {
+            local: busy,
+            offsets: Offset(0)..Offset(20),
+            bytes: 2 * u64::from(size),
+        };
+        assert_eq!(runs, [run]);
+        let reference = |nth: u32| {
+            let offset = frame.batches_offset() + nth * size;
+            Reference::new(3, offset, &batches[nth as usize], 9)
+        };
+        let refers = |nth| Action::Put(Bytes::copy_from_slice(&reference(nth).encode()));
+        let actions: Vec<_> = changes.list.iter().map(|change| &change.action).collect();
+        let copy = Action::Copy(batches[0].clone(), reference(0));
+        assert_eq!(actions, [&refers(1), &copy, &refers(2)]);
+        let decoded = Changes::decode(changes.encode().into(), |_| batches[0].clone());
+        assert_eq!(decoded, Some(changes));
+    }
+
+    #[test]
+    fn change_bytes_are_as_released() {
+        let mut changes = Changes::default();
+        changes.put(Family::State, b"k", b"v");
+        changes.delete(Family::Meta, b"k");
+        changes.delete_range(Family::Times, b"a", b"b");
+        let bytes =
+            b"\x01\x02\0\0\0\x01k\0\0\0\x01v\x02\x03\0\0\0\x01k\0\0\0\0\x03\x01\0\0\0\x01a\0\0\0\x01b";
+        assert_eq!(changes.encode(), bytes);
+        let decode = |bytes: &'static [u8]| Changes::decode(bytes.into(), |_| Bytes::new());
+        assert_eq!(decode(bytes), Some(changes));
+        assert_eq!(decode(&bytes[..bytes.len() - 1]), None);
+        let reference = Reference::new(1, 2, b"123456789", 4).encode();
+        assert_eq!(
+            reference,
+            *b"\x01\0\0\0\x01\0\0\0\x02\0\0\0\x09\0\0\0\x04\xe3\x06\x92\x83"
+        );
+    }
+
+    #[test]
+    fn a_range_is_touched_by_keys_and_ranges_within_it() {
+        let mut changes = Changes::default();
+        changes.put(Family::State, b"c", b"");
+        changes.delete_range(Family::Times, b"b", b"d");
+        let touches = |family, from: &[u8], until: &[u8]| changes.touches(family, from, until);
+        assert!(touches(Family::State, b"c", b"d") && !touches(Family::State, b"a", b"c"));
+        assert!(touches(Family::Times, b"c", b"e") && !touches(Family::Times, b"d", b"e"));
+        assert!(!touches(Family::Records, b"a", b"z"));
+    }
+}

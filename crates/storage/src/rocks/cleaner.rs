@@ -1,0 +1,412 @@
+//! The cleaner thread: it flushes the index and deletes log files.
+//!
+//! A round begins when much was written, or when the reclaim thread has deleted keys.
+//!
+//! 1. It chooses every file in which nothing lives (`spans.rs`). While much of all log files is
+//!    garbage (`room.rs`), it chooses the emptiest ones as well.
+//! 2. It moves the batches that live in them into the index. RocksDB sorts those into blob files.
+//! 3. It flushes the index. Only then is no reference to the files left on the disk, and no replay
+//!    needs their frames.
+//! 4. It waits for readers that hold older references, and deletes the files.
+
+use std::collections::{HashMap, HashSet};
+use std::sync::mpsc;
+use std::time::{Duration, Instant};
+
+use parking_lot::{Condvar, Mutex};
+use tidelog_log::StoreError;
+use tidelog_types::crash::point;
+use tidelog_types::mutant::{self, Mutant};
+use tidelog_types::{LocalPartition, Offset};
+
+use super::changes::Changes;
+use super::db::Family;
+use super::engine::{cause, failed};
+use super::entries::{Entries, Entry, Value};
+use super::journal::{self, Journal, io_failed};
+use super::queue::{Command, MAX_GROUP_BYTES};
+use super::room::GarbageLimit;
+use super::shared::Shared;
+use super::{keys, log_files, spans};
+
+/// After choosing, the thread rests this many times as long: with many files and partitions,
+/// choosing would otherwise take a whole core.
+const REST_PER_CHOICE: u32 = 10;
+/// How often it looks whether earlier readers are done.
+const READER_POLL: Duration = Duration::from_millis(2);
+
+/// What asks for a round.
+pub(crate) struct Cleaning {
+    /// So much is written from one round to the next, bytes. It bounds what a start replays.
+    round_bytes: u64,
+    state: Mutex<State>,
+    changed: Condvar,
+}
+
+#[derive(Default)]
+struct State {
+    written_bytes: u64,
+    /// Each is dropped when the next round is done.
+    requests: Vec<mpsc::SyncSender<()>>,
+    stopped: bool,
+}
+
+/// What the cleaner thread works with.
+pub(crate) struct Cleaner {
+    /// So much is moved from one flush to the next, bytes: less than a memtable.
+    pass_bytes: u64,
+    /// Files with a live batch that cannot be read. They stay until nothing lives in them.
+    damaged: HashSet<u32>,
+}
+
+/// One log file.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+struct Usage {
+    file: u32,
+    size_bytes: u64,
+    live_bytes: u64,
+}
+
+impl Cleaning {
+    pub(crate) fn new(round_bytes: u64) -> Self {
+        Self {
+            round_bytes,
+            state: Mutex::default(),
+            changed: Condvar::new(),
+        }
+    }
+
+    pub(crate) fn written(&self, bytes: u64) {
+        let mut state = self.state.lock();
+        state.written_bytes += bytes;
+        if state.written_bytes >= self.round_bytes {
+            self.changed.notify_all();
+        }
+    }
+
+    /// Asks for a round; the channel closes when it is done.
+    pub(crate) fn request(&self) -> mpsc::Receiver<()> {
+        let (done, finished) = mpsc::sync_channel(1);
+        let mut state = self.state.lock();
+        if !state.stopped {
+            state.requests.push(done);
+        }
+        self.changed.notify_all();
+        finished
+    }
+
+    /// Ends the thread.
+    pub(crate) fn stop(&self) {
+        let mut state = self.state.lock();
+        state.stopped = true;
+        state.requests.clear();
+        self.changed.notify_all();
+    }
+
+    fn is_stopped(&self) -> bool {
+        self.state.lock().stopped
+    }
+
+    /// Waits for the next round. Gives whether much was written, and who asked; `None` once it is
+    /// stopped.
+    fn next(&self) -> Option<(bool, Vec<mpsc::SyncSender<()>>)> {
+        let mut state = self.state.lock();
+        loop {
+            if state.stopped {
+                return None;
+            }
+            let is_much = state.written_bytes >= self.round_bytes;
+            if is_much {
+                state.written_bytes = 0;
+            }
+            if is_much || !state.requests.is_empty() {
+                return Some((is_much, std::mem::take(&mut state.requests)));
+            }
+            self.changed.wait(&mut state);
+        }
+    }
+}
+
+impl Cleaner {
+    pub(crate) fn new(memtable_bytes: u64) -> Self {
+        Self {
+            pass_bytes: memtable_bytes / 2,
+            damaged: HashSet::new(),
+        }
+    }
+
+    /// Runs until it is stopped.
+    pub(crate) fn run(mut self, shared: &Shared) {
+        while let Some((is_flush_due, requests)) = shared.cleaning.next() {
+            let Some(journal) = shared.engine.journal() else {
+                continue;
+            };
+            let done = self.round(shared, journal, is_flush_due);
+            drop(requests);
+            match done {
+                Ok(choosing) => drop(shared.upkeep.wait(choosing * REST_PER_CHOICE)),
+                Err(_) if shared.cleaning.is_stopped() => {}
+                Err(error) => tracing::warn!(
+                    error = cause(error),
+                    "log files could not be deleted; tried again later"
+                ),
+            }
+        }
+    }
+
+    /// Returns how long the choice took.
+    fn round(
+        &mut self,
+        shared: &Shared,
+        journal: &Journal,
+        is_flush_due: bool,
+    ) -> Result<Duration, StoreError> {
+        let db = &shared.engine.db;
+        shared.engine.settle()?;
+        let began = Instant::now();
+        let chosen = choose(
+            self.survey(shared, journal)?,
+            journal.syncer.end().file,
+            shared.room.garbage_limit(),
+        );
+        let choosing = began.elapsed();
+        let newest = chosen.iter().map(|usage| usage.file).max();
+        if newest >= Some(journal::applied_position(db)?.file) {
+            shared.ask(Command::Roll)?;
+        }
+
+        let (mut emptied, mut moved_bytes) = (Vec::new(), 0);
+        let mut is_flush_due = is_flush_due;
+        for usage in chosen {
+            // Each pass frees what the next one needs.
+            if moved_bytes >= self.pass_bytes || (!emptied.is_empty() && !has_room_to_move(shared, usage)) {
+                delete(shared, journal, &std::mem::take(&mut emptied))?;
+                (moved_bytes, is_flush_due) = (0, false);
+            }
+            if !has_room_to_move(shared, usage) {
+                tracing::warn!("there is no room to move live batches out of log files; tried again later");
+                break;
+            }
+            match self.empty(shared, journal, usage.file) {
+                Ok(bytes) => {
+                    moved_bytes += bytes;
+                    emptied.push(usage.file);
+                }
+                Err(error) if shared.cleaning.is_stopped() => return Err(error),
+                Err(error) => {
+                    if matches!(error, StoreError::Corrupt { .. }) {
+                        self.damaged.insert(usage.file);
+                    }
+                    let (file, error) = (log_files::file_name(usage.file), cause(error));
+                    tracing::warn!(
+                        error,
+                        file,
+                        "a log file cannot be read, and stays; check the disk"
+                    );
+                }
+            }
+        }
+        if is_flush_due || !emptied.is_empty() {
+            delete(shared, journal, &emptied)?;
+        }
+        Ok(choosing)
+    }
+
+    fn survey(&self, shared: &Shared, journal: &Journal) -> Result<Vec<Usage>, StoreError> {
+        let db = &shared.engine.db;
+        let unread = |error| io_failed("listing the log files", &error);
+        // Spans of later frames may not be in the index yet.
+        let applied = journal::applied_position(db)?;
+        let end = journal.syncer.end();
+        let mut firsts = HashMap::new();
+        let mut usages = Vec::new();
+        for file in log_files::list(db.files.folder()).map_err(unread)? {
+            if file > applied.file {
+                break;
+            }
+            let size_bytes = if file == end.file {
+                end.offset.into()
+            } else {
+                let path = log_files::path(db.files.folder(), file);
+                std::fs::metadata(path).map_err(unread)?.len()
+            };
+            let live_bytes = spans::live_bytes(db, file, &mut firsts)?.min(size_bytes);
+            #[cfg(test)]
+            let live_bytes = live_bytes * u64::from(!shared.engine.faults.moves_all_batches());
+            if live_bytes == 0 || !self.damaged.contains(&file) {
+                usages.push(Usage {
+                    file,
+                    size_bytes,
+                    live_bytes,
+                });
+            }
+        }
+        Ok(usages)
+    }
+
+    /// Moves every batch that the index refers to in a file into the index. Returns their bytes.
+    fn empty(&self, shared: &Shared, journal: &Journal, file: u32) -> Result<u64, StoreError> {
+        let db = &shared.engine.db;
+        let (mut moved_bytes, mut unflushed_bytes) = (0, 0);
+        for (local, span) in spans::of_file(db, file)? {
+            let mut entries = Entries::new(db, local, span.offsets.start, span.offsets.end);
+            loop {
+                if shared.cleaning.is_stopped() {
+                    return Err(StoreError::Failed("the store was closed".to_owned()));
+                }
+                let bytes = move_some(shared, journal, local, file, &mut entries)?;
+                if bytes == 0 {
+                    break;
+                }
+                moved_bytes += bytes;
+                unflushed_bytes += bytes;
+                // RocksDB would hold the writer up as well if moves filled its memtables.
+                if unflushed_bytes >= self.pass_bytes {
+                    shared.engine.flush()?;
+                    unflushed_bytes = 0;
+                }
+            }
+        }
+        Ok(moved_bytes)
+    }
+}
+
+/// Whether the disk can take what lives in a file, beside the memtables. A flush without room would
+/// end the store, and others write meanwhile.
+fn has_room_to_move(shared: &Shared, usage: Usage) -> bool {
+    let room = shared.room.disk().map_or(0, |disk| disk.free_bytes / 4 * 3);
+    usage.live_bytes == 0 || usage.live_bytes + shared.engine.db.memtable_bytes() <= room
+}
+
+/// Moves the next batches that lie in a file, about as many as one write takes. Returns their
+/// bytes: 0 once there are no more.
+fn move_some(
+    shared: &Shared,
+    journal: &Journal,
+    local: LocalPartition,
+    file: u32,
+    entries: &mut Entries<'_>,
+) -> Result<u64, StoreError> {
+    let db = &shared.engine.db;
+    let (mut found, mut places, mut bytes) = (Vec::<Entry>::new(), Vec::<(Offset, _)>::new(), 0);
+    while bytes < MAX_GROUP_BYTES
+        && let Some(entry) = entries.next().transpose()?
+    {
+        if let Value::Reference(reference) = entry.value
+            && reference.extent.file == file
+        {
+            bytes += entry.size_bytes();
+            places.push((entry.base, reference));
+            found.push(entry);
+        }
+    }
+    if found.is_empty() {
+        return Ok(0);
+    }
+    let batches: Vec<_> = entries.load(found).into_iter().collect::<Result<_, _>>()?;
+    journal.change_index(db, || {
+        let mut changes = Changes::default();
+        for ((base, reference), batch) in places.into_iter().zip(batches) {
+            let now = db.get(Family::Records, &keys::record_key(local, base));
+            let now = now.map_err(|error| failed("reading the index", &error))?;
+            // Else it was deleted or replaced meanwhile.
+            if now.as_deref() == Some(&reference.encode()) {
+                changes.put_batch(local, base, batch.bytes);
+            }
+        }
+        Ok(changes)
+    })?;
+    point("crash:storage/clean/moved");
+    Ok(bytes as u64)
+}
+
+/// Flushes the index, and deletes files into which nothing refers any more.
+fn delete(shared: &Shared, journal: &Journal, files: &[u32]) -> Result<(), StoreError> {
+    let db = &shared.engine.db;
+    let applied = journal::applied_position(db)?;
+    assert!(
+        files.iter().all(|file| *file < applied.file),
+        "a replay begins behind every file that is deleted"
+    );
+    journal.change_index(db, || {
+        let mut changes = Changes::default();
+        for &file in files {
+            spans::forget(&mut changes, file);
+        }
+        Ok(changes)
+    })?;
+    point("crash:storage/clean/flush-begun");
+    if !mutant::is_on(Mutant::DeleteLogFileEarly) {
+        shared.engine.flush()?;
+    }
+    point("crash:storage/clean/flushed");
+    if files.is_empty() {
+        return Ok(());
+    }
+    let earlier_readers = db.files.renew_pin();
+    while !earlier_readers.is_last() {
+        std::thread::sleep(READER_POLL);
+    }
+    for &file in files {
+        let deleted = db.files.delete(file);
+        deleted.map_err(|error| io_failed("deleting a log file", &error))?;
+        point("crash:storage/clean/deleted");
+    }
+    Ok(())
+}
+
+/// The files to delete, the emptiest first. The one that is being written is chosen only for much
+/// garbage, since it must be rolled for that.
+fn choose(mut usages: Vec<Usage>, open_file: u32, limit: GarbageLimit) -> Vec<Usage> {
+    let live_part =
+        |usage: &Usage| (u128::from(usage.live_bytes) << 32) / u128::from(usage.size_bytes.max(1));
+    usages.sort_by_key(|usage| (live_part(usage), usage.live_bytes, usage.file));
+    let mut total_bytes: u64 = usages.iter().map(|usage| usage.size_bytes).sum();
+    let mut live_bytes: u64 = usages.iter().map(|usage| usage.live_bytes).sum();
+    usages.retain(|usage| {
+        let is_chosen = if usage.file == open_file {
+            limit.is_reached(usage.size_bytes - usage.live_bytes, usage.size_bytes)
+                && (usage.live_bytes == 0 || limit.is_reached(total_bytes - live_bytes, total_bytes))
+        } else {
+            usage.live_bytes == 0 || limit.is_reached(total_bytes - live_bytes, total_bytes)
+        };
+        if is_chosen {
+            total_bytes -= usage.size_bytes;
+            live_bytes -= usage.live_bytes;
+        }
+        is_chosen
+    });
+    usages
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Of files with so many MiB in all and alive; the last one is being written.
+    fn chosen(files: &[(u64, u64)]) -> Vec<u32> {
+        let usages = files.iter().zip(0..).map(|(&(size, live), file)| Usage {
+            file,
+            size_bytes: size << 20,
+            live_bytes: live << 20,
+        });
+        let chosen = choose(usages.collect(), files.len() as u32 - 1, GarbageLimit::USUAL);
+        chosen.iter().map(|usage| usage.file).collect()
+    }
+
+    #[test]
+    fn dead_files_go_and_others_only_for_much_garbage() {
+        assert_eq!(chosen(&[(100, 0), (100, 30), (100, 100), (50, 50)]), [0]);
+        assert_eq!(chosen(&[(100, 30), (100, 10), (100, 100), (1, 1)]), [1]);
+        assert_eq!(chosen(&[(100, 30), (100, 10), (100, 50), (1, 1)]), [1, 0, 2]);
+        assert_eq!(chosen(&[(4, 1), (1, 1)]), [0; 0], "it is too little");
+    }
+
+    #[test]
+    fn the_open_file_goes_only_with_much_garbage_of_its_own() {
+        assert_eq!(chosen(&[(100, 10), (4, 0)]), [0]);
+        assert_eq!(chosen(&[(100, 100), (20, 0)]), [1]);
+        assert_eq!(chosen(&[(100, 100), (20, 1)]), [0; 0]);
+        assert_eq!(chosen(&[(20, 1)]), [0]);
+    }
+}

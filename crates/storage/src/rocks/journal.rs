@@ -1,0 +1,212 @@
+//! Writes of format 2: first to the log files, and to the index once they are durable there.
+//!
+//! ```text
+//!  write ──▶ frame ──▶ pending ──sync──▶ applied to RocksDB, without its WAL
+//! ```
+//!
+//! RocksDB flushes when it likes: when a memtable is full, before a compaction, when it closes. It
+//! never holds a change that the log could lose, so each of these flushes is safe. They are atomic
+//! over all families and contain the position of the last frame, from which recovery replays.
+//!
+//! The index therefore lags. A reader that needs the newest state asks for it:
+//! [`Journal::catch_up`].
+
+use std::collections::VecDeque;
+use std::io;
+use std::sync::Arc;
+
+use parking_lot::{Mutex, MutexGuard};
+use tidelog_log::StoreError;
+use tidelog_types::crash::point;
+use tidelog_types::mutant::{self, Mutant};
+
+use super::changes::{Changes, write_unlogged};
+use super::codec;
+use super::db::{Db, Family};
+use super::engine::failed;
+use super::keys::{self, MetaKind};
+use super::log_files::{Appender, Position, Syncer};
+use super::spans::OpenSpans;
+use super::sync_mark::SyncMark;
+use super::waits::DiskWaits;
+
+/// The writer waits for a sync while frames of more than this are pending, bytes.
+const MAX_PENDING_BYTES: u64 = 32 * 1024 * 1024;
+
+pub(crate) struct Journal {
+    tail: Mutex<Tail>,
+    pub(crate) syncer: Arc<Syncer>,
+    pending: Mutex<Pending>,
+    /// Held by each write to the index.
+    applying: Mutex<()>,
+    mark: Mutex<SyncMark>,
+}
+
+struct Tail {
+    appender: Appender,
+    spans: OpenSpans,
+}
+
+/// Frames that the index lacks, the oldest first. Each stays until it is applied.
+#[derive(Default)]
+struct Pending {
+    frames: VecDeque<Arc<PendingFrame>>,
+    bytes: u64,
+}
+
+struct PendingFrame {
+    at: Position,
+    bytes: u64,
+    changes: Changes,
+}
+
+impl Journal {
+    pub(crate) fn new(appender: Appender, mark: SyncMark) -> Self {
+        Self {
+            syncer: appender.syncer(),
+            tail: Mutex::new(Tail {
+                appender,
+                spans: OpenSpans::default(),
+            }),
+            pending: Mutex::default(),
+            applying: Mutex::default(),
+            mark: Mutex::new(mark),
+        }
+    }
+
+    /// Appends one frame.
+    pub(crate) fn write(&self, mut changes: Changes) -> Result<(), StoreError> {
+        let mut tail = self.tail.lock();
+        let at = tail
+            .appender
+            .prepare()
+            .map_err(|error| io_failed("a write", &error))?;
+        let (batches, runs) = changes.place(at);
+        tail.spans.extend(at.file, &runs, &mut changes);
+        let written = tail.appender.append(&batches, &changes.encode());
+        let bytes = written.map_err(|error| io_failed("a write", &error))?.into();
+        let mut pending = self.pending.lock();
+        pending.bytes += bytes;
+        pending
+            .frames
+            .push_back(Arc::new(PendingFrame { at, bytes, changes }));
+        Ok(())
+    }
+
+    /// Lets the next frame begin a new file.
+    pub(crate) fn roll(&self) -> Result<(), StoreError> {
+        let rolled = self.tail.lock().appender.roll();
+        rolled.map_err(|error| io_failed("beginning a log file", &error))
+    }
+
+    pub(crate) fn sync(&self) -> Result<(), StoreError> {
+        self.syncer.sync().map_err(|error| io_failed("a sync", &error))
+    }
+
+    /// Applies the frames that are durable by now, unless another thread writes to the index. Waits
+    /// only if too much is pending.
+    pub(crate) fn keep_up(&self, db: &Db) -> Result<(), StoreError> {
+        if let Some(applying) = self.applying.try_lock() {
+            self.apply_durable(db, &applying)?;
+        }
+        loop {
+            let pending = self.pending.lock();
+            let oldest = pending.frames.front().map(|frame| frame.at.frame);
+            let Some(oldest) = oldest.filter(|_| pending.bytes > MAX_PENDING_BYTES) else {
+                return Ok(());
+            };
+            drop(pending);
+            self.apply_up_to(db, oldest)?;
+        }
+    }
+
+    /// Applies all pending frames up to the last one that is needed, and waits for their sync if it
+    /// must. Returns whether any was needed.
+    pub(crate) fn catch_up(&self, db: &Db, is_needed: impl Fn(&Changes) -> bool) -> Result<bool, StoreError> {
+        let frames = self.pending.lock().frames.clone();
+        let Some(needed) = frames.iter().rfind(|frame| is_needed(&frame.changes)) else {
+            return Ok(false);
+        };
+        self.apply_up_to(db, needed.at.frame).map(|()| true)
+    }
+
+    /// Changes the index without a frame; a crash before the next flush undoes that. No frame is
+    /// applied between what `decide` reads and this write.
+    pub(crate) fn change_index(
+        &self,
+        db: &Db,
+        decide: impl FnOnce() -> Result<Changes, StoreError>,
+    ) -> Result<(), StoreError> {
+        let _applying = self.applying.lock();
+        write_unlogged(db, [&decide()?]).map_err(|error| failed("a write", &error))
+    }
+
+    /// Brings the sync mark up to the last durable frame.
+    pub(crate) fn keep_mark(&self, waits: &DiskWaits) -> io::Result<()> {
+        let mut mark = self.mark.lock();
+        let synced = self.syncer.synced();
+        if synced > mark.sequence() {
+            let _waiting = waits.write();
+            mark.record(synced)?;
+        }
+        Ok(())
+    }
+
+    /// What the pending frames take, bytes.
+    pub(crate) fn pending_bytes(&self) -> u64 {
+        self.pending.lock().bytes
+    }
+
+    fn apply_up_to(&self, db: &Db, frame: u64) -> Result<(), StoreError> {
+        let synced = self.syncer.sync_to(frame);
+        synced.map_err(|error| io_failed("a sync", &error))?;
+        self.apply_durable(db, &self.applying.lock())
+    }
+
+    fn apply_durable(&self, db: &Db, _applying: &MutexGuard<'_, ()>) -> Result<(), StoreError> {
+        let durable = if mutant::is_on(Mutant::IndexBeforeSync) {
+            u64::MAX
+        } else {
+            self.syncer.synced()
+        };
+        let frames: Vec<_> = {
+            let pending = self.pending.lock();
+            let frames = pending.frames.iter();
+            frames
+                .take_while(|frame| frame.at.frame <= durable)
+                .cloned()
+                .collect()
+        };
+        let Some(last) = frames.last() else {
+            return Ok(());
+        };
+        point("crash:storage/index/begun");
+        let changes = frames.iter().map(|frame| &frame.changes);
+        write_unlogged(db, changes.chain([&applied(last.at)])).map_err(|error| failed("a write", &error))?;
+        point("crash:storage/index/written");
+        let mut pending = self.pending.lock();
+        pending.frames.drain(..frames.len());
+        pending.bytes -= frames.iter().map(|frame| frame.bytes).sum::<u64>();
+        Ok(())
+    }
+}
+
+/// Notes in the index that it contains the frame at this position, and all before it.
+pub(crate) fn applied(at: Position) -> Changes {
+    let mut changes = Changes::default();
+    let key = keys::meta_key(MetaKind::LogPosition);
+    changes.put(Family::Meta, &key, &codec::encode_position(at));
+    changes
+}
+
+/// The position of the last frame that the index contains.
+pub(crate) fn applied_position(db: &Db) -> Result<Position, StoreError> {
+    let value = db
+        .get(Family::Meta, &keys::meta_key(MetaKind::LogPosition))
+        .map_err(|error| failed("reading the index", &error))?;
+    codec::decode_position(&value.unwrap_or_default()).map_err(|error| StoreError::Failed(error.to_string()))
+}
+
+pub(crate) fn io_failed(what: &str, error: &io::Error) -> StoreError {
+    StoreError::Failed(format!("{what} failed: {error}"))
+}

@@ -1,0 +1,222 @@
+//! The end of the log: one thread appends frames, any thread syncs them.
+
+use std::fs::{File, OpenOptions};
+use std::io::{self, IoSlice, Write as _};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+use rustix::fs::{FallocateFlags, fallocate};
+use tidelog_types::DirectoryId;
+use tidelog_types::crash::point;
+
+use super::super::waits::DiskWaits;
+use super::Position;
+use super::headers::{ALIGNMENT, FileHeader, FrameHeader, Section};
+
+/// A file grows by as much as it holds, within these bounds: a sync is quicker when the length
+/// stays, and recovery reads all that was allocated ahead.
+const GROWTH_BYTES: std::ops::RangeInclusive<u64> = 256 * 1024..=32 * 1024 * 1024;
+
+/// Appends frames. After an error it must not be used again: nothing may follow a torn frame.
+pub(crate) struct Appender {
+    folder: PathBuf,
+    /// A file that is this long takes no more frames, bytes.
+    file_bytes: u64,
+    header: FileHeader,
+    file: Arc<File>,
+    next: Position,
+    allocated_bytes: u64,
+    syncer: Arc<Syncer>,
+}
+
+/// Makes appended frames durable.
+pub(crate) struct Syncer {
+    /// The last file, and the end of its last whole frame.
+    written: Mutex<(Arc<File>, Position)>,
+    /// The end of what is durable.
+    synced: Mutex<Position>,
+    /// Held during a sync, because the kernel tells a failure to only one of two callers. Keeps
+    /// that failure: the kernel may have dropped the pages, so a sync is never tried again.
+    failure: Mutex<Option<String>>,
+    waits: Arc<DiskWaits>,
+}
+
+impl Appender {
+    /// Creates the file of `next`, durably. All frames before it must be durable.
+    pub(crate) fn create(
+        folder: &Path,
+        directory: DirectoryId,
+        next: Position,
+        file_bytes: u64,
+        waits: Arc<DiskWaits>,
+    ) -> io::Result<Self> {
+        let (file, header) = create_file(folder, directory, next)?;
+        let syncer = Arc::new(Syncer {
+            written: Mutex::new((Arc::clone(&file), next)),
+            synced: Mutex::new(next),
+            failure: Mutex::default(),
+            waits,
+        });
+        Ok(Self {
+            folder: folder.to_owned(),
+            file_bytes,
+            header,
+            file,
+            next,
+            allocated_bytes: 0,
+            syncer,
+        })
+    }
+
+    pub(crate) fn syncer(&self) -> Arc<Syncer> {
+        Arc::clone(&self.syncer)
+    }
+
+    /// Where the next frame will begin. Rolls if the file is full.
+    pub(crate) fn prepare(&mut self) -> io::Result<Position> {
+        if u64::from(self.next.offset) >= self.file_bytes {
+            self.roll()?;
+        }
+        Ok(self.next)
+    }
+
+    /// Syncs the file and goes on in a new one.
+    pub(crate) fn roll(&mut self) -> io::Result<()> {
+        self.syncer.sync_to(self.next.frame - 1)?;
+        let _waiting = self.syncer.waits.write();
+        let next = Position::first_in(self.next.file + 1, self.next.frame);
+        (self.file, self.header) = create_file(&self.folder, self.header.directory, next)?;
+        (self.next, self.allocated_bytes) = (next, 0);
+        *self.syncer.written.lock() = (Arc::clone(&self.file), next);
+        Ok(())
+    }
+
+    /// Writes a frame where [`Appender::prepare`] said. Returns its length, bytes.
+    pub(crate) fn append(&mut self, batches: &[Bytes], changes: &[u8]) -> io::Result<u32> {
+        let too_long = || io::Error::other("a frame is longer than a log file can be");
+        let batches = || batches.iter().map(|batch| &batch[..]);
+        let header = FrameHeader {
+            frame: self.next.frame,
+            synced: self.syncer.synced(),
+            batches: Section::of(batches()).ok_or_else(too_long)?,
+            changes: Section::of([changes]).ok_or_else(too_long)?,
+        };
+        let end = header.next(self.next).ok_or_else(too_long)?;
+        let length = end.offset - self.next.offset;
+        let encoded = header.encode(self.header.salt, self.next.offset);
+        let zeros = &[0; ALIGNMENT][..(u64::from(length) - header.used_bytes()) as usize];
+        let parts = [&encoded[..]].into_iter().chain(batches());
+        let mut parts: Vec<_> = parts.chain([changes, zeros]).map(IoSlice::new).collect();
+
+        let syncer = Arc::clone(&self.syncer);
+        let _waiting = syncer.waits.write();
+        self.allocate(end.offset.into());
+        #[cfg(feature = "failpoints")]
+        let mut parts = {
+            let half = parts.len() / 2;
+            write_all(&self.file, &mut parts[..half])?;
+            point("crash:storage/frame/half-written");
+            parts.split_off(half)
+        };
+        write_all(&self.file, &mut parts)?;
+        self.next = end;
+        syncer.written.lock().1 = end;
+        Ok(length)
+    }
+
+    fn allocate(&mut self, needed_bytes: u64) {
+        if needed_bytes <= self.allocated_bytes {
+            return;
+        }
+        let growth = needed_bytes.clamp(*GROWTH_BYTES.start(), *GROWTH_BYTES.end());
+        let length = (needed_bytes + growth).min(self.file_bytes).max(needed_bytes);
+        let from = self.allocated_bytes;
+        // Not every filesystem can do it. If the disk is full, the write says so.
+        let _ = fallocate(&*self.file, FallocateFlags::empty(), from, length - from);
+        self.allocated_bytes = length;
+    }
+}
+
+impl Syncer {
+    /// The end of the last whole frame.
+    pub(crate) fn end(&self) -> Position {
+        self.written.lock().1
+    }
+
+    /// The end of the last durable frame.
+    pub(crate) fn durable_end(&self) -> Position {
+        *self.synced.lock()
+    }
+
+    /// The number of the last durable frame.
+    pub(crate) fn synced(&self) -> u64 {
+        self.durable_end().frame - 1
+    }
+
+    /// No sync ends while this is held.
+    #[cfg(all(test, feature = "failpoints"))]
+    pub(crate) fn freeze(&self) -> impl Sized {
+        self.failure.lock()
+    }
+
+    /// Makes all frames durable that were appended.
+    pub(crate) fn sync(&self) -> io::Result<()> {
+        self.sync_to(self.end().frame - 1)
+    }
+
+    /// Returns when a frame that was appended is durable, by this caller's sync or by another's.
+    pub(crate) fn sync_to(&self, frame: u64) -> io::Result<()> {
+        if self.synced() >= frame {
+            return Ok(());
+        }
+        let mut failure = self.failure.lock();
+        if self.synced() >= frame {
+            return Ok(());
+        }
+        if let Some(failure) = &*failure {
+            return Err(io::Error::other(failure.clone()));
+        }
+        // Read before the sync, which covers no frame that is written meanwhile.
+        let (file, end) = self.written.lock().clone();
+        let _waiting = self.waits.sync();
+        file.sync_data()
+            .inspect_err(|error| *failure = Some(error.to_string()))?;
+        *self.synced.lock() = end;
+        Ok(())
+    }
+}
+
+/// Header and name are durable before the first frame is written. So frames behind a damaged header
+/// prove damage.
+fn create_file(folder: &Path, directory: DirectoryId, at: Position) -> io::Result<(Arc<File>, FileHeader)> {
+    let header = FileHeader {
+        file: at.file,
+        salt: uuid::Uuid::new_v4().as_u128() as u32,
+        first_frame: at.frame,
+        directory,
+    };
+    let path = super::path(folder, at.file);
+    let mut file = OpenOptions::new().write(true).create_new(true).open(path)?;
+    point("crash:storage/log-file/created");
+    file.write_all(&header.encode())?;
+    file.sync_all()?;
+    File::open(folder)?.sync_all()?;
+    point("crash:storage/log-file/synced");
+    Ok((Arc::new(file), header))
+}
+
+fn write_all(mut file: &File, mut parts: &mut [IoSlice<'_>]) -> io::Result<()> {
+    // Passes over empty parts at the beginning.
+    IoSlice::advance_slices(&mut parts, 0);
+    while !parts.is_empty() {
+        match file.write_vectored(parts) {
+            Ok(0) => return Err(io::ErrorKind::WriteZero.into()),
+            Ok(written) => IoSlice::advance_slices(&mut parts, written),
+            Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,82 @@
+//! Append-only files of frames: the store's write-ahead log, and the home of most batches.
+//!
+//! ```text
+//! batches/00000042.log   file header ‖ frame ‖ frame ‖ … ‖ zeros that were allocated ahead
+//! frame              header ‖ record batches ‖ changes of the index ‖ zeros to a multiple of 8
+//! ```
+//!
+//! Frames are numbered over all files. A file is synced before the next one is created, so only the
+//! last file can have a torn end. This module knows neither batches nor the index: both are bytes.
+
+mod appender;
+mod headers;
+mod reader;
+mod scan;
+#[cfg(test)]
+mod tests;
+
+use std::io;
+use std::path::{Path, PathBuf};
+
+pub(crate) use self::appender::{Appender, Syncer};
+#[cfg(any(test, feature = "fuzzing"))]
+pub(crate) use self::headers::fuzz;
+pub(crate) use self::reader::{Extent, FileReader, Pin};
+pub(crate) use self::scan::Scan;
+
+/// Where a frame begins, or will begin.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Position {
+    /// The frame's number; the first one has 1.
+    pub(crate) frame: u64,
+    pub(crate) file: u32,
+    /// From the beginning of the file, bytes.
+    pub(crate) offset: u32,
+}
+
+impl Position {
+    /// Where the first frame of a file begins.
+    pub(crate) const fn first_in(file: u32, frame: u64) -> Self {
+        Self {
+            frame,
+            file,
+            offset: headers::FILE_HEADER_BYTES as u32,
+        }
+    }
+
+    /// Where the frame's batches begin in its file.
+    pub(crate) const fn batches_offset(self) -> u32 {
+        self.offset + headers::FRAME_HEADER_BYTES as u32
+    }
+}
+
+pub(crate) fn file_name(file: u32) -> String {
+    format!("{file:08}.log")
+}
+
+pub(crate) fn path(folder: &Path, file: u32) -> PathBuf {
+    folder.join(file_name(file))
+}
+
+/// The numbers of a folder's log files, ascending. A folder that does not exist has none.
+pub(crate) fn list(folder: &Path) -> io::Result<Vec<u32>> {
+    let entries = match std::fs::read_dir(folder) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
+        entries => entries?,
+    };
+    let mut files = Vec::new();
+    for entry in entries {
+        let name = entry?.file_name();
+        let number = name.to_str().and_then(|name| name.strip_suffix(".log"));
+        files.extend(number.and_then(|number| number.parse::<u32>().ok()));
+    }
+    files.sort_unstable();
+    Ok(files)
+}
+
+/// What a folder's log files take together, bytes. A file that cannot be asked counts as empty.
+pub(crate) fn total_bytes(folder: &Path) -> u64 {
+    let files = list(folder).unwrap_or_default().into_iter();
+    let sizes = files.filter_map(|file| std::fs::metadata(path(folder, file)).ok());
+    sizes.map(|file| file.len()).sum()
+}

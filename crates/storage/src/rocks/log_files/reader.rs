@@ -1,0 +1,165 @@
+//! Reading stretches of log files, from any thread.
+
+use std::collections::VecDeque;
+use std::fs::File;
+use std::io::{self, ErrorKind};
+use std::num::NonZeroU64;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+use rustix::buffer::spare_capacity;
+use rustix::fs::{Advice, fadvise};
+
+/// Extents with no more between them are read as one, bytes: the end of a frame and the next
+/// header.
+const MAX_GAP_BYTES: u32 = 1024;
+
+/// A stretch of one log file.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Extent {
+    pub(crate) file: u32,
+    pub(crate) offset: u32,
+    pub(crate) bytes: u32,
+}
+
+/// The log files of a folder, of which a few stay open.
+pub(crate) struct FileReader {
+    folder: PathBuf,
+    max_open: usize,
+    /// The one that was used last comes first.
+    open: Mutex<VecDeque<(u32, Arc<File>)>>,
+    pin: Mutex<Pin>,
+}
+
+/// Held by a reader from before it looks into the index until it has read what the index named. No
+/// file that it may need is deleted meanwhile.
+#[derive(Clone, Default)]
+pub(crate) struct Pin(Arc<()>);
+
+impl Extent {
+    fn end(self) -> u64 {
+        u64::from(self.offset) + u64::from(self.bytes)
+    }
+
+    /// One extent over this and the next, if that follows closely.
+    fn joined(self, next: Self) -> Option<Self> {
+        let gap = u64::from(next.offset).checked_sub(self.end())?;
+        let bytes = u32::try_from(next.end() - u64::from(self.offset)).ok()?;
+        (next.file == self.file && gap <= MAX_GAP_BYTES.into()).then_some(Self { bytes, ..self })
+    }
+}
+
+impl Pin {
+    /// Whether this is the last of its copies.
+    pub(crate) fn is_last(&self) -> bool {
+        Arc::strong_count(&self.0) == 1
+    }
+}
+
+impl FileReader {
+    pub(crate) fn new(folder: PathBuf, max_open: usize) -> Self {
+        Self {
+            folder,
+            max_open,
+            open: Mutex::default(),
+            pin: Mutex::default(),
+        }
+    }
+
+    pub(crate) fn folder(&self) -> &Path {
+        &self.folder
+    }
+
+    pub(crate) fn pin(&self) -> Pin {
+        self.pin.lock().clone()
+    }
+
+    /// Later readers get another pin. The one returned is the last once all earlier readers are
+    /// done.
+    pub(crate) fn renew_pin(&self) -> Pin {
+        std::mem::take(&mut self.pin.lock())
+    }
+
+    /// A file that is gone or too short gives [`ErrorKind::NotFound`] or
+    /// [`ErrorKind::UnexpectedEof`].
+    pub(crate) fn read(&self, extent: Extent) -> io::Result<Bytes> {
+        let file = self.file(extent.file)?;
+        let wanted = extent.bytes as usize;
+        let mut bytes = Vec::with_capacity(wanted);
+        while bytes.len() < wanted {
+            let at = u64::from(extent.offset) + bytes.len() as u64;
+            match rustix::io::pread(&*file, spare_capacity(&mut bytes), at) {
+                Ok(0) => return Err(ErrorKind::UnexpectedEof.into()),
+                Ok(_) | Err(rustix::io::Errno::INTR) => {}
+                Err(error) => return Err(error.into()),
+            }
+        }
+        bytes.truncate(wanted);
+        Ok(bytes.into())
+    }
+
+    /// Reads neighbours together, and asks the disk for all of them before it waits for the first.
+    pub(crate) fn read_all(&self, extents: &[Extent]) -> Vec<io::Result<Bytes>> {
+        let mut stretches: Vec<(Extent, usize)> = Vec::new();
+        for &extent in extents {
+            if let Some((stretch, count)) = stretches.last_mut()
+                && let Some(joined) = stretch.joined(extent)
+            {
+                (*stretch, *count) = (joined, *count + 1);
+            } else {
+                stretches.push((extent, 1));
+            }
+        }
+        if stretches.len() > 1 {
+            for (stretch, _) in &stretches {
+                self.will_need(*stretch);
+            }
+        }
+        let mut read = Vec::with_capacity(extents.len());
+        for (stretch, count) in stretches {
+            let parts = extents[read.len()..][..count].iter();
+            match self.read(stretch) {
+                Ok(bytes) => read.extend(parts.map(|part| {
+                    let from = (part.offset - stretch.offset) as usize;
+                    Ok(bytes.slice(from..from + part.bytes as usize))
+                })),
+                // Some of them may be there.
+                Err(_) => read.extend(parts.map(|part| self.read(*part))),
+            }
+        }
+        read
+    }
+
+    /// Deletes a file that no reader needs any more.
+    pub(crate) fn delete(&self, number: u32) -> io::Result<()> {
+        self.open.lock().retain(|(open, _)| *open != number);
+        std::fs::remove_file(super::path(&self.folder, number))
+    }
+
+    fn will_need(&self, extent: Extent) {
+        // A hint: the read tells what is wrong.
+        if let Ok(file) = self.file(extent.file) {
+            let length = NonZeroU64::new(extent.bytes.into());
+            let _ = fadvise(&*file, extent.offset.into(), length, Advice::WillNeed);
+        }
+    }
+
+    fn file(&self, number: u32) -> io::Result<Arc<File>> {
+        let known = {
+            let open = self.open.lock();
+            let found = open.iter().find(|(open, _)| *open == number);
+            found.map(|(_, file)| Arc::clone(file))
+        };
+        let file = match known {
+            Some(file) => file,
+            None => Arc::new(File::open(super::path(&self.folder, number))?),
+        };
+        let mut open = self.open.lock();
+        open.retain(|(open, _)| *open != number);
+        open.push_front((number, Arc::clone(&file)));
+        open.truncate(self.max_open);
+        Ok(file)
+    }
+}

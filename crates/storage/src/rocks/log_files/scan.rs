@@ -1,0 +1,280 @@
+//! Recovery: which frames are whole, and whether the log ends in a torn write or in damage.
+//!
+//! 1. Headers and changes are checked from the index's last frame on, up to the first that is not
+//!    whole.
+//! 2. A frame was durable if the sync mark, a later frame or a later file says so. If the log stops
+//!    at such a frame, it is damaged.
+//! 3. Of the frames that nothing proves durable, the batches are checked too. The log ends before
+//!    the first that fails. A damaged batch of a durable frame is left for its reader to meet.
+
+use std::fs::{File, OpenOptions};
+use std::io::{self, ErrorKind};
+use std::os::unix::fs::FileExt as _;
+use std::path::{Path, PathBuf};
+
+use tidelog_types::DirectoryId;
+use tidelog_types::mutant::{self, Mutant};
+
+use super::headers::{ALIGNMENT, FILE_HEADER_BYTES, FRAME_HEADER_BYTES, FileHeader, FrameHeader, Section};
+use super::{Extent, Position, file_name};
+
+/// How much is read at once where a stretch of a file is gone through, bytes.
+const CHUNK_BYTES: usize = 1024 * 1024;
+
+/// What a log holds from one frame on. Finding it out changes nothing.
+#[derive(Debug)]
+pub(crate) struct Scan {
+    folder: PathBuf,
+    /// Begins with the frame that was asked for, unless the log is damaged there.
+    frames: Vec<Frame>,
+    /// Behind the last whole frame.
+    end: Position,
+    /// The newest frame that is known to have been durable.
+    durable: u64,
+    damage: Option<String>,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct Frame {
+    at: Position,
+    header: FrameHeader,
+}
+
+struct LogFile {
+    file: File,
+    length: u64,
+    header: FileHeader,
+}
+
+/// What stands under a file's name.
+enum Found {
+    File(LogFile),
+    /// No file, or one whose creation was cut short.
+    Nothing,
+    Damage(String),
+}
+
+impl Scan {
+    /// Scans from a frame that was durable. `marked` is the frame that the sync mark names.
+    pub(crate) fn of(folder: &Path, directory: DirectoryId, from: Position, marked: u64) -> io::Result<Self> {
+        let mut scan = Self {
+            folder: folder.to_owned(),
+            frames: Vec::new(),
+            end: from,
+            durable: marked.max(from.frame),
+            damage: None,
+        };
+        scan.damage = match LogFile::open(folder, directory, from.file)? {
+            Found::File(file) => scan.walk(file)?,
+            Found::Nothing => Some(format!("{} is gone", file_name(from.file))),
+            Found::Damage(what) => Some(what),
+        };
+        Ok(scan)
+    }
+
+    /// Why durable frames are missing behind those that were found, if any are.
+    pub(crate) fn damage(&self) -> Option<&str> {
+        self.damage.as_deref()
+    }
+
+    /// Whether the log stops before the end of this frame.
+    pub(crate) fn lacks(&self, frame: u64) -> bool {
+        self.end.frame <= frame
+    }
+
+    /// The frames behind the first one, each with the place of its changes.
+    pub(crate) fn later_frames(&self) -> impl Iterator<Item = (Position, Extent)> {
+        self.frames
+            .iter()
+            .skip(1)
+            .map(|frame| (frame.at, frame.changes()))
+    }
+
+    /// What those frames take, bytes.
+    pub(crate) fn later_bytes(&self) -> u64 {
+        let later = self.frames.iter().skip(1);
+        later.map(|frame| frame.header.used_bytes()).sum()
+    }
+
+    /// Cuts a torn end off, and makes all frames that were found durable. Returns where the log
+    /// goes on: in a file that does not exist yet.
+    pub(crate) fn repair(&self) -> io::Result<Position> {
+        assert!(self.damage.is_none(), "a damaged log is left as it is");
+        let path = super::path(&self.folder, self.end.file);
+        let file = OpenOptions::new().read(true).write(true).open(path)?;
+        // After a failed sync the kernel keeps pages that it will never write, unless they are
+        // written to again.
+        if let Some(unproven) = self.frames.iter().find(|frame| frame.at.frame > self.durable) {
+            let stretch = u64::from(unproven.at.offset)..self.end.offset.into();
+            for_chunks(&file, stretch, 0, |at, chunk| file.write_all_at(chunk, at))?;
+        }
+        if !mutant::is_on(Mutant::KeepTornFrames) {
+            file.set_len(self.end.offset.into())?;
+        }
+        file.sync_all()?;
+        let next = Position::first_in(self.end.file + 1, self.end.frame);
+        match std::fs::remove_file(super::path(&self.folder, next.file)) {
+            Err(error) if error.kind() != ErrorKind::NotFound => Err(error),
+            _ => Ok(next),
+        }
+    }
+
+    /// Goes through the files from this one on; gives the damage, if there is any.
+    fn walk(&mut self, mut file: LogFile) -> io::Result<Option<String>> {
+        loop {
+            while let Some((frame, next)) = file.frame(self.end)? {
+                self.durable = self.durable.max(frame.header.synced);
+                self.frames.push(frame);
+                self.end = next;
+            }
+            match LogFile::open(&self.folder, file.header.directory, self.end.file + 1)? {
+                Found::File(next) if next.header.first_frame == self.end.frame && !self.frames.is_empty() => {
+                    self.durable = self.durable.max(self.end.frame - 1);
+                    self.end = Position::first_in(next.header.file, self.end.frame);
+                    file = next;
+                }
+                Found::File(next) => return Ok(Some(self.stops_before(next.header.first_frame))),
+                Found::Damage(what) => return Ok(Some(what)),
+                Found::Nothing => return self.judge_end(&file),
+            }
+        }
+    }
+
+    fn judge_end(&mut self, last: &LogFile) -> io::Result<Option<String>> {
+        let missing = self.end.file + 1;
+        if super::list(&self.folder)?.last() > Some(&missing) {
+            return Ok(Some(format!("{} is gone", file_name(missing))));
+        }
+        self.durable = self.durable.max(last.synced_behind(self.end.offset)?);
+        if self.end.frame <= self.durable {
+            return Ok(Some(self.stops_before(self.durable + 1)));
+        }
+        let proven = self
+            .frames
+            .partition_point(|frame| frame.at.frame <= self.durable);
+        for index in proven..self.frames.len() {
+            let Frame { at, header } = self.frames[index];
+            if !last.holds(at.batches_offset(), header.batches)? {
+                self.frames.truncate(index);
+                self.end = at;
+                break;
+            }
+        }
+        Ok(None)
+    }
+
+    fn stops_before(&self, expected: u64) -> String {
+        let Position { frame, file, offset } = self.end;
+        format!(
+            "{} is whole up to byte {offset} and frame {}, but frame {} was the last one synced",
+            file_name(file),
+            frame - 1,
+            expected.saturating_sub(1)
+        )
+    }
+}
+
+impl Frame {
+    fn changes(&self) -> Extent {
+        Extent {
+            file: self.at.file,
+            offset: self.at.batches_offset() + self.header.batches.bytes,
+            bytes: self.header.changes.bytes,
+        }
+    }
+}
+
+impl LogFile {
+    fn open(folder: &Path, directory: DirectoryId, number: u32) -> io::Result<Found> {
+        let file = match File::open(super::path(folder, number)) {
+            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Found::Nothing),
+            file => file?,
+        };
+        let length = file.metadata()?.len();
+        let header = read_array(&file, 0)?.and_then(|bytes| FileHeader::decode(&bytes));
+        let name = file_name(number);
+        Ok(match header {
+            Some(header) if (header.file, header.directory) == (number, directory) => {
+                Found::File(Self { file, length, header })
+            }
+            Some(_) => Found::Damage(format!("{name} was copied here from elsewhere")),
+            None if length <= FILE_HEADER_BYTES as u64 => Found::Nothing,
+            None => Found::Damage(format!("the header of {name} is damaged")),
+        })
+    }
+
+    /// The frame at a position and the position behind it, if its header and changes are whole.
+    fn frame(&self, at: Position) -> io::Result<Option<(Frame, Position)>> {
+        let header = read_array(&self.file, at.offset.into())?
+            .and_then(|bytes| FrameHeader::decode(&bytes, self.header.salt, at.offset))
+            .filter(|header| header.frame == at.frame);
+        let Some((header, next)) = header.and_then(|header| Some((header, header.next(at)?))) else {
+            return Ok(None);
+        };
+        let frame = Frame { at, header };
+        let is_whole = self.holds(frame.changes().offset, header.changes)?;
+        Ok(is_whole.then_some((frame, next)))
+    }
+
+    fn holds(&self, offset: u32, section: Section) -> io::Result<bool> {
+        let stretch = u64::from(offset)..u64::from(offset) + u64::from(section.bytes);
+        if stretch.end > self.length {
+            return Ok(false);
+        }
+        let mut crc = 0;
+        for_chunks(&self.file, stretch, 0, |_, chunk| {
+            crc = crc32c::crc32c_append(crc, chunk);
+            Ok(())
+        })?;
+        Ok(crc == section.crc)
+    }
+
+    /// The newest frame that any header from an offset on calls durable; 0 if there is none.
+    fn synced_behind(&self, offset: u32) -> io::Result<u64> {
+        let mut synced = 0;
+        let stretch = u64::from(offset)..self.length.min(u32::MAX.into());
+        for_chunks(&self.file, stretch, FRAME_HEADER_BYTES, |at, chunk| {
+            // Most of it was allocated ahead, and comparing is quick.
+            if chunk[0] == 0 && chunk[1..] == chunk[..chunk.len() - 1] {
+                return Ok(());
+            }
+            for skip in (0..chunk.len()).step_by(ALIGNMENT) {
+                let offset = (at + skip as u64) as u32;
+                let header = chunk[skip..]
+                    .first_chunk()
+                    .and_then(|bytes| FrameHeader::decode(bytes, self.header.salt, offset));
+                synced = synced.max(header.map_or(0, |header| header.synced));
+            }
+            Ok(())
+        })?;
+        Ok(synced)
+    }
+}
+
+/// `None` if the file ends before.
+fn read_array<const N: usize>(file: &File, at: u64) -> io::Result<Option<[u8; N]>> {
+    let mut bytes = [0; N];
+    match file.read_exact_at(&mut bytes, at) {
+        Err(error) if error.kind() == ErrorKind::UnexpectedEof => Ok(None),
+        read => read.map(|()| Some(bytes)),
+    }
+}
+
+/// Reads a stretch of a file chunk by chunk. Each chunk reaches `overlap` bytes into the next one.
+fn for_chunks(
+    file: &File,
+    stretch: std::ops::Range<u64>,
+    overlap: usize,
+    mut take: impl FnMut(u64, &[u8]) -> io::Result<()>,
+) -> io::Result<()> {
+    let mut chunk = Vec::new();
+    for at in stretch.clone().step_by(CHUNK_BYTES) {
+        let length = (stretch.end - at).min((CHUNK_BYTES + overlap) as u64) as usize;
+        if chunk.len() != length {
+            chunk = vec![0; length];
+        }
+        file.read_exact_at(&mut chunk, at)?;
+        take(at, &chunk)?;
+    }
+    Ok(())
+}

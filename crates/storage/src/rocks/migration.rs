@@ -1,0 +1,66 @@
+//! From format 1 to format 2, while the store runs. Stored batches stay where they are.
+//!
+//! 1. The folder of log files is made, with its mark and a first, empty frame.
+//! 2. One synced write to RocksDB's WAL names the new format and that frame. A crash before it
+//!    leaves format 1, and the next attempt removes those two files.
+
+use std::io;
+use std::sync::Arc;
+
+use tidelog_log::StoreError;
+use tidelog_types::crash::point;
+
+use super::db::Family;
+use super::directory::create_dir_durably;
+use super::journal::{self, Journal};
+use super::keys::{self, FORMAT_LOG_FILES, MetaKind};
+use super::log_files::{self, Appender, Position};
+use super::shared::Shared;
+use super::sync_mark::SyncMark;
+
+const FIRST_FRAME: Position = Position::first_in(1, 1);
+
+/// Runs on the write thread. An inner error left the directory in format 1, and whole.
+pub(crate) fn to_log_files(shared: &Shared) -> Result<io::Result<()>, StoreError> {
+    let engine = &shared.engine;
+    if engine.journal().is_some() {
+        return Ok(Ok(()));
+    }
+    let journal = match begin_log(shared) {
+        Ok(journal) => journal,
+        Err(error) => return Ok(Err(error)),
+    };
+    point("crash:storage/migration/log-begun");
+    let mut changes = journal::applied(FIRST_FRAME);
+    let key = keys::meta_key(MetaKind::FormatVersion);
+    changes.put(Family::Meta, &key, &FORMAT_LOG_FILES.to_be_bytes());
+    engine.write(changes, true)?;
+    point("crash:storage/migration/done");
+    engine.set_journal(journal, engine.sequence());
+    Ok(Ok(()))
+}
+
+fn begin_log(shared: &Shared) -> io::Result<Journal> {
+    let _waiting = shared.engine.waits.write();
+    let folder = shared.layout.log_files();
+    create_dir_durably(&folder)?;
+    let leftovers = ["mark", "mark.new", &log_files::file_name(FIRST_FRAME.file)];
+    for entry in std::fs::read_dir(&folder)? {
+        let entry = entry?;
+        if !leftovers.iter().any(|name| entry.file_name() == *name) {
+            let path = entry.path();
+            return Err(io::Error::other(format!(
+                "{} is not the broker's: move it elsewhere",
+                path.display()
+            )));
+        }
+        std::fs::remove_file(entry.path())?;
+    }
+    let mark = SyncMark::open(&shared.layout.log_mark())?;
+    let directory = shared.identity.lock().directory;
+    let waits = Arc::clone(&shared.engine.waits);
+    let mut appender = Appender::create(&folder, directory, FIRST_FRAME, shared.budget.data_file, waits)?;
+    appender.append(&[], &[])?;
+    appender.syncer().sync()?;
+    Ok(Journal::new(appender, mark))
+}

@@ -1,0 +1,54 @@
+//! Opening a directory of format 2: the frames that the index lacks are applied again.
+
+use bytes::Bytes;
+use tidelog_log::StoreError;
+use tidelog_types::DirectoryId;
+
+use super::changes::{Changes, write_unlogged};
+use super::db::Db;
+use super::engine::failed;
+use super::journal::{self, io_failed};
+use super::log_files::{self, Scan};
+use super::reference::Reference;
+use super::spans;
+
+/// Scans the log from the index's last frame on. `marked` is the frame that the sync mark names.
+pub(crate) fn scan(db: &Db, directory: DirectoryId, marked: u64) -> Result<Scan, StoreError> {
+    let from = journal::applied_position(db)?;
+    Scan::of(db.files.folder(), directory, from, marked).map_err(|error| io_failed("reading the log", &error))
+}
+
+/// The name of a log file that the index refers to and that is not there.
+pub(crate) fn missing_file(db: &Db) -> Result<Option<String>, StoreError> {
+    let present = log_files::list(db.files.folder()).map_err(|error| io_failed("reading the log", &error))?;
+    let mut needed = spans::files(db)?.into_iter();
+    let missing = needed.find(|file| present.binary_search(file).is_err());
+    Ok(missing.map(log_files::file_name))
+}
+
+/// Applies the frames behind the index's last one.
+pub(crate) fn apply(db: &Db, scan: &Scan) -> Result<(), StoreError> {
+    for (at, extent) in scan.later_frames() {
+        let unread = |error| io_failed("reading the log", &error);
+        let mut failure = None;
+        let copy = |reference: Reference| match db.files.read(reference.extent) {
+            Ok(batch) if reference.matches(&batch) => batch,
+            // A copy would hide the damage from the batch's reader.
+            read => {
+                failure = failure.take().or(read.err());
+                Bytes::copy_from_slice(&reference.encode())
+            }
+        };
+        let changes = Changes::decode(db.files.read(extent).map_err(unread)?, copy);
+        failure.map_or(Ok(()), |error| Err(unread(error)))?;
+        let changes = changes.ok_or_else(|| {
+            StoreError::Failed(format!(
+                "frame {} has changes that this program does not know",
+                at.frame
+            ))
+        })?;
+        write_unlogged(db, [&changes, &journal::applied(at)])
+            .map_err(|error| failed("replaying the log", &error))?;
+    }
+    Ok(())
+}

@@ -1,0 +1,183 @@
+//! How much of each log file is alive.
+//!
+//! For each file and each partition with references into it, `meta` has a span: between which
+//! offsets those batches lie, and their bytes. Trims and deletions leave spans alone, so they cost
+//! the same however much goes. What lives is estimated from each partition's first stored offset,
+//! less the bytes that compaction replaced.
+//!
+//! The estimate only chooses files. Safety rests on the offsets: the cleaner looks at every key in
+//! them before it deletes a file.
+
+use std::collections::{BTreeMap, HashMap};
+use std::ops::Range;
+
+use tidelog_log::{Replace, StoreError};
+use tidelog_types::{LocalPartition, Offset};
+
+use super::changes::{Changes, Run};
+use super::codec::{self, Span};
+use super::db::{Db, Family};
+use super::engine::failed;
+use super::entries::{Entries, Value};
+use super::keys::{self, MetaKind};
+
+/// The spans of the file that is being written.
+#[derive(Default)]
+pub(crate) struct OpenSpans {
+    file: u32,
+    spans: HashMap<LocalPartition, Span>,
+}
+
+impl OpenSpans {
+    /// Adds the long runs of a frame in this file, and the spans that grow to its changes.
+    pub(crate) fn extend(&mut self, file: u32, runs: &[Run], changes: &mut Changes) {
+        if std::mem::replace(&mut self.file, file) != file {
+            self.spans.clear();
+        }
+        for run in runs {
+            let span = self.spans.entry(run.local).or_insert_with(|| Span {
+                offsets: run.offsets.clone(),
+                bytes: 0,
+            });
+            // After a truncation, offsets are used again.
+            span.offsets = span.offsets.start.min(run.offsets.start)..span.offsets.end.max(run.offsets.end);
+            span.bytes += run.bytes;
+            let key = keys::file_key(MetaKind::Span, file, run.local);
+            changes.put(Family::Meta, &key, &codec::encode_span(span));
+        }
+    }
+}
+
+impl Span {
+    /// What is left if the partition's batches begin at `first`, as if all were of one size.
+    fn live_bytes(&self, first: Offset, replaced_bytes: u64) -> u64 {
+        let Range { start, end } = self.offsets;
+        let left = end.0.saturating_sub(first.max(start).0);
+        let all = end.0.saturating_sub(start.0).max(1);
+        let bytes = u128::from(self.bytes.saturating_sub(replaced_bytes));
+        (bytes * u128::from(left)).div_ceil(all.into()) as u64
+    }
+}
+
+/// Counts the referenced batches that are about to be replaced as garbage. The index must be up to
+/// date with them, and with earlier counts.
+pub(crate) fn count_replaced(db: &Db, changes: &mut Changes, replace: &Replace) -> Result<(), StoreError> {
+    let local = replace.partition;
+    let mut by_file = BTreeMap::<u32, u64>::new();
+    for new in &replace.batches {
+        let info = new.batch.info;
+        for entry in Entries::new(db, local, info.base_offset, info.end_offset()).flatten() {
+            if let Value::Reference(reference) = entry.value {
+                *by_file.entry(reference.extent.file).or_default() += u64::from(reference.extent.bytes);
+            }
+        }
+    }
+    for (file, bytes) in by_file {
+        let key = keys::file_key(MetaKind::Replaced, file, local);
+        let before = db
+            .get(Family::Meta, &key)
+            .map_err(|error| failed("reading the index", &error))?;
+        let before = before.map_or(Ok(0), |value| codec::decode_replaced(&value).map_err(unreadable))?;
+        changes.put(Family::Meta, &key, &codec::encode_replaced(before + bytes));
+    }
+    Ok(())
+}
+
+/// The spans of one file.
+pub(crate) fn of_file(db: &Db, file: u32) -> Result<Vec<(LocalPartition, Span)>, StoreError> {
+    entries(db, MetaKind::Span, file, codec::decode_span)
+}
+
+/// Estimates what lives in a file, bytes. `firsts` keeps the partitions' first stored offsets from
+/// one call to the next.
+pub(crate) fn live_bytes(
+    db: &Db,
+    file: u32,
+    firsts: &mut HashMap<LocalPartition, Offset>,
+) -> Result<u64, StoreError> {
+    let replaced = entries(db, MetaKind::Replaced, file, codec::decode_replaced)?;
+    let replaced: HashMap<_, _> = replaced.into_iter().collect();
+    let live = of_file(db, file)?.into_iter().map(|(local, span)| {
+        let first = *firsts.entry(local).or_insert_with(|| {
+            let first = Entries::new(db, local, Offset::ZERO, Offset::MAX).next();
+            // Behind what cannot be read, everything counts as alive.
+            first.map_or(Offset::MAX, |first| {
+                first.map_or(Offset::ZERO, |entry| entry.base)
+            })
+        });
+        span.live_bytes(first, replaced.get(&local).copied().unwrap_or(0))
+    });
+    Ok(live.sum())
+}
+
+/// Deletes what is known of a file into which nothing refers any more.
+pub(crate) fn forget(changes: &mut Changes, file: u32) {
+    for kind in [MetaKind::Span, MetaKind::Replaced] {
+        changes.delete_range(
+            Family::Meta,
+            &keys::file_start(kind, file),
+            &keys::file_start(kind, file + 1),
+        );
+    }
+}
+
+/// The files that have spans, ascending. Each of them must exist.
+pub(crate) fn files(db: &Db) -> Result<Vec<u32>, StoreError> {
+    let start = |file| keys::file_start(MetaKind::Span, file);
+    let mut iterator = db.range(Family::Meta, &start(0), &start(u32::MAX));
+    iterator.seek_to_first();
+    let mut files = Vec::new();
+    while let Some((file, _)) = iterator.key().and_then(keys::parse_file_key) {
+        files.push(file);
+        iterator.seek(start(file + 1));
+    }
+    iterator
+        .status()
+        .map_err(|error| failed("reading the index", &error))?;
+    Ok(files)
+}
+
+fn entries<T>(
+    db: &Db,
+    kind: MetaKind,
+    file: u32,
+    decode: fn(&[u8]) -> Result<T, codec::DecodeError>,
+) -> Result<Vec<(LocalPartition, T)>, StoreError> {
+    let (from, until) = (keys::file_start(kind, file), keys::file_start(kind, file + 1));
+    let mut iterator = db.range(Family::Meta, &from, &until);
+    iterator.seek_to_first();
+    let mut found = Vec::new();
+    while let Some((key, value)) = iterator.item() {
+        let (_, local) = keys::parse_file_key(key)
+            .ok_or_else(|| StoreError::Failed(format!("the index has an unknown key {key:?}")))?;
+        found.push((local, decode(value).map_err(unreadable)?));
+        iterator.next();
+    }
+    iterator
+        .status()
+        .map_err(|error| failed("reading the index", &error))?;
+    Ok(found)
+}
+
+fn unreadable(error: codec::DecodeError) -> StoreError {
+    StoreError::Failed(error.to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_lives_follows_the_first_offset_and_compaction() {
+        let span = Span {
+            offsets: Offset(100)..Offset(200),
+            bytes: 10,
+        };
+        let live = |first, replaced| span.live_bytes(Offset(first), replaced);
+        assert_eq!(
+            [0, 100, 150, 199, 200].map(|first| live(first, 0)),
+            [10, 10, 5, 1, 0]
+        );
+        assert_eq!([live(0, 4), live(150, 4), live(0, 11)], [6, 3, 0]);
+    }
+}

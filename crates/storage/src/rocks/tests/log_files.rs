@@ -1,0 +1,347 @@
+//! Format 2: what is written once, what comes of damage, and how space comes back.
+
+use std::collections::BTreeMap;
+use std::os::unix::fs::FileExt as _;
+use std::path::PathBuf;
+
+use tidelog_log::Replace;
+
+use super::super::changes::LONG_RUN_BYTES;
+use super::super::entries::{Entries, Value};
+use super::super::log_files::{self as files, Extent};
+use super::*;
+
+const LARGE: usize = 50 * KIB;
+const FILE_BYTES: u64 = 1024 * 1024;
+
+/// With log files of 1 MiB.
+fn open_small(dir: &Path) -> (Arc<RocksStore>, Arc<Recorder>) {
+    let options = RocksOptions {
+        max_data_file_bytes: FILE_BYTES,
+        ..options()
+    };
+    open_with(dir, Format::LogFiles, options)
+}
+
+/// Where the referenced batches of a partition lie, by base offset.
+fn extents(store: &RocksStore, local: LocalPartition) -> BTreeMap<u64, Extent> {
+    store.sync().unwrap();
+    let entries = Entries::new(&store.shared.engine.db, local, Offset::ZERO, Offset::MAX);
+    let extent = |entry: Result<_, _>| match entry.unwrap() {
+        entries::Entry {
+            base,
+            value: Value::Reference(reference),
+        } => Some((base.0, reference.extent)),
+        _ => None,
+    };
+    entries.filter_map(extent).collect()
+}
+
+fn log_file(dir: &Path, file: u32) -> PathBuf {
+    files::path(&dir.join("batches"), file)
+}
+
+fn flip(dir: &Path, file: u32, offset: u32) {
+    let open = File::options().read(true).write(true).open(log_file(dir, file));
+    let (open, mut byte) = (open.unwrap(), [0]);
+    open.read_exact_at(&mut byte, offset.into()).unwrap();
+    open.write_all_at(&[byte[0] ^ 1], offset.into()).unwrap();
+}
+
+/// What a kill would leave of an idle store, with its sync mark up to date.
+fn killed(store: &RocksStore, dir: &Path) -> tempfile::TempDir {
+    store.sync().unwrap();
+    let engine = &store.shared.engine;
+    engine.journal().unwrap().keep_mark(&engine.waits).unwrap();
+    copy_of(dir)
+}
+
+fn is_corrupt_at(store: &RocksStore, local: LocalPartition, base: u64) -> bool {
+    let read = store.read(local, Offset(base), Offset::MAX, usize::MAX);
+    matches!(read, Err(StoreError::Corrupt { offset, .. }) if offset == Offset(base))
+}
+
+#[test]
+fn large_batches_are_written_once() {
+    let dir = tempfile::tempdir().unwrap();
+    let (store, recorder) = open(dir.path());
+    let [large, small] = [0, 1].map(|index| store.create(partition(index)).unwrap());
+    fill(&store, &recorder, large, 0, 100, LARGE);
+    fill(&store, &recorder, small, 0, 1, LONG_RUN_BYTES / 2);
+    assert_eq!(
+        (extents(&store, large).len(), extents(&store, small).len()),
+        (100, 0)
+    );
+    store.close().unwrap();
+    let index_bytes = data_bytes(dir.path()) - files::total_bytes(&dir.path().join("batches"));
+    assert!(index_bytes < LARGE as u64, "{index_bytes}");
+}
+
+#[test]
+fn a_directory_changes_its_format_and_keeps_its_batches() {
+    let dir = tempfile::tempdir().unwrap();
+    let (store, recorder) = open_as(dir.path(), Format::Wal);
+    let local = store.create(partition(0)).unwrap();
+    fill(&store, &recorder, local, 0, 3, LARGE);
+    let foreign = dir.path().join("batches/notes.txt");
+    std::fs::create_dir(dir.path().join("batches")).unwrap();
+    std::fs::write(&foreign, "somebody else's").unwrap();
+    let refused = store.use_log_files().unwrap_err();
+    assert!(
+        matches!(refused, OpenError::Io { .. }) && refused.to_string().contains("notes.txt"),
+        "{refused}"
+    );
+    fill(&store, &recorder, local, 30, 1, LARGE);
+    assert_eq!(store.directory().format_version, 1);
+
+    std::fs::remove_file(foreign).unwrap();
+    store.use_log_files().unwrap();
+    store.use_log_files().unwrap();
+    fill(&store, &recorder, local, 40, 2, LARGE);
+    assert!(extents(&store, local).into_keys().eq([40, 50]));
+    let copy = killed(&store, dir.path());
+    let (store, _) = open_as(copy.path(), Format::Wal);
+    assert_eq!(store.directory().format_version, 2);
+    assert_eq!(read_bases(&store, local, 0), [0, 10, 20, 30, 40, 50]);
+}
+
+#[test]
+fn a_flipped_bit_in_a_batch_costs_that_batch_alone() {
+    // The leader epoch, which the batch's own checksum leaves out, and a record.
+    for (payload_bytes, within) in [(LARGE, 13), (LARGE, 100), (KIB, 13), (KIB, 100)] {
+        let dir = tempfile::tempdir().unwrap();
+        let (store, recorder) = open(dir.path());
+        let local = store.create(partition(0)).unwrap();
+        for base in [0, 10, 20] {
+            fill(&store, &recorder, local, base, 1, payload_bytes);
+        }
+        let second = store
+            .read(local, Offset(10), Offset(20), 1)
+            .unwrap()
+            .batches
+            .remove(0);
+        store.checkpoint(local, Offset(30));
+        let copy = killed(&store, dir.path());
+        let bytes = std::fs::read(log_file(copy.path(), 1)).unwrap();
+        let at = bytes.windows(61).position(|head| head == &second[..61]).unwrap();
+        flip(copy.path(), 1, (at + within) as u32);
+
+        let (store, _) = open(copy.path());
+        assert_eq!(read_bases(&store, local, 0), [0]);
+        assert!(is_corrupt_at(&store, local, 10));
+        assert_eq!(read_bases(&store, local, 20), [20]);
+    }
+}
+
+#[test]
+fn damaged_frames_are_refused_and_nothing_is_changed() {
+    let dir = tempfile::tempdir().unwrap();
+    let (store, recorder) = open(dir.path());
+    let local = store.create(partition(0)).unwrap();
+    for base in [0, 10, 20] {
+        fill(&store, &recorder, local, base, 1, LARGE);
+    }
+    let second = extents(&store, local)[&10];
+    let changes = second.offset + second.bytes;
+    let cut = |dir: &Path| {
+        let file = File::options().write(true).open(log_file(dir, 1));
+        file.unwrap().set_len(changes.into()).unwrap();
+    };
+    let damages: [&dyn Fn(&Path); 3] = [
+        &|dir| flip(dir, 1, second.offset - 1),
+        &|dir| flip(dir, 1, changes),
+        &cut,
+    ];
+    for damage in damages {
+        let copy = killed(&store, dir.path());
+        damage(copy.path());
+        let before = contents(copy.path());
+        let error = refusal(copy.path(), options());
+        assert!(
+            matches!(error, OpenError::LostFrames { .. }) && error.is_lasting(),
+            "{error}"
+        );
+        let inside = RocksStore::open_read_only(copy.path()).unwrap();
+        assert!(inside.damage().is_some_and(|what| what.contains("00000001.log")));
+        assert_eq!(inside.batches(local, Offset(0)).unwrap().count(), 1);
+        drop(inside);
+        assert!(contents(copy.path()) == before);
+    }
+}
+
+#[test]
+fn missing_files_are_refused_by_name() {
+    let dir = tempfile::tempdir().unwrap();
+    let (store, recorder) = open_small(dir.path());
+    let local = store.create(partition(0)).unwrap();
+    fill(&store, &recorder, local, 0, 60, LARGE);
+    store.close().unwrap();
+    for name in ["batches/mark", "batches/00000001.log"] {
+        let copy = copy_of(dir.path());
+        std::fs::remove_file(copy.path().join(name)).unwrap();
+        let error = refusal(copy.path(), options());
+        assert!(
+            error.to_string().contains(&format!("`{name}` is gone")),
+            "{error}"
+        );
+        let inside = RocksStore::open_read_only(copy.path()).unwrap();
+        assert!(inside.damage().is_some_and(|what| what.contains(name)));
+    }
+    // Log files alone are no fresh directory.
+    let copy = copy_of(dir.path());
+    std::fs::remove_dir_all(copy.path().join("db")).unwrap();
+    std::fs::remove_file(copy.path().join("mark")).unwrap();
+    assert!(matches!(
+        refusal(copy.path(), options()),
+        OpenError::Incomplete { .. }
+    ));
+}
+
+#[test]
+fn a_look_after_a_kill_replays_and_changes_nothing() {
+    let dir = tempfile::tempdir().unwrap();
+    let (store, recorder) = open_small(dir.path());
+    let local = store.create(partition(0)).unwrap();
+    fill(&store, &recorder, local, 0, 30, LARGE);
+    store.reclaim().unwrap();
+    store.shared.engine.flush().unwrap();
+    fill(&store, &recorder, local, 300, 30, LARGE);
+    fill(&store, &recorder, local, 600, 1, KIB);
+    let copy = killed(&store, dir.path());
+    let before = contents(copy.path());
+    for dir in [dir.path(), copy.path()] {
+        let inside = RocksStore::open_read_only(dir).unwrap();
+        let batches: Result<Vec<_>, _> = inside.batches(local, Offset(0)).unwrap().collect();
+        assert_eq!((batches.unwrap().len(), inside.damage()), (61, None));
+    }
+    assert!(contents(copy.path()) == before);
+}
+
+#[test]
+fn dead_files_go_and_no_batch_is_moved_for_it() {
+    let dir = tempfile::tempdir().unwrap();
+    let (store, recorder) = open_small(dir.path());
+    let local = store.create(partition(0)).unwrap();
+    fill(&store, &recorder, local, 0, 200, LARGE);
+    let kept = extents(&store, local).split_off(&1500);
+    store.trim(local, Offset(1500));
+    store.reclaim().unwrap();
+    assert_eq!(extents(&store, local), kept);
+    let left = files::list(&dir.path().join("batches")).unwrap();
+    assert_eq!(left[0], kept[&1500].file);
+}
+
+#[test]
+fn files_of_short_runs_go_once_the_index_has_them() {
+    let dir = tempfile::tempdir().unwrap();
+    let (store, recorder) = open_small(dir.path());
+    let local = store.create(partition(0)).unwrap();
+    for base in (0..3000).step_by(10) {
+        fill(&store, &recorder, local, base, 1, LONG_RUN_BYTES / 2);
+    }
+    store.reclaim().unwrap();
+    assert_eq!(files::list(&dir.path().join("batches")).unwrap(), [2]);
+    let copy = killed(&store, dir.path());
+    assert_eq!(read_bases(&open(copy.path()).0, local, 0).len(), 300);
+}
+
+/// One partition that stays, between batches of one that is deleted.
+fn mixed(store: &RocksStore, recorder: &Recorder) -> LocalPartition {
+    let [gone, kept] = [0, 1].map(|index| store.create(partition(index)).unwrap());
+    for round in 0..30 {
+        fill(store, recorder, gone, round * 100, 10, LARGE);
+        fill(store, recorder, kept, round * 10, 1, LARGE);
+    }
+    store.delete(gone).unwrap();
+    kept
+}
+
+#[test]
+fn a_reader_keeps_its_files_while_its_batches_are_moved() {
+    let dir = tempfile::tempdir().unwrap();
+    let (store, recorder) = open_small(dir.path());
+    // Pins the files from the start, whenever the cleaner comes.
+    let early = store.shared.engine.db.files.pin();
+    let kept = mixed(&store, &recorder);
+    let reading = Entries::new(&store.shared.engine.db, kept, Offset::ZERO, Offset::MAX);
+    drop(early);
+    let reclaiming = store.shared.to_reclaim.reclaim_now();
+    wait_until("a batch is moved", || extents(&store, kept).len() < 30);
+    assert_eq!(reading.batches().flatten().count(), 30);
+    let _ = reclaiming.recv();
+    assert!(!log_file(dir.path(), 1).exists());
+    let copy = killed(&store, dir.path());
+    assert_eq!(read_bases(&open(copy.path()).0, kept, 0).len(), 30);
+}
+
+#[test]
+fn a_file_with_a_damaged_live_batch_stays() {
+    let dir = tempfile::tempdir().unwrap();
+    let (store, recorder) = open_small(dir.path());
+    let [damaged, gone] = [0, 1].map(|index| store.create(partition(index)).unwrap());
+    fill(&store, &recorder, damaged, 0, 1, LARGE);
+    let extent = extents(&store, damaged)[&0];
+    flip(dir.path(), extent.file, extent.offset + 100);
+    fill(&store, &recorder, gone, 0, 60, LARGE);
+    store.shared.engine.faults.move_all_batches();
+    store.reclaim().unwrap();
+    assert_eq!(extents(&store, damaged)[&0], extent);
+    assert!(log_file(dir.path(), 1).exists() && !log_file(dir.path(), 2).exists());
+}
+
+#[test]
+fn replaced_batches_count_as_garbage_after_a_kill() {
+    let dir = tempfile::tempdir().unwrap();
+    let (store, recorder) = open_small(dir.path());
+    let local = store.create(partition(0)).unwrap();
+    fill(&store, &recorder, local, 0, 100, LARGE);
+    let first_kept = extents(&store, local)[&900].file;
+    let batches = vec![replaced::merged(&store, local, 0, 900)];
+    store.replace(Replace {
+        partition: local,
+        batches,
+    });
+    let copy = killed(&store, dir.path());
+    let (store, _) = open(copy.path());
+    store.reclaim().unwrap();
+    assert_eq!(files::list(&copy.path().join("batches")).unwrap()[0], first_kept);
+}
+
+#[test]
+fn a_written_batch_is_read_though_the_cache_lost_it() {
+    let dir = tempfile::tempdir().unwrap();
+    let (store, recorder) = open(dir.path());
+    let local = store.create(partition(0)).unwrap();
+    for base in [0, 10, 20] {
+        // The newest frame waits for the next write before it goes to the index.
+        fill(&store, &recorder, local, base, 1, LARGE);
+        store.shared.cache.remove(local);
+        assert_eq!(read_bases(&store, local, 0).last(), Some(&base));
+    }
+}
+
+#[test]
+fn a_look_beside_a_broker_tells_of_damaged_frames() {
+    let dir = tempfile::tempdir().unwrap();
+    let (store, recorder) = open(dir.path());
+    let local = store.create(partition(0)).unwrap();
+    fill(&store, &recorder, local, 0, 1, LARGE);
+    let extent = extents(&store, local)[&0];
+    drop(killed(&store, dir.path()));
+    flip(dir.path(), 1, extent.offset - 1);
+    assert!(RocksStore::open_read_only(dir.path()).unwrap().damage().is_some());
+}
+
+#[test]
+fn an_unreadable_file_keeps_no_other_one() {
+    let dir = tempfile::tempdir().unwrap();
+    let (store, recorder) = open_small(dir.path());
+    let local = store.create(partition(0)).unwrap();
+    fill(&store, &recorder, local, 0, 100, LARGE);
+    // Reading a folder fails, as reading a bad sector does.
+    std::fs::remove_file(log_file(dir.path(), 1)).unwrap();
+    std::fs::create_dir(log_file(dir.path(), 1)).unwrap();
+    store.shared.engine.faults.move_all_batches();
+    store.reclaim().unwrap();
+    assert!(log_file(dir.path(), 1).exists() && !log_file(dir.path(), 2).exists());
+}
