@@ -9,6 +9,7 @@ use anyhow::{Context, Result, bail, ensure};
 use rustix::process::Signal;
 use tidelog_client::{Client, ConfigChange, NewTopic, OffsetAt, Record};
 use tidelog_tests::cluster::{Broker, Cluster, READY, http_get};
+use tidelog_tests::program::Program;
 use tidelog_tests::{replicas, wait};
 use tidelog_types::{DirectoryId, ErrorCode};
 
@@ -41,24 +42,28 @@ async fn send(client: &Client, numbers: std::ops::Range<u64>) -> Result<()> {
     Ok(producer.close(PATIENCE).await?)
 }
 
-/// Flips one bit in the middle of the largest file of a kind, or at another part of it.
-fn flip(data_dir: &Path, end: &str, part: u64) -> Result<PathBuf> {
-    let mut files = Vec::new();
-    for entry in std::fs::read_dir(data_dir.join("db"))? {
-        let path = entry?.path();
-        if path.extension().is_some_and(|extension| extension == end) {
-            files.push((path.metadata()?.len(), path));
-        }
-    }
-    let (length, path) = files
-        .into_iter()
-        .max()
-        .with_context(|| format!("no .{end} file"))?;
-    ensure!(length > VALUE_BYTES as u64, "{} is nearly empty", path.display());
+/// Flips one bit in a broker's first log file. `place` chooses the byte from the file's bytes and
+/// from where the value of a record begins in them.
+fn flip(data_dir: &Path, number: u64, place: fn(&[u8], usize) -> Option<usize>) -> Result<PathBuf> {
+    let path = data_dir.join("batches/00000001.log");
     let mut bytes = std::fs::read(&path)?;
-    bytes[(length / part) as usize] ^= 0x10;
+    let begins = &value(number)[..64];
+    let found = bytes.windows(begins.len()).position(|window| window == begins);
+    let at = found.and_then(|found| place(&bytes, found));
+    bytes[at.with_context(|| format!("record {number} is not in {}", path.display()))?] ^= 0x10;
     std::fs::write(&path, bytes)?;
     Ok(path)
+}
+
+fn flip_in_record(data_dir: &Path, number: u64) -> Result<PathBuf> {
+    flip(data_dir, number, |_, value| Some(value + VALUE_BYTES / 2))
+}
+
+/// Damages the header of the frame that holds a record.
+fn flip_in_frame(data_dir: &Path, number: u64) -> Result<PathBuf> {
+    flip(data_dir, number, |bytes, value| {
+        bytes[..value].windows(4).rposition(|window| window == b"tfrm")
+    })
 }
 
 async fn directory_of(client: &Client, id: u32) -> Result<DirectoryId> {
@@ -93,18 +98,10 @@ async fn a_damaged_follower_refuses_to_start_and_is_replaced_as_its_error_says()
     let data_dir = cluster.broker(follower).data_dir().to_owned();
     let old_directory = directory_of(&client, follower).await?;
 
-    // What stands in the WAL by now is noted as synced.
-    let noted = std::fs::read(data_dir.join("mark"))?;
     let mut next = 200;
-    wait::until("the sync mark", PATIENCE, async || {
-        next += 1;
-        send(&client, next - 1..next).await?;
-        ensure!(std::fs::read(data_dir.join("mark"))? != noted);
-        Ok(())
-    })
-    .await?;
     cluster.broker(follower).kill()?;
-    let damaged_file = flip(&data_dir, "log", 4)?;
+    // Later frames say that this one was synced.
+    let damaged_file = flip_in_frame(&data_dir, 50)?;
     let evidence = std::fs::read(&damaged_file)?;
 
     // It refuses, however often it is asked, and says what to do.
@@ -117,6 +114,10 @@ async fn a_damaged_follower_refuses_to_start_and_is_replaced_as_its_error_says()
             code == Some(UNUSABLE) && said.contains(REMEDY),
             "it ended with {code:?}: {said}"
         );
+    }
+    for look in ["verify", "stats", "dump"] {
+        let looked = Program::of(&cluster).run(&["log", look, &data_dir.to_string_lossy()])?;
+        ensure!(looked.status.code() == Some(5), "log {look}: {}", looked.status);
     }
     wait_isr(&client, 2).await?;
 
@@ -135,7 +136,7 @@ async fn a_damaged_follower_refuses_to_start_and_is_replaced_as_its_error_says()
         "it serves under the identity of the damaged disk"
     );
     let moved = aside
-        .join("db")
+        .join("batches")
         .join(damaged_file.file_name().context("a file name")?);
     ensure!(std::fs::read(moved)? == evidence, "the evidence was changed");
 
@@ -162,7 +163,7 @@ async fn damage_that_a_read_meets_is_named_and_nothing_behind_it_is_handed_out()
     // lies before.
     cluster.broker(1).stop().await?;
     let data_dir = cluster.broker(1).data_dir().to_owned();
-    flip(&data_dir, "blob", 2)?;
+    flip_in_record(&data_dir, RECORDS / 2)?;
     cluster.broker(1).start()?;
     cluster.broker(1).wait_ready(READY).await?;
     let client = connect(&cluster).await?;
@@ -199,6 +200,13 @@ async fn damage_that_a_read_meets_is_named_and_nothing_behind_it_is_handed_out()
         "it does not say {place:?}: {error}"
     );
 
+    let printed = Program::of(&cluster).run(&["consume", TOPIC, "--from", "beginning", "-o", "json"])?;
+    let lines = String::from_utf8_lossy(&printed.stdout).lines().count() as u64;
+    ensure!(
+        !printed.status.success() && lines == read,
+        "{lines} of {read} are printed"
+    );
+
     // Asked from before it again, it says the same; the broker goes on, and writes.
     let mut consumer = client.consumer().partition(TOPIC, 0, read - 1).build().await?;
     ensure!(consumer.recv().await?.offset == read - 1);
@@ -228,7 +236,7 @@ async fn a_metric_tells_of_a_damaged_log_that_is_not_compacted_as_others_are() -
     let broker = cluster.broker(damaged);
     broker.stop().await?;
     let data_dir = broker.data_dir().to_owned();
-    flip(&data_dir, "blob", 2)?;
+    flip_in_record(&data_dir, 5 * KEYS)?;
     broker.start()?;
     wait_isr(&client, 3).await?;
 
@@ -297,6 +305,8 @@ async fn a_supervisor_learns_from_the_exit_code_that_a_directory_is_damaged() ->
     let data_dir = broker.data_dir().to_owned();
     for (folder, name) in [
         ("", "mark"),
+        ("batches", "mark"),
+        ("batches", "00000001.log"),
         ("db", "MANIFEST-"),
         ("metadata", "mark"),
         ("metadata/db", "MANIFEST-"),

@@ -632,6 +632,35 @@ fn dev_may_serve_elsewhere_and_says_how_to_go_on() -> Result<()> {
 }
 
 #[tokio::test]
+async fn a_consumer_that_gets_too_few_says_so() -> Result<()> {
+    let cluster = Cluster::start(1).await?;
+    let program = Program::of(&cluster);
+    program.ok(&["topic", "create", "few"])?;
+    ensure!(
+        program
+            .run_with_input(&["produce", "few"], "one\n")?
+            .status
+            .success()
+    );
+    let said = tempfile::NamedTempFile::new()?;
+    let mut consume = program.command(&["consume", "few", "--from", "beginning", "-n", "3"])?;
+    consume.stdout(Stdio::null()).stderr(said.reopen()?);
+    let _consumer = tokio::process::Command::from(consume)
+        .kill_on_drop(true)
+        .spawn()?;
+    wait::until("a word", SOON, async || {
+        let said = std::fs::read_to_string(&said)?;
+        // On a busy machine the first second may pass before the record comes.
+        ensure!(
+            said.contains("waiting for 2 more") || said.contains("waiting for records"),
+            "{said}"
+        );
+        Ok(())
+    })
+    .await
+}
+
+#[tokio::test]
 async fn a_consumer_that_gets_nothing_says_so() -> Result<()> {
     let cluster = Cluster::start(1).await?;
     let program = Program::of(&cluster);

@@ -8,7 +8,7 @@ use clap::Args;
 use futures::future::{join_all, select_all};
 use tidelog_broker::config::Config;
 use tidelog_broker::open_files::raise_limit;
-use tidelog_broker::server::{Addresses, Server};
+use tidelog_broker::server::{Addresses, Server, StartError};
 
 use super::runtime;
 use crate::args::VERSION;
@@ -127,9 +127,15 @@ async fn start_all(configs: Vec<Config>) -> Result<Vec<Server>> {
 
 async fn start(config: Config) -> Result<Server> {
     let id = config.broker_id;
-    Server::start(config)
-        .await
-        .with_context(|| format!("starting broker {id}"))
+    match Server::start(config).await {
+        Err(StartError::Bind { address, source, .. }) if source.kind() == std::io::ErrorKind::AddrInUse => {
+            Err(anyhow::anyhow!(
+                "starting broker {id}: cannot listen on {address}: {source}; if `tidelog dev` runs already, use \
+                 that cluster, else choose other ports with --port"
+            ))
+        }
+        started => started.with_context(|| format!("starting broker {id}")),
+    }
 }
 
 /// The addresses as `--bootstrap` takes them.

@@ -18,14 +18,21 @@ pub(super) struct Idle {
     pub(super) group: Option<String>,
     pub(super) since: Instant,
     pub(super) told: bool,
+    /// Whether the command ends after a number of records.
+    pub(super) counts: bool,
 }
 
 impl Idle {
-    pub(super) async fn look(&mut self, consumer: &Consumer, has_read: bool) {
+    /// `left` is how many records the command still waits for, if it counts them.
+    pub(super) async fn look(&mut self, consumer: &Consumer, has_read: bool, left: u64) {
         if self.told || self.since.elapsed() < PATIENCE {
             return;
         }
         self.told = true;
+        if self.counts && has_read {
+            tell!("tidelog: waiting for {left} more record(s)");
+            return;
+        }
         let Some(group) = &self.group else {
             if !has_read {
                 tell!("tidelog: waiting for records");

@@ -146,6 +146,7 @@ async fn consume(flags: &Flags, signalled: CancellationToken) -> Result<()> {
             group: flags.group.clone(),
             since: Instant::now(),
             told: false,
+            counts: flags.records.is_some() && !flags.until_end && flags.until.is_none(),
         },
         read: 0,
         is_shown: false,

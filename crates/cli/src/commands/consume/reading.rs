@@ -77,10 +77,19 @@ impl Reading<'_> {
         };
         let read = tokio::select! {
             biased;
-            read = self.read(signalled) => read,
+            read = self.read_and_flush(signalled) => read,
             () = too_late => Ok(()),
         };
         self.finish(read, signalled).await
+    }
+
+    /// What was read before an error of the cluster is printed too.
+    async fn read_and_flush(&mut self, signalled: &CancellationToken) -> Result<()> {
+        match self.read(signalled).await {
+            // After a failed write, a second attempt could mark records that were never printed.
+            Err(error) if !error.is::<tidelog_client::Error>() => Err(error),
+            read => read.and(self.flush().await),
+        }
     }
 
     async fn read(&mut self, signalled: &CancellationToken) -> Result<()> {
@@ -92,7 +101,7 @@ impl Reading<'_> {
                 None => {
                     self.flush().await?;
                     self.commit_starts().await;
-                    self.idle.look(&self.consumer, self.read > 0).await;
+                    self.idle.look(&self.consumer, self.read > 0, self.left).await;
                     if self.at_end().await? {
                         break;
                     }
@@ -119,7 +128,7 @@ impl Reading<'_> {
                 self.stop.look().await?;
             }
         }
-        self.flush().await
+        Ok(())
     }
 
     fn print(&mut self, record: ConsumedRecord) -> Result<()> {
@@ -188,7 +197,8 @@ impl Reading<'_> {
     }
 
     async fn finish(self, read: Result<()>, signalled: &CancellationToken) -> Result<()> {
-        let closing = self.consumer.close(CLOSE);
+        let leaving = || "waiting for the cluster to take the last commit".to_owned();
+        let closing = crate::waiting::on(leaving, self.consumer.close(CLOSE));
         let too_late = async {
             signalled.cancelled().await;
             tokio::time::sleep(interrupt::CLOSE).await;
