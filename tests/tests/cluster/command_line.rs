@@ -484,10 +484,10 @@ fn dev_is_a_cluster_in_one_process_that_keeps_its_data() -> Result<()> {
         let (_, since) = said.split_once("to stop").context("no word of how to stop it")?;
         ensure!(!since.contains("WARN") && !since.contains("ERROR"), "{said}");
     }
-    dev_needs_nobody_to_read_what_it_says(folder.path())
+    dev_needs_nobody_to_read_what_it_says(folder.path(), &port)
 }
 
-fn dev_needs_nobody_to_read_what_it_says(folder: &Path) -> Result<()> {
+fn dev_needs_nobody_to_read_what_it_says(folder: &Path, port: &str) -> Result<()> {
     let (_unread, full) = streams::full_pipe()?;
     for (what, stderr) in [
         ("closed", streams::closed_pipe()?),
@@ -495,7 +495,16 @@ fn dev_needs_nobody_to_read_what_it_says(folder: &Path) -> Result<()> {
         ("on a full disk", streams::full_disk()?),
     ] {
         let mut dev = Command::new(binary()?)
-            .args(["dev", "--brokers", "1", "--log", "trace", "--data-dir"])
+            .args([
+                "dev",
+                "--brokers",
+                "1",
+                "--port",
+                port,
+                "--log",
+                "trace",
+                "--data-dir",
+            ])
             .arg(folder.join("alone"))
             .stdout(Stdio::piped())
             .stderr(stderr)
