@@ -20,6 +20,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     let serves = std::env::var_os("CARGO_FEATURE_SERVER").is_some();
     tonic_prost_build::configure()
         .build_server(serves)
+        .codec_path("crate::codec::SizedCodec")
         // Payloads stay slices of the frame that they came in.
         .bytes(".")
         .btree_map(".")

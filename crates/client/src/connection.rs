@@ -17,6 +17,7 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
+use tidelog_proto::framing::HeadsApart;
 use tidelog_proto::keys;
 use tidelog_types::{BrokerId, ClusterId, HostPort};
 use tokio::time::Instant;
@@ -35,6 +36,9 @@ const KEEP_ALIVE: Duration = Duration::from_secs(3);
 /// HTTP/2 windows, bytes: several fetches of the default size in flight without a stall.
 const STREAM_WINDOW_BYTES: u32 = 8 * 1024 * 1024;
 const CONNECTION_WINDOW_BYTES: u32 = 32 * 1024 * 1024;
+/// The largest HTTP/2 frame that a broker may send, bytes. With the default of 16 KiB, a fetch
+/// takes a write and a read for each.
+const MAX_FRAME_BYTES: u32 = 1024 * 1024;
 
 /// The connections of one client.
 #[derive(Debug)]
@@ -130,6 +134,7 @@ impl Connections {
             .http2_keep_alive_interval(KEEP_ALIVE)
             .keep_alive_timeout(KEEP_ALIVE)
             .keep_alive_while_idle(true)
+            .max_frame_size(MAX_FRAME_BYTES)
             .initial_stream_window_size(STREAM_WINDOW_BYTES)
             .initial_connection_window_size(CONNECTION_WINDOW_BYTES))
     }
@@ -144,7 +149,7 @@ where
         >,
     <tonic::transport::Channel as Service<http::Request<B>>>::Future: Send + 'static,
 {
-    type Response = http::Response<tonic::body::Body>;
+    type Response = http::Response<HeadsApart<tonic::body::Body>>;
     type Error = Unanswered;
     type Future = BoxFuture<'static, Result<Self::Response, Unanswered>>;
 
@@ -180,7 +185,7 @@ where
                         None => reachability.lock().answered(&address, now),
                     };
                     tell(&notices);
-                    Ok(response)
+                    Ok(response.map(HeadsApart::new))
                 }
                 Err(cause) => {
                     let unanswered = Unanswered {

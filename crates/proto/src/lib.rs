@@ -4,6 +4,7 @@
 //! - [`internal`]: broker to broker
 //! - [`storage`]: what is kept on disk; additive only
 //! - [`convert`]: one module for each message family
+//! - [`framing`]: where messages begin and end in a body
 //! - [`keys`]: names of request and response metadata
 //!
 //! Protobuf is named here and at the edges that `docs/architecture.md` lists, nowhere else.
@@ -52,7 +53,9 @@ pub mod storage {
     }
 }
 
+mod codec;
 pub mod convert;
+pub mod framing;
 pub mod keys;
 
 /// Every `.proto` file, compiled: what gRPC reflection answers from.

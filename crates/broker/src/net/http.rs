@@ -15,6 +15,7 @@ use hyper::{Request, Response};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
 use tidelog_metadata::peer::{CONNECTION_WINDOW_BYTES, MAX_FRAME_BYTES, STREAM_WINDOW_BYTES};
+use tidelog_proto::framing::HeadsApart;
 use tonic::codegen::Service;
 use tonic::transport::server::Connected;
 
@@ -85,7 +86,7 @@ impl Protocol for Http {
                     let (mut request, stream) = apart(request);
                     request.extensions_mut().insert(ends.clone());
                     let (body, ahead) = inbound(stream);
-                    (handler.answer(request.map(|()| body)), ahead)
+                    (handler.answer(request.map(|()| HeadsApart::new(body))), ahead)
                 };
                 let served = http2::serve(server, io, *keep_alive, &go, answer).await;
                 served.map_err(Into::into)

@@ -15,50 +15,11 @@ use std::time::Duration;
 use axum::BoxError;
 use bytes::Bytes;
 use hyper::body::{Body, Frame, SizeHint};
+use tidelog_proto::framing::Messages;
 use tokio::time::{Instant, Sleep};
 use tonic::Status;
 
 use super::usage::Usage;
-
-/// What comes before each message: whether it is compressed, and its length in four bytes.
-const HEAD_BYTES: usize = 5;
-
-/// Finds where messages end in the bytes of a request.
-#[derive(Debug, Default)]
-struct Messages {
-    /// The length of the message that has begun, as far as it is known.
-    length: u32,
-    /// How much has come of it, with its head.
-    come: usize,
-    /// How many were complete before it.
-    complete: u64,
-}
-
-impl Messages {
-    /// Takes in what came next. How much there is now of a message that is not complete.
-    fn take(&mut self, mut bytes: &[u8]) -> usize {
-        while let Some((&first, rest)) = bytes.split_first() {
-            if self.come < HEAD_BYTES {
-                self.length = match self.come {
-                    0 => 0,
-                    _ => self.length << 8 | u32::from(first),
-                };
-                self.come += 1;
-                bytes = rest;
-            } else {
-                let missing = self.length as usize + HEAD_BYTES - self.come;
-                let more = missing.min(bytes.len());
-                self.come += more;
-                bytes = &bytes[more..];
-            }
-            if self.come >= HEAD_BYTES && self.come == self.length as usize + HEAD_BYTES {
-                self.come = 0;
-                self.complete += 1;
-            }
-        }
-        self.come
-    }
-}
 
 /// The body of a request, whose unfinished message is counted.
 pub(super) struct Received<B> {
@@ -87,7 +48,7 @@ impl<B> Received<B> {
 
     /// Waits for the rest of the message that has begun; answers once that took too long.
     fn poll_late(&mut self, context: &mut Context<'_>) -> Poll<Status> {
-        let (number, until) = (self.messages.complete, Instant::now() + self.timeout);
+        let (number, until) = (self.messages.complete(), Instant::now() + self.timeout);
         let (of, deadline) = self
             .deadline
             .get_or_insert_with(|| (number, Box::pin(tokio::time::sleep_until(until))));
@@ -151,35 +112,5 @@ where
 
     fn size_hint(&self) -> SizeHint {
         self.body.size_hint()
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn message(length: usize) -> Vec<u8> {
-        let mut message = vec![0];
-        message.extend((length as u32).to_be_bytes());
-        message.extend(vec![0xff; length]);
-        message
-    }
-
-    #[test]
-    fn only_the_message_that_is_not_complete_counts_however_it_is_cut() {
-        let stream = [message(0), message(3), message(70_000), message(1)].concat();
-        let ends = [5, 13, 70_018, 70_024];
-        for piece in [1, 2, 7, 4_096, 70_000, stream.len()] {
-            let (mut messages, mut come) = (Messages::default(), 0);
-            for bytes in stream.chunks(piece) {
-                come += bytes.len();
-                let complete = ends.iter().rfind(|end| **end <= come).unwrap_or(&0);
-                assert_eq!(
-                    messages.take(bytes),
-                    come - complete,
-                    "{come} in pieces of {piece}"
-                );
-            }
-        }
     }
 }

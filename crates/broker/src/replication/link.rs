@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use tidelog_metadata::peer::{Lane, PeerPool};
+use tidelog_proto::framing::LargeAnswers;
 use tidelog_proto::internal::v1 as proto;
 use tidelog_proto::internal::v1::replication_client::ReplicationClient;
 use tidelog_replica::Fetched;
@@ -86,7 +87,7 @@ impl Link {
             Ok(channel) => channel,
             Err(error) => return Status::unavailable(error.to_string()),
         };
-        let mut client = ReplicationClient::new(channel)
+        let mut client = ReplicationClient::new(LargeAnswers(channel))
             .max_decoding_message_size(MAX_GRPC_MESSAGE_BYTES)
             .max_encoding_message_size(MAX_GRPC_MESSAGE_BYTES);
         let (outbound, messages) = mpsc::channel(OUTBOUND_MESSAGES);

@@ -1,0 +1,192 @@
+//! Where gRPC messages begin and end in the frames of HTTP/2.
+
+use std::pin::Pin;
+use std::task::{Context, Poll, ready};
+
+use bytes::Bytes;
+use http_body::{Body, Frame};
+use tonic::codegen::{BoxFuture, Service, http};
+
+/// A frame below this size is not worth splitting, bytes.
+const LARGE_BYTES: usize = 8 * 1024;
+/// What comes before each message: whether it is compressed, and its length in four bytes.
+const HEAD_BYTES: usize = 5;
+
+/// Finds where messages end in the bytes of a request or an answer.
+#[derive(Debug, Default)]
+pub struct Messages {
+    /// The length of the message that has begun, as far as it is known.
+    length: u32,
+    /// How much has come of it, with its head.
+    come: usize,
+    /// How many were complete before it.
+    complete: u64,
+}
+
+impl Messages {
+    /// How many messages have ended.
+    pub fn complete(&self) -> u64 {
+        self.complete
+    }
+
+    /// Takes in what came next. How much there is now of a message that is not complete.
+    pub fn take(&mut self, mut bytes: &[u8]) -> usize {
+        while let Some((&first, rest)) = bytes.split_first() {
+            if self.come < HEAD_BYTES {
+                self.length = match self.come {
+                    0 => 0,
+                    _ => self.length << 8 | u32::from(first),
+                };
+                self.come += 1;
+                bytes = rest;
+            } else {
+                let missing = self.length as usize + HEAD_BYTES - self.come;
+                let more = missing.min(bytes.len());
+                self.come += more;
+                bytes = &bytes[more..];
+            }
+            if self.come >= HEAD_BYTES && self.come == self.length as usize + HEAD_BYTES {
+                self.come = 0;
+                self.complete += 1;
+            }
+        }
+        self.come
+    }
+}
+
+/// A body that gives the head of a large message in a frame of its own.
+///
+/// tonic copies a frame into its buffer, reads the head, and then reserves the message's length
+/// behind what it has. That copies the frame again, into a buffer of twice its size, which a cached
+/// batch would keep. With the head alone it reserves the right size first.
+pub struct HeadsApart<B> {
+    body: B,
+    messages: Messages,
+    /// What followed the head that was given last.
+    rest: Option<Bytes>,
+}
+
+impl<B> HeadsApart<B> {
+    /// Wraps a body of which nothing was read yet.
+    pub fn new(body: B) -> Self {
+        Self {
+            body,
+            messages: Messages::default(),
+            rest: None,
+        }
+    }
+}
+
+impl<B: Body<Data = Bytes> + Unpin> Body for HeadsApart<B> {
+    type Data = Bytes;
+    type Error = B::Error;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, B::Error>>> {
+        if let Some(rest) = self.rest.take() {
+            return Poll::Ready(Some(Ok(Frame::data(rest))));
+        }
+        let mut frame = ready!(Pin::new(&mut self.body).poll_frame(context));
+        if let Some(Ok(frame)) = &mut frame
+            && let Some(data) = frame.data_mut()
+        {
+            let begins_message = self.messages.come == 0;
+            self.messages.take(data);
+            if begins_message && data.len() >= LARGE_BYTES {
+                self.rest = Some(data.split_off(HEAD_BYTES));
+            }
+        }
+        Poll::Ready(frame)
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.rest.is_none() && self.body.is_end_stream()
+    }
+}
+
+/// A channel whose answers have [`HeadsApart`].
+#[derive(Debug, Clone)]
+pub struct LargeAnswers<S>(pub S);
+
+impl<S, R, B> Service<R> for LargeAnswers<S>
+where
+    S: Service<R, Response = http::Response<B>, Future: Send + 'static>,
+{
+    type Response = http::Response<HeadsApart<B>>;
+    type Error = S::Error;
+    type Future = BoxFuture<Self::Response, S::Error>;
+
+    fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), S::Error>> {
+        self.0.poll_ready(context)
+    }
+
+    fn call(&mut self, request: R) -> Self::Future {
+        let calling = self.0.call(request);
+        Box::pin(async move { Ok(calling.await?.map(HeadsApart::new)) })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn message(length: usize) -> Vec<u8> {
+        let mut message = vec![0];
+        message.extend((length as u32).to_be_bytes());
+        message.extend(vec![0xff; length]);
+        message
+    }
+
+    #[test]
+    fn only_the_message_that_is_not_complete_counts_however_it_is_cut() {
+        let stream = [message(0), message(3), message(70_000), message(1)].concat();
+        let ends = [5, 13, 70_018, 70_024];
+        for piece in [1, 2, 7, 4_096, 70_000, stream.len()] {
+            let (mut messages, mut come) = (Messages::default(), 0);
+            for bytes in stream.chunks(piece) {
+                come += bytes.len();
+                let complete = ends.iter().rfind(|end| **end <= come).unwrap_or(&0);
+                assert_eq!(
+                    messages.take(bytes),
+                    come - complete,
+                    "{come} in pieces of {piece}"
+                );
+            }
+        }
+    }
+
+    struct Frames(std::vec::IntoIter<Bytes>);
+
+    impl Body for Frames {
+        type Data = Bytes;
+        type Error = std::convert::Infallible;
+
+        fn poll_frame(
+            mut self: Pin<&mut Self>,
+            _: &mut Context<'_>,
+        ) -> Poll<Option<Result<Frame<Bytes>, Self::Error>>> {
+            Poll::Ready(self.0.next().map(|data| Ok(Frame::data(data))))
+        }
+    }
+
+    #[test]
+    fn only_the_head_of_a_large_message_comes_apart() {
+        let (small, large) = (Bytes::from(message(3)), Bytes::from(message(40_000)));
+        let frames = vec![
+            small.clone(),
+            large.slice(..20_000),
+            large.slice(20_000..),
+            small.clone(),
+        ];
+        let mut body = HeadsApart::new(Frames(frames.into_iter()));
+        let mut context = Context::from_waker(std::task::Waker::noop());
+        let mut given = Vec::new();
+        while let Poll::Ready(Some(Ok(frame))) = Pin::new(&mut body).poll_frame(&mut context) {
+            given.push(frame.into_data().unwrap());
+        }
+        let parts = [large.slice(..5), large.slice(5..20_000), large.slice(20_000..)];
+        assert_eq!(given, [&[small.clone()][..], &parts, &[small]].concat());
+    }
+}
