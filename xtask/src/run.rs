@@ -11,7 +11,7 @@ use serde_json::Value;
 use crate::{prerequisites, progress};
 
 /// What a first build costs, as the README says it too.
-const FIRST_BUILD: &str = "the first build compiles RocksDB too: about 20 minutes on two slow cores";
+const FIRST_BUILD: &str = "the first build compiles RocksDB too: 10 to 20 minutes on two cores";
 /// What the programs of tests are built of. The features are those that the workspace's tests turn
 /// on, so that nothing is compiled once for the programs and again for the tests.
 const FOR_TESTS: [&str; 8] = [
@@ -61,8 +61,9 @@ pub(crate) struct DemoArgs {
 
 #[derive(Args)]
 pub(crate) struct MeasureArgs {
-    /// What to measure: footprint | throughput | failover | kills | rebalance | storm | groups |
-    /// partitions | offsets | snapshots | retention | purge | turnover | compaction | week
+    /// What to measure: footprint | throughput | kafka | librdkafka | failover | kills | rebalance
+    /// | storm | groups | partitions | offsets | snapshots | retention | purge | turnover |
+    /// compaction | week
     what: String,
     /// Passed on, e.g. --seconds 60
     #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
@@ -106,7 +107,7 @@ pub(crate) fn measure(args: &MeasureArgs) -> Result<()> {
         // They run Kafka's clients.
         prerequisites::for_tests()?;
     }
-    if args.what == "librdkafka" || args.what == "kills" {
+    if ["kafka", "librdkafka", "kills"].contains(&args.what.as_str()) {
         prerequisites::for_judges()?;
     }
     let built = Built::measured_by("measure")?;

@@ -16,10 +16,10 @@ const PARTITIONS: u32 = 6;
 /// What Tidelog's client does unless told otherwise: how large batches get, and how many records
 /// `tidelog bench produce` has in flight.
 const LIKE_OURS: [&str; 2] = ["batch.size=262144", "queue.buffering.max.messages=4096"];
-const IDEMPOTENT: &str = "enable.idempotence=true";
+pub(crate) const IDEMPOTENT: &str = "enable.idempotence=true";
 
 /// librdkafka's own program for this.
-struct Performance {
+pub(crate) struct Performance {
     sources: PathBuf,
     brokers: String,
 }
@@ -38,7 +38,7 @@ pub(crate) async fn measure(records: u32, rounds: u32) -> Result<()> {
     cluster.start_all()?;
     cluster.wait_ready(READY).await?;
     let brokers = kafka::addresses(&cluster)?;
-    let performance = Performance { sources, brokers };
+    let performance = Performance::new(sources, brokers);
     let admin = Client::builder(cluster.bootstrap()).connect().await?.admin();
 
     let names = ["Tidelog's client", "librdkafka", "librdkafka, idempotent"];
@@ -66,8 +66,8 @@ pub(crate) async fn measure(records: u32, rounds: u32) -> Result<()> {
                 (ours(&cluster, &produce)?, ours(&cluster, &["consume", &topic])?)
             } else {
                 let settings = if at == 1 { &[][..] } else { &[IDEMPOTENT] };
-                let produced = performance.produce(&topic, &count, settings)?;
-                (produced, performance.consume(&topic, &count)?)
+                let produced = performance.produce(&topic, records, &[&LIKE_OURS, settings].concat())?;
+                (produced, performance.consume(&topic, records, PARTITIONS)?)
             };
             figures.produced.push(produced);
             figures.read.push(read);
@@ -87,11 +87,13 @@ fn ours(cluster: &Cluster, words: &[&str]) -> Result<f64> {
 }
 
 impl Performance {
-    fn produce(&self, topic: &str, count: &str, settings: &[&str]) -> Result<f64> {
-        let settings = LIKE_OURS
-            .iter()
-            .chain(settings)
-            .flat_map(|setting| ["-X", setting]);
+    pub(crate) fn new(sources: PathBuf, brokers: String) -> Self {
+        Self { sources, brokers }
+    }
+
+    /// Sends records of 1 KiB with `acks=all`; MB/s.
+    pub(crate) fn produce(&self, topic: &str, count: u32, settings: &[&str]) -> Result<f64> {
+        let settings = settings.iter().flat_map(|setting| ["-X", setting]);
         let settings: Vec<&str> = settings.collect();
         self.run(
             "-P",
@@ -101,15 +103,17 @@ impl Performance {
         )
     }
 
-    fn consume(&self, topic: &str, count: &str) -> Result<f64> {
-        let partitions: Vec<String> = (0..PARTITIONS).map(|partition| partition.to_string()).collect();
+    /// Reads a topic from its beginning; MB/s.
+    pub(crate) fn consume(&self, topic: &str, count: u32, partitions: u32) -> Result<f64> {
+        let partitions: Vec<String> = (0..partitions).map(|partition| partition.to_string()).collect();
         let partitions = partitions.iter().flat_map(|partition| ["-p", partition]);
         let words: Vec<&str> = partitions.chain(["-o", "beginning"]).collect();
         self.run("-C", topic, count, &words)
     }
 
     /// MB/s, as it tells them at its end: `… and 71.23 MB/s, …` or `… (71.23 MB/s)`.
-    fn run(&self, mode: &str, topic: &str, count: &str, words: &[&str]) -> Result<f64> {
+    fn run(&self, mode: &str, topic: &str, count: u32, words: &[&str]) -> Result<f64> {
+        let count = &count.to_string();
         let output = Command::new(self.sources.join("examples/rdkafka_performance"))
             .args([mode, "-b", &self.brokers, "-t", topic, "-c", count])
             .args(words)

@@ -4,14 +4,18 @@
 mod failover;
 mod footprint;
 mod groups;
+mod kafka;
 mod kills;
 mod librdkafka;
+mod machine;
 mod pace;
 mod partitions;
 mod plot;
 mod process;
 mod space;
+mod table;
 mod throughput;
+mod versions;
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -45,7 +49,28 @@ enum What {
         /// How much each partition of the first load keeps, MiB; 0 for all of it
         #[arg(long, default_value_t = 0)]
         retained_mib: u64,
+        /// Instead, let floods take turns at this program and at another `tidelog`
+        #[arg(long, value_name = "PROGRAM", conflicts_with = "retained_mib")]
+        against: Option<PathBuf>,
+        /// How many partitions those floods go to
+        #[arg(
+            long,
+            value_delimiter = ',',
+            default_value = "6,64,1000",
+            requires = "against"
+        )]
+        partitions: Vec<u32>,
+        /// How large their records are, bytes
+        #[arg(
+            long,
+            value_delimiter = ',',
+            default_value = "100,1024,16384",
+            requires = "against"
+        )]
+        record_sizes: Vec<u32>,
     },
+    /// Tidelog beside Apache Kafka: throughput by each client, latency, CPU, memory, bytes written
+    Kafka(kafka::Options),
     /// librdkafka's throughput beside that of Tidelog's own client, with batches of the same size
     Librdkafka {
         /// How many of 1 KiB each sends and reads in a round
@@ -142,7 +167,16 @@ async fn run() -> Result<()> {
         What::Footprint { file, idle_seconds } => footprint::measure(file.as_deref(), idle_seconds).await,
         What::Throughput {
             seconds,
+            against: Some(other),
+            partitions,
+            record_sizes,
+            ..
+        } => versions::measure(&other, seconds, &partitions, &record_sizes).await,
+        What::Kafka(options) => kafka::measure(&options).await,
+        What::Throughput {
+            seconds,
             retained_mib,
+            ..
         } => throughput::measure(seconds, retained_mib).await,
         What::Librdkafka { records, rounds } => librdkafka::measure(records, rounds).await,
         What::Rebalance { repetitions } => groups::rebalance::measure(repetitions.into()).await,

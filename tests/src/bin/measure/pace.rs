@@ -50,7 +50,14 @@ pub(crate) async fn run(client: Client, time: Duration) -> Result<Vec<f64>> {
 
 /// The 99th percentile.
 pub(crate) fn p99(took: &[f64]) -> f64 {
+    percentile(took, 99)
+}
+
+pub(crate) fn percentile(took: &[f64], percent: usize) -> f64 {
     let mut sorted = took.to_vec();
     sorted.sort_by(f64::total_cmp);
-    sorted.get(sorted.len() * 99 / 100).copied().unwrap_or_default()
+    sorted
+        .get(sorted.len() * percent / 100)
+        .copied()
+        .unwrap_or_default()
 }

@@ -5,23 +5,51 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use tidelog_tests::cluster::{Broker, Cluster};
 
+/// What some processes have used so far, or between two moments.
+#[derive(Clone, Copy)]
+pub(crate) struct Usage {
+    /// User and system time.
+    pub(crate) cpu: Duration,
+    pub(crate) written_bytes: u64,
+}
+
+impl Usage {
+    pub(crate) fn of(pids: &[u32]) -> Result<Self> {
+        Ok(Self {
+            cpu: pids.iter().copied().map(cpu_time_of).sum::<Result<_>>()?,
+            written_bytes: pids.iter().copied().map(written_by).sum::<Result<_>>()?,
+        })
+    }
+
+    pub(crate) fn since(self, before: Self) -> Self {
+        Self {
+            cpu: self.cpu.saturating_sub(before.cpu),
+            written_bytes: self.written_bytes.saturating_sub(before.written_bytes),
+        }
+    }
+}
+
 /// CPU time of every broker so far, user and system.
 pub(crate) fn cpu_time(cluster: &Cluster) -> Result<Duration> {
-    pids(cluster).map(cpu_time_of).sum()
+    Ok(Usage::of(&pids(cluster))?.cpu)
 }
 
 /// Memory of every broker: proportional set size, so that the program's own pages count once.
 pub(crate) fn pss_bytes(cluster: &Cluster) -> Result<u64> {
-    pids(cluster).map(pss_of).sum()
+    pss_bytes_of(&pids(cluster))
+}
+
+pub(crate) fn pss_bytes_of(pids: &[u32]) -> Result<u64> {
+    pids.iter().copied().map(pss_of).sum()
 }
 
 /// What every broker has written to its disk so far, bytes.
 pub(crate) fn written_bytes(cluster: &Cluster) -> Result<u64> {
-    pids(cluster).map(written_by).sum()
+    Ok(Usage::of(&pids(cluster))?.written_bytes)
 }
 
-fn pids(cluster: &Cluster) -> impl Iterator<Item = u32> {
-    cluster.brokers().iter().filter_map(Broker::pid)
+pub(crate) fn pids(cluster: &Cluster) -> Vec<u32> {
+    cluster.brokers().iter().filter_map(Broker::pid).collect()
 }
 
 fn cpu_time_of(pid: u32) -> Result<Duration> {

@@ -1,0 +1,69 @@
+//! This program beside an earlier one, under floods of several shapes. They take turns, each flood
+//! on a fresh cluster, and the same `tidelog bench` makes the load for both.
+
+use std::path::Path;
+
+use anyhow::{Context, Result};
+use serde_json::Value;
+use tidelog_tests::cluster::{Cluster, READY};
+
+use crate::machine;
+use crate::process::{self, Usage};
+use crate::table::Table;
+use crate::throughput::bench;
+
+const BROKERS: u32 = 3;
+const ROUNDS: u32 = 3;
+
+/// There is a flood for each number of partitions with each size of a record.
+pub(crate) async fn measure(other: &Path, seconds: u64, partitions: &[u32], sizes: &[u32]) -> Result<()> {
+    let with_sizes = |&count| sizes.iter().map(move |&size| (count, size));
+    let loads: Vec<_> = partitions.iter().flat_map(with_sizes).collect();
+    let mut table = Table::new(["this", "other"]);
+    for _ in 0..ROUNDS {
+        for &(partitions, record_bytes) in &loads {
+            for (name, program) in [("this", None), ("other", Some(other))] {
+                machine::fill_page_cache()?;
+                let mut cluster = Cluster::prepare(BROKERS, false, &[])?;
+                (1..=BROKERS).for_each(|id| cluster.broker(id).run_program(program));
+                cluster.start_all()?;
+                cluster.wait_ready(READY).await?;
+                for (what, figure) in flood(&cluster, seconds, partitions, record_bytes)? {
+                    let line = format!("{partitions} partitions, {record_bytes} bytes: {what}");
+                    table.note(&line, name, figure);
+                }
+            }
+        }
+    }
+    println!("floods of {seconds} s; {table}");
+    Ok(())
+}
+
+fn flood(cluster: &Cluster, seconds: u64, partitions: u32, bytes: u32) -> Result<[(&'static str, f64); 5]> {
+    let [seconds, partitions, bytes] =
+        [seconds, partitions.into(), bytes.into()].map(|number| number.to_string());
+    let produce = [
+        "produce",
+        "flood",
+        "--keep",
+        "-p",
+        &partitions,
+        "--record-size",
+        &bytes,
+    ];
+    // Makes the topic.
+    bench(cluster, &[&produce[..], &["-n", "1"]].concat())?;
+    let before = Usage::of(&process::pids(cluster))?;
+    let figures = bench(cluster, &[&produce[..], &["--seconds", &seconds]].concat())?;
+    let used = Usage::of(&process::pids(cluster))?.since(before);
+    let number = |value: &Value| value.as_f64().context("a figure is missing");
+    let sent_bytes = number(&figures["bytes"])?;
+    let written = used.written_bytes as f64 / sent_bytes / f64::from(BROKERS);
+    Ok([
+        ("MB/s", number(&figures["mb_per_second"])?),
+        ("p99 ms", number(&figures["latency_ms"]["p99"])?),
+        ("memory, MB", process::pss_bytes(cluster)? as f64 / 1e6),
+        ("CPU s a GB", used.cpu.as_secs_f64() * 1e9 / sent_bytes),
+        ("bytes written a byte", written),
+    ])
+}
