@@ -10,6 +10,8 @@ use tidelog_client::{Client, ErrorCode, NewTopic, OffsetReset, Record, Result};
 
 #[tokio::main]
 async fn main() -> Result<()> {
+    // The client logs what it waits for.
+    tracing_subscriber::fmt().with_writer(std::io::stderr).init();
     let bootstrap = std::env::args()
         .nth(1)
         .unwrap_or_else(|| "127.0.0.1:7171".to_owned());
@@ -40,6 +42,7 @@ async fn main() -> Result<()> {
         .auto_offset_reset(OffsetReset::Earliest)
         .build()
         .await?;
+    println!("waiting for records; a worker that was killed keeps its partitions for 3 s");
     loop {
         let record = tokio::select! {
             record = worker.recv() => record?,
@@ -49,6 +52,6 @@ async fn main() -> Result<()> {
         // Only what is marked is committed: a record whose work failed comes again.
         worker.mark(&record);
     }
-    // Commits, and hands the partitions on at once.
+    println!("committing, and handing the partitions on");
     worker.close(Duration::from_secs(5)).await
 }

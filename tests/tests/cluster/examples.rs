@@ -105,6 +105,25 @@ async fn the_short_examples_show_what_they_say() -> Result<()> {
     )
 }
 
+#[tokio::test]
+async fn the_readmes_worker_says_what_it_waits_for() -> Result<()> {
+    let nobody = tidelog_tests::ports::reserve()?;
+    let mut worker = tokio::process::Command::new(example("worker")?)
+        .arg(format!("127.0.0.1:{}", nobody.get()))
+        .stdout(Stdio::null())
+        .stderr(Stdio::piped())
+        .kill_on_drop(true)
+        .spawn()?;
+    let mut lines = BufReader::new(worker.stderr.take().context("its errors are ours")?).lines();
+    let first = tokio::time::timeout(PATIENCE, lines.next_line()).await??;
+    let first = first.unwrap_or_default();
+    ensure!(
+        first.contains("WARN") && first.contains("cannot be reached"),
+        "{first}"
+    );
+    Ok(())
+}
+
 /// Twice, since the second start finds what the first one left: the topic and the group.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_readmes_worker_reads_what_it_published_and_ends_in_order() -> Result<()> {
