@@ -23,13 +23,11 @@ const RECORD_BYTES: u32 = 1024;
 const PARTITIONS: [u32; 2] = [1, 8];
 /// How long the light load lasts, before the floods and after the last one.
 const PROBING: Duration = Duration::from_secs(5);
-/// The part of a flood that is sent first and not measured: a JVM compiles its hot paths meanwhile.
-const WARM_UP_PART: u32 = 2;
 
 #[derive(Args)]
 pub(crate) struct Options {
     /// How many records of 1 KiB each flood has
-    #[arg(long, default_value_t = 500_000, value_parser = clap::value_parser!(u32).range(100..))]
+    #[arg(long, default_value_t = 300_000, value_parser = clap::value_parser!(u32).range(100..))]
     records: u32,
     /// How often they take turns
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..))]
@@ -78,9 +76,10 @@ impl Turn<'_> {
     async fn run(&mut self) -> Result<()> {
         self.system.create_topic("quiet", 1).await?;
         self.system.create_topic("warm-up", 8).await?;
-        let warm_up = self.records / WARM_UP_PART;
-        self.librdkafka.produce("warm-up", warm_up, &[IDEMPOTENT])?;
-        probe::run(&self.system.bootstrap()?, "quiet", PROBING / 2).await?;
+        // Not measured: a JVM compiles its hot paths meanwhile.
+        self.librdkafka.produce("warm-up", self.records, &[IDEMPOTENT])?;
+        self.java("warm-up")?;
+        probe::run(&self.system.bootstrap()?, "quiet", 2 * PROBING).await?;
         machine::write_back();
         self.probe("quiet").await?;
 
