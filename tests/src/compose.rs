@@ -26,11 +26,11 @@ pub struct Compose {
 }
 
 impl Compose {
-    /// Starts the shipped compose file under a name of its own.
+    /// Starts the shipped compose file under a name of its own, by the path that the README uses.
     pub fn up(image: &OsStr) -> Result<Self> {
         let compose = Self {
             program: program()?,
-            file: Path::new(env!("CARGO_MANIFEST_DIR")).join("../deploy/docker-compose.yml"),
+            file: Path::new(env!("CARGO_MANIFEST_DIR")).join("../docker-compose.yml"),
             project: format!("tidelog-test-{}", std::process::id()),
             image: image.to_owned(),
         };

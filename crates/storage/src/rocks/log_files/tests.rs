@@ -245,6 +245,7 @@ fn header_bytes_are_as_released() {
     };
     let bytes = file.encode();
     assert_eq!(bytes[..24], *b"tidelog1\0\0\0\x01\0\0\0\x02\0\0\0\0\0\0\0\x03");
+    assert_eq!(bytes[44..], 0x12be_1d14_u32.to_be_bytes());
     assert_eq!(FileHeader::decode(&bytes), Some(file));
     let frame = FrameHeader {
         frame: 9,
@@ -254,6 +255,7 @@ fn header_bytes_are_as_released() {
     };
     let bytes = frame.encode(2, 48);
     assert_eq!(bytes[..4], *b"tfrm");
+    assert_eq!(bytes[4..8], 0x74b0_7259_u32.to_be_bytes());
     assert_eq!(
         bytes[8..],
         *b"\0\0\0\0\0\0\0\x09\0\0\0\0\0\0\0\x08\0\0\0\x01\0\0\0\x02\0\0\0\x03\0\0\0\x04"
