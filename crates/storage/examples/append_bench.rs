@@ -27,7 +27,7 @@ const PARTITIONS: u32 = 6;
 const BATCH_BYTES: usize = 64 * 1024;
 /// Not yet durable, at most, bytes: what producers would have in flight.
 const MAX_IN_FLIGHT_BYTES: u64 = 16 * 1024 * 1024;
-/// Cold reads: of batches of this size, over so many partitions, so much a call.
+/// Cold reads: the size of a batch, the numbers of partitions, and the bytes of one call.
 const COLD_BATCH_BYTES: usize = 4 * 1024;
 const COLD_PARTITIONS: [u32; 3] = [6, 64, 1000];
 const READ_BYTES: usize = 1024 * 1024;

@@ -383,7 +383,7 @@ fn choose(mut usages: Vec<Usage>, open_file: u32, limit: GarbageLimit) -> Vec<Us
 mod tests {
     use super::*;
 
-    /// Of files with so many MiB in all and alive; the last one is being written.
+    /// Each file is its size and its live part in MiB; the last one is being written.
     fn chosen(files: &[(u64, u64)]) -> Vec<u32> {
         let usages = files.iter().zip(0..).map(|(&(size, live), file)| Usage {
             file,

@@ -179,17 +179,22 @@ fn contents(dir: &Path) -> std::collections::BTreeMap<std::path::PathBuf, Vec<u8
                     .iter()
                     .any(|name| path.ends_with(name))
             {
-                found.insert(path.clone(), std::fs::read(&path).unwrap());
+                // An open store may delete it meanwhile.
+                found.extend(std::fs::read(&path).ok().map(|bytes| (path, bytes)));
             }
         }
     }
     found
 }
 
-/// A copy of a directory in which nothing changes meanwhile.
+/// A copy of a directory as it is at one moment, whatever RocksDB does in the background.
 fn copy_of(dir: &Path) -> tempfile::TempDir {
     let copy = tempfile::tempdir().unwrap();
-    for (path, bytes) in contents(dir) {
+    let mut readings = (0..100).map(|_| (contents(dir), contents(dir)));
+    let (files, _) = readings
+        .find(|(first, second)| first == second)
+        .expect("it keeps changing");
+    for (path, bytes) in files {
         let to = copy.path().join(path.strip_prefix(dir).unwrap());
         std::fs::create_dir_all(to.parent().unwrap()).unwrap();
         std::fs::write(to, bytes).unwrap();

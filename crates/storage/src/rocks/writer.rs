@@ -108,14 +108,11 @@ impl Writer {
     /// Runs until the queue is closed and empty, or a write fails.
     pub(crate) fn run(mut self) {
         while let Some(group) = self.shared.queue.next_group() {
-            let bytes = group.bytes;
             if let Err(error) = self.perform(group) {
                 self.shared.health.poison(error);
                 self.shared.queue.abandon();
                 break;
             }
-            self.shared.queue.written(bytes);
-            self.shared.cleaning.written(bytes as u64);
         }
         self.shared.tickets.close();
     }
@@ -136,6 +133,8 @@ impl Writer {
             }
         }
         self.commit(stage, false)?;
+        self.shared.queue.written(group.bytes);
+        self.shared.cleaning.written(group.bytes as u64);
         // After the reports, so that no acknowledgement waits for the index.
         let engine = &self.shared.engine;
         engine

@@ -35,7 +35,7 @@ fn what_is_appended_is_read_from_memory_and_from_disk() {
             end: Offset(3)
         }]
     );
-    assert_eq!(store.queued_bytes(), 0);
+    wait_until("the queue is empty", || store.queued_bytes() == 0);
 
     let expected: Vec<_> = batches.iter().map(|batch| batch.bytes.clone()).collect();
     let cached = store
