@@ -3,8 +3,8 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// Room is short below this part of the filesystem, and below so many bytes: twice what a broker
-/// keeps in reserve by default, so that it need not refuse anybody.
+/// Room is short when less is free than a tenth of the filesystem, or than 2 GiB if that is
+/// smaller. A configured reserve may raise that mark.
 const SHORT_PART_OF_DISK: u64 = 10;
 const MOST_SHORT_BYTES: u64 = 2 * 1024 * 1024 * 1024;
 /// Garbage below this is left alone, bytes.
