@@ -2,6 +2,7 @@
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, IoSlice, Write as _};
+use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -14,6 +15,7 @@ use tidelog_types::crash::point;
 use super::super::waits::DiskWaits;
 use super::Position;
 use super::headers::{ALIGNMENT, FileHeader, FrameHeader, Section};
+use super::zeroing::Zeroing;
 
 /// A file grows by as much as it holds, within these bounds: a sync is quicker when the length
 /// stays, and recovery reads all that was allocated ahead.
@@ -28,6 +30,7 @@ pub(crate) struct Appender {
     file: Arc<File>,
     next: Position,
     allocated_bytes: u64,
+    zeroing: Zeroing,
     syncer: Arc<Syncer>,
 }
 
@@ -66,6 +69,7 @@ impl Appender {
             file,
             next,
             allocated_bytes: 0,
+            zeroing: Zeroing::default(),
             syncer,
         })
     }
@@ -88,7 +92,7 @@ impl Appender {
         let _waiting = self.syncer.waits.write();
         let next = Position::first_in(self.next.file + 1, self.next.frame);
         (self.file, self.header) = create_file(&self.folder, self.header.directory, next)?;
-        (self.next, self.allocated_bytes) = (next, 0);
+        (self.next, self.allocated_bytes, self.zeroing) = (next, 0, Zeroing::default());
         *self.syncer.written.lock() = (Arc::clone(&self.file), next);
         Ok(())
     }
@@ -121,9 +125,18 @@ impl Appender {
             parts.split_off(half)
         };
         write_all(&self.file, &mut parts)?;
+        self.zero_ahead(length, end.offset.into());
         self.next = end;
         syncer.written.lock().1 = end;
         Ok(length)
+    }
+
+    fn zero_ahead(&mut self, frame_bytes: u32, end: u64) {
+        if let Some(range) = self.zeroing.after_frame(frame_bytes, end, self.allocated_bytes) {
+            // The range already reads as zeros, so a failure changes nothing.
+            let zeros = vec![0; (range.end - range.start) as usize];
+            let _ = self.file.write_all_at(&zeros, range.start);
+        }
     }
 
     fn allocate(&mut self, needed_bytes: u64) {

@@ -14,6 +14,7 @@ mod reader;
 mod scan;
 #[cfg(test)]
 mod tests;
+mod zeroing;
 
 use std::io;
 use std::path::{Path, PathBuf};

@@ -1,0 +1,74 @@
+//! When to write zeros ahead of the log's end.
+//!
+//! The first write to an allocated block changes the filesystem's metadata, which the next sync
+//! must store too. That is a third to a half of the time of a small sync. Zeros written ahead pay
+//! it once for many frames. Large frames get none: their bytes would be written twice.
+
+use std::ops::Range;
+
+/// Largest frame that counts as small, bytes.
+const SMALL_FRAME_BYTES: u32 = 8 * 1024;
+/// Zeroing begins after this many small frames in a row.
+const SMALL_FRAMES: u32 = 32;
+/// Length of one write of zeros, bytes.
+const ZERO_BYTES: u64 = 256 * 1024;
+
+/// The state of one log file.
+#[derive(Debug, Default)]
+pub(super) struct Zeroing {
+    small_frames: u32,
+    zeroed_until: u64,
+}
+
+impl Zeroing {
+    /// Returns the range to fill with zeros after a frame that ends at `end`. It lies between `end`
+    /// and `allocated_bytes`.
+    pub(super) fn after_frame(
+        &mut self,
+        frame_bytes: u32,
+        end: u64,
+        allocated_bytes: u64,
+    ) -> Option<Range<u64>> {
+        self.small_frames = match frame_bytes {
+            ..=SMALL_FRAME_BYTES => self.small_frames.saturating_add(1),
+            _ => 0,
+        };
+        if self.small_frames < SMALL_FRAMES || end + u64::from(SMALL_FRAME_BYTES) <= self.zeroed_until {
+            return None;
+        }
+        let start = end.max(self.zeroed_until);
+        self.zeroed_until = (start + ZERO_BYTES).min(allocated_bytes);
+        (start < self.zeroed_until).then_some(start..self.zeroed_until)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns the zeroed ranges, each checked to lie behind the frames.
+    fn zeroed(frames: impl Iterator<Item = u32>, allocated_bytes: u64) -> Vec<Range<u64>> {
+        let (mut zeroing, mut end) = (Zeroing::default(), 0);
+        let ranges = frames.filter_map(|bytes| {
+            end += u64::from(bytes);
+            let range = zeroing.after_frame(bytes, end, allocated_bytes.max(end))?;
+            assert!(range.start >= end, "{range:?} overwrites a frame");
+            Some(range)
+        });
+        ranges.collect()
+    }
+
+    #[test]
+    fn small_frames_zero_each_block_once() {
+        assert_eq!(
+            zeroed(std::iter::repeat_n(1000, 700), 600_000),
+            [32_000..294_144, 294_144..556_288, 556_288..600_000]
+        );
+    }
+
+    #[test]
+    fn small_frames_between_large_ones_zero_nothing() {
+        let frames = [100, 100, 100, 1_000_000].into_iter().cycle().take(1000);
+        assert_eq!(zeroed(frames, u64::MAX), []);
+    }
+}
