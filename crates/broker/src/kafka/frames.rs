@@ -8,7 +8,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::{BufMut, Bytes};
 use thiserror::Error;
 use tidelog_kafka::Refused;
 use tidelog_kafka::request::{HEAD_BYTES, frame_bytes};
@@ -21,6 +21,8 @@ use crate::net::{Answering, Usage};
 const READ_AHEAD: usize = 2048;
 /// What a request gets before anything of it has come, bytes.
 const FIRST_ROOM: usize = 64 * 1024;
+/// A full buffer grows by this factor, up to the request's length: each step copies it.
+const GROWTH: usize = 16;
 /// A frame's length does not count as a part of it.
 const LENGTH_BYTES: usize = 4;
 
@@ -100,12 +102,12 @@ impl<R: AsyncRead + Unpin> Frames<R> {
             usage: Arc::clone(&self.usage),
             bytes: 0,
         };
-        let mut frame = BytesMut::with_capacity(length.min(FIRST_ROOM));
+        let mut frame = Vec::with_capacity(length.min(FIRST_ROOM));
         frame.extend_from_slice(&head[LENGTH_BYTES..]);
         while frame.len() < length {
             let missing = length - frame.len();
             if frame.len() == frame.capacity() {
-                frame.reserve(missing.min(frame.len()));
+                frame.reserve_exact(missing.min((GROWTH - 1) * frame.len()));
             }
             if self.io.read_buf(&mut (&mut frame).limit(missing)).await? == 0 {
                 return Err(io::Error::from(io::ErrorKind::UnexpectedEof).into());
@@ -113,7 +115,7 @@ impl<R: AsyncRead + Unpin> Frames<R> {
             held.set(frame.len());
         }
         Ok(Frame {
-            bytes: frame.freeze(),
+            bytes: frame.into(),
             held,
             answering,
         })
