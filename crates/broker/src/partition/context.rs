@@ -126,6 +126,7 @@ pub enum Role {
 #[derive(Debug, Clone, Copy)]
 pub struct Limits {
     /// Produced bytes that are not written yet, over all partitions; producers wait beyond it.
+    /// One write's worth keeps the disk busy. More only makes quiet partitions wait behind a flood.
     pub unwritten_produce_bytes: u32,
     /// Fetched bytes that followers have enqueued and not written; they fetch no more beyond it.
     pub unwritten_fetched_bytes: usize,
@@ -142,8 +143,8 @@ pub struct Limits {
 impl Default for Limits {
     fn default() -> Self {
         Self {
-            unwritten_produce_bytes: 64 * 1024 * 1024,
-            unwritten_fetched_bytes: 64 * 1024 * 1024,
+            unwritten_produce_bytes: 4 * 1024 * 1024,
+            unwritten_fetched_bytes: 4 * 1024 * 1024,
             fetch_answer_bytes: 256 * 1024 * 1024,
             concurrent_disk_reads: 4,
             checkpoint_interval: Duration::from_secs(5),

@@ -30,8 +30,9 @@ use super::spans::OpenSpans;
 use super::sync_mark::SyncMark;
 use super::waits::DiskWaits;
 
-/// The writer waits for a sync while frames of more than this are pending, bytes.
-const MAX_PENDING_BYTES: u64 = 32 * 1024 * 1024;
+/// The writer waits for a sync while frames of more than this are pending, bytes. Every append
+/// waits for the sync of these, so more would slow quiet partitions beside a busy one.
+const MAX_PENDING_BYTES: u64 = 12 * 1024 * 1024;
 
 pub(crate) struct Journal {
     tail: Mutex<Tail>,
