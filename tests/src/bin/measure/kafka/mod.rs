@@ -21,13 +21,16 @@ use crate::{machine, pace};
 
 const RECORD_BYTES: u32 = 1024;
 const PARTITIONS: [u32; 2] = [1, 8];
+/// librdkafka's floods are this many times as long. Its clock starts half a second before it asks
+/// for a producer id, whatever the broker does.
+const LIBRDKAFKA_TIMES: u32 = 3;
 /// How long the light load lasts, before the floods and after the last one.
 const PROBING: Duration = Duration::from_secs(5);
 
 #[derive(Args)]
 pub(crate) struct Options {
-    /// How many records of 1 KiB each flood has
-    #[arg(long, default_value_t = 300_000, value_parser = clap::value_parser!(u32).range(100..))]
+    /// How many records of 1 KiB each flood has; librdkafka sends three times as many
+    #[arg(long, default_value_t = 300_000, value_parser = clap::value_parser!(u32).range(100..1_000_000_000))]
     records: u32,
     /// How often they take turns
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..))]
@@ -68,7 +71,10 @@ pub(crate) async fn measure(options: &Options) -> Result<()> {
             turn.run().await?;
         }
     }
-    println!("{} records of 1 KiB in each flood; {table}", options.records);
+    println!(
+        "{} records of 1 KiB in each flood, {LIBRDKAFKA_TIMES} times as many by librdkafka; {table}",
+        options.records
+    );
     Ok(())
 }
 
@@ -93,15 +99,15 @@ impl Turn<'_> {
         }
 
         let before = Usage::of(&self.system.pids())?;
-        let mut topic = String::new();
+        let (mut topic, records) = (String::new(), LIBRDKAFKA_TIMES * self.records);
         for partitions in PARTITIONS {
             topic = self.begin_flood("librdkafka", partitions).await?;
-            let produced = self.librdkafka.produce(&topic, self.records, &[IDEMPOTENT])?;
+            let produced = self.librdkafka.produce(&topic, records, &[IDEMPOTENT])?;
             self.note(&format!("librdkafka, {partitions} partition(s), MB/s"), produced);
         }
         let used = Usage::of(&self.system.pids())?.since(before);
         self.probe("after a flood").await?;
-        let bytes = PARTITIONS.len() as f64 * f64::from(self.records) * f64::from(RECORD_BYTES);
+        let bytes = PARTITIONS.len() as f64 * f64::from(records) * f64::from(RECORD_BYTES);
         self.note(
             "brokers' CPU seconds a GB, librdkafka",
             used.cpu.as_secs_f64() * 1e9 / bytes,
@@ -110,7 +116,7 @@ impl Turn<'_> {
         self.note("bytes written for each byte of a replica", written);
         let memory = process::pss_bytes_of(&self.system.pids())?;
         self.note("memory of all brokers (PSS), MB", memory as f64 / 1e6);
-        let read = self.librdkafka.consume(&topic, self.records, PARTITIONS[1])?;
+        let read = self.librdkafka.consume(&topic, records, PARTITIONS[1])?;
         self.note("catching up, librdkafka, MB/s", read);
         Ok(())
     }
