@@ -1,146 +1,92 @@
 //! A bounded queue of lines, and the thread that writes them.
 //!
-//! The writer of the crate tracing-appender does not do: it reports a full queue by `eprintln!`,
-//! which panics if standard error is gone and blocks if nobody reads it, and it does not say how
-//! many lines were lost.
+//! The crate tracing-appender is not used. If its queue is full at exit it prints to standard
+//! output, which carries records here. It also ignores write errors and cannot flush before the end.
 
-use std::collections::VecDeque;
 use std::io::{self, Write};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
-use std::time::{Duration, Instant};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::SeqCst};
+use std::sync::{Arc, OnceLock, mpsc};
+use std::time::Duration;
 
-/// The most lines that wait.
-const MAX_LINES: usize = 10_000;
-/// The most bytes that wait.
+/// Capacity of the queue, in bytes.
 const MAX_BYTES: usize = 4 * 1024 * 1024;
+/// Maximum number of queued lines. Each counts as at least its share of [`MAX_BYTES`].
+const MAX_LINES: usize = 10_000;
 /// The pause before a non-blocking writer that is full is tried again.
 const PAUSE: Duration = Duration::from_millis(20);
 
 /// Makes the line, with its line end, that reports this number of lost lines.
 pub(super) type Notice = fn(u64) -> Vec<u8>;
 
-/// A queue that takes lines without blocking. Cheap to clone.
-#[derive(Clone)]
+/// A queue that takes lines without blocking.
 pub(super) struct Queue {
+    messages: mpsc::Sender<Message>,
     shared: Arc<Shared>,
 }
 
+#[derive(Default)]
 struct Shared {
-    state: Mutex<State>,
-    /// Notified when there is something to write.
-    filled: Condvar,
-    /// Notified when everything is written.
-    drained: Condvar,
+    queued_bytes: AtomicUsize,
+    /// Lines dropped since the last one that was queued.
+    dropped: AtomicU64,
+    notice: OnceLock<Notice>,
 }
 
-struct State {
-    entries: VecDeque<Entry>,
-    lines: usize,
-    bytes: usize,
-    /// Whether the thread is writing a line that it took from the queue.
-    writing: bool,
-    notice: Notice,
+enum Message {
+    Line { line: Vec<u8>, dropped_before: u64 },
+    Flush(mpsc::Sender<()>),
 }
 
-enum Entry {
-    Line(Vec<u8>),
-    /// This number of lines was lost at this place, because the queue was full.
-    Lost(u64),
+fn cost(line: &[u8]) -> usize {
+    line.len().max(MAX_BYTES / MAX_LINES)
 }
 
 impl Queue {
     /// Starts the thread that writes to `out`.
-    pub(super) fn start(out: impl Write + Send + 'static, notice: Notice) -> Self {
-        let queue = Self {
-            shared: Arc::new(Shared {
-                state: Mutex::new(State {
-                    entries: VecDeque::new(),
-                    lines: 0,
-                    bytes: 0,
-                    writing: false,
-                    notice,
-                }),
-                filled: Condvar::new(),
-                drained: Condvar::new(),
-            }),
-        };
-        let shared = Arc::clone(&queue.shared);
-        let pump = Pump {
-            out,
-            lost: 0,
-            torn: false,
-        };
-        // If no thread can be started, all lines are counted as lost and the process goes on.
+    pub(super) fn start(out: impl Write + Send + 'static, default_notice: Notice) -> Self {
+        let (messages, receiver) = mpsc::channel();
+        let shared = Arc::<Shared>::default();
+        let (pump, counters) = (
+            Pump {
+                out,
+                lost: 0,
+                torn: false,
+            },
+            Arc::clone(&shared),
+        );
+        // If no thread can be started, all lines are lost and the process goes on.
         let _ = std::thread::Builder::new()
             .name("stderr".to_owned())
-            .spawn(move || pump.run(&shared));
-        queue
+            .spawn(move || pump.run(&receiver, &counters, default_notice));
+        Self { messages, shared }
     }
 
-    /// Sets how the number of lost lines is reported.
+    /// Replaces the default notice. Only the first call has an effect.
     pub(super) fn set_notice(&self, notice: Notice) {
-        self.lock().notice = notice;
+        let _ = self.shared.notice.set(notice);
     }
 
     /// Adds a line, or counts it as lost if the queue is full.
     pub(super) fn push(&self, line: Vec<u8>) {
-        let mut state = self.lock();
-        if state.lines >= MAX_LINES || state.bytes + line.len() > MAX_BYTES {
-            match state.entries.back_mut() {
-                Some(Entry::Lost(lost)) => *lost += 1,
-                _ => state.entries.push_back(Entry::Lost(1)),
-            }
+        let Shared {
+            queued_bytes,
+            dropped,
+            ..
+        } = &*self.shared;
+        let add = |bytes| Some(bytes + cost(&line)).filter(|bytes| *bytes <= MAX_BYTES);
+        if queued_bytes.fetch_update(SeqCst, SeqCst, add).is_ok() {
+            let dropped_before = dropped.swap(0, SeqCst);
+            let _ = self.messages.send(Message::Line { line, dropped_before });
         } else {
-            state.lines += 1;
-            state.bytes += line.len();
-            state.entries.push_back(Entry::Line(line));
+            dropped.fetch_add(1, SeqCst);
         }
-        drop(state);
-        self.shared.filled.notify_one();
     }
 
-    /// Waits until every line is written or given up, `within` at most. Returns false if the time
-    /// was not enough.
-    pub(super) fn flush(&self, within: Duration) -> bool {
-        let deadline = Instant::now() + within;
-        let mut state = self.lock();
-        while state.writing || !state.entries.is_empty() {
-            let Some(left) = deadline.checked_duration_since(Instant::now()) else {
-                return false;
-            };
-            let waited = self.shared.drained.wait_timeout(state, left);
-            state = waited.unwrap_or_else(PoisonError::into_inner).0;
-        }
-        true
-    }
-
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.shared.lock()
-    }
-}
-
-impl Shared {
-    /// A panic elsewhere leaves the state whole: no step under the lock may fail.
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// Waits for the next entry. Returns it with the function that reports lost lines.
-    fn next(&self) -> (Entry, Notice) {
-        let mut state = self.lock();
-        state.writing = false;
-        loop {
-            if let Some(entry) = state.entries.pop_front() {
-                if let Entry::Line(line) = &entry {
-                    state.lines -= 1;
-                    state.bytes -= line.len();
-                }
-                state.writing = true;
-                return (entry, state.notice);
-            }
-            self.drained.notify_all();
-            state = self.filled.wait(state).unwrap_or_else(PoisonError::into_inner);
-        }
+    /// Waits until every queued line is written or given up. Returns false after `timeout`.
+    pub(super) fn flush(&self, timeout: Duration) -> bool {
+        let (done, flushed) = mpsc::channel();
+        let _ = self.messages.send(Message::Flush(done));
+        flushed.recv_timeout(timeout).is_ok()
     }
 }
 
@@ -154,18 +100,25 @@ struct Pump<W> {
 }
 
 impl<W: Write> Pump<W> {
-    fn run(mut self, shared: &Shared) {
-        loop {
-            match shared.next() {
-                (Entry::Line(line), notice) => {
-                    if !self.tell_lost(notice) || self.write(&line).is_err() {
-                        self.lost += 1;
-                    }
+    fn run(mut self, messages: &mpsc::Receiver<Message>, shared: &Shared, default_notice: Notice) {
+        for message in messages {
+            let notice = *shared.notice.get().unwrap_or(&default_notice);
+            let (line, dropped_before) = match message {
+                Message::Line { line, dropped_before } => (line, dropped_before),
+                Message::Flush(done) => {
+                    let _ = done.send(());
+                    continue;
                 }
-                (Entry::Lost(lost), notice) => {
-                    self.lost += lost;
-                    self.tell_lost(notice);
-                }
+            };
+            self.lost += dropped_before;
+            if !self.tell_lost(notice) || self.write(&line).is_err() {
+                self.lost += 1;
+            }
+            // Lines dropped behind the last queued one are reported without waiting for another.
+            let is_last = shared.queued_bytes.fetch_sub(cost(&line), SeqCst) == cost(&line);
+            if is_last && let dropped @ 1.. = shared.dropped.swap(0, SeqCst) {
+                self.lost += dropped;
+                self.tell_lost(notice);
             }
         }
     }
@@ -211,7 +164,7 @@ impl<W: Write> Pump<W> {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::mpsc;
+    use std::sync::Mutex;
 
     use super::*;
 
@@ -320,8 +273,7 @@ mod tests {
     #[test]
     fn whoever_writes_never_waits_and_what_found_no_room_is_told_of_in_its_place() {
         let rig = Rig::new();
-        // The thread waits with the first of them, if it has taken it already.
-        for number in 0..MAX_LINES + 10 {
+        for number in 0..MAX_LINES + 100 {
             rig.line(&number.to_string());
         }
         assert!(!rig.queue.flush(Duration::from_millis(1)), "nothing is taken");
@@ -333,7 +285,7 @@ mod tests {
             .iter()
             .map(|line| line.trim_end_matches(" lost").parse::<usize>().unwrap())
             .sum();
-        assert_eq!(kept.len() + lost, MAX_LINES + 10);
+        assert_eq!(kept.len() + lost, MAX_LINES + 100);
         assert!(lines.last().unwrap().ends_with("lost"), "{:?}", lines.last());
     }
 
