@@ -10,7 +10,7 @@ use tidelog_types::{ErrorCode, LeaderEpoch, Offset, PartitionIndex, Refusal, Top
 
 use super::log::{ReadRecords, StateLog};
 use crate::partition::{
-    Acks, DiskUse, FetchSpec, OffsetQuery, Partition, PartitionFetch, Produce, ReplicaManager,
+    Acks, DiskUse, FetchRequest, OffsetQuery, Partition, PartitionFetch, Produce, ReplicaManager,
 };
 
 /// The newest cluster image.
@@ -103,8 +103,8 @@ impl StateLog for ReplicaLog {
             fetch_offset: from.max(start),
             max_bytes,
         };
-        let spec = FetchSpec {
-            partitions: vec![fetch],
+        let spec = FetchRequest {
+            partitions: vec![Ok(fetch)],
             max_wait: Duration::ZERO,
             min_bytes: 0,
             max_bytes,
@@ -113,7 +113,7 @@ impl StateLog for ReplicaLog {
             .replicas()?
             .fetch(spec)
             .await
-            .answers
+            .partitions
             .pop()
             .unwrap_or_else(|| {
                 Err(Refusal::new(

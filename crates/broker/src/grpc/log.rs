@@ -10,6 +10,7 @@ use futures::Stream;
 use futures::stream::StreamExt as _;
 use tidelog_proto::v1;
 use tidelog_proto::v1::log_server::Log;
+use tidelog_types::Offset;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
@@ -60,10 +61,22 @@ impl LogApi {
     }
 
     async fn read(&self, caller: &Caller, request: v1::FetchRequest) -> (v1::FetchResponse, FetchPermit) {
+        let wants_records = request.plain_records;
         let (places, request, correlation_id) = decode::fetch(request);
+        let max_bytes = request.max_bytes;
         let fetched = self.service.fetch(caller, request).await;
+        let partitions = fetched.partitions.into_iter();
+        let partitions = if wants_records {
+            let offsets = places.iter().map(|place| Offset(place.fetch_offset));
+            let batches = offsets.zip(partitions).collect();
+            self.service
+                .open_batches(batches, max_bytes, encode::record)
+                .await
+        } else {
+            partitions.map(|data| Ok((data?, Vec::new()))).collect()
+        };
         let refusal = |error| refusal(caller, &self.service.image(), error);
-        let partitions = encode::fetched(places, fetched.partitions, refusal);
+        let partitions = encode::fetched(places, partitions, refusal);
         let response = v1::FetchResponse {
             correlation_id,
             partitions,

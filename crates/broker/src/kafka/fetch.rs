@@ -12,7 +12,8 @@ use tidelog_types::{BrokerId, ErrorCode, LeaderEpoch, Offset, Refusal};
 use super::cluster::{node_id, nodes};
 use super::said::Said;
 use super::{Call, millis, partition_index, topic_ref};
-use crate::service::fetch::{FetchRequest as Fetch, PartitionFetch, PartitionFetched, Shape};
+use crate::partition::{FetchRequest as Fetch, PartitionData, PartitionFetch};
+use crate::service::fetch::PartitionRef;
 use crate::service::{Decoded, TopicRef};
 
 /// What is answered, but for the batches: a topic, and the numbers of its partitions.
@@ -21,9 +22,6 @@ struct Place {
     id: uuid::Uuid,
     partitions: Vec<i32>,
 }
-
-/// Records are never made: batches go out as they are.
-enum Never {}
 
 /// Reads, waiting for enough.
 pub(super) async fn answer(call: Call, request: Request) -> Said {
@@ -55,7 +53,7 @@ pub(super) async fn answer(call: Call, request: Request) -> Said {
 }
 
 /// What a client is told whose fetch waits when the broker stops: it asks others who leads now.
-fn stopping(places: &[Place]) -> Vec<Result<PartitionFetched<Never>, Refusal>> {
+fn stopping(places: &[Place]) -> Vec<Result<PartitionData, Refusal>> {
     let partitions = places.iter().flat_map(|place| &place.partitions);
     partitions
         .map(|_| {
@@ -67,7 +65,7 @@ fn stopping(places: &[Place]) -> Vec<Result<PartitionFetched<Never>, Refusal>> {
         .collect()
 }
 
-fn decode(message: FetchRequest) -> (Vec<Place>, Fetch<Never>) {
+fn decode(message: FetchRequest) -> (Vec<Place>, Fetch<PartitionRef>) {
     let mut partitions = Vec::new();
     let places = message.topics.into_iter().map(|topic| {
         let of = topic_ref(&topic.topic, topic.topic_id);
@@ -82,25 +80,23 @@ fn decode(message: FetchRequest) -> (Vec<Place>, Fetch<Never>) {
     let fetch = Fetch {
         max_wait: millis(message.max_wait_ms),
         min_bytes: bytes(message.min_bytes),
-        max_bytes: Some(bytes(message.max_bytes)),
-        shape: Shape::Batches,
+        max_bytes: bytes(message.max_bytes),
         partitions,
     };
     (places, fetch)
 }
 
-fn decode_one(topic: &TopicRef, fetch: &FetchPartition) -> Decoded<PartitionFetch> {
+fn decode_one(topic: &TopicRef, fetch: &FetchPartition) -> Decoded<PartitionFetch<PartitionRef>> {
     let fetch_offset = u64::try_from(fetch.fetch_offset).map(Offset).map_err(|_| {
         let text = format!("there is no offset {}: they begin at 0", fetch.fetch_offset);
         Refusal::new(ErrorCode::OffsetOutOfRange, text)
     })?;
     Ok(PartitionFetch {
-        topic: topic.clone(),
-        partition: partition_index(fetch.partition)?,
+        partition: (topic.clone(), partition_index(fetch.partition)?),
         leader_epoch: u32::try_from(fetch.current_leader_epoch).ok().map(LeaderEpoch),
         fetch_offset,
         // One batch is answered however little is asked for.
-        max_bytes: Some(bytes(fetch.partition_max_bytes).max(1)),
+        max_bytes: bytes(fetch.partition_max_bytes).max(1),
     })
 }
 
@@ -108,11 +104,7 @@ fn bytes(number: i32) -> usize {
     usize::try_from(number).unwrap_or_default()
 }
 
-fn encode(
-    call: &Call,
-    places: Vec<Place>,
-    results: Vec<Result<PartitionFetched<Never>, Refusal>>,
-) -> Fetched {
+fn encode(call: &Call, places: Vec<Place>, results: Vec<Result<PartitionData, Refusal>>) -> Fetched {
     let mut results = results.into_iter();
     let mut leaders = BTreeSet::new();
     let topics = places.into_iter().map(|place| {
@@ -148,7 +140,7 @@ fn encode(
 fn encode_one(
     call: &Call,
     index: i32,
-    result: Result<PartitionFetched<Never>, Refusal>,
+    result: Result<PartitionData, Refusal>,
     leaders: &mut BTreeSet<BrokerId>,
 ) -> FetchedPartition {
     match result {

@@ -384,7 +384,7 @@ mod tests {
 
     use super::*;
     use crate::partition::testing::Rig;
-    use crate::partition::{Acks, FetchSpec, PartitionFetch, Produce};
+    use crate::partition::{Acks, FetchRequest, PartitionFetch, Produce};
 
     /// A batch of records with these keys, each with a value of 1,000 bytes; without one where the
     /// key begins with a minus.
@@ -505,13 +505,13 @@ mod tests {
             fetch_offset: Offset::ZERO,
             max_bytes: 1,
         };
-        let fetched = rig.manager.fetch(FetchSpec {
-            partitions: vec![fetch],
+        let fetched = rig.manager.fetch(FetchRequest {
+            partitions: vec![Ok(fetch)],
             max_wait: Duration::ZERO,
             min_bytes: 1,
             max_bytes: 1,
         });
-        let read = fetched.await.answers.remove(0).unwrap();
+        let read = fetched.await.partitions.remove(0).unwrap();
         let counts = read
             .batches
             .into_iter()

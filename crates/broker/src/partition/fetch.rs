@@ -14,48 +14,66 @@ use super::fetch_budget::{FetchBudget, FetchPermit};
 use super::high_watermark::Waiting;
 use super::partition::Partition;
 
-/// What a consumer wishes to read.
+/// A consumer's fetch. `P` names a partition: as the client does, by id, or as the replica itself.
 #[derive(Debug, Clone)]
-pub struct FetchSpec<P> {
-    /// From where, in the order in which `max_bytes` is spent.
-    pub partitions: Vec<PartitionFetch<P>>,
-    /// How long to wait for `min_bytes`.
+pub struct FetchRequest<P> {
+    /// In the order in which `max_bytes` is spent. An error becomes that partition's result, and
+    /// the fetch then does not wait.
+    pub partitions: Vec<Result<PartitionFetch<P>, Refusal>>,
+    /// Longest wait for `min_bytes`.
     pub max_wait: Duration,
-    /// Answer as soon as there is this much, bytes, or as no more fits.
+    /// The fetch returns once it has this many bytes, or once no more fit.
     pub min_bytes: usize,
-    /// Answer no more than this, bytes, but at least one batch if there is any.
+    /// Size limit of the response. The first batch is returned even if it is larger.
     pub max_bytes: usize,
 }
 
 /// One partition of a fetch.
 #[derive(Debug, Clone, Copy)]
 pub struct PartitionFetch<P> {
-    /// Which: a [`tidelog_types::TopicIdPartition`] in a request.
     pub partition: P,
     /// The newest leader epoch the consumer has seen; `None` skips the check.
     pub leader_epoch: Option<LeaderEpoch>,
     /// The first offset to read.
     pub fetch_offset: Offset,
-    /// Answer no more than this of the partition, bytes.
+    /// Size limit for this partition.
     pub max_bytes: usize,
 }
 
-/// What was read of a partition.
+impl<P> FetchRequest<P> {
+    /// Replaces each partition's name by the result of `resolve`.
+    pub fn resolve<Q>(self, resolve: impl Fn(P) -> Result<Q, Refusal>) -> FetchRequest<Q> {
+        let resolve = |fetch: Result<PartitionFetch<P>, Refusal>| {
+            let fetch = fetch?;
+            Ok(PartitionFetch {
+                partition: resolve(fetch.partition)?,
+                leader_epoch: fetch.leader_epoch,
+                fetch_offset: fetch.fetch_offset,
+                max_bytes: fetch.max_bytes,
+            })
+        };
+        FetchRequest {
+            partitions: self.partitions.into_iter().map(resolve).collect(),
+            max_wait: self.max_wait,
+            min_bytes: self.min_bytes,
+            max_bytes: self.max_bytes,
+        }
+    }
+}
+
+/// The batches read from one partition, and the partition's state.
 #[derive(Debug, Clone)]
-pub struct PartitionFetched {
+pub struct PartitionData {
     /// Whole batches; the first may begin before the fetch offset.
     pub batches: Vec<Bytes>,
-    /// The high watermark.
     pub high_watermark: Offset,
-    /// The log start offset.
     pub log_start: Offset,
-    /// The answering leader's epoch.
     pub leader_epoch: LeaderEpoch,
-    /// Where to fetch next.
+    /// Offset for the next fetch.
     pub next_offset: Offset,
 }
 
-impl PartitionFetched {
+impl PartitionData {
     /// Bytes of the batches.
     pub fn size_bytes(&self) -> usize {
         self.batches.iter().map(Bytes::len).sum()
@@ -73,39 +91,36 @@ impl PartitionFetched {
     }
 }
 
-/// The outcome of a fetch for one of its partitions.
-pub type Answer = Result<PartitionFetched, Refusal>;
-/// A partition that this broker holds, or why there is none.
-type Target = Result<Arc<Partition>, Refusal>;
+type Target = Arc<Partition>;
 
-/// What a fetch found.
+/// The result of a fetch.
 #[derive(Debug, Default)]
-pub struct Fetched {
+pub struct FetchResponse {
     /// In the order of the request.
-    pub answers: Vec<Answer>,
-    /// To be held for as long as the batches are.
+    pub partitions: Vec<Result<PartitionData, Refusal>>,
+    /// Must be held until the batches are handed to the transport.
     pub permit: FetchPermit,
 }
 
 /// Reads, waiting for enough. Answers stand in the order of the request.
-pub(crate) async fn fetch(spec: FetchSpec<Target>, budget: &FetchBudget) -> Fetched {
-    if spec.partitions.is_empty() {
+pub(crate) async fn fetch(request: FetchRequest<Target>, budget: &FetchBudget) -> FetchResponse {
+    if request.partitions.is_empty() {
         // Nothing can come. Java's consumer ends its session by such a fetch.
-        return Fetched::default();
+        return FetchResponse::default();
     }
     let began = Instant::now();
-    let deadline = began + spec.max_wait;
-    if let Some(fetched) = read_all(&spec, budget, false).await {
+    let deadline = began + request.max_wait;
+    if let Some(fetched) = read_all(&request, budget, false).await {
         return fetched;
     }
-    let waiting = Waiting::at(served(&spec));
+    let waiting = Waiting::at(served(&request));
     loop {
         // Registered first, then read: what comes between is not missed.
-        if let Some(fetched) = read_all(&spec, budget, false).await {
+        if let Some(fetched) = read_all(&request, budget, false).await {
             return fetched;
         }
         let woken = async {
-            if spec.min_bytes > 1 {
+            if request.min_bytes > 1 {
                 // Each look reads again what was not enough. So they grow rarer, and the answer
                 // comes at most a tenth later.
                 sleep(began.elapsed() / 10).await;
@@ -113,64 +128,68 @@ pub(crate) async fn fetch(spec: FetchSpec<Target>, budget: &FetchBudget) -> Fetc
             waiting.woken().await;
         };
         if timeout_at(deadline, woken).await.is_err() {
-            return read_all(&spec, budget, true).await.unwrap_or_default();
+            return read_all(&request, budget, true).await.unwrap_or_default();
         }
     }
 }
 
-fn served(spec: &FetchSpec<Target>) -> impl Iterator<Item = &Partition> + Clone {
-    spec.partitions
-        .iter()
-        .filter_map(|fetch| fetch.partition.as_deref().ok())
+fn served(request: &FetchRequest<Target>) -> impl Iterator<Item = &Partition> + Clone {
+    request.partitions.iter().flatten().map(|fetch| &*fetch.partition)
 }
 
 /// What there is, if it is enough or `anyway`.
-async fn read_all(spec: &FetchSpec<Target>, budget: &FetchBudget, anyway: bool) -> Option<Fetched> {
-    let bounds: Vec<_> = spec.partitions.iter().map(bounds).collect();
+async fn read_all(
+    request: &FetchRequest<Target>,
+    budget: &FetchBudget,
+    anyway: bool,
+) -> Option<FetchResponse> {
+    let bounds: Vec<_> = request.partitions.iter().map(bounds).collect();
     let refused = bounds.iter().any(Result::is_err);
     let readable = bounds.iter().flatten().any(|read| read.until > read.from);
-    if !anyway && !refused && !readable && spec.min_bytes > 0 && !spec.max_wait.is_zero() {
+    if !anyway && !refused && !readable && request.min_bytes > 0 && !request.max_wait.is_zero() {
         return None;
     }
     let mut answers = Vec::with_capacity(bounds.len());
     let mut total = 0;
     let mut permit = if readable {
-        budget.reserve(wanted(spec, &bounds)).await
+        budget.reserve(wanted(request, &bounds)).await
     } else {
         FetchPermit::none()
     };
-    let max_bytes = permit.granted_bytes.min(spec.max_bytes);
+    let max_bytes = permit.granted_bytes.min(request.max_bytes);
     let mut most = Most::default();
-    for (fetch, bounds) in spec.partitions.iter().zip(bounds) {
+    for (fetch, bounds) in request.partitions.iter().zip(bounds) {
         let room = if total == 0 {
             max_bytes.max(1)
         } else {
             max_bytes.saturating_sub(total)
         };
-        let answer = match (bounds, &fetch.partition) {
-            (Ok(read), Ok(partition)) => partition.read(read, fetch.max_bytes.min(room)).await,
+        let answer = match (bounds, fetch) {
+            (Ok(read), Ok(fetch)) => {
+                let data = fetch.partition.read(read, fetch.max_bytes.min(room)).await;
+                data.map(|mut data| {
+                    if total > 0 {
+                        data = data.within(room, fetch.fetch_offset);
+                    }
+                    total += data.size_bytes();
+                    most.add(&data, fetch.max_bytes, room);
+                    data
+                })
+            }
             (Err(error), _) => Err(error),
             (Ok(_), Err(error)) => Err(error.clone()),
         };
-        let answer = answer.map(|fetched| {
-            if total == 0 {
-                fetched
-            } else {
-                fetched.within(room, fetch.fetch_offset)
-            }
-        });
-        if let Ok(fetched) = &answer {
-            total += fetched.size_bytes();
-            most.add(fetched, fetch.max_bytes, room);
-        }
         answers.push(answer);
     }
-    let enough = total >= spec.min_bytes.min(most.bytes)
+    let enough = total >= request.min_bytes.min(most.bytes)
         || total >= max_bytes
         || most.is_full
-        || spec.max_wait.is_zero();
+        || request.max_wait.is_zero();
     permit.shrink_to(total);
-    (anyway || refused || enough).then_some(Fetched { answers, permit })
+    (anyway || refused || enough).then_some(FetchResponse {
+        partitions: answers,
+        permit,
+    })
 }
 
 /// The most that an answer may become by waiting on: what no partition has room for is not waited
@@ -185,7 +204,7 @@ struct Most {
 }
 
 impl Most {
-    fn add(&mut self, fetched: &PartitionFetched, max_bytes: usize, room: usize) {
+    fn add(&mut self, fetched: &PartitionData, max_bytes: usize, room: usize) {
         let size_bytes = fetched.size_bytes();
         let is_cut = fetched.next_offset < fetched.high_watermark;
         self.is_full |= is_cut && room <= max_bytes;
@@ -199,15 +218,17 @@ impl Most {
 }
 
 /// Most that a fetch may read of what there is, bytes.
-fn wanted(spec: &FetchSpec<Target>, bounds: &[Result<ConsumerRead, Refusal>]) -> usize {
-    let readable = spec.partitions.iter().zip(bounds);
+fn wanted(request: &FetchRequest<Target>, bounds: &[Result<ConsumerRead, Refusal>]) -> usize {
+    let readable = request.partitions.iter().zip(bounds);
     let readable = readable.filter(|(_, bounds)| bounds.as_ref().is_ok_and(|read| read.until > read.from));
-    let sum = readable.fold(0_usize, |sum, (fetch, _)| sum.saturating_add(fetch.max_bytes));
-    sum.min(spec.max_bytes)
+    let readable = readable.flat_map(|(fetch, _)| fetch);
+    let sum = readable.fold(0_usize, |sum, fetch| sum.saturating_add(fetch.max_bytes));
+    sum.min(request.max_bytes)
 }
 
-fn bounds(fetch: &PartitionFetch<Target>) -> Result<ConsumerRead, Refusal> {
-    let partition = fetch.partition.as_ref().map_err(Clone::clone)?;
+fn bounds(fetch: &Result<PartitionFetch<Target>, Refusal>) -> Result<ConsumerRead, Refusal> {
+    let fetch = fetch.as_ref().map_err(Clone::clone)?;
+    let partition = &fetch.partition;
     let state = partition.state.lock();
     partition.check(&state)?;
     state
@@ -216,7 +237,7 @@ fn bounds(fetch: &PartitionFetch<Target>) -> Result<ConsumerRead, Refusal> {
 }
 
 impl Partition {
-    async fn read(self: &Arc<Self>, read: ConsumerRead, max_bytes: usize) -> Answer {
+    async fn read(self: &Arc<Self>, read: ConsumerRead, max_bytes: usize) -> Result<PartitionData, Refusal> {
         let found = if max_bytes == 0 || read.until <= read.from {
             ReadBatches {
                 batches: Vec::new(),
@@ -237,7 +258,7 @@ impl Partition {
                 .replica()
                 .consumer_read(Some(read.leader_epoch), read.from)?;
         }
-        Ok(PartitionFetched {
+        Ok(PartitionData {
             batches: found.batches,
             high_watermark: read.until,
             log_start: read.log_start,

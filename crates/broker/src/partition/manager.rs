@@ -17,7 +17,7 @@ use tokio_util::task::TaskTracker;
 use super::acted::ActedIndex;
 use super::agenda::Retention;
 use super::context::{Context, FollowerLinks, Hooks, Limits};
-use super::fetch::{self, FetchSpec, Fetched, PartitionFetch};
+use super::fetch::{self, FetchRequest, FetchResponse};
 use super::fetch_budget::FetchBudget;
 use super::partition::Partition;
 use super::produce::{AppendPermit, Produce, ProduceCompletion};
@@ -191,20 +191,8 @@ impl ReplicaManager {
     }
 
     /// Reads, waiting for enough; answers stand in the order of the request. Cancel-safe.
-    pub async fn fetch(&self, spec: FetchSpec<TopicIdPartition>) -> Fetched {
-        let target = |fetch: PartitionFetch<TopicIdPartition>| PartitionFetch {
-            partition: self.target(fetch.partition),
-            leader_epoch: fetch.leader_epoch,
-            fetch_offset: fetch.fetch_offset,
-            max_bytes: fetch.max_bytes,
-        };
-        let spec = FetchSpec {
-            partitions: spec.partitions.into_iter().map(target).collect(),
-            max_wait: spec.max_wait,
-            min_bytes: spec.min_bytes,
-            max_bytes: spec.max_bytes,
-        };
-        fetch::fetch(spec, &self.context.fetch_budget).await
+    pub async fn fetch(&self, request: FetchRequest<TopicIdPartition>) -> FetchResponse {
+        fetch::fetch(request.resolve(|id| self.target(id)), &self.context.fetch_budget).await
     }
 
     /// Runs what takes long on a thread where that holds nobody up, a few at a time, together with

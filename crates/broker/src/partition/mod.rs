@@ -63,7 +63,7 @@ pub use acted::ActedIndex;
 pub use agenda::DeletedBytes;
 pub use context::{DiskRoom, DiskUse, FollowerLinks, Hooks, Limits, Role, RoleChange};
 pub use delete_records::DeletedRecords;
-pub use fetch::{Answer, FetchSpec, Fetched, PartitionFetch, PartitionFetched};
+pub use fetch::{FetchRequest, FetchResponse, PartitionData, PartitionFetch};
 pub use fetch_budget::FetchPermit;
 pub use followers::{AnswerError, CopiedBatches};
 pub use manager::ReplicaManager;

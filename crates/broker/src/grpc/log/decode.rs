@@ -13,11 +13,12 @@ use tidelog_types::{
     ErrorCode, LeaderEpoch, Offset, PartitionIndex, ProducerEpoch, ProducerId, ProducerStamp, Refusal,
 };
 
-use super::encode::{self, FetchPlace, Place};
+use super::encode::{FetchPlace, Place};
 use crate::grpc::refusals::topic_ref;
 use crate::partition::{Acks, OffsetQuery};
+use crate::partition::{FetchRequest, PartitionFetch};
 use crate::service::delete_records::{self, PartitionDelete};
-use crate::service::fetch::{FetchRequest, PartitionFetch, Shape};
+use crate::service::fetch::PartitionRef;
 use crate::service::init_producer::ProducerIdentity;
 use crate::service::offsets::PartitionOffsetQuery;
 use crate::service::plain::{PlainRecord, PlainRecords};
@@ -112,7 +113,7 @@ fn stamp(stamp: &v1::ProducerStamp) -> Result<ProducerStamp, Refusal> {
 }
 
 /// A fetch, with the places and correlation id of its answer.
-pub(super) fn fetch(request: v1::FetchRequest) -> (Vec<FetchPlace>, FetchRequest<v1::Record>, u64) {
+pub(super) fn fetch(request: v1::FetchRequest) -> (Vec<FetchPlace>, FetchRequest<PartitionRef>, u64) {
     let partitions = request.partitions.into_iter().map(|fetch| {
         let place = FetchPlace {
             place: Place {
@@ -127,24 +128,21 @@ pub(super) fn fetch(request: v1::FetchRequest) -> (Vec<FetchPlace>, FetchRequest
     let decoded = FetchRequest {
         max_wait: Duration::from_millis(request.max_wait_ms.into()),
         min_bytes: request.min_bytes as usize,
-        max_bytes: unless_zero(request.max_bytes).map(|bytes| bytes as usize),
-        shape: if request.plain_records {
-            Shape::Records(encode::record)
-        } else {
-            Shape::Batches
-        },
+        max_bytes: unless_zero(request.max_bytes).map_or(usize::MAX, |bytes| bytes as usize),
         partitions,
     };
     (places, decoded, request.correlation_id)
 }
 
-fn partition_fetch(fetch: v1::PartitionFetch) -> Decoded<PartitionFetch> {
+fn partition_fetch(fetch: v1::PartitionFetch) -> Decoded<PartitionFetch<PartitionRef>> {
+    /// Applies if the request has no limit. Kafka's default of max.partition.fetch.bytes.
+    const DEFAULT_BYTES: usize = 1024 * 1024;
+    let topic = topic_ref(fetch.topic, fetch.topic_id.as_deref())?;
     Ok(PartitionFetch {
-        topic: topic_ref(fetch.topic, fetch.topic_id.as_deref())?,
-        partition: PartitionIndex(fetch.partition),
+        partition: (topic, PartitionIndex(fetch.partition)),
         leader_epoch: fetch.leader_epoch.map(LeaderEpoch),
         fetch_offset: Offset(fetch.fetch_offset),
-        max_bytes: unless_zero(fetch.max_bytes).map(|bytes| bytes as usize),
+        max_bytes: unless_zero(fetch.max_bytes).map_or(DEFAULT_BYTES, |bytes| bytes as usize),
     })
 }
 

@@ -6,8 +6,7 @@ use tidelog_record::Record;
 use tidelog_types::Refusal;
 
 use crate::grpc::page::{UNARY_ANSWER_BYTES, shorten};
-use crate::partition::{DeletedRecords, Produced, QueriedOffset};
-use crate::service::fetch::PartitionFetched;
+use crate::partition::{DeletedRecords, PartitionData, Produced, QueriedOffset};
 
 /// What a partition takes in an answer besides its topic's name and its batches, bytes.
 const PARTITION_FRAME_BYTES: usize = 100;
@@ -80,16 +79,16 @@ pub(super) fn produced(
 /// be read further without a record, where all of them were compacted away.
 pub(super) fn fetched(
     places: Vec<FetchPlace>,
-    results: Vec<Result<PartitionFetched<v1::Record>, Refusal>>,
+    results: Vec<Result<(PartitionData, Vec<v1::Record>), Refusal>>,
     refusal: impl Fn(Refusal) -> v1::Error,
 ) -> Vec<v1::PartitionFetched> {
-    let is_worth_telling = |(place, result): &(FetchPlace, Result<PartitionFetched<v1::Record>, _>)| {
-        let next = result.as_ref().map(|fetched| fetched.next_offset.0);
+    let is_worth_telling = |(place, result): &(FetchPlace, Result<(PartitionData, Vec<v1::Record>), _>)| {
+        let next = result.as_ref().map(|(fetched, _)| fetched.next_offset.0);
         next.map_or(true, |next| next > place.fetch_offset)
     };
     let answers: Vec<_> = places.into_iter().zip(results).collect();
     let all = !answers.iter().any(is_worth_telling);
-    let answer = |(place, result): (FetchPlace, Result<PartitionFetched<v1::Record>, _>)| {
+    let answer = |(place, result): (FetchPlace, Result<(PartitionData, Vec<v1::Record>), _>)| {
         let Place { topic, partition } = place.place;
         let empty = v1::PartitionFetched {
             topic,
@@ -98,13 +97,13 @@ pub(super) fn fetched(
             ..Default::default()
         };
         match result {
-            Ok(fetched) => v1::PartitionFetched {
+            Ok((fetched, records)) => v1::PartitionFetched {
                 high_watermark: fetched.high_watermark.0,
                 log_start_offset: fetched.log_start.0,
                 leader_epoch: fetched.leader_epoch.0,
                 next_offset: fetched.next_offset.0,
                 batches: fetched.batches,
-                records: fetched.records,
+                records,
                 ..empty
             },
             Err(error) => v1::PartitionFetched {
@@ -251,16 +250,14 @@ mod tests {
                 },
                 fetch_offset: 5,
             };
-            let fetched = PartitionFetched {
+            let fetched = PartitionData {
                 high_watermark: Offset(99),
                 log_start: Offset(0),
                 leader_epoch: LeaderEpoch(1),
                 next_offset: Offset(next),
                 batches: Vec::new(),
-                records,
-                stored_bytes: 0,
             };
-            (place, Ok(fetched))
+            (place, Ok((fetched, records)))
         };
         let busy = partition(0, 6, vec![v1::Record::default()]);
         let (places, results) = [busy, partition(1, 50, Vec::new()), partition(2, 5, Vec::new())]
