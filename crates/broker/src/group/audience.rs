@@ -1,139 +1,78 @@
-//! Who asks a coordinator of groups, and who is told.
+//! Routes a group coordinator's effects to member streams and waiting requests.
 
 use std::collections::HashMap;
 
-use tidelog_group::{
-    ClassicAnswer, ClassicAsk, Command, CommitFailure, Coordinator, Effect, InstanceId, Join, MemberEpoch,
-    MemberId, OffsetToCommit, Reply, RequestId, StreamId,
-};
-use tidelog_types::{GroupId, PartitionIndex, Refusal, TopicName};
+use tidelog_group::{Command, Coordinator, Effect, Reply, RequestId, StreamId};
+use tidelog_types::Refusal;
 use tokio::sync::mpsc::error::TrySendError;
 use tokio::sync::{mpsc, oneshot};
 
 use crate::coordinator::Audience;
 
-/// What a coordinator of groups is asked.
+type ReplySender = oneshot::Sender<Result<Reply, Refusal>>;
+
+/// A message to a group coordinator's task.
 pub enum Request {
-    /// A new stream of a member.
-    Join {
-        stream: StreamId,
-        /// Its first message.
-        join: Box<Join>,
-        /// Where its events go. A member whose events do not fit is cut off, and resumes.
-        events: mpsc::Sender<Effect>,
-    },
-    /// A later message of a stream, or its end.
-    Stream(Command),
-    /// Offsets to commit.
-    Commit {
-        group: GroupId,
-        /// The member and its epoch; `None` for a consumer that is no member.
-        member: Option<(MemberId, MemberEpoch)>,
-        instance_id: Option<InstanceId>,
-        offsets: Vec<OffsetToCommit>,
-        /// Where the answer goes.
-        done: oneshot::Sender<Result<Vec<CommitFailure>, Refusal>>,
-    },
-    /// Offsets to forget.
-    DeleteOffsets {
-        group: GroupId,
-        partitions: Vec<(TopicName, PartitionIndex)>,
-        /// Where the answer goes.
-        done: oneshot::Sender<Result<Vec<CommitFailure>, Refusal>>,
-    },
-    /// A group to delete.
-    Delete {
-        group: GroupId,
-        /// Where the answer goes.
-        done: oneshot::Sender<Result<(), Refusal>>,
-    },
-    /// A member of a classic group asks something.
-    Classic {
-        group: GroupId,
-        asks: ClassicAsk,
-        /// Where the answer goes.
-        done: oneshot::Sender<Result<ClassicAnswer, Refusal>>,
-    },
-    /// A look at what is committed.
+    /// A command, with the channel for its effects if it needs a new one.
+    Command(Command, Option<Receiver>),
+    /// Reads the committed state.
     Read(Box<dyn FnOnce(&Coordinator) + Send>),
 }
 
-/// The streams of one coordinator's members, and the requests that wait for replication.
+/// The destination of a command's effects.
+pub enum Receiver {
+    /// A member's stream. If the channel fills up, the member is disconnected and resumes.
+    Stream(StreamId, mpsc::Sender<Effect>),
+    Reply(RequestId, ReplySender),
+}
+
+/// The streams of one coordinator's members, and the requests that wait for a reply.
 #[derive(Default)]
 pub struct GroupAudience {
     streams: HashMap<StreamId, mpsc::Sender<Effect>>,
-    waiters: HashMap<RequestId, Waiter>,
-    next_request: u64,
+    waiters: HashMap<RequestId, ReplySender>,
 }
 
-enum Waiter {
-    Commit(oneshot::Sender<Result<Vec<CommitFailure>, Refusal>>),
-    Delete(oneshot::Sender<Result<(), Refusal>>),
-    Classic(oneshot::Sender<Result<ClassicAnswer, Refusal>>),
+impl Receiver {
+    fn fail(self, error: &Refusal) {
+        match self {
+            Self::Stream(stream, events) => {
+                let error = Some(error.clone());
+                let _ = events.try_send(Effect::End { stream, error });
+            }
+            Self::Reply(_, reply) => drop(reply.send(Err(error.clone()))),
+        }
+    }
 }
 
 impl Audience<Coordinator> for GroupAudience {
     type Request = Request;
 
     fn admit(&mut self, request: Request, coordinator: &Coordinator) -> Option<Command> {
-        Some(match request {
+        let (command, receiver) = match request {
+            Request::Command(command, receiver) => (command, receiver),
             Request::Read(read) => {
                 read(coordinator);
                 return None;
             }
-            Request::Join { stream, join, events } => {
-                self.streams.insert(stream, events);
-                Command::Join { stream, join }
-            }
-            Request::Stream(command) => {
-                if let Command::Disconnected { stream } | Command::Broken { stream } = &command {
-                    self.streams.remove(stream);
-                }
-                command
-            }
-            Request::Commit {
-                group,
-                member,
-                instance_id,
-                offsets,
-                done,
-            } => Command::Commit {
-                request: self.wait(Waiter::Commit(done)),
-                group,
-                member,
-                instance_id,
-                offsets,
-            },
-            Request::Classic { group, asks, done } => Command::Classic {
-                request: self.wait(Waiter::Classic(done)),
-                group,
-                asks,
-            },
-            Request::DeleteOffsets {
-                group,
-                partitions,
-                done,
-            } => Command::DeleteOffsets {
-                request: self.wait(Waiter::Commit(done)),
-                group,
-                partitions,
-            },
-            Request::Delete { group, done } => Command::Delete {
-                request: self.wait(Waiter::Delete(done)),
-                group,
-            },
-        })
+        };
+        match receiver {
+            Some(Receiver::Stream(stream, events)) => drop(self.streams.insert(stream, events)),
+            Some(Receiver::Reply(request, reply)) => drop(self.waiters.insert(request, reply)),
+            None => {}
+        }
+        if let Command::Disconnected { stream } | Command::Broken { stream } = &command {
+            self.streams.remove(stream);
+        }
+        Some(command)
     }
 
     fn tell(&mut self, effect: Effect) -> Result<(), Effect> {
         let stream = match effect {
             Effect::Reply { request, reply } => {
-                // An asker that gave up waiting is not told.
-                match (self.waiters.remove(&request), reply) {
-                    (Some(Waiter::Commit(done)), Reply::Committed(result)) => drop(done.send(result)),
-                    (Some(Waiter::Delete(done)), Reply::Deleted(result)) => drop(done.send(result)),
-                    (Some(Waiter::Classic(done)), Reply::Classic(result)) => drop(done.send(result)),
-                    _ => {}
+                if let Some(waiter) = self.waiters.remove(&request) {
+                    // The caller may have timed out.
+                    let _ = waiter.send(Ok(reply));
                 }
                 return Ok(());
             }
@@ -162,42 +101,18 @@ impl Audience<Coordinator> for GroupAudience {
         }
     }
 
-    fn refuse(&mut self, request: Request, why: &Refusal) {
-        match request {
-            Request::Join { stream, events, .. } => {
-                let error = Some(why.clone());
-                let _ = events.try_send(Effect::End { stream, error });
-            }
-            Request::Commit { done, .. } | Request::DeleteOffsets { done, .. } => {
-                drop(done.send(Err(why.clone())));
-            }
-            Request::Delete { done, .. } => drop(done.send(Err(why.clone()))),
-            Request::Classic { done, .. } => drop(done.send(Err(why.clone()))),
-            // A reader and a stream learn it from what is dropped.
-            Request::Read(_) | Request::Stream(_) => {}
+    fn refuse(&mut self, request: Request, error: &Refusal) {
+        if let Request::Command(_, Some(receiver)) = request {
+            receiver.fail(error);
         }
     }
 
-    fn end(self, why: &Refusal) {
+    fn end(self, error: &Refusal) {
         for (stream, events) in self.streams {
-            let error = Some(why.clone());
-            let _ = events.try_send(Effect::End { stream, error });
+            Receiver::Stream(stream, events).fail(error);
         }
-        for waiter in self.waiters.into_values() {
-            match waiter {
-                Waiter::Commit(done) => drop(done.send(Err(why.clone()))),
-                Waiter::Delete(done) => drop(done.send(Err(why.clone()))),
-                Waiter::Classic(done) => drop(done.send(Err(why.clone()))),
-            }
+        for (request, reply) in self.waiters {
+            Receiver::Reply(request, reply).fail(error);
         }
-    }
-}
-
-impl GroupAudience {
-    fn wait(&mut self, waiter: Waiter) -> RequestId {
-        self.next_request += 1;
-        let request = RequestId(self.next_request);
-        self.waiters.insert(request, waiter);
-        request
     }
 }

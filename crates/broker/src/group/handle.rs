@@ -1,25 +1,20 @@
-//! What the rest of the broker asks of groups.
+//! Sends commands to the group coordinators of this broker.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use tidelog_coordinator::{Machine as _, NotServed};
 use tidelog_group::{
-    AssignmentVersion, ClassicAnswer, ClassicAsk, Command, CommitFailure, Coordinator, Effect, GroupConfig,
-    GroupDescription, GroupSummary, InstanceId, Join, MemberEpoch, MemberId, NamedOffset, OffsetToCommit,
-    StreamId, Subscription, Topics,
+    Command, Coordinator, Effect, GroupConfig, GroupSummary, Join, Reply, RequestId, StreamId, Topics,
 };
-use tidelog_types::{
-    ErrorCode, GroupId, PartitionIndex, Refusal, TopicIdPartition, TopicName, coordinator_partition,
-};
+use tidelog_types::{ErrorCode, GroupId, PartitionIndex, Refusal, TopicName, coordinator_partition};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use super::audience::Request;
+use super::audience::{Receiver, Request};
 use super::kind::GroupKind;
 use crate::coordinator::{Runtime, ShardHandle, StateLog};
 use crate::metrics::{GroupFigures, GroupProgress};
@@ -27,44 +22,17 @@ use crate::metrics::{GroupFigures, GroupProgress};
 /// Most events that wait for one member's stream.
 const MAX_WAITING_EVENTS: usize = 64;
 
-/// How far a group is.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct GroupOffsets {
-    /// What it committed.
-    pub committed: Vec<NamedOffset>,
-    /// Partitions that it begins at their log start, whatever it does elsewhere: they were added
-    /// since it came to be, and it committed nothing of them yet.
-    pub from_log_start: BTreeSet<TopicIdPartition>,
-}
-
 /// The groups that this broker coordinates. Cheap to clone.
 pub struct Groups<L> {
     runtime: Runtime<GroupKind, L>,
-    next_stream: Arc<AtomicU64>,
-}
-
-impl GroupOffsets {
-    /// Tells of partitions whose beginning was committed among those that begin there, for clients
-    /// that know offsets alone.
-    #[must_use]
-    pub fn without_beginnings(mut self) -> Self {
-        let beginnings = self
-            .committed
-            .extract_if(.., |found| found.committed.is_beginning);
-        let begin = beginnings.map(|found| TopicIdPartition {
-            topic_id: found.topic_id,
-            partition: found.partition.partition,
-        });
-        self.from_log_start.extend(begin);
-        self
-    }
+    next_id: Arc<AtomicU64>,
 }
 
 impl<L> Clone for Groups<L> {
     fn clone(&self) -> Self {
         Self {
             runtime: self.runtime.clone(),
-            next_stream: Arc::clone(&self.next_stream),
+            next_id: Arc::clone(&self.next_id),
         }
     }
 }
@@ -81,7 +49,7 @@ impl<L: StateLog> Groups<L> {
     ) -> Self {
         Self {
             runtime: Runtime::new(GroupKind { config }, log, topics, tasks, cancel),
-            next_stream: Arc::new(AtomicU64::new(1)),
+            next_id: Arc::new(AtomicU64::new(1)),
         }
     }
 
@@ -100,17 +68,17 @@ impl<L: StateLog> Groups<L> {
         self.runtime.view()
     }
 
-    /// Opens a member's stream: joins, or resumes. Its events say how that went.
+    /// Opens a member's stream. Its first event is the result of the join.
     pub async fn join(&self, join: Join) -> Result<MemberStream, Refusal> {
-        let shard = self.shard(&join.group)?;
-        let stream = StreamId(self.next_stream.fetch_add(1, Ordering::Relaxed));
+        let (shard, stream) = (self.shard(&join.group)?, self.new_stream_id());
         let (sender, events) = mpsc::channel(MAX_WAITING_EVENTS);
-        let request = Request::Join {
+        let command = Command::Join {
             stream,
             join: Box::new(join),
-            events: sender,
         };
-        shard.ask(request).await?;
+        shard
+            .ask(Request::Command(command, Some(Receiver::Stream(stream, sender))))
+            .await?;
         Ok(MemberStream {
             stream,
             shard,
@@ -118,89 +86,35 @@ impl<L: StateLog> Groups<L> {
         })
     }
 
-    /// Hands a commit of offsets to its coordinator, which takes them in the order of these calls.
-    pub async fn commit(
+    /// Returns an id that no other stream on this broker has.
+    pub fn new_stream_id(&self) -> StreamId {
+        StreamId(self.next_id.fetch_add(1, Ordering::Relaxed))
+    }
+
+    /// Queues a command that has a reply. The coordinator takes commands in the order of the calls.
+    pub async fn request(
         &self,
-        group: GroupId,
-        member: Option<(MemberId, MemberEpoch)>,
-        instance_id: Option<InstanceId>,
-        offsets: Vec<OffsetToCommit>,
-    ) -> Result<Committing, Refusal> {
-        let shard = self.shard(&group)?;
-        let (done, answer) = oneshot::channel();
-        let request = Request::Commit {
-            group,
-            member,
-            instance_id,
-            offsets,
-            done,
-        };
-        shard.ask(request).await?;
-        Ok(Committing {
-            answer,
+        group: &GroupId,
+        command: impl FnOnce(RequestId) -> Command,
+    ) -> Result<PendingReply, Refusal> {
+        let request = RequestId(self.next_id.fetch_add(1, Ordering::Relaxed));
+        let (sender, reply) = oneshot::channel();
+        let message = Request::Command(command(request), Some(Receiver::Reply(request, sender)));
+        self.shard(group)?.ask(message).await?;
+        Ok(PendingReply {
+            reply,
             since: Instant::now(),
         })
     }
 
-    /// Asks something as a member of a classic group. A join waits for the others to join, and a
-    /// question for an assignment for the leader.
-    pub async fn classic(&self, group: GroupId, asks: ClassicAsk) -> Result<ClassicAnswer, Refusal> {
-        let shard = self.shard(&group)?;
-        let (done, answer) = oneshot::channel();
-        shard.ask(Request::Classic { group, asks, done }).await?;
-        answer.await.unwrap_or_else(|_| Err(not_here()))
-    }
-
-    /// Forgets committed offsets of topics that no member reads; answers with the partitions that
-    /// were refused, when that is replicated, or after `within`, as a commit does.
-    pub async fn delete_offsets(
+    /// Runs `query` on the group's coordinator, between two commands.
+    pub async fn read<T: Send + 'static>(
         &self,
-        group: GroupId,
-        partitions: Vec<(TopicName, PartitionIndex)>,
-        within: Duration,
-    ) -> Result<Vec<CommitFailure>, Refusal> {
-        let shard = self.shard(&group)?;
-        let (done, answer) = oneshot::channel();
-        let request = Request::DeleteOffsets {
-            group,
-            partitions,
-            done,
-        };
-        shard.ask(request).await?;
-        replicated(answer, Instant::now(), within).await
-    }
-
-    /// Deletes an empty group; answers when that is replicated, or after `within`, as a commit
-    /// does.
-    pub async fn delete(&self, group: GroupId, within: Duration) -> Result<(), Refusal> {
-        let shard = self.shard(&group)?;
-        let (done, answer) = oneshot::channel();
-        shard.ask(Request::Delete { group, done }).await?;
-        replicated(answer, Instant::now(), within).await
-    }
-
-    /// Committed offsets; for a member fenced as a commit is. Of named partitions it also tells
-    /// those that the group begins at their log start.
-    pub async fn offsets(
-        &self,
-        group: GroupId,
-        member: Option<(MemberId, MemberEpoch)>,
-        partitions: Option<Vec<TopicIdPartition>>,
-    ) -> Result<GroupOffsets, Refusal> {
-        let shard = self.shard(&group)?;
-        read(&shard, move |coordinator| {
-            Ok(GroupOffsets {
-                committed: coordinator.offsets(&group, member.as_ref(), partitions.as_deref())?,
-                from_log_start: coordinator.newer_than(&group, partitions.as_deref().unwrap_or_default()),
-            })
-        })
-        .await?
-    }
-
-    /// A group in full.
-    pub async fn describe(&self, group: GroupId) -> Result<GroupDescription, Refusal> {
-        let shard = self.shard(&group)?;
-        read(&shard, move |coordinator| coordinator.describe(&group)).await?
+        group: &GroupId,
+        query: impl FnOnce(&Coordinator, &GroupId) -> Result<T, Refusal> + Send + 'static,
+    ) -> Result<T, Refusal> {
+        let (shard, group) = (self.shard(group)?, group.clone());
+        read(&shard, move |coordinator| query(coordinator, &group)).await?
     }
 
     /// At most `max` groups of this broker whose ids follow `after`, by id.
@@ -281,24 +195,6 @@ fn not_here() -> Refusal {
     Coordinator::refusal(NotServed::NotHere)
 }
 
-async fn replicated<T>(
-    answer: oneshot::Receiver<Result<T, Refusal>>,
-    since: Instant,
-    within: Duration,
-) -> Result<T, Refusal> {
-    match tokio::time::timeout_at(since + within, answer).await {
-        Ok(Ok(result)) => result,
-        Ok(Err(_)) => Err(not_here()),
-        Err(_) => {
-            let message = format!(
-                "not replicated within {} ms; it may or may not have happened: ask again",
-                within.as_millis()
-            );
-            Err(Refusal::new(ErrorCode::RequestTimedOut, message))
-        }
-    }
-}
-
 async fn read<T: Send + 'static>(
     shard: &ShardHandle<GroupKind>,
     read: impl FnOnce(&Coordinator) -> T + Send + 'static,
@@ -309,23 +205,32 @@ async fn read<T: Send + 'static>(
     answer.await.map_err(|_| not_here())
 }
 
-/// A commit that its coordinator has.
-pub struct Committing {
-    answer: oneshot::Receiver<Result<Vec<CommitFailure>, Refusal>>,
+/// The reply to a queued command. It comes once the command's records are replicated.
+pub struct PendingReply {
+    reply: oneshot::Receiver<Result<Reply, Refusal>>,
     since: Instant,
 }
 
-impl Committing {
-    /// Waits until the offsets are replicated; gives the partitions that were refused. Where that
-    /// takes longer than `within` since the commit was handed on, REQUEST_TIMED_OUT says that it
-    /// may or may not have happened.
-    pub async fn replicated(self, within: Duration) -> Result<Vec<CommitFailure>, Refusal> {
-        replicated(self.answer, self.since, within).await
+impl PendingReply {
+    pub async fn wait(self) -> Result<Reply, Refusal> {
+        self.reply.await.unwrap_or_else(|_| Err(not_here()))
+    }
+
+    /// Waits until `timeout` after the command was queued. After REQUEST_TIMED_OUT the command may
+    /// still take effect.
+    pub async fn wait_for(self, timeout: Duration) -> Result<Reply, Refusal> {
+        let reply = tokio::time::timeout_at(self.since + timeout, self.wait()).await;
+        reply.unwrap_or_else(|_| {
+            let message = format!(
+                "not replicated within {} ms; it may or may not have happened: ask again",
+                timeout.as_millis()
+            );
+            Err(Refusal::new(ErrorCode::RequestTimedOut, message))
+        })
     }
 }
 
-/// One member's stream, to be ended with [`MemberStream::broke`] when it breaks, or with
-/// [`MemberStream::disconnected`].
+/// One member's stream. Its owner must send `Broken` or `Disconnected` when it ends.
 pub struct MemberStream {
     stream: StreamId,
     shard: ShardHandle<GroupKind>,
@@ -339,59 +244,9 @@ impl MemberStream {
         self.events.take()
     }
 
-    /// The member lives. `false` once the coordinator is gone, here as below.
-    pub async fn heartbeat(&self, epoch: MemberEpoch) -> bool {
-        self.send(Command::Heartbeat {
-            stream: self.stream,
-            epoch,
-        })
-        .await
-    }
-
-    /// The member gave up what an assignment took away.
-    pub async fn revoked(
-        &self,
-        version: AssignmentVersion,
-        owned: impl IntoIterator<Item = TopicIdPartition>,
-    ) -> bool {
-        let owned = owned.into_iter().collect();
-        self.send(Command::Revoked {
-            stream: self.stream,
-            version,
-            owned,
-        })
-        .await
-    }
-
-    /// The member wants to read something else.
-    pub async fn subscribe(&self, subscription: Subscription) -> bool {
-        self.send(Command::Subscribe {
-            stream: self.stream,
-            subscription,
-        })
-        .await
-    }
-
-    /// The member leaves; a static one may keep its partitions.
-    pub async fn leave(&self, keep_instance: bool) -> bool {
-        self.send(Command::Leave {
-            stream: self.stream,
-            keep_instance,
-        })
-        .await
-    }
-
-    /// The stream is gone, and its member may be silent for as long as between two heartbeats.
-    pub async fn disconnected(self) {
-        self.send(Command::Disconnected { stream: self.stream }).await;
-    }
-
-    /// The stream broke. A member that lives opens another one at once.
-    pub async fn broke(self) {
-        self.send(Command::Broken { stream: self.stream }).await;
-    }
-
-    async fn send(&self, command: Command) -> bool {
-        self.shard.ask(Request::Stream(command)).await.is_ok()
+    /// Queues a command of this stream. Returns false if the coordinator is gone.
+    pub async fn send(&self, command: impl FnOnce(StreamId) -> Command) -> bool {
+        let request = Request::Command(command(self.stream), None);
+        self.shard.ask(request).await.is_ok()
     }
 }

@@ -16,7 +16,7 @@ mod kind;
 pub(crate) mod tests;
 mod topics;
 
-pub use audience::{GroupAudience, Request};
-pub use handle::{Committing, GroupOffsets, Groups, MemberStream};
+pub use audience::{GroupAudience, Receiver, Request};
+pub use handle::{Groups, MemberStream, PendingReply};
 pub use kind::GroupKind;
 pub use topics::topics_of;

@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tidelog_group::{
-    AssignorName, CommitFailure, Effect, GroupConfig, Join, MemberEpoch, MemberId, OffsetToCommit,
-    Subscription, Topic, Topics,
+    AssignorName, Command, CommitFailure, Coordinator, Effect, GroupConfig, Join, MemberEpoch, MemberId,
+    OffsetToCommit, Subscription, Topic, Topics,
 };
 use tidelog_record::{BatchBuilder, Compression, NewRecord};
 use tidelog_types::{
@@ -19,6 +19,8 @@ use tokio_util::task::TaskTracker;
 use super::handle::{Groups, MemberStream};
 use crate::coordinator::StateLog as _;
 use crate::coordinator::memory_log::MemoryLog;
+use crate::service::Caller;
+use crate::service::groups::GroupService;
 
 /// Longest wait for a condition before a test fails.
 const PATIENCE: Duration = Duration::from_secs(10);
@@ -78,6 +80,10 @@ impl Rig {
         rig
     }
 
+    fn service(&self) -> GroupService<MemoryLog> {
+        GroupService::new(self.groups.clone(), Arc::new(Arc::default))
+    }
+
     fn elect(&self, epoch: u32) {
         let start = self.log.elect(self.partition, epoch);
         self.groups
@@ -125,16 +131,21 @@ impl Rig {
         member: Option<(MemberId, MemberEpoch)>,
         offset: u64,
     ) -> JoinHandle<Result<Vec<CommitFailure>, Refusal>> {
-        let (groups, group) = (self.groups.clone(), group.parse().unwrap());
+        let (groups, group) = (self.service(), group.parse().unwrap());
         let offsets = vec![offset_to_commit(offset)];
         tokio::spawn(async move {
-            let commit = groups.commit(group, member, None, offsets).await?;
-            commit.replicated(PATIENCE).await
+            let commit = groups
+                .commit(&Caller::test(), &group, member, None, offsets)
+                .await?;
+            groups.committed(&group, commit, PATIENCE).await
         })
     }
 
     async fn committed(&self) -> Result<Option<u64>, ErrorCode> {
-        let offsets = self.groups.offsets(self.group.clone(), None, None).await;
+        let offsets = self
+            .service()
+            .offsets(&Caller::test(), self.group.clone(), None, None)
+            .await;
         let offsets = offsets.map_err(|error| error.code)?;
         Ok(offsets.committed.first().map(|found| found.committed.offset.0))
     }
@@ -226,8 +237,8 @@ async fn a_log_is_cut_behind_a_snapshot_and_the_next_leader_knows_everything() {
     rig.served().await;
     assert_eq!(rig.committed().await, Ok(Some(1000)));
     let offsets = rig
-        .groups
-        .offsets(other.parse().unwrap(), None, None)
+        .service()
+        .offsets(&Caller::test(), other.parse().unwrap(), None, None)
         .await
         .unwrap();
     assert_eq!(offsets.committed[0].committed.offset, Offset(7));
@@ -239,8 +250,11 @@ async fn what_is_not_replicated_in_the_callers_time_is_answered_so() {
     rig.log.hold(rig.partition);
     let within = Duration::from_millis(50);
     let offsets = vec![offset_to_commit(1)];
-    let commit = rig.groups.commit(rig.group.clone(), None, None, offsets).await;
-    let refused = commit.unwrap().replicated(within).await.unwrap_err();
+    let commit = rig
+        .service()
+        .commit(&Caller::test(), &rig.group, None, None, offsets)
+        .await;
+    let refused = commit.unwrap().wait_for(within).await.unwrap_err();
     assert_eq!(refused.code, ErrorCode::RequestTimedOut);
     assert!(refused.message.contains("50 ms"), "{}", refused.message);
 }
@@ -336,8 +350,8 @@ async fn a_broken_stream_that_is_cut_off_leaves_its_member() {
     let rig = Rig::serving().await;
     let (session, mut events) = rig.join("a").await;
     next(&mut events).await;
-    session.disconnected().await;
-    let described = rig.groups.describe(rig.group.clone()).await.unwrap();
+    session.send(|stream| Command::Disconnected { stream }).await;
+    let described = rig.groups.read(&rig.group, Coordinator::describe).await.unwrap();
     assert_eq!(described.members.len(), 1);
 }
 
@@ -353,11 +367,12 @@ async fn a_member_that_dies_during_a_push_is_removed_soon() {
     next(&mut events).await;
     drop(events);
     // The answer finds the stream closed, before its owner reports the broken connection.
-    assert!(session.heartbeat(MemberEpoch(1)).await);
+    let epoch = MemberEpoch(1);
+    assert!(session.send(|stream| Command::Heartbeat { stream, epoch }).await);
     rig.commit("inventory", 5).await.unwrap().unwrap_err();
-    session.broke().await;
+    session.send(|stream| Command::Broken { stream }).await;
     let removed = async {
-        let describe = || rig.groups.describe(rig.group.clone());
+        let describe = || rig.groups.read(&rig.group, Coordinator::describe);
         while describe().await.is_ok_and(|group| !group.members.is_empty()) {
             tokio::task::yield_now().await;
         }
@@ -435,10 +450,9 @@ async fn g12_a_read_behind_a_commit_that_found_the_leadership_gone_is_not_answer
     let rig = Rig::serving().await;
     assert_eq!(rig.commit("inventory", 1).await.unwrap(), Ok(vec![]));
     rig.log.fence_by_append(rig.partition);
-    let commit = rig
-        .groups
-        .commit(rig.group.clone(), None, None, vec![offset_to_commit(2)]);
-    let commit = async { commit.await?.replicated(PATIENCE).await };
+    let (service, caller) = (rig.service(), Caller::test());
+    let commit = service.commit(&caller, &rig.group, None, None, vec![offset_to_commit(2)]);
+    let commit = async { service.committed(&rig.group, commit.await?, PATIENCE).await };
     let (committed, read) = tokio::join!(commit, rig.committed());
     assert!(committed.unwrap_err().code.is_retriable());
     let told = read.expect_err("what is read may be another leader's past");

@@ -18,7 +18,7 @@ use super::groups::{Asking, codes, group_id, instance_id, member};
 use super::offsets::EARLIEST;
 use super::said::{Begun, at_once};
 use super::{Call, partition_index};
-use crate::group::Committing;
+use crate::group::PendingReply;
 use crate::service::groups::{AsMember, MAX_REPLICATION_WAIT, NamedPartitions};
 use crate::service::{Decoded, TopicRef};
 
@@ -38,7 +38,7 @@ pub(super) struct Handed(Mutex<u64>);
 /// A commit that was handed on part by part, and its number among those of its connection.
 struct Sent {
     number: u64,
-    parts: Vec<Result<Committing, Refusal>>,
+    parts: Vec<Result<PendingReply, Refusal>>,
 }
 
 /// Hands a commit to its coordinator. What it gives waits for the answer.
@@ -99,7 +99,7 @@ impl Commit {
         Some(Sent { number, parts })
     }
 
-    async fn hand_on(&self, call: &Call, member: AsMember) -> Vec<Result<Committing, Refusal>> {
+    async fn hand_on(&self, call: &Call, member: AsMember) -> Vec<Result<PendingReply, Refusal>> {
         let groups = &call.api.groups;
         let mut handed = Vec::with_capacity(self.parts.len());
         for offsets in &self.parts {

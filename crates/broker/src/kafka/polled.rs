@@ -12,7 +12,8 @@ use std::collections::{BTreeSet, HashMap};
 use std::time::Duration;
 
 use tidelog_group::{
-    Acknowledgement, Effect, MemberDescription, MemberEpoch, MemberId, Polled, Subscription, by_topic,
+    Acknowledgement, Command, Effect, MemberDescription, MemberEpoch, MemberId, Polled, Subscription,
+    by_topic,
 };
 use tidelog_kafka::Request;
 use tidelog_kafka::messages::consumer_group_heartbeat_response::{Assignment, TopicPartitions};
@@ -164,7 +165,12 @@ pub(super) async fn remove(call: &Call, group: GroupId, member: MemberDescriptio
 }
 
 async fn vacate(mut seat: Seat, keeps_instance: bool) {
-    seat.stream.leave(keeps_instance).await;
+    seat.stream
+        .send(|stream| Command::Leave {
+            stream,
+            keep_instance: keeps_instance,
+        })
+        .await;
     let until = Instant::now() + ANSWERS_WITHIN;
     // It has left when its stream ends, and need not know how.
     while let Ok(Some(_)) = seat.next(until).await {}
@@ -269,7 +275,7 @@ impl Seats {
     /// The connection is gone. Its members' sessions go on.
     pub(super) async fn end(&self) {
         for (_, seat) in self.0.lock().await.drain() {
-            seat.stream.disconnected().await;
+            seat.stream.send(|stream| Command::Disconnected { stream }).await;
         }
     }
 }
@@ -277,7 +283,7 @@ impl Seats {
 /// A member's stream is at its end, or did not answer in time.
 async fn end(seats: &mut HashMap<(GroupId, MemberId), Seat>, key: &(GroupId, MemberId)) {
     if let Some(seat) = seats.remove(key) {
-        seat.stream.disconnected().await;
+        seat.stream.send(|stream| Command::Disconnected { stream }).await;
     }
 }
 
@@ -290,7 +296,12 @@ impl Seat {
     ) -> Result<(), Refusal> {
         let subscription = subscription(Some(&self.subscription), request)?;
         if subscription != self.subscription {
-            self.stream.subscribe(subscription.clone()).await;
+            self.stream
+                .send(|stream| Command::Subscribe {
+                    stream,
+                    subscription: subscription.clone(),
+                })
+                .await;
             self.subscription = subscription;
         }
         if let Some(owned) = owned(request) {
@@ -306,12 +317,20 @@ impl Seat {
     }
 
     async fn acknowledge(&self, (version, owned): Acknowledgement) {
-        self.stream.revoked(version, owned).await;
+        self.stream
+            .send(|stream| Command::Revoked {
+                stream,
+                version,
+                owned,
+            })
+            .await;
     }
 
     /// A heartbeat. Everything that was told before its answer is known then.
     async fn ask(&mut self, epoch: MemberEpoch) -> Result<(), Refusal> {
-        self.stream.heartbeat(epoch).await;
+        self.stream
+            .send(|stream| Command::Heartbeat { stream, epoch })
+            .await;
         let until = Instant::now() + ANSWERS_WITHIN;
         loop {
             match self.next(until).await? {

@@ -3,14 +3,16 @@
 //! A group is served by its coordinator, the leader of one partition of `__consumer_offsets`.
 //! Another broker refuses with NOT_COORDINATOR and names it.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use tidelog_cluster::image::ClusterImage;
 use tidelog_cluster::level;
 use tidelog_group::{
-    ClassicAnswer, ClassicAsk, CommitFailure, GroupConfig, GroupDescription, GroupSummary, InstanceId, Join,
-    MemberEpoch, MemberId, OffsetToCommit, Subscription, Topics, limits,
+    ClassicAnswer, ClassicAsk, Command, CommitFailure, Coordinator, GroupConfig, GroupDescription,
+    GroupSummary, InstanceId, Join, MemberEpoch, MemberId, NamedOffset, OffsetToCommit, Reply, Subscription,
+    Topics, limits,
 };
 use tidelog_types::limits::MAX_PAGE_SIZE;
 use tidelog_types::printable::is_printable;
@@ -21,7 +23,7 @@ use tidelog_types::{
 
 use super::{Caller, TopicRef};
 use crate::coordinator::{ReplicaLog, StateLog};
-use crate::group::{Committing, GroupOffsets, Groups, MemberStream};
+use crate::group::{Groups, MemberStream, PendingReply};
 
 /// The longest that a commit or deletion may wait for replication.
 pub const MAX_REPLICATION_WAIT: Duration = Duration::from_secs(10);
@@ -41,6 +43,33 @@ impl<L> Clone for GroupService<L> {
             groups: self.groups.clone(),
             images: Arc::clone(&self.images),
         }
+    }
+}
+
+/// How far a group is.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct GroupOffsets {
+    /// What it committed.
+    pub committed: Vec<NamedOffset>,
+    /// Partitions that it begins at their log start, whatever it does elsewhere: they were added
+    /// since it came to be, and it committed nothing of them yet.
+    pub from_log_start: BTreeSet<TopicIdPartition>,
+}
+
+impl GroupOffsets {
+    /// Tells of partitions whose beginning was committed among those that begin there, for clients
+    /// that know offsets alone.
+    #[must_use]
+    pub fn without_beginnings(mut self) -> Self {
+        let beginnings = self
+            .committed
+            .extract_if(.., |found| found.committed.is_beginning);
+        let begin = beginnings.map(|found| TopicIdPartition {
+            topic_id: found.topic_id,
+            partition: found.partition.partition,
+        });
+        self.from_log_start.extend(begin);
+        self
     }
 }
 
@@ -146,8 +175,18 @@ impl<L: StateLog> GroupService<L> {
             check_printable("member", join.fresh.as_str())?;
         }
         level::check_classic_groups(&self.image())?;
-        let asked = self.groups.classic(group.clone(), asks).await;
-        asked.map_err(|error| self.redirected(group, error))
+        let command = |request| Command::Classic {
+            request,
+            group: group.clone(),
+            asks,
+        };
+        self.redirecting(group, async {
+            match self.groups.request(group, command).await?.wait().await? {
+                Reply::Classic(result) => result,
+                other => unreachable!("{other:?} for a classic request"),
+            }
+        })
+        .await
     }
 
     /// Hands a commit of offsets to its group's coordinator, in the order of these calls. It is to
@@ -159,7 +198,7 @@ impl<L: StateLog> GroupService<L> {
         member: AsMember,
         instance_id: Option<InstanceId>,
         offsets: Vec<OffsetToCommit>,
-    ) -> Result<Committing, Refusal> {
+    ) -> Result<PendingReply, Refusal> {
         tracing::trace!(%caller, %group, offsets = offsets.len(), "commits");
         check_printable("group", group.as_str())?;
         if offsets.len() > limits::MAX_OFFSETS_PER_COMMIT {
@@ -169,9 +208,14 @@ impl<L: StateLog> GroupService<L> {
                 limits::MAX_OFFSETS_PER_COMMIT,
             ));
         }
-        let groups = &self.groups;
-        let begun = groups.commit(group.clone(), member, instance_id, offsets);
-        begun.await.map_err(|error| self.redirected(group, error))
+        let command = |request| Command::Commit {
+            request,
+            group: group.clone(),
+            member,
+            instance_id,
+            offsets,
+        };
+        self.redirecting(group, self.groups.request(group, command)).await
     }
 
     /// Answers when a commit is replicated, with the partitions that were refused. Takes no longer
@@ -179,11 +223,16 @@ impl<L: StateLog> GroupService<L> {
     pub async fn committed(
         &self,
         group: &GroupId,
-        commit: Committing,
+        commit: PendingReply,
         within: Duration,
     ) -> Result<Vec<CommitFailure>, Refusal> {
-        let committed = commit.replicated(within.min(MAX_REPLICATION_WAIT)).await;
-        committed.map_err(|error| self.redirected(group, error))
+        self.redirecting(group, async {
+            match commit.wait_for(within.min(MAX_REPLICATION_WAIT)).await? {
+                Reply::Committed(result) => result,
+                other => unreachable!("{other:?} for a commit"),
+            }
+        })
+        .await
     }
 
     /// Committed offsets, of all partitions or of those named; for a member fenced as a commit is.
@@ -196,8 +245,13 @@ impl<L: StateLog> GroupService<L> {
     ) -> Result<GroupOffsets, Refusal> {
         tracing::trace!(%caller, %group, "asks for committed offsets");
         let wanted = wanted.map(|wanted| self.resolve(&wanted)).transpose()?;
-        let found = self.groups.offsets(group.clone(), member, wanted).await;
-        found.map_err(|error| self.redirected(&group, error))
+        let read = self.groups.read(&group, move |coordinator, group| {
+            Ok(GroupOffsets {
+                committed: coordinator.offsets(group, member.as_ref(), wanted.as_deref())?,
+                from_log_start: coordinator.newer_than(group, wanted.as_deref().unwrap_or_default()),
+            })
+        });
+        self.redirecting(&group, read).await
     }
 
     /// Groups of this broker whose ids follow `after`, by id, and whether there are more. At most
@@ -220,8 +274,8 @@ impl<L: StateLog> GroupService<L> {
     /// A group in full.
     pub async fn describe(&self, caller: &Caller, group: &GroupId) -> Result<GroupDescription, Refusal> {
         tracing::trace!(%caller, %group, "describes a group");
-        let described = self.groups.describe(group.clone()).await;
-        described.map_err(|error| self.redirected(group, error))
+        self.redirecting(group, self.groups.read(group, Coordinator::describe))
+            .await
     }
 
     /// Forgets committed offsets of topics that no member reads; answers when that is replicated,
@@ -233,25 +287,35 @@ impl<L: StateLog> GroupService<L> {
         partitions: Vec<(TopicName, PartitionIndex)>,
         within: Duration,
     ) -> Result<Vec<CommitFailure>, Refusal> {
-        let groups = &self.groups;
-        let deleted = groups.delete_offsets(group.clone(), partitions, within.min(MAX_REPLICATION_WAIT));
-        let deleted = deleted.await;
-        if deleted.is_ok() {
-            tracing::info!(%caller, %group, "offsets of the group deleted");
-        }
-        deleted.map_err(|error| self.redirected(group, error))
+        let command = |request| Command::DeleteOffsets {
+            request,
+            group: group.clone(),
+            partitions,
+        };
+        let pending = self
+            .redirecting(group, self.groups.request(group, command))
+            .await?;
+        let failures = self.committed(group, pending, within).await?;
+        tracing::info!(%caller, %group, "offsets of the group deleted");
+        Ok(failures)
     }
 
     /// Deletes an empty group and its offsets; answers when that is replicated, as a commit does.
     pub async fn delete(&self, caller: &Caller, group: &GroupId, within: Duration) -> Result<(), Refusal> {
-        let deleted = self
-            .groups
-            .delete(group.clone(), within.min(MAX_REPLICATION_WAIT))
-            .await;
-        if deleted.is_ok() {
-            tracing::info!(%caller, %group, "group deleted");
-        }
-        deleted.map_err(|error| self.redirected(group, error))
+        let command = |request| Command::Delete {
+            request,
+            group: group.clone(),
+        };
+        self.redirecting(group, async {
+            let pending = self.groups.request(group, command).await?;
+            match pending.wait_for(within.min(MAX_REPLICATION_WAIT)).await? {
+                Reply::Deleted(result) => result,
+                other => unreachable!("{other:?} for a deletion"),
+            }
+        })
+        .await?;
+        tracing::info!(%caller, %group, "group deleted");
+        Ok(())
     }
 
     /// Settings of every group.
@@ -304,6 +368,14 @@ impl<L: StateLog> GroupService<L> {
             ErrorCode::NotCoordinator if error.leader.is_none() => error.with_leader(self.leader(group)),
             _ => error,
         }
+    }
+
+    async fn redirecting<T>(
+        &self,
+        group: &GroupId,
+        call: impl Future<Output = Result<T, Refusal>>,
+    ) -> Result<T, Refusal> {
+        call.await.map_err(|error| self.redirected(group, error))
     }
 
     fn leader(&self, group: &GroupId) -> Option<(BrokerId, LeaderEpoch)> {

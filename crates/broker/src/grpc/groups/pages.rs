@@ -5,9 +5,9 @@ use tidelog_proto::v1;
 use tidelog_types::{Refusal, TopicPartition};
 
 use super::convert;
-use crate::group::GroupOffsets;
 use crate::grpc::page::Page;
 use crate::grpc::refusals::foreign_token;
+use crate::service::groups::GroupOffsets;
 
 /// What the last page ended with. Members come before offsets.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -4,7 +4,7 @@
 use std::pin::Pin;
 
 use futures::{Stream, StreamExt as _};
-use tidelog_group::{AssignmentVersion, Effect, MemberEpoch};
+use tidelog_group::{AssignmentVersion, Command, Effect, MemberEpoch};
 use tidelog_proto::v1;
 use tidelog_proto::v1::session_event::Event;
 use tidelog_types::{ErrorCode, GroupId, Refusal};
@@ -69,7 +69,7 @@ impl<L: StateLog> Member<L> {
                 // Nothing else is sent here: the receiver is gone only if the client is.
                 let _ = refusals.send(Ok(speaker.ended(error))).await;
             }
-            stream.broke().await;
+            stream.send(|stream| Command::Broken { stream }).await;
         });
         let told = ReceiverStream::new(events)
             .filter_map(move |effect| futures::future::ready(self.event(effect).map(Ok)));
@@ -89,16 +89,32 @@ impl<L: StateLog> Member<L> {
         while let Ok(Some(message)) = requests.message().await {
             let heard = match message.request {
                 Some(Said::Heartbeat(heartbeat)) => {
-                    stream.heartbeat(MemberEpoch(heartbeat.member_epoch)).await
+                    let epoch = MemberEpoch(heartbeat.member_epoch);
+                    stream.send(|stream| Command::Heartbeat { stream, epoch }).await
                 }
                 Some(Said::Revoked(revoked)) => {
                     let owned = self.service.resolve(&convert::partitions(revoked.owned)?)?;
+                    let command = |stream| Command::Revoked {
+                        stream,
+                        version: AssignmentVersion(revoked.assignment_version),
+                        owned: owned.into_iter().collect(),
+                    };
+                    stream.send(command).await
+                }
+                Some(Said::Subscribe(subscribe)) => {
+                    let subscription = convert::subscription(subscribe)?;
                     stream
-                        .revoked(AssignmentVersion(revoked.assignment_version), owned)
+                        .send(|stream| Command::Subscribe { stream, subscription })
                         .await
                 }
-                Some(Said::Subscribe(subscribe)) => stream.subscribe(convert::subscription(subscribe)?).await,
-                Some(Said::Leave(leave)) => stream.leave(leave.keep_instance).await,
+                Some(Said::Leave(v1::Leave { keep_instance })) => {
+                    stream
+                        .send(|stream| Command::Leave {
+                            stream,
+                            keep_instance,
+                        })
+                        .await
+                }
                 Some(Said::Join(_)) => {
                     let message = "a stream joins once: open another one to join again";
                     return Err(Refusal::new(ErrorCode::InvalidRequest, message));

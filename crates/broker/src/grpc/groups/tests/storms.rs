@@ -79,7 +79,12 @@ impl Storm {
     async fn settled(&self, members: usize) {
         let settled = async {
             loop {
-                if let Ok(group) = self.rig.groups.describe(GROUP.parse().unwrap()).await {
+                if let Ok(group) = self
+                    .rig
+                    .groups
+                    .read(&GROUP.parse().unwrap(), tidelog_group::Coordinator::describe)
+                    .await
+                {
                     let owned: usize = group.members.iter().map(|member| member.owned.len()).sum();
                     let is_stable = group.phase == tidelog_group::GroupPhase::Stable;
                     if is_stable && (group.members.len(), owned) == (members, PARTITIONS as usize) {
