@@ -59,6 +59,28 @@ pub enum Command {
     /// The connection of a stream broke. A member that lives notices, and comes back at once; one
     /// that does not is dead, and its partitions wait no longer for it.
     Broken { stream: StreamId },
+    /// A polling member joins or resumes. `stream` stands for its connection from now on.
+    PollJoin {
+        request: RequestId,
+        stream: StreamId,
+        join: Box<Join>,
+    },
+    /// A later heartbeat of a polling member.
+    Poll {
+        request: RequestId,
+        stream: StreamId,
+        poll: Box<Poll>,
+    },
+    /// A polling member leaves, or an administrator removes a member.
+    Remove {
+        request: RequestId,
+        group: GroupId,
+        member: MemberId,
+        /// The member's stream on the connection of the request, if it has one there.
+        stream: Option<StreamId>,
+        /// As in [`Self::Leave`].
+        keep_instance: bool,
+    },
     /// A member of a classic group asks something.
     Classic {
         /// Where the reply goes.
@@ -122,15 +144,36 @@ pub struct Join {
     pub subscription: Subscription,
     /// Everything it still owns.
     pub owned: BTreeSet<TopicIdPartition>,
-    /// Whether it asks what changed, and is not told. It may be about to own more than it says, of
-    /// an assignment that it heard by another connection.
-    pub asks: bool,
     /// Name for people.
     pub client_id: String,
     /// Where it connects from.
     pub client_host: String,
     /// How long it may take to give partitions up.
     pub max_poll_interval: Duration,
+}
+
+/// A heartbeat of a member that polls for its assignment.
+#[derive(Debug, Clone)]
+pub struct Poll {
+    pub group: GroupId,
+    pub member: MemberId,
+    pub epoch: MemberEpoch,
+    /// `None` if unchanged.
+    pub subscription: Option<Subscription>,
+    /// The partitions that the member owns; `None` if unchanged.
+    pub owned: Option<BTreeSet<TopicIdPartition>>,
+    /// True if the response must contain the assignment even if that is unchanged.
+    pub is_full: bool,
+}
+
+/// The response to a polling member's heartbeat.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct PollResponse {
+    pub epoch: MemberEpoch,
+    /// The member's whole assignment; `None` if unchanged.
+    pub partitions: Option<Partitions>,
+    /// True if the group's target assignment is about to be computed again.
+    pub is_assignment_due: bool,
 }
 
 /// What a member of a classic group asks.
@@ -357,7 +400,9 @@ pub enum Effect {
 pub enum Reply {
     /// Of a commit, or of the deletion of offsets: the partitions refused, or why the whole was.
     Committed(Result<Vec<CommitFailure>, Refusal>),
-    /// Of a deletion.
+    /// Result of a polling member's join or heartbeat.
+    Polled(Result<PollResponse, Refusal>),
+    /// Result of deleting a group or removing a member.
     Deleted(Result<(), Refusal>),
     /// Of what a member of a classic group asked.
     Classic(Result<ClassicAnswer, Refusal>),

@@ -146,8 +146,10 @@ impl Coordinator {
         member: Option<&(MemberId, MemberEpoch)>,
         partitions: Option<&[TopicIdPartition]>,
     ) -> Result<Vec<NamedOffset>, Refusal> {
-        if member.is_some() {
-            decide::check_committer(&self.committed, &self.classic, group, member, None)?;
+        if let Some(member) = member {
+            let requested = || partitions.unwrap_or_default().to_vec();
+            let member = decide::effective_epoch(&self.committed, &self.sessions, group, member, requested);
+            decide::check_committer(&self.committed, &self.classic, group, Some(&member), None)?;
         }
         let named = |partition: &TopicIdPartition, offset: &CommittedOffset| {
             let topic = self.topics.name(partition.topic_id)?.clone();
@@ -506,7 +508,12 @@ impl Machine for Coordinator {
             Command::Commit { request, .. } | Command::DeleteOffsets { request, .. } => {
                 return reply(*request, Reply::Committed(Err(error)));
             }
-            Command::Delete { request, .. } => return reply(*request, Reply::Deleted(Err(error))),
+            Command::Delete { request, .. } | Command::Remove { request, .. } => {
+                return reply(*request, Reply::Deleted(Err(error)));
+            }
+            Command::PollJoin { request, .. } | Command::Poll { request, .. } => {
+                return reply(*request, Reply::Polled(Err(error)));
+            }
             Command::Classic { request, .. } => return reply(*request, Reply::Classic(Err(error))),
             Command::Join { stream, .. }
             | Command::Heartbeat { stream, .. }

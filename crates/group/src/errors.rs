@@ -46,6 +46,12 @@ pub(crate) fn replaced_stream(member: &MemberId) -> Refusal {
     Refusal::new(ErrorCode::FencedMemberEpoch, message)
 }
 
+/// After this code a client sends a full heartbeat.
+pub(crate) fn unknown_stream(member: &MemberId) -> Refusal {
+    let message = format!("the coordinator has no session state of member {member}: send a full heartbeat");
+    Refusal::new(ErrorCode::CoordinatorNotAvailable, message)
+}
+
 pub(crate) fn not_owner(member: &MemberId, owner: &MemberId) -> Refusal {
     let message =
         format!("member {member} may not commit this partition: member {owner} owns it now; forget it");

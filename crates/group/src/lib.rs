@@ -30,7 +30,7 @@
 //! - `classic`: groups of Kafka's older protocol, whose members assign partitions themselves;
 //!   `consumer_protocol`: what Kafka's consumers say among themselves
 //! - [`assignor`]: who gets which partitions
-//! - [`polled`]: a member that asks what changed, where others are told
+//! - [`polled`]: members that poll for their assignment, as Kafka's clients do
 //! - `pace`: when new targets are computed
 //! - `refusals`: why a coordinator does not serve, in words
 //! - [`sessions`]: streams and deadlines; soft state that dies with this coordinator
@@ -62,7 +62,7 @@ mod tests;
 pub use assignor::AssignorName;
 pub use command::{
     ClassicAnswer, ClassicAsk, ClassicAssignment, ClassicGeneration, ClassicJoin, ClassicLeaver, ClassicSync,
-    ClassicWish, Command, CommitFailure, Decision, Effect, Join, OffsetToCommit, Reply,
+    ClassicWish, Command, CommitFailure, Decision, Effect, Join, OffsetToCommit, Poll, PollResponse, Reply,
 };
 pub use config::GroupConfig;
 pub use coordinator::{Coordinator, GroupDescription, GroupSummary, MemberDescription, NamedOffset};
@@ -70,7 +70,6 @@ pub use ids::{
     AssignmentVersion, GroupEpoch, InstanceId, InvalidId, MemberEpoch, MemberId, Partitions, RequestId,
     StreamId,
 };
-pub use polled::{Acknowledgement, Polled};
 pub use record::{
     ClassicMember, ClassicProtocol, ClassicValue, CommittedOffset, CurrentAssignment, GroupValue,
     MemberValue, Record,

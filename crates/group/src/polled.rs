@@ -1,156 +1,149 @@
-//! A member that asks what changed, where others are told: KIP-848 as Kafka's clients speak it.
+//! Members that poll for their assignment with heartbeats: KIP-848 as Kafka's clients use it.
 //!
-//! Such a member has a stream like any other one. Its driver holds that for it, and this says what
-//! the member knows of what was told there, what it is answered, and what its words acknowledge.
+//! Such a client applies an assignment some time after it receives it, and reports its partitions
+//! only when they change. The coordinator therefore tracks the assignments it has sent. A revoked
+//! partition is released only when the member neither owns it nor can still take it (G14).
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use tidelog_types::TopicIdPartition;
 use tidelog_types::mutant::{self, Mutant};
 
-use crate::command::Effect;
 use crate::config::GroupConfig;
-use crate::ids::{AssignmentVersion, MemberEpoch, Partitions};
+use crate::ids::{MemberEpoch, Partitions};
+use crate::record::CurrentAssignment;
 
-/// What a polled member knows, and what it does not know yet.
-#[derive(Debug, Default)]
-pub struct Polled {
-    /// The newest assignment.
-    newest: Assigned,
-    /// The one that the member was told last on this stream.
-    told: Option<Assigned>,
-    /// The last one of the epoch before, if the member was told of it on this stream.
-    before: Option<Assigned>,
-    /// What the member says that it owns.
-    owned: BTreeSet<TopicIdPartition>,
-    /// The newest assignment that was acknowledged.
-    acknowledged: AssignmentVersion,
+/// Returns the time that a polling member has for a revocation. It may learn of the revocation one
+/// heartbeat interval late. Zero stands for the default.
+pub fn max_poll_interval(rebalance_timeout: Duration, config: &GroupConfig) -> Duration {
+    if rebalance_timeout.is_zero() {
+        return Duration::ZERO;
+    }
+    rebalance_timeout + config.heartbeat_interval
 }
 
-#[derive(Debug, Default, Clone)]
-struct Assigned {
-    version: AssignmentVersion,
+/// The coordinator's record of what a polling member has reported and was sent.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct PollState {
+    /// The epoch with which the member opened its current stream.
+    joined_epoch: MemberEpoch,
+    /// The partitions that the member last reported as owned.
+    owned: BTreeSet<TopicIdPartition>,
+    /// The last assignment sent on the current stream.
+    sent: Option<SentAssignment>,
+    /// The last assignment of the previous epoch sent on the current stream.
+    previous: Option<SentAssignment>,
+    /// The epoch in which each partition of the member was first sent, on any stream.
+    first_sent: BTreeMap<TopicIdPartition, MemberEpoch>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+struct SentAssignment {
     epoch: MemberEpoch,
     partitions: Partitions,
 }
 
-/// That a member gave up what an assignment took away: everything that it still owns.
-pub type Acknowledgement = (AssignmentVersion, BTreeSet<TopicIdPartition>);
-
-impl Polled {
-    /// A member whose stream has just been opened, with what it said when it asked for that.
-    pub fn new(epoch: MemberEpoch, owned: BTreeSet<TopicIdPartition>) -> Self {
-        Self {
-            // One that joins has nothing, and has forgotten what it heard before.
-            told: (epoch == MemberEpoch::NONE).then(Assigned::default),
-            owned,
+impl PollState {
+    /// Starts a new stream. Returns its state, and the partitions that the member owns or may still
+    /// take from a response on an earlier stream.
+    ///
+    /// It cannot take a partition that it was never sent, or that it has reported before. Without
+    /// this rule, a member that reconnects for every heartbeat could never release anything. If the
+    /// old state is unknown, the member may have been sent all its partitions.
+    pub(crate) fn resume(
+        old: Option<&Self>,
+        epoch: MemberEpoch,
+        owned: &BTreeSet<TopicIdPartition>,
+        current: &CurrentAssignment,
+    ) -> (Self, BTreeSet<TopicIdPartition>) {
+        let old = old.filter(|old| old.joined_epoch <= epoch);
+        let all = current.assigned.iter().chain(current.revoking.iter());
+        let first_sent = match old {
+            Some(old) => old.first_sent.clone(),
+            None => all.map(|partition| (*partition, MemberEpoch::NONE)).collect(),
+        };
+        let may_take = |partition: &&TopicIdPartition| {
+            first_sent.get(partition).is_some_and(|sent| *sent <= epoch)
+                && old.is_none_or(|old| !old.owned.contains(partition))
+        };
+        let in_use = current
+            .revoking
+            .iter()
+            .filter(may_take)
+            .chain(owned)
+            .copied()
+            .collect();
+        let state = Self {
+            joined_epoch: epoch,
+            owned: owned.clone(),
+            first_sent,
             ..Self::default()
+        };
+        (state, in_use)
+    }
+
+    /// Records the partitions that a heartbeat reports, if it reports any. Returns the partitions
+    /// that the member owns or may still take, or `None` if that is unknown.
+    pub(crate) fn report(
+        &mut self,
+        owned: Option<&BTreeSet<TopicIdPartition>>,
+    ) -> Option<BTreeSet<TopicIdPartition>> {
+        if let Some(owned) = owned {
+            self.owned.clone_from(owned);
         }
+        let sent = &self.sent.as_ref()?.partitions;
+        // A partition may be assigned and revoked between two heartbeats. A member that has applied
+        // its last assignment never had it, and will not report it.
+        let is_reconciled = self.owned == **sent && !mutant::is_on(Mutant::ForgetMissedAssignment);
+        (owned.is_some() || is_reconciled).then(|| self.owned.union(sent).copied().collect())
     }
 
-    /// How long a member may keep what it is to give up, if its client gives up within this time of
-    /// hearing of it: it may hear as late as with its next question. Zero stands for the default.
-    pub fn max_poll_interval(rebalance_timeout: Duration, config: &GroupConfig) -> Duration {
-        if rebalance_timeout.is_zero() {
-            return Duration::ZERO;
-        }
-        rebalance_timeout + config.heartbeat_interval
-    }
-
-    /// Takes in what the coordinator told on the stream.
-    pub fn hear(&mut self, effect: &Effect) {
-        match effect {
-            Effect::Joined { epoch, .. } => self.newest.epoch = *epoch,
-            Effect::Assign {
-                version,
-                epoch,
-                partitions,
-                ..
-            } => {
-                self.newest = Assigned {
-                    version: *version,
-                    epoch: *epoch,
-                    partitions: partitions.clone(),
-                };
-            }
-            Effect::HeartbeatAnswer { .. } | Effect::End { .. } | Effect::Reply { .. } => {}
-        }
-    }
-
-    /// The member says what it owns. That answers what it was told last, and nothing newer.
-    pub fn says(&mut self, owned: BTreeSet<TopicIdPartition>) -> Acknowledgement {
-        self.owned.clone_from(&owned);
-        self.acknowledged = self
-            .told
-            .as_ref()
-            .map_or_else(Default::default, |told| told.version);
-        (self.acknowledged, owned)
-    }
-
-    /// What is acknowledged for the member, once for each assignment. Between two of its questions
-    /// a partition may have come and gone. A member that has done all it was told to never had it,
-    /// and will say nothing of it.
-    pub fn unsaid(&mut self) -> Option<Acknowledgement> {
-        let is_unsaid = self.is_settled() && self.acknowledged < self.newest.version;
-        if !is_unsaid || mutant::is_on(Mutant::ForgetMissedAssignment) {
-            return None;
-        }
-        self.acknowledged = self.newest.version;
-        Some((self.newest.version, self.owned.clone()))
-    }
-
-    /// Tells the member its epoch, and what it shall own if that changed or if it asks for all.
-    pub fn tell(&mut self, all: bool) -> (MemberEpoch, Option<Partitions>) {
-        // A member says nothing of an assignment that it has already. If it were told of one before
-        // it did what it was told last, nobody would ever know whether it still does that.
-        if let Some(told) = &self.told
-            && !all
-            && self.owned != *told.partitions
-            && self.owned == *self.newest.partitions
-        {
-            return (told.epoch, None);
-        }
-        let told = self.told.replace(self.newest.clone());
-        let is_new = told
-            .as_ref()
-            .is_none_or(|told| told.version != self.newest.version);
-        let of_other_epoch =
-            |told: &Assigned| told.epoch != self.newest.epoch && told.epoch != MemberEpoch::NONE;
-        if told.as_ref().is_some_and(of_other_epoch) {
-            self.before = told;
-        }
-        let partitions = (all || is_new).then(|| self.newest.partitions.clone());
-        (self.newest.epoch, partitions)
-    }
-
-    /// Whether the member has done what it was told last.
-    fn is_settled(&self) -> bool {
-        let told = self.told.as_ref();
-        told.is_some_and(|told| self.owned == *told.partitions)
-    }
-
-    /// Whether the member has no partitions yet.
-    pub fn has_nothing(&self) -> bool {
-        self.newest.partitions.is_empty()
-    }
-
-    /// The epoch in which a member's request counts that names this one, such as a commit of these
-    /// partitions; `None` if it comes too late. The member may have been moved on since it was
-    /// told: until it acknowledges that, nobody else has what it was told to own. Or the request
-    /// was on its way when the member was told: then it counts for what the member had before, and
-    /// has not given up.
-    pub fn epoch_of(
-        &self,
-        named: MemberEpoch,
-        partitions: &BTreeSet<TopicIdPartition>,
-    ) -> Option<MemberEpoch> {
-        let told = self.told.as_ref()?;
-        let was_on_its_way = self.before.as_ref().is_some_and(|before| {
-            named >= before.epoch
-                && partitions.is_subset(&before.partitions)
-                && partitions.is_subset(&self.owned)
+    /// Returns the epoch for a heartbeat response, and the assignment if it changed or `is_full`.
+    pub(crate) fn respond(
+        &mut self,
+        current: &CurrentAssignment,
+        is_full: bool,
+    ) -> (MemberEpoch, Option<Partitions>) {
+        self.first_sent.retain(|partition, _| {
+            current.assigned.contains(partition) || current.revoking.contains(partition)
         });
-        (named >= told.epoch || was_on_its_way).then_some(self.newest.epoch)
+        // A client does not acknowledge an assignment that equals what it owns. If it got one while
+        // it is still applying the last, the coordinator would never learn how that ended.
+        if let Some(sent) = &self.sent
+            && !is_full
+            && self.owned != *sent.partitions
+            && self.owned == *current.assigned
+        {
+            return (sent.epoch, None);
+        }
+        let next = SentAssignment {
+            epoch: current.epoch,
+            partitions: current.assigned.clone(),
+        };
+        let is_new = self.sent.as_ref() != Some(&next);
+        for partition in next.partitions.iter() {
+            self.first_sent.entry(*partition).or_insert(next.epoch);
+        }
+        if let Some(last) = self.sent.replace(next).filter(|last| last.epoch != current.epoch) {
+            self.previous = Some(last);
+        }
+        (
+            current.epoch,
+            (is_full || is_new).then(|| current.assigned.clone()),
+        )
+    }
+
+    /// True if a request about `partitions` is valid although its `epoch` is old (G13).
+    ///
+    /// The member may not have been sent its new epoch yet. Or the request was in flight when it was
+    /// sent: then it is valid for the partitions that the member had before and still owns.
+    pub(crate) fn accepts(&self, epoch: MemberEpoch, partitions: &[TopicIdPartition]) -> bool {
+        let was_in_flight = self.previous.as_ref().is_some_and(|previous| {
+            let is_kept =
+                |partition| previous.partitions.contains(partition) && self.owned.contains(partition);
+            epoch >= previous.epoch && partitions.iter().all(is_kept)
+        });
+        was_in_flight || self.sent.as_ref().is_some_and(|sent| epoch >= sent.epoch)
     }
 }

@@ -4,9 +4,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use tidelog_types::{GroupId, TopicIdPartition, TopicName};
+use tidelog_types::{GroupId, TopicName};
 
 use crate::ids::{AssignmentVersion, MemberEpoch, MemberId, Partitions, StreamId};
+use crate::polled::PollState;
 
 /// What a member was last told on its stream.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -27,36 +28,6 @@ pub struct Pushed {
     pub unknown_topics: Vec<TopicName>,
 }
 
-/// What a member that asks what changed said last: also by a connection that is gone.
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct Said {
-    /// The newest epoch that it had heard of when it came by its connection.
-    pub epoch: MemberEpoch,
-    /// What it owned.
-    pub owned: BTreeSet<TopicIdPartition>,
-    /// What it may have been told to own, and the epoch in which it was told first.
-    pub told: BTreeMap<TopicIdPartition, MemberEpoch>,
-}
-
-impl Said {
-    /// Whether the member, which has heard of nothing newer than this epoch, may be about to take
-    /// the partition: it was told of it, and has not said yet that it owns it.
-    pub(crate) fn may_take(&self, partition: &TopicIdPartition, heard: MemberEpoch) -> bool {
-        let told = self.told.get(partition);
-        told.is_some_and(|told| *told <= heard) && !self.owned.contains(partition)
-    }
-
-    fn hear(&mut self, pushed: &Pushed) {
-        let is_held = |partition: &TopicIdPartition| {
-            pushed.assigned.contains(partition) || pushed.revoking.contains(partition)
-        };
-        self.told.retain(|partition, _| is_held(partition));
-        for partition in pushed.assigned.iter() {
-            self.told.entry(*partition).or_insert(pushed.epoch);
-        }
-    }
-}
-
 /// A change of soft state, part of a decision.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum SessionChange {
@@ -70,8 +41,8 @@ pub enum SessionChange {
     Heard(MemberId),
     /// A member was told.
     Told(MemberId, Pushed),
-    /// A member that asks what changed said what it owns.
-    Said(MemberId, Said),
+    /// A polling member sent a heartbeat. Renews its session.
+    Poll(MemberId, PollState),
     /// Until when a member must have given up what it was told to; `None` if there is nothing.
     RevokeBy(MemberId, Option<Duration>),
     /// A member is gone.
@@ -87,8 +58,8 @@ pub struct Session {
     pub stream: Option<StreamId>,
     /// What it was last told there.
     pub pushed: Option<Pushed>,
-    /// What it said last, if it is one that asks.
-    pub said: Option<Said>,
+    /// Set if the member polls for its assignment. Outlives its stream.
+    pub poll: Option<PollState>,
     /// When silence removes it.
     pub expires: Duration,
     /// When slowness in giving partitions up removes it.
@@ -184,15 +155,12 @@ impl Sessions {
             }
             SessionChange::Heard(member) => self.change(group, &member, |session| session.expires = expires),
             SessionChange::Told(member, pushed) => {
-                self.change(group, &member, |session| {
-                    if let Some(said) = &mut session.said {
-                        said.hear(&pushed);
-                    }
-                    session.pushed = Some(pushed);
-                });
+                self.change(group, &member, |session| session.pushed = Some(pushed));
             }
-            SessionChange::Said(member, said) => {
-                self.change(group, &member, |session| session.said = Some(said));
+            SessionChange::Poll(member, state) => {
+                self.change(group, &member, |session| {
+                    (session.poll, session.expires) = (Some(state), expires)
+                });
             }
             SessionChange::RevokeBy(member, at) => {
                 self.change(group, &member, |session| session.revoke_by = at);
@@ -209,7 +177,7 @@ impl Sessions {
         self.streams.insert(stream, (group.clone(), member.clone()));
         self.change(group, member, |session| {
             session.stream = Some(stream);
-            session.pushed = None;
+            (session.pushed, session.poll) = (None, None);
             session.expires = expires;
         });
     }
@@ -234,7 +202,7 @@ impl Sessions {
         let fresh = || Session {
             stream: None,
             pushed: None,
-            said: None,
+            poll: None,
             expires: Duration::ZERO,
             revoke_by: None,
         };

@@ -107,6 +107,15 @@ impl<L: StateLog> Groups<L> {
         })
     }
 
+    /// Reports that a polling member's stream has ended. Its session goes on.
+    pub async fn disconnect(&self, group: &GroupId, stream: StreamId) {
+        if let Ok(shard) = self.shard(group) {
+            let _ = shard
+                .ask(Request::Command(Command::Disconnected { stream }, None))
+                .await;
+        }
+    }
+
     /// Runs `query` on the group's coordinator, between two commands.
     pub async fn read<T: Send + 'static>(
         &self,

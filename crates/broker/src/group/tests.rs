@@ -111,7 +111,6 @@ impl Rig {
             subscription: Subscription::new(["orders".parse().unwrap()].into(), None, AssignorName::Uniform)
                 .unwrap(),
             owned: std::collections::BTreeSet::new(),
-            asks: false,
             client_id: "test".to_owned(),
             client_host: String::new(),
             max_poll_interval: Duration::ZERO,

@@ -2,7 +2,7 @@
 //! Clients send one after the other without waiting, and heartbeats behind them.
 
 use tidelog_group::limits::MAX_OFFSETS_PER_COMMIT;
-use tidelog_group::{CommitFailure, InstanceId, OffsetToCommit};
+use tidelog_group::{CommitFailure, OffsetToCommit};
 use tidelog_kafka::messages::offset_commit_request::OffsetCommitRequestPartition;
 use tidelog_kafka::messages::offset_commit_response::{
     OffsetCommitResponsePartition, OffsetCommitResponseTopic,
@@ -11,141 +11,63 @@ use tidelog_kafka::messages::{OffsetCommitRequest, OffsetCommitResponse, TopicNa
 use tidelog_kafka::{HELD_PER_BYTE, Request};
 use tidelog_types::limits::MAX_COMMIT_METADATA_BYTES;
 use tidelog_types::{ErrorCode, GroupId, LeaderEpoch, Offset, Refusal};
-use tokio::sync::Mutex;
 
 use super::frames::Held;
-use super::groups::{Asking, codes, group_id, instance_id, member};
+use super::groups::{codes, group_id, instance_id, member};
 use super::offsets::EARLIEST;
 use super::said::{Begun, at_once};
 use super::{Call, partition_index};
 use crate::group::PendingReply;
-use crate::service::groups::{AsMember, MAX_REPLICATION_WAIT, NamedPartitions};
-use crate::service::{Decoded, TopicRef};
-
-/// A commit, as its client sent it: one for everything that it reads, however much that is.
-struct Commit {
-    group: GroupId,
-    member: AsMember,
-    instance: Option<InstanceId>,
-    /// What the coordinator takes at a time, each.
-    parts: Vec<Vec<OffsetToCommit>>,
-}
-
-/// How many commits of a connection were handed on. Coordinators take them in that order.
-#[derive(Default)]
-pub(super) struct Handed(Mutex<u64>);
-
-/// A commit that was handed on part by part, and its number among those of its connection.
-struct Sent {
-    number: u64,
-    parts: Vec<Result<PendingReply, Refusal>>,
-}
+use crate::service::Decoded;
+use crate::service::groups::MAX_REPLICATION_WAIT;
 
 /// Hands a commit to its coordinator. What it gives waits for the answer.
 pub(super) async fn begin(call: Call, request: Request, held: &mut Held) -> Begun {
-    // Its offsets are held twice: here, and by the coordinator.
+    // The offsets are held twice: in the request, and by the coordinator.
     held.set(2 * HELD_PER_BYTE * request.size_bytes());
     let message = match call.read::<OffsetCommitRequest>(request) {
         Ok(message) => message,
         Err(ended) => return at_once(ended),
     };
-    let begun = match Commit::of(&message) {
-        Ok(commit) => {
-            let first = commit.send(&call, commit.member.clone()).await;
-            Ok((commit, first))
-        }
-        Err(refused) => Err(refused),
-    };
+    let queued = queue(&call, &message).await;
     Box::pin(async move {
-        let committed = match begun {
-            Ok((commit, first)) => commit.ended(&call, first).await,
-            Err(refused) => Err(refused),
+        let committed = async {
+            let (group, parts) = queued?;
+            let mut failures = Vec::new();
+            for part in parts {
+                failures.extend(
+                    call.api
+                        .groups
+                        .committed(&group, part, MAX_REPLICATION_WAIT)
+                        .await?,
+                );
+            }
+            Ok(failures)
         };
+        let committed = committed.await;
         call.says::<OffsetCommitRequest>(&answer(&call, message, &committed))
     })
 }
 
-impl Commit {
-    fn of(request: &OffsetCommitRequest) -> Decoded<Self> {
-        let topics = request.topics.iter();
-        let offsets = topics.flat_map(|topic| {
-            let partitions = topic.partitions.iter();
-            partitions.map(|partition| to_commit(&topic.name, partition))
-        });
-        Ok(Self {
-            group: group_id(&request.group_id)?,
-            member: member(&request.member_id, request.generation_id_or_member_epoch)?,
-            instance: instance_id(request.group_instance_id.as_ref())?,
-            parts: cut(offsets.collect::<Decoded<_>>()?),
-        })
+/// Queues the commit at its coordinator, in parts if it is large.
+async fn queue(call: &Call, request: &OffsetCommitRequest) -> Result<(GroupId, Vec<PendingReply>), Refusal> {
+    let group = group_id(&request.group_id)?;
+    let member = member(&request.member_id, request.generation_id_or_member_epoch)?;
+    let instance = instance_id(request.group_instance_id.as_ref())?;
+    let offsets = request.topics.iter().flat_map(|topic| {
+        let partitions = topic.partitions.iter();
+        partitions.map(|partition| to_commit(&topic.name, partition))
+    });
+    let offsets = offsets.collect::<Decoded<_>>()?;
+    let mut parts = Vec::new();
+    for offsets in cut(offsets) {
+        let commit = call
+            .api
+            .groups
+            .commit(&call.caller, &group, member.clone(), instance.clone(), offsets);
+        parts.push(commit.await?);
     }
-
-    async fn send(&self, call: &Call, member: AsMember) -> Sent {
-        let mut handed = call.connection.commits.0.lock().await;
-        *handed += 1;
-        Sent {
-            number: *handed,
-            parts: self.hand_on(call, member).await,
-        }
-    }
-
-    /// Sends it again, unless others were handed on since: it must not undo them.
-    async fn send_again(&self, call: &Call, member: AsMember, number: u64) -> Option<Sent> {
-        let handed = call.connection.commits.0.lock().await;
-        if *handed != number {
-            return None;
-        }
-        let parts = self.hand_on(call, member).await;
-        Some(Sent { number, parts })
-    }
-
-    async fn hand_on(&self, call: &Call, member: AsMember) -> Vec<Result<PendingReply, Refusal>> {
-        let groups = &call.api.groups;
-        let mut handed = Vec::with_capacity(self.parts.len());
-        for offsets in &self.parts {
-            let (member, instance) = (member.clone(), self.instance.clone());
-            let commit = groups.commit(&call.caller, &self.group, member, instance, offsets.clone());
-            handed.push(commit.await);
-        }
-        handed
-    }
-
-    /// Waits until it is replicated; gives the partitions that were refused.
-    async fn ended(&self, call: &Call, first: Sent) -> Result<Vec<CommitFailure>, Refusal> {
-        let groups = &call.api.groups;
-        let mut asking = Asking::new(call, &self.group, self.member.clone());
-        let mut sent = first;
-        loop {
-            let (mut failures, mut refused) = (Vec::new(), None);
-            for part in sent.parts {
-                let ended = match part {
-                    Ok(commit) => groups.committed(&self.group, commit, MAX_REPLICATION_WAIT).await,
-                    Err(refused) => Err(refused),
-                };
-                match ended {
-                    Ok(more) => failures.extend(more),
-                    Err(error) => refused = refused.or(Some(error)),
-                }
-            }
-            let Some(refused) = refused else {
-                return Ok(failures);
-            };
-            if !asking.moved(&refused, || self.named()).await {
-                return Err(refused);
-            }
-            let again = self.send_again(call, asking.member.clone(), sent.number).await;
-            sent = again.ok_or(refused)?;
-        }
-    }
-
-    fn named(&self) -> Vec<NamedPartitions> {
-        let offsets = self.parts.iter().flatten();
-        let named = offsets.map(|offset| NamedPartitions {
-            topic: TopicRef::named(offset.topic.as_str()),
-            partitions: vec![offset.partition],
-        });
-        named.collect()
-    }
+    Ok((group, parts))
 }
 
 /// Offsets in parts that a coordinator takes: its records must fit a batch, and a client cannot say

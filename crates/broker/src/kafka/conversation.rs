@@ -165,7 +165,7 @@ impl Protocol for Kafka {
             }
         };
         // What was being answered is dropped by now, or goes on by itself, and holds no member.
-        connection.seats.end().await;
+        connection.members.disconnect_all(&self.api.groups).await;
         match ended {
             Ok(()) => {}
             Err(Broken::Refused(refused)) => {

@@ -24,9 +24,6 @@ use super::{Call, text};
 use crate::service::TopicRef;
 use crate::service::groups::{AsMember, MAX_REPLICATION_WAIT, NamedPartitions};
 
-/// How often a question is asked again whose member is moved on meanwhile.
-const MAX_MOVES: usize = 2;
-
 /// Topics and the numbers of partitions of each.
 type Wanted = Vec<(TopicName, Vec<i32>)>;
 
@@ -72,56 +69,6 @@ pub(super) fn member(id: &str, epoch: i32) -> Result<AsMember, Refusal> {
         .parse()
         .map_err(|invalid| Refusal::new(ErrorCode::UnknownMemberId, format!("{invalid}")))?;
     Ok(Some((member, MemberEpoch(epoch))))
-}
-
-/// What a member asks about partitions. It may be moved on meanwhile.
-pub(super) struct Asking<'a> {
-    call: &'a Call,
-    group: &'a GroupId,
-    pub(super) member: AsMember,
-    moves_left: usize,
-}
-
-impl<'a> Asking<'a> {
-    pub(super) fn new(call: &'a Call, group: &'a GroupId, member: AsMember) -> Self {
-        Self {
-            call,
-            group,
-            member,
-            moves_left: MAX_MOVES,
-        }
-    }
-
-    /// Whether the member was refused because it has moved on, and cannot have known when it asked.
-    /// It is in its new epoch then, and is to ask again.
-    pub(super) async fn moved(
-        &mut self,
-        refused: &Refusal,
-        named: impl FnOnce() -> Vec<NamedPartitions>,
-    ) -> bool {
-        let Some(asking) = self
-            .member
-            .as_mut()
-            .filter(|_| refused.code == ErrorCode::StaleMemberEpoch && self.moves_left > 0)
-        else {
-            return false;
-        };
-        self.moves_left -= 1;
-        let groups = &self.call.api.groups;
-        // Of others each is refused for itself.
-        let known = named()
-            .into_iter()
-            .filter_map(|topic| groups.resolve(&[topic]).ok());
-        let partitions = known.flatten().collect();
-        let newer = self
-            .call
-            .connection
-            .seats
-            .newer(self.group, asking, &partitions)
-            .await;
-        asking.1 = newer.unwrap_or(asking.1);
-        newer.is_some()
-    }
 }
 
 /// The codes of the partitions that were refused.
@@ -309,15 +256,9 @@ async fn committed(
         named.collect()
     };
     let groups = &call.api.groups;
-    let named = wanted.map(named);
-    let mut asking = Asking::new(call, &group, member);
-    let offsets = loop {
-        let asked = groups.offsets(&call.caller, group.clone(), asking.member.clone(), named.clone());
-        match asked.await {
-            Err(refused) if asking.moved(&refused, || named.clone().unwrap_or_default()).await => {}
-            done => break done?,
-        }
-    };
+    let offsets = groups
+        .offsets(&call.caller, group, member, wanted.map(named))
+        .await?;
     let place = |topic: &str, partition: PartitionIndex| {
         let index = partition.0.cast_signed();
         ((topic.to_owned(), index), index)

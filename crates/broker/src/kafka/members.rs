@@ -19,7 +19,7 @@ use tidelog_types::printable::is_printable;
 use tidelog_types::{ErrorCode, GroupId, Refusal};
 
 use super::groups::{group_id, instance_id, known_member, member_id};
-use super::{Call, millis, once_ready, polled, text};
+use super::{Call, millis, once_ready, text};
 
 /// How long a request waits for a coordinator that still reads its state.
 const LOADS_WITHIN: Duration = Duration::from_secs(1);
@@ -236,7 +236,8 @@ async fn leave_all(
     };
     for (leaver, left) in members.iter().zip(&mut left) {
         if let Some(index) = known.iter().position(|member| names(leaver, member)) {
-            *left = polled::remove(call, group.clone(), known.swap_remove(index)).await;
+            let member = (&group, known.swap_remove(index).member);
+            *left = call.api.groups.remove(&call.caller, member, None, false).await;
         }
     }
     Ok(left)

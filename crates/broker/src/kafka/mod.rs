@@ -47,10 +47,9 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
-use self::commits::Handed;
 pub(crate) use self::conversation::Kafka;
 use self::overtaking::RefusedBatches;
-use self::polled::Seats;
+use self::polled::ConnectionMembers;
 use self::said::Said;
 use crate::config::KafkaSettings;
 use crate::metrics::Metrics;
@@ -79,9 +78,7 @@ pub(crate) struct KafkaApi {
 /// What the requests of a connection share.
 #[derive(Default)]
 struct Connection {
-    /// The members that came by it.
-    seats: Seats,
-    commits: Handed,
+    members: ConnectionMembers,
     refused: RefusedBatches,
     /// Whether its client shows why it is given no coordinator, as far as it has said what it is.
     shows_why: AtomicBool,

@@ -11,8 +11,8 @@ use tidelog_cluster::image::ClusterImage;
 use tidelog_cluster::level;
 use tidelog_group::{
     ClassicAnswer, ClassicAsk, Command, CommitFailure, Coordinator, GroupConfig, GroupDescription,
-    GroupSummary, InstanceId, Join, MemberEpoch, MemberId, NamedOffset, OffsetToCommit, Reply, Subscription,
-    Topics, limits,
+    GroupSummary, InstanceId, Join, MemberEpoch, MemberId, NamedOffset, OffsetToCommit, Poll, PollResponse,
+    Reply, RequestId, StreamId, Subscription, Topics, limits,
 };
 use tidelog_types::limits::MAX_PAGE_SIZE;
 use tidelog_types::printable::is_printable;
@@ -27,6 +27,10 @@ use crate::group::{Groups, MemberStream, PendingReply};
 
 /// The longest that a commit or deletion may wait for replication.
 pub const MAX_REPLICATION_WAIT: Duration = Duration::from_secs(10);
+
+/// Longest wait for the reply to a polling member. librdkafka closes the connection after one
+/// heartbeat interval, which is 5 s.
+const MAX_POLL_WAIT: Duration = Duration::from_secs(3);
 
 /// The newest cluster image.
 pub type Images = Arc<dyn Fn() -> Arc<ClusterImage> + Send + Sync>;
@@ -92,8 +96,6 @@ pub struct JoinRequest {
     pub subscription: Subscription,
     /// What it still owns when it resumes.
     pub owned: Vec<NamedPartitions>,
-    /// Whether it asks what changed, and is not told.
-    pub asks: bool,
     /// How long it may work on what it read; zero for no limit.
     pub max_poll_interval: Duration,
 }
@@ -128,6 +130,110 @@ impl<L: StateLog> GroupService<L> {
 
     /// Opens a member's stream. Its events say how joining went.
     pub async fn join(&self, caller: &Caller, request: JoinRequest) -> Result<MemberStream, Refusal> {
+        let join = self.checked(caller, request)?;
+        let group = join.group.clone();
+        self.redirecting(&group, self.groups.join(join)).await
+    }
+
+    /// Returns an id for the connection of a member that polls for its assignment.
+    pub fn new_stream_id(&self) -> StreamId {
+        self.groups.new_stream_id()
+    }
+
+    /// Handles a polling member's first heartbeat on a connection.
+    pub async fn poll_join(
+        &self,
+        caller: &Caller,
+        stream: StreamId,
+        request: JoinRequest,
+    ) -> Result<PollResponse, Refusal> {
+        let join = Box::new(self.checked(caller, request)?);
+        let group = join.group.clone();
+        self.poll_reply(&group, |request| Command::PollJoin {
+            request,
+            stream,
+            join,
+        })
+        .await
+    }
+
+    /// Handles a polling member's later heartbeats.
+    pub async fn poll(&self, stream: StreamId, poll: Poll) -> Result<PollResponse, Refusal> {
+        let (group, poll) = (poll.group.clone(), Box::new(poll));
+        self.poll_reply(&group, |request| Command::Poll {
+            request,
+            stream,
+            poll,
+        })
+        .await
+    }
+
+    /// Reports that a polling member's stream has ended.
+    pub async fn disconnect(&self, group: &GroupId, stream: StreamId) {
+        self.groups.disconnect(group, stream).await;
+    }
+
+    /// Removes a member; see [`Command::Remove`].
+    pub async fn remove(
+        &self,
+        caller: &Caller,
+        (group, member): (&GroupId, MemberId),
+        stream: Option<StreamId>,
+        keep_instance: bool,
+    ) -> Result<(), Refusal> {
+        tracing::trace!(%caller, %group, %member, "removes a member");
+        let command = |request| Command::Remove {
+            request,
+            group: group.clone(),
+            member,
+            stream,
+            keep_instance,
+        };
+        self.deletion_reply(group, MAX_POLL_WAIT, command).await
+    }
+
+    async fn poll_reply(
+        &self,
+        group: &GroupId,
+        command: impl FnOnce(RequestId) -> Command,
+    ) -> Result<PollResponse, Refusal> {
+        self.redirecting(group, async {
+            match self
+                .groups
+                .request(group, command)
+                .await?
+                .wait_for(MAX_POLL_WAIT)
+                .await?
+            {
+                Reply::Polled(result) => result,
+                other => unreachable!("{other:?} for a heartbeat"),
+            }
+        })
+        .await
+    }
+
+    async fn deletion_reply(
+        &self,
+        group: &GroupId,
+        timeout: Duration,
+        command: impl FnOnce(RequestId) -> Command,
+    ) -> Result<(), Refusal> {
+        self.redirecting(group, async {
+            match self
+                .groups
+                .request(group, command)
+                .await?
+                .wait_for(timeout)
+                .await?
+            {
+                Reply::Deleted(result) => result,
+                other => unreachable!("{other:?} for a deletion"),
+            }
+        })
+        .await
+    }
+
+    fn checked(&self, caller: &Caller, request: JoinRequest) -> Result<Join, Refusal> {
         check_printable("group", request.group.as_str())?;
         if let Some(member) = &request.member {
             check_printable("member", member.as_str())?;
@@ -135,28 +241,18 @@ impl<L: StateLog> GroupService<L> {
         if let Some(instance) = &request.instance_id {
             check_printable("instance", instance.as_str())?;
         }
-        let fresh = || {
-            uuid::Uuid::new_v4()
-                .to_string()
-                .parse()
-                .expect("a UUID is a member id")
-        };
         let owned = self.resolve(&request.owned)?;
-        let group = request.group.clone();
-        let join = Join {
+        Ok(Join {
             group: request.group,
-            member: request.member.unwrap_or_else(fresh),
+            member: request.member.unwrap_or_else(new_member_id),
             epoch: request.epoch,
             instance_id: request.instance_id,
             subscription: request.subscription,
             owned: owned.into_iter().collect(),
-            asks: request.asks,
             client_id: caller.client_id.to_string(),
             client_host: caller.host(),
             max_poll_interval: request.max_poll_interval,
-        };
-        let joined = self.groups.join(join).await;
-        joined.map_err(|error| self.redirected(&group, error))
+        })
     }
 
     /// Asks something as a member of a classic group, and waits for as long as its coordinator
@@ -306,14 +402,8 @@ impl<L: StateLog> GroupService<L> {
             request,
             group: group.clone(),
         };
-        self.redirecting(group, async {
-            let pending = self.groups.request(group, command).await?;
-            match pending.wait_for(within.min(MAX_REPLICATION_WAIT)).await? {
-                Reply::Deleted(result) => result,
-                other => unreachable!("{other:?} for a deletion"),
-            }
-        })
-        .await?;
+        self.deletion_reply(group, within.min(MAX_REPLICATION_WAIT), command)
+            .await?;
         tracing::info!(%caller, %group, "group deleted");
         Ok(())
     }
@@ -387,6 +477,12 @@ impl<L: StateLog> GroupService<L> {
         })?;
         Some((registration.leader?, registration.leader_epoch))
     }
+}
+
+/// Returns a random id for a member that brings none.
+pub fn new_member_id() -> MemberId {
+    let id = uuid::Uuid::new_v4().to_string();
+    id.parse().expect("a UUID is a member id")
 }
 
 fn too_many(what: &str, count: usize, most: usize) -> Refusal {

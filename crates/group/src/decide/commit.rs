@@ -11,6 +11,7 @@ use crate::errors;
 use crate::ids::{InstanceId, MemberEpoch, MemberId, RequestId};
 use crate::limits::{MAX_GROUPS, MAX_OFFSETS_PER_COMMIT};
 use crate::record::{CommittedOffset, GroupValue, Record};
+use crate::sessions::Sessions;
 use crate::state::{Group, State};
 
 pub(super) fn decide(
@@ -20,6 +21,18 @@ pub(super) fn decide(
     (member, instance): (Option<&(MemberId, MemberEpoch)>, Option<&InstanceId>),
     offsets: &[OffsetToCommit],
 ) -> Decision {
+    let partitions = || {
+        let resolve = |offset: &OffsetToCommit| {
+            context
+                .topics
+                .resolve(&offset.topic, offset.topic_id, offset.partition)
+        };
+        // A partition that does not exist gets an error of its own.
+        offsets.iter().flat_map(resolve).collect()
+    };
+    let member =
+        member.map(|member| effective_epoch(context.state, context.sessions, group, member, partitions));
+    let member = member.as_ref();
     let checked = check_sizes(offsets)
         .and_then(|()| check_committer(context.state, context.classic, group, member, instance))
         .and_then(|()| check_group_count(context, group, offsets));
@@ -82,6 +95,25 @@ pub(super) fn decide(
         classic: heard,
         ..reply(request, records, Ok(failures))
     }
+}
+
+/// Returns the member with the epoch in which its request about `partitions` is checked. That is
+/// its current epoch if it polls and could not have known it yet.
+pub(crate) fn effective_epoch(
+    state: &State,
+    sessions: &Sessions,
+    group: &GroupId,
+    (member, epoch): &(MemberId, MemberEpoch),
+    partitions: impl FnOnce() -> Vec<TopicIdPartition>,
+) -> (MemberId, MemberEpoch) {
+    let current = state
+        .group(group)
+        .map_or(MemberEpoch::NONE, |group| group.member_epoch(member));
+    let poll = sessions
+        .get(group, member)
+        .and_then(|session| session.poll.as_ref());
+    let is_excused = *epoch < current && poll.is_some_and(|poll| poll.accepts(*epoch, &partitions()));
+    (member.clone(), if is_excused { current } else { *epoch })
 }
 
 /// Who may commit for a group: a member at its own epoch, or anybody while there are no members.

@@ -18,6 +18,7 @@ use crate::ids::{AssignmentVersion, MemberEpoch, MemberId, Partitions, StreamId}
 use crate::record::{CurrentAssignment, GroupValue, MemberValue, Record};
 use crate::sessions::{Pushed, Session, SessionChange};
 use crate::state::Group;
+use crate::subscription::Subscription;
 
 pub(super) struct Draft<'a> {
     context: Context<'a>,
@@ -25,6 +26,8 @@ pub(super) struct Draft<'a> {
     pub(super) group: Group,
     decision: Decision,
     attached: Option<(MemberId, StreamId)>,
+    /// True if the attached member polls, and so gets no pushes.
+    is_polling: bool,
     /// Others than the member on the attached stream may have to be told something.
     concerns_all: bool,
 }
@@ -42,6 +45,7 @@ impl<'a> Draft<'a> {
             group,
             decision,
             attached: None,
+            is_polling: false,
             concerns_all: false,
         }
     }
@@ -56,6 +60,46 @@ impl<'a> Draft<'a> {
             .sessions
             .push(SessionChange::Attach(member.clone(), stream));
         self.attached = Some((member.clone(), stream));
+    }
+
+    /// Attaches the stream of a member that polls for its assignment.
+    pub(super) fn attach_polling(&mut self, member: &MemberId, stream: StreamId) {
+        self.attach(member, stream);
+        self.is_polling = true;
+    }
+
+    pub(super) fn subscribe(&mut self, member: &MemberId, subscription: &Subscription) {
+        let before = self.group.member(member).cloned();
+        if let Some(before) = before.filter(|before| before.subscription != *subscription) {
+            let subscription = subscription.clone();
+            self.put_member(
+                member,
+                MemberValue {
+                    subscription,
+                    ..(*before).clone()
+                },
+            );
+            self.members_changed();
+        }
+    }
+
+    /// Ends a member's stream with `error`, and removes the member. With `keep_instance`, a static
+    /// member keeps its partitions until its session ends.
+    pub(super) fn leave(&mut self, member: &MemberId, keep_instance: bool, error: Option<Refusal>) {
+        let is_static = self
+            .group
+            .member(member)
+            .is_some_and(|value| value.instance_id.is_some());
+        if !(keep_instance && is_static) {
+            self.remove(member, error);
+            self.members_changed();
+            return;
+        }
+        self.note(SessionChange::Heard(member.clone()));
+        if let Some(stream) = self.session(member).and_then(|session| session.stream) {
+            self.note(SessionChange::Detach(stream));
+            self.end(stream, error);
+        }
     }
 
     pub(super) fn note(&mut self, change: SessionChange) {
@@ -308,14 +352,9 @@ impl<'a> Draft<'a> {
         !self.decision.records.is_empty()
     }
 
-    /// The decision as it is, where no member's assignment was touched.
-    pub(super) fn into_decision(self) -> Decision {
-        self.decision
-    }
-
     /// The decision: the records, then the pushes that follow from them.
     pub(super) fn finish(mut self) -> Decision {
-        if let Some((member, stream)) = self.attached.clone() {
+        if let Some((member, stream)) = self.attached.clone().filter(|_| !self.is_polling) {
             let epoch = self.group.member_epoch(&member);
             self.decision.effects.push(Effect::Joined {
                 stream,
@@ -401,14 +440,14 @@ impl<'a> Draft<'a> {
         }
     }
 
-    /// A member's stream as it will be, and what it was told there.
+    /// Returns the stream for pushes to a member, and the last push on it. A polling member has none.
     fn stream_of(&self, member: &MemberId) -> Option<(StreamId, Option<Pushed>)> {
         if let Some((attached, stream)) = &self.attached
             && attached == member
         {
-            return Some((*stream, None));
+            return (!self.is_polling).then_some((*stream, None));
         }
-        let session = self.session(member)?;
+        let session = self.session(member).filter(|session| session.poll.is_none())?;
         Some((session.stream?, session.pushed.clone()))
     }
 

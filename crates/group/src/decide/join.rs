@@ -1,5 +1,7 @@
 //! Joining a group, taking over a static name, and resuming a broken stream.
 
+use std::collections::BTreeSet;
+
 use tidelog_types::{Refusal, TopicIdPartition};
 
 use super::Context;
@@ -8,27 +10,42 @@ use crate::command::{Decision, Effect, Join};
 use crate::errors;
 use crate::ids::{InstanceId, MemberEpoch, MemberId, StreamId};
 use crate::limits::{DEFAULT_MAX_POLL_INTERVAL, MAX_CLIENT_NAME_BYTES, MAX_GROUPS, MAX_POLL_INTERVAL_BOUNDS};
-use crate::record::{CurrentAssignment, MemberValue};
-use crate::sessions::{Said, SessionChange};
+use crate::record::MemberValue;
 use crate::state::Group;
 
 pub(super) fn decide(context: Context<'_>, stream: StreamId, join: &Join) -> Decision {
-    let decided = if join.epoch == MemberEpoch::NONE {
-        enter(context, stream, join)
-    } else {
-        resume(context, stream, join)
-    };
-    decided.unwrap_or_else(|error| Decision {
-        effects: vec![Effect::End {
-            stream,
-            error: Some(error),
-        }],
-        ..Decision::default()
-    })
+    match draft(context, join, &join.owned) {
+        Ok(mut draft) => {
+            draft.attach(&join.member, stream);
+            draft.finish()
+        }
+        Err(error) => Decision {
+            effects: vec![Effect::End {
+                stream,
+                error: Some(error),
+            }],
+            ..Decision::default()
+        },
+    }
+}
+
+/// Returns the group after the join. If the member resumes, revoked partitions outside `in_use` are
+/// released.
+pub(super) fn draft<'a>(
+    context: Context<'a>,
+    join: &Join,
+    in_use: &BTreeSet<TopicIdPartition>,
+) -> Result<Draft<'a>, Refusal> {
+    if join.epoch == MemberEpoch::NONE {
+        return enter(context, join);
+    }
+    let mut draft = resume(context, join)?;
+    draft.release(&join.member, in_use);
+    Ok(draft)
 }
 
 /// Epoch 0: a new member, a member that starts over, or a static name's new holder.
-fn enter(context: Context<'_>, stream: StreamId, join: &Join) -> Result<Decision, Refusal> {
+fn enter<'a>(context: Context<'a>, join: &Join) -> Result<Draft<'a>, Refusal> {
     if context.classic.with_members(&join.group).is_some() {
         return Err(errors::classic_members(&join.group));
     }
@@ -36,10 +53,12 @@ fn enter(context: Context<'_>, stream: StreamId, join: &Join) -> Result<Decision
     draft.be_no_classic_group();
     let holder = released_holder(context, &draft.group, join)?;
     if draft.group.member(&join.member).is_some() {
-        return Ok(start_over(draft, stream, join, holder.as_ref()));
+        start_over(&mut draft, join, holder.as_ref());
+        return Ok(draft);
     }
     if let Some(holder) = holder {
-        return Ok(take_over(draft, stream, join, &holder));
+        take_over(&mut draft, join, &holder);
+        return Ok(draft);
     }
     let max = context.config.max_members;
     if draft.group.member_count() >= max {
@@ -49,8 +68,7 @@ fn enter(context: Context<'_>, stream: StreamId, join: &Join) -> Result<Decision
         return Err(errors::coordinator_full(MAX_GROUPS));
     }
     draft.admit(&join.member, member_value(join));
-    attach(&mut draft, stream, join, Said::default());
-    Ok(draft.finish())
+    Ok(draft)
 }
 
 /// Who else holds the instance id that is asked for. While that member is connected, nobody takes
@@ -71,17 +89,15 @@ fn released_holder(context: Context<'_>, group: &Group, join: &Join) -> Result<O
 
 /// A member that owns nothing any more: what it held is free, and so is what the former holder of
 /// its new name held.
-fn start_over(mut draft: Draft<'_>, stream: StreamId, join: &Join, holder: Option<&MemberId>) -> Decision {
+fn start_over(draft: &mut Draft<'_>, join: &Join, holder: Option<&MemberId>) {
     if let Some(holder) = holder {
         draft.remove(holder, None);
     }
     draft.admit(&join.member, member_value(join));
-    attach(&mut draft, stream, join, Said::default());
-    draft.finish()
 }
 
 /// KIP-345: a restarted static member gets its predecessor's partitions, and nobody else notices.
-fn take_over(mut draft: Draft<'_>, stream: StreamId, join: &Join, holder: &MemberId) -> Decision {
+fn take_over(draft: &mut Draft<'_>, join: &Join, holder: &MemberId) {
     let target = draft.group.target(holder);
     let value = member_value(join);
     let same_subscription = draft
@@ -92,9 +108,7 @@ fn take_over(mut draft: Draft<'_>, stream: StreamId, join: &Join, holder: &Membe
     draft.put_member(&join.member, value);
     draft.put_target(&join.member, target);
     draft.raise_epoch(!same_subscription);
-    attach(&mut draft, stream, join, Said::default());
     draft.reconcile();
-    draft.finish()
 }
 
 /// A later epoch: the stream broke, the member lives.
@@ -103,7 +117,7 @@ fn take_over(mut draft: Draft<'_>, stream: StreamId, join: &Join, holder: &Membe
 /// something, and what came behind that took it away again. So any epoch up to its own is taken,
 /// and what it says that it owns decides. What it was told to give up is its own until it has heard
 /// of that (G14).
-fn resume(context: Context<'_>, stream: StreamId, join: &Join) -> Result<Decision, Refusal> {
+fn resume<'a>(context: Context<'a>, join: &Join) -> Result<Draft<'a>, Refusal> {
     let mut draft = Draft::new(context, &join.group);
     check_identity(&draft.group, join)?;
     let current = draft.group.current(&join.member);
@@ -121,48 +135,7 @@ fn resume(context: Context<'_>, stream: StreamId, join: &Join) -> Result<Decisio
             draft.members_changed();
         }
     }
-    let mut said = Said::default();
-    let mut may_own = join.owned.clone();
-    if join.asks {
-        said = said_before(context, join, &current);
-        let may_take = |partition: &&TopicIdPartition| said.may_take(partition, join.epoch);
-        may_own.extend(current.revoking.iter().filter(may_take));
-    }
-    draft.release(&join.member, &may_own);
-    attach(&mut draft, stream, join, said);
-    Ok(draft.finish())
-}
-
-/// What a member said before it resumes, by whatever connection.
-///
-/// One that asks what changed may still be at work on an older answer, which gave it what it was
-/// told to give up since. What it was never told of, or has said that it owns, it cannot be about
-/// to take. Without that a member could give up nothing whose connections never last until it asks
-/// again. Where nothing is known it may have been told of everything.
-fn said_before(context: Context<'_>, join: &Join, current: &CurrentAssignment) -> Said {
-    let session = context.sessions.get(&join.group, &join.member);
-    let said = session.and_then(|session| session.said.as_ref());
-    let said = said.filter(|said| said.epoch <= join.epoch).cloned();
-    said.unwrap_or_else(|| {
-        let held = current.assigned.iter().chain(current.revoking.iter());
-        Said {
-            told: held.map(|partition| (*partition, MemberEpoch::NONE)).collect(),
-            ..Said::default()
-        }
-    })
-}
-
-/// Serves the member by this stream, and takes note of what it says.
-fn attach(draft: &mut Draft<'_>, stream: StreamId, join: &Join, before: Said) {
-    draft.attach(&join.member, stream);
-    if join.asks {
-        let said = Said {
-            epoch: join.epoch,
-            owned: join.owned.clone(),
-            told: before.told,
-        };
-        draft.note(SessionChange::Said(join.member.clone(), said));
-    }
+    Ok(draft)
 }
 
 fn check_identity(group: &Group, join: &Join) -> Result<(), Refusal> {

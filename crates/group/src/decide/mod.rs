@@ -6,10 +6,11 @@ mod classic;
 mod commit;
 mod draft;
 mod join;
+mod poll;
 mod stream;
 mod upkeep;
 
-pub(crate) use commit::check_committer;
+pub(crate) use commit::{check_committer, effective_epoch};
 pub(crate) use upkeep::has_anything_expired;
 
 use tidelog_coordinator::Now;
@@ -49,6 +50,23 @@ pub(crate) fn decide(context: Context<'_>, command: &Command) -> Decision {
         } => stream::leave(context, *stream, *keep_instance),
         Command::Disconnected { stream } => stream::disconnected(context, *stream),
         Command::Broken { stream } => stream::broken(context, *stream),
+        Command::PollJoin {
+            request,
+            stream,
+            join,
+        } => poll::join(context, *request, *stream, join),
+        Command::Poll {
+            request,
+            stream,
+            poll,
+        } => poll::heartbeat(context, *request, *stream, poll),
+        Command::Remove {
+            request,
+            group,
+            member,
+            stream,
+            keep_instance,
+        } => poll::remove(context, *request, (group, member), *stream, *keep_instance),
         Command::Classic { request, group, asks } => classic::decide(context, *request, group, asks),
         Command::ClassicDue { group } => classic::due::decide(context, group),
         Command::Commit {

@@ -10,8 +10,7 @@ use super::draft::Draft;
 use crate::command::{Decision, Effect};
 use crate::errors;
 use crate::ids::{AssignmentVersion, MemberEpoch, StreamId};
-use crate::record::MemberValue;
-use crate::sessions::{Said, SessionChange};
+use crate::sessions::SessionChange;
 use crate::state::Group;
 use crate::subscription::Subscription;
 
@@ -52,14 +51,7 @@ pub(super) fn revoked(
     };
     let session = context.sessions.get(group, member);
     let pushed = session.and_then(|session| session.pushed.as_ref());
-    let mut heard = vec![SessionChange::Heard(member.clone())];
-    heard.extend(session.and_then(|session| session.said.as_ref()).map(|before| {
-        let said = Said {
-            owned: owned.clone(),
-            ..before.clone()
-        };
-        SessionChange::Said(member.clone(), said)
-    }));
+    let heard = vec![SessionChange::Heard(member.clone())];
     // Of an assignment older than the one that took something away, the answer says nothing about
     // it (G14): the member may not have seen yet an assignment in between that gave it the very
     // same partition. A later answer will come.
@@ -93,17 +85,7 @@ pub(super) fn subscribe(context: Context<'_>, stream: StreamId, subscription: &S
     };
     let mut draft = Draft::new(context, group);
     draft.note(SessionChange::Heard(member.clone()));
-    let before = draft.group.member(member).cloned();
-    if let Some(before) = before.filter(|before| before.subscription != *subscription) {
-        draft.put_member(
-            member,
-            MemberValue {
-                subscription: subscription.clone(),
-                ..(*before).clone()
-            },
-        );
-        draft.members_changed();
-    }
+    draft.subscribe(member, subscription);
     draft.finish()
 }
 
@@ -112,18 +94,7 @@ pub(super) fn leave(context: Context<'_>, stream: StreamId, keep_instance: bool)
         return Decision::default();
     };
     let mut draft = Draft::new(context, group);
-    let is_static = draft
-        .group
-        .member(member)
-        .is_some_and(|value| value.instance_id.is_some());
-    if keep_instance && is_static {
-        draft.note(SessionChange::Heard(member.clone()));
-        draft.note(SessionChange::Detach(stream));
-        draft.end(stream, None);
-        return draft.into_decision();
-    }
-    draft.remove(member, None);
-    draft.members_changed();
+    draft.leave(member, keep_instance, None);
     draft.finish()
 }
 

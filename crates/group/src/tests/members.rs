@@ -213,7 +213,7 @@ fn an_older_epoch_resumes_only_with_what_is_still_the_members_own() {
 /// It is given a partition and then told to give it up again, and hears of neither.
 #[test]
 fn a_member_that_missed_several_assignments_resumes() {
-    for asks in [false, true] {
+    for polls in [false, true] {
         let mut bench = Bench::new(&[3]);
         bench.join(1, join(1));
         bench.join(2, join(2));
@@ -235,10 +235,17 @@ fn a_member_that_missed_several_assignments_resumes() {
         let resumes = Join {
             epoch: heard.epoch,
             owned: (*heard.assigned).clone(),
-            asks,
             ..join(1)
         };
-        let effects = bench.join(5, resumes);
+        let effects = if polls {
+            bench.run(Command::PollJoin {
+                request: RequestId(1),
+                stream: StreamId(5),
+                join: Box::new(resumes),
+            })
+        } else {
+            bench.join(5, resumes)
+        };
         assert_eq!(refusal(&effects), None, "{effects:?}");
     }
 }

@@ -76,7 +76,6 @@ pub(crate) fn join(member: u8) -> Join {
         instance_id: None,
         subscription: subscription(&["t1"]),
         owned: BTreeSet::new(),
-        asks: false,
         client_id: "test".to_owned(),
         client_host: "127.0.0.1".to_owned(),
         max_poll_interval: Duration::from_mins(1),
@@ -297,7 +296,7 @@ pub(crate) fn refusal(effects: &[Effect]) -> Option<tidelog_types::ErrorCode> {
             error: Some(error), ..
         } => Some(error.code),
         Effect::Reply {
-            reply: Reply::Committed(Err(error)) | Reply::Deleted(Err(error)),
+            reply: Reply::Committed(Err(error)) | Reply::Deleted(Err(error)) | Reply::Polled(Err(error)),
             ..
         } => Some(error.code),
         Effect::Reply {

@@ -1,9 +1,10 @@
 //! Random schedules of members that ask what changed: they act late on what they hear, lose answers
 //! and connections, die, and join. Checked after every step: no partition is used by two (G14).
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet};
 
 use proptest::prelude::*;
+use tidelog_types::ErrorCode;
 #[cfg(feature = "mutants")]
 use tidelog_types::mutant::Mutant;
 
@@ -51,8 +52,6 @@ fn step() -> impl Strategy<Value = Step> {
 #[derive(Default)]
 struct Client {
     stream: Option<StreamId>,
-    inbox: VecDeque<Effect>,
-    polled: Polled,
     epoch: MemberEpoch,
     owned: BTreeSet<TopicIdPartition>,
     target: Option<Partitions>,
@@ -114,15 +113,17 @@ impl World {
             Step::Leave(n) => {
                 if let Some(stream) = self.client(n).stream {
                     *self.client(n) = Client::default();
-                    self.run(Command::Leave {
-                        stream,
+                    self.bench.run(Command::Remove {
+                        request: RequestId(1),
+                        group: group_id(),
+                        member: member_id(n),
+                        stream: Some(stream),
                         keep_instance: false,
                     });
                 }
             }
             Step::Pass(seconds) => {
-                let effects = self.bench.pass(Duration::from_secs(seconds.into()));
-                self.deliver(effects);
+                self.bench.pass(Duration::from_secs(seconds.into()));
             }
         }
     }
@@ -131,119 +132,93 @@ impl World {
         self.clients.get_mut(&n).unwrap()
     }
 
-    fn run(&mut self, command: Command) {
-        let effects = self.bench.run(command);
-        self.deliver(effects);
-    }
-
-    fn deliver(&mut self, effects: Vec<Effect>) {
-        for effect in effects {
-            let (Effect::Joined { stream, .. }
-            | Effect::Assign { stream, .. }
-            | Effect::HeartbeatAnswer { stream, .. }
-            | Effect::End { stream, .. }) = &effect
-            else {
-                panic!("{effect:?}");
-            };
-            let mut clients = self.clients.values_mut();
-            if let Some(client) = clients.find(|client| client.stream == Some(*stream)) {
-                client.inbox.push_back(effect);
-            }
-        }
-    }
-
     fn disconnect(&mut self, n: u8) {
         if let Some(stream) = self.client(n).stream.take() {
-            self.run(Command::Disconnected { stream });
+            self.bench.run(Command::Disconnected { stream });
         }
     }
 
     /// G13: a commit in an older epoch counts only for what its member has had all the while.
     fn arrive(&mut self, n: u8) {
         let client = self.client(n);
-        let Some(sent) = client.sent.take().filter(|_| client.stream.is_some()) else {
+        let Some(sent) = client.sent.take() else {
             return;
         };
         let is_late = sent.epoch < client.epoch;
-        let counts_in = client.polled.epoch_of(sent.epoch, &sent.partitions);
+        let offsets = sent
+            .partitions
+            .iter()
+            .map(|partition| ("t1", partition.partition.0, 1));
+        let effects = self
+            .bench
+            .commit(Some((n, sent.epoch.0)), &offsets.collect::<Vec<_>>());
         assert!(
-            counts_in.is_none() || !is_late || !sent.is_over,
-            "G13: member {n} gave something up since, and its commit counts in {counts_in:?}"
+            refusal(&effects).is_some() || !is_late || !sent.is_over,
+            "G13: member {n} gave something up since, and its commit is accepted"
         );
     }
 
-    /// Opens a stream: as a new member, or with everything that it has.
-    fn connect(&mut self, n: u8) -> StreamId {
-        let stream = StreamId(self.next_stream);
-        self.next_stream += 1;
-        let client = self.client(n);
-        client.stream = Some(stream);
-        client.inbox.clear();
-        client.polled = Polled::new(client.epoch, client.owned.clone());
-        client.has_changed = false;
-        let (epoch, owned) = (client.epoch, client.owned.clone());
-        let goes_on = epoch != MemberEpoch::NONE && self.bench.knows(n, None);
-        self.run(Command::Join {
-            stream,
-            join: Box::new(Join {
-                epoch,
-                owned,
-                asks: true,
-                ..join(n)
-            }),
-        });
-        assert!(
-            !goes_on || self.bench.serves(n, stream),
-            "G15: {n} is refused for an answer that was lost"
-        );
-        stream
-    }
-
+    /// Sends a heartbeat, on a new stream if it has none. After an error the client loses all.
     fn ask(&mut self, n: u8, is_answered: bool) {
-        let (stream, is_whole) = match self.client(n).stream {
-            Some(stream) => (stream, false),
-            None => (self.connect(n), true),
-        };
+        let (request, fresh) = (RequestId(1), StreamId(self.next_stream));
+        self.next_stream += 1;
+        let is_known = self.bench.knows(n, None);
         let client = self.client(n);
-        if std::mem::take(&mut client.has_changed) {
-            if let Some(sent) = &mut client.sent {
-                sent.is_over |= !sent.partitions.is_subset(&client.owned);
+        let (epoch, owned) = (client.epoch, client.owned.clone());
+        let has_changed = std::mem::take(&mut client.has_changed);
+        if let Some(sent) = client.sent.as_mut().filter(|_| has_changed) {
+            sent.is_over |= !sent.partitions.is_subset(&owned);
+        }
+        let resumes = client.stream.is_none() && epoch != MemberEpoch::NONE && is_known;
+        let command = match client.stream {
+            Some(stream) => {
+                let poll = Box::new(Poll {
+                    group: group_id(),
+                    member: member_id(n),
+                    epoch,
+                    subscription: None,
+                    owned: has_changed.then_some(owned),
+                    is_full: false,
+                });
+                Command::Poll {
+                    request,
+                    stream,
+                    poll,
+                }
             }
-            let said = client.polled.says(client.owned.clone());
-            self.acknowledge(stream, said);
-        }
-        self.beat(n, stream);
-        if let Some(unsaid) = self.client(n).polled.unsaid() {
-            self.acknowledge(stream, unsaid);
-            self.beat(n, stream);
-        }
-        let client = self.client(n);
-        if client.stream.is_none() || !is_answered {
-            return;
-        }
-        let (epoch, partitions) = client.polled.tell(is_whole);
-        client.epoch = epoch;
-        client.target = partitions.or(client.target.take());
-    }
-
-    fn acknowledge(&mut self, stream: StreamId, (version, owned): Acknowledgement) {
-        self.run(Command::Revoked {
-            stream,
-            version,
-            owned,
+            None => Command::PollJoin {
+                request,
+                stream: *client.stream.insert(fresh),
+                join: Box::new(Join {
+                    epoch,
+                    owned,
+                    ..join(n)
+                }),
+            },
+        };
+        let effects = self.bench.run(command);
+        let response = effects.into_iter().find_map(|effect| match effect {
+            Effect::Reply {
+                reply: Reply::Polled(response),
+                ..
+            } => Some(response),
+            Effect::End { .. } => None,
+            other => panic!("{other:?} is pushed to a polling member"),
         });
-    }
-
-    /// A heartbeat, and everything that was told before its answer. Who is refused loses all.
-    fn beat(&mut self, n: u8, stream: StreamId) {
-        let epoch = self.client(n).epoch;
-        self.run(Command::Heartbeat { stream, epoch });
-        let client = self.client(n);
-        for effect in std::mem::take(&mut client.inbox) {
-            client.polled.hear(&effect);
-            if matches!(effect, Effect::End { .. }) {
-                *client = Client::default();
-                return;
+        match response.expect("every heartbeat has a reply") {
+            Ok(response) if is_answered => {
+                let client = self.client(n);
+                client.epoch = response.epoch;
+                client.target = response.partitions.or(client.target.take());
+            }
+            Ok(_) => {}
+            Err(error) => {
+                assert!(
+                    !resumes,
+                    "G15: {n} is refused for a response that was lost: {error}"
+                );
+                self.disconnect(n);
+                *self.client(n) = Client::default();
             }
         }
     }
@@ -340,28 +315,50 @@ fn a_member_that_never_heard_of_a_partition_need_not_give_it_up() {
 /// Java's consumer sends both at once, and takes a refusal for final.
 #[test]
 fn a_commit_on_its_way_counts_when_its_member_is_told_of_a_new_epoch() {
-    let of = |numbers: &[u32]| numbers.iter().map(|number| p(1, *number)).collect::<Vec<_>>();
-    let mut polled = Polled::new(MemberEpoch::NONE, BTreeSet::new());
-    polled.hear(&assign(1, 1, 3, &of(&[0, 1])));
-    polled.tell(true);
-    polled.says(set(&of(&[0, 1])));
-    polled.hear(&assign(1, 2, 4, &of(&[0, 1, 2])));
-    polled.tell(false);
-    let counts_in = |polled: &Polled, epoch, numbers| {
-        let counts_in = polled.epoch_of(MemberEpoch(epoch), &set(&of(numbers)));
-        counts_in.map(|epoch| epoch.0)
+    let mut world = World::new();
+    let poll = |world: &mut World, rounds, members: &[u8]| {
+        for n in members.repeat(rounds) {
+            world.perform(&Step::Ask(n));
+            world.perform(&Step::Reconcile(n));
+        }
     };
-    assert_eq!(counts_in(&polled, 3, &[0, 1]), Some(4));
-    assert_eq!(counts_in(&polled, 3, &[2]), None, "it had none of it then");
-    assert_eq!(counts_in(&polled, 2, &[0]), None, "older than what it was told");
-    polled.says(set(&of(&[0])));
-    assert_eq!(counts_in(&polled, 3, &[1]), None, "it gave that up");
+    let commit = |world: &mut World, epoch: MemberEpoch, partition: &TopicIdPartition| {
+        refusal(
+            &world
+                .bench
+                .commit(Some((0, epoch.0)), &[("t1", partition.partition.0, 1)]),
+        )
+    };
+    poll(&mut world, 3, &[0]);
+    let (first, all) = (world.clients[&0].epoch, world.clients[&0].owned.clone());
+    poll(&mut world, 4, &[1, 0]);
+    let (second, kept) = (world.clients[&0].epoch, world.clients[&0].owned.clone());
+    let (kept, moved) = (kept.first().unwrap(), all.difference(&kept).next().unwrap());
+    let stale = Some(ErrorCode::StaleMemberEpoch);
+    assert!(first < second);
+    assert_eq!(commit(&mut world, first, kept), None);
+    assert_eq!(commit(&mut world, first, moved), stale, "it gave that up");
+
+    world.perform(&Step::Leave(1));
+    assert_eq!(
+        commit(&mut world, second, kept),
+        None,
+        "it was not sent the third epoch yet"
+    );
+    poll(&mut world, 2, &[0]);
+    assert_eq!(commit(&mut world, second, kept), None);
+    assert_eq!(
+        commit(&mut world, second, moved),
+        stale,
+        "it did not have that then"
+    );
+    assert_eq!(commit(&mut world, first, kept), stale, "two epochs behind");
 }
 
 #[test]
 fn the_time_to_give_up_partitions_begins_when_a_member_may_have_heard_of_it() {
     let config = GroupConfig::default();
-    let within = |seconds| Polled::max_poll_interval(Duration::from_secs(seconds), &config);
+    let within = |seconds| crate::polled::max_poll_interval(Duration::from_secs(seconds), &config);
     assert_eq!(within(60), Duration::from_mins(1) + config.heartbeat_interval);
     assert_eq!(within(0), Duration::ZERO, "it stands for the default");
 }

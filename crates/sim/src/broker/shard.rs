@@ -452,8 +452,8 @@ impl Process {
                         Answer::Refused(error.clone())
                     }
                     Reply::Deleted(Ok(())) => Answer::Done,
-                    // Nobody here asks as a member of a classic group.
-                    Reply::Classic(_) => return,
+                    // Simulated members use neither the classic protocol nor polling.
+                    Reply::Classic(_) | Reply::Polled(_) => return,
                 };
                 self.answer(asker, id, answer, context);
             }

@@ -302,7 +302,6 @@ impl Member {
             instance_id: None,
             subscription: subscription.expect("topics were named"),
             owned,
-            asks: false,
             client_id: String::new(),
             client_host: String::new(),
             max_poll_interval: Duration::from_secs(20),

@@ -48,7 +48,6 @@ pub(super) fn join(join: v1::Join) -> Result<JoinRequest, Refusal> {
         instance_id: instance_id.transpose()?,
         subscription: subscription(join.subscription.unwrap_or_default())?,
         owned: partitions(join.owned)?,
-        asks: false,
         max_poll_interval: Duration::from_millis(join.max_poll_interval_ms.into()),
     })
 }

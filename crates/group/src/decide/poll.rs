@@ -1,0 +1,138 @@
+//! Requests of members that poll for their assignment. Each gets a reply; nothing is pushed.
+
+use tidelog_types::{GroupId, Refusal};
+
+use super::draft::Draft;
+use super::{Context, join};
+use crate::command::{Decision, Effect, Join, Poll, PollResponse, Reply};
+use crate::errors;
+use crate::ids::{MemberEpoch, MemberId, RequestId, StreamId};
+use crate::polled::PollState;
+use crate::sessions::SessionChange;
+use crate::state::Group;
+
+/// Joins the group, or resumes on a new stream.
+pub(super) fn join(context: Context<'_>, request: RequestId, stream: StreamId, join: &Join) -> Decision {
+    let current = context
+        .state
+        .group(&join.group)
+        .filter(|_| join.epoch != MemberEpoch::NONE);
+    let current = current
+        .map(|group| group.current(&join.member))
+        .unwrap_or_default();
+    let session = context.sessions.get(&join.group, &join.member);
+    let old = session.and_then(|session| session.poll.as_ref());
+    let old = old.filter(|_| join.epoch != MemberEpoch::NONE);
+    let (state, in_use) = PollState::resume(old, join.epoch, &join.owned, &current);
+    match join::draft(context, join, &in_use) {
+        Ok(mut draft) => {
+            draft.attach_polling(&join.member, stream);
+            let response = respond(&draft.group, request, &join.member, state, true);
+            merge(draft.finish(), response)
+        }
+        Err(error) => reply(request, Reply::Polled(Err(error))),
+    }
+}
+
+pub(super) fn heartbeat(context: Context<'_>, request: RequestId, stream: StreamId, poll: &Poll) -> Decision {
+    let (group, mut state) = match check(context, stream, poll) {
+        Ok(found) => found,
+        Err(error) => return reply(request, Reply::Polled(Err(error))),
+    };
+    let revoking = &group.current(&poll.member).revoking;
+    let in_use = state
+        .report(poll.owned.as_ref())
+        .filter(|in_use| !revoking.is_subset(in_use));
+    // Most heartbeats change nothing, and a draft copies the group.
+    if in_use.is_none() && poll.subscription.is_none() {
+        return Decision {
+            group: Some(poll.group.clone()),
+            ..respond(group, request, &poll.member, state, poll.is_full)
+        };
+    }
+    let mut draft = Draft::new(context, &poll.group);
+    if let Some(subscription) = &poll.subscription {
+        draft.subscribe(&poll.member, subscription);
+    }
+    if let Some(in_use) = in_use {
+        draft.release(&poll.member, &in_use);
+    }
+    let response = respond(&draft.group, request, &poll.member, state, poll.is_full);
+    merge(draft.finish(), response)
+}
+
+/// Removes a member. A late request on a `stream` that was replaced changes nothing.
+pub(super) fn remove(
+    context: Context<'_>,
+    request: RequestId,
+    (group, member): (&GroupId, &MemberId),
+    stream: Option<StreamId>,
+    keep_instance: bool,
+) -> Decision {
+    let Some(session) = context.sessions.get(group, member) else {
+        return reply(
+            request,
+            Reply::Deleted(Err(errors::unknown_member(group, member))),
+        );
+    };
+    let done = reply(request, Reply::Deleted(Ok(())));
+    if stream
+        .zip(session.stream)
+        .is_some_and(|(used, current)| used != current)
+    {
+        return done;
+    }
+    let mut draft = Draft::new(context, group);
+    draft.leave(member, keep_instance, Some(errors::unknown_member(group, member)));
+    merge(draft.finish(), done)
+}
+
+fn check<'a>(context: Context<'a>, stream: StreamId, poll: &Poll) -> Result<(&'a Group, PollState), Refusal> {
+    let session = context.sessions.get(&poll.group, &poll.member);
+    let (Some(group), Some(session)) = (context.state.group(&poll.group), session) else {
+        return Err(errors::unknown_member(&poll.group, &poll.member));
+    };
+    let state = match (session.stream, &session.poll) {
+        (Some(current), Some(state)) if current == stream => state,
+        (Some(_), _) => return Err(errors::replaced_stream(&poll.member)),
+        (None, _) => return Err(errors::unknown_stream(&poll.member)),
+    };
+    let epoch = group.member_epoch(&poll.member);
+    if poll.epoch > epoch {
+        return Err(errors::fenced_epoch(&poll.member, poll.epoch, epoch));
+    }
+    Ok((group, state.clone()))
+}
+
+/// Replies with the member's assignment in `group`, and renews its session.
+fn respond(
+    group: &Group,
+    request: RequestId,
+    member: &MemberId,
+    mut state: PollState,
+    is_full: bool,
+) -> Decision {
+    let (epoch, partitions) = state.respond(&group.current(member), is_full);
+    let response = PollResponse {
+        epoch,
+        partitions,
+        is_assignment_due: group.value().is_assignment_due,
+    };
+    Decision {
+        sessions: vec![SessionChange::Poll(member.clone(), state)],
+        ..reply(request, Reply::Polled(Ok(response)))
+    }
+}
+
+fn reply(request: RequestId, reply: Reply) -> Decision {
+    Decision {
+        effects: vec![Effect::Reply { request, reply }],
+        ..Decision::default()
+    }
+}
+
+fn merge(mut decision: Decision, response: Decision) -> Decision {
+    decision.sessions.extend(response.sessions);
+    decision.effects.extend(response.effects);
+    decision
+}
