@@ -16,6 +16,9 @@ const PARTITIONS: u32 = 6;
 /// What Tidelog's client does unless told otherwise: how large batches get, and how many records
 /// `tidelog bench produce` has in flight.
 const LIKE_OURS: [&str; 2] = ["batch.size=262144", "queue.buffering.max.messages=4096"];
+/// The library's default. `rdkafka_performance` raises it to a second, which keeps keyless records
+/// on one partition for two seconds at a time.
+const LINGER: &str = "linger.ms=5";
 pub(crate) const IDEMPOTENT: &str = "enable.idempotence=true";
 
 /// librdkafka's own program for this.
@@ -93,7 +96,10 @@ impl Performance {
 
     /// Sends records of 1 KiB with `acks=all`; MB/s.
     pub(crate) fn produce(&self, topic: &str, count: u32, settings: &[&str]) -> Result<f64> {
-        let settings = settings.iter().flat_map(|setting| ["-X", setting]);
+        let settings = [LINGER]
+            .iter()
+            .chain(settings)
+            .flat_map(|setting| ["-X", setting]);
         let settings: Vec<&str> = settings.collect();
         self.run(
             "-P",
