@@ -8,7 +8,7 @@ use anyhow::{Context, Result, bail};
 
 use crate::sizes::sources;
 
-/// The rules of docs/replication.md, and the invariants of docs/guarantees.md.
+/// The rules and invariants of docs/replication.md.
 fn numbers() -> impl Iterator<Item = String> {
     let rules = (1..=12).map(|number| format!("R{number}"));
     let kinds = [

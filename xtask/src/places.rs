@@ -8,9 +8,8 @@ use anyhow::{Context as _, Result, bail};
 
 use crate::sizes::files;
 
-/// Pages that are not looked at: what the first two name may be gone since, and the third names
-/// folders of a broker's data.
-const LEFT_OUT: &[&str] = &["CHANGELOG.md", "docs/decisions", "docs/operations.md"];
+/// Pages that are not checked, because they may name files that are gone.
+const LEFT_OUT: &[&str] = &["CHANGELOG.md"];
 /// Stands for any name.
 const PLACEHOLDER: &str = "foo/";
 

@@ -134,7 +134,7 @@ pub fn line(mutant: Mutant, seed: u64, broken: Broken) -> String {
     format!("    (Mutant::{mutant:?}, {seed}, {by}),")
 }
 
-/// The table in `docs/replication.md` of what was found of each.
+/// Formats each mutant with the seed or test that catches it, and the broken invariant.
 pub fn table(found: &[(Mutant, u64, Broken)]) -> String {
     let row = |mutant: Mutant, seed: &dyn Display, by: &dyn Display| {
         let name = mutant.name().trim_start_matches("mutant:");
@@ -148,9 +148,4 @@ pub fn table(found: &[(Mutant, u64, Broken)]) -> String {
         .map(|(mutant, place, invariant)| row(*mutant, place, invariant));
     let rows: Vec<_> = here.chain(elsewhere).collect();
     rows.concat()
-}
-
-/// Whether the documentation has the table of what is known.
-pub fn is_documented() -> bool {
-    include_str!("../../../docs/replication.md").contains(&format!("|\n{}\n", table(&KNOWN)))
 }

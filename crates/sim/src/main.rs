@@ -186,7 +186,7 @@ mod mutants {
 mod mutants {
     use std::ops::Range;
 
-    use tidelog_sim::known::{KNOWN, is_documented, line, own, simulated, table};
+    use tidelog_sim::known::{KNOWN, line, own, simulated, table};
     use tidelog_sim::report::run_seeds;
     use tidelog_sim::{Broken, Options, run};
     use tidelog_types::mutant::{Mutant, switch_here};
@@ -230,12 +230,6 @@ mod mutants {
         }
         if !simulated().eq(KNOWN.map(|(mutant, ..)| mutant)) {
             return Err("not every mutant has its known seed: find them with --all-mutants".to_owned());
-        }
-        if !is_documented() {
-            let table = table(&KNOWN);
-            return Err(format!(
-                "docs/replication.md has another table than this:\n{table}"
-            ));
         }
         Ok(all_noticed)
     }

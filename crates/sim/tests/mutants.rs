@@ -3,7 +3,7 @@
 
 #![cfg(feature = "mutants")]
 
-use tidelog_sim::known::{KNOWN, is_documented, simulated, table};
+use tidelog_sim::known::{KNOWN, simulated};
 use tidelog_sim::{Options, run};
 use tidelog_types::mutant::switch_here;
 
@@ -20,13 +20,4 @@ fn every_mutant_is_noticed_as_it_is_known_to_be() {
         let broken = violation.map(|violation| violation.broken);
         assert_eq!(broken, Some(known), "{} in seed {seed}", mutant.name());
     }
-}
-
-#[test]
-fn what_is_known_of_mutants_is_what_the_documentation_says() {
-    assert!(
-        is_documented(),
-        "docs/replication.md is to have these rows:\n{}",
-        table(&KNOWN)
-    );
 }

@@ -18,11 +18,13 @@ use tidelog_tests::program::examples;
 use tidelog_tests::{ports, python};
 
 /// In the order in which a newcomer reads them.
-const DOCUMENTS: [&str; 4] = [
+const DOCUMENTS: [&str; 6] = [
     "README.md",
+    "docs/kafka.md",
+    "docs/grpc.md",
+    "docs/topics.md",
     "docs/consumer-groups.md",
     "docs/operations.md",
-    "docs/kafka.md",
 ];
 
 /// Commands that are not run here, and what shows that they work.
@@ -70,15 +72,29 @@ fn the_documents_commands_work_in_their_order() -> Result<()> {
 }
 
 #[test]
+fn every_page_with_commands_is_run() -> Result<()> {
+    let docs = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs");
+    for file in std::fs::read_dir(docs)? {
+        let file = file?;
+        let name = format!("docs/{}", file.file_name().display());
+        // `cargo xtask judges mirror-maker` runs this page.
+        let is_run = DOCUMENTS.contains(&&*name) || name == "docs/moving-from-kafka.md";
+        let has_commands = std::fs::read_to_string(file.path())?.contains("```sh");
+        ensure!(is_run || !has_commands, "no test runs the commands of {name}");
+    }
+    Ok(())
+}
+
+#[test]
 fn the_readmes_program_is_one_of_the_examples() -> Result<()> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
-    let readme = std::fs::read_to_string(root.join("README.md"))?;
+    let page = std::fs::read_to_string(root.join("docs/rust-client.md"))?;
     let example = std::fs::read_to_string(root.join("crates/client/examples/worker.rs"))?;
     let program = example.find("use std").map(|begin| &example[begin..]);
     let program = program.context("the example has no program")?;
     ensure!(
-        readme.contains(&format!("```rust\n{program}```\n")),
-        "README.md shows another program than crates/client/examples/worker.rs"
+        page.contains(&format!("```rust\n{program}```\n")),
+        "docs/rust-client.md shows another program than crates/client/examples/worker.rs"
     );
     Ok(())
 }
