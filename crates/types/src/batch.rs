@@ -1,4 +1,4 @@
-//! What the broker knows of a record batch without opening its payload.
+//! Batch metadata that the broker can read without parsing the payload.
 
 use crate::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Sequence};
 
@@ -10,50 +10,50 @@ pub struct BatchInfo {
     /// Offset of the last record: base offset + last offset delta. In a compacted batch the record
     /// itself may be gone.
     pub last_offset: Offset,
-    /// The epoch of the leader that appended it.
+    /// Epoch of the leader that appended the batch.
     pub leader_epoch: LeaderEpoch,
-    /// Largest timestamp of its records, milliseconds since 1970; -1 if it has none.
+    /// Largest record timestamp, in milliseconds since 1970, or -1 for none.
     pub max_timestamp_ms: i64,
-    /// Length of the whole batch on disk and on the wire, bytes, header included.
+    /// Size of the whole batch on disk and on the wire, in bytes, including the header.
     pub size_bytes: u32,
-    /// Who produced it, if idempotently.
+    /// The producer stamp, if the batch is from an idempotent producer.
     pub producer: Option<ProducerStamp>,
 }
 
 impl BatchInfo {
-    /// The offset after its last one.
+    /// Returns the offset after the batch's last offset.
     pub const fn end_offset(&self) -> Offset {
         self.last_offset.next()
     }
 
-    /// Whether it can be appended to a log: it begins at the log end, or the log is empty and
-    /// starts inside of it. A follower's log does so when records were deleted up to there.
+    /// True if the batch can be appended to a log with these bounds. Either it starts at the log
+    /// end, or the log is empty and starts inside the batch. The latter happens on a follower when
+    /// records were deleted up to that offset.
     pub fn continues(&self, log_start: Offset, log_end: Offset) -> bool {
         let holds_the_end = self.base_offset <= log_end && log_end <= self.last_offset;
         holds_the_end && (self.base_offset == log_end || log_start == log_end)
     }
 
-    /// How many offsets it covers: at least 1.
+    /// Returns the number of offsets that the batch covers, at least 1.
     pub const fn offset_count(&self) -> u64 {
         self.last_offset.0 - self.base_offset.0 + 1
     }
 }
 
-/// Who produced a batch, and where it stands among that producer's.
+/// Identifies a batch's producer and its position in that producer's sequence.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ProducerStamp {
     /// The producer's id.
     pub id: ProducerId,
     /// The producer's epoch.
     pub epoch: ProducerEpoch,
-    /// Sequence of the batch's first record; the following ones count on, wrapping after
+    /// Sequence of the batch's first record. The following records count up from it, wrapping after
     /// `i32::MAX`.
     pub base_sequence: Sequence,
 }
 
 impl ProducerStamp {
-    /// The stamp of a batch header's three fields; `None` unless each lies in its range, which ends
-    /// where its field becomes negative.
+    /// Creates a stamp from the three header fields. Returns `None` if any is negative.
     pub fn from_wire(id: i64, epoch: i16, base_sequence: i32) -> Option<Self> {
         Some(Self {
             id: ProducerId(u64::try_from(id).ok()?),
@@ -62,7 +62,7 @@ impl ProducerStamp {
         })
     }
 
-    /// The fields of a batch header; `None` for an id or epoch that no header can hold.
+    /// Returns the three header fields, or `None` if the id or epoch does not fit in a header.
     pub fn to_wire(self) -> Option<(i64, i16, i32)> {
         let id = i64::try_from(self.id.0).ok()?;
         let epoch = i16::try_from(self.epoch.0).ok()?;

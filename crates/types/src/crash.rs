@@ -1,23 +1,24 @@
-//! Points between two steps of which each is durable by itself: where a test lets a process die.
+//! Crash points: places between two individually durable steps at which a test can kill the
+//! process.
 //!
-//! Code that writes to a disk passes [`point`] between its steps. Without the feature `failpoints`
-//! that compiles to nothing. With it, a test *arms* the process with a hook that is called at every
-//! passing, by name, and may end the process there. One run that counts the passings enumerates
-//! every place at which it can be killed; a run for each of them then leaves no gap between two
-//! writes untested:
+//! Code that writes to disk calls [`point`] between its steps. Without the feature `failpoints` the
+//! call compiles to nothing. With it, a test *arms* the process with a hook. The hook is called
+//! with the name of every point reached, and may end the process. One run counts the hits to
+//! enumerate all places where the process can be killed. One further run per hit then tests every
+//! gap between two writes:
 //!
-//! 1. A child process (the test's own executable) arms a hook, lives through a script, and notes
-//!    what it was answered.
-//! 2. The hook notes what has reached the disk: after a sync, how long the file was; after a
-//!    rename, whether its folder was synced. At the n-th passing of the chosen point it aborts the
-//!    process. A hook runs under one lock, so nothing passes another point meanwhile.
-//! 3. The parent takes away what was not synced (the page cache survives a process, but not a power
-//!    cut), opens what is left, and holds it against what was answered.
+//! 1. A child process (the test's own executable) arms a hook, runs a script, and records the
+//!    responses that it gets.
+//! 2. The hook records what has reached the disk: the file length after a sync, and whether the
+//!    directory was synced after a rename. At the n-th hit of the chosen point it aborts the
+//!    process. The hook runs under a lock, so no other thread passes a point in the meantime.
+//! 3. The parent discards unsynced data (the page cache survives a process crash, but not a power
+//!    cut). It opens what remains and checks it against the recorded responses.
 //!
-//! A name says the component, the thing and what has just been done, `crash:metadata/vote/saved`.
-//! `metadata/src/store/tests/crash.rs` shows the pattern.
+//! A point's name gives the component, the object and the completed action, as in
+//! `crash:metadata/vote/saved`. See `metadata/src/store/tests/crash.rs` for an example.
 
-/// A place at which a process may die. Does nothing in what is shipped.
+/// Marks a place where a test may kill the process. Does nothing in shipped builds.
 #[cfg(not(feature = "failpoints"))]
 #[inline(always)]
 pub const fn point(_name: &'static str) {}
@@ -33,17 +34,17 @@ mod armed {
 
     static HOOK: OnceLock<Mutex<Hook>> = OnceLock::new();
 
-    /// A place at which a process may die.
+    /// Marks a place where a test may kill the process.
     pub fn point(name: &'static str) {
         if let Some(hook) = HOOK.get() {
-            // `tests/tests/cluster/shipped.rs` looks for these words: they are in no program
-            // without the feature. The names of points may be, where nothing is optimised.
+            // `tests/tests/cluster/shipped.rs` searches for this message, which appears only in
+            // programs built with the feature. Point names can appear in any unoptimised build.
             hook.lock().expect("a hook of failpoints does not panic")(name);
         }
     }
 
-    /// Calls a hook at every passing from here on, for the rest of the process. The hook must not
-    /// pass a point itself. A second one is ignored.
+    /// Installs a hook that is called at every crash point for the rest of the process. The hook
+    /// must not reach a crash point itself. A second hook is ignored.
     pub fn arm(hook: impl FnMut(&'static str) + Send + 'static) {
         let _ = HOOK.set(Mutex::new(Box::new(hook)));
     }

@@ -1,4 +1,4 @@
-//! Kafka's error codes by name and number, and one of ours.
+//! Kafka's error codes by name and number, plus one that is specific to Tidelog.
 
 use std::fmt;
 
@@ -8,7 +8,8 @@ use crate::{BrokerId, LeaderEpoch};
 
 macro_rules! error_codes {
     ($($(#[$doc:meta])* $variant:ident = $number:literal, $name:literal, $retriable:literal;)*) => {
-        /// Why a partition, group or topic was refused, with Kafka's number. Append-only.
+        /// Error code for a partition, group or topic, with Kafka's number. Codes may only be
+        /// added.
         #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
         #[repr(i32)]
         pub enum ErrorCode {
@@ -16,10 +17,10 @@ macro_rules! error_codes {
         }
 
         impl ErrorCode {
-            /// Every code there is.
+            /// All error codes.
             pub const ALL: &'static [Self] = &[$(Self::$variant,)*];
 
-            /// The code of a number, if it is one that Tidelog uses.
+            /// Returns the code with this number, if Tidelog uses it.
             pub const fn from_number(number: i32) -> Option<Self> {
                 match number {
                     $($number => Some(Self::$variant),)*
@@ -27,7 +28,7 @@ macro_rules! error_codes {
                 }
             }
 
-            /// Kafka's name of it, upper case.
+            /// Returns Kafka's upper-case name of the code.
             pub const fn name(self) -> &'static str {
                 match self {
                     $(Self::$variant => $name,)*
@@ -45,19 +46,19 @@ macro_rules! error_codes {
 }
 
 error_codes! {
-    /// The broker met something it does not explain to clients; its log says what.
+    /// The broker hit an internal error. The details are in its log.
     UnknownServerError = -1, "UNKNOWN_SERVER_ERROR", false;
     /// The offset lies before the log start or past the log end.
     OffsetOutOfRange = 1, "OFFSET_OUT_OF_RANGE", false;
     /// A batch whose checksum, magic or counts are wrong.
     CorruptMessage = 2, "CORRUPT_MESSAGE", false;
-    /// No such topic, or no such partition of it, as far as this broker knows.
+    /// The topic or partition is unknown to this broker.
     UnknownTopicOrPartition = 3, "UNKNOWN_TOPIC_OR_PARTITION", true;
     /// The partition has no leader at this moment.
     LeaderNotAvailable = 5, "LEADER_NOT_AVAILABLE", true;
     /// This broker does not lead the partition.
     NotLeaderOrFollower = 6, "NOT_LEADER_OR_FOLLOWER", true;
-    /// Not done in time; a produce may or may not have been written.
+    /// The request timed out. A produced batch may or may not have been written.
     RequestTimedOut = 7, "REQUEST_TIMED_OUT", true;
     /// A batch larger than the topic's max.message.bytes.
     MessageTooLarge = 10, "MESSAGE_TOO_LARGE", false;
@@ -73,32 +74,32 @@ error_codes! {
     InvalidTopicException = 17, "INVALID_TOPIC_EXCEPTION", false;
     /// Fewer in-sync replicas than min.insync.replicas; nothing was appended.
     NotEnoughReplicas = 19, "NOT_ENOUGH_REPLICAS", true;
-    /// Fewer in-sync replicas than min.insync.replicas, noticed after the append: it may or may not
-    /// stay.
+    /// The ISR fell below min.insync.replicas after the append. The batch may or may not stay in
+    /// the log.
     NotEnoughReplicasAfterAppend = 20, "NOT_ENOUGH_REPLICAS_AFTER_APPEND", true;
-    /// Acknowledgements other than none, the leader's, and all.
+    /// The acks setting is not none, leader or all.
     InvalidRequiredAcks = 21, "INVALID_REQUIRED_ACKS", false;
-    /// The member is in another generation of its group than the group itself.
+    /// The member's generation is not the group's current one.
     IllegalGeneration = 22, "ILLEGAL_GENERATION", false;
     /// The members of a group have no protocol in common.
     InconsistentGroupProtocol = 23, "INCONSISTENT_GROUP_PROTOCOL", false;
-    /// A group id that no group can have.
+    /// The group id is invalid.
     InvalidGroupId = 24, "INVALID_GROUP_ID", false;
     /// The coordinator does not know this member.
     UnknownMemberId = 25, "UNKNOWN_MEMBER_ID", false;
-    /// A session shorter or longer than the broker allows.
+    /// The session timeout is outside the range that the broker allows.
     InvalidSessionTimeout = 26, "INVALID_SESSION_TIMEOUT", false;
-    /// Members of the group came or went: each joins anew.
+    /// The group is rebalancing because members joined or left. Every member must rejoin.
     RebalanceInProgress = 27, "REBALANCE_IN_PROGRESS", false;
-    /// Not every broker of the cluster runs a version that knows what was asked for.
+    /// The request needs a version that not all brokers of the cluster run.
     UnsupportedVersion = 35, "UNSUPPORTED_VERSION", false;
-    /// The topic exists.
+    /// The topic already exists.
     TopicAlreadyExists = 36, "TOPIC_ALREADY_EXISTS", false;
     /// A partition count that is not allowed.
     InvalidPartitions = 37, "INVALID_PARTITIONS", false;
-    /// A replication factor that the cluster cannot give.
+    /// The cluster cannot provide this replication factor.
     InvalidReplicationFactor = 38, "INVALID_REPLICATION_FACTOR", false;
-    /// Replicas that a client places on brokers itself.
+    /// A replica assignment chosen by the client is refused.
     InvalidReplicaAssignment = 39, "INVALID_REPLICA_ASSIGNMENT", false;
     /// A config that does not exist, is not honoured yet, or has a bad value.
     InvalidConfig = 40, "INVALID_CONFIG", false;
@@ -106,76 +107,78 @@ error_codes! {
     NotController = 41, "NOT_CONTROLLER", true;
     /// A request that contradicts itself.
     InvalidRequest = 42, "INVALID_REQUEST", false;
-    /// What the topic's policy rules out.
+    /// The topic's policy forbids the request.
     PolicyViolation = 44, "POLICY_VIOLATION", false;
     /// A gap in a producer's sequence.
     OutOfOrderSequenceNumber = 45, "OUT_OF_ORDER_SEQUENCE_NUMBER", false;
-    /// A batch that was stored before, too long ago to say where.
+    /// The batch is a duplicate, but is too old for the broker to know its offset.
     DuplicateSequenceNumber = 46, "DUPLICATE_SEQUENCE_NUMBER", false;
     /// A newer instance of the producer exists.
     InvalidProducerEpoch = 47, "INVALID_PRODUCER_EPOCH", false;
-    /// Transactions are not offered. Some clients try again for ever after any other code.
+    /// Transactions are not supported. This code is used because some clients retry forever after
+    /// any other.
     TransactionalIdAuthorizationFailed = 53, "TRANSACTIONAL_ID_AUTHORIZATION_FAILED", false;
     /// The broker's storage failed. Kafka calls it KAFKA_STORAGE_ERROR.
     StorageError = 56, "STORAGE_ERROR", true;
-    /// The partition remembers nothing of this producer, and its batch does not begin at
-    /// sequence 0.
+    /// The partition has no state for this producer, and the batch does not start at sequence 0.
     UnknownProducerId = 59, "UNKNOWN_PRODUCER_ID", false;
     /// The group still has members.
     NonEmptyGroup = 68, "NON_EMPTY_GROUP", false;
     /// No such group.
     GroupIdNotFound = 69, "GROUP_ID_NOT_FOUND", false;
-    /// There are no fetch sessions: each fetch names all of its partitions.
+    /// Fetch sessions are not supported. Each fetch must list all its partitions.
     FetchSessionIdNotFound = 70, "FETCH_SESSION_ID_NOT_FOUND", true;
-    /// The partition's leader has no listener of the name that the client came in by.
+    /// The partition leader has no listener with the name that the client connected through.
     ListenerNotFound = 72, "LISTENER_NOT_FOUND", true;
     /// The request's leader epoch is older than the broker's.
     FencedLeaderEpoch = 74, "FENCED_LEADER_EPOCH", true;
     /// The request's leader epoch is newer than the broker's.
     UnknownLeaderEpoch = 75, "UNKNOWN_LEADER_EPOCH", true;
-    /// A compression that the client's version of the request does not know.
+    /// The compression codec is not supported by the client's request version.
     UnsupportedCompressionType = 76, "UNSUPPORTED_COMPRESSION_TYPE", false;
-    /// The broker was registered anew since.
+    /// The broker has registered again and has a newer epoch.
     StaleBrokerEpoch = 77, "STALE_BROKER_EPOCH", false;
-    /// The leader cannot tell the latest offset yet.
+    /// The leader cannot report the latest offset yet.
     OffsetNotAvailable = 78, "OFFSET_NOT_AVAILABLE", true;
-    /// The member has to join with the id that it was given.
+    /// The member must rejoin with the id that it was assigned.
     MemberIdRequired = 79, "MEMBER_ID_REQUIRED", false;
     /// The group is full.
     GroupMaxSizeReached = 81, "GROUP_MAX_SIZE_REACHED", false;
     /// Another member took over this instance id.
     FencedInstanceId = 82, "FENCED_INSTANCE_ID", false;
-    /// Members of the group read the topic.
+    /// Members of the group are subscribed to the topic.
     GroupSubscribedToTopic = 86, "GROUP_SUBSCRIBED_TO_TOPIC", false;
-    /// A record that the topic does not take.
+    /// The topic does not accept one of the records.
     InvalidRecord = 87, "INVALID_RECORD", false;
-    /// The partition's registration changed since: the compare-and-set of an ISR change failed.
+    /// The compare-and-set of an ISR change failed, because the partition's registration has
+    /// changed.
     InvalidUpdateVersion = 95, "INVALID_UPDATE_VERSION", false;
     /// No topic with this id.
     UnknownTopicId = 100, "UNKNOWN_TOPIC_ID", true;
-    /// A replica that may not join the ISR: fenced, unregistered, or of another broker epoch.
+    /// The replica may not join the ISR: its broker is fenced, unregistered, or has a different
+    /// broker epoch.
     IneligibleReplica = 107, "INELIGIBLE_REPLICA", false;
     /// The member was fenced by its group's coordinator and must join again.
     FencedMemberEpoch = 110, "FENCED_MEMBER_EPOCH", false;
-    /// The instance id is held by a member that is still there.
+    /// The instance id is held by a member that is still in the group.
     UnreleasedInstanceId = 111, "UNRELEASED_INSTANCE_ID", false;
     /// No such assignor.
     UnsupportedAssignor = 112, "UNSUPPORTED_ASSIGNOR", false;
-    /// The member's epoch moved on; ask again with the new one.
+    /// The member epoch is outdated. Retry with the new one.
     StaleMemberEpoch = 113, "STALE_MEMBER_EPOCH", true;
     /// A subscription's regular expression does not compile.
     InvalidRegularExpression = 128, "INVALID_REGULAR_EXPRESSION", false;
-    /// The broker's disk is filled up to its reserve. Ours, not Kafka's.
+    /// The broker's disk is full except for its reserve. This code is specific to Tidelog.
     DiskFull = 1001, "DISK_FULL", true;
 }
 
 impl ErrorCode {
-    /// Kafka's number of the code; from 1000 on ours.
+    /// Returns Kafka's number of the code. Numbers from 1000 on are specific to Tidelog.
     pub const fn number(self) -> i32 {
         self as i32
     }
 
-    /// Whether the answer means that the client's picture of the cluster is old.
+    /// True if the error means that the client's cluster metadata is stale.
     pub const fn needs_metadata(self) -> bool {
         matches!(
             self,
@@ -197,23 +200,23 @@ impl fmt::Display for ErrorCode {
     }
 }
 
-/// A refusal: the code for programs, the sentence for people, and the leader where a wrong broker
-/// was asked.
+/// An error response: a code for programs, a message for people, and a leader hint if the request
+/// went to the wrong broker.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[error("{code}: {message}")]
 pub struct Refusal {
     /// The code, for programs.
     pub code: ErrorCode,
-    /// What happened, to what, and what to do.
+    /// A description of what happened, what it affects, and what to do.
     pub message: String,
-    /// Who leads (or coordinates), as far as the answering broker knows, and in which epoch.
+    /// The leader or coordinator and its epoch, as far as the responding broker knows.
     pub leader: Option<(BrokerId, LeaderEpoch)>,
-    /// Which records of a batch were at fault, if the others could be stored without them.
+    /// Indices of a batch's invalid records, if the other records could be stored without them.
     pub records: Vec<u32>,
 }
 
 impl Refusal {
-    /// A refusal without a hint at another broker.
+    /// Creates a refusal without a leader hint.
     pub fn new(code: ErrorCode, message: impl Into<String>) -> Self {
         Self {
             code,
@@ -223,14 +226,14 @@ impl Refusal {
         }
     }
 
-    /// This error, naming the broker to ask instead.
+    /// Sets the broker to contact instead.
     #[must_use]
     pub fn with_leader(mut self, leader: Option<(BrokerId, LeaderEpoch)>) -> Self {
         self.leader = leader;
         self
     }
 
-    /// This error, naming the records at fault.
+    /// Sets the indices of the invalid records.
     #[must_use]
     pub fn with_records(mut self, records: Vec<u32>) -> Self {
         self.records = records;

@@ -1,5 +1,4 @@
-//! Addresses: a host and a port, as people write them in flags and files and as brokers advertise
-//! them.
+//! Host and port addresses, as written in flags and files and as advertised by brokers.
 
 use std::fmt;
 use std::net::{Ipv4Addr, Ipv6Addr};
@@ -7,18 +6,19 @@ use std::str::FromStr;
 
 use thiserror::Error;
 
-/// The longest host name, bytes (RFC 1035).
+/// Maximum length of a host name, in bytes (RFC 1035).
 const MAX_HOST_LEN: usize = 253;
-/// The longest part of a host name between two dots, bytes.
+/// Maximum length of one dot-separated label of a host name, in bytes.
 const MAX_LABEL_LEN: usize = 63;
-/// How many characters of a refused text its error repeats at most: the text may be of any length,
-/// an error may not.
+/// Maximum number of input characters quoted in an error. The input may be arbitrarily long, but
+/// the error must not be.
 const MAX_SHOWN: usize = 300;
 
-/// Where something serves. Parsed from `host:port` it can be connected to: the port is never 0.
+/// A network address. When parsed from `host:port`, the port is never 0, so the address can be
+/// connected to.
 ///
-/// The host is a name, an IPv4 address, or an IPv6 address in brackets. Schemes, paths and users
-/// are refused: brokers are named as Kafka names them, not by URLs.
+/// The host is a name, an IPv4 address, or an IPv6 address in brackets. Schemes, paths and user
+/// names are refused: as in Kafka, brokers are not addressed by URL.
 ///
 /// ```
 /// use tidelog_types::HostPort;
@@ -41,22 +41,22 @@ enum Host {
     V6(String),
 }
 
-/// Why a text is no address.
+/// An error from parsing an address.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum InvalidHostPort {
-    /// No port, or no host.
+    /// The host or the port is missing.
     #[error("{0:?} is not an address: write host:port, e.g. 127.0.0.1:7171 or [::1]:7171")]
     NotHostPort(String),
-    /// The port is no number that a port can be.
+    /// The port is not a valid port number.
     #[error("{0:?}: the port must be a number from 1 to 65535")]
     BadPort(String),
     /// The host is neither a name nor a literal address.
     #[error("{0:?}: the host is neither a name, nor an IPv4 address, nor an IPv6 address in brackets")]
     BadHost(String),
-    /// A URL of another kind.
+    /// The text is a URL with a non-TLS scheme.
     #[error("{0:?} is a URL: write host:port without a scheme, e.g. 127.0.0.1:7171")]
     Scheme(String),
-    /// A URL that asks for TLS.
+    /// The text is a URL with a TLS scheme.
     #[error(
         "{0:?}: TLS is not spoken yet; write host:port without a scheme, and connections are in plain text"
     )]
@@ -64,7 +64,8 @@ pub enum InvalidHostPort {
 }
 
 impl HostPort {
-    /// Reads an address to bind: like one to connect to, but port 0 is fine and means any.
+    /// Parses an address to bind to. Unlike in an address to connect to, port 0 is allowed and
+    /// means any port.
     pub fn parse_bind(text: &str) -> Result<Self, InvalidHostPort> {
         let shown = || text.chars().take(MAX_SHOWN).collect::<String>();
         if let Some((scheme, _)) = text.split_once("://") {
@@ -115,8 +116,8 @@ impl HostPort {
         self.port
     }
 
-    /// Whether it means every address of a host, such as 0.0.0.0: good to bind, but nobody can
-    /// connect to it from elsewhere.
+    /// True for a wildcard address such as 0.0.0.0. It can be bound, but other hosts cannot connect
+    /// to it.
     pub fn is_unspecified(&self) -> bool {
         match &self.host {
             Host::Plain(host) => host.parse::<Ipv4Addr>().is_ok_and(|v4| v4.is_unspecified()),
@@ -126,7 +127,7 @@ impl HostPort {
 }
 
 impl HostPort {
-    /// Whether only this host can connect to it: a loopback address, or `localhost`.
+    /// True for a loopback address or `localhost`, which only this host can connect to.
     pub fn is_loopback(&self) -> bool {
         match &self.host {
             Host::Plain(host) => {
@@ -138,8 +139,8 @@ impl HostPort {
     }
 }
 
-/// A name of letters, digits, '-' and '_' between dots, or an IPv4 address. What ends in a number
-/// can only be the latter (RFC 3696).
+/// True for an IPv4 address, or a name of dot-separated labels made of letters, digits, '-' and
+/// '_'. A host whose last label is numeric must be an IPv4 address (RFC 3696).
 fn is_host(host: &str) -> bool {
     let name = host.strip_suffix('.').unwrap_or(host);
     let label = |label: &str| {

@@ -1,4 +1,4 @@
-//! Ids of the things a cluster is made of.
+//! Ids of brokers, topics, partitions, directories, clusters and producers.
 
 use std::fmt;
 
@@ -13,7 +13,7 @@ use crate::TopicName;
 pub struct BrokerId(u32);
 
 impl BrokerId {
-    /// The id, unless it is 0, which no broker may have.
+    /// Creates an id. Returns `None` for 0, which is not a valid broker id.
     pub const fn new(id: u32) -> Option<Self> {
         if id == 0 { None } else { Some(Self(id)) }
     }
@@ -41,8 +41,8 @@ impl fmt::Display for PartitionIndex {
     }
 }
 
-/// A partition replica's number within one data directory. Never used twice there, so that the keys
-/// of a deleted partition cannot come back to life under another one.
+/// Identifies a partition replica within one data directory. It is never reused there, so that the
+/// keys of a deleted partition cannot reappear under another one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct LocalPartition(pub u32);
@@ -53,7 +53,7 @@ impl fmt::Display for LocalPartition {
     }
 }
 
-/// An idempotent producer's id, handed out once in a cluster's life.
+/// An idempotent producer's id, unique over the lifetime of a cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct ProducerId(pub u64);
@@ -72,12 +72,13 @@ macro_rules! uuid_id {
         pub struct $name(pub Uuid);
 
         impl $name {
-            /// From the 16 bytes that stand on the wire and on disk; `None` for any other length.
+            /// Creates the id from its 16-byte wire and disk form. Returns `None` for any other
+            /// length.
             pub fn from_slice(bytes: &[u8]) -> Option<Self> {
                 Uuid::from_slice(bytes).ok().map(Self)
             }
 
-            /// The 16 bytes that stand on the wire and on disk.
+            /// Returns the 16-byte wire and disk form.
             pub fn as_bytes(&self) -> &[u8; 16] {
                 self.0.as_bytes()
             }
@@ -92,24 +93,25 @@ macro_rules! uuid_id {
 }
 
 uuid_id! {
-    /// A topic's id. A topic deleted and created again under its name has another id.
+    /// A topic's id. A topic that is deleted and recreated with the same name gets a new id.
     TopicId
 }
 uuid_id! {
-    /// The id of one data directory's life: an emptied disk comes back with another one.
+    /// Identifies one incarnation of a data directory. A wiped disk gets a new id.
     DirectoryId
 }
 uuid_id! {
-    /// A cluster's id, drawn when it forms and carried on every connection between brokers.
+    /// A cluster's id. It is generated when the cluster forms, and sent on every connection between
+    /// brokers.
     ClusterId
 }
 
-/// A partition by its topic's name, as clients speak of it.
+/// A partition identified by topic name, as clients refer to it.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct TopicPartition {
     /// The topic's name.
     pub topic: TopicName,
-    /// The partition's number in it.
+    /// The partition's index within the topic.
     pub partition: PartitionIndex,
 }
 
@@ -119,13 +121,13 @@ impl fmt::Display for TopicPartition {
     }
 }
 
-/// A partition by its topic's id, as brokers speak of it: it cannot be confused with an earlier
-/// topic's of that name.
+/// A partition identified by topic id, as brokers refer to it. It cannot be confused with a
+/// partition of an earlier topic of the same name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct TopicIdPartition {
     /// The topic's id.
     pub topic_id: TopicId,
-    /// The partition's number in it.
+    /// The partition's index within the topic.
     pub partition: PartitionIndex,
 }
 

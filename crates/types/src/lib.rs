@@ -1,24 +1,23 @@
-//! Ids, offsets, epochs, error codes and limits: the words that every crate of Tidelog shares.
+//! Ids, offsets, epochs, error codes and limits shared by all Tidelog crates.
 //!
-//! This crate is a leaf. It knows no runtime, no protobuf and no disk, and it is not a drawer for
-//! whatever has no other place: a type stands here only because two crates that must not know each
-//! other speak of it.
+//! This is a leaf crate with no runtime, protobuf or disk access. It is not a place for
+//! miscellaneous code: a type belongs here only if two crates that must not depend on each other
+//! both need it.
 //!
 //! - [`ids`]: brokers, topics, partitions, directories, clusters, producers
 //! - [`offset`]: offsets and epochs
-//! - [`host_port`]: addresses, as flags, files and brokers write them
-//! - [`check_topic_id`]: whether the topic that a request means is the one that has its name now
+//! - [`host_port`]: addresses in flags, files and broker metadata
+//! - [`check_topic_id`]: checks that a request's topic id matches the current topic of that name
 //! - [`names`]: topic names and group ids, valid by construction
-//! - [`batch`]: what the broker knows of a record batch without opening it
-//! - [`log_state`]: what a partition's log remembers beside its batches: its ends, leader epochs,
-//!   producers
-//! - [`partition`]: a partition as cluster metadata registers it
-//! - [`printable`]: text of strangers, as logs and terminals may show it
+//! - [`batch`]: batch metadata that is readable without parsing the payload
+//! - [`log_state`]: a log's state besides its batches: bounds, leader epochs, producers
+//! - [`partition`]: a partition's registration in cluster metadata
+//! - [`printable`]: escaping of untrusted text for logs and terminals
 //! - [`error_code`]: Kafka's error codes, by name and number
-//! - [`limits`]: every named maximum that more than one crate obeys
+//! - [`limits`]: limits shared by several crates
 //! - [`mutant`]: rules that tests break on purpose
-//! - [`crash`]: points at which tests let a process die
-//! - [`murmur2()`]: Kafka's hash, which places keys and groups
+//! - [`crash`]: points at which tests kill a process
+//! - [`murmur2()`]: Kafka's hash, which maps keys and groups to partitions
 
 #![warn(missing_docs)]
 

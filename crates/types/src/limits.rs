@@ -1,32 +1,32 @@
-//! Named maxima that more than one crate obeys. A limit of one crate alone stands in that crate.
+//! Limits shared by several crates. A limit that only one crate uses is defined in that crate.
 
-/// Largest record batch a topic takes by default (max.message.bytes), bytes. Kafka's value.
+/// Default maximum size of a record batch (max.message.bytes), in bytes. Matches Kafka.
 pub const DEFAULT_MAX_MESSAGE_BYTES: u32 = 1_048_588;
-/// Largest value max.message.bytes may be set to, bytes: one batch must fit a gRPC message with
+/// Highest allowed value of max.message.bytes, in bytes. A batch must fit in a gRPC message with
 /// room to spare.
 pub const MAX_MAX_MESSAGE_BYTES: u32 = 16 * 1024 * 1024;
-/// Largest gRPC message a broker takes from a client or a peer, bytes.
+/// Maximum size of a gRPC message that a broker accepts from a client or peer, in bytes.
 pub const MAX_GRPC_MESSAGE_BYTES: usize = 64 * 1024 * 1024;
-/// Most partitions one topic may have.
+/// Maximum number of partitions in a topic.
 pub const MAX_PARTITIONS_PER_TOPIC: u32 = 10_000;
-/// Most partitions a cluster may have.
+/// Maximum number of partitions in a cluster.
 pub const MAX_PARTITIONS_PER_CLUSTER: u32 = 100_000;
-/// Most topics a cluster may have.
+/// Maximum number of topics in a cluster.
 pub const MAX_TOPICS: u32 = 20_000;
-/// Most partitions one produce or fetch request may name.
+/// Maximum number of partitions in one produce or fetch request.
 pub const MAX_PARTITIONS_PER_REQUEST: usize = 10_000;
-/// Most topics one metadata request may name.
+/// Maximum number of topics in one metadata request.
 pub const MAX_TOPICS_PER_REQUEST: usize = 10_000;
-/// Most bytes a single fetch is answered with (fetch.max.bytes), bytes.
+/// Maximum size of a fetch response (fetch.max.bytes), in bytes.
 pub const MAX_FETCH_BYTES: u32 = 50 * 1024 * 1024;
-/// Longest a fetch may ask to wait, milliseconds.
+/// Maximum wait that a fetch may request, in milliseconds.
 pub const MAX_FETCH_WAIT_MS: u32 = 30_000;
-/// Most entries one page of a list holds.
+/// Maximum number of entries in one page of a list.
 pub const MAX_PAGE_SIZE: u32 = 1_000;
-/// How many partitions `__consumer_offsets` has, for ever: a group's coordinator is derived from
-/// it.
+/// Number of partitions of `__consumer_offsets`. It can never change, because each group's
+/// coordinator is derived from it.
 pub const CONSUMER_OFFSETS_PARTITIONS: u32 = 16;
-/// Longest metadata of a committed offset, bytes. Kafka's value.
+/// Maximum size of a committed offset's metadata, in bytes. Matches Kafka.
 pub const MAX_OFFSET_METADATA_BYTES: usize = 4096;
-/// Most metadata in one commit of several offsets, all together, bytes.
+/// Maximum total size of the metadata in one offset commit, in bytes.
 pub const MAX_COMMIT_METADATA_BYTES: usize = 256 * 1024;

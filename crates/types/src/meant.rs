@@ -1,17 +1,17 @@
-//! Which topic a request means: names are addresses, and an address may have been given to another
-//! topic since.
+//! Checks that a request targets the intended topic. A topic name may have been reused by a new
+//! topic.
 
 use std::fmt;
 
 use crate::mutant::{self, Mutant};
 use crate::{ErrorCode, Refusal, TopicId};
 
-/// Checks the id that came with a topic's name against the topic that has this name now, if there
-/// is one: nothing that is meant for one topic takes effect in another. Without an id the name
-/// alone counts.
+/// Checks the topic id in a request against the id of the topic that currently has that name, if
+/// any. This keeps a request for one topic from taking effect in another. If the request has no id,
+/// only the name counts.
 ///
-/// The refusal is UNKNOWN_TOPIC_ID. It does not tell whether the topic was deleted or this broker
-/// has not heard of it yet: its metadata index, beside that of the caller's, does.
+/// The error is UNKNOWN_TOPIC_ID. It does not show whether the topic was deleted or is not yet
+/// known to this broker. Comparing the broker's metadata index with the caller's does.
 pub fn check_topic_id(
     name: impl fmt::Display,
     meant: Option<TopicId>,

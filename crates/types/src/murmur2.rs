@@ -1,4 +1,4 @@
-//! Kafka's murmur2: the hash that places a key in a partition, and a group at its coordinator.
+//! Kafka's murmur2 hash, which maps keys to partitions and groups to coordinators.
 
 use crate::limits::CONSUMER_OFFSETS_PARTITIONS;
 use crate::{GroupId, PartitionIndex};
@@ -35,7 +35,8 @@ pub fn partition_for_key(key: &[u8], partition_count: u32) -> PartitionIndex {
     PartitionIndex((murmur2(key) & 0x7fff_ffff) % partition_count.max(1))
 }
 
-/// The partition of `__consumer_offsets` whose leader coordinates a group, for ever.
+/// Returns the partition of `__consumer_offsets` whose leader coordinates a group. The mapping
+/// never changes.
 pub fn coordinator_partition(group: &GroupId) -> PartitionIndex {
     partition_for_key(group.as_str().as_bytes(), CONSUMER_OFFSETS_PARTITIONS)
 }

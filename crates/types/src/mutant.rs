@@ -1,51 +1,51 @@
-//! Rules that can be broken on purpose, by name: what the simulation must notice.
+//! Named faults that deliberately break a protocol rule. The simulation must detect each of them.
 //!
-//! A rule of the protocol asks [`is_on`] at the place where it stands, and a test that breaks it
-//! there must fail. Without the feature `mutants` the answer is the constant `false`, and neither
-//! the names nor a switch are compiled: a program that is built without it cannot break a rule.
-//! `cargo xtask sim` builds the simulation with the feature apart from everything else.
+//! The code that implements a rule checks [`is_on`], and a test with that mutant enabled must fail.
+//! Without the feature `mutants`, the result is the constant `false` and neither the names nor the
+//! switches are compiled, so such a program cannot break a rule. `cargo xtask sim` builds the
+//! simulation with the feature, separately from everything else.
 
-/// A rule, named by how it is broken.
+/// A deliberate violation of one protocol rule.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[repr(u8)]
 pub enum Mutant {
-    /// R1, P24: a replica reports as durable what it has merely written.
+    /// R1, P24: a replica reports data as durable that it has only written.
     AcknowledgeBeforeSync = 1,
     /// R1: the leader counts its own written end and not its durable one.
     CountUnsyncedLeader,
-    /// R3: a restarted broker goes on in the leader epoch that a former life of it was given.
+    /// R3: a restarted broker continues in the leader epoch that it held before the restart.
     ResumeOldEpoch,
-    /// R4: a replica may join the ISR without having reached where the leadership began.
+    /// R4: a replica may join the ISR before it reaches the start offset of the leader epoch.
     ForgetLeaderEpochStart,
     /// R6, R7: a fetch of an older leader epoch counts, and lets its sender join the ISR.
     JoinFromOlderEpoch,
-    /// R1, P19: the high watermark goes by the committed ISR and leaves out who is being added.
+    /// R1, P19: the high watermark considers only the committed ISR, and ignores replicas being
+    /// added.
     CountCommittedIsr,
-    /// R7: whether a joining replica fetched in its broker's present life is not looked at.
+    /// R7: the leader does not check that a joining replica fetched in its current broker epoch.
     IgnoreBrokerEpoch,
     /// R5: a follower truncates to its high watermark and not by epoch.
     TruncateToHighWatermark,
     /// R5, P21: the epoch cache keeps what a truncation removed.
     StaleEpochCache,
-    /// R9: a duplicate is answered before the high watermark covers the original.
+    /// R9: a duplicate is acknowledged before the high watermark covers the original.
     AnswerDuplicateEarly,
-    /// R9, P25: a truncated tail that came from disk does not cause the producers' state to be
-    /// rebuilt.
+    /// R9, P25: producer state is not rebuilt after truncating a tail that was loaded from disk.
     SkipProducerRebuild,
     /// R1: the high watermark moves with fewer replicas in sync than min.insync.replicas.
     AdvanceUnderMinIsr,
-    /// R4: the latest offset is served before the high watermark reaches where the leadership
-    /// began.
+    /// R4: the latest offset is served before the high watermark reaches the start offset of the
+    /// leader epoch.
     ServeLatestEarly,
     /// R10: consumers read past the high watermark.
     ReadAboveHighWatermark,
-    /// R8: a leader goes by the min.insync.replicas of an older registration.
+    /// R8: a leader uses the min.insync.replicas of an older registration.
     StaleMinInsyncReplicas,
-    /// M30: a Raft vote is answered before it is on stable storage.
+    /// M30: a Raft vote response is sent before the vote is on stable storage.
     AnswerVoteBeforeSync,
     /// M27: the Raft log is purged before the snapshot that replaces it is on stable storage.
     PurgeBeforeSnapshotSync,
-    /// G13: a commit of an older member epoch is taken.
+    /// G13: a commit with an older member epoch is accepted.
     AcceptOldMemberEpoch,
     /// G14: a partition goes to its new owner before the old one gave it up.
     AssignBeforeRevoked,
@@ -55,102 +55,103 @@ pub enum Mutant {
     DropEligibleLeader,
     /// R8, M29: a leader is elected from outside ISR and ELR.
     ElectOutsideIsr,
-    /// G12: a request that is meant for one topic takes effect in another that has its name now.
+    /// G12: a request for one topic takes effect in another topic that now has the same name.
     GoByTopicName,
-    /// R9: a producer takes a batch whose attempt was lost for one that was certainly not written,
-    /// and numbers it anew.
+    /// R9: a producer treats a batch whose attempt was lost as certainly not written, and renumbers
+    /// it.
     ForgetDoubt,
     /// R9: a producer sends a batch again under another sequence.
     ResendUnderNewSequence,
-    /// C3: a producer says of a batch that may have been written that it was not.
+    /// C3: a producer reports a possibly written batch as not written.
     DenyDoubt,
-    /// G12: a coordinator tells what a decision leads to once its records are appended, not once
-    /// they are replicated.
+    /// G12: a coordinator sends a decision's effects once its records are appended, before they are
+    /// replicated.
     TellBeforeReplicated,
-    /// G12: a coordinator that loads anew in its leadership leaves out what it appended before.
+    /// G12: a coordinator that reloads within one leadership skips its own earlier appends.
     ForgetOwnAppends,
-    /// G12: a coordinator takes in records that its log refused.
+    /// G12: a coordinator applies records that its log refused.
     ApplyWhatWasRefused,
-    /// G12: a snapshot copies what is replicated, though a later record has changed it.
+    /// G12: a snapshot copies the replicated value of a key, although a later record has changed
+    /// it.
     CopyWhatIsReplicated,
-    /// G12: a log is cut before everything that stood there is copied, and the copies replicated.
+    /// G12: a log is trimmed before all its contents are copied and the copies are replicated.
     CutBeforeCopied,
-    /// M32: the metadata leader takes a command about a broker from any other one.
+    /// M32: the metadata leader accepts a command about a broker from any other broker.
     TrustClaimedPeer,
     /// A follower's fetch that the leader refused is never sent again.
     ForgetRefusedFetch,
     /// A fetch that must wait for the disk is dropped.
     DropDeferredFetch,
-    /// A follower fetches on a new stream only what it did not fetch on the one before.
+    /// On a new stream, a follower does not repeat the fetches that it sent on the previous one.
     ResumeStreamSilently,
-    /// G14: a member keeps its epoch though it got or gave up partitions, so that its commits of an
-    /// earlier time as an owner are taken.
+    /// G14: a member keeps its epoch after gaining or losing partitions, so its commits from an
+    /// earlier ownership are accepted.
     KeepEpochThoughTargetMoved,
-    /// L31: a metadata leader that a majority answers grants votes.
+    /// L31: a metadata leader grants votes although a majority still acknowledges it.
     GrantWhileLeading,
-    /// L31: a voter is for a candidate that it cannot reach.
+    /// L31: a voter supports a candidate that it cannot reach.
     SkipDialBack,
-    /// L31: a metadata leader that nobody can reach keeps its office.
+    /// L31: an unreachable metadata leader does not step down.
     DeafLeaderStays,
     /// L31: a broker that cannot be reached keeps its session.
     OneWaySession,
-    /// P33: retention deletes what is not committed.
+    /// P33: retention deletes uncommitted records.
     DeleteUncommitted,
-    /// P33: followers delete by their own clocks, and do not wait for their leader's word.
+    /// P33: followers delete by their own clocks instead of following the leader.
     ExpireOnFollowers,
-    /// P33: a record is as old as its timestamp says.
+    /// P33: a record's age is taken from its timestamp.
     ExpireByTimestamp,
-    /// P33: a broker whose clock jumps deletes by it.
+    /// P33: a broker deletes records based on a clock that has jumped.
     ObeyClockJump,
-    /// P34: who deletes records is told that they are gone before every in-sync replica has that on
-    /// stable storage.
+    /// P34: a record deletion is acknowledged before it is on stable storage on every in-sync
+    /// replica.
     AnswerDeletionEarly,
     /// P35: compaction keeps the oldest record of a key, and not the newest.
     KeepOldestOfKey,
-    /// P35: compaction goes by records that are not committed.
+    /// P35: compaction takes uncommitted records into account.
     CompactUncommitted,
-    /// P36: compaction removes a record that deletes its key though a replica may need it.
+    /// P36: compaction removes a tombstone that a replica may still need.
     DropDeletionsEarly,
-    /// P36: replicas that are not in sync are not asked whether they need such records.
+    /// P36: out-of-sync replicas are ignored when deciding whether a tombstone is still needed.
     ForgetDeadReplicas,
-    /// P35: compaction makes one batch of some that it emptied, over the end of a leader epoch.
+    /// P35: compaction merges emptied batches across a leader epoch boundary.
     MergeAcrossEpochs,
-    /// P25: it does so with batches by which duplicates are recognised.
+    /// P25: compaction merges emptied batches that are needed to recognise duplicates.
     MergeNeededStamps,
-    /// L31: a follower whose log ends in the midst of such a batch is sent all of it.
+    /// L31: a follower whose log ends inside a merged empty batch is sent the whole batch.
     SendWholeRuns,
-    /// R12: a broker deletes replicas of topics that the metadata do not have, and not those of
-    /// topics that they list as purged.
+    /// R12: a broker deletes the replicas of topics that are absent from the metadata, instead of
+    /// those listed as purged.
     DeleteByAbsence,
     /// R12: purged topics are forgotten once one broker has removed them.
     ForgetPurgedEarly,
-    /// K37: the assignment of a leader of an older generation is taken.
+    /// K37: an assignment from the group leader of an older generation is accepted.
     TakeLateAssignment,
-    /// G13: a commit of an older generation is taken.
+    /// G13: a commit with an older generation is accepted.
     AcceptOldGeneration,
-    /// K38: what a member asked is not answered when it goes.
+    /// K38: a member's pending requests get no response when it leaves.
     ForgetHeldRequests,
-    /// K39: all members join anew because a static one was started anew.
+    /// K39: all members must rejoin when a static member restarts.
     DisturbForStaticMember,
-    /// K39: the next coordinator is not told that it was.
+    /// K39: the replacement of a restarted static member is not persisted for the next coordinator.
     ForgetWhoReplaced,
-    /// G15: a partition that came and went between two questions of a member stays with it.
+    /// G15: a member keeps a partition that was assigned and revoked between two of its heartbeats.
     ForgetMissedAssignment,
-    /// M26: a metadata leader that was restarted leads on, without an election.
+    /// M26: a restarted metadata leader keeps leading without an election.
     LeadOnAfterRestart,
-    /// M27: a voter stands for election though another one's log ends later.
+    /// M27: a voter stands for election although another voter's log is more up to date.
     StandBeforeWhoKnowsMore,
-    /// P24: the store reports frames as durable that no sync covered.
+    /// P24: the store reports unsynced frames as durable.
     ReportUnsyncedFrames,
-    /// C1: the store's index takes changes whose frame is not durable.
+    /// C1: the store's index applies changes whose frame is not yet durable.
     IndexBeforeSync,
-    /// C1: a log file is deleted before the index is flushed without it.
+    /// C1: a log file is deleted before the index that no longer refers to it is flushed.
     DeleteLogFileEarly,
-    /// C2: the log goes on behind frames that recovery gave up.
+    /// C2: the log continues after frames that recovery discarded.
     KeepTornFrames,
 }
 
-/// Whether that rule is broken in what this thread does.
+/// True if this mutant is enabled for the current thread.
 #[cfg(not(feature = "mutants"))]
 #[inline(always)]
 #[expect(
@@ -174,26 +175,26 @@ mod switched {
     thread_local! {
         static HERE: Cell<Option<Mutant>> = const { Cell::new(None) };
     }
-    /// 0 for none.
+    /// Number of the mutant enabled for all threads, or 0 for none.
     static EVERYWHERE: AtomicU8 = AtomicU8::new(0);
 
-    /// Whether that rule is broken in what this thread does.
+    /// True if this mutant is enabled for the current thread.
     pub fn is_on(mutant: Mutant) -> bool {
         HERE.get() == Some(mutant) || EVERYWHERE.load(Ordering::Relaxed) == mutant as u8
     }
 
-    /// Breaks one rule, or none, in what this thread does from here on.
+    /// Enables one mutant, or none, for the current thread.
     pub fn switch_here(mutant: Option<Mutant>) {
         HERE.set(mutant);
     }
 
-    /// Breaks one rule in what every thread of this process does.
+    /// Enables one mutant for all threads of this process.
     pub fn switch_everywhere(mutant: Mutant) {
         EVERYWHERE.store(mutant as u8, Ordering::Relaxed);
     }
 
     impl Mutant {
-        /// Every one of them.
+        /// All defined mutants.
         pub const ALL: [Self; 66] = [
             Self::AcknowledgeBeforeSync,
             Self::CountUnsyncedLeader,
@@ -263,8 +264,8 @@ mod switched {
             Self::KeepTornFrames,
         ];
 
-        /// Its name on a command line. The prefix is what a program that was built without mutants
-        /// is searched for.
+        /// Returns the mutant's command-line name. A program built without mutants is checked by
+        /// searching it for the prefix.
         pub const fn name(self) -> &'static str {
             match self {
                 Self::AcknowledgeBeforeSync => "mutant:acknowledge-before-sync",
@@ -336,7 +337,7 @@ mod switched {
             }
         }
 
-        /// The one of that name, with or without its prefix.
+        /// Finds a mutant by name, with or without the prefix.
         pub fn by_name(name: &str) -> Option<Self> {
             let bare = |name: &str| name.trim_start_matches("mutant:").to_owned();
             Self::ALL

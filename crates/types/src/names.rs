@@ -1,4 +1,4 @@
-//! Topic names and group ids: a value of these types is valid.
+//! Topic names and group ids, valid by construction.
 
 use std::fmt;
 use std::str::FromStr;
@@ -7,21 +7,21 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
-/// Why a name is refused.
+/// An error from parsing a topic name or group id.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum InvalidName {
-    /// Not a topic name.
+    /// The topic name is invalid.
     #[error(
         "topic name {0:?} is not allowed: use 1 to 249 of a-z, A-Z, 0-9, '.', '_' and '-', but not \".\" or \"..\""
     )]
     Topic(String),
-    /// Not a group id.
+    /// The group id is invalid. Holds its length in bytes.
     #[error("group id of {0} bytes is not allowed: use 1 to 255 bytes of UTF-8")]
     Group(usize),
 }
 
-/// Names that the cluster keeps for itself: of the topic that it makes, and of those that Kafka's
-/// clients or a later release will take for internal.
+/// Reserved topic names: the cluster's own topic, and names that Kafka clients or a later release
+/// will treat as internal.
 const INTERNAL: [&str; 3] = [TopicName::CONSUMER_OFFSETS, "__transaction_state", "__audit"];
 
 /// A topic's name: 1 to 249 of `[a-zA-Z0-9._-]`, not `.` or `..` (Kafka's rule).
@@ -45,8 +45,9 @@ impl TopicName {
         &self.0
     }
 
-    /// Whether the topic belongs to the cluster itself: clients neither make it, nor produce to it,
-    /// nor delete it. Other names with two underscores are free, as tools for Kafka use them.
+    /// True if the topic belongs to the cluster itself. Clients cannot create it, produce to it or
+    /// delete it. Other names that start with two underscores are allowed, because Kafka tools use
+    /// them.
     pub fn is_internal(&self) -> bool {
         INTERNAL.contains(&self.as_str())
     }
@@ -63,7 +64,7 @@ impl FromStr for TopicName {
         if valid {
             Ok(Self(name.into()))
         } else {
-            // The refused name may be of any length; an error message may not.
+            // The name may be arbitrarily long, so truncate it for the error message.
             Err(InvalidName::Topic(name.chars().take(Self::MAX_LEN + 1).collect()))
         }
     }

@@ -1,4 +1,4 @@
-//! Offsets, epochs and sequences: numbers that must not be mistaken for each other.
+//! Distinct types for offsets, epochs and sequences, so that they cannot be mixed up.
 
 use std::fmt;
 use std::ops::{Add, Sub};
@@ -23,7 +23,7 @@ impl Offset {
         Self(self.0 + 1)
     }
 
-    /// How many offsets lie between `earlier` and this one; 0 if it is not earlier.
+    /// Returns the number of offsets from `earlier` to this one, or 0 if `earlier` is not lower.
     pub const fn distance_from(self, earlier: Self) -> u64 {
         self.0.saturating_sub(earlier.0)
     }
@@ -53,7 +53,7 @@ macro_rules! number {
         pub struct $name(pub $inner);
 
         impl $name {
-            /// The one after this.
+            /// Returns the next value.
             #[must_use]
             pub const fn next(self) -> Self {
                 Self(self.0 + 1)
@@ -80,13 +80,13 @@ number! {
     LeaderEpoch(u32)
 }
 number! {
-    /// Counts every change of a partition's registration (leader, ISR, replicas): the
-    /// compare-and-set of ISR changes.
+    /// Counts the changes of a partition's registration (leader, ISR, replicas). ISR changes use it
+    /// for compare-and-set.
     PartitionEpoch(u32)
 }
 number! {
-    /// The metadata-log index of a broker's registration: unique in a cluster's life (KIP-631,
-    /// KIP-903).
+    /// The metadata-log index of a broker's registration. Unique over the lifetime of a cluster
+    /// (KIP-631, KIP-903).
     BrokerEpoch(u64)
 }
 number! {
@@ -101,16 +101,16 @@ number! {
 pub struct Sequence(u32);
 
 impl Sequence {
-    /// The first of every producer epoch.
+    /// The first sequence of every producer epoch.
     pub const ZERO: Self = Self(0);
     const MODULUS: u64 = i32::MAX as u64 + 1;
 
-    /// The sequence of a wire field, unless it is negative.
+    /// Converts from the wire field. Returns `None` if it is negative.
     pub const fn from_wire(value: i32) -> Option<Self> {
         if value < 0 { None } else { Some(Self(value as u32)) }
     }
 
-    /// As Kafka's signed field holds it.
+    /// Converts to Kafka's signed wire field.
     pub const fn to_wire(self) -> i32 {
         self.0 as i32
     }

@@ -1,9 +1,9 @@
-//! A partition as cluster metadata registers it.
+//! A partition's registration in cluster metadata.
 
 use crate::{BrokerId, LeaderEpoch, PartitionEpoch};
 
-/// One partition's entry in cluster metadata: what the metadata log decided, and what leaders and
-/// followers act upon.
+/// One partition's entry in cluster metadata. The metadata log decides it, and leaders and
+/// followers act on it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PartitionRegistration {
     /// The brokers that hold a replica, the preferred leader first.
@@ -15,18 +15,18 @@ pub struct PartitionRegistration {
     pub elr: Vec<BrokerId>,
     /// The leader; `None` while no eligible replica is alive.
     pub leader: Option<BrokerId>,
-    /// The last leader, remembered while there is none, for the operator.
+    /// The previous leader, kept for operators while the partition has none.
     pub last_known_leader: Option<BrokerId>,
     /// Counts the leaderships of this partition.
     pub leader_epoch: LeaderEpoch,
     /// Counts changes of this registration.
     pub partition_epoch: PartitionEpoch,
-    /// How many committed ISR members the high watermark needs (the topic's min.insync.replicas);
-    /// part of the registration so that changing it is one step with everything that follows from
-    /// it (R8).
+    /// Minimum size of the committed ISR for the high watermark to advance (the topic's
+    /// min.insync.replicas). It is part of the registration, so that a change and its consequences
+    /// are applied atomically (R8).
     pub min_insync_replicas: u32,
-    /// When it was added to its topic, milliseconds since 1970; 0 for a partition that the topic
-    /// was made with. A group that is older reads all of it.
+    /// Time at which the partition was added to its topic, in milliseconds since 1970, or 0 if it
+    /// was created with the topic. A group older than the partition reads it from the beginning.
     pub created_ms: i64,
 }
 

@@ -1,23 +1,23 @@
-//! Text of strangers, shown on one line as what it is.
+//! Escapes untrusted text so that it displays safely on one line.
 //!
-//! Names may hold any UTF-8. Written to a terminal as they are, a line break in one forges a line,
-//! an escape sequence recolours or erases others, and a mark of writing direction swaps what stands
-//! beside it.
+//! Names may contain any UTF-8. Printed raw to a terminal, a line break can forge a line, an escape
+//! sequence can recolour or erase other lines, and a bidirectional mark can reorder the adjacent
+//! text.
 
 use std::fmt::{self, Write as _};
 
-/// Whether a character shows as itself, and changes nothing around it.
+/// True if a character displays as itself and does not affect the text around it.
 pub fn is_printable(c: char) -> bool {
     !(c.is_control()
         || matches!(
             c,
-            // Line and paragraph separators; marks, embeddings, overrides and isolates of
-            // direction.
+            // Line and paragraph separators, and bidirectional marks, embeddings, overrides and
+            // isolates.
             '\u{2028}' | '\u{2029}' | '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}'
         ))
 }
 
-/// Shows a text with everything that is not printable escaped, as in `\n` and `\u{1b}`.
+/// Displays a string with all non-printable characters escaped, as in `\n` and `\u{1b}`.
 #[derive(Debug, Clone, Copy)]
 pub struct Printable<'a>(pub &'a str);
 
