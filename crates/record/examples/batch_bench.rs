@@ -1,6 +1,6 @@
-//! What a broker spends on a produced batch before it stores it: the checksum, and the walk over
-//! the records. And what compaction spends on one that loses half of its records: it hashes the
-//! keys twice, as each pass does, and writes the rest anew.
+//! Measures a broker's cost of validating a produced batch: the checksum and the record check. Also
+//! measures compacting a batch that loses half of its records, which hashes the keys twice, like a
+//! real pass, and rewrites the rest.
 //!
 //! ```text
 //! cargo run --release -p tidelog-record --example batch_bench
@@ -16,9 +16,9 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use tidelog_record::{Batch, BatchBuilder, Compression, DEFAULT_OPENED_BYTES, NewRecord, RecordView};
 
-/// What a batch holds before it is compressed: the client's usual batch size.
+/// Uncompressed batch size, equal to the client's usual batch size.
 const BATCH_BYTES: usize = 256 * 1024;
-/// How long each figure is measured.
+/// Duration of each measurement.
 const MEASURED: Duration = Duration::from_millis(500);
 
 fn main() {
@@ -65,7 +65,7 @@ fn measure(codec: Compression, record_bytes: usize) {
     );
 }
 
-/// Notes the keys, then takes every other record out.
+/// Hashes all keys, then removes every second record.
 fn compact(batch: &Batch) {
     let hashers = [RandomState::new(), RandomState::new()];
     let hash = |record: &RecordView<'_>| hashers.each_ref().map(|hasher| hasher.hash_one(record.key));
@@ -80,8 +80,8 @@ fn compact(batch: &Batch) {
     black_box(batch.retain(DEFAULT_OPENED_BYTES, stays)).expect("it was just built");
 }
 
-/// Nanoseconds of the fastest of as many runs as fit: what the others add is the machine's, not the
-/// code's.
+/// Returns the time of the fastest run, in nanoseconds. Slower runs measure machine noise, not the
+/// code.
 fn best(mut run: impl FnMut()) -> f64 {
     let began = Instant::now();
     let mut best = Duration::MAX;
@@ -93,8 +93,7 @@ fn best(mut run: impl FnMut()) -> f64 {
     best.as_nanos() as f64
 }
 
-/// Records of words in an order that repeats nothing for long: text that compresses to about a
-/// third.
+/// Builds a batch of records with pseudo-random words. The text compresses to about a third.
 fn batch(codec: Compression, record_bytes: usize) -> Batch {
     const WORDS: [&str; 16] = [
         "order",

@@ -1,21 +1,23 @@
-//! What is asked of a produced batch's records before they are stored: that every reader can read
-//! all of them.
+//! Validates the records of a produced batch before it is stored, so that every reader can read all
+//! of them.
 //!
-//! The checksum only proves that bytes are as they were sent. A broker that stores what it cannot
-//! read stops every reader of the partition for ever, so it walks the records first, as Kafka's
-//! does (`LogValidator`). Like that one it corrects a header that names another largest timestamp
-//! than its records have: some producers write none at all (IBM/sarama #3108). Kafka's rewrites
-//! wrong offsets, too; here everything else is stored byte for byte, and what is wrong is refused.
+//! The checksum only proves that the bytes arrived unchanged. An unreadable stored batch would
+//! block every reader of the partition permanently, so the broker checks the records first, like
+//! Kafka's `LogValidator`.
 //!
-//! 1. Uncompressed records are walked where they are: nothing is copied or allocated.
-//! 2. Compressed ones are opened piece by piece into a window that holds the record that is read
-//!    and the piece that came last. All pieces together are at most [`DEFAULT_OPENED_BYTES`],
-//!    beyond which no reader opens a batch either.
-//! 3. The walk is the iterator's own ([`Cursor`]), so that what passes here is read there.
-//! 4. The walk is cut into steps, since a broker has other things to do.
+//! Like Kafka, it corrects a header whose max timestamp does not match the records, because some
+//! producers do not set it (IBM/sarama #3108). Kafka also rewrites wrong offsets. Tidelog stores
+//! everything else byte for byte, and refuses invalid batches.
 //!
-//! Not asked, as Kafka does not: that header keys are UTF-8, and what stands in the attributes of a
-//! record.
+//! 1. Uncompressed records are checked in place, without copying or allocation.
+//! 2. Compressed records are decompressed chunk by chunk, into a window that holds the current
+//!    record and the latest chunk. The total is limited to [`DEFAULT_OPENED_BYTES`], the same limit
+//!    that readers use.
+//! 3. The check uses the same parser as the record iterator ([`Cursor`]), so any batch that passes
+//!    can be read.
+//! 4. The check runs in steps, so that the broker can do other work in between.
+//!
+//! As in Kafka, header keys are not checked for UTF-8, and record attributes are ignored.
 
 use bytes::Bytes;
 
@@ -28,29 +30,29 @@ use crate::{
     RecordError, RecordView,
 };
 
-/// How far a [`RecordCheck`] came.
+/// The progress of a [`RecordCheck`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[must_use = "a batch whose check is not finished is not checked"]
 pub enum Checked {
-    /// To the end: the records are good.
+    /// All records were checked and are valid.
     All,
-    /// Records are left.
+    /// Some records remain to be checked.
     Part,
 }
 
-/// A walk over the records of one produced batch.
+/// An incremental check of the records in one produced batch.
 pub struct RecordCheck {
     cursor: Cursor,
     /// The largest timestamp so far.
     max_timestamp_ms: i64,
     needs_keys: bool,
-    /// Which records lack the key that they need.
+    /// Indices of the records that lack a required key.
     keyless: Vec<u32>,
     source: Source,
 }
 
 enum Source {
-    /// Uncompressed, walked up to `at`.
+    /// An uncompressed payload, checked up to `at`.
     Plain {
         payload: Bytes,
         at: usize,
@@ -58,19 +60,19 @@ enum Source {
     Compressed(Window),
 }
 
-/// The bytes of a compressed payload that were opened and not walked yet.
+/// The bytes of a compressed payload that are decompressed but not yet checked.
 struct Window {
     opener: Opener,
     buffer: Vec<u8>,
-    /// In use of the buffer: from here on,
+    /// Start of the unchecked bytes in `buffer`.
     start: usize,
     end: usize,
-    /// Whether nothing more comes.
+    /// True once the payload is fully decompressed.
     ended: bool,
 }
 
 impl Batch {
-    /// Begins to walk the records of a batch that [`Batch::from_producer`] took.
+    /// Starts checking the records of a batch that [`Batch::from_producer`] accepted.
     pub fn record_check(&self) -> Result<RecordCheck, ProducedError> {
         let header = *self.header();
         let compression = header.attributes.compression().ok_or(BatchError::Compression {
@@ -96,8 +98,8 @@ impl Batch {
         })
     }
 
-    /// Walks all records at once, and gives the batch as it is to be stored. It may take long: tens
-    /// of milliseconds for what opens into [`DEFAULT_OPENED_BYTES`].
+    /// Checks all records in one call, and returns the batch to store. This can take tens of
+    /// milliseconds for a batch that decompresses to [`DEFAULT_OPENED_BYTES`].
     pub fn checked(self) -> Result<Self, ProducedError> {
         let mut check = self.record_check()?;
         while check.step(usize::MAX)? == Checked::Part {}
@@ -106,7 +108,7 @@ impl Batch {
 }
 
 impl RecordCheck {
-    /// The same walk for a compacted topic, which takes only records with keys.
+    /// Also requires every record to have a key, as a compacted topic does.
     #[must_use]
     pub fn demanding_keys(self) -> Self {
         Self {
@@ -115,8 +117,8 @@ impl RecordCheck {
         }
     }
 
-    /// Checks the next records: about `budget_bytes` of them, uncompressed, but at least one record
-    /// or one decompressed piece.
+    /// Checks about `budget_bytes` of uncompressed records, but at least one record or one
+    /// decompressed chunk.
     pub fn step(&mut self, budget_bytes: usize) -> Result<Checked, ProducedError> {
         let mut walk = Walk {
             cursor: &mut self.cursor,
@@ -157,12 +159,12 @@ impl RecordCheck {
         Err(RecordError::NoKey { indices }.into())
     }
 
-    /// The batch whose records were all walked, as it is to be stored: with their largest timestamp
-    /// in its header, by which offsets are found.
+    /// Returns the batch to store, after all its records were checked. Its header gets the records'
+    /// actual max timestamp, which offset lookups by time rely on.
     #[must_use]
     pub fn corrected(self, batch: Batch) -> Batch {
         let max_timestamp_ms = self.max_timestamp_ms;
-        // It shares the batch's buffer, which can be written in place without it.
+        // The check shares the batch's buffer. Dropping it allows the batch to be patched in place.
         drop(self);
         if batch.header().max_timestamp_ms == max_timestamp_ms {
             batch
@@ -172,7 +174,7 @@ impl RecordCheck {
     }
 }
 
-/// The reader, and what is noted of what it reads.
+/// The record cursor, and the facts collected from the records that it reads.
 struct Walk<'a> {
     cursor: &'a mut Cursor,
     max_timestamp_ms: &'a mut i64,
@@ -181,7 +183,7 @@ struct Walk<'a> {
 }
 
 impl Walk<'_> {
-    /// Reads a record; `true` if there was none left and nothing follows.
+    /// Reads one record. Returns true if no record is left and no bytes follow.
     fn next(&mut self, rest: &mut &[u8]) -> Result<bool, RecordError> {
         match self.cursor.advance(rest) {
             Some(record) => self.note(&record?).map(|()| false),
@@ -191,8 +193,8 @@ impl Walk<'_> {
 
     fn note(&mut self, record: &RecordView<'_>) -> Result<(), RecordError> {
         let (index, timestamp_ms) = (self.cursor.index() - 1, record.timestamp_ms);
-        // A producer's batch has no gaps and begins at 0: a reader allows for the gaps that
-        // compaction leaves.
+        // A produced batch must start at offset 0 and have no gaps. The cursor itself allows gaps,
+        // because compaction leaves them.
         if record.offset.0 != u64::from(index) {
             let delta = record.offset.0 as i32;
             return Err(RecordError::OffsetDelta { index, delta });
@@ -209,8 +211,8 @@ impl Walk<'_> {
 }
 
 impl Window {
-    /// Walks the records that are there in full, then opens a piece; `true` if all were walked and
-    /// nothing follows them.
+    /// Checks the complete records in the window, then decompresses another chunk. Returns true if
+    /// all records were checked and no bytes follow.
     fn walk_piece(&mut self, walk: &mut Walk<'_>) -> Result<bool, ProducedError> {
         let mut rest = &self.buffer[self.start..self.end];
         loop {
@@ -244,7 +246,8 @@ impl Window {
     }
 }
 
-/// Whether `rest` begins with a whole record, or with one that no more bytes make readable.
+/// True if `rest` starts with a complete record, or with one that stays malformed whatever bytes
+/// follow.
 fn is_whole(rest: &[u8]) -> bool {
     let mut fields = rest;
     match take_i32(&mut fields) {
@@ -273,7 +276,7 @@ mod tests {
             .filter(|codec| codec.is_built_in() && *codec != Compression::None)
     }
 
-    /// Walks in small steps; answers how many there were, and the most that the window held.
+    /// Checks a batch in small steps. Returns the number of steps and the peak window size.
     fn window_of(batch: &Batch) -> (usize, usize) {
         let mut check = batch.record_check().unwrap();
         let (mut steps, mut most) = (1, 0);

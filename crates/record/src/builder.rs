@@ -1,5 +1,4 @@
-//! Making a batch: records go one after another into one buffer that already has room for the
-//! header.
+//! Builds batches. Records are appended to a single buffer that reserves room for the header.
 
 use std::fmt;
 
@@ -14,9 +13,8 @@ use crate::{
     Attributes, Batch, BatchHeader, BuildError, HEADER_BYTES, MAX_OPENED_BYTES, MAX_RECORDS_PER_BATCH,
 };
 
-/// A record to append, borrowed. Headers are anything that can be walked twice: a slice's
-/// `iter().copied()`, or a `map` over whatever the caller keeps them in, so that no list of them
-/// need be made.
+/// A borrowed record to append. The headers can be any cloneable iterator, such as a slice's
+/// `iter().copied()` or a `map` over the caller's own collection, so no list has to be allocated.
 #[derive(Debug, Clone, Copy)]
 pub struct NewRecord<'a, H = [HeaderRef<'a>; 0]> {
     /// Milliseconds since 1970, or -1 for none.
@@ -47,7 +45,7 @@ impl<'a> NewRecord<'a> {
         }
     }
 
-    /// The same with headers.
+    /// Returns this record with the given headers.
     pub fn with_headers<H>(self, headers: H) -> NewRecord<'a, H>
     where
         H: IntoIterator<Item = HeaderRef<'a>> + Clone,
@@ -65,14 +63,14 @@ impl<'a, H> NewRecord<'a, H>
 where
     H: IntoIterator<Item = HeaderRef<'a>> + Clone,
 {
-    /// The most bytes it takes in a batch, wherever in it it stands: for accounting before there is
-    /// a batch.
+    /// Returns an upper bound on the record's encoded size in bytes, at any position in a batch.
+    /// Used for accounting before a batch exists.
     pub fn max_size(&self) -> usize {
         let fields = self.fields();
         framed(1 + crate::varint::MAX_I64_BYTES + crate::varint::MAX_I32_BYTES + fields.bytes)
     }
 
-    /// What of its size does not depend on its place in a batch.
+    /// Measures the fields whose size does not depend on the record's position in a batch.
     fn fields(&self) -> Fields {
         let mut header_count = 0;
         let mut bytes = nullable_len(self.key) + nullable_len(self.value);
@@ -92,7 +90,7 @@ struct Fields {
     bytes: usize,
 }
 
-/// Builds one batch. Base offset 0 and no leader epoch: the broker fills them in.
+/// Builds one batch, with base offset 0 and no leader epoch. The broker fills in both.
 #[derive(Clone)]
 pub struct BatchBuilder {
     compression: Compression,
@@ -104,7 +102,7 @@ pub struct BatchBuilder {
 }
 
 impl BatchBuilder {
-    /// An empty batch. Allocates with the first record.
+    /// Creates an empty builder. It allocates when the first record is appended.
     pub const fn new(compression: Compression) -> Self {
         Self {
             compression,
@@ -115,8 +113,8 @@ impl BatchBuilder {
         }
     }
 
-    /// An empty batch with a buffer for `capacity_bytes`, header included: a batch that stays
-    /// within it is made in one allocation.
+    /// Creates an empty builder with a buffer of `capacity_bytes`, including the header. A batch
+    /// that fits needs only this one allocation.
     pub fn with_capacity(compression: Compression, capacity_bytes: usize) -> Self {
         Self {
             buffer: Vec::with_capacity(capacity_bytes.min(MAX_OPENED_BYTES)),
@@ -124,8 +122,8 @@ impl BatchBuilder {
         }
     }
 
-    /// Appends a record; answers its offset delta, which counts from 0. On an error the batch stays
-    /// as it was.
+    /// Appends a record and returns its offset delta, counted from 0. On error the batch is
+    /// unchanged.
     pub fn append<'a, H>(&mut self, record: NewRecord<'a, H>) -> Result<u32, BuildError>
     where
         H: IntoIterator<Item = HeaderRef<'a>> + Clone,
@@ -175,9 +173,9 @@ impl BatchBuilder {
         Ok(delta)
     }
 
-    /// Whether the batch with this record stays within `limit_bytes`, uncompressed. As in Kafka an
-    /// empty batch takes any record: one that is too large by itself is refused where records are
-    /// limited, not by never finding a batch.
+    /// True if the uncompressed batch would stay within `limit_bytes` with this record. As in
+    /// Kafka, an empty batch accepts any record. An oversized record is then refused by the record
+    /// size limit, instead of never finding a batch.
     pub fn would_fit<'a, H>(&self, record: &NewRecord<'a, H>, limit_bytes: usize) -> bool
     where
         H: IntoIterator<Item = HeaderRef<'a>> + Clone,
@@ -193,30 +191,30 @@ impl BatchBuilder {
             && self.size_estimate().saturating_add(framed(body_bytes)) <= limit_bytes.min(MAX_OPENED_BYTES)
     }
 
-    /// Size of the batch if it were closed now, uncompressed: exact without compression, the most
-    /// there can be with it.
+    /// Returns the current uncompressed size of the batch. It is exact without compression, and an
+    /// upper bound with it.
     pub fn size_estimate(&self) -> usize {
         self.buffer.len().max(HEADER_BYTES)
     }
 
-    /// How many records it holds.
+    /// Returns the number of records.
     pub const fn record_count(&self) -> u32 {
         self.record_count
     }
 
-    /// Whether it holds none.
+    /// True if the batch has no records.
     pub const fn is_empty(&self) -> bool {
         self.record_count == 0
     }
 
-    /// Largest timestamp so far, milliseconds since 1970; -1 if there is none.
+    /// Returns the largest timestamp so far in milliseconds since 1970, or -1 if there is none.
     pub const fn max_timestamp_ms(&self) -> i64 {
         self.max_timestamp_ms
     }
 
-    /// Closes the batch: compresses the records (unless that makes them larger, then they stay as
-    /// they are), writes the header and the CRC. A producer that assigns sequences when it sends
-    /// passes `None` and [stamps](Batch::stamped) later.
+    /// Finishes the batch: compresses the records and writes the header and the CRC. Records stay
+    /// uncompressed if compression would not shrink them. A producer that assigns sequences at send
+    /// time passes `None` and [stamps](Batch::stamped) the batch later.
     pub fn build(self, producer: Option<ProducerStamp>) -> Result<Batch, BuildError> {
         if self.is_empty() {
             return Err(BuildError::Empty);
@@ -256,7 +254,7 @@ impl BatchBuilder {
         1 + len_i64(timestamp_delta) + len_i64(i64::from(self.record_count)) + fields.bytes
     }
 
-    /// Timestamps lie in -1..i64::MAX, so no difference of two overflows.
+    /// Timestamps lie in -1..i64::MAX, so the difference cannot overflow.
     fn timestamp_delta(&self, timestamp_ms: i64) -> i64 {
         if self.is_empty() {
             0
@@ -276,7 +274,7 @@ impl fmt::Debug for BatchBuilder {
     }
 }
 
-/// The size of a record with its length before it.
+/// Returns the size of a record including its length prefix.
 fn framed(body_bytes: usize) -> usize {
     len_i64(body_bytes as i64) + body_bytes
 }

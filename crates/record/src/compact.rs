@@ -1,26 +1,27 @@
-//! A batch without some of its records: what compaction leaves of one.
+//! Removes records from a batch, for compaction.
 
 use crate::compress::compress;
 use crate::header::seal;
 use crate::iter::Cursor;
 use crate::{Batch, BatchHeader, Compression, HEADER_BYTES, OpenError, RecordView};
 
-/// What is left of a batch.
+/// The result of filtering a batch's records.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Retained {
-    /// Every record: the batch stays as it is.
+    /// All records remain, so the batch is unchanged.
     All,
-    /// A batch of the others.
+    /// A new batch with the remaining records.
     Some(Batch),
-    /// No record. [`Batch::header_only`] explains where its offsets went.
+    /// No record remains. A [`Batch::header_only`] batch can cover the offsets.
     None,
 }
 
 impl Batch {
-    /// Takes out every record that `stays` refuses. The others keep their offsets, timestamps and
-    /// bytes, and the batch its offsets, epoch, producer and compression.
+    /// Removes every record for which `keep` returns false. The remaining records keep their
+    /// offsets, timestamps and bytes. The batch keeps its offset range, epoch, producer and
+    /// compression.
     ///
-    /// Opens the batch into at most `limit_bytes`, as [`Batch::open`] does.
+    /// Decompresses at most `limit_bytes`, like [`Batch::open`].
     pub fn retain(
         &self,
         limit_bytes: usize,
@@ -48,7 +49,8 @@ impl Batch {
         })
     }
 
-    /// The same batch of fewer records, which stand uncompressed behind room for the header.
+    /// Rebuilds this batch with fewer records. `records` holds room for the header, followed by the
+    /// uncompressed records.
     fn with_records(&self, records: Vec<u8>, record_count: u32) -> Result<Self, OpenError> {
         let mut bytes = match self.header().attributes.compression() {
             None | Some(Compression::None) => records,
@@ -71,7 +73,7 @@ mod tests {
     use super::*;
     use crate::{BatchBuilder, DEFAULT_OPENED_BYTES, HeaderRef, NewRecord, Record};
 
-    /// Ten records from offset 1000 on, of an idempotent producer.
+    /// Builds a batch of ten records at offset 1000, from an idempotent producer.
     fn stored(codec: Compression) -> Batch {
         let mut builder = BatchBuilder::new(codec);
         for number in 0..10_u8 {

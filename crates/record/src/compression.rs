@@ -1,47 +1,47 @@
-//! How a batch may be compressed, and how much of one is opened.
+//! Compression codecs, and limits on the decompressed size of a batch.
 
 use std::fmt;
 use std::str::FromStr;
 
 use thiserror::Error;
 
-/// The most bytes that any payload is opened into, and that a builder fills: four times what
-/// max.message.bytes may be set to.
+/// Hard limit on the size of a decompressed payload and of a batch being built, in bytes. It is
+/// four times the highest allowed max.message.bytes.
 pub const MAX_OPENED_BYTES: usize = 4 * tidelog_types::limits::MAX_MAX_MESSAGE_BYTES as usize;
-/// What readers open a batch into at most, and therefore also the most that a broker takes of a
-/// producer: twice the largest max.message.bytes, and thirty-two times the default one, which is
-/// beyond what text compresses to.
+/// Maximum decompressed size that readers accept, in bytes, and therefore also the maximum that a
+/// broker accepts from a producer. It is twice the highest max.message.bytes and 32 times the
+/// default, which exceeds the compression ratio of text.
 pub const DEFAULT_OPENED_BYTES: usize = 32 * 1024 * 1024;
 
 const _: () = assert!(DEFAULT_OPENED_BYTES <= MAX_OPENED_BYTES);
 
-/// How a batch's records are compressed, with Kafka's numbers and names.
+/// The compression codec of a batch, with Kafka's numbers and names.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
 #[repr(u8)]
 pub enum Compression {
-    /// Not at all.
+    /// Records are not compressed.
     #[default]
     None = 0,
-    /// Smaller than snappy and lz4, slower than both.
+    /// Compresses better than snappy and lz4, but is slower than both.
     Gzip = 1,
-    /// Fast; in the framing of xerial's snappy-java, as Kafka writes it.
+    /// Fast. Uses the framing of xerial's snappy-java, as Kafka does.
     Snappy = 2,
-    /// Fast; in LZ4's own frames.
+    /// Fast. Uses the LZ4 frame format.
     Lz4 = 3,
-    /// The smallest, at a speed near lz4's.
+    /// Compresses best, at a speed close to lz4.
     Zstd = 4,
 }
 
 impl Compression {
-    /// All of them, in the order of their numbers.
+    /// All codecs, ordered by number.
     pub const ALL: [Self; 5] = [Self::None, Self::Gzip, Self::Snappy, Self::Lz4, Self::Zstd];
 
-    /// The one of a number in a batch's attributes.
+    /// Returns the codec for a number from a batch's attributes.
     pub fn from_number(number: u8) -> Option<Self> {
         Self::ALL.get(usize::from(number)).copied()
     }
 
-    /// Kafka's name of it.
+    /// Returns Kafka's name of the codec.
     pub const fn name(self) -> &'static str {
         match self {
             Self::None => "none",
@@ -52,7 +52,7 @@ impl Compression {
         }
     }
 
-    /// Whether this program was built with it.
+    /// True if this program was built with support for the codec.
     pub const fn is_built_in(self) -> bool {
         match self {
             Self::None => true,
@@ -70,7 +70,7 @@ impl fmt::Display for Compression {
     }
 }
 
-/// A name that is no compression.
+/// Error for an unknown compression name.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[error("{0:?} is no compression: use none, gzip, snappy, lz4 or zstd")]
 pub struct UnknownCompression(pub String);

@@ -1,20 +1,20 @@
-//! What can be wrong with a batch. Each error maps to the code that a client is answered with.
+//! Batch errors. Each maps to the error code that is sent to the client.
 
 use thiserror::Error;
 use tidelog_types::{ErrorCode, Offset, Refusal};
 
 use crate::Compression;
 
-/// Of how many records of a refused batch their producer is told at most.
+/// Maximum number of invalid records reported to the producer of a refused batch.
 pub const MAX_TOLD_RECORDS: usize = 1_000;
 
-/// Why bytes are not a batch, or not one that is taken.
+/// The reason why bytes are not a valid or acceptable batch.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum BatchError {
-    /// Too short to be a batch at all.
+    /// Too short to hold a batch header.
     #[error("a record batch has a header of 61 bytes, and these are {actual}: send whole batches")]
     HeaderTruncated {
-        /// Bytes there are.
+        /// Number of bytes present.
         actual: usize,
     },
     #[error(
@@ -24,7 +24,7 @@ pub enum BatchError {
         /// The number found.
         magic: u8,
     },
-    /// The length field cannot be right.
+    /// The length field is invalid.
     #[error(
         "record batch claims a length of {declared} bytes after the length field, at least 49 follow: the batch is damaged"
     )]
@@ -32,53 +32,53 @@ pub enum BatchError {
         /// The field's value.
         declared: i32,
     },
-    /// The end is missing.
+    /// The batch is shorter than its header declares.
     #[error("record batch of {declared} bytes, but only {actual} are there: it was cut short on its way")]
     Truncated {
-        /// Bytes that its header announces, header included.
+        /// Size that the header declares, in bytes, including the header.
         declared: usize,
-        /// Bytes there are.
+        /// Number of bytes present.
         actual: usize,
     },
-    /// Something follows the batch.
+    /// Extra bytes follow the batch.
     #[error("record batch of {declared} bytes, but {actual} were sent: send exactly one batch a partition")]
     Trailing {
-        /// Bytes that its header announces, header included.
+        /// Size that the header declares, in bytes, including the header.
         declared: usize,
-        /// Bytes there are.
+        /// Number of bytes present.
         actual: usize,
     },
-    /// A field that counts is negative.
+    /// A count or offset field is negative.
     #[error("record batch with a {field} of {value}: the batch is damaged, or its producer is broken")]
     Negative { field: &'static str, value: i64 },
-    /// Its offsets run past the largest one.
+    /// The batch's offsets exceed the maximum offset.
     #[error(
         "record batch from offset {base_offset} on runs {last_offset_delta} offsets further, past the largest: it is damaged"
     )]
     OffsetOverflow {
-        /// Its base offset.
+        /// The batch's base offset.
         base_offset: Offset,
-        /// Its last offset delta.
+        /// The batch's last offset delta.
         last_offset_delta: u32,
     },
-    /// Records and offsets do not agree.
+    /// The record count does not match the offset range.
     #[error(
         "record batch of {record_count} records over {offsets} offsets: its producer must count both alike"
     )]
     CountDiffers {
-        /// Records it claims.
+        /// Record count in the header.
         record_count: u32,
-        /// Offsets it covers.
+        /// Number of offsets that the batch covers.
         offsets: u64,
     },
-    /// More records than its payload can hold.
+    /// The record count is more than the payload can hold.
     #[error(
         "record batch claims {record_count} records in {payload_bytes} bytes: it is damaged, or its producer is broken"
     )]
     CountTooLarge {
-        /// Records it claims.
+        /// Record count in the header.
         record_count: u32,
-        /// Bytes of its payload.
+        /// Payload size in bytes.
         payload_bytes: usize,
     },
     /// The checksum is wrong.
@@ -86,43 +86,43 @@ pub enum BatchError {
         "record batch with CRC-32C {computed:#010x}, but its header says {stored:#010x}: it was damaged on its way; send it again"
     )]
     Crc {
-        /// What the header says.
+        /// The checksum in the header.
         stored: u32,
-        /// What the bytes give.
+        /// The checksum computed from the bytes.
         computed: u32,
     },
-    /// Larger than the topic takes.
+    /// The batch exceeds the topic's size limit.
     #[error(
         "record batch of {size_bytes} bytes, and max.message.bytes is {max_bytes}: raise it, or send smaller records or batches"
     )]
     TooLarge {
-        /// Its size, header included.
+        /// Batch size in bytes, including the header.
         size_bytes: usize,
         /// The topic's limit.
         max_bytes: u32,
     },
-    /// A producer does not know offsets.
+    /// A produced batch has a non-zero base offset.
     #[error("record batch with base offset {base_offset}: a producer leaves it 0, the broker fills it in")]
     BaseOffset {
-        /// The one it has.
+        /// The base offset found.
         base_offset: Offset,
     },
-    /// A compression that Kafka does not define.
+    /// The compression number is not defined by Kafka.
     #[error("record batch with compression {number}: use none, gzip, snappy, lz4 or zstd (0 to 4)")]
     Compression {
         /// The number found.
         number: u8,
     },
-    /// Attribute bits without a meaning.
+    /// Undefined attribute bits are set.
     #[error("record batch with unknown attribute bits {bits:#06x}: its producer is too new, or broken")]
     Attributes { bits: u16 },
-    /// Something that producers may not send, or may not yet.
+    /// The batch uses a feature that producers may not use, or not yet.
     #[error("record batch with {what}: this is not taken from a producer")]
     NotForProducers { what: &'static str },
-    /// Records before 1970.
+    /// The first timestamp is before 1970.
     #[error("record batch with a first timestamp of {first_ms}: use milliseconds since 1970, or -1 for none")]
     FirstTimestamp { first_ms: i64 },
-    /// Producer fields that do not fit each other.
+    /// The producer fields are inconsistent.
     #[error(
         "record batch of producer id {id}, epoch {epoch}, sequence {base_sequence}: all three are needed, or id -1 for none"
     )]
@@ -134,18 +134,18 @@ pub enum BatchError {
         /// The sequence field.
         base_sequence: i32,
     },
-    /// A stored batch that no leader filled in.
+    /// A stored batch has no leader epoch.
     #[error(
         "record batch at offset {base_offset} without a leader epoch: no leader appended it; verify the log it comes from"
     )]
     NoLeaderEpoch {
-        /// Its base offset.
+        /// The batch's base offset.
         base_offset: Offset,
     },
 }
 
 impl BatchError {
-    /// The code a client is answered with.
+    /// Returns the error code to send to the client.
     pub const fn code(&self) -> ErrorCode {
         match self {
             Self::HeaderTruncated { .. }
@@ -170,40 +170,40 @@ impl BatchError {
     }
 }
 
-/// Why a payload could not be decompressed, or compressed.
+/// An error while compressing or decompressing a payload.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum CompressionError {
-    /// Not what the codec writes.
+    /// The payload is not valid for its codec.
     #[error("payload is not {codec}: {what}; its producer is broken")]
     Malformed {
         /// The codec that the batch names.
         codec: Compression,
-        /// What does not fit.
+        /// Description of the defect.
         what: String,
     },
-    /// Larger than what was allowed: perhaps a bomb.
+    /// The payload decompresses to more than the limit. It may be a decompression bomb.
     #[error(
         "{codec} payload becomes larger than the limit of {limit_bytes} bytes: make smaller batches or raise the limit"
     )]
     TooLarge {
         codec: Compression,
-        /// What was allowed.
+        /// The limit in bytes.
         limit_bytes: usize,
     },
     /// This program was built without the codec.
     #[error("{codec} is not built into this program: build it with the cargo feature `{codec}`")]
     NotBuiltIn { codec: Compression },
-    /// The codec failed at compressing.
+    /// The codec failed to compress the payload.
     #[error("compressing with {codec} failed: {what}; use another compression")]
     Failed {
         codec: Compression,
-        /// What it said.
+        /// The codec's error message.
         what: String,
     },
 }
 
 impl CompressionError {
-    /// The code a client is answered with.
+    /// Returns the error code to send to the client.
     pub const fn code(&self) -> ErrorCode {
         match self {
             Self::Malformed { .. } => ErrorCode::CorruptMessage,
@@ -214,10 +214,11 @@ impl CompressionError {
     }
 }
 
-/// What is wrong with a record in a payload. `index` counts the batch's records from 0.
+/// An error in one record of a payload. `index` is the record's position in the batch, counted from
+/// 0.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum RecordError {
-    /// A field that does not end, does not fit, or runs past the record.
+    /// A field is unterminated, out of range, or extends past the record.
     #[error("record {index} of the batch: malformed {field}; the batch's producer is broken")]
     Malformed { index: u32, field: &'static str },
     /// A record's length goes past the payload, or the payload ends before the last record.
@@ -228,7 +229,7 @@ pub enum RecordError {
     /// Bytes follow the fields of a record.
     #[error("record {index} of the batch has {extra} bytes too many: the batch's producer is broken")]
     Oversized { index: u32, extra: usize },
-    /// Offsets that do not rise, or leave the batch.
+    /// An offset does not increase, or lies outside the batch.
     #[error(
         "record {index} of the batch has offset delta {delta}, which does not follow the one before or leaves the batch"
     )]
@@ -240,8 +241,8 @@ pub enum RecordError {
         "record {index} of the batch has timestamp {timestamp_ms}: use milliseconds since 1970, or -1 for none"
     )]
     Timestamp { index: u32, timestamp_ms: i64 },
-    /// No keys, and the topic is compacted: the records' places in the batch, at least one and at
-    /// most [`MAX_TOLD_RECORDS`].
+    /// Records for a compacted topic have no key. Holds their indices in the batch: at least one
+    /// and at most [`MAX_REPORTED_RECORDS`].
     #[error(
         "record {} of the batch has no key{}: a compacted topic takes only records with one",
         indices[0],
@@ -251,7 +252,7 @@ pub enum RecordError {
 }
 
 impl RecordError {
-    /// The code a client is answered with.
+    /// Returns the error code to send to the client.
     pub const fn code(&self) -> ErrorCode {
         match self {
             Self::NoKey { .. } | Self::Timestamp { .. } => ErrorCode::InvalidRecord,
@@ -259,7 +260,7 @@ impl RecordError {
         }
     }
 
-    /// Which records of the batch could not be stored, where the others could without them.
+    /// Returns the indices of the invalid records, if the batch could be stored without them.
     fn records(&self) -> &[u32] {
         match self {
             Self::NoKey { indices } => indices,
@@ -277,21 +278,21 @@ fn and_more(indices: &[u32]) -> String {
     }
 }
 
-/// Why a batch could not be opened.
+/// An error while opening a batch to read its records.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum OpenError {
-    /// The batch itself.
+    /// The batch header is invalid.
     #[error(transparent)]
     Batch(#[from] BatchError),
     #[error(transparent)]
     Compression(#[from] CompressionError),
-    /// One of its records.
+    /// A record is invalid.
     #[error(transparent)]
     Record(#[from] RecordError),
 }
 
 impl OpenError {
-    /// The code a client is answered with.
+    /// Returns the error code to send to the client.
     pub const fn code(&self) -> ErrorCode {
         match self {
             Self::Batch(error) => error.code(),
@@ -301,24 +302,24 @@ impl OpenError {
     }
 }
 
-/// Why the records of a produced batch are refused. Its checksum is right, so they are as their
-/// producer made them.
+/// The reason why the records of a produced batch are refused. The checksum is valid, so the
+/// producer itself created them this way.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum ProducedError {
-    /// The batch itself.
+    /// The batch header is invalid.
     #[error(transparent)]
     Batch(#[from] BatchError),
-    /// Its payload does not open.
+    /// The payload cannot be decompressed.
     #[error("{0}; nothing of the batch was stored")]
     Compression(#[from] CompressionError),
-    /// One of its records is not readable, or may not be stored.
+    /// A record is unreadable or not allowed.
     #[error("{0}; nothing of the batch was stored")]
     Record(#[from] RecordError),
 }
 
 impl ProducedError {
-    /// The code a client is answered with. A payload under a right checksum was not damaged on its
-    /// way: it is no CORRUPT_MESSAGE.
+    /// Returns the error code to send to the client. A payload with a valid checksum was not
+    /// damaged in transit, so its errors are not CORRUPT_MESSAGE.
     pub const fn code(&self) -> ErrorCode {
         match self {
             Self::Batch(error) => error.code(),
@@ -328,29 +329,29 @@ impl ProducedError {
     }
 }
 
-/// Why a batch could not be made.
+/// An error while building a batch.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum BuildError {
-    /// A batch holds at least one record.
+    /// A batch needs at least one record.
     #[error("a batch of no records was to be built: append one first")]
     Empty,
-    /// A batch or a record past what its length fields can hold.
+    /// The batch or a record exceeds the maximum size.
     #[error(
         "a batch of {size_bytes} bytes was to be built, and the most are {max_bytes}: use smaller records or batches"
     )]
     TooLarge {
-        /// What it would take.
+        /// The required size in bytes.
         size_bytes: usize,
-        /// The most there can be.
+        /// The maximum size in bytes.
         max_bytes: usize,
     },
     /// More records than a batch may hold.
     #[error("a batch holds at most {max} records: close it and begin another")]
     TooManyRecords { max: u32 },
-    /// A timestamp that a record cannot have.
+    /// A record's timestamp is out of range.
     #[error("record with timestamp {timestamp_ms}: use milliseconds since 1970, or -1 for none")]
     Timestamp { timestamp_ms: i64 },
-    /// Offsets that no batch can cover.
+    /// The offset range cannot be covered by one batch.
     #[error(
         "no batch covers the offsets from {base_offset} to {last_offset}: at most 2147483648, the first first"
     )]
@@ -363,7 +364,7 @@ pub enum BuildError {
 }
 
 impl BuildError {
-    /// The code a client is answered with, where a broker builds the batch for it.
+    /// Returns the error code to send to a client for which the broker builds the batch.
     pub const fn code(&self) -> ErrorCode {
         match self {
             Self::TooLarge { .. } | Self::TooManyRecords { .. } => ErrorCode::MessageTooLarge,

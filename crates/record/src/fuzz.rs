@@ -1,20 +1,19 @@
-//! Everything that reads a batch, over bytes that may be anything: the fuzz target of this crate.
+//! The crate's fuzz target: runs all batch parsing on arbitrary bytes.
 //!
-//! It also runs in the crate's tests, over the committed batches of this and other implementations
-//! and damaged variants of them.
+//! The crate's tests also run it, on the checked-in batches from this and other implementations and
+//! on corrupted variants of them.
 
 use bytes::Bytes;
 
 use crate::{Batch, DEFAULT_OPENED_BYTES, HEADER_BYTES, RecordView, Records, Retained, split};
 
-/// What a batch may take when it is opened, bytes: small, so that an answer that ignores it stands
-/// out.
+/// Decompression limit in bytes. It is small, so that a result that exceeds it is noticed.
 const OPENED_BYTES: usize = 1 << 20;
 /// The topic's max.message.bytes.
 const MAX_BATCH_BYTES: u32 = 1 << 20;
 
-/// Validates, walks, opens and iterates. The checksum is tried as it is, and made right: damage
-/// must not hide behind it.
+/// Validates, checks, opens and iterates the input. It runs once as is and once with the checksum
+/// and length fixed, so that a checksum error cannot mask other bugs.
 pub fn target(data: &[u8]) {
     read(&Bytes::copy_from_slice(data));
     if data.len() > HEADER_BYTES {
@@ -52,7 +51,7 @@ fn read(bytes: &Bytes) {
     }
 }
 
-/// Whatever is read of a batch is read of it without every other record, too.
+/// Checks that after removing every second record, the remaining records read the same as before.
 fn retain(batch: &Batch, records: &Records) {
     let stays = |record: &RecordView<'_>| record.offset.0.is_multiple_of(2);
     let Ok(Retained::Some(fewer)) = batch.retain(OPENED_BYTES, stays) else {
@@ -72,7 +71,7 @@ fn retain(batch: &Batch, records: &Records) {
     assert_eq!(found, expected);
 }
 
-/// What a broker takes, every reader must be able to read in full.
+/// Checks that a batch accepted by the broker is fully readable.
 fn arrive(batch: &Batch) {
     let Ok(batch) = batch.clone().checked() else {
         return;

@@ -1,22 +1,21 @@
-//! The 61 bytes before a batch's payload, decoded, and the checks that no reader can do without.
+//! Decodes the 61-byte batch header, and makes the checks that every reader needs.
 
 use tidelog_types::{BatchInfo, LeaderEpoch, Offset, ProducerStamp};
 
 use crate::compression::MAX_OPENED_BYTES;
 use crate::{BatchError, Compression};
 
-/// Length of the header, bytes.
+/// Size of the header, in bytes.
 pub const HEADER_BYTES: usize = 61;
 /// The magic number of RecordBatch v2.
 pub const MAGIC: u8 = 2;
-/// The shortest record there can be, uncompressed: seven one-byte fields, no key, no value, no
-/// headers.
+/// Minimum size of an uncompressed record: seven one-byte fields, with no key, value or headers.
 pub const MIN_RECORD_BYTES: usize = 7;
-/// Most records a batch may claim: as many of the shortest as fit the largest payload that anyone
-/// opens.
+/// Maximum record count of a batch: the number of minimal records that fit in the largest
+/// decompressed payload.
 pub const MAX_RECORDS_PER_BATCH: u32 = (MAX_OPENED_BYTES / MIN_RECORD_BYTES) as u32;
 
-/// Where each field begins.
+/// Byte offset of each header field.
 pub(crate) mod at {
     pub(crate) const BASE_OFFSET: usize = 0;
     pub(crate) const LENGTH: usize = 8;
@@ -33,7 +32,7 @@ pub(crate) mod at {
     pub(crate) const RECORD_COUNT: usize = 57;
 }
 
-/// What the length field does not count: base offset and itself.
+/// Bytes that the length field does not count: the base offset and the length field itself.
 pub(crate) const BEFORE_LENGTH: usize = at::LEADER_EPOCH;
 
 const _: () = assert!(at::RECORD_COUNT + 4 == HEADER_BYTES);
@@ -50,17 +49,17 @@ impl Attributes {
     const DELETE_HORIZON: u16 = 1 << 6;
     const KNOWN: u16 = 0b111_1111;
 
-    /// How the records are compressed; `None` for a number that Kafka has not given out.
+    /// Returns the compression codec, or `None` for a number that Kafka has not assigned.
     pub fn compression(self) -> Option<Compression> {
         Compression::from_number(self.compression_number())
     }
 
-    /// The number that says how the records are compressed, known or not.
+    /// Returns the raw compression number, which may be unknown.
     pub(crate) const fn compression_number(self) -> u8 {
         (self.0 & Self::COMPRESSION) as u8
     }
 
-    /// Whether every record's timestamp is the batch's max timestamp, set by the broker.
+    /// True if the broker set the batch's max timestamp and it applies to every record.
     pub const fn is_log_append_time(self) -> bool {
         self.0 & Self::LOG_APPEND_TIME != 0
     }
@@ -70,7 +69,8 @@ impl Attributes {
         self.0 & Self::TRANSACTIONAL != 0
     }
 
-    /// Whether its records are markers for clients' libraries and not for applications.
+    /// True if the records are control markers, meant for client libraries and not for
+    /// applications.
     pub const fn is_control(self) -> bool {
         self.0 & Self::CONTROL != 0
     }
@@ -86,35 +86,35 @@ impl Attributes {
     }
 }
 
-/// A batch's header, decoded. Reading one checks the framing: what a value of this type says of
-/// offsets and sizes is consistent.
+/// A decoded batch header. Decoding checks the framing, so its offsets and sizes are always
+/// consistent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct BatchHeader {
-    /// Offset of the first record; 0 in a batch that no leader has seen.
+    /// Offset of the first record. It is 0 until a leader assigns offsets.
     pub base_offset: Offset,
-    /// Length of the whole batch, bytes, header included; at least [`HEADER_BYTES`].
+    /// Size of the whole batch in bytes, including the header. At least [`HEADER_BYTES`].
     pub size_bytes: u32,
-    /// The epoch of the leader that appended it; `None` (-1) if none has. Some clients write 0
-    /// instead.
+    /// Epoch of the leader that appended the batch, or `None` (-1) if it has not been appended.
+    /// Some clients write 0 instead.
     pub leader_epoch: Option<LeaderEpoch>,
-    /// CRC-32C of everything from the attributes on, as the header claims.
+    /// The stored CRC-32C, which covers everything from the attributes on.
     pub crc: u32,
     /// Compression and flags.
     pub attributes: Attributes,
     /// Last offset - base offset. Base offset plus this is at most [`Offset::MAX`].
     pub last_offset_delta: u32,
-    /// What the records' timestamps are relative to, milliseconds since 1970; -1 if it has none.
+    /// Base for the records' timestamp deltas, in milliseconds since 1970, or -1 for none.
     pub first_timestamp_ms: i64,
-    /// The largest timestamp, milliseconds since 1970; -1 if it has none.
+    /// The largest timestamp, in milliseconds since 1970, or -1 for none.
     pub max_timestamp_ms: i64,
     /// The idempotent producer's id; -1 if there is none.
     pub producer_id: i64,
-    /// The producer's epoch; without meaning if there is none.
+    /// The producer epoch. Meaningless without a producer id.
     pub producer_epoch: i16,
-    /// The sequence of the first record; without meaning without a producer.
+    /// Sequence of the first record. Meaningless without a producer id.
     pub base_sequence: i32,
-    /// How many records the payload holds; fewer than offsets only in a batch that was compacted or
-    /// emptied.
+    /// Number of records in the payload. It is less than the number of offsets only in a compacted
+    /// or emptied batch.
     pub record_count: u32,
 }
 
@@ -122,9 +122,9 @@ impl BatchHeader {
     /// Decodes the header at the start of `bytes`, which may hold less or more than the whole
     /// batch.
     ///
-    /// Checks magic, that length, offsets and counts are not negative, that no offset overflows,
-    /// and that there are no more records than offsets. Not the CRC, and not whether the payload is
-    /// there.
+    /// Checks the magic byte, that length, offsets and counts are not negative, that no offset
+    /// overflows, and that there are no more records than offsets. Does not check the CRC or that
+    /// the payload is present.
     pub fn read(bytes: &[u8]) -> Result<Self, BatchError> {
         let Some(raw) = bytes.first_chunk::<HEADER_BYTES>() else {
             return Err(BatchError::HeaderTruncated { actual: bytes.len() });
@@ -194,13 +194,13 @@ impl BatchHeader {
         self.base_offset + u64::from(self.last_offset_delta)
     }
 
-    /// Who produced it, if idempotently and with numbers that make sense.
+    /// Returns the producer stamp, if the batch is idempotent and its producer fields are valid.
     pub fn producer(&self) -> Option<ProducerStamp> {
         ProducerStamp::from_wire(self.producer_id, self.producer_epoch, self.base_sequence)
     }
 
-    /// The header in the words that the other crates speak. A batch that no leader has seen reads
-    /// as of epoch 0.
+    /// Converts the header to the type that other crates use. A batch without a leader epoch gets
+    /// epoch 0.
     pub fn info(&self) -> BatchInfo {
         BatchInfo {
             base_offset: self.base_offset,
@@ -212,7 +212,7 @@ impl BatchHeader {
         }
     }
 
-    /// Encodes it into the first [`HEADER_BYTES`] of `out`, the CRC as it stands.
+    /// Encodes the header into the [`HEADER_BYTES`] of `out`, without recomputing the CRC.
     pub(crate) fn write(&self, out: &mut [u8; HEADER_BYTES]) {
         let leader_epoch = self.leader_epoch.map_or(-1, |epoch| epoch.0 as i32);
         put(out, at::BASE_OFFSET, self.base_offset.0.to_be_bytes());
@@ -234,10 +234,10 @@ impl BatchHeader {
         put(out, at::RECORD_COUNT, self.record_count.to_be_bytes());
     }
 
-    /// The same with another producer, or none.
+    /// Returns the header with the producer fields replaced or cleared.
     ///
     /// # Panics
-    /// For an id or epoch that no header can hold: it would come out as no producer at all, or as
+    /// If the id or epoch does not fit in a header. It would be decoded as no producer or as
     /// another epoch.
     pub(crate) fn with_producer(mut self, producer: Option<ProducerStamp>) -> Self {
         (self.producer_id, self.producer_epoch, self.base_sequence) = match producer {
@@ -250,12 +250,12 @@ impl BatchHeader {
     }
 }
 
-/// The CRC-32C that the header of these bytes, a whole batch, should carry.
+/// Computes the CRC-32C of a complete batch.
 pub(crate) fn checksum(batch: &[u8]) -> u32 {
     crc32c::crc32c(&batch[at::ATTRIBUTES..])
 }
 
-/// Writes `header` over the first bytes of a whole batch and then the CRC that fits.
+/// Writes `header` at the start of a complete batch, then computes and stores the CRC.
 pub(crate) fn seal(batch: &mut [u8], mut header: BatchHeader) -> BatchHeader {
     let room = batch
         .first_chunk_mut::<HEADER_BYTES>()

@@ -1,4 +1,5 @@
-//! Reading a batch's records: borrowed, or owned and sharing the batch's buffer.
+//! Iterates over a batch's records, either borrowed or owned. Owned records share the batch's
+//! buffer.
 
 use std::borrow::Cow;
 use std::iter::FusedIterator;
@@ -9,10 +10,10 @@ use tidelog_types::Offset;
 use crate::varint::{take_i32, take_i64};
 use crate::{BatchHeader, RecordError};
 
-/// A header takes two length bytes at least.
+/// Minimum size of a record header: two length bytes.
 const MIN_HEADER_BYTES: usize = 2;
 
-/// The opened records of one batch: a header and the uncompressed payload.
+/// The readable records of one batch: its header and its uncompressed payload.
 #[derive(Debug, Clone)]
 pub struct Records {
     header: BatchHeader,
@@ -24,17 +25,18 @@ impl Records {
         Self { header, payload }
     }
 
-    /// How many records the batch claims to hold.
+    /// Returns the record count from the batch header.
     pub const fn record_count(&self) -> u32 {
         self.header.record_count
     }
 
-    /// The uncompressed payload: for an uncompressed batch a slice of its own buffer.
+    /// Returns the uncompressed payload. For an uncompressed batch this is a slice of the batch's
+    /// buffer.
     pub const fn payload(&self) -> &Bytes {
         &self.payload
     }
 
-    /// The records, borrowed.
+    /// Iterates over borrowed records.
     pub fn iter(&self) -> RecordIter<'_> {
         RecordIter::new(&self.header, &self.payload)
     }
@@ -53,7 +55,7 @@ impl IntoIterator for Records {
     type Item = Result<Record, RecordError>;
     type IntoIter = IntoRecords;
 
-    /// The records, owned: their keys and values are slices of the payload, not copies.
+    /// Iterates over owned records. Their keys and values are slices of the payload, not copies.
     fn into_iter(self) -> IntoRecords {
         IntoRecords {
             cursor: Cursor::new(&self.header),
@@ -63,14 +65,14 @@ impl IntoIterator for Records {
     }
 }
 
-/// One record, borrowed from its batch. A consumer that starts in the middle of a batch skips those
-/// below its position.
+/// A record borrowed from its batch. A consumer that starts in the middle of a batch must skip the
+/// records below its position.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RecordView<'a> {
-    /// Its offset; relative to 0 in a batch that no leader has seen.
+    /// The record's offset. It counts from 0 until a leader assigns offsets to the batch.
     pub offset: Offset,
-    /// Milliseconds since 1970; -1 if it has none. The same for the whole batch where the broker
-    /// sets it.
+    /// Milliseconds since 1970, or -1 for none. If the broker sets the timestamp, it is the same
+    /// for the whole batch.
     pub timestamp_ms: i64,
     /// The key, if it has one.
     pub key: Option<&'a [u8]>,
@@ -86,13 +88,13 @@ impl<'a> RecordView<'a> {
     }
 }
 
-/// One record that shares its batch's buffer.
+/// An owned record that shares its batch's buffer.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Record {
-    /// Its offset; relative to 0 in a batch that no leader has seen.
+    /// The record's offset. It counts from 0 until a leader assigns offsets to the batch.
     pub offset: Offset,
-    /// Milliseconds since 1970; -1 if it has none. The same for the whole batch where the broker
-    /// sets it.
+    /// Milliseconds since 1970, or -1 for none. If the broker sets the timestamp, it is the same
+    /// for the whole batch.
     pub timestamp_ms: i64,
     /// The key, if it has one.
     pub key: Option<Bytes>,
@@ -101,7 +103,7 @@ pub struct Record {
     pub headers: Headers,
 }
 
-/// A record's headers, kept as they stand in the batch.
+/// A record's headers, kept in their encoded form.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Headers {
     raw: Bytes,
@@ -117,18 +119,18 @@ impl Headers {
         }
     }
 
-    /// How many there are.
+    /// Returns the number of headers.
     pub const fn len(&self) -> usize {
         self.count as usize
     }
 
-    /// Whether there is none.
+    /// True if there are no headers.
     pub const fn is_empty(&self) -> bool {
         self.count == 0
     }
 
-    /// The value of the last header of this key, as Kafka's `lastHeader`: `None` if there is no
-    /// such header, `Some(None)` if its value is null.
+    /// Returns the value of the last header with this key, like Kafka's `lastHeader`. The result is
+    /// `None` if there is no such header, and `Some(None)` if its value is null.
     pub fn last(&self, key: &str) -> Option<Option<&[u8]>> {
         self.iter()
             .filter(|header| header.key == key.as_bytes())
@@ -154,15 +156,15 @@ impl<'a> IntoIterator for &'a Headers {
 /// One header of a record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct HeaderView<'a> {
-    /// The key: UTF-8 by the format's rule, which nobody but the consumer checks, so a broken
-    /// producer's may be anything.
+    /// The key. The format requires UTF-8, but only consumers check that, so a faulty producer may
+    /// send any bytes.
     pub key: &'a [u8],
     /// The value; may be null.
     pub value: Option<&'a [u8]>,
 }
 
 impl<'a> HeaderView<'a> {
-    /// The key as text; what is not UTF-8 in it is replaced, as Kafka's Java client does.
+    /// Returns the key as text. Invalid UTF-8 is replaced, as in Kafka's Java client.
     pub fn key_text(&self) -> Cow<'a, str> {
         String::from_utf8_lossy(self.key)
     }
@@ -195,8 +197,8 @@ impl<'a> Iterator for HeaderIter<'a> {
 impl ExactSizeIterator for HeaderIter<'_> {}
 impl FusedIterator for HeaderIter<'_> {}
 
-/// A batch's records in order. Ends after its record count, or after the first error; bytes past
-/// the last record are an error.
+/// Iterator over a batch's records. It ends after the declared record count or after the first
+/// error. Bytes after the last record are an error.
 #[derive(Debug, Clone)]
 pub struct RecordIter<'a> {
     cursor: Cursor,
@@ -254,14 +256,14 @@ impl Iterator for IntoRecords {
 
 impl FusedIterator for IntoRecords {}
 
-/// Where in its batch a reader stands: the one reader of records there is, whatever their bytes
-/// come out of.
+/// A reader's position in a batch. This is the only record parser, whatever the source of the
+/// bytes.
 #[derive(Debug, Clone)]
 pub(crate) struct Cursor {
     base_offset: Offset,
     last_offset_delta: u32,
     first_timestamp_ms: i64,
-    /// The timestamp of every record, where the broker set it.
+    /// The timestamp of every record, if the broker set it.
     append_time_ms: Option<i64>,
     record_count: u32,
     index: u32,
@@ -286,18 +288,18 @@ impl Cursor {
         }
     }
 
-    /// How many records were read.
+    /// Returns the number of records read so far.
     pub(crate) const fn index(&self) -> u32 {
         self.index
     }
 
-    /// Whether every record that the batch claims was read.
+    /// True once the declared number of records has been read.
     pub(crate) const fn is_at_end(&self) -> bool {
         self.index == self.record_count
     }
 
-    /// Reads the next record off the front of `rest`, which ends with the payload or behind that
-    /// record.
+    /// Reads the next record from the front of `rest`. `rest` must contain that whole record, or
+    /// extend to the end of the payload.
     pub(crate) fn advance<'a>(&mut self, rest: &mut &'a [u8]) -> Option<Result<RecordView<'a>, RecordError>> {
         if self.done {
             return None;
@@ -390,7 +392,7 @@ fn take_header<'a>(fields: &mut &'a [u8]) -> Option<HeaderView<'a>> {
     Some(HeaderView { key, value })
 }
 
-/// Bytes behind their length, -1 for none; the outer `None` is malformed.
+/// Reads length-prefixed bytes, where length -1 means null. The outer `None` means malformed input.
 #[expect(clippy::option_option, reason = "malformed is not null")]
 fn take_nullable<'a>(fields: &mut &'a [u8]) -> Option<Option<&'a [u8]>> {
     match take_i32(fields)? {

@@ -1,4 +1,4 @@
-//! RecordBatch v2, byte for byte Kafka's: the unit on disk, between brokers and to clients.
+//! Kafka's RecordBatch v2, byte for byte. It is the format on disk, between brokers and to clients.
 //!
 //! ```text
 //!  0            8         12        16    17     21          23            27          35
@@ -13,42 +13,42 @@
 //!  ──┴──────────┴───────────┴──────────┴──────────┴──────────┴─────────────────────────
 //! ```
 //!
-//! The length counts what follows it. The CRC covers everything from the attributes on, so a leader
-//! fills in base offset and leader epoch without touching the rest: the payload that a client
-//! compressed is the payload that another one opens.
+//! The length field counts the bytes after it. The CRC covers everything from the attributes on, so
+//! a leader can fill in base offset and leader epoch without touching the rest. Consumers
+//! decompress exactly the payload that the producer compressed.
 //!
-//! A batch's way through the system, and who does what:
+//! The life cycle of a batch:
 //!
-//! 1. A client appends records to a [`BatchBuilder`] and closes it: a [`Batch`], perhaps
+//! 1. A client appends records to a [`BatchBuilder`] and builds a [`Batch`], which may be
 //!    [stamped](Batch::stamped) later.
-//! 2. The leader checks the untrusted bytes with [`Batch::from_producer`] (one CRC pass, no
-//!    allocation), walks the records with [`Batch::record_check`], then [assigns](Batch::assign)
+//! 2. The leader validates the untrusted bytes with [`Batch::from_producer`] (one CRC pass, no
+//!    allocation), checks the records with [`Batch::record_check`], then [assigns](Batch::assign)
 //!    base offset and leader epoch.
-//! 3. A follower, or a reader of the disk, checks with [`Batch::from_log`], and splits what holds
-//!    several with [`split`](split()).
-//! 4. A consumer [opens](Batch::open) it, under a limit, and iterates: borrowed ([`Records::iter`])
-//!    or sharing the batch's buffer ([`Records::into_iter`]).
+//! 3. A follower or a disk reader validates with [`Batch::from_log`], and separates concatenated
+//!    batches with [`split`](split()).
+//! 4. A consumer [opens](Batch::open) the batch with a size limit, and iterates over records that
+//!    are borrowed ([`Records::iter`]) or share the batch's buffer ([`Records::into_iter`]).
 //!
-//! What passes step 2 is read in full at step 4: that is tested for every codec and every changed
-//! byte.
+//! Any batch that passes step 2 is fully readable in step 4. Tests check this for every codec and
+//! for a change to any byte.
 //!
-//! Nothing here trusts a number from the wire: every length is checked against what is there before
-//! it is used, no allocation is sized by a count, and decompression stops at a limit. What is wrong
-//! is a typed error; nothing panics.
+//! No number from the wire is trusted. Every length is checked against the available bytes before
+//! use, no allocation is sized by a count, and decompression stops at a limit. Invalid input gives
+//! a typed error, never a panic.
 //!
-//! | module | what |
+//! | module | contents |
 //! | --- | --- |
-//! | `header` | the 61 bytes, and the framing checks that every reader makes |
+//! | `header` | the 61-byte header, and the framing checks that every reader makes |
 //! | `view` | a framed batch, borrowed or owned |
-//! | `validate` | what is asked of a producer's batch, and of a stored one |
-//! | `arrival` | what is asked of a producer's records |
+//! | `validate` | validation of produced and stored batches |
+//! | `record_check` | validation of produced records |
 //! | `patch` | fields that a leader or a producer fills in later; header-only batches |
-//! | `compact` | a batch without some of its records |
-//! | `split` | several batches one after another |
-//! | `builder` | making a batch |
-//! | `iter`, `varint` | reading its records |
-//! | `compression` | how batches may be compressed, and how much of one is opened |
-//! | `compress` | the four codecs, each a cargo feature of its name, all on by default |
+//! | `compact` | removal of records from a batch |
+//! | `split` | splitting of concatenated batches |
+//! | `builder` | building a batch |
+//! | `iter`, `varint` | reading records |
+//! | `compression` | codec names and decompression limits |
+//! | `compress` | the four codecs, each behind a cargo feature of its name, all on by default |
 
 mod arrival;
 mod builder;

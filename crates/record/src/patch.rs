@@ -1,4 +1,5 @@
-//! Filling in what is known only later, and batches that stand for records that are gone.
+//! Fills in header fields after a batch is built, and creates header-only batches for removed
+//! records.
 
 use bytes::{Bytes, BytesMut};
 use tidelog_types::{BatchInfo, LeaderEpoch, Offset, ProducerStamp};
@@ -8,18 +9,17 @@ use crate::validate::NO_TIMESTAMP;
 use crate::{Attributes, Batch, BatchHeader, BuildError, HEADER_BYTES};
 
 impl Batch {
-    /// Fills in what the leader decides: base offset and leader epoch. Both lie outside the CRC,
-    /// which stays right.
+    /// Sets the base offset and leader epoch, which the leader assigns. The CRC does not cover them
+    /// and stays valid.
     ///
-    /// Costs twelve bytes written in place if this handle is the only one to its buffer and the
-    /// batch fills half of that; else one copy of the batch: others may be reading those bytes, or
-    /// a small batch would hold a large buffer for as long as it is cached. A batch cut out of a
-    /// gRPC frame that is still being read shares the frame's buffer and is copied, which also lets
-    /// go of the frame: the tail cache then holds 256 KiB for a batch of that size, not the frame
-    /// around it.
+    /// If the batch is the only owner of its buffer and fills at least half of it, twelve bytes are
+    /// written in place. Otherwise the batch is copied, because others may be reading the bytes, or
+    /// because a small cached batch would keep a large buffer alive. A batch sliced from a gRPC
+    /// frame that is still being read shares that frame's buffer, so it is copied. This releases
+    /// the frame: a 256 KiB batch then takes 256 KiB in the tail cache, not the whole frame.
     ///
     /// # Panics
-    /// If the last offset would exceed [`Offset::MAX`]: a log that long does not exist.
+    /// If the last offset would exceed [`Offset::MAX`]. No log is that long.
     #[must_use]
     pub fn assign(self, base_offset: Offset, leader_epoch: LeaderEpoch) -> Self {
         let header = BatchHeader {
@@ -38,8 +38,8 @@ impl Batch {
         Self::sealed(header, bytes.freeze())
     }
 
-    /// Fills in what the producer decides when it sends: its id, epoch and sequence. They lie
-    /// within the CRC, so this is one pass over the batch, and a copy if its buffer is shared (see
+    /// Sets the producer id, epoch and sequence, which the producer assigns at send time. The CRC
+    /// covers them, so this costs one pass over the batch, plus a copy if the buffer is shared (see
     /// [`Batch::assign`]).
     #[must_use]
     pub fn stamped(self, producer: Option<ProducerStamp>) -> Self {
@@ -49,8 +49,8 @@ impl Batch {
         Self::sealed(header, bytes.freeze())
     }
 
-    /// Fills in the largest timestamp of its records, milliseconds since 1970. As in
-    /// [`Batch::stamped`], this is a pass over the batch, and perhaps a copy.
+    /// Sets the max timestamp, in milliseconds since 1970. Like [`Batch::stamped`], this costs a
+    /// pass over the batch and possibly a copy.
     pub(crate) fn with_max_timestamp(self, max_timestamp_ms: i64) -> Self {
         let header = BatchHeader {
             max_timestamp_ms,
@@ -61,8 +61,8 @@ impl Batch {
         Self::sealed(header, bytes.freeze())
     }
 
-    /// A batch of no records that keeps a range of offsets explained: what compaction leaves where
-    /// nothing survived, so that a log has no holes between batches.
+    /// Builds a batch without records that covers a range of offsets. Compaction writes one where
+    /// no record survives, so that a log has no gaps between batches.
     pub fn header_only(range: EmptiedRange) -> Result<Self, BuildError> {
         let delta = range.last_offset.distance_from(range.base_offset);
         let last_offset_delta = i32::try_from(delta)
@@ -79,7 +79,7 @@ impl Batch {
             crc: 0,
             attributes: Attributes::default(),
             last_offset_delta: last_offset_delta as u32,
-            // As Kafka's own empty batches: no base for timestamps that are not there.
+            // As in Kafka's empty batches, there is no base timestamp.
             first_timestamp_ms: NO_TIMESTAMP,
             max_timestamp_ms: range.max_timestamp_ms,
             producer_id: -1,
@@ -94,19 +94,19 @@ impl Batch {
     }
 }
 
-/// Offsets whose records are gone, and what is still to be known of them.
+/// A range of offsets whose records were removed, with the metadata that must be kept.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct EmptiedRange {
-    /// The first of the offsets.
+    /// The first offset of the range.
     pub base_offset: Offset,
-    /// The last of them: at most `i32::MAX` further on.
+    /// The last offset, at most `i32::MAX` above the first.
     pub last_offset: Offset,
-    /// The epoch that the log had there.
+    /// The leader epoch of the removed batches.
     pub leader_epoch: LeaderEpoch,
-    /// The largest timestamp there was, milliseconds since 1970; -1 if there was none.
+    /// The largest timestamp of the removed records, in milliseconds since 1970, or -1 for none.
     pub max_timestamp_ms: i64,
-    /// Whose records they were: a producer's newest batch is kept so that its sequence is not
-    /// forgotten.
+    /// The producer of the removed records. A producer's newest batch is kept so that its sequence
+    /// is not lost.
     pub producer: Option<ProducerStamp>,
 }
 
@@ -122,7 +122,7 @@ impl From<BatchInfo> for EmptiedRange {
     }
 }
 
-/// The same bytes in a buffer of their own, which is at most twice as large.
+/// Returns the bytes in an exclusively owned buffer that is at most twice their size.
 fn writable(bytes: Bytes) -> BytesMut {
     match bytes.try_into_mut() {
         Ok(own) if own.capacity() <= 2 * own.len() => own,

@@ -1,4 +1,4 @@
-//! Several batches one after another, as a fetch answers them.
+//! Splits concatenated batches, as returned by a fetch.
 
 use std::iter::FusedIterator;
 
@@ -12,7 +12,8 @@ pub fn split(bytes: Bytes) -> Split {
     Split { rest: bytes }
 }
 
-/// The batches of [`split`]. Ends after the first error: what follows damage has no beginning.
+/// Iterator returned by [`split`]. It ends after the first error, because the start of the next
+/// batch is then unknown.
 #[derive(Debug, Clone)]
 pub struct Split {
     rest: Bytes,

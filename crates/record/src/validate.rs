@@ -1,5 +1,5 @@
-//! What is asked of a batch, by where it comes from. One pass for the CRC, no allocation, the
-//! payload stays closed.
+//! Validates produced and stored batches. Validation takes one pass for the CRC, does not allocate,
+//! and does not parse the payload.
 
 use bytes::Bytes;
 use tidelog_types::Offset;
@@ -11,13 +11,14 @@ use crate::{Batch, BatchError, BatchHeader};
 pub(crate) const NO_TIMESTAMP: i64 = -1;
 
 impl Batch {
-    /// Checks the untrusted bytes of a produce request: exactly one batch, of at most `max_bytes`
-    /// (the topic's max.message.bytes), as Kafka's broker takes it from a client.
+    /// Validates the untrusted bytes of a produce request, as a Kafka broker does. They must be
+    /// exactly one batch of at most `max_bytes` (the topic's max.message.bytes).
     ///
-    /// Checked, cheap before dear: size, framing, base offset 0, record count = last offset delta +
-    /// 1 > 0 and fitting the payload, attribute bits (no transactions, no control records, no
-    /// broker's flags: Tidelog has none of them yet), first timestamp, producer fields, CRC. The
-    /// payload stays closed: [`Batch::record_check`] walks it.
+    /// The checks run cheapest first: size, framing, base offset 0, record count (equal to last
+    /// offset delta + 1, positive, and plausible for the payload), attribute bits, first timestamp,
+    /// producer fields, CRC. Transactions, control records and broker-set flags are refused,
+    /// because Tidelog does not support them yet. The payload is not parsed:
+    /// [`Batch::record_check`] does that.
     pub fn from_producer(bytes: Bytes, max_bytes: u32) -> Result<Self, BatchError> {
         if bytes.len() > max_bytes as usize {
             return Err(BatchError::TooLarge {
@@ -32,9 +33,9 @@ impl Batch {
         Ok(Self::sealed(header, bytes))
     }
 
-    /// Checks bytes that a broker stored, read from a disk or received from another broker: exactly
-    /// one batch, with the leader epoch filled in and a right CRC. Compacted and header-only
-    /// batches are fine here.
+    /// Validates a stored batch, read from disk or received from another broker. The bytes must be
+    /// exactly one batch with a leader epoch and a valid CRC. Compacted and header-only batches are
+    /// accepted.
     pub fn from_log(bytes: Bytes) -> Result<Self, BatchError> {
         let view = BatchView::new(&bytes)?;
         check_stored(view.header())?;
@@ -100,7 +101,8 @@ fn check_attributes(header: &BatchHeader) -> Result<(), BatchError> {
     Ok(())
 }
 
-/// Without a producer id the other two fields mean nothing, and clients write there what they like.
+/// Checks the producer fields. Without a producer id, epoch and sequence are meaningless and
+/// clients write arbitrary values.
 fn check_producer(header: &BatchHeader) -> Result<(), BatchError> {
     if header.producer_id == -1 || header.producer().is_some() {
         return Ok(());

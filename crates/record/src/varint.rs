@@ -1,12 +1,12 @@
-//! Kafka's variable-length integers: zigzag, seven bits a byte, the lowest first (as protobuf's
-//! sint32 and sint64).
+//! Kafka's variable-length integers: zigzag-encoded, seven bits per byte, least significant first
+//! (like protobuf's sint32 and sint64).
 
-/// The longest encoding of an i32, bytes.
+/// Maximum encoded size of an i32, in bytes.
 pub(crate) const MAX_I32_BYTES: usize = 5;
-/// The longest encoding of an i64, bytes.
+/// Maximum encoded size of an i64, in bytes.
 pub(crate) const MAX_I64_BYTES: usize = 10;
 
-/// How many bytes `value` takes.
+/// Returns the encoded size of `value`, in bytes.
 pub(crate) const fn len_i64(value: i64) -> usize {
     let bits = 64 - (zigzag(value) | 1).leading_zeros() as usize;
     bits.div_ceil(7)
@@ -22,13 +22,15 @@ pub(crate) fn put_i64(out: &mut Vec<u8>, value: i64) {
     out.push(rest as u8);
 }
 
-/// Reads an i64 off the front of `bytes`; `None` if it does not end in time or does not fit.
+/// Reads an i64 from the front of `bytes`. Returns `None` if it is truncated, too long or out of
+/// range.
 pub(crate) fn take_i64(bytes: &mut &[u8]) -> Option<i64> {
     let raw = take_raw(bytes, MAX_I64_BYTES)?;
     Some((raw >> 1) as i64 ^ -((raw & 1) as i64))
 }
 
-/// Reads an i32 off the front of `bytes`; `None` if it does not end in time or does not fit.
+/// Reads an i32 from the front of `bytes`. Returns `None` if it is truncated, too long or out of
+/// range.
 pub(crate) fn take_i32(bytes: &mut &[u8]) -> Option<i32> {
     let raw = take_raw(bytes, MAX_I32_BYTES)?;
     let raw = u32::try_from(raw).ok()?;

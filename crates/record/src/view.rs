@@ -1,4 +1,4 @@
-//! A framed batch: one header, and exactly the payload that it announces.
+//! A framed batch: one header and exactly the payload that it declares.
 
 use bytes::Bytes;
 use tidelog_types::BatchInfo;
@@ -8,7 +8,7 @@ use crate::header::checksum;
 use crate::iter::{RecordIter, Records};
 use crate::{BatchError, BatchHeader, Compression, HEADER_BYTES, OpenError};
 
-/// One batch, borrowed. Framing is checked, the CRC only when asked for.
+/// A borrowed batch. Its framing has been checked. The CRC is checked only on request.
 #[derive(Debug, Clone, Copy)]
 pub struct BatchView<'a> {
     header: BatchHeader,
@@ -16,7 +16,7 @@ pub struct BatchView<'a> {
 }
 
 impl<'a> BatchView<'a> {
-    /// Looks at bytes that are exactly one batch.
+    /// Creates a view of bytes that must be exactly one batch.
     pub fn new(bytes: &'a [u8]) -> Result<Self, BatchError> {
         let header = BatchHeader::read(bytes)?;
         check_size(&header, bytes.len())?;
@@ -28,7 +28,7 @@ impl<'a> BatchView<'a> {
         &self.header
     }
 
-    /// The header in the words that the other crates speak.
+    /// Converts the header to the type that other crates use.
     pub fn info(&self) -> BatchInfo {
         self.header.info()
     }
@@ -38,12 +38,12 @@ impl<'a> BatchView<'a> {
         self.bytes
     }
 
-    /// The records, as they are: perhaps compressed.
+    /// Returns the raw payload, which may be compressed.
     pub fn payload(&self) -> &'a [u8] {
         &self.bytes[HEADER_BYTES..]
     }
 
-    /// Whether the checksum is right: one pass over the batch, no allocation.
+    /// Verifies the checksum in one pass over the batch, without allocating.
     pub fn check_crc(&self) -> Result<(), BatchError> {
         let computed = checksum(self.bytes);
         if computed == self.header.crc {
@@ -64,9 +64,9 @@ impl<'a> BatchView<'a> {
     }
 }
 
-/// One batch and its bytes. Cheap to clone. Framing is checked; how much else is known depends on
-/// how it was made: [`Batch::from_producer`], [`Batch::from_log`], [`Batch::framed`], or by
-/// building it.
+/// An owned batch, cheap to clone. Its framing has been checked. Further guarantees depend on how
+/// it was created: by [`Batch::from_producer`], [`Batch::from_log`], [`Batch::framed`] or a
+/// builder.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Batch {
     header: BatchHeader,
@@ -74,14 +74,14 @@ pub struct Batch {
 }
 
 impl Batch {
-    /// Takes bytes that are exactly one batch, without looking at the CRC: for bytes whose checksum
-    /// was verified before, such as a cache's.
+    /// Wraps bytes that must be exactly one batch, without checking the CRC. Use it for bytes that
+    /// were verified earlier, such as cached batches.
     pub fn framed(bytes: Bytes) -> Result<Self, BatchError> {
         let header = *BatchView::new(&bytes)?.header();
         Ok(Self { header, bytes })
     }
 
-    /// A header and the bytes it was just written to.
+    /// Creates a batch from a header and the bytes that it was just written to.
     pub(crate) fn sealed(header: BatchHeader, bytes: Bytes) -> Self {
         debug_assert_eq!(BatchHeader::read(&bytes), Ok(header));
         Self { header, bytes }
@@ -92,7 +92,7 @@ impl Batch {
         &self.header
     }
 
-    /// The header in the words that the other crates speak.
+    /// Converts the header to the type that other crates use.
     pub fn info(&self) -> BatchInfo {
         self.header.info()
     }
@@ -107,7 +107,7 @@ impl Batch {
         self.bytes
     }
 
-    /// The batch, borrowed.
+    /// Returns a borrowed view of the batch.
     pub fn view(&self) -> BatchView<'_> {
         BatchView {
             header: self.header,
@@ -115,10 +115,10 @@ impl Batch {
         }
     }
 
-    /// Makes the records readable: nothing is copied if they are uncompressed, else they are
-    /// decompressed, into at most `limit_bytes` (and never more than
-    /// [`MAX_OPENED_BYTES`](crate::MAX_OPENED_BYTES)). What would become larger is refused as soon
-    /// as that shows.
+    /// Makes the records readable. An uncompressed payload is not copied. A compressed one is
+    /// decompressed to at most `limit_bytes`, capped at
+    /// [`MAX_OPENED_BYTES`](crate::MAX_OPENED_BYTES). Decompression fails as soon as it exceeds the
+    /// limit.
     pub fn open(&self, limit_bytes: usize) -> Result<Records, OpenError> {
         let compression = self
             .header
@@ -130,7 +130,7 @@ impl Batch {
         let payload = self.bytes.slice(HEADER_BYTES..);
         let payload = match compression {
             Compression::None => payload,
-            // An emptied range keeps no payload, whatever it was compressed with.
+            // An emptied batch has no payload, whatever its codec.
             _ if self.header.record_count == 0 && payload.is_empty() => payload,
             _ => decompress(compression, &payload, limit_bytes)?.into(),
         };

@@ -1,4 +1,5 @@
-//! gzip, at zlib's usual level. A payload of several members is read as one, as Java does.
+//! gzip at zlib's default level. As in Java, a payload with several gzip members is read as one
+//! stream.
 
 use std::io::{self, BufRead, Read, Write};
 

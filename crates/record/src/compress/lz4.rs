@@ -1,5 +1,5 @@
-//! The LZ4 frame format, as Kafka writes it: independent blocks of 64 KiB, no checksums beside the
-//! header's.
+//! The LZ4 frame format as Kafka writes it: independent 64 KiB blocks, and no checksum except in
+//! the header.
 
 use std::io::{self, Read, Write};
 
@@ -9,12 +9,12 @@ use super::malformed;
 use crate::{Compression, CompressionError};
 
 const FRAME_MAGIC: [u8; 4] = 0x184d_2204_u32.to_le_bytes();
-/// Bits of a frame's flags: what stands in it besides the blocks.
+/// Frame flag bits that mark optional fields.
 const BLOCK_CHECKSUM: u8 = 1 << 4;
 const CONTENT_SIZE: u8 = 1 << 3;
 const CONTENT_CHECKSUM: u8 = 1 << 2;
 const DICTIONARY_ID: u8 = 1;
-/// The bit of a block's length that says that the block is stored as it is.
+/// The bit in a block's length that marks the block as uncompressed.
 const UNCOMPRESSED_BLOCK: u32 = 1 << 31;
 
 pub(super) fn compress(payload: &[u8], out: &mut Vec<u8>) -> io::Result<()> {
@@ -27,9 +27,9 @@ pub(super) fn compress(payload: &[u8], out: &mut Vec<u8>) -> io::Result<()> {
     Ok(())
 }
 
-/// The decoder takes a payload that ends between two blocks for a whole one, and does not look
-/// behind the end: see [`check_whole`]. The legacy format, which Kafka never wrote, is refused: it
-/// would need blocks of 8 MiB.
+/// Returns a decoder for an LZ4 frame. It does not detect a payload that is cut off between two
+/// blocks, or trailing bytes: see [`check_whole`]. The legacy format is refused, because Kafka
+/// never wrote it and it needs 8 MiB blocks.
 pub(super) fn reader<R: Read>(magic: &[u8], payload: R) -> Result<impl Read + use<R>, CompressionError> {
     if magic.starts_with(&FRAME_MAGIC) {
         Ok(FrameDecoder::new(payload))
@@ -41,16 +41,16 @@ pub(super) fn reader<R: Read>(magic: &[u8], payload: R) -> Result<impl Read + us
     }
 }
 
-/// Whether `payload` is one frame with its end mark, and nothing else: other implementations read
-/// no further, or fail where the mark is missing. Walks from block to block and opens none.
+/// Checks that `payload` is exactly one frame, including its end mark. Other implementations ignore
+/// trailing bytes, or fail if the mark is missing. Skips over the blocks without decompressing
+/// them.
 pub(super) fn check_whole(payload: &[u8]) -> Result<(), CompressionError> {
     let cut = || malformed(Compression::Lz4, "its frame is cut short");
     let mut rest = payload;
     rest.split_off(..FRAME_MAGIC.len()).ok_or_else(cut)?;
     let flags = *rest.first().ok_or_else(cut)?;
     let length_of = |flag: u8, bytes: usize| if flags & flag == 0 { 0 } else { bytes };
-    // Flags, the blocks' size, perhaps the content's size and a dictionary's id, and a checksum of
-    // one byte.
+    // Flags, block size, optional content size, optional dictionary id, and a one-byte checksum.
     let header_bytes = 2 + length_of(CONTENT_SIZE, 8) + length_of(DICTIONARY_ID, 4) + 1;
     rest.split_off(..header_bytes).ok_or_else(cut)?;
     loop {

@@ -1,5 +1,5 @@
-//! Compression of whole payloads. Reading is bounded: a decoder is asked for a little at a time,
-//! and stopped at the limit.
+//! Compresses and decompresses whole payloads. Decompression is incremental and stops at a size
+//! limit.
 
 #[cfg(any(feature = "gzip", feature = "lz4", feature = "zstd"))]
 use std::io::{self, Read as _};
@@ -19,7 +19,7 @@ mod snappy;
 #[cfg(feature = "zstd")]
 mod zstd;
 
-/// Compresses `payload` into a new buffer, behind room for a batch's header.
+/// Compresses `payload` into a new buffer that starts with room for a batch header.
 pub(crate) fn compress(codec: Compression, payload: &[u8]) -> Result<Vec<u8>, CompressionError> {
     let mut out = Vec::with_capacity(HEADER_BYTES + payload.len() / 2);
     out.resize(HEADER_BYTES, 0);
@@ -39,8 +39,8 @@ pub(crate) fn compress(codec: Compression, payload: &[u8]) -> Result<Vec<u8>, Co
     Ok(out)
 }
 
-/// Decompresses `payload` into at most `limit_bytes`, never more than [`MAX_OPENED_BYTES`]. Memory
-/// stays within twice that and what the codec itself needs, whatever the payload claims.
+/// Decompresses `payload` to at most `limit_bytes`, capped at [`MAX_OPENED_BYTES`]. Whatever size
+/// the payload claims, memory use stays within twice the limit plus the codec's own needs.
 pub(crate) fn decompress(
     codec: Compression,
     payload: &[u8],

@@ -1,4 +1,5 @@
-//! Opening a payload piece by piece, so that one may look at all of it without holding all of it.
+//! Decompresses a payload chunk by chunk, so that it can be inspected without holding all of it in
+//! memory.
 
 use bytes::Bytes;
 
@@ -9,12 +10,12 @@ use std::io::Read;
 
 use crate::{Compression, CompressionError};
 
-/// What is asked of a decoder at a time, bytes.
+/// Number of bytes requested from a decoder at a time.
 #[cfg(any(feature = "gzip", feature = "lz4", feature = "zstd"))]
 const PIECE_BYTES: usize = 64 * 1024;
 
-/// A compressed payload that is being opened. Stricter than [`super::decompress`]: the payload must
-/// be whole, with nothing behind it.
+/// An incremental decompressor. It is stricter than [`super::decompress`]: the payload must be
+/// complete and have no trailing bytes.
 pub(crate) struct Opener {
     codec: Compression,
     limit_bytes: usize,
@@ -32,7 +33,7 @@ enum Decoder {
 }
 
 impl Opener {
-    /// Begins to open `payload`, into at most `limit_bytes`.
+    /// Starts decompressing `payload`, to at most `limit_bytes`.
     #[cfg_attr(
         not(any(feature = "gzip", feature = "snappy", feature = "lz4", feature = "zstd")),
         expect(unused_variables, reason = "unused where every feature is off")
@@ -71,13 +72,13 @@ impl Opener {
         })
     }
 
-    /// How much was opened so far, bytes.
+    /// Returns the number of bytes decompressed so far.
     pub(crate) const fn opened_bytes(&self) -> usize {
         self.opened_bytes
     }
 
-    /// Opens the next piece into `out`, whose first `filled` bytes are in use and stay; makes room
-    /// where there is too little. Answers how many bytes came; 0 is the end of a whole payload.
+    /// Decompresses the next chunk into `out` after its first `filled` bytes, growing `out` if
+    /// needed. Returns the number of bytes added, or 0 at the end of a complete payload.
     pub(crate) fn read(&mut self, out: &mut Vec<u8>, filled: usize) -> Result<usize, CompressionError> {
         let read = match &mut self.decoder {
             #[cfg(any(feature = "gzip", feature = "lz4", feature = "zstd"))]
@@ -89,7 +90,7 @@ impl Opener {
             #[cfg(feature = "snappy")]
             Decoder::Blocks(blocks, payload) => {
                 let mut read = 0;
-                // A block may be empty, which is not the end.
+                // An empty block does not mean the end of the payload.
                 while read == 0 {
                     let Some(block) = blocks.take(payload)? else {
                         break;
@@ -126,7 +127,7 @@ fn read_piece(stream: &mut dyn Read, room: &mut [u8]) -> std::io::Result<usize> 
     }
 }
 
-/// Doubles, so that what comes piece by piece is moved a few times and not each time.
+/// Grows `out` by doubling, so that it is not reallocated for every chunk.
 #[cfg(any(feature = "gzip", feature = "snappy", feature = "lz4", feature = "zstd"))]
 fn make_room(out: &mut Vec<u8>, filled: usize, bytes: usize) {
     let needed = filled + bytes;

@@ -1,21 +1,21 @@
-//! Snappy in the framing of xerial's snappy-java, which is what Kafka means by snappy: a magic
-//! header, then blocks of raw snappy, each behind its length. Not the framing of the snappy
-//! project. What lacks the header is read as one raw block, as snappy-java does.
+//! Snappy with the framing of xerial's snappy-java, as Kafka uses it: a magic header, then
+//! length-prefixed blocks of raw snappy. This is not the snappy project's own framing. Like
+//! snappy-java, a payload without the header is read as one raw block.
 
 use snap::raw::{Decoder, Encoder, decompress_len, max_compress_len};
 
 use super::malformed;
 use crate::{Compression, CompressionError};
 
-/// Magic, version 1, readable by version 1.
+/// Magic bytes, format version 1, and minimum compatible version 1.
 const HEADER: [u8; 16] = *b"\x82SNAPPY\0\0\0\0\x01\0\0\0\x01";
-/// Of the header, what tells the framing; the versions behind it are ignored, since some producers
-/// write them little-endian.
+/// Length of the header prefix that identifies the framing. The version fields after it are
+/// ignored, because some producers write them little-endian.
 const MAGIC_BYTES: usize = 8;
-/// Uncompressed bytes of a block, as Kafka writes them.
+/// Uncompressed size of a block in bytes, as Kafka writes it.
 const BLOCK_BYTES: usize = 32 * 1024;
-/// No element of snappy makes more of a byte than this: a copy of 64 bytes takes three. A block
-/// that claims more is lying.
+/// Upper bound on snappy's expansion ratio: at best, three bytes encode a copy of 64 bytes. A block
+/// that claims more is invalid.
 const MAX_RATIO: usize = 22;
 
 pub(super) fn compress(payload: &[u8], out: &mut Vec<u8>) -> Result<(), CompressionError> {
@@ -56,7 +56,7 @@ pub(super) fn decompress(payload: &[u8], limit_bytes: usize) -> Result<Vec<u8>, 
     Ok(out)
 }
 
-/// A place among a payload's blocks.
+/// A cursor over the blocks of a payload.
 #[derive(Debug)]
 pub(super) struct Blocks {
     at: usize,
@@ -64,7 +64,7 @@ pub(super) struct Blocks {
 }
 
 impl Blocks {
-    /// Before the first block of `payload`.
+    /// Creates a cursor at the first block of `payload`.
     pub(super) fn of(payload: &[u8]) -> Self {
         let is_framed = payload.len() >= HEADER.len() && payload[..MAGIC_BYTES] == HEADER[..MAGIC_BYTES];
         Self {
@@ -73,8 +73,8 @@ impl Blocks {
         }
     }
 
-    /// The next block of the same payload, still compressed. What is not framed is one block, and
-    /// an empty one is none.
+    /// Returns the next block, still compressed. `payload` must be the same on every call. An
+    /// unframed payload is a single block, and an empty framed payload has none.
     pub(super) fn take<'a>(&mut self, payload: &'a [u8]) -> Result<Option<&'a [u8]>, CompressionError> {
         let mut rest = &payload[self.at..];
         if !self.is_framed {
@@ -97,7 +97,7 @@ impl Blocks {
     }
 }
 
-/// What a block says it becomes, bytes, unless that is a lie.
+/// Returns the uncompressed size that a block declares, in bytes. Fails if that size is impossible.
 pub(super) fn claimed_bytes(block: &[u8]) -> Result<usize, CompressionError> {
     let codec = Compression::Snappy;
     let claimed = decompress_len(block).map_err(|error| malformed(codec, error.to_string()))?;
@@ -107,7 +107,7 @@ pub(super) fn claimed_bytes(block: &[u8]) -> Result<usize, CompressionError> {
     Ok(claimed)
 }
 
-/// Opens a block into exactly the bytes that it claims.
+/// Decompresses a block into `out`, which has exactly the declared size.
 pub(super) fn open_block(block: &[u8], out: &mut [u8]) -> Result<(), CompressionError> {
     Decoder::new()
         .decompress(block, out)

@@ -1,4 +1,4 @@
-//! zstd, at its usual level.
+//! zstd at its default level.
 
 use std::io::{self, BufRead, Read, Write};
 
@@ -7,8 +7,9 @@ use zstd::stream::write::Encoder;
 
 /// zstd's default level, and Kafka's.
 const LEVEL: i32 = 3;
-/// The widest window that is decoded, as a power of two: what zstd's highest level writes. It
-/// bounds the decoder's memory; of the 128 MiB only what the payload fills is ever touched.
+/// Largest window accepted when decoding, as a power of two. zstd's highest level writes this size.
+/// It bounds the decoder's memory to 128 MiB, of which only the part filled by the payload is
+/// touched.
 const MAX_WINDOW_LOG: u32 = 27;
 
 pub(super) fn compress(payload: &[u8], out: &mut Vec<u8>) -> io::Result<()> {

@@ -1,5 +1,5 @@
-//! What is asked of the records of a produced batch: every kind of batch that would stop its
-//! readers is refused, and what passes is read.
+//! Tests the validation of produced records: every kind of batch that would block readers is
+//! refused, and every accepted batch is readable.
 
 use bytes::Bytes;
 use proptest::collection::vec;
@@ -15,17 +15,17 @@ use crate::craft::{self, Raw, around, codecs, compressed, framed, put, sealed, s
 
 const LIMIT: u32 = 16 << 20;
 
-/// What a broker does with a client's bytes.
+/// Validates a client's bytes as a broker does.
 fn arrive(bytes: Bytes) -> Result<Batch, Refusal> {
     Ok(Batch::from_producer(bytes, LIMIT)?.checked()?)
 }
 
-/// A batch whose header is right for these records of timestamp 1000.
+/// Builds a batch with a valid header around these records, whose timestamp is 1000.
 fn of(records: &[Vec<u8>]) -> Bytes {
     around(Compression::None, &records.concat(), records.len() as u32)
 }
 
-/// The record of `fields` behind the usual first three, alone in a batch.
+/// Builds a batch of one record: three default fields, followed by the bytes that `fields` writes.
 fn alone(fields: impl FnOnce(&mut Vec<u8>)) -> Bytes {
     let mut record = vec![0, 0, 0];
     fields(&mut record);
@@ -55,7 +55,7 @@ fn corrupt(what: &'static str, bytes: Bytes, says: &'static str) -> Bad {
     }
 }
 
-/// Payloads that are no records, or not as many as the header says.
+/// Returns payloads that are not records, or whose record count differs from the header.
 fn bad_payloads() -> Vec<Bad> {
     let good = |delta| Raw::at(delta).bytes();
     let cut = |bytes: Vec<u8>| bytes[..bytes.len() - 1].to_vec();
@@ -105,7 +105,7 @@ fn bad_payloads() -> Vec<Bad> {
     ]
 }
 
-/// Offsets and timestamps that lie.
+/// Returns batches with invalid offsets or timestamps.
 fn bad_numbers() -> Vec<Bad> {
     let good = |delta| Raw::at(delta).bytes();
     let timed = |timestamp_delta, delta| {
@@ -159,7 +159,7 @@ fn bad_numbers() -> Vec<Bad> {
     ]
 }
 
-/// Two records, five milliseconds apart.
+/// Builds a batch of two records, five milliseconds apart.
 fn with_none() -> Batch {
     let mut builder = BatchBuilder::new(Compression::None);
     for timestamp_ms in [0, 5] {
@@ -168,7 +168,7 @@ fn with_none() -> Batch {
     builder.build(None).unwrap()
 }
 
-/// Lengths and counts inside a record that lie.
+/// Returns batches with invalid lengths or counts inside a record.
 fn bad_fields() -> Vec<Bad> {
     let header = |count, bytes: &[u8]| {
         of(&[Raw {
@@ -242,7 +242,7 @@ fn bad_fields() -> Vec<Bad> {
     ]
 }
 
-/// The same under compression, and compression that is none.
+/// Returns compressed batches with invalid records, and batches with invalid compressed data.
 fn bad_compression() -> Vec<Bad> {
     let mut all = Vec::new();
     let good = small(3).view().payload().to_vec();
@@ -319,8 +319,8 @@ fn every_kind_of_bad_batch_is_refused_with_its_reason() {
     assert!(all.len() > 50);
 }
 
-/// The table above is made with these helpers: they must make good batches as well, or it proves
-/// nothing.
+/// The cases above are built with these helpers. They prove nothing unless the helpers can also
+/// build valid batches.
 #[test]
 fn what_is_made_by_the_same_hand_without_the_fault_is_taken() {
     let timed = Raw {
@@ -334,8 +334,8 @@ fn what_is_made_by_the_same_hand_without_the_fault_is_taken() {
         headers: (2, &[4, 0xff, 0xfe, 1, 0, 2, b'v']),
         ..Raw::at(0)
     };
-    // As Kafka does: no UTF-8 is asked of header keys, nothing of a record's attributes, and no
-    // timestamp is fine.
+    // As in Kafka, header keys need not be UTF-8, record attributes are ignored, and the timestamp
+    // may be absent.
     arrive(of(&[odd.bytes(), timed.bytes()])).unwrap();
     arrive(alone(|out| out.extend([0x01, 0x01, 0]))).unwrap();
     let good = small(3).view().payload().to_vec();
@@ -364,8 +364,8 @@ fn a_bomb_is_refused_and_what_every_reader_opens_is_not() {
     }
 }
 
-/// One frame with its end mark is what other implementations read; a decoder that stops early does
-/// not tell.
+/// Other implementations read exactly one frame with its end mark. A decoder that stops early would
+/// not report the defect.
 #[cfg(feature = "lz4")]
 #[test]
 fn an_lz4_frame_without_its_end_or_with_more_behind_it_is_refused() {
@@ -423,8 +423,8 @@ fn build(codec: Compression, contents: &[Content]) -> Batch {
     builder.build(None).unwrap()
 }
 
-/// What passed on arrival is read in full, with the offsets and the largest timestamp that its
-/// header promises.
+/// Checks that an accepted batch is fully readable, with the offsets and max timestamp that its
+/// header declares.
 fn is_read_in_full(batch: &Batch) -> Result<(), TestCaseError> {
     let header = batch.header();
     let records = batch
@@ -477,7 +477,7 @@ fn a_compacted_topic_takes_only_records_with_keys() {
 #[test]
 fn kafka_w1_a_wrong_largest_timestamp_is_corrected_and_nothing_else() {
     let claiming = |max_ms: i64| with(&small(3), craft::MAX_TIMESTAMP, &max_ms.to_be_bytes());
-    // As older versions of sarama send every batch.
+    // Older versions of sarama send every batch like this.
     let untimed = with(&with_none(), craft::MAX_TIMESTAMP, &(-1_i64).to_be_bytes());
     let moved = with(&small(3), craft::FIRST_TIMESTAMP, &999_i64.to_be_bytes());
     for (sent, max_ms) in [
@@ -505,7 +505,7 @@ fn kafka_w1_a_wrong_largest_timestamp_is_corrected_and_nothing_else() {
     );
 }
 
-/// Every way of walking comes to the same end.
+/// The result of the check must not depend on its step size.
 fn agree(batch: &Batch, step_bytes: usize) -> Result<Option<Batch>, TestCaseError> {
     let at_once = batch.clone().checked();
     let in_steps = batch.record_check().and_then(|mut check| {
@@ -525,8 +525,8 @@ proptest! {
         is_read_in_full(&taken)?;
     }
 
-    /// One byte is anything at all, and the checksum fits it: what a broken or hostile producer
-    /// sends.
+    /// Sets one byte to an arbitrary value and fixes the checksum, as a faulty or hostile producer
+    /// might.
     #[test]
     fn what_passes_on_arrival_is_always_read_in_full(
         codec in codec(),
@@ -559,8 +559,8 @@ proptest! {
     }
 }
 
-/// Every byte of small batches, each of its bits and the ends of its range: no place is left to
-/// luck.
+/// Exhaustively changes every byte of small batches, flipping each bit and trying the extreme
+/// values.
 #[test]
 fn no_single_byte_makes_a_batch_that_is_taken_and_not_read() {
     for codec in Compression::ALL.into_iter().filter(|codec| codec.is_built_in()) {

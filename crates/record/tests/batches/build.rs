@@ -1,4 +1,4 @@
-//! Building, patching, opening.
+//! Tests building, patching and opening batches.
 
 use tidelog_record::{
     Attributes, Batch, BatchBuilder, BuildError, Compression, CompressionError, EmptiedRange, HEADER_BYTES,
@@ -97,7 +97,7 @@ fn assigning_keeps_the_checksum_and_writes_in_place_when_it_may() {
     assert_eq!(alone.bytes().as_ptr(), address);
     let shared = alone.clone().assign(Offset(50), LeaderEpoch(10));
     assert_ne!(shared.bytes().as_ptr(), address);
-    // The other handle's bytes did not change under it.
+    // The bytes of the other handle are unchanged.
     let info = Batch::from_log(alone.into_bytes()).unwrap().info();
     assert_eq!(
         (info.base_offset, info.last_offset, info.leader_epoch),

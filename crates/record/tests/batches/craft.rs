@@ -1,4 +1,4 @@
-//! Batches that no builder would make.
+//! Helpers for crafting batches that the builder would never produce.
 
 use bytes::Bytes;
 use tidelog_record::{Batch, BatchBuilder, Compression, HEADER_BYTES, NewRecord};
@@ -17,7 +17,7 @@ pub(crate) const PRODUCER_EPOCH: usize = 51;
 pub(crate) const BASE_SEQUENCE: usize = 53;
 pub(crate) const RECORD_COUNT: usize = 57;
 
-/// A plain batch of as many small records.
+/// Builds an uncompressed batch of `records` small records.
 pub(crate) fn small(records: usize) -> Batch {
     let mut builder = BatchBuilder::new(Compression::None);
     for index in 0..records {
@@ -33,14 +33,14 @@ pub(crate) fn small(records: usize) -> Batch {
     builder.build(None).unwrap()
 }
 
-/// The batch with bytes overwritten, and the checksum made to fit.
+/// Overwrites bytes of a batch and fixes the checksum.
 pub(crate) fn with(batch: &Batch, at: usize, bytes: &[u8]) -> Bytes {
     let mut raw = batch.bytes().to_vec();
     raw[at..at + bytes.len()].copy_from_slice(bytes);
     sealed(raw)
 }
 
-/// A batch with this payload, whose header claims this many records.
+/// Builds a batch with this payload and a header that claims `records` records.
 pub(crate) fn around(compression: Compression, payload: &[u8], records: u32) -> Bytes {
     let mut raw = small(1).bytes()[..HEADER_BYTES].to_vec();
     raw.extend_from_slice(payload);
@@ -58,7 +58,7 @@ pub(crate) fn sealed(mut raw: Vec<u8>) -> Bytes {
     raw.into()
 }
 
-/// A record as it stands in a payload, every field at will.
+/// An encoded record in which every field can be set freely.
 #[derive(Clone, Copy)]
 pub(crate) struct Raw<'a> {
     pub(crate) attributes: u8,
@@ -66,12 +66,12 @@ pub(crate) struct Raw<'a> {
     pub(crate) offset_delta: i64,
     pub(crate) key: Option<&'a [u8]>,
     pub(crate) value: Option<&'a [u8]>,
-    /// The header count, and the bytes behind it.
+    /// The header count, and the bytes that follow it.
     pub(crate) headers: (i64, &'a [u8]),
 }
 
 impl Raw<'_> {
-    /// A good one, the first, third, … of a batch.
+    /// Returns a valid record with the given offset delta.
     pub(crate) fn at(offset_delta: i64) -> Self {
         Self {
             attributes: 0,
@@ -97,7 +97,7 @@ impl Raw<'_> {
     }
 }
 
-/// Fields behind their length.
+/// Prefixes `fields` with their length.
 pub(crate) fn framed(fields: &[u8]) -> Vec<u8> {
     let mut record = Vec::new();
     put(&mut record, fields.len() as i64);
@@ -115,7 +115,7 @@ pub(crate) fn put(out: &mut Vec<u8>, value: i64) {
     out.push(rest as u8);
 }
 
-/// The payload of a batch that our builder made, compressed as the batch says.
+/// Compresses a payload with the given codec.
 pub(crate) fn compressed(codec: Compression, payload: &[u8]) -> Vec<u8> {
     use std::io::Write as _;
     match codec {
@@ -141,7 +141,7 @@ pub(crate) fn compressed(codec: Compression, payload: &[u8]) -> Vec<u8> {
     }
 }
 
-/// The codecs of this build, without none.
+/// Returns the built-in codecs, except `Compression::None`.
 pub(crate) fn codecs() -> impl Iterator<Item = Compression> {
     Compression::ALL
         .into_iter()

@@ -1,5 +1,5 @@
-//! Files that kafka-python wrote are read, and files that our builder wrote (which kafka-python
-//! read, see `make_fixtures.py`) are still what it writes.
+//! Reads fixture files written by kafka-python. Also checks that our builder still produces its own
+//! fixtures, which kafka-python has read (see `make_fixtures.py`).
 
 use std::path::{Path, PathBuf};
 
@@ -206,8 +206,8 @@ fn what_our_builder_wrote_is_read() {
     }
 }
 
-/// Compressed payloads may change with a codec's version, and with which of flate2's backends a
-/// build selects; what is in them may not.
+/// Compressed bytes may vary with the codec version and with the flate2 backend. The records in
+/// them must not.
 #[test]
 fn our_builder_writes_what_it_wrote() {
     for case in Case::all().iter().filter(|case| case.compression().is_built_in()) {

@@ -1,4 +1,4 @@
-//! Anything may come off a wire: nothing panics, and no damage under the checksum passes.
+//! Tests with hostile input: nothing panics, and all damage to checksummed bytes is detected.
 
 use bytes::Bytes;
 use proptest::collection::vec;
@@ -10,7 +10,7 @@ use crate::craft::{self, around, sealed};
 
 const OPENED: usize = 1 << 20;
 
-/// Everything that reads, over bytes that may be anything.
+/// Runs every parser on arbitrary bytes.
 fn read_all(bytes: &Bytes) {
     let _ = Batch::from_producer(bytes.clone(), 1 << 20);
     let _ = Batch::from_log(bytes.clone());
@@ -71,7 +71,7 @@ proptest! {
         read_all(&around(codec, &payload, records));
     }
 
-    /// The checksum is made to fit again, so that what lies behind it is reached.
+    /// Fixing the checksum lets the mutation reach the code after the CRC check.
     #[test]
     fn mutated_batches_never_panic(
         mut raw in batch(),

@@ -1,4 +1,5 @@
-//! Batches against other implementations, against damage, and against each rule by itself.
+//! Tests batches against other implementations, against corruption, and against each validation
+//! rule.
 
 #![allow(clippy::unwrap_used, reason = "a test fails by it")]
 #![expect(clippy::disallowed_methods, reason = "fixtures stand in files")]

@@ -1,5 +1,6 @@
-//! kafka-protocol's `records` module as the oracle, both ways. Not asked of it: repeated header
-//! keys, which it collapses, keys that are not UTF-8, and the log-append-time flag, which it drops.
+//! Uses kafka-protocol's `records` module as an oracle, for both reading and writing. Not covered:
+//! repeated header keys (it collapses them), header keys that are not UTF-8, and the
+//! log-append-time flag (it drops it).
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,5 @@
-//! Each rule of validation by itself: one field wrong, one error, the code a client sees.
+//! Tests each validation rule separately: one invalid field, the resulting error, and the code that
+//! a client sees.
 
 use bytes::Bytes;
 use tidelog_record::{Batch, BatchBuilder, BatchError, Compression, HEADER_BYTES, NewRecord, split};
@@ -135,7 +136,7 @@ fn counts_must_agree_and_fit() {
             offsets: 8
         }
     );
-    // Seven bytes hold one of the shortest records, thirteen do not hold two.
+    // A minimal record takes seven bytes, so thirteen bytes hold one record but not two.
     assert!(Batch::from_producer(around(Compression::None, &[0; 13], 1), LIMIT).is_ok());
     let error = refused(around(Compression::None, &[0; 13], 2));
     assert_eq!(
