@@ -1,37 +1,37 @@
-//! What is served, and in which versions. The table drives the answer to ApiVersions, the decoder,
-//! and which message answers which.
+//! The table of served APIs and their versions. It drives the ApiVersions response, the decoder,
+//! and the mapping from request type to response type.
 
 use kafka_protocol::messages::{self, ApiKey};
 use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion};
 
 use crate::shape::{Shape, cluster, groups, records, tools};
 
-/// One of Kafka's APIs, as it is served.
+/// A Kafka API and the versions in which it is served.
 #[derive(Debug)]
 pub struct Api {
-    /// Which it is.
+    /// The API key.
     pub key: ApiKey,
-    /// The lowest version that clients are told of.
+    /// The lowest version announced to clients.
     pub announced_from: i16,
-    /// The lowest version that is served. Lower ones are announced only because clients look for
-    /// them: without Produce 0 librdkafka sends everything uncompressed (KAFKA-18659).
+    /// The lowest version served. Lower versions are announced only because clients check for them:
+    /// without Produce v0, librdkafka sends everything uncompressed (KAFKA-18659).
     pub served_from: i16,
-    /// The highest version that clients are told of, and that is served.
+    /// The highest version that is announced and served.
     pub until: i16,
     pub(crate) shape: &'static Shape,
 }
 
-/// A request that is served.
+/// A request message of a served API.
 pub trait Served: Decodable {
-    /// The API that it is a request of.
+    /// The API that the request belongs to.
     const KEY: ApiKey;
-    /// What answers it.
+    /// The matching response message.
     type Answer: Encodable + HeaderVersion;
 }
 
 macro_rules! apis {
     ($($key:ident $announced:literal $(($served:literal))? to $until:literal, $request:ident => $answer:ident, $shape:path;)*) => {
-        /// Every API that is served, by its number.
+        /// All served APIs, sorted by key.
         pub const APIS: &[Api] = &[$(Api {
             key: ApiKey::$key,
             announced_from: $announced,
@@ -49,12 +49,13 @@ macro_rules! apis {
     (@served $announced:literal $served:literal) => { $served };
 }
 
-// Key, lowest version announced (and served, if that is another), highest one.
+// Each row: key, lowest announced version (with the lowest served version in parentheses, if
+// different), highest version.
 //
-// What higher versions bring, and why they are not served: Produce 13 names topics by id alone, as
-// do OffsetCommit 10 and OffsetFetch 10; Fetch 17 and 18 are for followers; ListOffsets 9 asks for
-// what a remote store has; FindCoordinator 5 and InitProducerId 5 belong to transactions;
-// Metadata 13 has one more error.
+// Higher versions are not served, for these reasons. Produce 13, OffsetCommit 10 and OffsetFetch 10
+// identify topics by id only. Fetch 17 and 18 are for followers. ListOffsets 9 queries remote
+// storage. FindCoordinator 5 and InitProducerId 5 belong to transactions. Metadata 13 adds one more
+// error.
 apis! {
     Produce 0 (3) to 12, ProduceRequest => ProduceResponse, records::PRODUCE;
     Fetch 4 to 16, FetchRequest => FetchResponse, records::FETCH;
@@ -129,7 +130,7 @@ apis! {
 }
 
 impl Api {
-    /// The API of a number, if this version of it is served.
+    /// Returns the API with this key, if the given version is served.
     pub fn serving(key: i16, version: i16) -> Option<&'static Self> {
         let api = APIS.iter().find(|api| api.key as i16 == key)?;
         (api.served_from..=api.until).contains(&version).then_some(api)

@@ -1,15 +1,15 @@
-//! Which code a client is told: one that exists in Kafka, and that its version of an API may hold.
-//! Clients take unknown codes for final.
+//! Maps errors to codes that exist in Kafka and are valid in the client's API version. Clients
+//! treat unknown codes as fatal.
 
 use kafka_protocol::messages::ApiKey;
 use tidelog_types::ErrorCode;
 
-/// The code for an answer of this API and version.
+/// Returns the error code to send in a response of the given API and version.
 pub fn code(error: ErrorCode, api: ApiKey, version: i16) -> i16 {
     let known = match error {
-        // Kafka has no word for it, and its clients try again after this one.
+        // Kafka has no code for a full disk. Its clients retry after a storage error.
         ErrorCode::DiskFull => ErrorCode::StorageError,
-        // Brokers say these to each other alone.
+        // These errors are used only between brokers.
         ErrorCode::StaleBrokerEpoch | ErrorCode::InvalidUpdateVersion | ErrorCode::IneligibleReplica => {
             ErrorCode::UnknownServerError
         }
@@ -30,7 +30,8 @@ pub fn code(error: ErrorCode, api: ApiKey, version: i16) -> i16 {
             | ApiKey::OffsetFetch
             | ApiKey::ConsumerGroupHeartbeat,
         ) => ErrorCode::CoordinatorNotAvailable,
-        // Of a partition that the member has just lost. Java's consumer knows no other word for it.
+        // The commit is for a partition that the member has just lost. The Java consumer
+        // understands no other code for this case.
         (ErrorCode::FencedMemberEpoch, ApiKey::OffsetCommit) => ErrorCode::UnknownMemberId,
         (known, _) => known,
     };

@@ -1,7 +1,7 @@
-//! The answer to a fetch: batches stand in it as they lie on the disk, and are not copied.
+//! Encodes fetch responses without copying the batches, which are sent in their on-disk format.
 //!
-//! A general encoder copies what it encodes, so what stands around the batches is written here,
-//! after Kafka's schema `FetchResponse.json`.
+//! A generic encoder would copy them, so the surrounding fields are written by hand, following
+//! Kafka's schema `FetchResponse.json`.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use kafka_protocol::messages::ApiKey;
@@ -12,50 +12,51 @@ use uuid::Uuid;
 use crate::messages::TopicName;
 use crate::request::Asked;
 
-/// What was fetched.
+/// The contents of a fetch response.
 #[derive(Debug, Clone, Default)]
 pub struct Fetched {
-    /// Why nothing could be fetched at all; 0 if that is not so. Versions below 7 cannot tell.
+    /// Top-level error code, or 0 for none. Versions below 7 cannot carry it.
     pub error_code: i16,
-    /// Every partition that was asked for, also where there is nothing new: Java's client throws an
-    /// answer away that leaves one out.
+    /// All requested partitions, including those without new data. The Java client discards a
+    /// response that omits one.
     pub topics: Vec<FetchedTopic>,
-    /// Where the leaders are that partitions name; told from version 16 on.
+    /// Endpoints of the leaders that the partitions refer to. Sent from version 16 on.
     pub endpoints: Vec<NodeEndpoint>,
 }
 
-/// A topic, by its name up to version 12, and then by its id.
+/// A topic in a fetch response. It is identified by name up to version 12, and by id after that.
 #[derive(Debug, Clone, Default)]
 pub struct FetchedTopic {
-    /// The name, as it was asked for.
+    /// The name from the request.
     pub name: TopicName,
     /// The id, from version 13 on.
     pub id: Uuid,
-    /// Those that were asked for.
+    /// The requested partitions.
     pub partitions: Vec<FetchedPartition>,
 }
 
-/// A partition, and its batches from the fetched offset on.
+/// A partition in a fetch response, with its batches from the fetch offset on.
 #[derive(Debug, Clone, Default)]
 pub struct FetchedPartition {
-    /// The number of the partition.
+    /// The partition index.
     pub index: i32,
-    /// Why it could not be fetched, or 0.
+    /// The error code, or 0 for none.
     pub error_code: i16,
-    /// What consumers may read ends here. Without transactions this is the last stable offset, too.
+    /// End of the range that consumers may read. Without transactions this is also the last stable
+    /// offset.
     pub high_watermark: i64,
-    /// The first offset that is kept; told from version 5 on.
+    /// The first retained offset. Sent from version 5 on.
     pub log_start_offset: i64,
-    /// Who leads it, if the broker that was asked does not; told from version 12 on.
+    /// The current leader, if it is not this broker. Sent from version 12 on.
     pub leader: Option<LeaderIdAndEpoch>,
-    /// Whole batches, one after the other.
+    /// Complete batches, in order.
     pub batches: Vec<Bytes>,
 }
 
-/// The frame of an answer, with its length, in pieces that are to be sent one after the other.
+/// Encodes the response frame, including its length prefix, as chunks to be sent in order.
 ///
 /// # Panics
-/// If something else than a fetch was asked.
+/// If the request is not a fetch.
 pub fn answer(asked: &Asked, fetched: Fetched) -> Vec<Bytes> {
     assert_eq!(asked.api.key, ApiKey::Fetch, "an answer of another API");
     let version = asked.version;
@@ -63,7 +64,7 @@ pub fn answer(asked: &Asked, fetched: Fetched) -> Vec<Bytes> {
         version,
         is_compact: asked.api.shape.is_compact(version),
         out: BytesMut::new(),
-        // The place of the header, which needs to know how long the rest is.
+        // Placeholder for the header, which needs the length of the rest.
         done: vec![Bytes::new()],
     };
     pieces.body(fetched);
@@ -81,11 +82,12 @@ struct Pieces {
 
 impl Pieces {
     fn body(&mut self, fetched: Fetched) {
-        // Nobody is throttled.
+        // Throttle time: always 0.
         self.out.put_i32(0);
         if self.version >= 7 {
             self.out.put_i16(fetched.error_code);
-            // There are no fetch sessions (KIP-227): each request names all of its partitions.
+            // Session id. Fetch sessions (KIP-227) are not supported, so each request lists all its
+            // partitions.
             self.out.put_i32(0);
         }
         self.count(fetched.topics.len());
@@ -129,10 +131,10 @@ impl Pieces {
         if self.version >= 5 {
             self.out.put_i64(partition.log_start_offset);
         }
-        // No transaction was aborted.
+        // No aborted transactions.
         self.count(0);
         if self.version >= 11 {
-            // No other replica is better to read from.
+            // No preferred read replica.
             self.out.put_i32(-1);
         }
         self.count(partition.batches.iter().map(Bytes::len).sum());
@@ -150,7 +152,7 @@ impl Pieces {
         }
     }
 
-    /// What stands before everything else.
+    /// Encodes the length prefix and the response header.
     fn header(&self, correlation_id: i32) -> Bytes {
         let body: usize = self.done.iter().map(Bytes::len).sum();
         let mut header = BytesMut::with_capacity(9);
@@ -162,7 +164,7 @@ impl Pieces {
         header.freeze()
     }
 
-    /// A length or a count.
+    /// Writes a length or a count.
     fn count(&mut self, count: usize) {
         if self.is_compact {
             self.varint(count + 1);
@@ -218,7 +220,7 @@ mod tests {
     use super::*;
     use crate::Request;
 
-    /// More endpoints than a length of one byte can tell.
+    /// Enough endpoints that their encoded size needs a varint of more than one byte.
     const ENDPOINTS: i32 = 20;
 
     fn asked(version: i16) -> Asked {
@@ -265,7 +267,8 @@ mod tests {
         }
     }
 
-    /// The same by the general encoder's types, as far as a version has it.
+    /// Returns the equivalent of `fetched()` in the generic encoder's types, limited to the fields
+    /// of `version`.
     fn expected(version: i16) -> FetchResponse {
         let of = fetched();
         let topic = &of.topics[0];

@@ -1,6 +1,6 @@
-//! Everything that reads a request, over bytes that may be anything: the fuzz target of this crate.
+//! The crate's fuzz target: runs all request parsing on arbitrary bytes.
 //!
-//! It also runs in the crate's tests, over requests of each API and damaged variants of them.
+//! The crate's tests also run it, on requests of every API and on corrupted variants of them.
 
 use bytes::Bytes;
 use kafka_protocol::messages::RequestKind;
@@ -9,8 +9,8 @@ use crate::request::Request;
 use crate::shape::Walk;
 use crate::versions;
 
-/// Reads a frame that comes without its length, and decodes what may be decoded. Says whether it
-/// was.
+/// Parses a frame without its length prefix, and decodes it if it passes validation. Returns true
+/// if it was decoded.
 pub fn target(data: &[u8]) -> bool {
     let request = match Request::read(Bytes::copy_from_slice(data)) {
         Ok(request) => request,

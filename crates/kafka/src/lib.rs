@@ -1,15 +1,15 @@
-//! Kafka's protocol as bytes: what its clients send is taken apart, and what they are told is put
-//! together. No topic, group or connection is known here.
+//! Kafka's wire protocol: decodes client requests and encodes responses. This crate knows nothing
+//! about topics, groups or connections.
 //!
-//! - [`apis`]: what is served, and in which versions: one table for all who ask
-//! - [`request`]: a request, from its frame to its message
-//! - [`fetched`]: the answer to a fetch, around batches that are not copied
-//! - [`versions`]: the first question of every client
-//! - [`errors`]: which code a client of some version understands
-//! - `shape`: what each request looks like, checked before anything is decoded
+//! - [`apis`]: the single table of served APIs and versions
+//! - [`request`]: decoding of a request frame into its message
+//! - [`fetch_response`]: encoding of fetch responses without copying the batches
+//! - [`versions`]: ApiVersions, the first request of every client
+//! - [`errors`]: the error codes that each client version understands
+//! - `shape`: the layout of each request, validated before decoding
 //!
-//! The messages themselves are [`messages`], generated from Kafka's schemas by the crate
-//! kafka-protocol.
+//! The message types are in [`messages`]. The kafka-protocol crate generates them from Kafka's
+//! schemas.
 
 pub mod apis;
 pub mod errors;

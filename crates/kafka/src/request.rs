@@ -1,7 +1,7 @@
-//! A request from its frame to its message, and the frame of what answers it.
+//! Decodes request frames and encodes response frames.
 //!
-//! A frame is its length, 4 bytes, and a header and a message. The header says which API is asked,
-//! in which version, and a number that the answer repeats.
+//! A frame consists of a 4-byte length, a header and a message. The header holds the API key, the
+//! version, and a correlation id that the response repeats.
 
 use std::fmt::Display;
 
@@ -15,63 +15,65 @@ use crate::HELD_PER_BYTE;
 use crate::apis::{Api, Served};
 use crate::shape::{Malformed, Walk};
 
-/// The longest frame of records that a client may send, bytes without the length: as Kafka's
+/// Maximum size of a Produce frame in bytes, excluding the length prefix. Matches Kafka's
 /// `socket.request.max.bytes`.
 pub const MAX_FRAME_BYTES: usize = 100 * 1024 * 1024;
-/// The same of everything else: it is decoded as a whole, and takes several times its length.
+/// Maximum size of any other frame, in bytes. Such a frame is decoded in full, which takes several
+/// times its size in memory.
 pub const MAX_PLAIN_FRAME_BYTES: usize = 8 * 1024 * 1024;
-/// The shortest one: API, version, and the number of the request.
+/// Minimum frame size: API key, version and correlation id.
 const MIN_FRAME_BYTES: usize = 8;
 
-/// What a frame begins with: its length, and which API it asks.
+/// Size of the start of a frame: the length prefix and the API key.
 pub const HEAD_BYTES: usize = 6;
 
-/// Why a request cannot be answered as what it is.
+/// The reason why a request cannot get a regular response.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum Refused {
-    /// No frame can be as short, or may be as long. The connection has to end: nobody knows where
-    /// the next request begins.
+    /// The frame is too short or too long. The connection must be closed, because the start of the
+    /// next request is unknown.
     #[error("a request of {bytes} bytes: it may have {MIN_FRAME_BYTES} to {most}")]
     Length {
-        /// What the frame begins with.
+        /// The frame's length prefix.
         bytes: i32,
-        /// The longest one of this API.
+        /// The maximum frame size for this API.
         most: usize,
     },
-    /// An API that is not served, or not in this version. ApiVersions alone has an answer for that:
-    /// [`versions::of_other_version`](crate::versions::of_other_version).
+    /// The API or its version is not served. Only ApiVersions has a response for this case:
+    /// [`versions::unsupported_version_response`](crate::versions::unsupported_version_response).
     #[error("{} of version {version} is not served", name(*key))]
     Unsupported {
-        /// The number of the API.
+        /// The API key.
         key: i16,
-        /// The version that the client speaks.
+        /// The API version of the request.
         version: i16,
-        /// The number of the request.
+        /// The correlation id of the request.
         correlation_id: i32,
     },
-    /// The request is not what it says.
+    /// The request does not match its schema.
     #[error("{} of version {version} cannot be read: {why}", name(*key))]
     Malformed {
-        /// The number of the API.
+        /// The API key.
         key: i16,
-        /// The version that the client speaks.
+        /// The API version of the request.
         version: i16,
-        /// What is wrong.
+        /// The defect that was found.
         why: Malformed,
     },
-    /// An answer with something that its version has no place for: a fault of the broker.
+    /// The response contains a field that its version cannot represent. This is a bug in the
+    /// broker.
     #[error("an answer of {} of version {version} cannot be written: {why}", name(*key))]
     Unsayable {
-        /// The number of the API.
+        /// The API key.
         key: i16,
-        /// The version that the client speaks.
+        /// The API version of the request.
         version: i16,
-        /// What the encoder says.
+        /// The encoder's error message.
         why: String,
     },
 }
 
-/// How long a frame is, bytes, by what it begins with. The length itself does not count.
+/// Returns the size of a frame in bytes, given its first bytes. The length prefix is not counted.
 pub fn frame_bytes(head: [u8; HEAD_BYTES]) -> Result<usize, Refused> {
     let [length @ .., key_1, key_2] = head;
     let bytes = i32::from_be_bytes(length);
@@ -86,29 +88,29 @@ pub fn frame_bytes(head: [u8; HEAD_BYTES]) -> Result<usize, Refused> {
         .ok_or(Refused::Length { bytes, most })
 }
 
-/// What a client asked: an answer has to fit it.
+/// The request header fields that are needed to encode the response.
 #[derive(Debug, Clone, Copy)]
 pub struct Asked {
-    /// Which API, as the table has it.
+    /// The API's entry in the table.
     pub api: &'static Api,
-    /// The version of the API that the client speaks: one that is served.
+    /// The API version of the request. It is always a served version.
     pub version: i16,
-    /// The number that the answer has to repeat.
+    /// The id that the response must repeat.
     pub correlation_id: i32,
 }
 
-/// A request whose header is read.
+/// A request whose header has been parsed.
 #[derive(Debug, Clone)]
 pub struct Request {
-    /// What is asked.
+    /// API, version and correlation id.
     pub asked: Asked,
-    /// What the client calls itself.
+    /// The client id from the header.
     pub client_id: Option<String>,
     body: Bytes,
 }
 
 impl Request {
-    /// Reads the header of a frame, which comes without its length.
+    /// Parses the header of a frame. `frame` excludes the length prefix.
     pub fn read(frame: Bytes) -> Result<Self, Refused> {
         let Some((head, rest)) = frame.split_first_chunk::<MIN_FRAME_BYTES>() else {
             let bytes = frame.len() as i32;
@@ -139,17 +141,17 @@ impl Request {
         })
     }
 
-    /// How long its message is.
+    /// Returns the size of the message body, in bytes.
     pub fn size_bytes(&self) -> usize {
         self.body.len()
     }
 
-    /// The message. Its strings and records are parts of the frame and not copied: nothing else
-    /// holds the frame afterwards. What it takes besides is at most [`HELD_PER_BYTE`] times the
-    /// frame's length, and 256 KiB.
+    /// Decodes the message. Its strings and records point into the frame instead of being copied,
+    /// and are the only references to the frame afterwards. The message uses additional memory of
+    /// at most [`HELD_PER_BYTE`] times the frame size, plus 256 KiB.
     ///
     /// # Panics
-    /// If the message is of another API.
+    /// If `M` belongs to another API.
     pub fn decode<M: Served>(mut self) -> Result<M, Refused> {
         let Asked { api, version, .. } = self.asked;
         assert_eq!(M::KEY, api.key, "a message of another API");
@@ -164,7 +166,7 @@ impl Request {
         M::decode(&mut self.body, version).map_err(|error| malformed(Malformed::Value(in_words(error))))
     }
 
-    /// The message as it came.
+    /// Returns the undecoded message body.
     #[cfg(any(test, feature = "fuzzing"))]
     pub(crate) fn body(&self) -> Bytes {
         self.body.clone()
@@ -172,10 +174,10 @@ impl Request {
 }
 
 impl Asked {
-    /// The frame of an answer, with its length.
+    /// Encodes the response frame, including its length prefix.
     ///
     /// # Panics
-    /// If the answer is of another API.
+    /// If the response belongs to another API.
     pub fn answer<M: Served>(&self, message: &M::Answer) -> Result<Bytes, Refused> {
         assert_eq!(M::KEY, self.api.key, "an answer of another API");
         answer(self.correlation_id, self.version, message).map_err(|why| Refused::Unsayable {
@@ -186,7 +188,8 @@ impl Asked {
     }
 }
 
-/// The frame of an answer to a request of this number; or what the version cannot say.
+/// Encodes the response frame for `correlation_id`. Returns the encoder's error if `version` cannot
+/// represent the message.
 pub(crate) fn answer<M: Encodable + HeaderVersion>(
     correlation_id: i32,
     version: i16,
@@ -208,7 +211,8 @@ fn in_words(error: impl Display) -> String {
     format!("{error:#}")
 }
 
-/// The rest of a header: what the client calls itself. Also says how long the message behind it is.
+/// Parses the rest of the header. Returns the client id and the size of the message body that
+/// follows.
 fn header(bytes: &[u8], version: i16, api: &Api) -> Result<(Option<String>, usize), Malformed> {
     let mut walk = Walk::new(bytes, version, api.shape);
     let client_id = walk.short_text("client_id")?.map(<[u8]>::to_vec);
@@ -220,7 +224,7 @@ fn header(bytes: &[u8], version: i16, api: &Api) -> Result<(Option<String>, usiz
     Ok((client_id, walk.rest().len()))
 }
 
-/// Kafka's name of an API, for people.
+/// Returns Kafka's name of an API, for error messages.
 fn name(key: i16) -> String {
     ApiKey::try_from(key).map_or_else(|()| format!("API {key}"), |key| format!("{key:?}"))
 }

@@ -1,4 +1,5 @@
-//! Requests of every API and version, written by their shapes and read by another implementation.
+//! Generates requests of every API and version from their shapes, and decodes them with an
+//! independent implementation.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use kafka_protocol::messages::{
@@ -15,13 +16,14 @@ use crate::{fuzz, versions};
 #[path = "../../../fuzz/src/mutate.rs"]
 mod mutate;
 
-/// Writes a request of a shape: how long its strings and lists are stands in `choices`.
+/// Generates a request from a shape. `choices` determines the lengths of its strings and lists.
 struct Writer<'a> {
     out: BytesMut,
     version: i16,
     is_compact: bool,
     choices: &'a [u8],
-    /// How many entries lists have, from the outermost to the innermost, if not by choice.
+    /// Fixed list lengths, from the outermost to the innermost list. If `None`, they come from
+    /// `choices`.
     entries: Option<[usize; 3]>,
     depth: usize,
 }
@@ -73,7 +75,8 @@ impl<'a> Writer<'a> {
         }
     }
 
-    /// No value is its field's default: a default that is tagged is not written again.
+    /// Writes a non-default value, because a tagged field with its default would be omitted on
+    /// re-encoding.
     fn value(&mut self, kind: Kind) {
         match kind {
             Kind::Fixed(1) => self.out.put_u8(1),
@@ -137,7 +140,7 @@ fn every_version() -> impl Iterator<Item = (&'static Api, i16)> {
         .flat_map(|api| (api.served_from..=api.until).map(move |version| (api, version)))
 }
 
-/// A frame without its length.
+/// Builds a frame without its length prefix.
 fn frame(api: &Api, version: i16, body: &[u8]) -> Vec<u8> {
     let mut frame = head(api.key as i16, version);
     frame.extend(b"\0\x04test");
@@ -212,7 +215,7 @@ fn kafka_w41_no_fuzzed_request_takes_many_times_its_memory() {
 #[test]
 fn kafka_w41_a_crowd_of_empty_entries_is_refused() {
     const CROWD: u8 = 40;
-    // A varint: 40 times 2^14, and one, as compact counts have it.
+    // The varint 40 * 2^14 + 1. Compact counts are stored plus one.
     let count = [0x81, 0x80, CROWD];
     let entries = usize::from(CROWD) << 14;
     let groups = [&count[..], &vec![1; entries], &[0, 0]].concat();
@@ -225,7 +228,7 @@ fn kafka_w41_a_crowd_of_empty_entries_is_refused() {
     }
 }
 
-/// Clients ask about everything that they read by one request, and cannot ask for less.
+/// Clients name everything they consume in one request, and cannot split it.
 #[test]
 fn a_request_may_name_every_partition_of_a_large_cluster() {
     for (key, version) in [
@@ -260,7 +263,8 @@ fn kafka_w41_a_few_bytes_cannot_ask_for_millions_of_topics() {
 
 #[test]
 fn what_a_decoded_request_takes_is_known() {
-    // What is not in the request: a name in an error, the first share of the frame.
+    // Allowance for allocations outside the request: a name in an error, and the frame's first
+    // shared reference.
     const BESIDES: u64 = 512;
     for (api, version) in every_version() {
         for entries in [[300, 0, 0], [1, 300, 0], [1, 1, 300]] {
@@ -311,8 +315,8 @@ fn the_table_holds_together() {
     assert!(until(ApiKey::Fetch) < 13 || until(ApiKey::Metadata) >= 12);
 }
 
-/// Up to 2.10 it looks for these versions literally, and goes without what it does not find
-/// (`src/rdkafka_feature.c`).
+/// Up to 2.10, librdkafka checks for exactly these versions, and disables a feature if one is
+/// missing (`src/rdkafka_feature.c`).
 #[test]
 fn kafka_w2_w3_librdkafka_turns_its_features_on() {
     let wanted = [
@@ -342,10 +346,10 @@ fn kafka_w2_w3_librdkafka_turns_its_features_on() {
     }
 }
 
-/// Reads an ApiVersions answer, length and header included.
+/// Decodes an ApiVersions response frame, including length prefix and header.
 fn read_versions(mut frame: Bytes, version: i16) -> ApiVersionsResponse {
     assert_eq!(frame.get_i32() as usize, frame.len());
-    // In whatever version, the header is the oldest one.
+    // This response always uses header version 0.
     let header = ResponseHeader::decode(&mut frame, 0).expect("a header");
     assert_eq!(header.correlation_id, 7);
     let answer = ApiVersionsResponse::decode(&mut frame, version).expect("an answer");

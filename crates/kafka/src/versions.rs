@@ -1,5 +1,5 @@
-//! ApiVersions: which versions of what are served. Every client asks this first, before it
-//! authenticates, and in a version that may be newer than any that is known here.
+//! The ApiVersions API, which lists the served APIs and versions. Every client sends this request
+//! first, before it authenticates, and possibly in a version newer than any known here.
 
 use bytes::Bytes;
 use kafka_protocol::messages::api_versions_response::{ApiVersion, FinalizedFeatureKey, SupportedFeatureKey};
@@ -10,12 +10,12 @@ use crate::apis::{APIS, Api};
 use crate::errors;
 use crate::request::{self, Refused};
 
-/// The one feature version of Kafka (KIP-584) that applies here, and its level: groups by KIP-848
-/// are always on.
+/// Name and level of the only Kafka feature version (KIP-584) that applies here. KIP-848 groups are
+/// always enabled.
 pub const GROUP_VERSION: (&str, i16) = ("group.version", 1);
 
-/// What is served. A client of version 3 and newer that does not name its software in letters,
-/// digits, `-` and `.` gets INVALID_REQUEST (KIP-511).
+/// Builds the ApiVersions response. From version 3 on, the client's software name and version must
+/// consist of letters, digits, `-` and `.`. Otherwise the response is INVALID_REQUEST (KIP-511).
 pub fn answer(request: &ApiVersionsRequest, version: i16) -> ApiVersionsResponse {
     let names = [&request.client_software_name, &request.client_software_version];
     if version >= 3 && !names.into_iter().all(|name| is_name(name)) {
@@ -38,9 +38,9 @@ pub fn answer(request: &ApiVersionsRequest, version: i16) -> ApiVersionsResponse
         .with_finalized_features(vec![finalized])
 }
 
-/// The frame of the answer to an ApiVersions request of a version that is not served: it says which
-/// are, in the oldest version, which every client reads (KIP-511). `None` for what other requests
-/// are refused for.
+/// Builds the response frame for an ApiVersions request of an unsupported version. It lists the
+/// supported versions and is encoded in version 0, which every client can read (KIP-511). Returns
+/// `None` for any other error.
 pub fn of_other_version(refused: &Refused) -> Option<Bytes> {
     match *refused {
         Refused::Unsupported {

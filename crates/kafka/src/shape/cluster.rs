@@ -1,4 +1,4 @@
-//! What clients ask of the cluster and its topics.
+//! Layouts of cluster and topic requests.
 
 use super::{Shape, flag, int8, int16, int32, int32s, list, text, texts, uuid};
 

@@ -1,4 +1,4 @@
-//! What clients ask of groups.
+//! Layouts of group requests.
 
 use super::{NEVER, Shape, bytes, flag, int8, int32, int32s, int64, list, text, texts, uuid};
 

@@ -1,9 +1,9 @@
-//! What each request looks like on the wire, after Kafka's own schemas
+//! The wire layout of each request, following Kafka's schemas
 //! (`clients/src/main/resources/common/message/*.json`).
 //!
-//! The decoder takes the counts in a request at their word: for twenty bytes it would reserve the
-//! memory of two thousand million topics. So a request is walked first, and only one that can be
-//! what it says is decoded.
+//! The decoder trusts the counts in a request: twenty bytes could make it allocate memory for two
+//! billion topics. Each request is therefore walked first, and is decoded only if its counts and
+//! lengths are plausible.
 
 pub(crate) mod cluster;
 pub(crate) mod groups;
@@ -16,13 +16,14 @@ pub(crate) use self::walk::HELD_BESIDES;
 pub(crate) use self::walk::Walk;
 pub use self::walk::{HELD_PER_BYTE, Malformed};
 
-/// For a request that has no compact version.
+/// Value of `compact_from` for a request that has no compact version.
 const NEVER: i16 = i16::MAX;
 
-/// A request in all of its versions.
+/// The layout of a request across all its versions.
 #[derive(Debug)]
 pub(crate) struct Shape {
-    /// From this version on lengths are varints, and tagged fields end each part (KIP-482).
+    /// First version in which lengths are varints and each struct ends with tagged fields
+    /// (KIP-482).
     compact_from: i16,
     pub fields: &'static [Field],
 }
@@ -32,7 +33,7 @@ pub(crate) struct Shape {
 pub(crate) struct Field {
     pub name: &'static str,
     pub kind: Kind,
-    /// Its number, if it is one of the tagged fields.
+    /// The tag number, if this is a tagged field.
     pub tag: Option<u32>,
     from: i16,
     until: i16,
@@ -40,20 +41,20 @@ pub(crate) struct Field {
 
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Kind {
-    /// A number, a flag or a UUID, by its length in bytes.
+    /// A number, flag or UUID of the given size in bytes.
     Fixed(usize),
-    /// A string; it may be null.
+    /// A nullable string.
     Text,
-    /// Bytes or records; they may be null.
+    /// Nullable bytes or records.
     Bytes,
-    /// Any number of integers, by the length of each in bytes.
+    /// An array of integers, each of the given size in bytes.
     Numbers(usize),
     Texts,
-    /// Any number of parts that have these fields.
+    /// An array of structs with these fields.
     List(&'static [Field]),
-    /// One part that has these fields.
+    /// A single struct with these fields.
     Part(&'static [Field]),
-    /// The same, or null.
+    /// A nullable struct with these fields.
     Maybe(&'static [Field]),
 }
 
@@ -64,13 +65,13 @@ impl Shape {
 }
 
 impl Field {
-    /// The first version that has it.
+    /// Sets the first version that has the field.
     const fn from(mut self, version: i16) -> Self {
         self.from = version;
         self
     }
 
-    /// The last version that has it.
+    /// Sets the last version that has the field.
     const fn until(mut self, version: i16) -> Self {
         self.until = version;
         self

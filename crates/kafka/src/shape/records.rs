@@ -1,4 +1,4 @@
-//! What clients ask of partitions.
+//! Layouts of partition requests.
 
 use super::{Shape, bytes, int8, int16, int32, int32s, int64, list, part, text, uuid};
 

@@ -1,4 +1,5 @@
-//! What tools ask of a cluster beside its topics: disks, elections, the quorum, rights and quotas.
+//! Layouts of admin requests other than for topics: log directories, elections, the quorum, ACLs
+//! and quotas.
 
 use super::{NEVER, Shape, bytes, flag, int8, int16, int32, int32s, int64, int64s, list, maybe, text, texts};
 
@@ -37,7 +38,7 @@ pub(crate) const DESCRIBE_TOPIC_PARTITIONS: Shape = Shape {
 
 pub(crate) const LIST_CONFIG_RESOURCES: Shape = Shape {
     compact_from: 0,
-    // A list of numbers of one byte each is written as bytes are.
+    // An array of one-byte integers has the same encoding as bytes.
     fields: &[bytes("resource_types").from(1)],
 };
 
@@ -112,7 +113,7 @@ pub(crate) const ALTER_CLIENT_QUOTAS: Shape = Shape {
             "entries",
             &[
                 list("entity", &[text("entity_type"), text("entity_name")]),
-                // The value is a float of the same length.
+                // The value is really a float64, which has the same size.
                 list("ops", &[text("key"), int64("value"), flag("remove")]),
             ],
         ),

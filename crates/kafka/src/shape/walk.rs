@@ -1,57 +1,59 @@
-//! Walks a request by its shape, without decoding anything.
+//! Validates a request against its shape without decoding it.
 
 use thiserror::Error;
 use tidelog_types::limits::{MAX_PARTITIONS_PER_CLUSTER, MAX_TOPICS};
 
 use super::{Field, Kind, Shape};
 
-/// Besides its frame, a decoded request may take 8 times the frame's length, and 256 KiB: without
-/// these a client could not name thousands of topics with very short names.
+/// In addition to its frame, a decoded request may use 8 times the frame size in memory, plus 256
+/// KiB. The extra 256 KiB lets a client list thousands of topics with very short names.
 pub const HELD_PER_BYTE: usize = 8;
 pub(crate) const HELD_BESIDES: usize = 256 * 1024;
 
-/// Most entries of all lists of a request. Each has its place in the answer, which may be many
-/// times as large. Clients ask about everything that they read by one request: every partition and
-/// topic that a cluster can have must fit.
+/// Maximum total number of entries in all lists of a request. Each entry also appears in the
+/// response, which may be many times larger. Clients name everything they consume in one request,
+/// so all partitions and topics that a cluster can have must fit.
 const MAX_ENTRIES: usize = (MAX_PARTITIONS_PER_CLUSTER + MAX_TOPICS) as usize;
 
-/// What decoded values take in memory, bytes: a string or bytes point into the frame.
+/// Memory used by a decoded string or bytes value, in bytes. The value points into the frame.
 const SLICE: usize = 32;
 const LIST: usize = 24;
-/// The map of tagged fields that every part has: empty, with its first field, and with each more.
+/// Memory used by each struct's map of tagged fields: when empty, for the first field, and for each
+/// further field.
 const TAGGED: usize = 24;
 const FIRST_TAGGED: usize = 416;
 const MORE_TAGGED: usize = 88;
 
-/// Why a request cannot be what it says it is.
+/// The way in which a request is malformed.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum Malformed {
-    /// The frame is shorter than what stands in it.
+    /// The frame ends in the middle of the named field.
     #[error("it ends within {0}")]
     Ends(&'static str),
-    /// A length or count that cannot be.
+    /// A length or count is invalid.
     #[error("{0} has an impossible length")]
     Length(&'static str),
-    /// Decoded, it would take many times the memory of its frame; or its answer would be huge.
+    /// The decoded request would use many times the memory of its frame, or its response would be
+    /// huge.
     #[error("{0} has more entries than fit a request of this size")]
     TooMany(&'static str),
-    /// A value that its field cannot have, such as a name that is not UTF-8.
+    /// A field has an invalid value, such as a name that is not UTF-8.
     #[error("{0}")]
     Value(String),
 }
 
-/// A place in a request, and how much memory the rest of it may take once it is decoded.
+/// A cursor in a request, with the remaining memory budget for decoding it.
 pub(crate) struct Walk<'a> {
     rest: &'a [u8],
     version: i16,
     is_compact: bool,
     room: usize,
-    /// How many entries its lists may still have.
+    /// Number of list entries still allowed.
     entries: usize,
 }
 
 impl<'a> Walk<'a> {
-    /// At the beginning of a header or a body.
+    /// Creates a cursor at the start of a header or a body.
     pub(crate) fn new(bytes: &'a [u8], version: i16, shape: &Shape) -> Self {
         Self {
             rest: bytes,
@@ -62,18 +64,18 @@ impl<'a> Walk<'a> {
         }
     }
 
-    /// What has not been walked yet.
+    /// Returns the bytes not yet walked.
     pub(crate) fn rest(&self) -> &'a [u8] {
         self.rest
     }
 
-    /// How much memory the rest of it may take, bytes.
+    /// Returns the remaining memory budget, in bytes.
     #[cfg(test)]
     pub(crate) fn room(&self) -> usize {
         self.room
     }
 
-    /// Walks a part that has these fields.
+    /// Walks a struct with the given fields.
     pub(crate) fn part(&mut self, fields: &[Field]) -> Result<(), Malformed> {
         for field in fields {
             if field.tag.is_none() && field.is_in(self.version) {
@@ -116,7 +118,8 @@ impl<'a> Walk<'a> {
         }
     }
 
-    /// The fields behind a part that a client may leave out, or that only newer clients know.
+    /// Walks the tagged fields at the end of a struct. They are optional, and newer clients may
+    /// send unknown ones.
     pub(crate) fn tagged(&mut self, fields: &[Field]) -> Result<(), Malformed> {
         const NAME: &str = "its tagged fields";
         let count = self.varint(NAME)?;
@@ -153,7 +156,7 @@ impl<'a> Walk<'a> {
         }
     }
 
-    /// A string whose length takes two bytes, in whatever version.
+    /// Reads a string with a two-byte length prefix, regardless of the version.
     pub(crate) fn short_text(&mut self, name: &'static str) -> Result<Option<&'a [u8]>, Malformed> {
         let length = i16::from_be_bytes(self.take(name)?);
         let Ok(length) = usize::try_from(length) else {
@@ -168,7 +171,7 @@ impl<'a> Walk<'a> {
         Ok(Some(text))
     }
 
-    /// How many entries a list has that take this much memory each.
+    /// Reads the entry count of a list, and charges `held` bytes per entry to the memory budget.
     fn entries(&mut self, held: usize, name: &'static str) -> Result<usize, Malformed> {
         let count = self.count(name)?;
         self.expect_entries(count, name)?;
@@ -182,7 +185,7 @@ impl<'a> Walk<'a> {
         Ok(())
     }
 
-    /// A length or a count; 0 for null.
+    /// Reads a length or a count. Returns 0 for null.
     fn count(&mut self, name: &'static str) -> Result<usize, Malformed> {
         if self.is_compact {
             return Ok(self.varint(name)?.saturating_sub(1));
@@ -223,8 +226,8 @@ impl<'a> Walk<'a> {
     }
 }
 
-/// What a decoded part takes in memory, bytes, without what its lists point to. Fields that its
-/// version lacks take their room, too.
+/// Returns the in-memory size of a decoded struct in bytes, excluding the contents of its lists.
+/// Fields that the version lacks take up space too.
 fn held_by(fields: &[Field]) -> usize {
     let held = fields.iter().map(|field| match field.kind {
         Kind::Fixed(bytes) => bytes,
