@@ -21,7 +21,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     tonic_prost_build::configure()
         .build_server(serves)
         .codec_path("crate::codec::SizedCodec")
-        // Payloads stay slices of the frame that they came in.
+        // Payloads remain slices of the received frame instead of being copied.
         .bytes(".")
         .btree_map(".")
         .compile_fds(descriptors)?;

@@ -1,6 +1,6 @@
-//! Protobuf for tonic, encoded into a buffer of the message's size.
+//! A protobuf codec for tonic that reserves the message's exact size before encoding.
 //!
-//! tonic's own encoder lets its buffer grow by doubling, which copies a large message once more.
+//! tonic's own encoder grows its buffer by doubling, which copies a large message one extra time.
 
 use std::marker::PhantomData;
 

@@ -1,4 +1,4 @@
-//! Where gRPC messages begin and end in the frames of HTTP/2.
+//! Finds the boundaries of gRPC messages in HTTP/2 frames.
 
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
@@ -7,29 +7,30 @@ use bytes::Bytes;
 use http_body::{Body, Frame};
 use tonic::codegen::{BoxFuture, Service, http};
 
-/// A frame below this size is not worth splitting, bytes.
+/// Frames smaller than this many bytes are not worth splitting.
 const LARGE_BYTES: usize = 8 * 1024;
-/// What comes before each message: whether it is compressed, and its length in four bytes.
+/// Size of the prefix of each message: a compression flag and a four-byte length.
 const HEAD_BYTES: usize = 5;
 
-/// Finds where messages end in the bytes of a request or an answer.
+/// Tracks message boundaries in the bytes of a request or response.
 #[derive(Debug, Default)]
 pub struct Messages {
-    /// The length of the message that has begun, as far as it is known.
+    /// Length of the current message, as far as its prefix has been read.
     length: u32,
-    /// How much has come of it, with its head.
+    /// Bytes of the current message received so far, including its prefix.
     come: usize,
-    /// How many were complete before it.
+    /// Number of complete messages before the current one.
     complete: u64,
 }
 
 impl Messages {
-    /// How many messages have ended.
+    /// Returns the number of complete messages.
     pub fn complete(&self) -> u64 {
         self.complete
     }
 
-    /// Takes in what came next. How much there is now of a message that is not complete.
+    /// Consumes the next bytes. Returns the number of bytes received so far of the last, incomplete
+    /// message.
     pub fn take(&mut self, mut bytes: &[u8]) -> usize {
         while let Some((&first, rest)) = bytes.split_first() {
             if self.come < HEAD_BYTES {
@@ -54,20 +55,21 @@ impl Messages {
     }
 }
 
-/// A body that gives the head of a large message in a frame of its own.
+/// A body wrapper that yields the prefix of a large message as a separate frame.
 ///
-/// tonic copies a frame into its buffer, reads the head, and then reserves the message's length
-/// behind what it has. That copies the frame again, into a buffer of twice its size, which a cached
-/// batch would keep. With the head alone it reserves the right size first.
+/// tonic copies a frame into its buffer, reads the prefix, and then reserves the message length in
+/// addition to the buffered data. That copies the frame again, into a buffer of twice its size,
+/// which a cached batch would keep alive. Given only the prefix, tonic reserves the right size
+/// first.
 pub struct HeadsApart<B> {
     body: B,
     messages: Messages,
-    /// What followed the head that was given last.
+    /// The remainder of the frame whose prefix was yielded last.
     rest: Option<Bytes>,
 }
 
 impl<B> HeadsApart<B> {
-    /// Wraps a body of which nothing was read yet.
+    /// Wraps a body that has not been read from yet.
     pub fn new(body: B) -> Self {
         Self {
             body,
@@ -106,7 +108,7 @@ impl<B: Body<Data = Bytes> + Unpin> Body for HeadsApart<B> {
     }
 }
 
-/// A channel whose answers have [`HeadsApart`].
+/// A channel that wraps each response body in [`SplitPrefixBody`].
 #[derive(Debug, Clone)]
 pub struct LargeAnswers<S>(pub S);
 

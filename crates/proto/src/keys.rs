@@ -1,11 +1,12 @@
-//! Names of request and response metadata: what travels beside the messages.
+//! Keys of the gRPC metadata sent with requests and responses.
 
-/// On a request: the cluster that the call is meant for, a UUID as text. A broker of another one
-/// refuses the call with FAILED_PRECONDITION. Without it nothing is checked.
+/// Request metadata: the id of the target cluster, as a UUID string. A broker of another cluster
+/// refuses the call with FAILED_PRECONDITION. If the key is absent, nothing is checked.
 pub const CLUSTER_ID: &str = "tidelog-cluster-id";
 
-/// On a refusal: the broker belongs to another cluster than the call is meant for.
+/// Error metadata: the broker does not belong to the call's target cluster.
 pub const OTHER_CLUSTER: &str = "tidelog-other-cluster";
 
-/// On a refusal: the listener is not one for clients. Its message says where these are.
+/// Error metadata: this listener is not for clients. The error message names the listeners that
+/// are.
 pub const NOT_FOR_CLIENTS: &str = "tidelog-not-for-clients";

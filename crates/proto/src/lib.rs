@@ -1,13 +1,13 @@
 //! Generated gRPC and storage messages, and their conversions to domain types.
 //!
 //! - [`v1`]: the public API
-//! - [`internal`]: broker to broker
-//! - [`storage`]: what is kept on disk; additive only
-//! - [`convert`]: one module for each message family
-//! - [`framing`]: where messages begin and end in a body
-//! - [`keys`]: names of request and response metadata
+//! - [`internal`]: the API between brokers
+//! - [`storage`]: on-disk formats, which allow only additive changes
+//! - [`convert`]: conversions, one module per message family
+//! - [`framing`]: message boundaries in a body
+//! - [`keys`]: keys of request and response metadata
 //!
-//! Protobuf is named here and at the edges that `docs/architecture.md` lists, nowhere else.
+//! Protobuf types appear only here and at the boundaries that `docs/architecture.md` lists.
 
 #![warn(missing_docs)]
 
@@ -23,7 +23,7 @@ pub mod v1 {
     tonic::include_proto!("tidelog.v1");
 }
 
-/// Broker to broker.
+/// The API between brokers.
 pub mod internal {
     /// `tidelog.internal.v1`.
     #[allow(
@@ -38,7 +38,7 @@ pub mod internal {
     }
 }
 
-/// What is kept on disk.
+/// Messages that are stored on disk.
 pub mod storage {
     /// `tidelog.storage.v1`.
     #[allow(
@@ -58,5 +58,5 @@ pub mod convert;
 pub mod framing;
 pub mod keys;
 
-/// Every `.proto` file, compiled: what gRPC reflection answers from.
+/// Compiled descriptors of all `.proto` files, served by gRPC reflection.
 pub const FILE_DESCRIPTOR_SET: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/descriptors.bin"));

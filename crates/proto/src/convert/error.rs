@@ -1,4 +1,4 @@
-//! `v1::Error`: partition-level refusals.
+//! Conversions for `v1::Error`, which carries partition-level errors.
 
 use tidelog_types::{BrokerId, ErrorCode, LeaderEpoch, Refusal};
 
@@ -9,8 +9,8 @@ impl From<Refusal> for v1::Error {
         Self {
             code: error.code.number(),
             message: error.message,
-            // The address depends on the listener that the request came in by: the service that
-            // answers fills it in.
+            // The address depends on the listener that received the request, so the responding
+            // service fills it in.
             leader: error.leader.map(|(broker, epoch)| v1::Leader {
                 broker_id: broker.get(),
                 leader_epoch: epoch.0,
@@ -26,8 +26,8 @@ impl From<v1::Error> for Refusal {
         let leader = error
             .leader
             .and_then(|leader| Some((BrokerId::new(leader.broker_id)?, LeaderEpoch(leader.leader_epoch))));
-        // A newer broker may know codes that this build does not: its sentence still reaches the
-        // person.
+        // A newer broker may send codes that this build does not know. The message still reaches
+        // the user.
         let code = ErrorCode::from_number(error.code).unwrap_or(ErrorCode::UnknownServerError);
         Self::new(code, error.message)
             .with_leader(leader)
