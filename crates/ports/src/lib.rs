@@ -1,9 +1,9 @@
-//! Ports that stay a test's own: below the ephemeral range, so that no outgoing connection takes
-//! one while a broker is down, and held against other test processes.
+//! Reserves ports for tests. The ports are locked against other test processes. They lie below the
+//! ephemeral range, so that no outgoing connection takes one while a broker is down.
 //!
-//! A port is held by a Unix socket in Linux's abstract namespace. The kernel gives its name to one
-//! process at a time and takes it back when that process ends, however it ends; no file is left
-//! behind. Like ports, such names belong to one network namespace.
+//! The lock is a Unix socket in Linux's abstract namespace. The kernel grants the name to one
+//! process at a time and releases it however that process ends, and no file is left behind. Like
+//! ports, these names belong to one network namespace.
 
 use std::io;
 use std::net::TcpListener;
@@ -13,16 +13,16 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
 
-/// Below Linux's ephemeral range, which begins at 32768 by default.
+/// The range of test ports. It is below Linux's ephemeral range, which begins at 32768 by default.
 const RANGE: std::ops::Range<u16> = 21_000..32_000;
 
 /// The first port of `tidelog dev`.
 const DOCUMENTED: u16 = 7171;
-/// How long to wait for it, and how often to look.
+/// Maximum wait for the documented port, and the interval between attempts.
 const PATIENCE: Duration = Duration::from_mins(5);
 const LOOK: Duration = Duration::from_millis(100);
 
-/// A port that is this process's as long as the value lives.
+/// A port that is reserved for this process until the value is dropped.
 #[derive(Debug)]
 pub struct ReservedPort {
     port: u16,
@@ -42,9 +42,10 @@ pub fn reserve() -> Result<ReservedPort> {
     ports.pop().context("no port where one was reserved")
 }
 
-/// Reserves free ports: a first one, plus each of these offsets. They must rise.
+/// Reserves one free port per offset, all relative to the same base port. `offsets` must be
+/// ascending.
 pub fn reserve_together(offsets: &[u16]) -> Result<Vec<ReservedPort>> {
-    // Processes that begin at different places rarely meet.
+    // A random starting point makes collisions between processes rare.
     let span = RANGE.end - RANGE.start - offsets.last().copied().unwrap_or_default();
     let begin = rand::random_range(0..span);
     for step in 0..span {
@@ -61,15 +62,15 @@ pub fn reserve_together(offsets: &[u16]) -> Result<Vec<ReservedPort>> {
     )
 }
 
-/// This port, unless somebody has it.
+/// Reserves this port, unless it is locked or in use.
 fn take(port: u16) -> Option<ReservedPort> {
     let hold = hold(port).ok()?;
     let is_free = TcpListener::bind(("127.0.0.1", port)).is_ok();
     is_free.then_some(ReservedPort { port, _hold: hold })
 }
 
-/// The port at which `tidelog dev` and the documents begin. A test that uses any of theirs holds
-/// this one, and waits for it while another test has it.
+/// Reserves the first port used by `tidelog dev` and the documentation. A test that uses any of
+/// those ports must hold this one. Waits while another test holds it.
 pub fn documented() -> Result<ReservedPort> {
     let deadline = Instant::now() + PATIENCE;
     loop {
@@ -89,7 +90,7 @@ pub fn documented() -> Result<ReservedPort> {
     }
 }
 
-/// Takes the name that stands for a port; fails while another value holds it.
+/// Binds the socket name that locks a port. Fails while the lock is held elsewhere.
 fn hold(port: u16) -> io::Result<UnixListener> {
     let name = SocketAddr::from_abstract_name(format!("tidelog-test-port-{port}"))?;
     UnixListener::bind_addr(&name)
