@@ -1,14 +1,15 @@
-//! Compiles the RocksDB sources that `librocksdb-sys` brings.
+//! Compiles the RocksDB sources that `librocksdb-sys` ships.
 //!
-//! That crate's own script parses the same headers for each of 340 files, does so again for each
-//! profile, and computes checksums in software unless `RUSTFLAGS` name CPU features. What happens
-//! here depends on `ROCKSDB_LIB_DIR`, which switches that script's compilation off:
+//! That crate's own build script parses the same headers for each of 340 files, repeats this for
+//! each profile, and computes checksums in software unless `RUSTFLAGS` enables CPU features.
+//! Setting `ROCKSDB_LIB_DIR` turns that script's compilation off. The variable also selects what
+//! this script does:
 //!
-//! - [`OURS`], as `.cargo/config.toml` sets it: RocksDB is compiled in a few large parts, into a
-//!   folder that all profiles share.
-//! - Not set, as with `cargo install --git`: only the checksums are compiled, and the linker takes
-//!   them in place of the slow ones.
-//! - Anything else: the user's library is linked as it is.
+//! - [`OURS`], as set by `.cargo/config.toml`: RocksDB is compiled in a few large parts, into a
+//!   folder shared by all profiles.
+//! - Unset, as with `cargo install --git`: only the checksum code is compiled, and the linker
+//!   prefers it to the slow version.
+//! - Any other value: the user's library is linked unchanged.
 
 use std::env;
 use std::error::Error;
@@ -20,9 +21,10 @@ use std::path::{Path, PathBuf};
 type Result<T> = std::result::Result<T, Box<dyn Error>>;
 
 const OURS: &str = "built-by-tidelog";
-/// More parts use more cores and less memory each; fewer take less CPU time in all.
+/// Number of compilation units. More units use more cores and less memory each. Fewer units take
+/// less total CPU time.
 const PARTS: usize = 12;
-/// What RocksDB may count on under Linux.
+/// Preprocessor defines for the features that RocksDB can rely on under Linux.
 const DEFINES: [&str; 10] = [
     "NDEBUG",
     "HAVE_ALIGNED_NEW",
@@ -48,7 +50,7 @@ fn main() -> Result<()> {
     }
 }
 
-/// The same compiler flags for every profile.
+/// Configures the compiler, with the same flags for every profile.
 fn compiler(sources: &Path) -> Result<cc::Build> {
     let mut build = cc::Build::new();
     build.cpp(true).std("c++20").opt_level(2).debug(false);
@@ -66,8 +68,8 @@ fn compiler(sources: &Path) -> Result<cc::Build> {
     Ok(build)
 }
 
-/// Lets the linker find the C++ library as an archive first, where the system has one: the program
-/// then needs only glibc and libgcc.
+/// Makes the linker prefer the static C++ library, if the system has one. The program then needs
+/// only glibc and libgcc.
 fn static_cpp_library(sources: &Path) -> Result<()> {
     let mut ask = compiler(sources)?.try_get_compiler()?.to_command();
     let found = String::from_utf8(ask.arg("-print-file-name=libstdc++.a").output()?.stdout)?;
@@ -91,18 +93,18 @@ fn library(sources: &Path) -> Result<()> {
     let work = folder.join("work");
     let archive = folder.join("librocksdb.a");
     fs::create_dir_all(&folder)?;
-    // A build of another profile may be compiling it at this moment.
+    // A build with another profile may be compiling the library right now.
     let lock = File::create(folder.join("lock"))?;
     lock.lock()?;
     if !archive.exists() {
         fs::create_dir_all(&work)?;
         build.files(write_parts(sources, &work)?).out_dir(&work);
-        // `librocksdb-sys` tells the linker its name.
+        // `librocksdb-sys` already passes the library name to the linker.
         build.cargo_metadata(false).try_compile("rocksdb")?;
         fs::rename(work.join("librocksdb.a"), &archive)?;
         fs::remove_dir_all(&work)?;
     }
-    // Under a second name it stays for this build if somebody deletes the shared folder.
+    // The hard link keeps the archive available to this build if the shared folder is deleted.
     let out = PathBuf::from(env::var("OUT_DIR")?);
     let linked = out.join("librocksdb.a");
     let _ = fs::remove_file(&linked);
@@ -110,22 +112,23 @@ fn library(sources: &Path) -> Result<()> {
     Ok(())
 }
 
-/// `target/rocksdb/HASH`, where the hash stands for compiler, flags and the sources' version.
+/// Returns `target/rocksdb/HASH`. The hash covers the compiler, the flags and the source version.
 fn shared_folder(build: &cc::Build) -> Result<PathBuf> {
     let tool = build.try_get_compiler()?;
     let version = tool.to_command().arg("--version").output()?.stdout;
     let mut hasher = DefaultHasher::new();
     (tool.path(), tool.args(), version).hash(&mut hasher);
-    // It is target/PROFILE/build/PACKAGE/out.
+    // `OUT_DIR` is target/PROFILE/build/PACKAGE/out.
     let out = PathBuf::from(env::var("OUT_DIR")?);
     let target = out.ancestors().nth(4).unwrap_or(&out);
     Ok(target.join(format!("rocksdb/{:016x}", hasher.finish())))
 }
 
-/// Files that each include some of the sources, as RocksDB's own `make unity.a` includes all.
+/// Writes unity-build files that each include a share of the sources, similar to RocksDB's own
+/// `make unity.a`.
 fn write_parts(sources: &Path, folder: &Path) -> Result<Vec<PathBuf>> {
     let list = fs::read_to_string(sources.join("rocksdb_lib_sources.txt"))?;
-    // The crate has this generated file in its root.
+    // `librocksdb-sys` keeps this generated file in its root.
     let names = list
         .split_whitespace()
         .filter(|name| *name != "util/build_version.cc");
