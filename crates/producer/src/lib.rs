@@ -1,12 +1,12 @@
-//! A producer's batches on their way to one partition, as a pure state machine: what is sent, what
-//! is sent again, and what is given up.
+//! A pure state machine for a producer's batches to one partition. It decides which batches are
+//! sent, retried or failed.
 //!
-//! Nothing here reads a clock, waits or sends. Answers and the time go in through the methods of
-//! [`Line`], [`Effect`]s come out, and a driver performs them in order. The client and the
-//! simulation drive the same line.
+//! This crate never reads a clock, waits or sends. Responses and the time are passed to the methods
+//! of [`SendQueue`], which return [`Effect`]s for a driver to perform in order. The client and the
+//! simulation drive the same state machine.
 //!
-//! - [`mod@line`]: the machine
-//! - [`pauses`]: how long to wait before trying again
+//! - [`mod@send_queue`]: the state machine
+//! - [`backoff`]: pauses between retries
 
 pub mod line;
 pub mod pauses;

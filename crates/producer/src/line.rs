@@ -1,33 +1,32 @@
-//! The batches of one partition that are on their way to its leader: which are sent, which are sent
-//! again, and which are given up. No I/O and no clock.
+//! The queue of a producer's outstanding batches for one partition. It decides which batches are
+//! sent, retried or failed, without I/O or a clock.
 //!
-//! The batches stand in a line, in the order of their sequences. The head is the oldest one whose
-//! outcome is not known:
+//! Batches are queued in sequence order. The head is the oldest batch whose outcome is unknown.
 //!
-//! 1. At most `max_in_flight` of them span the line. A broker remembers the last five batches of a
-//!    producer (R9), so whatever in the line is sent again is recognised if it was stored before.
-//!    The limit is a distance, not a count: a batch at the head that waits for its answer holds the
-//!    line even when those behind it have theirs.
-//! 2. A batch gets its sequence when it is first sent, and is sent again with the same one, in the
-//!    order of the line. A refusal for a sequence out of order means nothing while something ahead
-//!    of the batch is open: it is sent again after that. At the head of the line it is final.
-//! 3. A batch is *unresolved* once an attempt ended without saying whether the batch was appended:
-//!    the stream was lost, the wait for replicas timed out. That attempt may even be read by the
-//!    broker later. A later refusal does not change it; only success does.
-//! 4. A batch that leaves the line without success leaves a gap, and a broker takes nothing behind
-//!    a gap in that epoch. If it was never appended, nothing behind it was or will be: those are
-//!    *void*. If it may have been, those that are unresolved themselves are sent again as they are,
-//!    and the outcome of that decides.
-//! 5. When nothing is in flight and nothing unresolved, the epoch is raised (KIP-360) and what is
-//!    left, all of it certainly never written, is numbered anew from 0. Nothing that may have been
-//!    written is ever numbered anew: it could be stored twice. It succeeds with its old number or
-//!    fails, saying so.
-//! 6. A batch that was refused as a whole, for its size or for some of its records, is *divided*:
-//!    the batches that its good records go on in take its place in the line. It was not stored, so
-//!    4 and 5 hold for what is behind it.
+//! 1. The queue spans at most `max_in_flight` batches. A broker remembers a producer's last five
+//!    batches (R9), so it recognises any retry of a queued batch that it has already stored. The
+//!    limit is a distance, not a count: a head that awaits its response blocks the queue even if
+//!    later batches have completed.
+//! 2. A batch gets its sequence when it is first sent. Retries keep that sequence and go out in
+//!    queue order. An out-of-order error is ignored while an earlier batch is outstanding, and the
+//!    batch is retried after that one. At the head of the queue the error is final.
+//! 3. A batch is *unresolved* once an attempt ends without showing whether it was appended, for
+//!    example after a lost stream or a replication timeout. The broker may even read that attempt
+//!    later. A later error does not resolve the batch. Only success does.
+//! 4. A batch that leaves the queue without success leaves a sequence gap, and a broker accepts
+//!    nothing after a gap in that epoch. If the batch was never appended, no later batch was or
+//!    will be, and the later batches are *void*. If it may have been appended, later unresolved
+//!    batches are retried unchanged to learn their outcome.
+//! 5. Once nothing is in flight or unresolved, the epoch is raised (KIP-360). The remaining batches
+//!    were certainly never written, and are renumbered from 0. A batch that may have been written
+//!    is never renumbered, because it could be stored twice. It either succeeds with its old
+//!    sequence or fails as possibly written.
+//! 6. A batch that was refused for its size or for some of its records is *split*: new batches with
+//!    its valid records take its place in the queue. It was not stored, so 4 and 5 apply to the
+//!    batches after it.
 //!
-//! The epoch belongs to the partition's line: a gap in one partition holds up no other. That is
-//! enough, since brokers keep a producer's epoch and sequences by partition.
+//! Each partition's queue has its own epoch, so a gap in one partition does not block another. This
+//! works because brokers track a producer's epoch and sequences per partition.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -37,10 +36,10 @@ use tidelog_types::{ErrorCode, ProducerEpoch, ProducerId, ProducerStamp, Refusal
 
 use crate::pauses;
 
-/// A batch's number within its producer, never used twice.
+/// Identifies a batch within its producer. Never reused.
 pub type BatchId = u64;
 
-/// The producer id and epoch whose sequences a line counts.
+/// The producer id and epoch that a queue's sequences belong to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Identity {
     /// The producer's id.
@@ -49,20 +48,20 @@ pub struct Identity {
     pub epoch: ProducerEpoch,
 }
 
-/// Settings that all lines of a producer share.
+/// Settings shared by all queues of a producer.
 #[derive(Debug, Clone, Copy)]
 pub struct LineSettings {
     /// Whether batches carry sequences.
     pub idempotent: bool,
-    /// How many batches may span the line.
+    /// Maximum number of batches that the queue may span.
     pub max_in_flight: u64,
 }
 
-/// Why an attempt failed, as far as a line must know it.
+/// The cause of a failed attempt, as far as the queue needs to know it.
 pub trait Cause: Clone {
-    /// The code with which a broker refused; `None` if the attempt failed without an answer.
+    /// Returns the broker's error code, or `None` if the attempt failed without a response.
     fn code(&self) -> Option<ErrorCode>;
-    /// Whether trying again may help.
+    /// True if a retry may succeed.
     fn is_retriable(&self) -> bool;
 }
 
@@ -79,24 +78,24 @@ impl Cause for Refusal {
 /// A batch that is sent for the first time.
 #[derive(Debug, Clone, Copy)]
 pub struct NewBatch {
-    /// The batch's number.
+    /// The batch id.
     pub id: BatchId,
-    /// The number of its records, each of which takes one sequence.
+    /// Number of records. Each record uses one sequence number.
     pub record_count: u32,
-    /// When to give its records up, as a time since the driver began.
+    /// Time at which the batch fails, measured from the driver's start.
     pub deadline: Duration,
 }
 
-/// A batch with some of the records of one that was refused.
+/// A batch with some of the records of a refused batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Part {
-    /// The batch's number.
+    /// The batch id.
     pub id: BatchId,
-    /// The number of its records.
+    /// Number of records.
     pub record_count: u32,
 }
 
-/// How an attempt ended.
+/// The outcome of one send attempt.
 #[derive(Debug, Clone)]
 pub enum Answer<E> {
     /// Stored, now or by an earlier attempt.
@@ -107,29 +106,29 @@ pub enum Answer<E> {
     /// Refused by a broker.
     Refused {
         error: E,
-        /// Whether to retry without a pause, because the refusal named another leader.
+        /// True to retry without a pause, because the error named another leader.
         at_once: bool,
     },
-    /// Refused by a broker for good, as it is. The records that are not at fault can go on in these
-    /// batches, in this order.
+    /// Permanently refused in its current form. The valid records can be sent in the batches
+    /// `into`, in that order.
     Divided { error: E, into: Vec<Part> },
-    /// No answer will come.
+    /// No response will arrive.
     Lost { error: E },
 }
 
-/// Why a batch fails.
+/// The reason why a batch failed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Why<E> {
     /// The deadline passed.
     TimedOut {
-        /// The last reason that was noted, if no batch was stored since.
+        /// The last recorded error, unless a batch has been stored since.
         last: Option<E>,
     },
-    /// A broker's refusal that is final.
+    /// A broker returned a final error.
     Refused(E),
 }
 
-/// What the driver must do.
+/// An action that the driver must perform.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Effect<E> {
     /// Send this batch with this stamp.
@@ -148,17 +147,17 @@ pub enum Effect<E> {
     Fail {
         batch: BatchId,
         why: Why<E>,
-        /// Whether they may stand in the log all the same.
+        /// True if the records may be in the log despite the failure.
         maybe_written: bool,
     },
-    /// The batch is no more: those that its answer named are in its place. Records that went into
-    /// none of them have failed for this.
+    /// The batch was replaced by the parts listed in its outcome. Records that are in none of the
+    /// parts have failed with `error`.
     Divide { batch: BatchId, error: E },
-    /// Ask the cluster for the epoch after this one, then call [`Line::identified`].
+    /// Request the next epoch from the cluster, then call [`SendQueue::set_identity`].
     RaiseEpoch(Identity),
 }
 
-/// The line of one partition.
+/// The outstanding batches of one partition.
 #[derive(Debug)]
 pub struct Line<E> {
     settings: LineSettings,
@@ -166,18 +165,18 @@ pub struct Line<E> {
     next_sequence: Sequence,
     entries: VecDeque<Entry>,
     next_ordinal: u64,
-    /// Counts attempts. An entry's `turn` is the count at its last attempt.
+    /// Counts attempts. An entry's `attempt` is the value at its last attempt.
     next_turn: u64,
-    /// Whether a batch left the line without success, which leaves a gap in the sequences. The
-    /// epoch must be raised before a new batch is sent.
+    /// True if a batch left the queue without success, which leaves a sequence gap. The epoch must
+    /// be raised before a new batch is sent.
     broken: bool,
-    /// Whether the next epoch was asked for.
+    /// True if the next epoch has been requested.
     raising: bool,
-    /// Refusals in a row, for the pause after them.
+    /// Number of consecutive failures, which determines the backoff.
     failures: u32,
     retry_at: Option<Duration>,
     last_error: Option<E>,
-    /// Whether an attempt ended since the last new batch was sent.
+    /// True if an attempt has ended since the last new batch was sent.
     returned: bool,
 }
 
@@ -188,26 +187,28 @@ struct Entry {
     deadline: Duration,
     ordinal: u64,
     stamp: Option<ProducerStamp>,
-    /// The value of `next_turn` at its last attempt; 0 before the first.
+    /// The value of `next_attempt` at the last attempt, or 0 before the first.
     turn: u64,
     flight: Option<Flight>,
-    /// Whether its last attempt was refused because of a batch ahead of it. It is sent again after
-    /// that one.
+    /// True if the last attempt was refused because of an earlier batch. This batch is retried
+    /// after that one.
     held: bool,
     unresolved: bool,
     void: bool,
-    /// Whether its records were given up. The entry stays until its last attempt has ended.
+    /// True if the batch has already been reported as failed. The entry stays until its last
+    /// attempt has ended.
     given_up: bool,
 }
 
 #[derive(Debug, Clone, Copy)]
 struct Flight {
-    /// Whether the batch was the head of the line when it was sent.
+    /// True if the batch was the head of the queue when it was sent.
     at_head: bool,
 }
 
 impl<E: Cause> Line<E> {
-    /// An empty line; an idempotent one sends nothing before it is [identified](Self::identified).
+    /// Creates an empty queue. An idempotent queue sends nothing until it has an
+    /// [identity](Self::set_identity).
     pub fn new(settings: LineSettings, identity: Option<Identity>) -> Self {
         Self {
             settings,
@@ -225,17 +226,17 @@ impl<E: Cause> Line<E> {
         }
     }
 
-    /// Whether nothing is on its way.
+    /// True if no batch is outstanding.
     pub fn is_empty(&self) -> bool {
         self.entries.is_empty()
     }
 
-    /// Whether it waits for an identity before it sends anything.
+    /// True if the queue needs an identity before it can send.
     pub fn needs_identity(&self) -> bool {
         self.settings.idempotent && self.identity.is_none()
     }
 
-    /// Whether a new batch may be sent now.
+    /// True if a new batch may be sent now.
     pub fn takes_more(&self, now: Duration) -> bool {
         let span = self
             .entries
@@ -248,20 +249,20 @@ impl<E: Cause> Line<E> {
             && self.entries.iter().all(|entry| entry.flight.is_some())
     }
 
-    /// Whether a batch may be sent that could still grow. It may if nothing is in flight, or if an
-    /// attempt ended since the last new batch was sent.
+    /// True if a batch that is not yet full may be sent. That is the case if nothing is in flight,
+    /// or if an attempt has ended since the last new batch was sent.
     pub fn takes_partial(&self) -> bool {
         self.entries.is_empty() || self.returned
     }
 
-    /// Notes a reason why batches do not reach the leader. A batch that times out names the last
-    /// one.
+    /// Records an error that keeps batches from reaching the leader. A batch that times out reports
+    /// the last such error.
     pub fn note(&mut self, error: &E) {
         self.last_error = Some(error.clone());
     }
 
-    /// The next deadline or end of a pause after `now`, if any. Batches that may be sent again
-    /// already wait for a broker, not for a moment.
+    /// Returns the next deadline, or the end of a backoff after `now`, if any. A batch whose
+    /// backoff has already ended waits for a broker, not for a timer.
     pub fn next_wake(&self, now: Duration) -> Option<Duration> {
         let open = self.entries.iter().filter(|entry| !entry.given_up);
         let deadline = open.map(|entry| entry.deadline).min();
@@ -271,7 +272,7 @@ impl<E: Cause> Line<E> {
         [deadline, retry].into_iter().flatten().min()
     }
 
-    /// Adds a new batch and has it sent. Allowed only while the line [takes
+    /// Adds a new batch and returns the effect that sends it. Allowed only while the queue [takes
     /// more](Self::takes_more).
     pub fn send(&mut self, batch: NewBatch) -> Effect<E> {
         let stamp = self
@@ -295,14 +296,14 @@ impl<E: Cause> Line<E> {
         self.dispatch(self.entries.len() - 1)
     }
 
-    /// Sends again the batches whose last attempt failed, as far as the order allows it now.
+    /// Retries the batches whose last attempt failed, as far as ordering allows.
     pub fn resend(&mut self, now: Duration) -> Vec<Effect<E>> {
         let mut effects = Vec::new();
         if self.raising || self.needs_identity() || !self.may_retry(now) {
             return effects;
         }
         let end = if self.broken {
-            // Unresolved batches are sent again only to learn whether they were stored. The others
+            // Unresolved batches are retried only to learn whether they were stored. The others
             // wait for the next epoch.
             self.entries
                 .iter()
@@ -329,7 +330,7 @@ impl<E: Cause> Line<E> {
         effects
     }
 
-    /// Tells the line how an attempt ended. To be called exactly once for each [`Effect::Send`].
+    /// Reports the outcome of an attempt. Must be called exactly once for each [`Effect::Send`].
     pub fn answered(&mut self, batch: BatchId, answer: Answer<E>, now: Duration) -> Vec<Effect<E>> {
         let mut effects = Vec::new();
         let Some(index) = self.entries.iter().position(|entry| entry.id == batch) else {
@@ -362,7 +363,7 @@ impl<E: Cause> Line<E> {
         effects
     }
 
-    /// Gives up the batches whose deadline has passed.
+    /// Fails the batches whose deadline has passed.
     pub fn expire(&mut self, now: Duration) -> Vec<Effect<E>> {
         let mut effects = Vec::new();
         let mut index = 0;
@@ -391,8 +392,8 @@ impl<E: Cause> Line<E> {
         effects
     }
 
-    /// Sets the id and epoch in which sequences count from now on. Batches in the line, none of
-    /// which was written, get new sequences.
+    /// Sets the producer id and epoch for all further sequences. Queued batches get new sequences.
+    /// None of them may have been written.
     pub fn identified(&mut self, identity: Identity) {
         assert!(
             self.entries
@@ -412,18 +413,19 @@ impl<E: Cause> Line<E> {
         self.retry_at = None;
     }
 
-    /// Ends the pause after a failure, since there is another leader.
+    /// Cancels the backoff, because the partition has a new leader.
     pub fn leader_changed(&mut self) {
         self.retry_at = None;
     }
 
-    /// Gives all batches up. Returns for each whether it may have been written.
+    /// Drops all batches. Returns each batch id, with a flag that is true if the batch may have
+    /// been written.
     pub fn abort(&mut self) -> Vec<(BatchId, bool)> {
         let open = self.entries.drain(..).filter(|entry| !entry.given_up);
         open.map(|entry| (entry.id, entry.may_be_written())).collect()
     }
 
-    /// The last reason that was noted, if no batch was stored since.
+    /// Returns the last recorded error, unless a batch has been stored since.
     pub fn last_error(&self) -> Option<&E> {
         self.last_error.as_ref()
     }
@@ -442,7 +444,7 @@ impl<E: Cause> Line<E> {
                 self.sequence_refused(index, flight, error, effects);
             }
             Some(ErrorCode::DuplicateSequenceNumber) => {
-                // The batch is in the log, so there is no gap; but the broker no longer knows its
+                // The batch is in the log, so there is no gap. The broker just no longer knows its
                 // offset.
                 if let Some(entry) = self.entries.remove(index)
                     && !entry.given_up
@@ -477,15 +479,15 @@ impl<E: Cause> Line<E> {
         } else if entry.unresolved {
             self.leave(index, Some((Why::Refused(error.clone()), true)), effects);
         } else {
-            // The leader does not remember the batches before this one: its memory of the producer
-            // expired, or the log lost its end.
+            // The leader does not know the preceding batches: its producer state has expired, or
+            // the log has lost its tail.
             self.broken = true;
             self.void_from(index);
         }
     }
 
-    /// Puts batches in the place of one that was refused, unless that may have been written by an
-    /// earlier attempt: then its records could be stored twice.
+    /// Replaces a refused batch with its parts. If an earlier attempt may have been written, fails
+    /// the batch instead, because its records could be stored twice.
     fn divided(&mut self, index: usize, error: &E, into: &[Part], effects: &mut Vec<Effect<E>>) {
         let whole = &self.entries[index];
         if whole.given_up || whole.unresolved || into.is_empty() {
@@ -525,14 +527,15 @@ impl<E: Cause> Line<E> {
             self.leave(index, None, effects);
         } else if self.may_retry(now) {
             self.failures += 1;
-            // Two brokers may each name the other.
+            // Two brokers may each name the other as leader, so back off after two immediate
+            // retries.
             let pause = !at_once || self.failures > 2;
             self.retry_at = pause.then(|| now + pauses::after(self.failures));
         }
     }
 
-    /// Removes a batch that was not stored. `failure` says why, and whether it may have been
-    /// written; it is `None` if its records were given up before.
+    /// Removes a batch that was not stored. `failure` holds the reason and whether the batch may
+    /// have been written. It is `None` if the failure was already reported.
     fn leave(&mut self, index: usize, failure: Option<(Why<E>, bool)>, effects: &mut Vec<Effect<E>>) {
         let Some(entry) = self.entries.remove(index) else {
             return;
@@ -610,7 +613,7 @@ impl Entry {
     }
 }
 
-/// Refusals of the sequence check: nothing was appended.
+/// True for errors from the sequence check. Nothing was appended in these cases.
 fn is_about_sequences(code: ErrorCode) -> bool {
     matches!(
         code,
@@ -618,7 +621,7 @@ fn is_about_sequences(code: ErrorCode) -> bool {
     )
 }
 
-/// Refusals after which the batch may stand in the log all the same (R2).
+/// True for errors after which the batch may still be in the log (R2).
 fn is_indeterminate(code: ErrorCode) -> bool {
     matches!(
         code,

@@ -1,4 +1,4 @@
-//! How long to wait before trying again: from 20 ms, doubling to one second.
+//! Retry backoff: starts at 20 ms and doubles up to one second.
 
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ pub const SHORTEST: Duration = Duration::from_millis(20);
 /// The longest pause between two attempts.
 pub const LONGEST: Duration = Duration::from_secs(1);
 
-/// The pause after the `failures`th failure in a row.
+/// Returns the pause after `failures` consecutive failures.
 pub fn after(failures: u32) -> Duration {
     (SHORTEST * 2_u32.saturating_pow(failures.saturating_sub(1).min(10))).min(LONGEST)
 }

@@ -2,7 +2,7 @@ use super::*;
 
 mod model;
 
-/// A broker's refusal, or a stream that broke.
+/// A broker's error code, or `None` for a broken stream.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Error(Option<ErrorCode>);
 
@@ -86,7 +86,7 @@ fn lost() -> Answer<Error> {
     Answer::Lost { error: Error(None) }
 }
 
-/// Batches 0 to `count`, sent.
+/// Returns a queue that has sent batches `0..count`.
 fn line_with(count: u64) -> Line<Error> {
     let mut line = line();
     for id in 0..count {
@@ -95,8 +95,8 @@ fn line_with(count: u64) -> Line<Error> {
     line
 }
 
-/// The batches that failed, each with its error (`None` for a deadline), and whether it may have
-/// been written.
+/// Returns the failed batches, each with its error code (`None` for a timeout) and whether it may
+/// have been written.
 fn failures(effects: &[Effect<Error>]) -> Vec<(BatchId, Option<ErrorCode>, bool)> {
     let failure = |effect: &Effect<Error>| match effect {
         Effect::Fail {
@@ -118,7 +118,7 @@ fn failures(effects: &[Effect<Error>]) -> Vec<(BatchId, Option<ErrorCode>, bool)
 fn five_are_in_flight_and_the_sixth_waits_for_the_first() {
     let mut line = line_with(5);
     assert!(!line.takes_more(ms(0)));
-    // Batch 0 is still open, so there is room for no more: the broker remembers only five batches.
+    // Batch 0 is still outstanding, so the queue is full: the broker remembers only five batches.
     assert_eq!(line.answered(1, stored(10), ms(1)), [complete(1, 10)]);
     assert!(!line.takes_more(ms(1)));
     assert_eq!(line.answered(0, stored(0), ms(1)), [complete(0, 0)]);
@@ -166,7 +166,7 @@ fn a_retry_keeps_stamps_and_order() {
     assert_eq!(line.next_wake(ms(0)), Some(ms(20)));
     assert_eq!(line.resend(ms(19)), none);
     assert!(!line.takes_more(ms(20)));
-    // Batch 2 is still in flight, which holds up neither of the others.
+    // Batch 2 is still in flight, but that does not block the other two.
     assert_eq!(line.resend(ms(20)), [sent(0, 0, 0), sent(1, 0, 10)]);
     assert_eq!(
         line.answered(2, refused(ErrorCode::OutOfOrderSequenceNumber), ms(21)),
@@ -206,7 +206,7 @@ fn pauses_grow_with_refusals_in_a_row_and_a_new_leader_ends_them() {
     line.send(batch(1));
     line.answered(1, refused(ErrorCode::NotEnoughReplicas), ms(150));
     assert_eq!(line.next_wake(ms(150)), Some(ms(170)));
-    // After that it waits for a broker. A timer would ring again and again.
+    // After the backoff the batch waits for a broker. A timer would fire repeatedly.
     assert_eq!(line.next_wake(ms(170)), Some(DEADLINE));
 }
 
@@ -231,7 +231,7 @@ fn a_lost_stream_has_everything_sent_again_as_it_was() {
     for id in 0..3 {
         assert_eq!(line.answered(id, lost(), ms(0)), []);
     }
-    // Three losses of one stream are one failure.
+    // Three batches lost with one stream count as one failure.
     assert_eq!(line.next_wake(ms(0)), Some(ms(20)));
     assert_eq!(
         line.resend(ms(20)),
@@ -244,7 +244,7 @@ fn records_that_the_producers_epoch_lost_track_of_are_numbered_anew() {
     let mut line = line_with(2);
     assert_eq!(line.answered(0, refused(ErrorCode::UnknownProducerId), ms(0)), []);
     assert!(!line.takes_more(ms(0)));
-    // The epoch is raised only when no attempt is open any more.
+    // The epoch is raised only once no attempt is in flight.
     assert_eq!(
         line.answered(1, refused(ErrorCode::UnknownProducerId), ms(1)),
         [Effect::RaiseEpoch(identity(0))]
@@ -259,7 +259,7 @@ fn records_that_the_producers_epoch_lost_track_of_are_numbered_anew() {
 #[test]
 fn a_sequence_refusal_is_final_only_at_the_head() {
     let mut line = line_with(2);
-    // The answers may come in any order: batch 1 was refused before batch 0 was sent again.
+    // Responses may arrive in any order: batch 1 was refused before batch 0 was retried.
     line.answered(0, refused(ErrorCode::NotLeaderOrFollower), ms(0));
     assert_eq!(line.resend(ms(20)), [sent(0, 0, 0)]);
     assert_eq!(line.answered(0, stored(0), ms(21)), [complete(0, 0)]);
@@ -350,8 +350,8 @@ fn what_may_have_been_written_is_never_numbered_anew() {
     }
     line.answered(2, refused(ErrorCode::NotLeaderOrFollower), ms(0));
     line.entries[0].deadline = ms(10);
-    // Batch 0 is given up without an answer. Whether batch 1 stands in the log is asked for with
-    // its old number.
+    // Batch 0 expires without a response. Batch 1 is retried with its old sequence, to learn
+    // whether it is in the log.
     assert_eq!(failures(&line.expire(ms(10))), [(0, None, true)]);
     assert_eq!(line.resend(ms(20)), [sent(1, 0, 10)]);
     let effects = line.answered(1, refused(ErrorCode::OutOfOrderSequenceNumber), ms(21));

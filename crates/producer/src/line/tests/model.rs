@@ -1,8 +1,8 @@
-//! Runs a line against brokers that refuse, fall silent and answer out of order, in random
-//! schedules.
+//! Runs a queue on random schedules against brokers that return errors, stop responding and respond
+//! out of order.
 //!
-//! The brokers share one log, as one partition's leaders do, and keep R9's rule. Requests of a lost
-//! stream are still delivered, late, among those of the next stream.
+//! The brokers share one log, like the successive leaders of a partition, and follow R9. Requests
+//! from a lost stream are still delivered late, interleaved with those of the next stream.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -10,23 +10,23 @@ use proptest::prelude::*;
 
 use super::*;
 
-/// What happens next. Numbers choose among the streams, requests or answers that there are.
+/// One step of a schedule. The numbers select among the existing streams, requests or responses.
 #[derive(Debug, Clone, Copy)]
 enum Step {
-    /// A new batch is sent, if the line takes more.
+    /// A new batch is sent, if the queue has room.
     Enqueue,
     /// A broker reads the next request of a stream.
     Deliver {
         stream: usize,
         refuse: Refuse,
     },
-    /// One of the waiting answers reaches the line.
+    /// One of the pending responses reaches the queue.
     Answer(usize),
-    /// The stream is lost, with all answers that were on their way.
+    /// The stream is lost, along with all responses in flight.
     Lose,
     Wait(u64),
-    /// The partition forgets the producer, as it does a day after its last batch: only while
-    /// nothing is on its way.
+    /// The partition's producer state expires, as it does a day after the last batch. Happens only
+    /// while nothing is outstanding.
     Forget,
 }
 
@@ -36,7 +36,7 @@ enum Refuse {
     Certainly,
     AfterAppend,
     ForGood,
-    /// For one of its records, or for the number of them.
+    /// Refuses the batch for one invalid record, or for having too many records.
     ForItsRecords {
         one_is_bad: bool,
     },
@@ -69,7 +69,8 @@ struct Request {
 }
 
 impl Request {
-    /// The records but one, or the first one and the others; of a lone record nothing.
+    /// Splits the batch into its first record and the rest, dropping the first if `one_is_bad`. A
+    /// single-record batch is simply refused.
     fn divided(self, one_is_bad: bool) -> Answer<Error> {
         let (first, rest) = (self.batch + 1, self.batch + 2);
         let mut parts = vec![(first, 1), (rest, self.record_count - 1)];
@@ -88,12 +89,12 @@ struct Broker {
     known: Option<(ProducerEpoch, VecDeque<Kept>)>,
 }
 
-/// A batch's base sequence, the sequence after it, and its place in the log.
+/// A batch's base sequence, the next sequence after it, and its position in the log.
 type Kept = (Sequence, Sequence, usize);
 
 const RECORDS: u32 = 3;
-/// Between the numbers of batches, so that those of its parts come after a batch and before the
-/// next one: the log is in their order.
+/// Gap between batch ids. It leaves room for the ids of a batch's parts before the next batch, so
+/// that the log is in id order.
 const STEP: BatchId = 10;
 
 impl Broker {
@@ -164,18 +165,19 @@ struct World {
     broker: Broker,
     now: Duration,
     next_batch: BatchId,
-    /// The records of each batch that was not replaced by others.
+    /// Record count of each batch that has not been split.
     batches: BTreeMap<BatchId, u32>,
-    /// What the last batch was divided into.
+    /// The parts of the most recently split batch.
     parts: Vec<Part>,
-    /// Requests on their way by stream, the newest stream last. Only its answers arrive.
+    /// Requests in flight per stream, newest stream last. Only the newest stream's responses
+    /// arrive.
     streams: Vec<VecDeque<Request>>,
     answers: Vec<(BatchId, Answer<Error>)>,
     /// Batches whose last attempt has not ended.
     open: BTreeSet<BatchId>,
     completed: BTreeMap<BatchId, u64>,
     failed: BTreeMap<BatchId, bool>,
-    /// How often the epoch was raised.
+    /// Number of times that the epoch was raised.
     raised: u16,
 }
 
@@ -295,7 +297,7 @@ impl World {
         }
     }
 
-    /// Delivers all requests and answers, without further refusals.
+    /// Delivers all requests and responses, without injecting further errors.
     fn settle(&mut self) {
         for _ in 0..400 {
             for stream in (0..self.streams.len()).rev() {
