@@ -1,30 +1,32 @@
-//! Compaction: of each key only the newest record stays (Kafka's `cleanup.policy=compact`).
+//! Log compaction: keeps only the newest record of each key (Kafka's `cleanup.policy=compact`).
 //!
-//! Each replica compacts its own log, whatever its role, and only what is committed and on its
-//! disk. Who copies a compacted log copies what is left of it.
+//! Each replica compacts its own log, whatever its role, and only records that are committed and on
+//! its disk. A follower that replicates a compacted log receives the compacted batches.
 //!
-//! 1. A log [is due](Cleaned::is_due) when enough of it was appended since the last pass.
-//! 2. The driver takes [how far](crate::Replica::settled) it may be compacted. It reads what is new
-//!    and [notes](Newest::note) of each key where its newest record stands, until the table is full
-//!    or everything is noted.
-//! 3. If that was [worth it](Policy::is_worth), it reads the log from its start up to there.
-//!    [`Newest::keeps`] says which records stay.
-//! 4. What is left of a batch takes its place, offsets and all, if the batch
-//!    [still stands there](Settled::still_has). Of neighbours without a record [one header is
-//!    left](emptied).
+//! 1. A log [is due](CleanerState::is_due) when enough has been appended since the last pass.
+//! 2. The driver gets the [cleanable range](crate::Replica::cleanable_range). It reads the new
+//!    records and [notes](OffsetMap::note) the newest offset of each key, until the map is full or
+//!    all are noted.
+//! 3. If a pass is [worthwhile](Policy::is_worth), the driver reads the log from its start up to
+//!    that point. [`OffsetMap::keeps`] decides which records stay.
+//! 4. Each compacted batch replaces the original and keeps its offsets, provided that the original
+//!    is [still in the log](CleanableRange::still_has). Adjacent batches without records are
+//!    [merged into one header](emptied).
 //!
-//! A pass may end anywhere: every batch that it has written is right by itself.
+//! A pass may stop at any point, because every batch that it writes is valid on its own.
 //!
-//! A record without a value deletes its key, and goes itself one day. Until then it has to reach
-//! every replica and every reader that has an older value:
+//! A tombstone (a record without a value) deletes its key, and is eventually removed itself. Before
+//! that, it must reach every replica and every reader that has an older value:
 //!
-//! 1. A replica [ages](Cleaned::clean_end) what it has compacted. When no older record of any key
-//!    has been there for `delete.retention.ms`, [it says so](crate::Replica::cleaned_to).
-//! 2. Below what all replicas say, dead ones too, nobody needs such a record any more: the leader
-//!    tells how far that is, and each replica's next pass removes them there.
+//! 1. A replica [tracks the age](CleanerState::clean_end) of its compacted range. Once a range has
+//!    held no superseded record for `delete.retention.ms`, the replica [reports its
+//!    end](crate::Replica::cleaned_to).
+//! 2. No tombstone is needed below the lowest end reported by all replicas, including dead ones.
+//!    The leader sends this delete horizon to the followers, and each replica's next pass removes
+//!    the tombstones below it.
 //!
-//! The last record of a log stays, whatever it is, until others follow: some of Kafka's clients get
-//! on only by records, and would ask for the rest of the log again and again.
+//! The last record of a log is always kept until others follow it. Some Kafka clients advance only
+//! by records, and would otherwise fetch the rest of the log endlessly.
 
 pub mod emptied;
 
@@ -35,30 +37,32 @@ use tidelog_types::{BatchInfo, Offset};
 
 use crate::retention::Moment;
 
-/// A hash of a record's key that nobody can foresee: two keys of one hash would lose a record.
+/// Hash of a record's key. It must be unpredictable, because a collision would lose a record.
 pub type KeyHash = (u64, u64);
 
-/// What a compacted topic asks for.
+/// The compaction settings of a topic.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Policy {
-    /// The share of a log that must be new for it to be compacted, from 0 to 1
+    /// Minimum share of a log that must be uncompacted before a pass runs, from 0 to 1
     /// (`min.cleanable.dirty.ratio`).
     pub dirty_ratio: f64,
-    /// How long records stay at least after their append, milliseconds (`min.compaction.lag.ms`).
+    /// Minimum time that records are kept after their append, in milliseconds
+    /// (`min.compaction.lag.ms`).
     pub lag_ms: i64,
-    /// For how long something may be new until the log is compacted, however little it is,
-    /// milliseconds (`max.compaction.lag.ms`); `None` for any time.
+    /// Maximum time that any record may stay uncompacted, regardless of the dirty ratio, in
+    /// milliseconds (`max.compaction.lag.ms`). `None` means no limit.
     pub most_lag_ms: Option<i64>,
-    /// How long readers may take to learn of a deletion, milliseconds (`delete.retention.ms`).
+    /// Time that readers have to see a tombstone, in milliseconds (`delete.retention.ms`).
     pub delete_retention_ms: i64,
 }
 
-/// How many steps what was compacted takes to be old enough.
+/// Number of steps into which `delete.retention.ms` is divided when tracking the age of the
+/// compacted range.
 const STEPS: i64 = 16;
 
 impl Policy {
-    /// Whether what was appended then may be compacted. Without a time to trust (`moment`) nothing
-    /// may that has to stay for a while.
+    /// True if a batch appended at `append_ms` is old enough to compact. Without a trusted time
+    /// (`moment`), that holds only if there is no minimum lag.
     pub fn is_old(self, append_ms: Option<i64>, moment: Option<Moment>) -> bool {
         let known = append_ms.zip(moment);
         self.lag_ms == 0
@@ -67,8 +71,8 @@ impl Policy {
             })
     }
 
-    /// Whether a log of `size_bytes` is to be read for the keys in `newest`, which stand in batches
-    /// of `noted_bytes`: the rest of what is new may not be compacted yet.
+    /// True if it is worth compacting a log of `size_bytes` with the keys in `newest`, which came
+    /// from `noted_bytes` of batches. The remaining new records may not be compacted yet.
     pub fn is_worth(self, newest: &Newest, noted_bytes: u64, size_bytes: u64) -> bool {
         newest.is_full || self.is_enough(noted_bytes, size_bytes)
     }
@@ -78,28 +82,28 @@ impl Policy {
     }
 }
 
-/// How far a log may be compacted, at one moment.
+/// The part of a log that may be compacted, at one point in time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Settled {
     /// The log start.
     pub log_start: Offset,
-    /// Everything below is committed, and on this broker's stable storage.
+    /// Everything below this offset is committed and on this broker's stable storage.
     pub until: Offset,
-    /// Below it records without a value may go.
+    /// Tombstones below this offset may be removed.
     pub delete_horizon: Offset,
-    /// How often committed records were cut off the log, or all of them, since the replica was
-    /// made.
+    /// Number of times that committed records were truncated or the log was reset, since the
+    /// replica was created.
     pub cuts: u64,
 }
 
 impl Settled {
-    /// Whether a batch still stands in the log now that stood there `before`.
+    /// True if a batch that was in the log at `before` is still there.
     pub fn still_has(&self, before: &Self, batch: &BatchInfo) -> bool {
         self.cuts == before.cuts && !self.has_trimmed(before, batch)
     }
 
-    /// Whether the log start has moved into what was to become one batch: the rest of that still
-    /// has its records, and the pass was in vain.
+    /// True if the log start has moved into a range that was to be merged into one batch. The rest
+    /// of that range still has its records, so the pass was wasted.
     pub fn starts_within(&self, before: &Self, batch: &BatchInfo) -> bool {
         self.has_trimmed(before, batch) && self.log_start < batch.end_offset()
     }
@@ -109,41 +113,41 @@ impl Settled {
     }
 }
 
-/// What the passes so far left of a log. Nothing is kept of it on disk: after a start each log is
-/// looked through once.
+/// The result of the compaction passes so far on one log. It is not persisted, so each log is
+/// scanned once after a restart.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Cleaned {
     /// The log start at the last pass.
     log_start: Offset,
     until: Offset,
-    /// What is left below that.
+    /// Statistics of the compacted log below `until`.
     left: Left,
     cuts: u64,
-    /// The last pass had no room for more keys.
+    /// True if the last pass ran out of room for keys.
     is_cut_short: bool,
-    /// Since when there is something new, as far as it was seen.
+    /// Time at which uncompacted records were first seen.
     new_since_ms: Option<i64>,
-    /// What is too young for a pass that begins now was appended after that.
+    /// Records that are too young for a pass starting now were appended after this time.
     young_since_ms: Option<i64>,
-    /// Up to where the log was compacted, and when that was seen; rising.
+    /// Ends of the compacted range, each with the time when it was first seen, in ascending order.
     since: VecDeque<(Offset, i64)>,
 }
 
-/// What a pass leaves of a log, bytes.
+/// Statistics of the data that remains after a pass.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Left {
-    /// All of it.
+    /// Total size in bytes.
     pub size_bytes: u64,
-    /// Records that delete their keys, about.
+    /// Approximate size of the tombstones, in bytes.
     pub deletions_bytes: u64,
-    /// Where the last of them ends.
+    /// Offset after the last tombstone.
     pub deletions_end: Offset,
-    /// Batches that could not be opened: any record may be in them.
+    /// Size of the batches that could not be opened, in bytes. They may contain any record.
     pub unread_bytes: u64,
 }
 
 impl Left {
-    /// Adds what is left of the next batches.
+    /// Adds the statistics of the following batches.
     pub fn add(&mut self, next: &Self) {
         self.size_bytes += next.size_bytes;
         self.deletions_bytes += next.deletions_bytes;
@@ -151,7 +155,7 @@ impl Left {
         self.unread_bytes += next.unread_bytes;
     }
 
-    /// Takes note of a record that stays, of about this length.
+    /// Counts a kept record whose size is about `bytes`.
     pub fn note(&mut self, newest: &Newest, record: Record, bytes: usize) {
         if record.is_deletion && record.key.is_some() && !newest.is_last(record) {
             self.deletions_bytes += bytes as u64;
@@ -161,12 +165,12 @@ impl Left {
 }
 
 impl Cleaned {
-    /// What the topic asks for at this moment: any share is enough if something has been new for
-    /// too long, or if the last pass had no room for more keys. To be asked at each look, before
-    /// [`Cleaned::is_due`].
+    /// Returns the policy that applies now. The dirty ratio drops to 0 if records have been
+    /// uncompacted for too long, or if the last pass ran out of room for keys. Call this on every
+    /// check, before [`CleanerState::is_due`].
     pub fn asked(&mut self, policy: Policy, settled: &Settled, now_ms: Option<i64>) -> Policy {
-        // Not all of max.compaction.lag.ms: where records may be compacted only when they must be,
-        // one pass would follow the other.
+        // Use only 90% of max.compaction.lag.ms. Otherwise passes would run back to back when the
+        // minimum lag equals the maximum.
         let most_ms = policy.most_lag_ms.unwrap_or(i64::MAX) / 10 * 9;
         self.young_since_ms = now_ms.map(|now_ms| now_ms.saturating_sub(policy.lag_ms.min(most_ms)));
         let at_once = Policy {
@@ -189,11 +193,11 @@ impl Cleaned {
         policy
     }
 
-    /// Whether enough of a log of this size is new, or records without a value that may go now.
+    /// True if enough of a log of `size_bytes` is uncompacted or consists of removable tombstones.
     pub fn is_due(&self, size_bytes: u64, settled: &Settled, policy: Policy) -> bool {
         let is_any_settled = settled.until > self.from(settled);
         let new_bytes = if is_any_settled {
-            // What is left is an estimate, and something is new.
+            // The compacted size is only an estimate, and at least one byte is known to be new.
             size_bytes
                 .saturating_sub(self.left_bytes(settled))
                 .max(1)
@@ -204,8 +208,8 @@ impl Cleaned {
         policy.is_enough(new_bytes + self.outdated_bytes(settled), size_bytes)
     }
 
-    /// How much of what the last pass left is still there, about, bytes: retention takes the oldest
-    /// part.
+    /// Estimates how many bytes from the last pass are still in the log, given that retention
+    /// removes the oldest part.
     fn left_bytes(&self, settled: &Settled) -> u64 {
         if self.cuts != settled.cuts {
             return 0;
@@ -215,7 +219,7 @@ impl Cleaned {
         (self.left.size_bytes as f64 * rest as f64 / all.max(1) as f64) as u64
     }
 
-    /// How much of what is compacted are records without a value that may go now, bytes.
+    /// Returns the size of the tombstones in the compacted range that may now be removed, in bytes.
     pub fn outdated_bytes(&self, settled: &Settled) -> u64 {
         if self.left.deletions_end <= settled.delete_horizon {
             self.left.deletions_bytes
@@ -224,14 +228,15 @@ impl Cleaned {
         }
     }
 
-    /// Up to where no older record of any key has been in the log for `delete.retention.ms`. To be
-    /// asked every now and then: what was compacted grows old from when it was first seen.
+    /// Returns the offset below which the log has held no superseded record for
+    /// `delete.retention.ms`. Call this periodically: a compacted range ages from the first call
+    /// that sees it.
     pub fn clean_end(&mut self, settled: &Settled, now_ms: i64, policy: Policy) -> Offset {
         if self.cuts != settled.cuts || self.left.unread_bytes > 0 {
             self.since.clear();
             return Offset::ZERO;
         }
-        // A clock that was ahead is no reason to wait for it.
+        // Drop entries recorded while the clock was ahead, instead of waiting for that time.
         while self.since.pop_back_if(|(_, at_ms)| *at_ms > now_ms).is_some() {}
         let newest = self.since.back().copied();
         let step_ms = policy.delete_retention_ms / STEPS;
@@ -239,7 +244,7 @@ impl Cleaned {
             self.since.push_back((self.until, now_ms));
         }
         let is_old = |at_ms: i64| at_ms.saturating_add(policy.delete_retention_ms) <= now_ms;
-        // The oldest that counts stays, and those that do not yet.
+        // Keep the newest entry that is old enough, and all entries that are still too young.
         while self.since.get(1).is_some_and(|(_, at_ms)| is_old(*at_ms)) {
             self.since.pop_front();
         }
@@ -247,7 +252,7 @@ impl Cleaned {
         oldest.map_or(Offset::ZERO, |(end, _)| *end)
     }
 
-    /// Where a pass begins to note keys.
+    /// Returns the offset at which the next pass starts collecting keys.
     pub fn from(&self, settled: &Settled) -> Offset {
         if self.cuts == settled.cuts {
             self.until.max(settled.log_start)
@@ -256,8 +261,8 @@ impl Cleaned {
         }
     }
 
-    /// Takes note of a pass: the log is compacted up to [`Newest::until`], and that is on stable
-    /// storage.
+    /// Records a finished pass. The log is compacted up to [`OffsetMap::until`], and the result is
+    /// on stable storage.
     pub fn done(&mut self, settled: &Settled, newest: &Newest, left: Left) {
         if self.cuts != settled.cuts {
             self.since.clear();
@@ -271,7 +276,7 @@ impl Cleaned {
     }
 }
 
-/// Where the newest record of each key stands, as far as a pass has noted it.
+/// Maps each key to the offset of its newest record, for the records that a pass has read so far.
 #[derive(Debug)]
 pub struct Newest {
     offsets: HashMap<KeyHash, Offset>,
@@ -283,18 +288,18 @@ pub struct Newest {
     is_full: bool,
 }
 
-/// A record, as far as compaction looks at it.
+/// The parts of a record that compaction needs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Record {
     pub offset: Offset,
     pub key: Option<KeyHash>,
-    /// Whether it has no value: it deletes its key.
+    /// True for a tombstone: a record without a value, which deletes its key.
     pub is_deletion: bool,
 }
 
 impl Newest {
-    /// An empty table for a log that stands so, with room for `most_keys` (at least 1). Records
-    /// below `from` are passed over.
+    /// Creates an empty map for the given range, with room for `max_keys` (at least 1). Records
+    /// below `from` are skipped.
     pub fn new(settled: &Settled, from: Offset, most_keys: usize) -> Self {
         Self {
             offsets: HashMap::new(),
@@ -307,13 +312,13 @@ impl Newest {
         }
     }
 
-    /// Takes the next record. Says whether there was room for its key: without, the pass goes up to
-    /// that record, and no further.
+    /// Adds the next record. Returns false if there is no room for its key. The pass then stops
+    /// before that record.
     pub fn note(&mut self, key: Option<KeyHash>, offset: Offset) -> bool {
         if self.is_full {
             return false;
         }
-        // The first batch may begin below.
+        // The first batch may start below `from`.
         if offset < self.from {
             return true;
         }
@@ -332,20 +337,21 @@ impl Newest {
         true
     }
 
-    /// Everything below `end` was noted: the end of a batch, which may have no record there.
+    /// Marks everything below `end` as read. `end` is the end of a batch, whose last offsets may
+    /// have no records.
     pub fn passed(&mut self, end: Offset) {
         if !self.is_full {
             self.until = self.until.max(end);
         }
     }
 
-    /// Up to where the log is compacted by what is noted.
+    /// Returns the offset up to which this map can compact the log.
     pub fn until(&self) -> Offset {
         self.until
     }
 
-    /// Whether a record stays: nothing newer of its key was noted, and it has a value that somebody
-    /// may want, or a deletion to tell. One without a key always does, and so does the log's last.
+    /// True if a record must be kept: its key has no newer record in the map, and it is not a
+    /// removable tombstone. Records without a key and the last record of the log are always kept.
     pub fn keeps(&self, record: Record) -> bool {
         let newest = record.key.and_then(|key| self.offsets.get(&key));
         if mutant::is_on(Mutant::KeepOldestOfKey) {
@@ -359,7 +365,7 @@ impl Newest {
         record.is_deletion && record.key.is_some() && is_told_to_all && !self.is_last(record)
     }
 
-    /// Whether it was the last that is committed when the pass began.
+    /// True if this was the last committed record when the pass began.
     fn is_last(&self, record: Record) -> bool {
         record.offset.next() == self.log_end
     }
@@ -403,7 +409,7 @@ mod tests {
         }
     }
 
-    /// What is known after the first pass over a log that stood so.
+    /// Returns the cleaner state after a first pass over the given range.
     fn cleaned(settled: &Settled, newest: &Newest, size_bytes: u64) -> Cleaned {
         let left = Left {
             size_bytes,
@@ -414,7 +420,8 @@ mod tests {
         cleaned
     }
 
-    /// Notes records of these keys from an offset on; gives which stay of all of them.
+    /// Adds records with these keys at consecutive offsets from 0, and returns the offsets that are
+    /// kept.
     fn kept(newest: &mut Newest, keys: &[Option<KeyHash>]) -> Vec<u64> {
         let records = || keys.iter().zip((0..).map(Offset));
         let _ = records().all(|(key, offset)| newest.note(*key, offset));
@@ -517,7 +524,7 @@ mod tests {
         );
         assert!(!is_due(&mut log, 102, Some(111)), "that is new since now");
 
-        // As soon as records may be compacted they must be.
+        // The minimum lag equals the maximum, so records must be compacted as soon as they may be.
         let policy = Policy { lag_ms: 60, ..policy };
         let now = settled(0, 200, 0);
         log.asked(policy, &now, Some(1_000));
@@ -580,7 +587,8 @@ mod tests {
         assert_eq!(clean_end(&mut log, &now, 1_000), 0);
         newest.passed(Offset(20));
         log.done(&now, &newest, Left::default());
-        // Seen a step after the first, and a pass in between is part of the next one.
+        // The second pass is recorded only a full step after the first. A pass in between counts
+        // towards the next step.
         assert_eq!(clean_end(&mut log, &now, 1_099), 0);
         assert_eq!(clean_end(&mut log, &now, 1_100), 0);
         assert_eq!(clean_end(&mut log, &now, 2_599), 0);

@@ -1,19 +1,19 @@
-//! What the driver of a replica has to do.
+//! Actions that a replica's driver must perform.
 
 use tidelog_types::{BrokerId, LeaderEpoch, Offset, ProducerId, ProducerState};
 
 use crate::IsrProposal;
 
-/// One thing to do, in the order given.
+/// One action for the driver. Effects must be performed in order.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Effect {
-    /// The replica leads from now on. What it reads and answers carries this epoch.
+    /// The replica is now the leader. Its reads and responses carry this epoch.
     BecameLeader {
         epoch: LeaderEpoch,
-        /// Where its log ended when it began (R4).
+        /// The log end when the leadership began (R4).
         start_offset: Offset,
     },
-    /// The replica follows from now on: fetch from that leader, beginning at
+    /// The replica is now a follower. Fetch from `leader`, starting at
     /// [`crate::Replica::next_fetch`].
     BecameFollower {
         leader: BrokerId,
@@ -22,35 +22,35 @@ pub enum Effect {
     },
     /// The replica neither leads nor follows.
     WentOffline,
-    /// More can be read by followers.
+    /// The written end advanced, so followers can read more.
     Written(Offset),
-    /// More is on this broker's stable storage: on a leader it answers `acks=1`, a follower tells
-    /// its leader.
+    /// The durable end advanced. A leader acknowledges `acks=1` produces, and a follower reports it
+    /// to its leader.
     Durable(Offset),
-    /// More is committed: it answers `acks=all`, and consumers read on.
+    /// The high watermark advanced. Acknowledge `acks=all` produces and let consumers read on.
     HighWatermark(Offset),
-    /// The log start is on this broker's stable storage: a follower tells its leader.
+    /// The log start is on this broker's stable storage. A follower reports it to its leader.
     DurableStart(Offset),
-    /// Up to there this replica needs no records any more that delete keys: a follower tells its
+    /// This replica no longer needs tombstones below this offset. A follower reports it to its
     /// leader.
     CleanEnd(Offset),
-    /// Below it no replica needs them: a leader tells its followers.
+    /// No replica needs tombstones below this offset. A leader sends it to its followers.
     DeleteHorizon(Offset),
-    /// Nothing below it comes back, whichever in-sync replica leads next: it answers who deletes
-    /// records.
+    /// Records below this offset stay deleted, whichever in-sync replica leads next. Acknowledge
+    /// the pending delete-records requests.
     CommittedStart(Offset),
-    /// Every produce that waits is answered with an indeterminate error.
+    /// Fail all pending produces with an indeterminate error.
     FailProduces(LostProduces),
-    /// Ask the metadata log for this ISR change, and report its outcome to
+    /// Propose this ISR change to the metadata log, and report the outcome to
     /// [`crate::Replica::isr_changed`].
     ProposeIsr(IsrProposal),
     /// Remove the log's tail.
     Truncate {
         /// The new log end.
         to: Offset,
-        /// Producers whose state changes by it, as they are afterwards.
+        /// State of the changed producers after the truncation.
         producers: Vec<ProducerState>,
-        /// Producers of whom nothing is left.
+        /// Producers whose state is removed entirely.
         forgotten: Vec<ProducerId>,
     },
     /// Move the log start, at most to the log end.
@@ -58,37 +58,37 @@ pub enum Effect {
         /// The new log start.
         log_start: Offset,
     },
-    /// Empty the log in one step: it begins and ends there from now on, also if it began behind
-    /// that. Nothing is remembered of leader epochs.
+    /// Empty the log atomically and discard its leader epochs. It then starts and ends at `start`,
+    /// even if that is below the old log start.
     BeginAnew {
         /// The new log start.
         start: Offset,
-        /// What is remembered of producers.
+        /// The complete new producer state.
         producers: Vec<ProducerState>,
     },
-    /// A truncation waits for the producers' state as of an offset: replay the log's batches in
-    /// this range into a [`crate::ProducerTable`] and hand its states to
+    /// A truncation needs the producer state as of an offset. Replay the log's batches in this
+    /// range into a [`crate::ProducerTable`], and pass its states to
     /// [`crate::Replica::producers_rebuilt`] (R9, P25).
     RebuildProducers {
         /// The log start.
         from: Offset,
-        /// Where the truncated log will end.
+        /// The log end after the truncation.
         until: Offset,
     },
-    /// Fetch again: a truncation that kept the follower from fetching is done, or what the fetch
-    /// said of this log's stable storage is no longer all.
+    /// Fetch again. Either a truncation that blocked fetching is done, or the durable offsets
+    /// reported in the last fetch are out of date.
     FetchAgain,
-    /// Committed records were cut off. It cannot happen (P23) unless an unclean election was
-    /// allowed: log it loudly and count it.
+    /// Committed records were truncated. This cannot happen (P23) unless an unclean election was
+    /// allowed. Log it prominently and count it.
     TruncatedCommitted {
-        /// Where the log ends now.
+        /// The new log end.
         new_end: Offset,
-        /// The high watermark before that: records from `new_end` up to here were committed.
+        /// The previous high watermark. Records from `new_end` up to here were committed.
         high_watermark: Offset,
     },
 }
 
-/// Why produces that were appended cannot be answered for.
+/// The reason why appended produces cannot be acknowledged.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum LostProduces {
     /// Another replica leads now, or none.

@@ -1,16 +1,16 @@
-//! The leader-epoch cache: where each leader epoch begins in a log (KIP-101).
+//! The leader-epoch cache, which records where each leader epoch begins in a log (KIP-101).
 
 use tidelog_types::{BatchInfo, EpochEntry, LeaderEpoch, Offset};
 
-/// Which leader epochs a log holds and where each begins; rising in both fields (P21).
+/// The leader epochs of a log with their start offsets, ascending in both fields (P21).
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct EpochCache {
     entries: Vec<EpochEntry>,
 }
 
 impl EpochCache {
-    /// The cache of a recovered log. What lies below the log start collapses into one entry that
-    /// begins there.
+    /// Creates the cache of a recovered log. Entries below the log start are collapsed into one
+    /// that begins there.
     pub fn new(entries: Vec<EpochEntry>, log_start: Offset) -> Self {
         assert!(
             entries.is_sorted_by(|a, b| a.epoch < b.epoch && a.start_offset <= b.start_offset),
@@ -21,17 +21,17 @@ impl EpochCache {
         cache
     }
 
-    /// The entries, rising.
+    /// Returns the entries in ascending order.
     pub fn entries(&self) -> &[EpochEntry] {
         &self.entries
     }
 
-    /// The epoch of the last batch, or of the last there was before all were trimmed.
+    /// Returns the epoch of the last batch, even if all batches have since been trimmed.
     pub fn latest(&self) -> Option<LeaderEpoch> {
         self.entries.last().map(|entry| entry.epoch)
     }
 
-    /// Takes note of a batch that is appended. Returns the new entry if an epoch begins with it.
+    /// Records an appended batch. Returns the new entry if the batch starts an epoch.
     pub fn replay(&mut self, batch: &BatchInfo) -> Option<EpochEntry> {
         let latest = self.latest();
         assert!(
@@ -50,12 +50,12 @@ impl EpochCache {
         Some(entry)
     }
 
-    /// The largest epoch of this log that is at most `epoch`, and the offset after its last record
-    /// (R5).
+    /// Returns the largest epoch in this log that is at most `epoch`, and the offset after its last
+    /// record (R5).
     ///
-    /// Where the log holds nothing so old, the answer is `epoch` itself ending where the log's
-    /// first epoch begins, as in Kafka: a log that has lost its oldest epochs to retention
-    /// contradicts nobody that ends there.
+    /// If the log has no epoch that old, the result is `epoch` itself, ending where the log's first
+    /// epoch begins. As in Kafka, a log that lost its oldest epochs to retention then does not
+    /// conflict with a log that ends there.
     pub fn end_of(&self, epoch: LeaderEpoch, log_end: Offset) -> (LeaderEpoch, Offset) {
         let later = self.entries.partition_point(|entry| entry.epoch <= epoch);
         let end = self.entries.get(later).map_or(log_end, |next| next.start_offset);
@@ -63,12 +63,13 @@ impl EpochCache {
         (found, end)
     }
 
-    /// Drops what begins at or after the new log end.
+    /// Drops the epochs that begin at or after the new log end.
     pub fn truncate(&mut self, to: Offset) {
         self.entries.retain(|entry| entry.start_offset < to);
     }
 
-    /// Moves the log start: the epoch that holds it begins there, older ones go.
+    /// Advances the log start. The epoch that contains it now begins there, and older epochs are
+    /// dropped.
     pub fn trim(&mut self, log_start: Offset) {
         let later = self
             .entries
@@ -79,7 +80,7 @@ impl EpochCache {
         }
     }
 
-    /// Forgets all epochs: the log begins anew.
+    /// Drops all epochs, for a log reset.
     pub fn clear(&mut self) {
         self.entries.clear();
     }

@@ -1,19 +1,19 @@
-//! The leader's side of one follower's stream.
+//! The leader's side of one follower's replication stream.
 //!
-//! 1. A follower's fetch is kept, one a partition ([`Feed::fetch`]), and tried
-//!    ([`Feed::next_fetch`]): the driver asks the partition, and tells what it found
+//! 1. The feed stores one fetch per partition ([`Feed::fetch`]) and hands it out
+//!    ([`Feed::next_fetch`]). The driver runs it against the partition and reports the result
 //!    ([`Feed::tried`]).
-//! 2. With nothing to send the fetch waits, until the partition says that there is something
+//! 2. If there is nothing to send, the fetch waits until the partition signals new data
 //!    ([`Feed::ready`]).
-//! 3. Batches that are in memory no more are read beside the stream, so that a follower that
-//!    catches up holds nobody back. Reads have a budget; a fetch beyond it is put aside until
-//!    answers are sent.
-//! 4. Answers go out together ([`Feed::message`]), up to a number of bytes. High watermarks that
-//!    moved ride along, or follow by themselves shortly after.
+//! 3. Batches that are no longer in memory are read in the background, so that a partition that is
+//!    catching up does not delay the others. Disk reads have a byte budget. A fetch that exceeds it
+//!    is deferred until responses have been sent.
+//! 4. Responses are sent together ([`Feed::message`]), up to a size limit. High watermark updates
+//!    are piggybacked on them, or sent on their own shortly after.
 //!
-//! A driver with threads keeps the feed behind a mutex, and asks no partition while it holds that:
-//! partitions call [`Feed::ready`] and [`Feed::progressed`] under their own locks. Time is passed
-//! in as the duration since any fixed moment.
+//! A multi-threaded driver keeps the feed behind a mutex, and must not call a partition while
+//! holding it, because partitions call [`Feed::ready`] and [`Feed::progressed`] under their own
+//! locks. Time is passed in as the duration since an arbitrary fixed moment.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -25,22 +25,21 @@ use tidelog_types::{ErrorCode, LeaderEpoch, TopicIdPartition};
 use crate::fetched::{Fetched, LogRange};
 use crate::messages::FollowerFetch;
 
-/// How much one follower is sent, and when.
+/// Size and delay limits for one follower's stream.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Limits {
-    /// Most bytes of one partition in an answer; at least one batch.
+    /// Maximum size of one partition's response, in bytes. At least one batch is always sent.
     pub partition_bytes: usize,
-    /// Most bytes of a message, give or take the last partition's.
+    /// Maximum size of a message, in bytes. The last partition's response may exceed it.
     pub message_bytes: usize,
-    /// Most bytes that reads of the disk may hold, finished or under way. Further fetches wait
-    /// their turn.
+    /// Maximum bytes held by disk reads, finished or in progress. Further fetches are deferred.
     pub read_bytes: usize,
-    /// How long a high watermark that moved may wait for an answer to ride along with.
+    /// Maximum time that a high watermark update waits for a response to piggyback on.
     pub progress_delay: Duration,
 }
 
 impl Limits {
-    /// Those of a broker.
+    /// The limits that a broker uses.
     pub const DEFAULT: Self = Self {
         partition_bytes: 1024 * 1024,
         message_bytes: 8 * 1024 * 1024,
@@ -54,80 +53,82 @@ const _: () = assert!(
     "a message with a largest batch at its end must fit"
 );
 
-/// What a partition has for a follower's fetch.
+/// The result of running a follower's fetch against a partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Found<B> {
-    /// Ready to be sent, with its batches.
+    /// A response that is ready to send, including its batches.
     Answer(Fetched<B>),
-    /// The answer but for its batches, which are in memory no more.
+    /// A response whose batches are no longer in memory and must be read from disk.
     OnDisk {
-        /// Where they are.
+        /// The range to read.
         range: LogRange,
-        /// The rest of the answer.
+        /// The rest of the response.
         answer: Fetched<LogRange>,
     },
-    /// Nothing yet; the partition says when that changes.
+    /// No data yet. The partition signals when that changes.
     Nothing,
 }
 
-/// Batches to be read from the disk; tell [`Feed::read`].
+/// A disk read for the driver to perform. Report the result with [`Feed::read`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DiskRead {
     pub partition: TopicIdPartition,
-    /// Where, at most [`Limits::partition_bytes`].
+    /// The range to read, up to [`Limits::partition_bytes`].
     pub range: LogRange,
     leader_epoch: LeaderEpoch,
     answer: Fetched<LogRange>,
 }
 
-/// The answer to one fetch.
+/// The response to one partition's fetch.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Answer<B> {
     pub partition: TopicIdPartition,
     /// The leader epoch of the fetch.
     pub leader_epoch: LeaderEpoch,
-    /// What it says, or why the fetch is refused.
+    /// The fetch result, or the error code if the fetch is refused.
     pub result: Result<Fetched<B>, ErrorCode>,
 }
 
 /// One message to the follower.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Message<B> {
-    /// Answers to fetches.
+    /// Responses to fetches.
     pub answers: Vec<Answer<B>>,
-    /// Partitions whose high watermark the follower does not know. The driver says how far each is,
-    /// and sends no message with neither an answer nor such a word.
+    /// Partitions whose current high watermark the follower does not know. The driver looks up each
+    /// one's progress, and skips the message if it has neither responses nor progress.
     pub progressed: Vec<TopicIdPartition>,
 }
 
-/// What one follower waits for, and what is ready for it. `B` is some batches.
+/// One follower's pending fetches and the responses that are ready for it. `B` holds the batches of
+/// a response.
 #[derive(Debug)]
 pub struct Feed<B> {
     limits: Limits,
     size_of: fn(&B) -> usize,
-    /// Fetches that wait, one a partition.
+    /// Pending fetches, one per partition.
     pending: BTreeMap<TopicIdPartition, FollowerFetch>,
-    /// Partitions whose fetch may be answerable.
+    /// Partitions whose fetch may be able to complete.
     ready: Queue,
-    /// Partitions whose fetch needs the disk, while enough is read from it.
+    /// Partitions whose fetch needs the disk, deferred while the read budget is used up.
     deferred: Queue,
-    /// Answers that were read from the disk.
+    /// Responses whose disk read has finished.
     finished: VecDeque<Answer<B>>,
-    /// What `finished` holds, and what is being read will at most.
+    /// Size of `finished`, plus the maximum size of the reads in progress.
     reading_bytes: usize,
-    /// Answers of the next message, with their bytes.
+    /// Responses for the next message.
     answers: Vec<Answer<B>>,
     answer_bytes: usize,
-    /// Partitions whose high watermark the follower does not know.
+    /// Partitions whose current high watermark the follower does not know.
     progressed: BTreeSet<TopicIdPartition>,
-    /// When they are told without an answer to ride along with.
+    /// Time at which `progressed` is sent even without a response to piggyback on.
     flush_at: Option<Duration>,
-    /// Whether the partition that the driver is asking was in `progressed`. It is put back unless
-    /// the answer has batches: only those tell the high watermark.
+    /// True if the partition that the driver is currently querying was in `progressed`. It is put
+    /// back unless the response has batches, because only such a response carries the high
+    /// watermark.
     was_progressed: bool,
 }
 
-/// Partitions in the order they were put in, each once.
+/// A FIFO queue of partitions without duplicates.
 #[derive(Debug, Default)]
 struct Queue {
     order: VecDeque<TopicIdPartition>,
@@ -135,8 +136,8 @@ struct Queue {
 }
 
 impl<B> Feed<B> {
-    /// A stream that was just opened; `size_of` tells how many bytes some batches take in a
-    /// message.
+    /// Creates the feed of a newly opened stream. `size_of` returns the size that batches take in a
+    /// message, in bytes.
     pub fn new(limits: Limits, size_of: fn(&B) -> usize) -> Self {
         Self {
             limits,
@@ -154,19 +155,19 @@ impl<B> Feed<B> {
         }
     }
 
-    /// The follower fetches. It takes the place of a fetch of the partition that is not answered.
+    /// Adds a fetch from the follower. It replaces any pending fetch of the same partition.
     pub fn fetch(&mut self, partition: TopicIdPartition, fetch: FollowerFetch) {
         self.pending.insert(partition, fetch);
         self.ready.push(partition);
     }
 
-    /// A fetch that waits at this partition can be answered now.
+    /// Signals that the pending fetch of this partition can now complete.
     pub fn ready(&mut self, partition: TopicIdPartition) {
         self.ready.push(partition);
     }
 
-    /// The partition's high watermark moved. Returns whether [`Self::next_wake`] may have changed
-    /// by that.
+    /// Signals that the partition's high watermark moved. Returns true if [`Self::next_wake`] may
+    /// have changed.
     pub fn progressed(&mut self, partition: TopicIdPartition, now: Duration) -> bool {
         self.progressed.insert(partition);
         let is_first = self.flush_at.is_none();
@@ -174,9 +175,9 @@ impl<B> Feed<B> {
         is_first
     }
 
-    /// Takes a fetch that may be answerable, while the next message has room. The driver asks its
-    /// partition, without a lock on the feed, and tells [`Self::tried`]. Once there is none, it
-    /// takes the message.
+    /// Returns a fetch that may be able to complete, as long as the next message has room. The
+    /// driver runs it against the partition without holding the feed's lock, and calls
+    /// [`Self::tried`]. Once this returns `None`, the driver takes the message.
     pub fn next_fetch(&mut self) -> Option<(TopicIdPartition, FollowerFetch)> {
         while self.has_room()
             && let Some(answer) = self.finished.pop_front()
@@ -196,8 +197,8 @@ impl<B> Feed<B> {
         None
     }
 
-    /// What a partition has for the fetch that [`Self::next_fetch`] gave. Returns what is to be
-    /// read for it.
+    /// Reports the result for the fetch that [`Self::next_fetch`] returned. Returns a disk read if
+    /// one is needed.
     pub fn tried(
         &mut self,
         partition: TopicIdPartition,
@@ -241,7 +242,7 @@ impl<B> Feed<B> {
         None
     }
 
-    /// Batches were read, or could not be.
+    /// Reports the result of a disk read.
     pub fn read(&mut self, read: DiskRead, batches: Result<B, ErrorCode>) {
         let answer = Answer {
             partition: read.partition,
@@ -252,7 +253,8 @@ impl<B> Feed<B> {
         self.finished.push_back(answer);
     }
 
-    /// The next message: answers with what rides along, or high watermarks that waited long enough.
+    /// Returns the next message, if there are responses or if high watermark updates have waited
+    /// long enough.
     pub fn message(&mut self, now: Duration) -> Option<Message<B>> {
         let is_due = self.flush_at.take_if(|at| *at <= now).is_some();
         if self.answers.is_empty() && (self.progressed.is_empty() || !is_due) {
@@ -266,7 +268,7 @@ impl<B> Feed<B> {
         })
     }
 
-    /// When there is something to do here; zero for at once.
+    /// Returns the time of the next work, or zero if there is work now.
     pub fn next_wake(&self) -> Option<Duration> {
         let has_work = !self.answers.is_empty()
             || !self.finished.is_empty()
@@ -286,7 +288,7 @@ impl<B> Feed<B> {
         }
     }
 
-    /// Keeps a fetch for later, unless the follower fetched anew meanwhile.
+    /// Keeps a fetch pending, unless the follower has sent a newer one in the meantime.
     fn keep(&mut self, partition: TopicIdPartition, fetch: FollowerFetch) {
         self.pending.entry(partition).or_insert(fetch);
     }

@@ -1,75 +1,74 @@
-//! A leader's answer to a follower's fetch, on its whole way from one log to the other.
+//! A leader's response to a follower's fetch, at every stage from one log to the other.
 
 use tidelog_types::{LeaderEpoch, Offset};
 
-/// A leader's answer. `B` is what its batches are at that point of the way: a range of the leader's
-/// log ([`LogRange`]), their bytes, or their headers.
+/// A leader's response to a fetch. `B` represents the batches at the current stage: as a range of
+/// the leader's log ([`LogRange`]), as bytes, or as headers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Fetched<B> {
-    /// Batches, perhaps none: the follower's log is a prefix of the leader's.
+    /// The follower's log is a prefix of the leader's. The list of batches may be empty.
     Batches {
-        /// From the fetch offset on, in offset order.
+        /// The batches from the fetch offset on, in offset order.
         batches: B,
-        /// How far the leader is.
+        /// The leader's current offsets.
         told: Told,
     },
-    /// What moved at the leader; it answers no fetch. It counts only once a fetch showed that the
-    /// follower's log is a prefix of the leader's.
+    /// An update of the leader's offsets that does not respond to any fetch. It applies only after
+    /// a fetch has shown that the follower's log is a prefix of the leader's.
     Progress(Told),
-    /// The follower's log is not a prefix of the leader's (R5): it truncates.
+    /// The follower's log is not a prefix of the leader's (R5), so the follower must truncate.
     Diverging(DivergingEpoch),
-    /// The follower's log ends before the leader's begins, or has nothing in common with it: it
-    /// begins anew there.
+    /// The follower's log ends before the leader's log start, or has nothing in common with the
+    /// leader's log. The follower must reset its log to that offset.
     BeforeLogStart {
-        /// Where the leader's log begins.
+        /// The leader's log start.
         log_start: Offset,
     },
 }
 
-/// What a leader tells its followers of its log.
+/// The offsets that a leader sends to its followers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Told {
-    /// Its high watermark.
+    /// The leader's high watermark.
     pub high_watermark: Offset,
-    /// Its log start.
+    /// The leader's log start.
     pub log_start: Offset,
-    /// Below it no replica needs the records any more that delete keys of a
-    /// [compacted](crate::compaction) log.
+    /// No replica needs the tombstones of a [compacted](crate::compaction) log below this offset.
     pub delete_horizon: Offset,
 }
 
-/// Where the leader's log ends, for the epoch of a follower's last batch (R5).
+/// The point at which the epoch of a follower's last batch ends in the leader's log (R5).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct DivergingEpoch {
     /// The leader's largest epoch that is at most the follower's last one.
     pub epoch: LeaderEpoch,
-    /// Where that epoch ends in the leader's log.
+    /// End offset of that epoch in the leader's log.
     pub end_offset: Offset,
 }
 
-/// A range of a log: what a follower may be sent.
+/// A range of the leader's log that may be sent to a follower.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LogRange {
     /// The fetch offset.
     pub from: Offset,
-    /// The leader's written end (R10). Nothing is there yet if it is not past `from`.
+    /// The leader's written end (R10). The range is empty if this is not past `from`.
     pub until: Offset,
 }
 
 impl LogRange {
-    /// Whether nothing is there yet.
+    /// True if there is nothing to send yet.
     pub fn is_empty(self) -> bool {
         self.until <= self.from
     }
 }
 
 impl<B> Fetched<B> {
-    /// Its batches, if it is an answer with batches.
+    /// Returns the batches, if this response has any.
     pub fn batches(&self) -> Option<&B> {
         self.as_ref().into_batches()
     }
 
-    /// Its batches, taken out of it.
+    /// Consumes the response and returns its batches, if any.
     pub fn into_batches(self) -> Option<B> {
         match self {
             Self::Batches { batches, .. } => Some(batches),
@@ -77,7 +76,7 @@ impl<B> Fetched<B> {
         }
     }
 
-    /// The same answer, its batches borrowed.
+    /// Returns the response with its batches borrowed.
     pub fn as_ref(&self) -> Fetched<&B> {
         match self {
             Self::Batches { batches, told } => Fetched::Batches { batches, told: *told },
@@ -89,7 +88,7 @@ impl<B> Fetched<B> {
         }
     }
 
-    /// The same answer with other batches.
+    /// Converts the batches with `change`.
     pub fn map<C>(self, change: impl FnOnce(B) -> C) -> Fetched<C> {
         let changed = self.try_map(|batches| Ok::<_, std::convert::Infallible>(change(batches)));
         match changed {
@@ -98,7 +97,7 @@ impl<B> Fetched<B> {
         }
     }
 
-    /// The same answer with other batches, unless they cannot be had.
+    /// Converts the batches with `change`, which may fail.
     pub fn try_map<C, E>(self, change: impl FnOnce(B) -> Result<C, E>) -> Result<Fetched<C>, E> {
         Ok(match self {
             Self::Batches { batches, told } => Fetched::Batches {

@@ -1,4 +1,4 @@
-//! The role of a replica that copies its leader's log.
+//! The follower role, which replicates the leader's log.
 
 use std::time::Duration;
 
@@ -10,28 +10,29 @@ use crate::fetched::{DivergingEpoch, Fetched, Told};
 use crate::log::ReplicaLog;
 use crate::messages::{FetchPosition, FetchedFromLeader, InvalidFetch, TakenFromLeader};
 
-/// A replica that follows.
+/// The state of a follower replica.
 #[derive(Debug, Clone)]
 pub struct Follower {
     pub(crate) leader: BrokerId,
     pub(crate) epoch: LeaderEpoch,
     pub(crate) partition_epoch: PartitionEpoch,
     pending: Option<Cut>,
-    /// Whether the leader answered a fetch with batches: then this log is a prefix of its log, and
-    /// stays one while this epoch lasts.
+    /// True once the leader has responded to a fetch with batches. This log is then a prefix of the
+    /// leader's, and stays one for the rest of the epoch.
     is_prefix: bool,
 }
 
-/// A change to the log's tail that waits until nothing is under way. Nothing is fetched meanwhile.
+/// A truncation or reset that waits until no write is in progress. Fetching is paused until then.
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Cut {
-    /// Remove everything from there on.
+    /// Remove everything from `to` on.
     Truncate { to: Offset, producers: Producers },
-    /// Begin anew there.
+    /// Empty the log and restart it at `start`.
     Reset { start: Offset },
 }
 
-/// Where a truncation gets the producers' state from, if it cannot be undone from memory.
+/// Progress of the log scan that rebuilds producer state, for a truncation that cannot be undone
+/// from memory.
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Producers {
     NotAsked,
@@ -50,12 +51,12 @@ impl Follower {
         }
     }
 
-    /// Whether the leader showed in this epoch that this log is a prefix of its own.
+    /// True if the leader has confirmed in this epoch that this log is a prefix of its own.
     pub(crate) fn is_prefix(&self) -> bool {
         self.is_prefix
     }
 
-    /// What to fetch next; nothing while a truncation waits.
+    /// Returns the next fetch, or `None` while a truncation is pending.
     pub(crate) fn next_fetch(&self, log: &ReplicaLog) -> Option<FetchPosition> {
         if self.pending.is_some() {
             return None;
@@ -73,7 +74,7 @@ impl Follower {
         })
     }
 
-    /// Takes a leader's answer, all of it or nothing.
+    /// Applies a leader's response, either completely or not at all.
     pub(crate) fn fetched(
         &mut self,
         log: &mut ReplicaLog,
@@ -99,7 +100,7 @@ impl Follower {
                 }
                 Ok(taken)
             }
-            // It answers an earlier fetch, of a log that was truncated since.
+            // This responds to an earlier fetch. The log has been truncated since.
             Fetched::Diverging(_) if self.is_prefix => Err(InvalidFetch::Stale {
                 answered: fetched.leader_epoch,
             }),
@@ -107,14 +108,16 @@ impl Follower {
                 self.pending = Some(cut(log, diverging));
                 Ok(self.settled(log, fetched.now))
             }
-            // It answers an earlier fetch: since then this log was shown to share the leader's.
+            // This responds to an earlier fetch. The log has since been confirmed as a prefix of
+            // the leader's.
             Fetched::BeforeLogStart { log_start } if self.is_prefix && log_start <= log.log_end => {
                 Err(InvalidFetch::Stale {
                     answered: fetched.leader_epoch,
                 })
             }
             Fetched::BeforeLogStart { log_start } => {
-                // An epoch that it remembers is what the leader does not know.
+                // A log that still has a cached epoch must be reset, because the leader does not
+                // know that epoch.
                 let is_anew = log.epochs.latest().is_none();
                 let is_there = is_anew && log.log_start == log_start && log.log_end == log_start;
                 if !is_there {
@@ -125,8 +128,8 @@ impl Follower {
         }
     }
 
-    /// Takes what a scan of the log up to `until` found, if a truncation to there still waits for
-    /// it.
+    /// Stores the producer states from a scan of the log up to `until`, if a truncation to that
+    /// offset is still waiting for them.
     pub(crate) fn producers_rebuilt(&mut self, until: Offset, states: Vec<ProducerState>) {
         if let Some(Cut::Truncate { to, producers }) = &mut self.pending
             && *to == until
@@ -136,7 +139,7 @@ impl Follower {
         }
     }
 
-    /// Performs the truncation that waits, if nothing is under way any more (R5).
+    /// Performs the pending truncation or reset, once no write is in progress (R5).
     pub(crate) fn settle(&mut self, log: &mut ReplicaLog, now: Duration, effects: &mut Vec<Effect>) {
         if !log.is_quiet() {
             return;
@@ -170,9 +173,10 @@ impl Follower {
         effects.push(Effect::FetchAgain);
     }
 
-    /// Everything is durable, and only a fetch can say so before the leader showed that this log is
-    /// a prefix of its own. It may have nothing to show: with too few replicas in sync it appends
-    /// nothing, and waits for this very word (R7).
+    /// Requests a new fetch once everything is durable. Until the leader has confirmed this log as
+    /// a prefix, only a fetch can report the durable end. The leader may never send batches on its
+    /// own: with too few in-sync replicas it appends nothing, and waits for exactly this report
+    /// (R7).
     pub(crate) fn tell_again(&self, log: &ReplicaLog, effects: &mut Vec<Effect>) {
         if !self.is_prefix
             && self.pending.is_none()
@@ -214,7 +218,7 @@ impl Follower {
     }
 }
 
-/// Takes over what the leader has committed and deleted.
+/// Adopts the leader's high watermark, log start and delete horizon.
 fn follow_up(log: &mut ReplicaLog, told: Told, effects: &mut Vec<Effect>) {
     log.advance_high_watermark(told.high_watermark.min(log.log_end), effects);
     log.trim(told.log_start, effects);
@@ -240,11 +244,12 @@ fn append(log: &mut ReplicaLog, batches: &[BatchInfo], now: Duration) -> TakenFr
     taken
 }
 
-/// Where to cut a log that is not a prefix of its leader's: where the leader's epoch ended, here or
-/// there, whichever is lower (R5).
+/// Determines where to truncate a log that is not a prefix of its leader's. That is the end of the
+/// diverging epoch in this log or in the leader's, whichever is lower (R5).
 ///
-/// A log without that epoch is cut to the end of the one before it, and asks again: where another
-/// epoch ended at the leader, a batch of this log may be in its midst.
+/// A log without that epoch is truncated to the end of its own previous epoch, and then fetches
+/// again. The leader's end offset cannot be used in that case, because it may fall inside a batch
+/// of this log.
 fn cut(log: &ReplicaLog, diverging: DivergingEpoch) -> Cut {
     if diverging.end_offset < log.log_start {
         return Cut::Reset {

@@ -1,29 +1,30 @@
-//! Changes of the ISR that a leader asks for (R7).
+//! ISR changes that a leader proposes (R7).
 
 use std::time::Duration;
 
 use tidelog_types::{BrokerEpoch, BrokerId, ErrorCode, LeaderEpoch, PartitionEpoch, PartitionRegistration};
 
-/// An ISR change to put to the metadata log: a compare-and-set on all the epochs it names.
+/// An ISR change to propose to the metadata log. It is a compare-and-set on all the epochs that it
+/// contains.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct IsrProposal {
     /// The proposing leader's epoch.
     pub leader_epoch: LeaderEpoch,
-    /// The registration that it changes.
+    /// Epoch of the registration to change.
     pub partition_epoch: PartitionEpoch,
-    /// The ISR wished for, each member with the broker epoch that the leader knows it by.
+    /// The proposed ISR. Each member has the broker epoch that the leader knows for it.
     pub isr: Vec<(BrokerId, BrokerEpoch)>,
 }
 
 /// The outcome of an [`IsrProposal`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum IsrChangeOutcome {
-    /// It is committed, and this is the registration that came of it: as proposed, unless a member
-    /// is being drained.
+    /// The change is committed, with this resulting registration. It matches the proposal unless a
+    /// member is being drained.
     Committed(PartitionRegistration),
-    /// The metadata log refused it.
+    /// The metadata log refused the change.
     Rejected(ErrorCode),
-    /// No answer, or one that says nothing about the log: it may yet be committed.
+    /// There was no response, or an inconclusive one. The change may still be committed.
     Unknown,
 }
 
@@ -31,10 +32,10 @@ pub enum IsrChangeOutcome {
 #[derive(Debug, Clone)]
 pub(crate) struct InFlight {
     pub(crate) proposal: IsrProposal,
-    /// Whether an earlier attempt's fate is unknown, so that a refusal of a later one proves
+    /// True if an earlier attempt's outcome is unknown, so that a refusal of a later attempt proves
     /// nothing.
     pub(crate) uncertain: bool,
-    /// When to send it again, while it is not on its way.
+    /// Time of the next retry. `None` while a request is outstanding.
     pub(crate) retry_at: Option<Duration>,
 }
 

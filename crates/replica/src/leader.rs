@@ -1,4 +1,4 @@
-//! The role of a replica that takes appends and feeds its followers.
+//! The leader role, which accepts appends and serves followers.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -13,56 +13,58 @@ use crate::log::ReplicaLog;
 use crate::messages::{AppendRequest, Appended, Assignment, FollowerDurable, FollowerFetch};
 use crate::producers::SequenceCheck;
 
-/// A replica that leads.
+/// The state of a leader replica.
 #[derive(Debug, Clone)]
 pub struct Leader {
     pub(crate) local: BrokerId,
     pub(crate) epoch: LeaderEpoch,
     pub(crate) broker_epoch: BrokerEpoch,
-    /// Where the log ended when this leadership began (R4).
+    /// The log end when this leadership began (R4).
     pub(crate) start_offset: Offset,
-    /// Nothing below it is on the stable storage of any in-sync replica, as far as they said so in
-    /// this leadership.
+    /// All in-sync replicas have durably deleted the records below this offset, according to their
+    /// reports in this leadership.
     pub(crate) committed_start: Offset,
-    /// Where the log began on stable storage when this leadership began. What was committed before
-    /// is no more than that: who joins the ISR has deleted as much.
+    /// The durable log start when this leadership began. No earlier committed deletion goes
+    /// further. A replica must have deleted up to here to join the ISR.
     began_from: Offset,
     pub(crate) partition_epoch: PartitionEpoch,
     /// The committed ISR.
     pub(crate) isr: Vec<BrokerId>,
-    /// Replicas that a proposal wishes to add, or may have added: with the committed ISR they are
-    /// the maximal ISR (R1).
+    /// Replicas that a proposal is adding, or may have added. Together with the committed ISR they
+    /// form the maximal ISR (R1).
     pub(crate) joining: Vec<BrokerId>,
     pub(crate) min_isr: usize,
     pub(crate) followers: BTreeMap<BrokerId, Progress>,
     alive: BTreeMap<BrokerId, BrokerEpoch>,
-    /// Joins only an ISR which is too small.
+    /// A broker with a slow disk. It may join only an ISR that is too small.
     slow: Option<BrokerId>,
     in_flight: Option<InFlight>,
-    /// No new proposal before then: the last one was refused.
+    /// After a refused proposal, no new one is made before this time.
     hold_until: Duration,
 }
 
-/// How far a follower is.
+/// A follower's replication progress.
 #[derive(Debug, Clone)]
 pub(crate) struct Progress {
     broker_epoch: Option<BrokerEpoch>,
-    /// Up to where its log is on stable storage *and* known to be a prefix of the leader's: `None`
-    /// until it fetched in this epoch.
+    /// End of the follower's log that is durable *and* known to be a prefix of the leader's. `None`
+    /// until the follower has fetched in this epoch.
     pub(crate) durable_end: Option<Offset>,
-    /// From where it is there. It says so with the end.
+    /// The follower's durable log start, reported together with the durable end.
     durable_start: Offset,
-    /// Up to where it needs no records that delete keys.
+    /// The follower needs no tombstones below this offset.
     clean_end: Offset,
-    /// When it last had all that the leader had.
+    /// The last time at which the follower was fully caught up.
     caught_up_at: Duration,
-    /// Where the leader's log ended at some moment: reaching it means having been caught up then.
+    /// The leader's log end at some earlier time. A follower that reaches this offset counts as
+    /// caught up at that time.
     mark: (Offset, Duration),
-    /// It was to leave the ISR for its lag, and has not got further since.
+    /// True if the follower lagged enough to be removed from the ISR, and has made no progress
+    /// since.
     is_stuck: bool,
 }
 
-/// What of a follower's log is on its stable storage.
+/// The durable offsets that a follower reports.
 #[derive(Debug, Clone, Copy)]
 struct Durable {
     start: Offset,
@@ -129,7 +131,7 @@ impl Leader {
         leader
     }
 
-    /// Takes a newer registration of the same epoch.
+    /// Applies a newer registration of the same leader epoch.
     pub(crate) fn update(
         &mut self,
         assignment: &Assignment<'_>,
@@ -146,8 +148,8 @@ impl Leader {
             if !mutant::is_on(Mutant::StaleMinInsyncReplicas) {
                 self.min_isr = registration.effective_min_insync_replicas();
             }
-            // A proposal was a compare-and-set on the epoch before: it is part of this one, or
-            // refused for ever.
+            // Any proposal was a compare-and-set on the previous partition epoch. It is either
+            // included in this one or can never succeed.
             self.in_flight = None;
             self.commit_isr(registration.isr.clone(), effects);
         }
@@ -156,7 +158,7 @@ impl Leader {
         self.propose_joins(log, now, effects);
     }
 
-    /// Gives a batch its place (R2, R9). The epoch was checked.
+    /// Assigns offsets to a batch (R2, R9). The caller has checked the leader epoch.
     pub(crate) fn append(
         &mut self,
         log: &mut ReplicaLog,
@@ -169,7 +171,8 @@ impl Leader {
                 .check(stamp, batch.offset_count, request.if_forgotten)
         });
         let isr_too_small = request.acks_all && self.isr.len() < self.min_isr;
-        // What is stored comes first: "nothing was appended" would be untrue of it.
+        // Check for a duplicate first, because the errors below would falsely claim that nothing
+        // was appended.
         if let Some(SequenceCheck::Duplicate(original)) = check {
             let end = original.last_offset.next();
             if isr_too_small && log.high_watermark < end {
@@ -185,8 +188,8 @@ impl Leader {
                 leader_epoch: self.epoch,
             });
         }
-        // Before sequences: of several batches in flight the later ones follow a gap only because
-        // the first was refused.
+        // Check the ISR before the sequence. With several batches in flight, the later ones follow
+        // a gap only because the first was refused.
         if isr_too_small {
             return Err(ErrorCode::NotEnoughReplicas);
         }
@@ -206,7 +209,7 @@ impl Leader {
             .values_mut()
             .filter(|progress| progress.has(info.base_offset))
         {
-            // It had everything until this moment.
+            // The follower was caught up until now.
             progress.caught_up_at = progress.caught_up_at.max(now);
             progress.mark = (info.end_offset(), now);
         }
@@ -221,7 +224,7 @@ impl Leader {
         })
     }
 
-    /// Answers a follower's fetch (R5, R10) and takes note of how far it is.
+    /// Responds to a follower's fetch (R5, R10) and records its progress.
     pub(crate) fn fetch(
         &mut self,
         log: &mut ReplicaLog,
@@ -239,9 +242,10 @@ impl Leader {
         if let Some(diverging) = diverging(log, fetch, self.epoch) {
             return Ok(Fetched::Diverging(diverging));
         }
-        // Only now is what it has on stable storage known to be part of this log.
+        // Only at this point is the follower's durable data known to be part of this log.
         let durable = Durable {
-            // Nobody is promised deletions while brokers take part that do not say it.
+            // Older brokers do not report a durable start. Deletions are not guaranteed while they
+            // take part.
             start: fetch.durable_start.unwrap_or(log.durable_start),
             end: fetch.durable_end.min(fetch.fetch_offset),
             clean_end: fetch.clean_end,
@@ -256,8 +260,9 @@ impl Leader {
         })
     }
 
-    /// Takes note of how far a follower's stable storage is. It counts only after a fetch in this
-    /// epoch showed that its log is a prefix of this one; from then on it appends nothing else.
+    /// Records a follower's durable offsets. They count only after a fetch in this epoch has shown
+    /// that its log is a prefix of this one. From then on the follower appends only this leader's
+    /// batches.
     pub(crate) fn follower_durable(
         &mut self,
         log: &mut ReplicaLog,
@@ -277,7 +282,7 @@ impl Leader {
         Ok(())
     }
 
-    /// Moves the high watermark (R1), and up to where deletions are committed.
+    /// Advances the high watermark (R1) and the committed log start.
     pub(crate) fn advance(&mut self, log: &mut ReplicaLog, effects: &mut Vec<Effect>) {
         if self.isr.len() < self.min_isr && !mutant::is_on(Mutant::AdvanceUnderMinIsr) {
             return;
@@ -309,10 +314,12 @@ impl Leader {
         }
     }
 
-    /// Finds up to where no replica needs the records that delete keys. All count, also those that
-    /// are dead: one that has an older value of a key and misses its deletion would bring it back.
+    /// Raises the delete horizon, below which no replica needs tombstones. All replicas count, even
+    /// dead ones: a replica that has an old value and misses its tombstone would bring the key
+    /// back.
     ///
-    /// Told to the followers whether it rose or not: one of them may have started anew.
+    /// The horizon is sent to the followers even if it did not rise, because one of them may have
+    /// restarted.
     pub(crate) fn raise_delete_horizon(&self, log: &mut ReplicaLog, effects: &mut Vec<Effect>) {
         let counts =
             |broker: &BrokerId| !mutant::is_on(Mutant::ForgetDeadReplicas) || self.isr.contains(broker);
@@ -324,11 +331,11 @@ impl Leader {
         }
     }
 
-    /// Removes from the ISR who has not caught up for too long (R7), and repeats a proposal whose
-    /// fate is unknown.
+    /// Removes followers that have lagged for too long from the ISR (R7), and retries a proposal
+    /// whose outcome is unknown.
     ///
-    /// `heard` is when a broker last gave a sign of life: it keeps those caught up that have
-    /// nothing to fetch.
+    /// `last_seen` returns the time of a broker's last sign of life. It keeps followers that have
+    /// nothing to fetch counted as caught up.
     pub(crate) fn tick(
         &mut self,
         log: &ReplicaLog,
@@ -349,7 +356,8 @@ impl Leader {
             let Some(progress) = self.followers.get_mut(broker) else {
                 return true;
             };
-            // What the leader itself has not written nobody can have.
+            // Compare with the written end, because followers cannot fetch what the leader has not
+            // written yet.
             if progress.has(log.written_end) {
                 progress.caught_up_at = progress.caught_up_at.max(heard(*broker));
             }
@@ -357,7 +365,8 @@ impl Leader {
             !progress.is_stuck
         });
         for (broker, progress) in &mut self.followers {
-            // It has nothing to fetch, and is heard of again.
+            // A follower is no longer stuck if it has nothing to fetch and its broker is responsive
+            // again.
             let is_back = || now.saturating_sub(heard(*broker)) <= lag_time_max;
             progress.is_stuck &= !(progress.has(log.written_end) && is_back());
         }
@@ -368,7 +377,7 @@ impl Leader {
         }
     }
 
-    /// Whether [`Leader::tick`] has something to look after here.
+    /// True if [`Leader::tick`] has work to do.
     pub(crate) fn needs_tick(&self, log: &ReplicaLog) -> bool {
         let behind = |broker: &BrokerId| {
             self.followers
@@ -378,7 +387,7 @@ impl Leader {
         self.in_flight.is_some() || self.isr.iter().any(behind) || self.isr.len() < self.followers.len() + 1
     }
 
-    /// Takes the outcome of a proposal.
+    /// Handles the outcome of a proposal.
     pub(crate) fn isr_changed(
         &mut self,
         log: &mut ReplicaLog,
@@ -396,7 +405,7 @@ impl Leader {
             return;
         };
         match outcome {
-            // The leadership moved with it: the next image says so.
+            // The change also moved the leadership. The next metadata image will show that.
             IsrChangeOutcome::Committed(registration) if registration.leader_epoch != self.epoch => {}
             IsrChangeOutcome::Committed(registration) => {
                 self.partition_epoch = registration.partition_epoch;
@@ -412,12 +421,12 @@ impl Leader {
                 in_flight.uncertain = true;
                 in_flight.retry_at = Some(now + retry_after);
             }
-            // Metadata moved on, perhaps by an earlier attempt of this very proposal: its next
+            // Metadata has changed, possibly through an earlier attempt of this proposal. The next
             // image decides.
             IsrChangeOutcome::Rejected(ErrorCode::InvalidUpdateVersion | ErrorCode::FencedLeaderEpoch) => {}
             IsrChangeOutcome::Rejected(_) if in_flight.uncertain => {
-                // An earlier attempt may still be on its way. Committing the ISR as it is shuts it
-                // out.
+                // An earlier attempt may still be in flight. Committing the unchanged ISR fences
+                // it.
                 in_flight.proposal.isr = with_epochs(&self.isr, self.local, self.broker_epoch, &self.alive);
                 in_flight.retry_at = Some(now + retry_after);
             }
@@ -436,7 +445,7 @@ impl Leader {
         progress.is_some_and(|progress| progress.durable_end.is_some())
     }
 
-    /// Whether a broker is registered, unfenced, and in the life that it fetched in (R7).
+    /// True if a broker is registered and unfenced, with the broker epoch that it fetched in (R7).
     fn is_registered_as(&self, broker: BrokerId, epoch: Option<BrokerEpoch>) -> bool {
         let alive = self.alive.get(&broker).copied();
         if mutant::is_on(Mutant::IgnoreBrokerEpoch) {
@@ -460,7 +469,7 @@ impl Leader {
             return Err(ErrorCode::StaleBrokerEpoch);
         }
         if progress.broker_epoch != Some(broker_epoch) {
-            // Another life of that broker: what the former one had proves nothing.
+            // The broker has a new epoch, so the progress of its previous incarnation is void.
             let caught_up_at = progress.caught_up_at;
             *progress = Progress {
                 caught_up_at,
@@ -492,8 +501,9 @@ impl Leader {
         }
     }
 
-    /// Asks for every replica that may join (R7). One that left for its lag and stands still, for
-    /// want of room on its disk perhaps, would only have to leave again.
+    /// Proposes adding every replica that may join the ISR (R7). Skips a replica that was removed
+    /// for lag and has made no progress since, perhaps because its disk is full. It would only be
+    /// removed again.
     fn propose_joins(&mut self, log: &ReplicaLog, now: Duration, effects: &mut Vec<Effect>) {
         if self.in_flight.is_some() || now < self.hold_until {
             return;
@@ -524,7 +534,7 @@ impl Leader {
     fn propose(&mut self, isr: Vec<BrokerId>, now: Duration, effects: &mut Vec<Effect>) {
         let members = with_epochs(&isr, self.local, self.broker_epoch, &self.alive);
         if members.len() < isr.len() || now < self.hold_until {
-            // Metadata is about to take out a member that is fenced; its image comes first.
+            // Metadata is about to remove a fenced member. Wait for that image.
             return;
         }
         self.joining = isr
@@ -564,7 +574,7 @@ impl Leader {
     }
 }
 
-/// Members with the epochs they are registered by; fewer than asked for if one is not alive.
+/// Pairs each member with its broker epoch. Members that are not alive are omitted.
 fn with_epochs(
     isr: &[BrokerId],
     local: BrokerId,
@@ -583,10 +593,10 @@ fn with_epochs(
         .collect()
 }
 
-/// Whether all that a follower has is older than what this log begins with, which is not its first
-/// record any more: what the follower has up to there may differ from what was trimmed here, and
-/// nobody can tell. It begins anew, or it would keep records that were never committed below the
-/// log start (P16).
+/// True if this log has been trimmed and all of the follower's epochs are older than its first
+/// epoch. The follower's records may then differ from the trimmed ones, and there is no way to
+/// check. The follower must reset its log, or it could keep uncommitted records below the log start
+/// (P16).
 fn shares_nothing(log: &ReplicaLog, fetch: &FollowerFetch) -> bool {
     let first = log.epochs.entries().first();
     log.log_start > Offset::ZERO
@@ -595,7 +605,8 @@ fn shares_nothing(log: &ReplicaLog, fetch: &FollowerFetch) -> bool {
             .is_some_and(|last| first.is_none_or(|first| last < first.epoch))
 }
 
-/// Whether a follower's log is a prefix of this one, by the epoch of its last batch (R5).
+/// Returns the diverging epoch if the follower's log is not a prefix of this one, judged by the
+/// epoch of its last batch (R5).
 fn diverging(log: &ReplicaLog, fetch: &FollowerFetch, leader_epoch: LeaderEpoch) -> Option<DivergingEpoch> {
     match fetch.last_fetched_epoch {
         None if fetch.fetch_offset <= log.log_end => None,

@@ -1,43 +1,42 @@
-//! One partition replica as a pure state machine: leader, follower or offline; high watermark, ISR,
-//! fencing, truncation.
+//! One partition replica as a pure state machine. It covers the leader, follower and offline roles,
+//! the high watermark, the ISR, fencing and truncation.
 //!
-//! Nothing here reads a clock, waits or touches a disk. Events and the time go in through the
-//! methods of [`Replica`]; answers and [`Effect`]s come out, and the driver performs them in order.
-//! The same machine runs in a broker and in the simulation.
+//! This crate never reads a clock, waits or touches a disk. Events and the time are passed to the
+//! methods of [`Replica`]. They return responses and [`Effect`]s, which the driver performs in
+//! order. The same state machine runs in a broker and in the simulation.
 //!
-//! The life of a produced batch, with the rules that each step keeps (docs/replication.md has them
-//! all):
+//! The path of a produced batch, with the rules of each step (docs/replication.md lists all rules):
 //!
 //! 1. [`Replica::append`] checks the epoch (R6), the ISR (R2) and the producer's sequence (R9), and
-//!    gives the batch its offsets.
-//! 2. The driver writes it. [`Replica::written`] lets followers read it (R10).
+//!    assigns the batch its offsets.
+//! 2. The driver writes the batch. [`Replica::written`] makes it readable for followers (R10).
 //! 3. Followers fetch it ([`Replica::follower_fetch`]), append it ([`Replica::fetched`]) and report
-//!    what is on their stable storage ([`Replica::follower_durable`]); the leader's own arrives by
-//!    [`Replica::durable`].
-//! 4. The high watermark moves to the lowest durable end over the maximal ISR (R1): the produce is
-//!    answered, consumers read on.
+//!    their durable end ([`Replica::follower_durable`]). The leader's own durable end arrives
+//!    through [`Replica::durable`].
+//! 4. The high watermark advances to the lowest durable end in the maximal ISR (R1). The produce is
+//!    acknowledged, and consumers can read the batch.
 //!
-//! Cluster metadata moves a replica between its roles ([`Replica::apply`]: R3, R4, R8 as seen from
-//! a replica), and the leader asks it for ISR changes (R7). A follower that took what its new
-//! leader does not have truncates by epoch (R5).
+//! Cluster metadata moves a replica between roles ([`Replica::apply`]: the replica's side of R3, R4
+//! and R8), and the leader proposes ISR changes to it (R7). A follower with records that its new
+//! leader lacks truncates by epoch (R5).
 //!
-//! - [`replica`]: the machine and its inputs
-//! - [`leader`], [`follower`], [`offline`]: one type a role
-//! - [`log`]: what every role has: the log's ends, epochs and producers
-//! - [`epochs`], [`producers`]: what is derived from batches, one implementation for appending,
+//! - [`replica`]: the state machine and its inputs
+//! - [`leader`], [`follower`], [`offline`]: one type per role
+//! - [`log`]: state shared by all roles: the log's offsets, epochs and producers
+//! - [`epochs`], [`producers`]: state derived from batches, with one implementation for appending,
 //!   replicating and rebuilding
-//! - [`effect`]: what the driver has to do
-//! - [`messages`], [`fetched`]: what goes in and comes out
-//! - [`retention`]: which part of a log is old or large enough to go
-//! - [`compaction`]: which records of a log are newer than all others of their key
+//! - [`effect`]: actions for the driver
+//! - [`messages`], [`fetch_result`]: input and output types
+//! - [`retention`]: deletion of old records by age or log size
+//! - [`compaction`]: selection of the newest record of each key
 //!
-//! Between two brokers runs one stream for all partitions that one follows and the other leads,
-//! with a machine at either end:
+//! A follower broker has one stream to each leader broker, for all partitions that it follows
+//! there. Each end has a state machine:
 //!
-//! - [`link`]: the follower's side, what it says and when it connects
-//! - [`feed`]: the leader's side, what it answers and when
-//! - [`subscriptions`]: which streams a led partition tells of its progress
-//! - [`silence`]: brokers of which nothing comes any more
+//! - [`link`]: the follower's side, which connects and sends requests
+//! - [`feed`]: the leader's side, which schedules responses
+//! - [`subscriptions`]: the streams that a leader partition notifies of its progress
+//! - [`silence`]: detection of brokers that have gone silent
 
 pub mod compaction;
 pub mod effect;

@@ -1,20 +1,20 @@
-//! The follower's side of one stream to a leader.
+//! The follower's side of one replication stream to a leader.
 //!
-//! 1. A partition that has something for its leader is queued ([`Link::queue`]): once, however much
-//!    it has to say by then.
-//! 2. While partitions follow the leader, the driver keeps a stream to it ([`Link::advance`]).
-//! 3. When the stream has room for a message, [`Link::ask`] names the partitions to ask, and
-//!    [`Link::request`] makes the message of what they want. What piles up while the stream is busy
-//!    goes out as one message.
-//! 4. Each answer is given to its partition, and what that made of it to the link
-//!    ([`Link::taken`]): the partition fetches on, says nothing for now, or is refused and fetches
-//!    again after a while.
+//! 1. A partition that has something to send to its leader is queued ([`Link::queue`]). It is
+//!    queued only once, however much it has to send.
+//! 2. While any partition follows the leader, the driver keeps a stream open ([`Link::advance`]).
+//! 3. When the stream has room for a message, [`Link::take_queries`] lists the partitions to query,
+//!    and [`Link::request`] builds the message from their replies. Work that accumulates while the
+//!    stream is busy goes out as one message.
+//! 4. Each response is passed to its partition, and the outcome is reported to the link
+//!    ([`Link::fetch_outcome`]). The partition then fetches again at once, pauses, or retries after
+//!    a delay.
 //!
-//! A partition that follows the leader no more is forgotten when it is asked next.
+//! A partition that no longer follows the leader is dropped the next time it is queried.
 //!
-//! A driver with threads keeps the link behind a mutex, and asks no partition while it holds that:
-//! partitions queue themselves under their own locks. Time is passed in as the duration since any
-//! fixed moment.
+//! A multi-threaded driver keeps the link behind a mutex, and must not call a partition while
+//! holding it, because partitions queue themselves under their own locks. Time is passed in as the
+//! duration since an arbitrary fixed moment.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
@@ -26,52 +26,51 @@ use tidelog_types::{BrokerEpoch, BrokerId, TopicIdPartition};
 
 use crate::messages::{FetchPosition, InvalidFetch};
 
-/// How often a sign of life is given.
+/// Interval between heartbeats.
 const HEARTBEAT: Duration = Duration::from_millis(500);
-/// How long after its first refusal a partition is fetched again: mostly the leader has not heard
-/// of its leadership yet.
+/// Delay from the first refusal until refused partitions are fetched again. The usual cause is that
+/// the leader has not yet learned of its leadership.
 const RETRY: Duration = Duration::from_millis(50);
-/// Shortest and longest pause between a stream's end and the next attempt to open one.
+/// Minimum and maximum pause before reopening a stream.
 const RECONNECT: (Duration, Duration) = (Duration::from_millis(20), Duration::from_secs(1));
-/// Longest wait for a stream to open.
+/// Maximum wait for a stream to open.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(5);
-/// Most partitions that one message speaks of; the others go into the next one.
+/// Maximum number of partitions in one message. The rest go into the next message.
 pub const MESSAGE_PARTITIONS: usize = 10_000;
 const _: () = assert!(
     2 * 64 * MESSAGE_PARTITIONS <= MAX_GRPC_MESSAGE_BYTES,
     "a fetch or a durable end takes less than 64 bytes of a message"
 );
 
-/// Something that a partition has for its leader.
+/// Work that a partition has for its leader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum LinkWork {
-    /// It can fetch.
+    /// The partition is ready to fetch.
     Fetch,
-    /// Its durable end moved.
+    /// The partition's durable end moved.
     Durable,
 }
 
-/// What the driver does.
+/// The next action for the driver.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Step {
-    /// Look which of these partitions follow the leader; tell [`Link::gone`] of the others.
+    /// Check which of these partitions still follow the leader. Pass the others to [`Link::gone`].
     Look(Vec<TopicIdPartition>),
-    /// Open a stream, as the broker of this registration; tell [`Link::opened`], or
-    /// [`Link::closed`].
+    /// Open a stream with this broker epoch, then call [`Link::opened`] or [`Link::closed`].
     Open(BrokerEpoch),
-    /// Close the stream; tell [`Link::closed`].
+    /// Close the stream, then call [`Link::closed`].
     Close(Closing),
-    /// Give a sign of life: an empty message. It can be left out while the stream has no room,
-    /// since what fills the stream is one.
+    /// Send an empty message as a heartbeat. It may be skipped while the stream is full, because
+    /// the queued messages serve the same purpose.
     Beat,
 }
 
-/// Why a stream is closed from this side.
+/// The reason why the follower closes a stream.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Closing {
-    /// It did not open in time.
+    /// The stream did not open in time.
     NotOpened,
-    /// It was opened under a registration that is no longer the broker's.
+    /// The stream was opened with a broker epoch that is no longer current.
     RegisteredAnew,
 }
 
@@ -84,60 +83,61 @@ impl fmt::Display for Closing {
     }
 }
 
-/// What a partition is to be asked: whom it follows, and what else is set here.
+/// A query to a partition. It always requests the partition's leader, plus the items flagged here.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Ask {
     pub partition: TopicIdPartition,
-    /// What it fetches next ([`crate::Replica::next_fetch`]).
+    /// True to request the next fetch ([`crate::Replica::next_fetch`]).
     pub fetch: bool,
-    /// What it has on stable storage ([`crate::Replica::durable_report`]).
+    /// True to request the durable offsets ([`crate::Replica::durable_report`]).
     pub durable: bool,
-    /// Whether this is the first question on this stream. Its leader tells a partition nothing
-    /// there before it has fetched.
+    /// True for the partition's first query on this stream. The leader sends nothing for a
+    /// partition on a stream until it has fetched there.
     pub is_new: bool,
 }
 
-/// A partition's reply to an [`Ask`]. One that is gone has nothing of it.
+/// A partition's reply to a [`LinkQuery`]. All fields are `None` if the partition is gone.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Standing {
-    /// Whom it follows.
+    /// The leader that the partition follows.
     pub follows: Option<BrokerId>,
-    /// What it fetches next, if it was asked and may fetch.
+    /// The next fetch, if it was requested and the partition may fetch.
     pub fetch: Option<FetchPosition>,
-    /// What it has on stable storage, if it was asked and may tell.
+    /// The durable offsets, if they were requested and may be reported.
     pub durable: Option<FetchPosition>,
 }
 
 /// One message to the leader.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Request {
-    /// What is fetched.
+    /// The fetches, by partition.
     pub fetches: Vec<(TopicIdPartition, FetchPosition)>,
-    /// What is on stable storage.
+    /// The reports of durable offsets, by partition.
     pub durable: Vec<(TopicIdPartition, FetchPosition)>,
 }
 
 impl Request {
-    /// Whether it says nothing.
+    /// True if there are no fetches and no reports.
     pub fn is_empty(&self) -> bool {
         self.fetches.is_empty() && self.durable.is_empty()
     }
 }
 
-/// What a partition made of the leader's answer.
+/// The outcome of applying a leader's response to a partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Taken {
-    /// It may fetch on at once.
+    /// The partition may fetch again immediately.
     FetchOn,
-    /// Nothing for now: it reports itself when it may fetch, or the answer was to what it no longer
-    /// asks.
+    /// Nothing to do for now. Either the partition will queue itself when it may fetch, or the
+    /// response was stale.
     Silent,
-    /// The leader refused the fetch, or the partition the answer.
+    /// The leader refused the fetch, or the partition refused the response.
     Refused,
 }
 
 impl From<Result<bool, &InvalidFetch>> for Taken {
-    /// Of a taken answer: whether the follower may fetch on at once.
+    /// Converts the result of applying a response. `Ok(true)` means that the follower may fetch
+    /// again immediately.
     fn from(taken: Result<bool, &InvalidFetch>) -> Self {
         match taken {
             Ok(true) => Self::FetchOn,
@@ -147,41 +147,41 @@ impl From<Result<bool, &InvalidFetch>> for Taken {
     }
 }
 
-/// The stream to one leader, and what is to be said on it.
+/// The state of the stream to one leader, and the work queued for it.
 #[derive(Debug)]
 pub struct Link {
     leader: BrokerId,
     message_partitions: usize,
-    /// The broker's newest registration, as [`Self::advance`] was told.
+    /// This broker's newest epoch, as last passed to [`Self::advance`].
     registration: Option<BrokerEpoch>,
     /// Partitions that follow the leader, as far as known.
     members: BTreeMap<TopicIdPartition, Member>,
-    /// Members to be asked, each once.
+    /// Members waiting to be queried, without duplicates.
     queue: VecDeque<TopicIdPartition>,
     refused: Vec<TopicIdPartition>,
-    /// When they are fetched again.
+    /// Time at which the refused partitions are fetched again.
     retry_at: Option<Duration>,
-    /// The pause before the newest attempt to open a stream, without its jitter.
+    /// The pause before the latest attempt to open a stream, without jitter.
     pause: Duration,
     phase: Phase,
 }
 
-/// What a member is to be asked.
+/// The pending query of one partition.
 #[derive(Debug, Default)]
 struct Member {
     is_queued: bool,
     fetch: bool,
     durable: bool,
-    /// Whether it was not asked yet on this stream.
+    /// True if the partition has not been queried on this stream yet.
     is_new: bool,
 }
 
 #[derive(Debug)]
 enum Phase {
     Closed {
-        /// No stream is opened before then.
+        /// Earliest time at which to open a stream.
         open_at: Duration,
-        /// Whether the members were looked at since the last stream.
+        /// True if the members have been checked since the last stream closed.
         has_looked: bool,
     },
     Opening {
@@ -196,8 +196,8 @@ enum Phase {
 }
 
 impl Link {
-    /// A link to a leader that nothing follows yet. A message speaks of at most
-    /// `message_partitions`.
+    /// Creates a link to a leader, with no partitions yet. A message covers at most
+    /// `message_partitions` partitions.
     pub fn new(leader: BrokerId, message_partitions: usize) -> Self {
         Self {
             leader,
@@ -215,7 +215,7 @@ impl Link {
         }
     }
 
-    /// A partition that follows the leader has something for it.
+    /// Queues work for a partition that follows this leader.
     pub fn queue(&mut self, partition: TopicIdPartition, work: LinkWork) {
         let member = self.members.entry(partition).or_default();
         match work {
@@ -225,8 +225,8 @@ impl Link {
         member.enqueue(partition, &mut self.queue);
     }
 
-    /// The next thing that is due; `registration` is the broker's newest, if it has one. To be
-    /// called until there is none.
+    /// Returns the next step that is due. Call it until it returns `None`. `registration` is this
+    /// broker's newest epoch, if it is registered.
     pub fn advance(&mut self, now: Duration, registration: Option<BrokerEpoch>) -> Option<Step> {
         self.registration = registration;
         if self.retry_at.is_some_and(|at| at <= now) {
@@ -263,7 +263,7 @@ impl Link {
         }
     }
 
-    /// When time has something to do here.
+    /// Returns the time of the next timer, if any.
     pub fn next_wake(&self) -> Option<Duration> {
         let phase = match &self.phase {
             Phase::Closed { open_at, .. } => {
@@ -275,7 +275,8 @@ impl Link {
         Some(self.retry_at.map_or(phase, |at| at.min(phase)))
     }
 
-    /// The stream is open. The leader knows nothing of an earlier one, so every partition fetches.
+    /// Reports that the stream is open. The leader keeps no state from earlier streams, so every
+    /// partition fetches again.
     pub fn opened(&mut self, now: Duration) {
         let Phase::Opening { epoch, .. } = self.phase else {
             return;
@@ -296,9 +297,9 @@ impl Link {
         }
     }
 
-    /// The stream is closed, or did not open. The next one is opened after a pause that doubles
-    /// with every stream that did not last, longer by `jitter_per_mille` thousandths of itself,
-    /// which the driver draws.
+    /// Reports that the stream closed or failed to open. The pause before the next attempt doubles
+    /// with each short-lived stream. It is extended by `jitter_per_mille` thousandths, which the
+    /// driver picks at random.
     pub fn closed(&mut self, now: Duration, jitter_per_mille: u32) {
         let has_lasted = match &self.phase {
             Phase::Closed { .. } => return,
@@ -317,8 +318,8 @@ impl Link {
         };
     }
 
-    /// These partitions do not follow the leader. One that was queued since it was asked follows
-    /// again, and stays.
+    /// Removes partitions that no longer follow the leader. A partition that was queued again since
+    /// the query is following again, and is kept.
     pub fn gone(&mut self, partitions: &[TopicIdPartition]) {
         for partition in partitions {
             let member = self.members.get(partition);
@@ -328,13 +329,13 @@ impl Link {
         }
     }
 
-    /// Whether there is something to ask partitions for, and a stream to say it on.
+    /// True if the stream is open and partitions are queued.
     pub fn has_to_say(&self) -> bool {
         matches!(self.phase, Phase::Open { .. }) && !self.queue.is_empty()
     }
 
-    /// Takes as many queued partitions as one message speaks of. The driver asks each, without a
-    /// lock on the link, and hands their replies to [`Self::request`].
+    /// Dequeues as many partitions as fit in one message. The driver queries each without holding
+    /// the link's lock, and passes the replies to [`Self::request`].
     pub fn ask(&mut self) -> Vec<Ask> {
         if !self.has_to_say() {
             return Vec::new();
@@ -345,8 +346,8 @@ impl Link {
         self.queue.drain(..count).filter_map(ask).collect()
     }
 
-    /// The message that partitions' replies make; empty if none has anything for this leader. One
-    /// that follows another leader, or none, is forgotten.
+    /// Builds the message from the partitions' replies. It is empty if none has anything for this
+    /// leader. Partitions that follow another leader, or none, are dropped.
     pub fn request(&mut self, replies: Vec<(TopicIdPartition, Standing)>) -> Request {
         let leader = self.leader;
         let mut request = Request::default();
@@ -362,16 +363,17 @@ impl Link {
         request
     }
 
-    /// Whether an answer for this partition concerns it.
+    /// True if the partition is a member of this link, so that responses for it apply.
     pub fn has(&self, partition: TopicIdPartition) -> bool {
         self.members.contains_key(&partition)
     }
 
-    /// A partition dealt with an answer to its fetch.
+    /// Reports the outcome of applying a fetch response to a partition.
     pub fn taken(&mut self, partition: TopicIdPartition, taken: Taken, now: Duration) {
         match taken {
             Taken::FetchOn => self.queue(partition, LinkWork::Fetch),
-            // It may be silent because it follows no more, and would never be asked again.
+            // Query the partition again. It may have stopped following, and would otherwise never
+            // be dropped.
             Taken::Silent => {
                 if let Some(member) = self.members.get_mut(&partition) {
                     member.enqueue(partition, &mut self.queue);
@@ -385,7 +387,7 @@ impl Link {
         }
     }
 
-    /// Every member, none of them queued any more. What each is to be asked is kept.
+    /// Empties the queue and returns all members. Their pending queries are kept.
     fn dequeue_all(&mut self) -> Vec<TopicIdPartition> {
         self.queue.clear();
         for member in self.members.values_mut() {

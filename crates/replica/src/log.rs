@@ -1,4 +1,4 @@
-//! What a replica has in every role: its log's ends, its epochs, its producers.
+//! The log state that a replica has in every role: offsets, epochs and producers.
 
 use std::time::Duration;
 
@@ -10,17 +10,18 @@ use crate::effect::Effect;
 use crate::fetched::Told;
 use crate::{EpochCache, ProducerTable};
 
-/// A log in use.
+/// The in-memory state of a replica's log.
 ///
 /// ```text
 ///   log start ≤ high watermark ≤ durable end ≤ written end ≤ log end      (on a leader)
 /// ```
-/// On a follower the high watermark may be past its durable end: it is the leader's word, up to the
-/// log end.
+///
+/// A follower adopts the leader's high watermark up to its own log end, so it may be past the
+/// follower's durable end.
 #[derive(Debug, Clone)]
 pub struct ReplicaLog {
     pub(crate) log_start: Offset,
-    /// Up to where the log start is on stable storage: a crash brings nothing below it back.
+    /// The log start that is on stable storage. A crash brings back nothing below it.
     pub(crate) durable_start: Offset,
     pub(crate) high_watermark: Offset,
     pub(crate) durable_end: Offset,
@@ -28,18 +29,18 @@ pub struct ReplicaLog {
     pub(crate) log_end: Offset,
     pub(crate) epochs: EpochCache,
     pub(crate) producers: ProducerTable,
-    /// Up to where this replica needs no records that delete keys.
+    /// This replica needs no tombstones below this offset.
     pub(crate) clean_end: Offset,
-    /// Up to where no replica does.
+    /// No replica needs tombstones below this offset.
     pub(crate) delete_horizon: Offset,
-    /// Where a truncation ended the log that is not durable yet. Its report is still to come.
+    /// The log end after a truncation that has not yet been reported as durable.
     cut: Option<Offset>,
-    /// How often committed records were cut off, or all of them.
+    /// Number of times that committed records were truncated or the log was reset.
     cuts: u64,
 }
 
 impl ReplicaLog {
-    /// A log as it was found on disk: all of it is durable.
+    /// Creates the state of a log recovered from disk. All of it is durable.
     pub fn recovered(state: PartitionLog, now: Duration) -> Self {
         assert!(
             state.log_start <= state.log_end,
@@ -66,17 +67,17 @@ impl ReplicaLog {
         self.log_start
     }
 
-    /// Up to where consumers read.
+    /// Returns the offset up to which consumers may read.
     pub fn high_watermark(&self) -> Offset {
         self.high_watermark
     }
 
-    /// Up to where everything is on stable storage here.
+    /// Returns the offset up to which the log is on this broker's stable storage.
     pub fn durable_end(&self) -> Offset {
         self.durable_end
     }
 
-    /// Up to where followers read.
+    /// Returns the offset up to which followers may read.
     pub fn written_end(&self) -> Offset {
         self.written_end
     }
@@ -96,7 +97,7 @@ impl ReplicaLog {
         &self.producers
     }
 
-    /// What a leader tells its followers.
+    /// Returns the offsets that a leader sends to its followers.
     pub(crate) const fn told(&self) -> Told {
         Told {
             high_watermark: self.high_watermark,
@@ -105,7 +106,7 @@ impl ReplicaLog {
         }
     }
 
-    /// How far it may be [compacted](crate::compaction).
+    /// Returns the range that may be [compacted](crate::compaction).
     pub(crate) fn settled(&self) -> Settled {
         let committed = if mutant::is_on(Mutant::CompactUncommitted) {
             self.log_end
@@ -121,18 +122,18 @@ impl ReplicaLog {
         }
     }
 
-    /// Whether everything that was enqueued is durable: no report of progress is under way.
+    /// True if everything enqueued is durable, so that no progress report is outstanding.
     pub(crate) fn is_quiet(&self) -> bool {
         self.durable_end == self.log_end && self.durable_start == self.log_start && self.cut.is_none()
     }
 
-    /// A report of progress up to `end` came. Says whether it is the first one since a truncation:
-    /// the truncation is durable.
+    /// Handles a durability report up to `end`. Returns true if it is the first since a truncation,
+    /// which is then durable.
     pub(crate) fn end_cut(&mut self, end: Offset) -> bool {
         self.cut.take_if(|to| *to <= end).is_some()
     }
 
-    /// Takes note of a batch that is enqueued at the end.
+    /// Records a batch that is enqueued at the log end.
     pub(crate) fn push(&mut self, batch: &BatchInfo, now: Duration) -> Option<EpochEntry> {
         assert!(
             batch.continues(self.log_start, self.log_end),
@@ -140,7 +141,7 @@ impl ReplicaLog {
         );
         self.producers.replay(batch, now);
         if batch.base_offset < self.log_start {
-            // Records of it were deleted, so it is committed.
+            // Some of the batch's records were deleted, so it must be committed.
             self.producers.committed(batch.end_offset());
         }
         let readable = BatchInfo {
@@ -165,20 +166,20 @@ impl ReplicaLog {
     pub(crate) fn durable(&mut self, end: Offset) -> bool {
         let moved = end > self.durable_end;
         self.durable_end = self.durable_end.max(end.min(self.log_end));
-        // What is durable has been written, whichever of the two reports came first.
+        // Durable data is also written, whichever of the two reports arrived first.
         self.written_end = self.written_end.max(self.durable_end);
         moved
     }
 
-    /// Takes note of a log start that is on stable storage; an older report changes nothing.
+    /// Advances the durable log start. An older report changes nothing.
     pub(crate) fn start_durable(&mut self, log_start: Offset) -> bool {
         let moved = log_start > self.durable_start;
         self.durable_start = self.durable_start.max(log_start.min(self.log_start));
         moved
     }
 
-    /// Takes note of up to where no replica needs the records that delete keys. What this one does
-    /// not say of itself is meant for another log.
+    /// Raises the delete horizon, but not past this replica's own clean end. A higher value refers
+    /// to a different state of the log.
     pub(crate) fn raise_delete_horizon(&mut self, to: Offset) {
         self.delete_horizon = self.delete_horizon.max(to.min(self.clean_end));
     }
@@ -193,8 +194,8 @@ impl ReplicaLog {
         }
     }
 
-    /// Removes the tail. Only while quiet: then no late report of what is removed can be taken for
-    /// one of what takes its place.
+    /// Truncates the log. Allowed only while no write is in progress, so that a late report for
+    /// removed records cannot be mistaken for one of their replacements.
     pub(crate) fn truncate(
         &mut self,
         to: Offset,
@@ -228,14 +229,14 @@ impl ReplicaLog {
         }
     }
 
-    /// What compaction went by is no longer there.
+    /// Invalidates the compaction state, because the records that it was based on are gone.
     const fn lose_compaction(&mut self) {
         self.cuts += 1;
         self.clean_end = Offset::ZERO;
         self.delete_horizon = Offset::ZERO;
     }
 
-    /// Empties the log and begins it anew.
+    /// Empties the log and restarts it at `start`.
     pub(crate) fn reset(&mut self, start: Offset, effects: &mut Vec<Effect>) {
         assert!(
             self.is_quiet(),
@@ -246,7 +247,8 @@ impl ReplicaLog {
         self.log_start = start;
         self.log_end = start;
         self.written_end = start;
-        // A crash may still bring back what was there, and others must not count on that.
+        // Until the reset is durable, a crash may restore the old log. Report nothing as durable,
+        // so that no other replica relies on it.
         self.durable_end = Offset::ZERO;
         self.durable_start = Offset::ZERO;
         self.high_watermark = start;
@@ -255,7 +257,7 @@ impl ReplicaLog {
         effects.push(Effect::BeginAnew { start, producers });
     }
 
-    /// Moves the log start forward, within what is committed.
+    /// Advances the log start, at most to the high watermark.
     pub(crate) fn trim(&mut self, log_start: Offset, effects: &mut Vec<Effect>) {
         let log_start = if mutant::is_on(Mutant::DeleteUncommitted) {
             log_start.min(self.log_end)

@@ -1,4 +1,4 @@
-//! What goes into a replica and what it answers.
+//! Input and output types of a replica.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -11,31 +11,31 @@ use tidelog_types::{
 use crate::fetched::{Fetched, LogRange, Told};
 use crate::producers::IfForgotten;
 
-/// A partition's registration, and as much of the image it stands in as a replica acts upon.
+/// A partition's registration, with the parts of the metadata image that a replica needs.
 #[derive(Debug, Clone, Copy)]
 pub struct Assignment<'a> {
-    /// What metadata says of the partition: replicas, leader, ISR and their epochs.
+    /// The partition's metadata: replicas, leader, ISR and epochs.
     pub registration: &'a PartitionRegistration,
     /// This broker's current epoch: the metadata-log index of its registration.
     pub broker_epoch: BrokerEpoch,
-    /// Up to which index of the metadata log the image was applied.
+    /// Index of the last metadata log entry applied to the image.
     pub metadata_index: u64,
     /// The brokers that are registered and unfenced, with their epochs.
     pub alive: &'a BTreeMap<BrokerId, BrokerEpoch>,
-    /// The one of them that joins only an ISR which is too small, for its slow disk.
+    /// A broker with a slow disk. It may join only an ISR that is too small.
     pub slow: Option<BrokerId>,
 }
 
-/// A batch that a client wishes to append.
+/// A batch that a client wants to append.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct NewBatch {
-    /// How many offsets it takes: at least 1.
+    /// Number of offsets that the batch covers, at least 1.
     pub offset_count: u64,
-    /// Largest timestamp of its records, milliseconds since 1970.
+    /// Largest record timestamp, in milliseconds since 1970.
     pub max_timestamp_ms: i64,
-    /// Its length, bytes.
+    /// Size of the batch, in bytes.
     pub size_bytes: u32,
-    /// Who produced it, if idempotently.
+    /// The producer stamp, if the producer is idempotent.
     pub producer: Option<ProducerStamp>,
 }
 
@@ -53,51 +53,51 @@ impl From<&BatchInfo> for NewBatch {
 /// A client's append.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct AppendRequest {
-    /// The leader epoch the client believes in; `None` skips the check (R6).
+    /// The leader epoch that the client expects. `None` skips the check (R6).
     pub leader_epoch: Option<LeaderEpoch>,
-    /// What to append.
+    /// The batch to append.
     pub batch: NewBatch,
-    /// Whether the ISR must be large enough for it (`acks=all`, R2).
+    /// True for `acks=all`, which requires a large enough ISR (R2).
     pub acks_all: bool,
-    /// What its producer does if it was forgotten (R9).
+    /// The producer's behaviour if the log has no state for it (R9).
     pub if_forgotten: IfForgotten,
 }
 
 /// The outcome of an append.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Appended {
-    /// It has its place: fill base offset and leader epoch into the bytes and write them, with what
-    /// else changed.
+    /// The batch got its offsets. Fill in its base offset and leader epoch, and write it together
+    /// with the epoch and producer changes.
     New {
-        /// Its header as it is in the log.
+        /// The batch's header as stored in the log.
         info: BatchInfo,
-        /// The leader epoch that begins with it, if one does.
+        /// The leader epoch that this batch starts, if any.
         epoch: Option<EpochEntry>,
-        /// Its producer as it is then.
+        /// The producer's state after this batch.
         producer: Option<ProducerState>,
     },
-    /// It stands in the log already. Answered like the original: when the high watermark (or, for
-    /// `acks=1`, the durable end) reaches `end` (R9).
+    /// The batch is already in the log. It is acknowledged like the original, when the high
+    /// watermark (or the durable end for `acks=1`) reaches `end` (R9).
     Duplicate {
         /// The original's first offset.
         base_offset: Offset,
         /// The offset after the original.
         end: Offset,
-        /// The epoch in which this leader answers.
+        /// This leader's current epoch.
         leader_epoch: LeaderEpoch,
     },
 }
 
-/// Where a consumer may read.
+/// The range that a consumer may read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ConsumerRead {
-    /// The offset that was asked for.
+    /// The requested offset.
     pub from: Offset,
-    /// Up to where: the high watermark (R10). Nothing is there if it is not past `from`.
+    /// The high watermark (R10). The range is empty if this is not past `from`.
     pub until: Offset,
     /// The log start offset.
     pub log_start: Offset,
-    /// The epoch of the answering leader.
+    /// Epoch of the responding leader.
     pub leader_epoch: LeaderEpoch,
 }
 
@@ -105,31 +105,33 @@ pub struct ConsumerRead {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct FollowerFetch {
     pub broker: BrokerId,
-    /// The registration under which the follower speaks: an earlier one is refused (R7).
+    /// The follower's broker epoch. A stale one is refused (R7).
     pub broker_epoch: BrokerEpoch,
-    /// The leader epoch it follows.
+    /// The leader epoch that the follower is in.
     pub leader_epoch: LeaderEpoch,
-    /// Where its log ends.
+    /// The follower's log end.
     pub fetch_offset: Offset,
-    /// The epoch of its last batch; `None` if it never had one.
+    /// Epoch of the follower's last batch, or `None` if it never had one.
     pub last_fetched_epoch: Option<LeaderEpoch>,
-    /// Up to where its log is on stable storage.
+    /// The follower's durable end.
     pub durable_end: Offset,
-    /// Where its log begins; `None` from a broker that does not say.
+    /// The follower's log start, or `None` if its broker does not report it.
     pub log_start: Option<Offset>,
-    /// Up to where that is on stable storage; `None` from a broker that does not say.
+    /// The follower's durable log start, or `None` if its broker does not report it.
     pub durable_start: Option<Offset>,
-    /// Up to where it needs no records that delete keys: see [`crate::Replica::cleaned_to`].
+    /// The follower needs no tombstones below this offset: see [`crate::Replica::cleaned_to`].
     pub clean_end: Offset,
-    /// Whether a leader of this epoch answered it with batches: what it has was shown to be a
-    /// prefix of that leader's log, perhaps under an earlier registration of this broker.
+    /// True if this epoch's leader has already responded with batches, confirming the follower's
+    /// log as a prefix of its own. That may have been under an earlier registration of the
+    /// follower's broker.
     pub is_prefix: bool,
 }
 
 impl FollowerFetch {
-    /// Whether its answer has to wait for something to say: there is no batch yet, and the follower
-    /// knows that its log is a prefix of the leader's, and where that begins. One that does not
-    /// know it keeps what is deleted, and takes no other word of the leader.
+    /// True if the response should be held back because it has nothing new. That is the case if it
+    /// has no batches, and the follower already knows both the leader's log start and that its log
+    /// is a prefix. A follower that does not know this would keep deleted records and ignore
+    /// progress updates.
     pub fn must_wait(&self, answer: &Fetched<LogRange>) -> bool {
         let Fetched::Batches { batches, told } = answer else {
             return false;
@@ -139,62 +141,63 @@ impl FollowerFetch {
     }
 }
 
-/// A follower's word about its stable storage, apart from a fetch.
+/// A follower's report of its durable offsets, sent separately from a fetch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct FollowerDurable {
     pub broker: BrokerId,
-    /// The registration under which the follower speaks: an earlier one is refused (R7).
+    /// The follower's broker epoch. A stale one is refused (R7).
     pub broker_epoch: BrokerEpoch,
-    /// The leader epoch it follows.
+    /// The leader epoch that the follower is in.
     pub leader_epoch: LeaderEpoch,
-    /// From where its log is on stable storage: nothing below comes back.
+    /// The follower's durable log start. A crash brings back nothing below it.
     pub durable_start: Offset,
-    /// Up to where its log is on stable storage.
+    /// The follower's durable end.
     pub durable_end: Offset,
-    /// Up to where it needs no records that delete keys: see [`crate::Replica::cleaned_to`].
+    /// The follower needs no tombstones below this offset: see [`crate::Replica::cleaned_to`].
     pub clean_end: Offset,
 }
 
-/// What a follower fetches next.
+/// The parameters of a follower's next fetch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct FetchPosition {
     pub leader: BrokerId,
-    /// In which epoch.
+    /// The leader's epoch.
     pub leader_epoch: LeaderEpoch,
-    /// Where the log ends.
+    /// The follower's log end.
     pub fetch_offset: Offset,
     /// The epoch of the last batch.
     pub last_fetched_epoch: Option<LeaderEpoch>,
-    /// Up to where the log is on stable storage.
+    /// The follower's durable end.
     pub durable_end: Offset,
-    /// Where the log begins.
+    /// The follower's log start.
     pub log_start: Offset,
-    /// Up to where that is on stable storage.
+    /// The follower's durable log start.
     pub durable_start: Offset,
-    /// Up to where it needs no records that delete keys: see [`crate::Replica::cleaned_to`].
+    /// The follower needs no tombstones below this offset: see [`crate::Replica::cleaned_to`].
     pub clean_end: Offset,
-    /// Whether a leader of this epoch answered it with batches: what it has was shown to be a
-    /// prefix of that leader's log, perhaps under an earlier registration of this broker.
+    /// True if this epoch's leader has already responded with batches, confirming the follower's
+    /// log as a prefix of its own. That may have been under an earlier registration of the
+    /// follower's broker.
     pub is_prefix: bool,
 }
 
-/// A leader's answer, as its follower sees it.
+/// A leader's response, as received by the follower.
 #[derive(Debug, Clone, Copy)]
 pub struct FetchedFromLeader<'a> {
-    /// The leader epoch of the fetch that this answers.
+    /// The leader epoch of the corresponding fetch.
     pub leader_epoch: LeaderEpoch,
-    /// What is in it, with the headers of its batches.
+    /// The response, with the headers of its batches.
     pub answer: Fetched<&'a [BatchInfo]>,
-    /// When it arrived.
+    /// The time of arrival.
     pub now: Duration,
 }
 
-/// How far a leader is, as its followers are told apart from answers.
+/// A leader's progress update, sent to followers separately from fetch responses.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Progress {
     /// The leader's epoch.
     pub leader_epoch: LeaderEpoch,
-    /// How far its log is.
+    /// The leader's current offsets.
     pub told: Told,
 }
 
@@ -204,46 +207,46 @@ impl<B> From<Progress> for Fetched<B> {
     }
 }
 
-/// What a follower takes from an answer: the batches, with what changes by them, are to be written
-/// in one step.
+/// The result of accepting a leader's response. The batches must be written atomically with these
+/// epoch and producer changes.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct TakenFromLeader {
     /// Leader epochs that begin with these batches.
     pub epochs: Vec<EpochEntry>,
-    /// Producers as they are after these batches; only the changed ones, by id.
+    /// State of the changed producers after these batches, sorted by id.
     pub producers: Vec<ProducerState>,
-    /// What else to do, after the batches were enqueued.
+    /// Further effects, to perform after the batches are enqueued.
     pub effects: Vec<crate::Effect>,
-    /// Whether the follower may fetch on at once; if not, an effect says when it may.
+    /// True if the follower may fetch again immediately. Otherwise a later effect signals when it
+    /// may.
     pub may_fetch_on: bool,
 }
 
-/// Why a leader's answer was not taken. The follower's log is unchanged.
+/// The reason why a leader's response was rejected. The follower's log is unchanged.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidFetch {
-    /// It answers a fetch of another leader epoch, or arrived while a truncation is under way: drop
-    /// it.
+    /// The response is for another leader epoch, or arrived while a truncation is pending. Drop it.
     #[error("the answer is for leader epoch {answered}, which is no longer followed")]
     Stale {
-        /// The leader epoch of the fetch that was answered.
+        /// The leader epoch of the corresponding fetch.
         answered: LeaderEpoch,
     },
-    /// Its batches do not continue the log.
+    /// The response's batches do not continue the log.
     #[error("a batch at offset {base_offset} does not continue a log that ends at {log_end}")]
     Gap {
-        /// Where the batch begins.
+        /// The batch's base offset.
         base_offset: Offset,
-        /// Where the log ends.
+        /// The expected base offset, which is the log end.
         log_end: Offset,
     },
     /// A batch's leader epoch is lower than the one before it, or higher than the leader's (P21).
     #[error("a batch at offset {base_offset} has leader epoch {epoch}, which cannot follow {after:?}")]
     EpochOutOfOrder {
-        /// Where the batch begins.
+        /// The batch's base offset.
         base_offset: Offset,
         /// The batch's leader epoch.
         epoch: LeaderEpoch,
-        /// The epoch before it.
+        /// The epoch of the preceding batch.
         after: Option<LeaderEpoch>,
     },
 }

@@ -2,7 +2,7 @@
 
 use tidelog_types::{BrokerId, LeaderEpoch};
 
-/// Why a replica is idle.
+/// The reason why a replica is offline.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Idle {
     /// No registration was applied yet.
@@ -11,8 +11,8 @@ pub enum Idle {
     NoLeader,
     /// This broker is not among the replicas.
     NotReplica,
-    /// The image is older than this broker's registration, or names an epoch given to an earlier
-    /// life of it (R3).
+    /// The image is older than this broker's registration, or names a leader epoch that was given
+    /// to an earlier incarnation of this broker (R3).
     NotRegistered,
 }
 
@@ -20,7 +20,8 @@ pub enum Idle {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Offline {
     pub reason: Idle,
-    /// The leader elsewhere, if this broker only is no replica.
+    /// The partition's leader, if this replica is offline only because its broker is not in the
+    /// replica set.
     pub leader: Option<BrokerId>,
     /// The newest leader epoch seen.
     pub leader_epoch: LeaderEpoch,

@@ -1,10 +1,12 @@
-//! What a log remembers of idempotent producers (R9).
+//! The state that a log keeps for idempotent producers (R9).
 //!
-//! The table is a replay of the log's batches (P25), the same on a leader, on a follower and in a
-//! scan after a crash. Of what is not committed yet it also keeps how to undo it, since only that
-//! can be truncated (P23): so a truncation gives exactly the state that a replay of what is left
-//! would give, without reading the log. Only a tail that was recovered from disk has no undo; it
-//! takes a scan.
+//! The table is a replay of the log's batches (P25). It is identical on a leader, on a follower and
+//! in a scan after a crash.
+//!
+//! The table also keeps undo records for uncommitted batches, since only those can be truncated
+//! (P23). A truncation thus restores exactly the state that a replay of the remaining log would
+//! give, without reading the log. Only a tail recovered from disk has no undo records and needs a
+//! scan.
 
 use std::collections::{HashMap, HashSet, VecDeque};
 use std::time::Duration;
@@ -17,28 +19,30 @@ use self::forgotten::Forgotten;
 
 mod forgotten;
 
-/// What a producer does that was forgotten, or may have been.
+/// A producer's behaviour when the log has, or may have, dropped its state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum IfForgotten {
-    /// It is told so, and begins a new epoch: its batches never stand out of order.
+    /// The producer gets an error and starts a new epoch, so its batches are never stored out of
+    /// order.
     BeginsAnew,
-    /// It goes on with its sequence, as Kafka's clients do.
+    /// The producer continues its sequence, as Kafka's clients do.
     GoesOn,
-    /// So it does where it is new, too: it may have the sequence from another log of the same name,
-    /// which was deleted.
+    /// The producer continues its sequence even if it is new to this log. The sequence may come
+    /// from a deleted topic of the same name.
     GoesOnAnew,
-    /// It sends another batch first, which was refused: this one must not take its place.
+    /// The producer must first resend an earlier batch that was refused. This batch must not take
+    /// its place.
     MustWait,
 }
 
-/// What a producer's stamp says about a batch, before it is appended.
+/// The result of checking a batch's producer stamp before the append.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum SequenceCheck {
-    /// It is the next one.
+    /// The batch is the next in sequence.
     Next,
-    /// It was appended before, there.
+    /// The batch is a duplicate of this stored batch.
     Duplicate(RememberedBatch),
-    /// It may not be appended.
+    /// The batch must be refused with this error.
     Refused(ErrorCode),
 }
 
@@ -46,36 +50,36 @@ pub enum SequenceCheck {
 #[derive(Debug, Clone, Default)]
 pub struct ProducerTable {
     producers: HashMap<ProducerId, Remembered>,
-    /// Of each batch appended at or above the committed offset, what its producer was before it;
-    /// oldest first.
+    /// For each uncommitted batch, its producer's previous state. Oldest first.
     undo: VecDeque<Undo>,
-    /// From here on, every batch of a producer has its undo.
+    /// Every idempotent batch from this offset on has an undo record.
     undo_from: Offset,
     forgotten: Forgotten,
 }
 
-/// Batches whose stamps a replay of the log needs, or it would remember less of their producers.
+/// The batches whose producer stamps must be kept, so that a replay of the log restores the full
+/// producer state.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct NeededStamps {
     batches: HashSet<Offset>,
-    /// Of these any batch may be needed.
+    /// Producers for which any batch may be needed.
     producers: HashSet<ProducerId>,
 }
 
 impl NeededStamps {
-    /// Whether this batch is one of them.
+    /// True if this batch's stamp is needed.
     pub fn has(&self, batch: &BatchInfo) -> bool {
         let is_of = |stamp: ProducerStamp| self.producers.contains(&stamp.id);
         batch.producer.is_some_and(is_of) || self.batches.contains(&batch.base_offset)
     }
 }
 
-/// What is to be stored.
+/// Changes to producer state that must be persisted.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct ProducerChanges {
-    /// Producers as they are afterwards, by id.
+    /// New state of the changed producers, sorted by id.
     pub changed: Vec<ProducerState>,
-    /// Producers of whom nothing is left, by id.
+    /// Producers whose state is removed entirely, sorted by id.
     pub forgotten: Vec<ProducerId>,
 }
 
@@ -90,7 +94,7 @@ impl ProducerChanges {
 #[derive(Debug, Clone)]
 struct Remembered {
     state: ProducerState,
-    /// When its last batch was appended here, or the log was recovered.
+    /// Time of the producer's last append on this replica, or of the log's recovery.
     appended_at: Duration,
 }
 
@@ -118,12 +122,12 @@ impl ProducerTable {
         }
     }
 
-    /// Everything remembered of a producer.
+    /// Returns the state of a producer.
     pub fn get(&self, id: ProducerId) -> Option<&ProducerState> {
         self.producers.get(&id).map(|remembered| &remembered.state)
     }
 
-    /// All states, by id.
+    /// Returns all states, sorted by id.
     pub fn states(&self) -> Vec<ProducerState> {
         let mut states: Vec<_> = self
             .producers
@@ -134,17 +138,17 @@ impl ProducerTable {
         states
     }
 
-    /// How many producers are remembered.
+    /// Returns the number of known producers.
     pub fn len(&self) -> usize {
         self.producers.len()
     }
 
-    /// Whether none is.
+    /// True if no producer is known.
     pub fn is_empty(&self) -> bool {
         self.producers.is_empty()
     }
 
-    /// What the table says about a batch of `offset_count` records with this stamp (R9).
+    /// Checks the stamp of a batch of `offset_count` records (R9).
     pub fn check(&self, stamp: ProducerStamp, offset_count: u64, if_forgotten: IfForgotten) -> SequenceCheck {
         let Some(state) = self.get(stamp.id) else {
             return match (self.forgotten.may_include(stamp.id), if_forgotten) {
@@ -164,7 +168,7 @@ impl ProducerTable {
         check_in_epoch(state, stamp, offset_count, if_forgotten)
     }
 
-    /// Takes note of a batch that is appended: the only way the table grows.
+    /// Records an appended batch. This is the only way that the table grows.
     pub fn replay(&mut self, batch: &BatchInfo, now: Duration) {
         let Some(stamp) = batch.producer else { return };
         let before = self.get(stamp.id).cloned();
@@ -183,7 +187,7 @@ impl ProducerTable {
         );
     }
 
-    /// Drops the undo of what is committed and can no longer be truncated.
+    /// Drops the undo records of committed batches, which can no longer be truncated.
     pub fn committed(&mut self, high_watermark: Offset) {
         while self
             .undo
@@ -195,14 +199,15 @@ impl ProducerTable {
         self.undo_from = self.undo_from.max(high_watermark);
     }
 
-    /// Which stamps below `until` a replay needs, wherever the log is cut from there on.
+    /// Returns the stamps below `until` that a replay needs, even if the log is later truncated to
+    /// any offset from `until` on.
     pub fn needed_stamps(&self, until: Offset) -> NeededStamps {
         let mut as_of_until: HashMap<_, _> = self
             .producers
             .iter()
             .map(|(id, remembered)| (*id, Some(&remembered.state)))
             .collect();
-        // The oldest one comes last, and counts.
+        // Go backwards, so that each producer's oldest undo record is applied last and wins.
         for undo in self.undo.iter().rev().filter(|undo| undo.base_offset >= until) {
             as_of_until.insert(undo.id, undo.before.as_ref());
         }
@@ -253,8 +258,8 @@ impl ProducerTable {
         self.changes(touched)
     }
 
-    /// Takes what a scan of the log up to `log_end` found, of the producers that wrote behind it.
-    /// Returns what changed by it.
+    /// Replaces the state of producers that wrote past `log_end` with the result of a scan up to
+    /// that offset. Returns the changes.
     pub fn rebuilt(&mut self, found: Vec<ProducerState>, log_end: Offset, now: Duration) -> ProducerChanges {
         let mut found: HashMap<_, _> = found.into_iter().map(|state| (state.id, state)).collect();
         let is_cut = |_: &ProducerId, remembered: &mut Remembered| reaches(&remembered.state, log_end);
@@ -262,7 +267,8 @@ impl ProducerTable {
         let mut changes = ProducerChanges::default();
         let mut highest_trimmed = None;
         for (id, Remembered { state: before, .. }) in cut {
-            // What lies below the new end was deleted if the scan did not find it.
+            // If the scan did not find the producer, its batches below the new end have been
+            // deleted.
             let left = || without_tail(&before, log_end);
             let Some(state) = found.remove(&id).or_else(left) else {
                 changes.forgotten.push(id);
@@ -284,8 +290,8 @@ impl ProducerTable {
         changes.sorted()
     }
 
-    /// Forgets all producers, of a log that begins anew at `start`. Returns what is remembered
-    /// instead: that anybody may have written to what lies before that.
+    /// Drops all producers, for a log that is reset to `start`. Returns the state to persist
+    /// instead: a marker that any producer may have written below `start`.
     pub fn begin_anew(&mut self, start: Offset) -> Vec<ProducerState> {
         *self = Self {
             undo_from: start,
@@ -298,10 +304,10 @@ impl ProducerTable {
         changes.changed
     }
 
-    /// Forgets producers that appended nothing for `expiration` and have nothing uncommitted.
+    /// Drops producers that have appended nothing for `expiration` and have no uncommitted batches.
     ///
-    /// Time counts from the append, not from the records' timestamps, which are the client's: a
-    /// backfill of old data must not lose its protection against duplicates.
+    /// Time counts from the append, not from the client-supplied record timestamps. A backfill of
+    /// old data must not lose its protection against duplicates.
     pub fn expire(&mut self, now: Duration, expiration: Duration) -> ProducerChanges {
         let uncommitted: HashSet<_> = self.undo.iter().map(|undo| undo.id).collect();
         let is_idle = |id: &ProducerId, remembered: &mut Remembered| {
@@ -361,11 +367,12 @@ fn check_in_epoch(
     if stamp.base_sequence == expected {
         return SequenceCheck::Next;
     }
-    // Sequences wrap, so "before" is the nearer half of the circle.
+    // Sequences wrap around, so a sequence counts as earlier if it is less than half the range
+    // behind.
     let behind = i64::from(newest.last_sequence().to_wire()) - i64::from(last_sequence.to_wire());
     let is_behind = behind.rem_euclid(1 << 31) < 1 << 30;
-    // One that goes on after it was forgotten may still send what comes before the first batch that
-    // was taken: nobody may say that it is stored.
+    // A producer that continued after its state was dropped may still send batches that precede the
+    // first accepted one. They must not be reported as stored.
     let has_all_before = if_forgotten == IfForgotten::BeginsAnew || begins_its_epoch(state);
     if is_behind && has_all_before {
         SequenceCheck::Refused(ErrorCode::DuplicateSequenceNumber)
@@ -374,7 +381,7 @@ fn check_in_epoch(
     }
 }
 
-/// Whether the oldest batch that is remembered is the first of its epoch.
+/// True if the oldest remembered batch is the first of its epoch.
 fn begins_its_epoch(state: &ProducerState) -> bool {
     let oldest = state.batches.front();
     oldest.is_some_and(|batch| batch.base_sequence == Sequence::ZERO)
@@ -402,7 +409,8 @@ fn next_state(before: Option<ProducerState>, batch: &BatchInfo, stamp: ProducerS
     }
 }
 
-/// A producer as it was before it wrote what lies behind `log_end`, if any of that is remembered.
+/// Returns the producer's state without its batches at or past `log_end`, or `None` if no
+/// remembered batch remains.
 fn without_tail(state: &ProducerState, log_end: Offset) -> Option<ProducerState> {
     let mut state = state.clone();
     state.batches.retain(|batch| batch.last_offset < log_end);

@@ -23,14 +23,15 @@ use crate::messages::{
 use crate::offline::{Idle, Offline};
 use crate::producers::{IfForgotten, NeededStamps, SequenceCheck};
 
-/// The times a replica goes by.
+/// A replica's timing settings.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Settings {
-    /// How long a follower may lag before it leaves the ISR (replica.lag.time.max).
+    /// Maximum time that a follower may lag before it leaves the ISR (replica.lag.time.max).
     pub lag_time_max: Duration,
-    /// When an ISR proposal is repeated after no answer, or another one made after a refusal.
+    /// Delay before retrying an ISR proposal that got no response, or making a new one after a
+    /// refusal.
     pub isr_retry: Duration,
-    /// How long an idle producer is remembered (producer.id.expiration).
+    /// Time after which an idle producer's state is dropped (producer.id.expiration).
     pub producer_expiration: Duration,
 }
 
@@ -44,11 +45,11 @@ impl Default for Settings {
     }
 }
 
-/// One partition replica. See the crate's page for how its methods belong together.
+/// One partition replica. The crate documentation explains how its methods fit together.
 ///
-/// The driver calls them one at a time and performs the effects of each call in order before those
-/// of the next. What a call tells to write (a [`Appended::New`], a [`TakenFromLeader`]) is enqueued
-/// before that call's effects are performed.
+/// The driver calls one method at a time, and performs each call's effects in order before those of
+/// the next call. If a call returns data to write (an [`AppendOutcome::New`] or an
+/// [`AcceptedFetch`]), the driver enqueues it before performing that call's effects.
 #[derive(Debug, Clone)]
 pub struct Replica {
     local: BrokerId,
@@ -64,27 +65,27 @@ enum Role {
     Offline(Offline),
 }
 
-/// What an operator sees of a replica.
+/// A replica's status, for operators.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PartitionStatus {
-    /// Whether it leads.
+    /// True if this replica is the leader.
     pub is_leader: bool,
-    /// The leader it knows of, itself included, and the epoch.
+    /// The known leader, which may be this replica.
     pub leader: Option<BrokerId>,
-    /// The newest leader epoch it acted upon.
+    /// The newest leader epoch that this replica has applied.
     pub leader_epoch: LeaderEpoch,
     /// The first readable offset.
     pub log_start: Offset,
-    /// Up to where consumers read.
+    /// Offset up to which consumers may read.
     pub high_watermark: Offset,
-    /// Up to where everything is on stable storage here.
+    /// Offset up to which the log is on this broker's stable storage.
     pub durable_end: Offset,
     /// The offset that the next record gets.
     pub log_end: Offset,
     /// On a leader, the committed ISR; else empty.
     pub isr: Vec<BrokerId>,
-    /// On a leader, how far each follower's stable storage is; `None` until it fetched in this
-    /// epoch.
+    /// On a leader, each follower's durable end. It is `None` until the follower has fetched in
+    /// this epoch.
     pub followers: Vec<(BrokerId, Option<Offset>)>,
     /// On a leader, whether the committed ISR is smaller than min.insync.replicas.
     pub under_min_isr: bool,
@@ -113,12 +114,12 @@ impl Replica {
         &self.log
     }
 
-    /// Whether it leads.
+    /// True if this replica is the leader.
     pub fn is_leader(&self) -> bool {
         matches!(self.role, Role::Leader(_))
     }
 
-    /// The leader it knows of and its epoch.
+    /// Returns the known leader and the leader epoch.
     pub fn leader(&self) -> (Option<BrokerId>, LeaderEpoch) {
         match &self.role {
             Role::Leader(leader) => (Some(self.local), leader.epoch),
@@ -127,8 +128,8 @@ impl Replica {
         }
     }
 
-    /// Acts upon a registration: leads, follows or idles from now on, or takes a new ISR. An older
-    /// one than the last changes nothing.
+    /// Applies a registration: the replica becomes leader, follower or offline, or adopts a new
+    /// ISR. An outdated registration is ignored.
     pub fn apply(&mut self, assignment: &Assignment<'_>, now: Duration) -> Vec<Effect> {
         let mut effects = Vec::new();
         let registration = assignment.registration;
@@ -137,7 +138,7 @@ impl Replica {
             return effects;
         }
         if assignment.metadata_index < assignment.broker_epoch.0 {
-            // R3: the image is of a time before this broker registered.
+            // R3: the image predates this broker's registration.
             self.idle(Idle::NotRegistered, None, epoch, &mut effects);
             return effects;
         }
@@ -152,7 +153,7 @@ impl Replica {
         effects
     }
 
-    /// Appends a client's batch: gives it its place, or finds it there already.
+    /// Assigns offsets to a client's batch, or detects that it is a duplicate.
     pub fn append(&mut self, request: &AppendRequest, now: Duration) -> Result<Appended, Refusal> {
         self.check_epoch(request.leader_epoch)?;
         let result = match &mut self.role {
@@ -162,15 +163,15 @@ impl Replica {
         result.map_err(refusal)
     }
 
-    /// Whether this leader has the batch already (R9). A driver that is about to refuse an append
-    /// for reasons of its own asks first: a refusal says that nothing was appended.
+    /// True if this leader already has the batch (R9). A driver must check this before refusing an
+    /// append for its own reasons, because a refusal claims that nothing was appended.
     pub fn is_duplicate(&self, batch: &NewBatch) -> bool {
         let producers = &self.log.producers;
         let check = |stamp| producers.check(stamp, batch.offset_count, IfForgotten::BeginsAnew);
         self.is_leader() && matches!(batch.producer.map(check), Some(SequenceCheck::Duplicate(_)))
     }
 
-    /// The log is written up to `end`.
+    /// Reports that the log is written up to `end`.
     pub fn written(&mut self, end: Offset) -> Vec<Effect> {
         if self.log.written(end) {
             vec![Effect::Written(self.log.written_end)]
@@ -179,7 +180,7 @@ impl Replica {
         }
     }
 
-    /// The log is on this broker's stable storage up to `end`.
+    /// Reports that the log is on this broker's stable storage up to `end`.
     pub fn durable(&mut self, end: Offset, now: Duration) -> Vec<Effect> {
         let was_cutting = self.log.end_cut(end);
         let moved = self.log.durable(end);
@@ -200,8 +201,8 @@ impl Replica {
         effects
     }
 
-    /// The log start is on this broker's stable storage. To be told after [`Replica::durable`],
-    /// where one report says both.
+    /// Reports that the log start is on this broker's stable storage. If one store report covers
+    /// both, call this after [`Replica::durable`].
     pub fn durable_start(&mut self, log_start: Offset, now: Duration) -> Vec<Effect> {
         let mut effects = Vec::new();
         if !self.log.start_durable(log_start) {
@@ -219,7 +220,7 @@ impl Replica {
         effects
     }
 
-    /// Answers a follower's fetch.
+    /// Responds to a follower's fetch.
     pub fn follower_fetch(
         &mut self,
         fetch: &FollowerFetch,
@@ -237,7 +238,7 @@ impl Replica {
         }
     }
 
-    /// Takes note of a follower's stable storage.
+    /// Records a follower's durable offsets.
     pub fn follower_durable(
         &mut self,
         durable: &FollowerDurable,
@@ -255,8 +256,8 @@ impl Replica {
         }
     }
 
-    /// What to fetch next, on a follower; nothing while a truncation waits ([`Effect::FetchAgain`]
-    /// ends that).
+    /// Returns a follower's next fetch. Returns `None` while a truncation is pending, until
+    /// [`Effect::FetchAgain`].
     pub fn next_fetch(&self) -> Option<FetchPosition> {
         match &self.role {
             Role::Follower(follower) => follower.next_fetch(&self.log),
@@ -264,9 +265,9 @@ impl Replica {
         }
     }
 
-    /// What to tell the leader of this log's stable storage apart from a fetch: nothing before the
-    /// leader showed in this epoch that the log is a prefix of its own. What is told from then on
-    /// stays true however late it arrives, since nothing is cut off any more.
+    /// Returns the durable offsets to report to the leader outside a fetch. Returns `None` until
+    /// the leader has confirmed in this epoch that this log is a prefix of its own. After that
+    /// nothing is truncated, so a report stays true however late it arrives.
     pub fn durable_report(&self) -> Option<FetchPosition> {
         match &self.role {
             Role::Follower(follower) if follower.is_prefix() => follower.next_fetch(&self.log),
@@ -274,12 +275,12 @@ impl Replica {
         }
     }
 
-    /// Whom it follows.
+    /// Returns the leader, unless it is this replica.
     pub fn follows(&self) -> Option<BrokerId> {
         self.leader().0.filter(|_| !self.is_leader())
     }
 
-    /// What it replies when the stream to its leader asks it.
+    /// Replies to a query from the link to this replica's leader.
     pub fn standing(&self, ask: Ask) -> Standing {
         Standing {
             follows: self.follows(),
@@ -288,12 +289,13 @@ impl Replica {
         }
     }
 
-    /// On a leader: how far it is, for followers that are sent no batches.
+    /// On a leader, returns the progress update for followers that get no batches.
     pub fn progress(&self) -> Option<Progress> {
         self.is_leader().then(|| self.stands())
     }
 
-    /// How far a log is that [retention](crate::retention) may cut; `None` unless it leads.
+    /// Returns the log's offsets for [retention](crate::retention), or `None` if this replica is
+    /// not the leader.
     pub fn expires(&self) -> Option<Progress> {
         if mutant::is_on(Mutant::ExpireOnFollowers) {
             return Some(self.stands());
@@ -301,10 +303,9 @@ impl Replica {
         self.progress()
     }
 
-    /// The driver found that no older record of any key has been in this log below `end` for as
-    /// long as readers may take to learn of deletions (`delete.retention.ms`): this replica needs
-    /// no record below it any more that deletes its key. Such a record goes once all replicas say
-    /// so.
+    /// Reports that the log has held no superseded record below `end` for `delete.retention.ms`,
+    /// the time that readers have to see a tombstone. This replica therefore needs no tombstones
+    /// below `end`. A tombstone is removed once all replicas have reported this.
     pub fn cleaned_to(&mut self, end: Offset) -> Vec<Effect> {
         let mut effects = Vec::new();
         let end = end.min(self.log.settled().until);
@@ -323,12 +324,13 @@ impl Replica {
         effects
     }
 
-    /// How far its log may be [compacted](crate::compaction), in any role.
+    /// Returns the range of the log that may be [compacted](crate::compaction), in any role.
     pub fn settled(&self) -> Settled {
         self.log.settled()
     }
 
-    /// Which batches below `until` keep their producers' stamps when compaction empties them.
+    /// Returns the batches below `until` that must keep their producer stamps when compaction
+    /// empties them.
     pub fn needed_stamps(&self, until: Offset) -> NeededStamps {
         self.log.producers.needed_stamps(until)
     }
@@ -340,7 +342,7 @@ impl Replica {
         }
     }
 
-    /// Takes a leader's answer, all of it or nothing.
+    /// Applies a leader's response, either completely or not at all.
     pub fn fetched(&mut self, fetched: FetchedFromLeader<'_>) -> Result<TakenFromLeader, InvalidFetch> {
         match &mut self.role {
             Role::Follower(follower) => {
@@ -355,8 +357,8 @@ impl Replica {
         }
     }
 
-    /// Takes the producers that a scan of the log up to `until` found, as
-    /// [`Effect::RebuildProducers`] asked for.
+    /// Supplies the producer states from a scan of the log up to `until`, as requested by
+    /// [`Effect::RebuildProducers`].
     pub fn producers_rebuilt(
         &mut self,
         until: Offset,
@@ -371,7 +373,7 @@ impl Replica {
         effects
     }
 
-    /// Takes the outcome of an ISR proposal.
+    /// Reports the outcome of an ISR proposal.
     pub fn isr_changed(
         &mut self,
         proposal: &IsrProposal,
@@ -386,7 +388,8 @@ impl Replica {
         effects
     }
 
-    /// Looks after the ISR as time passes. `heard` says when a broker last gave a sign of life.
+    /// Performs periodic ISR maintenance. `last_seen` returns the time of a broker's last sign of
+    /// life.
     pub fn tick(&mut self, now: Duration, heard: &dyn Fn(BrokerId) -> Duration) -> Vec<Effect> {
         let mut effects = Vec::new();
         if let Role::Leader(leader) = &mut self.role {
@@ -395,7 +398,7 @@ impl Replica {
         effects
     }
 
-    /// Whether [`Replica::tick`] has something to look after.
+    /// True if [`Replica::tick`] has work to do.
     pub fn needs_tick(&self) -> bool {
         match &self.role {
             Role::Leader(leader) => leader.needs_tick(&self.log),
@@ -416,7 +419,7 @@ impl Replica {
         }]
     }
 
-    /// Where a consumer may read (R6, R10).
+    /// Returns the range that a consumer may read (R6, R10).
     pub fn consumer_read(
         &self,
         leader_epoch: Option<LeaderEpoch>,
@@ -443,7 +446,7 @@ impl Replica {
         })
     }
 
-    /// The log start offset, and the epoch of the answer.
+    /// Returns the log start offset and the current leader epoch.
     pub fn earliest_offset(
         &self,
         leader_epoch: Option<LeaderEpoch>,
@@ -452,8 +455,8 @@ impl Replica {
         Ok((self.log.log_start, leader.epoch))
     }
 
-    /// The high watermark, once it covers everything that was acknowledged before this leadership
-    /// (R4), and the epoch of the answer.
+    /// Returns the high watermark and the current leader epoch. Fails until the high watermark
+    /// covers everything that was acknowledged before this leadership (R4).
     pub fn latest_offset(&self, leader_epoch: Option<LeaderEpoch>) -> Result<(Offset, LeaderEpoch), Refusal> {
         let leader = self.leader_for(leader_epoch)?;
         if self.log.high_watermark < leader.start_offset && !mutant::is_on(Mutant::ServeLatestEarly) {
@@ -463,8 +466,9 @@ impl Replica {
         Ok((self.log.high_watermark, leader.epoch))
     }
 
-    /// The largest epoch of the log that is at most `epoch`, and where it ends (R5): by it a reader
-    /// sees whether what it has read is still there. `None` for an epoch that is yet to come.
+    /// Returns the largest epoch in the log that is at most `epoch`, and its end offset (R5). A
+    /// reader uses this to detect whether records that it has read were truncated. Returns `None`
+    /// for a future epoch.
     pub fn end_of_epoch(
         &self,
         leader_epoch: Option<LeaderEpoch>,
@@ -475,8 +479,9 @@ impl Replica {
         Ok((epoch <= leader.epoch).then(|| log.epochs.end_of(epoch, log.log_end)))
     }
 
-    /// Moves the log start of a leader's log, at most to the high watermark (trim, retention).
-    /// Followers hear of it when they fetch. Where an epoch is named, only as its leader.
+    /// Advances a leader's log start, at most to the high watermark, for a trim or for retention.
+    /// Followers learn of it when they fetch. If `leader_epoch` is given, it must be the current
+    /// epoch.
     ///
     /// The new log start may lie inside a batch, which then stays whole in every replica's store.
     pub fn trim(
@@ -498,9 +503,9 @@ impl Replica {
         Ok(effects)
     }
 
-    /// Deletes the records below an offset for a client, as [`Replica::trim`] does. The client is
-    /// answered once [`Effect::CommittedStart`] has reached that offset; says whether it has
-    /// already. Where too few replicas are in sync, nothing is deleted.
+    /// Deletes the records below an offset for a client, like [`Replica::trim`]. The client gets
+    /// its response once [`Effect::CommittedStart`] reaches that offset. The returned flag is true
+    /// if it already has. With too few in-sync replicas, nothing is deleted.
     pub fn delete_records(
         &mut self,
         leader_epoch: Option<LeaderEpoch>,
@@ -516,7 +521,8 @@ impl Replica {
         Ok((is_committed, effects))
     }
 
-    /// On a leader: nothing below it comes back, whichever in-sync replica leads next.
+    /// On a leader, returns the offset below which records stay deleted, whichever in-sync replica
+    /// leads next.
     pub fn committed_start(&self) -> Option<Offset> {
         match &self.role {
             Role::Leader(leader) => Some(leader.committed_start),
@@ -524,7 +530,7 @@ impl Replica {
         }
     }
 
-    /// What an operator sees.
+    /// Returns the replica's status, for operators.
     pub fn status(&self) -> PartitionStatus {
         let (leader, leader_epoch) = self.leader();
         let log = &self.log;
@@ -555,8 +561,8 @@ impl Replica {
         status
     }
 
-    /// The members that hold the high watermark back: the committed ISR and who is being added (R1,
-    /// P19). Empty unless it leads.
+    /// Returns the replicas that the high watermark waits for: the committed ISR plus any being
+    /// added (R1, P19). Empty unless this replica is the leader.
     pub fn maximal_isr(&self) -> Vec<BrokerId> {
         match &self.role {
             Role::Leader(leader) => leader.isr.iter().chain(&leader.joining).copied().collect(),
@@ -572,8 +578,8 @@ impl Replica {
             {
                 leader.update(assignment, &mut self.log, now, effects);
             }
-            // R3: the epoch was given to a former life of this broker. Metadata raises it with the
-            // registration.
+            // R3: this epoch was given to an earlier incarnation of this broker. Metadata raises it
+            // as part of the new registration.
             Role::Leader(leader) if leader.epoch == epoch => {
                 self.idle(Idle::NotRegistered, None, epoch, effects);
             }
@@ -631,7 +637,8 @@ impl Replica {
         };
         match &self.role {
             Role::Offline(before) => {
-                // Which epoch was refused must be remembered; otherwise the newer knowledge counts.
+                // Keep the record of an epoch that this replica declined to lead. Otherwise the
+                // newer state wins.
                 if before.reason != Idle::NotRegistered
                     || before.leader_epoch < epoch
                     || reason == Idle::NotRegistered
@@ -655,7 +662,7 @@ impl Replica {
         }
     }
 
-    /// R6, R7: what a follower says counts in the epoch it says it in, and no other.
+    /// R6, R7: a follower's request is valid only in the leader epoch that it carries.
     fn check_follower_epoch(&self, asked: LeaderEpoch) -> Result<(), Refusal> {
         if mutant::is_on(Mutant::JoinFromOlderEpoch) && asked < self.leader().1 {
             return Ok(());
@@ -663,8 +670,8 @@ impl Replica {
         self.check_epoch(Some(asked))
     }
 
-    /// R6: a request goes by an epoch; both an older and a newer one than ours are told apart from
-    /// a wrong broker.
+    /// R6: checks a request's leader epoch. Older and newer epochs each get their own error,
+    /// distinct from the one for a wrong broker.
     fn check_epoch(&self, asked: Option<LeaderEpoch>) -> Result<(), Refusal> {
         let (leader, epoch) = self.leader();
         let Some(asked) = asked else { return Ok(()) };

@@ -1,15 +1,18 @@
-//! Retention: which part of a led log has been kept for as long, or is as much, as its topic asks
-//! for (Kafka's `retention.ms` and `retention.bytes`).
+//! Retention: decides which part of a leader's log exceeds its topic's time or size limit (Kafka's
+//! `retention.ms` and `retention.bytes`).
 //!
-//! 1. The driver takes how far the leader is ([`Replica::expires`](crate::Replica::expires)), and
-//!    only then how old its log is: what is committed by then has its age told.
-//! 2. [`plan`] says where the log is to begin, and when it is worth a look again.
-//! 3. The driver moves the log start as that leader ([`Replica::trim`](crate::Replica::trim)).
-//!    Followers take it over; none deletes anything by itself.
+//! 1. The driver gets the leader's offsets ([`Replica::expires`](crate::Replica::expires)), and
+//!    only then the log's intervals. This order ensures that the intervals cover everything
+//!    committed.
+//! 2. [`plan`] returns the new log start, and when to check the log again.
+//! 3. The driver advances the log start in that leader epoch
+//!    ([`Replica::trim`](crate::Replica::trim)). Followers adopt it, and never delete on their own.
 //!
-//! A record is as old as its append, whatever its timestamp says: imported history is kept as long
-//! as new records, and a timestamp of the year 2262 keeps nothing. Whole intervals of the index go,
-//! the last batch of the newest one stays: never too much goes, and at most an interval too little.
+//! A record's age counts from its append, not from its timestamp. Imported history is thus kept as
+//! long as new records, and a timestamp in the year 2262 does not keep a record longer.
+//!
+//! Whole index intervals are deleted, except for the last batch of the newest one. Retention never
+//! deletes too much, and at most one interval too little.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,69 +21,71 @@ use tidelog_types::{LogInterval, LogIntervals, Offset, TopicIdPartition, UNKNOWN
 
 use crate::fetched::Told;
 
-/// How many intervals of a log one look is about.
+/// Number of a log's intervals examined in one check.
 pub const LOOK_INTERVALS: usize = 512;
-/// Most that goes by one look, bytes, unless one interval is larger.
+/// Maximum bytes deleted in one check, unless a single interval is larger.
 const MAX_STEP_BYTES: u64 = 1024 * 1024 * 1024;
-/// Two looks at a log that grow old by the clock are this part of its retention apart.
+/// The minimum pause between two time-based checks of a log is its retention time divided by this
+/// number.
 const LOOKS_PER_RETENTION: i64 = 100;
-/// A time that is so much later than the one before, or earlier, comes from a clock that was set;
-/// milliseconds.
+/// A time change larger than this between two calls, in either direction, is treated as a clock
+/// jump. In milliseconds.
 const JUMP_MS: u64 = 60_000;
-/// And within these bounds, milliseconds.
+/// Lower and upper bound on the minimum pause between two time-based checks, in milliseconds.
 const PAUSE_MS: (i64, i64) = (500, 60_000);
 
-/// What a topic asks for. The default keeps everything for ever.
+/// The retention settings of a topic. The default keeps everything forever.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Policy {
-    /// For how long records are kept after they were appended, milliseconds; `None` for ever.
+    /// Time that records are kept after their append, in milliseconds. `None` means forever.
     pub ms: Option<i64>,
-    /// How large a partition's log stays at least when its oldest records go for its size, bytes;
-    /// `None` if none goes for that.
+    /// Size in bytes that a log keeps at least when old records are deleted for size. `None` means
+    /// no size limit.
     pub bytes: Option<u64>,
 }
 
-/// What a look at a log comes to.
+/// The result of a retention check.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Plan {
-    /// What is to be deleted, if anything is.
+    /// The records to delete, if any.
     pub expired: Option<Expired>,
-    /// When the log is to be looked at again; `None` for once its high watermark moves.
+    /// The next check of the log, or `None` to check when its high watermark moves.
     pub next: Option<NextLook>,
 }
 
 /// The oldest part of a log, to be deleted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Expired {
-    /// Where the log is to begin: at a batch, or at the high watermark.
+    /// The new log start: a batch's base offset, or the high watermark.
     pub log_start: Offset,
-    /// Length of what lies below, bytes; wrong by one interval at most.
+    /// Size of the deleted part in bytes, accurate to within one interval.
     pub size_bytes: u64,
-    /// Why it goes.
+    /// The reason for the deletion.
     pub reason: Reason,
 }
 
-/// Why records are deleted.
+/// The reason why retention deletes records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Reason {
-    /// `retention.ms` is over.
+    /// The records are older than `retention.ms`.
     Time,
     /// The log is larger than `retention.bytes`.
     Size,
 }
 
-/// When a log is looked at, milliseconds since 1970.
+/// The time of a retention check, in milliseconds since 1970.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Moment {
-    /// When the look begins.
+    /// Time at which the check begins.
     pub now_ms: i64,
-    /// Since when this broker looks at logs. What it appended before it knew the time, or found on
-    /// its disk without one, counts as appended then: never earlier than it was.
+    /// Time of this broker's first check. Batches appended before the broker knew the time, or
+    /// found on disk without one, count as appended then. That is never earlier than their real
+    /// append.
     pub since_ms: i64,
 }
 
 impl Moment {
-    /// When something was appended, or later.
+    /// Returns an upper bound on an append time, substituting `since_ms` if it is unknown.
     pub fn known_ms(self, append_ms: i64) -> i64 {
         if append_ms >= UNKNOWN_APPEND_MS {
             self.since_ms
@@ -90,17 +95,17 @@ impl Moment {
     }
 }
 
-/// When a log is worth a look: at whichever comes first.
+/// Triggers for the next check of a log. The first one reached applies.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct NextLook {
-    /// The wall clock, milliseconds since 1970; [`i64::MAX`] for never.
+    /// Wall-clock time in milliseconds since 1970, or [`i64::MAX`] for never.
     pub at_ms: i64,
-    /// The log's size, bytes; [`u64::MAX`] for never.
+    /// Log size in bytes, or [`u64::MAX`] for never.
     pub at_bytes: u64,
 }
 
 impl NextLook {
-    /// Not before something is told of the partition.
+    /// No check until the partition is explicitly rescheduled.
     pub const NEVER: Self = Self {
         at_ms: i64::MAX,
         at_bytes: u64::MAX,
@@ -111,7 +116,7 @@ impl NextLook {
     };
 }
 
-/// What of a log goes at that moment. `bounds` must have been taken before `log`.
+/// Decides which part of a log to delete at `moment`. `bounds` must have been read before `log`.
 pub fn plan(log: &LogIntervals, bounds: Told, policy: Policy, moment: Moment) -> Plan {
     let aged = policy.ms.map_or(Goes::NOTHING, |ms| aged(log, ms, moment));
     let surplus = policy
@@ -128,7 +133,7 @@ pub fn plan(log: &LogIntervals, bounds: Told, policy: Policy, moment: Moment) ->
         size_bytes,
         reason,
     });
-    // Once all that is committed is gone, what is appended next has to be committed first.
+    // If all committed records are deleted, nothing more can expire until the high watermark moves.
     let next = if log_start >= bounds.high_watermark {
         None
     } else if is_all {
@@ -139,13 +144,14 @@ pub fn plan(log: &LogIntervals, bounds: Told, policy: Policy, moment: Moment) ->
     Plan { expired, next }
 }
 
-/// When a follower's copy of some batches was appended: as the leader says, so that a log that is
-/// copied is as old as it was. A clock that runs ahead there makes nothing younger than it is here.
+/// Returns the append time for replicated batches. It is the leader's append time, so that
+/// replicating a log preserves its age. It is capped at `now_ms`, in case the leader's clock is
+/// ahead.
 pub fn copied_ms(told_ms: Option<i64>, now_ms: i64) -> i64 {
     told_ms.map_or(now_ms, |told| told.min(now_ms))
 }
 
-/// How much of a log goes: so many of its oldest intervals, and then the tail.
+/// The extent of a deletion: a number of oldest intervals, and possibly the tail.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct Goes {
     intervals: usize,
@@ -159,11 +165,11 @@ impl Goes {
     };
 }
 
-/// What was appended more than `ms` ago.
+/// Returns the part of the log that was appended more than `ms` ago.
 ///
-/// An interval that seems to have been appended later than now was appended under a clock that ran
-/// ahead, and nobody knows when: it goes with the next one that is known to be old. So does one
-/// whose time is not known at all.
+/// An interval with an append time in the future was appended while the clock was ahead, so its
+/// real time is unknown. It is deleted together with the next interval that is known to be old. The
+/// same applies to an interval without an append time.
 fn aged(log: &LogIntervals, ms: i64, moment: Moment) -> Goes {
     let now_ms = moment.now_ms;
     let is_old = |append_ms: i64| append_ms.saturating_add(ms) < now_ms;
@@ -197,7 +203,8 @@ fn since(append_ms: i64, max_timestamp_ms: i64) -> i64 {
     }
 }
 
-/// The oldest intervals without which the log still has `bytes`. The last committed batch stays.
+/// Returns the oldest intervals that can be deleted while the log keeps at least `bytes`. The last
+/// committed batch is kept.
 fn surplus(log: &LogIntervals, bytes: u64, high_watermark: Offset) -> Goes {
     let mut rest = log.size_bytes;
     let without = |interval: &&LogInterval| {
@@ -210,8 +217,8 @@ fn surplus(log: &LogIntervals, bytes: u64, high_watermark: Offset) -> Goes {
     }
 }
 
-/// Where the log begins without that, how many bytes go, and whether that is all of it: more than
-/// one step's worth goes by several.
+/// Returns the new log start, the number of bytes deleted, and whether the deletion is complete. A
+/// deletion larger than one step is spread over several checks.
 fn cut(log: &LogIntervals, bounds: Told, goes: Goes) -> (Offset, u64, bool) {
     let committed = |offset: Offset| {
         if mutant::is_on(Mutant::DeleteUncommitted) {
@@ -221,7 +228,7 @@ fn cut(log: &LogIntervals, bounds: Told, goes: Goes) -> (Offset, u64, bool) {
         }
     };
     let (mut log_start, mut size_bytes) = (bounds.log_start, 0_u64);
-    // The interval at whose last batch the log begins was counted when it went.
+    // Skip the interval whose last batch is the log start. It was counted when it was deleted.
     let going = log.intervals.iter().take(goes.intervals);
     for interval in going.filter(|interval| interval.last_batch > bounds.log_start) {
         let more = size_bytes.saturating_add(interval.size_bytes);
@@ -234,24 +241,25 @@ fn cut(log: &LogIntervals, bounds: Told, goes: Goes) -> (Offset, u64, bool) {
         log_start = log_start.max(bounds.high_watermark);
         size_bytes = size_bytes.saturating_add(tail.size_bytes);
     }
-    // All that was asked for goes, and there is more.
+    // The deletion is incomplete if it covers all intervals examined and the log has more.
     let is_all = log.tail.is_some() || goes.intervals < log.intervals.len();
     (log_start, size_bytes, is_all)
 }
 
-/// When the oldest of what stays is worth a look; `None` if nothing does.
+/// Returns the triggers for checking the oldest remaining data, or `None` if nothing remains.
 fn next_look(log: &LogIntervals, goes: Goes, policy: Policy, moment: Moment) -> Option<NextLook> {
     let at_ms = match policy.ms {
         Some(ms) => {
             let pause_ms = (ms / LOOKS_PER_RETENTION).clamp(PAUSE_MS.0, PAUSE_MS.1);
             let old_ms = oldest_ms(log, goes, moment)?.saturating_add(ms);
-            // A moment later it is older than that.
+            // The data expires one millisecond after `old_ms`.
             let next_ms = moment.now_ms.saturating_add(pause_ms);
             old_ms.saturating_add(1).max(next_ms)
         }
         None => i64::MAX,
     };
-    // The last interval that goes leaves its last batch, and is counted until that goes, too.
+    // The last deleted interval leaves its last batch behind, and still counts until that batch is
+    // deleted too.
     let first = goes.intervals.saturating_sub(1);
     let counted = log.intervals.iter().take(goes.intervals + 1).skip(first);
     let first_bytes: u64 = counted.map(|interval| interval.size_bytes).sum();
@@ -261,8 +269,8 @@ fn next_look(log: &LogIntervals, goes: Goes, policy: Policy, moment: Moment) -> 
     Some(NextLook { at_ms, at_bytes })
 }
 
-/// When the oldest of what stays was appended. One of a clock that ran ahead is passed over: it
-/// goes with what follows it.
+/// Returns the append time of the oldest remaining data. Intervals with a time in the future are
+/// skipped, because they are deleted with the data after them.
 fn oldest_ms(log: &LogIntervals, goes: Goes, moment: Moment) -> Option<i64> {
     let intervals = log.intervals[goes.intervals..].iter();
     let tail = log.tail.filter(|tail| tail.size_bytes > 0 && !goes.tail);
@@ -275,33 +283,33 @@ fn oldest_ms(log: &LogIntervals, goes: Goes, moment: Moment) -> Option<i64> {
         .or_else(|| ages.min())
 }
 
-/// The partitions that a broker leads, by when their logs are to be looked at. One that is not
-/// looked at costs nothing but its place here, and one whose log is empty not even that.
+/// Schedules retention checks for the partitions that a broker leads. Between checks a partition
+/// costs only its entry here, and an empty log has no entry.
 #[derive(Debug, Default)]
 pub struct Agenda {
     waiting: BTreeMap<TopicIdPartition, NextLook>,
     by_time: BTreeSet<(i64, TopicIdPartition)>,
-    /// When the first look was due.
+    /// Time at which the first check was due.
     since_ms: Option<i64>,
-    /// The newest time that it was told.
+    /// The time most recently passed to `is_due`.
     now_ms: Option<i64>,
 }
 
 impl Agenda {
-    /// A partition is led here from now on, or its topic asks for something else: it is looked at
-    /// as soon as may be.
+    /// Schedules a check as soon as possible. Call this when this broker becomes the partition's
+    /// leader, or when the topic's settings change.
     pub fn soon(&mut self, partition: TopicIdPartition) {
         self.put(partition, NextLook::SOON);
     }
 
-    /// A partition is led here no more, or is being looked at.
+    /// Removes a partition that this broker no longer leads, or that is being checked.
     pub fn forget(&mut self, partition: TopicIdPartition) {
         if let Some(before) = self.waiting.remove(&partition) {
             self.by_time.remove(&(before.at_ms, partition));
         }
     }
 
-    /// The high watermark of a led partition moved, whose log is that large now, bytes.
+    /// Reports that a partition's high watermark moved, and that its log now has `size_bytes`.
     pub fn moved(&mut self, partition: TopicIdPartition, size_bytes: u64) {
         let waiting = self.waiting.get(&partition);
         if waiting.is_none_or(|next| size_bytes >= next.at_bytes) {
@@ -309,8 +317,8 @@ impl Agenda {
         }
     }
 
-    /// Whether a look is due. To be asked every second or so: where the time has jumped since, a
-    /// clock was set, and all that was to be looked at later is looked at now.
+    /// True if a check is due. Call this about once a second. If the time has jumped since the last
+    /// call, the clock was changed, and all time-based checks become due now.
     pub fn is_due(&mut self, now_ms: i64) -> bool {
         let jump_ms = now_ms.saturating_sub(self.now_ms.replace(now_ms).unwrap_or(now_ms));
         if jump_ms.unsigned_abs() > JUMP_MS {
@@ -323,8 +331,8 @@ impl Agenda {
         self.by_time.first().is_some_and(|(at_ms, _)| *at_ms <= now_ms)
     }
 
-    /// Takes a partition whose look is due, at this moment. The caller looks, and says so
-    /// ([`Agenda::looked`]).
+    /// Removes and returns a partition whose check is due. The caller performs the check and
+    /// reports it with [`RetentionSchedule::checked`].
     pub fn take_due(&mut self, now_ms: i64) -> Option<(TopicIdPartition, Moment)> {
         let (_, partition) = *self.by_time.first().filter(|(at_ms, _)| *at_ms <= now_ms)?;
         self.forget(partition);
@@ -332,7 +340,8 @@ impl Agenda {
         Some((partition, Moment { now_ms, since_ms }))
     }
 
-    /// A partition was looked at. What was heard of it meanwhile still counts.
+    /// Schedules the next check after one has finished. If the partition was rescheduled during the
+    /// check, that schedule is kept.
     pub fn looked(&mut self, partition: TopicIdPartition, next: Option<NextLook>) {
         if let Some(next) = next
             && !self.waiting.contains_key(&partition)

@@ -1,20 +1,21 @@
-//! Brokers that fall silent on their replication streams.
+//! Detects brokers that go silent on their replication streams.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use tidelog_types::BrokerId;
 
-/// Notices when a broker falls silent. Idle partitions ask for no tick, and their leaders would
-/// keep that broker in the ISR: each partition needs one tick then.
+/// Detects when a broker goes silent. Idle partitions do not request ticks, so their leaders would
+/// keep that broker in the ISR. When this fires, every partition needs one tick.
 #[derive(Debug, Default)]
 pub struct Silence {
     silent: BTreeSet<BrokerId>,
 }
 
 impl Silence {
-    /// Whether a broker fell silent since the last call: none of its signs of life is younger than
-    /// `lag_time_max`. `heard` names every broker with its last one.
+    /// True if a broker has gone silent since the last call, meaning that its last sign of life is
+    /// older than `lag_time_max`. `last_seen` lists every broker with the time of its last sign of
+    /// life.
     pub fn begins(
         &mut self,
         heard: impl IntoIterator<Item = (BrokerId, Duration)>,

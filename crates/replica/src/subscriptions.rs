@@ -1,8 +1,8 @@
-//! The streams on which followers fetch from a partition, and which are told of it.
+//! The streams on which followers fetch from a partition. They are notified of its progress.
 //!
-//! A follower may have several for a moment, of which all but the newest are about to end. A leader
-//! that was paused hears them in any order when it goes on, so none takes the place of another:
-//! each is remembered by itself, for as long as it lasts.
+//! A follower may briefly have several streams, of which all but the newest are about to end. A
+//! leader that resumes after a pause reads them in any order, so no stream replaces another. Each
+//! is tracked separately until it ends.
 
 /// The streams of one partition's followers; `S` names a stream.
 #[derive(Debug)]
@@ -13,7 +13,7 @@ pub struct Subscriptions<S> {
 #[derive(Debug)]
 struct Subscription<S> {
     stream: S,
-    /// Whether a fetch waits here.
+    /// True if this stream has a fetch waiting at the partition.
     is_waiting: bool,
 }
 
@@ -24,8 +24,8 @@ impl<S> Default for Subscriptions<S> {
 }
 
 impl<S: PartialEq> Subscriptions<S> {
-    /// A stream fetched from here; `is_waiting` says whether there was nothing for it yet. Streams
-    /// that do not last any more are forgotten.
+    /// Records a fetch on a stream. `is_waiting` is true if there was no data for it yet. Streams
+    /// for which `lasts` returns false are dropped.
     pub fn fetched(&mut self, stream: S, is_waiting: bool, lasts: impl Fn(&S) -> bool) {
         self.streams.retain(|known| lasts(&known.stream));
         match self.streams.iter_mut().find(|known| known.stream == stream) {
@@ -34,13 +34,14 @@ impl<S: PartialEq> Subscriptions<S> {
         }
     }
 
-    /// The streams with a fetch that waits here, each once: there is something to answer now.
+    /// Returns the streams that have a waiting fetch, and clears their flags. Call this when new
+    /// data is available.
     pub fn take_waiting(&mut self) -> impl Iterator<Item = &S> {
         let streams = self.streams.iter_mut();
         streams.filter_map(|known| std::mem::take(&mut known.is_waiting).then_some(&known.stream))
     }
 
-    /// All streams that fetched from here.
+    /// Returns all streams that have fetched from this partition.
     pub fn streams(&self) -> impl Iterator<Item = &S> {
         self.streams.iter().map(|known| &known.stream)
     }

@@ -1,40 +1,39 @@
-//! Batches of which compaction left nothing. A header stays of each, so that a log has no holes,
-//! and neighbours become one.
+//! Handles batches that compaction has emptied. Each keeps its header so that the log has no gaps,
+//! and adjacent ones are merged.
 //!
-//! So a batch may begin where a follower's log is in its midst, or ends: it [is sent the
-//! rest](rest).
+//! A follower's log may therefore end in the middle of a merged batch. It is then [sent only the
+//! remainder](rest).
 
 use tidelog_types::mutant::{self, Mutant};
 use tidelog_types::{BatchInfo, Offset};
 
 use crate::producers::NeededStamps;
 
-/// Most offsets that one header covers, less one: the last one is counted from the first in 31
-/// bits.
+/// Maximum last offset delta of one header. The field has 31 bits.
 const LONGEST: u64 = i32::MAX as u64;
 
-/// One header in the place of batches.
+/// A header-only batch that replaces one or more emptied batches.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Emptied {
-    /// What it says. Its size is that of the first batch, until it is written.
+    /// The new header. Until it is written, its size is still that of the first replaced batch.
     pub header: BatchInfo,
-    /// The batches that go, as they are stored.
+    /// The stored headers of the replaced batches.
     pub replaced: Vec<BatchInfo>,
 }
 
-/// Finds the neighbours in a stretch of a log.
+/// Finds runs of adjacent emptied batches in a range of a log.
 #[derive(Debug)]
 pub struct Neighbours<'a> {
     log_start: Offset,
     needed: &'a NeededStamps,
     run: Vec<BatchInfo>,
-    /// A batch of them had records until now.
+    /// True if a batch in the current run had records before this pass.
     is_new: bool,
 }
 
 impl<'a> Neighbours<'a> {
-    /// Before the first batch. What is `needed` stays as it is, and so does a batch in whose midst
-    /// the log starts.
+    /// Creates a merger with an empty run. Batches in `needed` are never merged, nor is a batch
+    /// that contains the log start in its middle.
     pub fn new(log_start: Offset, needed: &'a NeededStamps) -> Self {
         Self {
             log_start,
@@ -44,8 +43,8 @@ impl<'a> Neighbours<'a> {
         }
     }
 
-    /// Takes the next batch of the log, of which nothing is left; `had_records` until now. Gives
-    /// those before it if it does not go on with them.
+    /// Adds the next batch, which has no records left. `had_records` is true if this pass emptied
+    /// it. Returns the previous run if this batch cannot extend it.
     pub fn emptied(&mut self, batch: &BatchInfo, had_records: bool) -> Option<Emptied> {
         let before = if self.goes_on_with(batch) {
             None
@@ -57,8 +56,8 @@ impl<'a> Neighbours<'a> {
         before
     }
 
-    /// The next batch has records, or there is none. Gives those before it, if something is to be
-    /// written for them.
+    /// Ends the current run, because the next batch has records or there is none. Returns the run
+    /// if it needs to be rewritten.
     pub fn end(&mut self) -> Option<Emptied> {
         let replaced = std::mem::take(&mut self.run);
         let is_new = std::mem::take(&mut self.is_new);
@@ -75,7 +74,8 @@ impl<'a> Neighbours<'a> {
         Some(Emptied { header, replaced })
     }
 
-    /// A follower cuts its log where an epoch ends, and replays it for its producers.
+    /// True if `next` can extend the run. A run must not cross an epoch boundary, where a follower
+    /// may truncate, or drop stamps that a follower needs to rebuild producer state.
     fn goes_on_with(&self, next: &BatchInfo) -> bool {
         let (Some(first), Some(last)) = (self.run.first(), self.run.last()) else {
             return false;
@@ -90,8 +90,8 @@ impl<'a> Neighbours<'a> {
     }
 }
 
-/// What a follower whose log ends at `from` is sent of a batch without records that begins before;
-/// `None` for a batch that it takes as it is.
+/// Returns the part of an empty batch to send to a follower whose log ends inside it, at `from`.
+/// Returns `None` if the batch can be sent unchanged.
 pub fn rest(emptied: &BatchInfo, from: Offset) -> Option<BatchInfo> {
     let is_cut = emptied.base_offset < from && emptied.producer.is_none();
     (is_cut && !mutant::is_on(Mutant::SendWholeRuns)).then_some(BatchInfo {
@@ -122,7 +122,8 @@ mod tests {
         }
     }
 
-    /// Where each header begins and ends that is written if all these batches lost their records.
+    /// Returns the offset range of each header that is written if all these batches lose their
+    /// records.
     fn headers(batches: &[BatchInfo], needed: &NeededStamps) -> Vec<(u64, u64)> {
         let mut neighbours = Neighbours::new(Offset(2), needed);
         let mut found: Vec<_> = batches
@@ -193,7 +194,7 @@ mod tests {
         for batch in &batches {
             table.replay(batch, Duration::ZERO);
         }
-        // The last five below 16 begin at 6.
+        // The last five batches below offset 16 start at offset 6.
         let needed = table.needed_stamps(Offset(16));
         let headers = headers(&batches[..7], &needed);
         assert_eq!(headers, [(2, 5), (6, 7), (8, 9), (10, 11), (12, 13), (14, 15)]);

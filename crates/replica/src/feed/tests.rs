@@ -10,7 +10,7 @@ const LIMITS: Limits = Limits {
     progress_delay: Duration::from_millis(20),
 };
 
-/// Batches that are as many bytes.
+/// Test batches, represented only by their size in bytes.
 type Bytes = usize;
 
 fn ms(ms: u64) -> Duration {
@@ -76,7 +76,7 @@ fn answer(partition: u32, result: Result<Fetched<Bytes>, ErrorCode>) -> Answer<B
     }
 }
 
-/// A feed with a fetch of each of these partitions.
+/// Returns a feed with one fetch for each of these partitions.
 fn fetched(partitions: &[u32]) -> Feed<Bytes> {
     let mut feed = Feed::new(LIMITS, |bytes| *bytes);
     for partition in partitions {
@@ -85,7 +85,7 @@ fn fetched(partitions: &[u32]) -> Feed<Bytes> {
     feed
 }
 
-/// Tries the next fetch, which is this partition's: the partition has found this for it.
+/// Takes the next fetch, asserts that it is for `partition`, and reports the given result for it.
 fn try_next(
     feed: &mut Feed<Bytes>,
     partition: u32,
@@ -96,7 +96,7 @@ fn try_next(
     feed.tried(next, fetch, found)
 }
 
-/// The next message is this one.
+/// Asserts the contents of the next message.
 fn assert_sends(feed: &mut Feed<Bytes>, now: Duration, answers: Vec<Answer<Bytes>>, progressed: &[u32]) {
     let message = Message {
         answers,
@@ -157,7 +157,7 @@ fn a_new_fetch_takes_the_place_of_one_that_waits() {
     feed.fetch(id(1), fetch(5));
     let (partition, taken) = feed.next_fetch().unwrap();
     assert_eq!(taken, fetch(5));
-    // It comes while the one before it is tried.
+    // A new fetch arrives while the previous one is being tried.
     feed.fetch(id(1), fetch(6));
     assert_eq!(feed.tried(partition, taken, Ok(Found::Nothing)), None);
     assert_eq!(feed.next_fetch(), Some((id(1), fetch(6))));
@@ -206,12 +206,12 @@ fn fetches_beyond_the_budget_of_reads_wait_until_answers_are_sent() {
     let second = try_next(&mut feed, 2, Ok(on_disk())).unwrap();
     assert_eq!(try_next(&mut feed, 3, Ok(on_disk())), None);
     assert_eq!(try_next(&mut feed, 4, Ok(on_disk())), None);
-    // Fetched anew, and put aside again.
+    // The partition is fetched again, and deferred again.
     feed.fetch(id(3), fetch(1));
     assert_eq!(try_next(&mut feed, 3, Ok(on_disk())), None);
     assert_eq!((feed.next_fetch(), feed.next_wake()), (None, None));
 
-    // A batch larger than a read counts in full.
+    // A batch larger than the per-read limit counts in full.
     feed.read(first, Ok(200));
     feed.read(second, Ok(0));
     assert_eq!(
@@ -262,7 +262,7 @@ fn what_an_answer_says_of_the_high_watermark_is_not_told_twice() {
     feed.progressed(id(1), ms(0));
     try_next(&mut feed, 1, Ok(in_memory(10)));
     assert_sends(&mut feed, ms(5), vec![answer(1, Ok(with(10)))], &[]);
-    // Nor is there anything to tell later.
+    // No separate update is sent later either.
     feed.fetch(id(1), fetch(0));
     feed.progressed(id(1), ms(10));
     let (partition, fetch) = feed.next_fetch().unwrap();
@@ -274,13 +274,13 @@ fn what_an_answer_says_of_the_high_watermark_is_not_told_twice() {
 
 #[test]
 fn a_high_watermark_that_no_answer_tells_is_told_apart() {
-    // It moved while the partition was asked.
+    // The high watermark moved while the partition was being queried.
     let mut feed = fetched(&[1]);
     let (partition, fetch) = feed.next_fetch().unwrap();
     feed.progressed(partition, ms(0));
     feed.tried(partition, fetch, Ok(in_memory(10)));
     assert_sends(&mut feed, ms(0), vec![answer(1, Ok(with(10)))], &[1]);
-    // The answer has no high watermark, is there later, or not at all.
+    // The response has no high watermark, is delayed, or does not exist yet.
     for found in [
         Err(ErrorCode::FencedLeaderEpoch),
         Ok(on_disk()),

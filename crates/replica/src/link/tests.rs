@@ -42,7 +42,7 @@ fn ask(partition: u32, fetch: bool, durable: bool) -> Ask {
     }
 }
 
-/// The first thing that a partition is asked on a stream.
+/// Returns a partition's first query on a stream.
 fn first(partition: u32, durable: bool) -> Ask {
     Ask {
         is_new: true,
@@ -50,7 +50,7 @@ fn first(partition: u32, durable: bool) -> Ask {
     }
 }
 
-/// Everything that is due.
+/// Returns all steps that are due.
 fn due(link: &mut Link, now: Duration) -> Vec<Step> {
     std::iter::from_fn(|| link.advance(now, Some(EPOCH))).collect()
 }
@@ -101,7 +101,7 @@ fn no_stream_is_opened_for_partitions_that_follow_no_more() {
         link.advance(ms(0), Some(EPOCH)),
         Some(Step::Look(vec![id(1), id(2)]))
     );
-    // One of them was made to follow again while it was looked at.
+    // One partition starts following again during the check.
     link.queue(id(2), LinkWork::Fetch);
     link.gone(&[id(1), id(2)]);
     assert!(!link.has(id(1)) && link.has(id(2)));
@@ -217,7 +217,7 @@ fn a_message_speaks_of_so_many_partitions_and_the_next_of_the_others() {
     link.opened(ms(0));
     assert_eq!(link.ask(), [first(1, false), first(2, false)]);
     assert!(link.has_to_say());
-    // What is said again waits its turn.
+    // A partition that is queued again goes to the back.
     link.queue(id(1), LinkWork::Durable);
     assert_eq!(link.ask(), [first(3, false), ask(1, false, true)]);
     assert!(!link.has_to_say());
@@ -233,13 +233,13 @@ fn a_request_holds_what_is_for_this_leader_and_who_follows_another_is_forgotten(
     };
     let replies = vec![
         (id(1), standing(Some(2), Some(2), Some(2))),
-        // It may not fetch now, and stays.
+        // This partition may not fetch now, but stays a member.
         (id(2), standing(Some(2), None, Some(2))),
         (id(3), standing(Some(9), Some(9), Some(9))),
         (id(4), Standing::default()),
         (id(5), Standing::default()),
     ];
-    // Made to follow again since it was asked.
+    // This partition started following again after it was queried.
     link.queue(id(5), LinkWork::Fetch);
     let request = Request {
         fetches: vec![(id(1), position(2))],
@@ -261,7 +261,8 @@ fn a_refused_partition_fetches_again_after_a_while() {
     assert!(!link.has_to_say());
     assert_eq!(due(&mut link, ms(60)), []);
     assert_eq!(link.ask(), [ask(1, true, false), ask(3, true, false)]);
-    // One that was refused later is not asked for earlier, nor is one that is gone.
+    // A partition that is refused later is not retried early, and one that is gone is not retried
+    // at all.
     link.taken(id(1), Taken::Refused, ms(70));
     link.taken(id(2), Taken::Refused, ms(70));
     link.gone(&[id(2)]);

@@ -1,8 +1,8 @@
-//! Who may have been forgotten (R9).
+//! Tracks which producers' state may have been dropped (R9).
 //!
-//! Kafka's clients go on with their sequence however long they were silent. Their leader may only
-//! take a sequence that it does not know if it may have forgotten what came before; of a producer
-//! that it cannot have forgotten, an earlier batch is missing.
+//! Kafka's clients continue their sequence however long they were idle. A leader may accept an
+//! unknown sequence only if it may have dropped that producer's state. For any other producer, an
+//! unknown sequence means that an earlier batch is missing.
 
 use std::collections::VecDeque;
 
@@ -10,20 +10,22 @@ use tidelog_types::{ProducerEpoch, ProducerId, ProducerState};
 
 use super::ProducerChanges;
 
-/// Ids from here on belong to nobody, since Kafka's are not negative.
+/// Ids from this value on are never used by producers, because Kafka's ids are non-negative signed
+/// integers.
 const NOBODYS: u64 = 1 << 63;
 
-/// Producers may have been forgotten whose ids are not above this one.
+/// The highest producer id whose state may have been dropped. All lower ids may have been dropped
+/// too.
 ///
-/// A log stores it among its producers, as one without batches whose id belongs to nobody.
+/// A log persists it among its producers, as a marker entry with a reserved id and no batches.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct Forgotten(Option<ProducerId>);
 
 impl Forgotten {
-    /// The highest id that anybody has.
+    /// The highest valid producer id.
     pub(super) const ANYBODY: ProducerId = ProducerId(NOBODYS - 1);
 
-    /// What a log has stored; takes it out of its producers.
+    /// Removes the marker from a log's stored producers, and returns its value.
     pub(super) fn take_from(producers: &mut Vec<ProducerState>) -> Self {
         let notes = producers.extract_if(.., |state| state.id.0 >= NOBODYS);
         Self(notes.map(|note| ProducerId(note.id.0 - NOBODYS)).max())
@@ -33,7 +35,7 @@ impl Forgotten {
         self.0.is_some_and(|highest| id <= highest)
     }
 
-    /// Takes note that a producer is forgotten, and of what is to be stored for it.
+    /// Records that a producer's state was dropped, and adds any marker update to `changes`.
     pub(super) fn add(&mut self, id: ProducerId, changes: &mut ProducerChanges) {
         if self.may_include(id) {
             return;

@@ -21,7 +21,7 @@ fn batch(base: u64, count: u64, producer: ProducerStamp) -> BatchInfo {
     }
 }
 
-/// Batches of two records each of producer 7, epoch 0.
+/// Returns a table with `batches` two-record batches from producer 7, epoch 0.
 fn table(batches: u64) -> ProducerTable {
     let mut table = ProducerTable::default();
     for n in 0..batches {
@@ -108,7 +108,7 @@ fn kafka_w18_r9_a_producer_that_was_forgotten_goes_on() {
     }
 }
 
-/// Kafka's clients count by a topic's name.
+/// Kafka's clients track sequences by topic name.
 #[test]
 fn kafka_w18_r9_a_producer_goes_on_where_its_topic_was_made_anew() {
     let mut table = ProducerTable::default();
@@ -129,7 +129,7 @@ fn kafka_w18_r9_what_was_in_flight_before_the_first_known_batch_is_not_stored() 
     table.replay(&batch(40, 2, stamp(7, 0, 8)), Duration::ZERO);
     let missing = SequenceCheck::Refused(ErrorCode::OutOfOrderSequenceNumber);
     assert_eq!(table.check(stamp(7, 0, 6), 2, KAFKAS), missing);
-    // Nor is it when more was stored than is remembered.
+    // That also holds once more batches were stored than are remembered.
     let mut later = table.clone();
     for n in 1..7 {
         later.replay(
@@ -138,7 +138,8 @@ fn kafka_w18_r9_what_was_in_flight_before_the_first_known_batch_is_not_stored() 
         );
     }
     assert_eq!(later.check(stamp(7, 0, 6), 2, KAFKAS), missing);
-    // One that would have begun a new epoch has no gaps: it was stored, and deleted since.
+    // A producer that would have started a new epoch leaves no gaps, so its batch was stored and
+    // has since been deleted.
     let stored = SequenceCheck::Refused(ErrorCode::DuplicateSequenceNumber);
     assert_eq!(table.check(stamp(7, 0, 6), 2, OURS), stored);
 }
@@ -217,7 +218,7 @@ fn p25_a_scan_concerns_those_who_wrote_behind_the_new_end() {
     other.replay(&batch(7, 1, stamp(9, 0, 0)), Duration::ZERO);
     states.extend(other.states());
     let mut recovered = ProducerTable::recovered(states, Offset(8), Duration::ZERO);
-    // All that lies below the new end was deleted, so the scan found nobody.
+    // Everything below the new end was deleted, so the scan finds no producers.
     let changes = recovered.rebuilt(vec![], Offset(6), Duration::ZERO);
     assert_eq!(changes.forgotten, [ProducerId(8), ProducerId(9)]);
     assert_eq!(recovered.states(), table(3).states());

@@ -1,4 +1,4 @@
-//! One test or more a rule of replication (R1–R12), comparing whole vectors of effects.
+//! At least one test per replication rule (R1–R12). The tests compare whole vectors of effects.
 
 mod compaction;
 mod deletion;
@@ -110,7 +110,7 @@ fn code<T>(result: Result<T, Refusal>) -> ErrorCode {
     result.err().expect("a refusal").code
 }
 
-/// An answer that shows that the follower's log is a prefix of the leader's.
+/// Builds a response that confirms the follower's log as a prefix of the leader's.
 fn prefix(batches: &[BatchInfo], high_watermark: u64, log_start: u64) -> Fetched<&[BatchInfo]> {
     Fetched::Batches {
         batches,
@@ -133,7 +133,7 @@ fn fetched(replica: &mut Replica, answer: Fetched<&[BatchInfo]>) -> TakenFromLea
         .unwrap()
 }
 
-/// A log of two records an epoch, epochs 1 to 3.
+/// Returns a log with two records in each of the epochs 1 to 3.
 fn three_epochs() -> PartitionLog {
     let entry = |epoch| EpochEntry {
         epoch: LeaderEpoch(epoch),
@@ -178,7 +178,7 @@ fn r1_the_high_watermark_is_the_lowest_durable_end() {
     );
 }
 
-/// Nothing is appended any more, and what retention deletes is to go from every disk.
+/// Records deleted by retention must be removed from every disk, even if nothing more is appended.
 #[test]
 fn a_follower_hears_of_a_later_log_start_without_a_batch() {
     let mut leader = leader(&[1, 2]);
@@ -274,7 +274,7 @@ fn r2_a_small_isr_refuses_before_and_fails_after_the_append() {
     assert_eq!(effects, [Effect::FailProduces(LostProduces::NotEnoughReplicas)]);
 }
 
-/// A producer sends again what is stored: it is never told that nothing was appended.
+/// A retry of a stored batch must never get an error that claims nothing was appended.
 #[test]
 fn r9_a_duplicate_is_recognised_before_the_isr_is_looked_at() {
     let stamped = |base_sequence| {
@@ -309,8 +309,8 @@ fn r9_a_duplicate_is_recognised_before_the_isr_is_looked_at() {
         code(leader.append(&stamped(1), T0)),
         ErrorCode::NotEnoughReplicasAfterAppend
     );
-    // New ones are refused for the ISR, the one after the gap too: it is in order once the other is
-    // taken.
+    // New batches get the ISR error. So does the one after the gap, which will be in order once the
+    // other is accepted.
     assert_eq!(code(leader.append(&stamped(2), T0)), ErrorCode::NotEnoughReplicas);
     assert_eq!(code(leader.append(&stamped(3), T0)), ErrorCode::NotEnoughReplicas);
     assert_eq!(leader.log().log_end(), Offset(2));
@@ -392,8 +392,8 @@ fn r7_a_follower_whose_fetch_waits_fetches_again_when_all_is_on_stable_storage()
     let batches = [batch(0, 4, 5)];
     let answer = prefix(&batches, 0, 0);
     fetched(&mut follower, answer);
-    // A new epoch begins, in which the leader has too few replicas in sync to append anything that
-    // it could answer with.
+    // A new epoch begins. The leader has too few in-sync replicas to append, so it has no batches
+    // to respond with.
     apply(&mut follower, &registration(1, 6, 2, &[1]));
     assert_eq!(follower.next_fetch().unwrap().durable_end, Offset(0));
     assert_eq!(follower.durable(Offset(2), T0), [Effect::Durable(Offset(2))]);
@@ -598,7 +598,7 @@ fn a_followers_high_watermark_stays_within_its_log() {
     );
 }
 
-/// A slow disk holds every acknowledgement up as soon as it is in the ISR.
+/// A replica on a slow disk delays every acknowledgement once it is in the ISR.
 #[test]
 fn r7_a_replica_on_a_slow_disk_joins_only_an_isr_that_is_too_small() {
     let asks_for_it = |isr: &[u32], slow| {

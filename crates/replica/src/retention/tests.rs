@@ -6,8 +6,8 @@ const DAY_MS: i64 = 24 * 60 * 60 * 1000;
 const NOW_MS: i64 = 1_800_000_000_000;
 const MIB: u64 = 1024 * 1024;
 
-/// Intervals of a MiB that end with the batches at 10, 20, 30 …, each appended so many days ago,
-/// and a tail of 100 bytes.
+/// Builds a log of 1 MiB intervals and a 100-byte tail. The intervals end with the batches at 10,
+/// 20, 30 …, and were appended the given number of days ago.
 fn log(days_ago: &[i64], tail_days_ago: i64) -> LogIntervals {
     let interval = |(days, end): (&i64, u64)| LogInterval {
         last_batch: Offset(end * 10),
@@ -53,7 +53,7 @@ fn at(now_ms: i64) -> Moment {
     Moment { now_ms, since_ms }
 }
 
-/// Where the log begins afterwards; `None` if nothing goes.
+/// Returns the new log start, or `None` if nothing is deleted.
 fn start(log: &LogIntervals, bounds: Told, policy: Policy) -> Option<u64> {
     let expired = plan(log, bounds, policy, at(NOW_MS)).expired;
     expired.map(|expired| expired.log_start.0)
@@ -136,12 +136,13 @@ fn the_oldest_go_while_the_rest_is_as_large_as_asked() {
 
 #[test]
 fn clocks_that_were_set_do_not_hold_up_a_log_for_long_nor_cost_a_young_record() {
-    // The second was appended under a clock that was ten years ahead.
+    // The second interval was appended while the clock was ten years ahead.
     let ahead = log(&[9, -3650, 8, 0], 0);
     assert_eq!(start(&ahead, bounds(0, 50), days(7)), Some(30));
     let tail_ahead = log(&[9, -3650], -3650);
     assert_eq!(start(&tail_ahead, bounds(0, 50), days(7)), Some(10));
-    // The second was appended under one that was ten years behind: the first is young.
+    // The second interval was appended while the clock was ten years behind. The first is still
+    // young.
     let behind = log(&[1, 3650, 0], 0);
     assert_eq!(start(&behind, bounds(0, 50), days(7)), None);
 }
@@ -191,11 +192,11 @@ fn a_log_is_looked_at_again_when_something_may_go() {
     );
     let all_old = log(&[9], 9);
     assert_eq!(next(&all_old, bounds(0, 50), days(7)), None, "once there is more");
-    // Intervals of a busy log grow old one after the other, and go together.
+    // Intervals of a busy log expire in quick succession, and are deleted together.
     let mut busy = log(&[7, 7], 0);
     busy.intervals[1].append_ms += 3;
     assert_eq!(next(&busy, bounds(0, 50), days(7)), at(NOW_MS + 60_000));
-    // There are more than were looked at, and they may be old, too.
+    // The log has more intervals than were examined, and they may be old too.
     let mut long = log(&[9, 8], 8);
     long.tail = None;
     assert_eq!(next(&long, bounds(0, 50), days(7)), Some(NextLook::SOON));
@@ -209,8 +210,8 @@ fn a_log_is_looked_at_again_when_something_may_go() {
     assert_eq!(start(&young, bounds(0, 50), bytes(3 * MIB)), None);
 }
 
-/// Looks at a log batch by batch, as long as anything goes, and compares with what may go and what
-/// must.
+/// Applies retention repeatedly until nothing more is deleted, and compares the result batch by
+/// batch with what may and what must be deleted.
 #[test]
 fn neither_too_much_nor_too_little_goes() {
     let mut seed = 7_u64;
@@ -249,7 +250,7 @@ fn neither_too_much_nor_too_little_goes() {
             "round {round}: too much goes of {batches:?}"
         );
 
-        // What is left could not go by one interval more.
+        // Not even one more interval could be deleted.
         told.intervals
             .retain(|interval| interval.last_batch.0 > log_start);
         if let Some(next) = told.intervals.first() {
@@ -319,7 +320,7 @@ fn partitions_are_looked_at_when_that_is_due_and_not_before() {
     assert!(agenda.is_due(0));
     assert_eq!(taken(&mut agenda, 49), Some(a));
     assert_eq!(agenda.take_due(49), None);
-    // Of its growth this one was told to be looked at, and that one not.
+    // Only the first of these partitions has a size trigger.
     agenda.moved(b, 899);
     agenda.moved(c, u64::MAX - 1);
     assert!(!agenda.is_due(49));
@@ -339,7 +340,7 @@ fn what_is_heard_of_a_partition_during_a_look_counts() {
     agenda.moved(id, 1);
     agenda.looked(id, Some(NextLook::NEVER));
     assert_eq!(taken(&mut agenda, 0), Some(id));
-    // An empty log waits for its first record, and has no place meanwhile.
+    // An empty log has no entry until its first record is committed.
     agenda.looked(id, None);
     assert!(agenda.waiting.is_empty() && !agenda.is_due(i64::MAX));
     agenda.moved(id, 0);

@@ -1,4 +1,4 @@
-//! Records that delete keys go when no replica needs them any more.
+//! Tests that tombstones are removed once no replica needs them.
 
 use super::*;
 
@@ -15,7 +15,7 @@ fn ten() -> PartitionLog {
     }
 }
 
-/// A follower's fetch at the end of those, which says that it needs no deletion below `clean_end`.
+/// Builds a fetch at offset 10 that reports needing no tombstones below `clean_end`.
 fn clean(from: u32, clean_end: u64) -> FollowerFetch {
     FollowerFetch {
         clean_end: Offset(clean_end),
@@ -34,7 +34,7 @@ fn deletions_go_below_what_every_replica_says_whether_it_is_in_sync_or_not() {
     let (_, effects) = leader.follower_fetch(&clean(3, 5), T0).unwrap();
     assert!(effects.contains(&Effect::DeleteHorizon(Offset(5))), "{effects:?}");
     assert_eq!(leader.progress().unwrap().told.delete_horizon, Offset(5));
-    // One that started anew says nothing at first, and what all have said stays true.
+    // A restarted follower reports no clean end at first. The horizon already reached stays valid.
     let anew = FollowerFetch {
         broker_epoch: BrokerEpoch(99),
         ..clean(3, 0)

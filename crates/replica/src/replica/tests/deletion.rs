@@ -1,4 +1,4 @@
-//! P34: records that a client deletes, until nothing brings them back.
+//! P34: tests that records deleted by a client never reappear.
 
 use super::isr::proposal;
 use super::*;
@@ -49,7 +49,8 @@ fn a_deletion_is_committed_once_it_is_durable_on_every_member() {
     assert_eq!(again, (true, vec![]), "as much is gone already");
 }
 
-/// Broker 1 leads with this ISR, and has committed records from 4 to 6; it lost those before.
+/// Broker 1 leads with this ISR. It has committed records from offset 4 to 6, and has deleted the
+/// earlier ones.
 fn leader_from_four(isr: &[u32]) -> Replica {
     let log = PartitionLog {
         log_start: Offset(4),
@@ -61,8 +62,8 @@ fn leader_from_four(isr: &[u32]) -> Replica {
     leader
 }
 
-/// Another member may lack what this one deleted before it led: that is what its predecessor waited
-/// for.
+/// Another member may not yet have applied a deletion that this replica made before it became
+/// leader. The previous leader was still waiting for that.
 #[test]
 fn a_new_leader_hears_every_member_before_a_deletion_counts_as_committed() {
     let mut leader = leader_from_four(&[1, 2]);
@@ -104,8 +105,8 @@ fn r7_a_replica_joins_without_what_was_deleted() {
     assert_eq!(effects, [Effect::ProposeIsr(proposal(1, &[1, 2, 3]))]);
 }
 
-/// The report of a trim says where the log ends, too. Told after a truncation, that would be taken
-/// for the end of what was appended since.
+/// A trim's report also contains the log end. If it arrived after a truncation, it would be
+/// mistaken for the end of newly appended records.
 #[test]
 fn r5_a_truncation_waits_until_a_trim_is_durable() {
     let log = PartitionLog {
@@ -133,7 +134,7 @@ fn r5_a_truncation_waits_until_a_trim_is_durable() {
     );
 }
 
-/// Programs of the first feature level do not say what they deleted.
+/// Brokers of the first feature level do not report their durable log start.
 #[test]
 fn an_older_follower_joins_a_log_whose_beginning_is_deleted() {
     let mut leader = leader_from_four(&[1]);

@@ -1,4 +1,4 @@
-//! R5: a follower finds what its log has in common with its leader's, and lets go of the rest.
+//! R5: a follower finds the prefix that its log shares with the leader's, and truncates the rest.
 
 use super::*;
 
@@ -71,8 +71,8 @@ fn r5_a_follower_truncates_to_the_smaller_end_of_the_epoch() {
     );
 }
 
-/// Where epoch 2 ended at the leader, this log may be within a batch of epoch 1, and a store cuts
-/// whole batches.
+/// The leader's end of epoch 2 may fall inside a batch of epoch 1 in this log, and a store
+/// truncates only whole batches.
 #[test]
 fn r5_a_follower_without_the_leaders_epoch_truncates_to_the_end_of_its_own_and_asks_again() {
     let entry = |epoch, start| EpochEntry {
@@ -125,7 +125,8 @@ fn r5_a_truncation_waits_until_the_one_before_it_is_durable() {
         "4 is still to be told"
     );
     assert_eq!(follower.durable(Offset(4), T0), [truncate(1), Effect::FetchAgain]);
-    // Else the first one's report would come here, and stand for records that nobody has synced.
+    // Otherwise the first truncation's report would arrive now, and mark unsynced records as
+    // durable.
     let batches = [batch(1, 5, 5)];
     let answer = prefix(&batches, 0, 0);
     fetched(&mut follower, answer);
@@ -249,7 +250,7 @@ fn r5_r16_a_follower_with_nothing_in_common_with_a_trimmed_leader_begins_anew() 
         (position.fetch_offset, position.last_fetched_epoch),
         (Offset(6), None)
     );
-    // The same answer to a fetch that was sent twice changes nothing.
+    // A second, identical response to a repeated fetch changes nothing.
     assert_eq!(fetched(&mut follower, answer).effects, []);
     let batches = [batch(6, 2, 3)];
     let answer_with = prefix(&batches, 8, 6);
@@ -292,7 +293,7 @@ fn r5_an_empty_log_that_remembers_an_epoch_forgets_it_when_told_to_begin_anew() 
 
 #[test]
 fn r5_a_log_that_is_known_to_be_a_prefix_is_not_begun_anew() {
-    // What is in common is shown while it is still there.
+    // The common prefix is confirmed while the leader still has those records.
     let before = PartitionLog {
         log_end: Offset(2),
         epochs: vec![EpochEntry {

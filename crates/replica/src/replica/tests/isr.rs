@@ -1,4 +1,4 @@
-//! R7 and P19: who belongs to the in-sync replicas, and since when.
+//! R7 and P19: tests when replicas join and leave the ISR.
 
 use super::*;
 
@@ -65,8 +65,8 @@ fn r7_a_replica_that_lags_leaves() {
     assert_eq!(effects, [Effect::ProposeIsr(proposal(1, &[1, 2]))]);
 }
 
-/// With too few replicas in sync nothing more is committed, so having all that is committed does
-/// not show that a replica keeps up.
+/// With too few in-sync replicas nothing new is committed, so having all committed records does not
+/// prove that a replica keeps up.
 #[test]
 fn r7_a_replica_that_left_for_its_lag_joins_once_it_gets_further() {
     let mut leader = leader(&[1, 2]);
