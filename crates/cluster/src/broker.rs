@@ -1,60 +1,60 @@
-//! A broker, as the cluster knows it.
+//! A broker's entry in the cluster metadata.
 
 use tidelog_types::{BrokerEpoch, BrokerId, DirectoryId};
 
 use crate::ids::Listener;
 
-/// A broker as it was last registered.
+/// The latest registration of a broker.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct BrokerImage {
     pub id: BrokerId,
-    /// The log index of its registration.
+    /// Log index of the registration.
     pub epoch: BrokerEpoch,
-    /// Its data directory.
+    /// Id of the broker's data directory.
     pub directory: DirectoryId,
-    /// Whether it is out: registered but not yet caught up, dead, or silent.
+    /// True if the broker is out of service: registered but not caught up yet, dead, or silent.
     pub fenced: bool,
-    /// Whether it is about to stop, and gets no leadership or ISR membership any more.
+    /// True if the broker is about to stop. It gets no new leaderships and joins no ISR.
     pub draining: bool,
-    /// Whether its disk holds the others up.
+    /// Whether the broker's disk is marked as slow.
     pub disk: DiskPace,
-    /// Where other brokers reach it, "host:port".
+    /// Address for other brokers, as "host:port".
     pub peer_address: String,
-    /// Where clients reach it.
+    /// Addresses advertised to clients.
     pub listeners: Vec<Listener>,
 }
 
-/// What the metadata leader found of a broker's disk ([`crate::slow`]).
+/// The metadata leader's verdict on a broker's disk ([`crate::slow`]).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum DiskPace {
-    /// It is as fast as the others', or nobody looked yet.
+    /// The disk is as fast as the other brokers' disks, or has not been checked yet.
     #[default]
     Healthy,
-    /// It is slow: the broker leads nothing that another in-sync replica can lead.
+    /// The disk is slow. The broker leads no partition that another in-sync replica can lead.
     Slow,
-    /// It is slow, and the broker leaves every ISR that is large enough without it.
+    /// The disk is slow, and the broker also leaves every ISR that is large enough without it.
     SlowAndOut,
 }
 
 impl DiskPace {
-    /// Whether the broker is marked.
+    /// True if the disk is marked as slow.
     pub const fn is_slow(self) -> bool {
         matches!(self, Self::Slow | Self::SlowAndOut)
     }
 }
 
 impl BrokerImage {
-    /// Whether it may lead and join an ISR.
+    /// True if the broker may lead partitions and join an ISR.
     pub const fn is_active(&self) -> bool {
         !self.fenced && !self.draining
     }
 
-    /// Whether it should lead: it may, and its disk does not hold the others up.
+    /// True if the broker is active and its disk is not slow.
     pub const fn leads_well(&self) -> bool {
         self.is_active() && !self.disk.is_slow()
     }
 
-    /// Its advertised address on the client listener of that name.
+    /// Returns the advertised address of the client listener `name`.
     pub fn listener_address(&self, name: &str) -> Option<&str> {
         self.listeners
             .iter()

@@ -1,5 +1,5 @@
-//! What happens to the image: the records that [`crate::decide()`] yields and
-//! [`crate::ClusterImage::replay`] performs.
+//! Changes to the image: the records that [`crate::decide()`] produces and
+//! [`crate::ClusterImage::replay`] applies.
 
 use std::sync::Arc;
 
@@ -9,45 +9,46 @@ use crate::broker::BrokerImage;
 use crate::configs::TopicConfigs;
 use crate::ids::{Deletion, FeatureLevel, MetadataIndex};
 
-/// One change. Each carries the whole new value of what it names, so the changes that build an
-/// image from nothing are also its snapshot.
+/// A change to the image. Each change carries the complete new value, so the changes that build an
+/// image from scratch also serve as its snapshot.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Change {
-    /// The cluster got its id.
+    /// The cluster id was assigned.
     ClusterNamed(ClusterId),
-    /// The cluster is at another feature level than the first.
+    /// The feature level was raised above the first level.
     FeatureLevel(FeatureLevel),
     /// A broker was registered, fenced, unfenced or drained.
     Broker(Arc<BrokerImage>),
-    /// A topic was made; its partitions follow, from 0 on. Of a topic that is there: it changed,
-    /// was deleted or restored.
+    /// A topic was created, and its partitions follow in order from 0. If the topic already exists,
+    /// it was altered, deleted or restored.
     Topic {
         topic_id: TopicId,
-        /// Its name; of a deleted one, the name that it had.
+        /// The topic's name. A deleted topic keeps its last name here.
         name: TopicName,
         configs: TopicConfigs,
-        /// Of a deleted one: until when it can be restored.
+        /// Set if the topic is deleted. Holds the deadline for restoring it.
         deletion: Option<Deletion>,
     },
-    /// A topic is gone for good, in a cluster of the first feature level: it is listed nowhere, and
-    /// a broker that is down keeps its records.
+    /// A topic was permanently deleted at the first feature level. It is not listed as purged, so a
+    /// broker that is down keeps its records.
     TopicGone(TopicId),
-    /// A topic is gone for good. Brokers remove its records, and it is listed until they did.
+    /// A topic was permanently deleted. It stays in the purged list until all brokers have removed
+    /// its records.
     TopicPurged {
         topic_id: TopicId,
-        /// The log index that did it.
+        /// Log index of the purge.
         at: MetadataIndex,
     },
-    /// What was purged up to this log index is listed no more.
+    /// Topics purged up to this log index are dropped from the purged list.
     PurgedForgotten { through: MetadataIndex },
-    /// A partition was made or changed.
+    /// A partition was created or changed.
     Partition {
         partition: TopicIdPartition,
-        /// As it is from here on.
+        /// The partition's new state.
         registration: PartitionRegistration,
-        /// Whether it was given a leader that may lack acknowledged records.
+        /// True if the new leader may lack acknowledged records.
         unclean: bool,
     },
-    /// Producer ids below this one are given away.
+    /// All producer ids below this value are allocated.
     NextProducerId(ProducerId),
 }

@@ -1,20 +1,21 @@
-//! Wall clocks that disagree: by which time records and deleted topics grow old.
+//! Protection against wrong wall clocks, for the expiry of records and deleted topics.
 //!
-//! A clock that runs a year ahead would delete everything a year too early. So no broker goes by
+//! A clock that is a year ahead would delete everything a year too early, so no broker relies on
 //! its own clock alone:
 //!
-//! 1. Every heartbeat tells the metadata leader the clock of its broker ([`Clocks::heard`]), and is
-//!    answered with the time of the cluster: what more than half of the registered brokers agree
-//!    on, within [`MAX_SKEW_MS`]. Where no such majority agrees, it is answered without one.
-//! 2. A broker goes by its own clock while that agrees with the cluster's time, and else by the
-//!    cluster's ([`ClusterClock`]), which goes on by the broker's monotonic clock between two
-//!    answers. Before the first such answer it deletes nothing for its age, and what it appends has
-//!    no known age.
+//! 1. Every heartbeat reports the broker's clock to the metadata leader ([`Clocks::record`]). The
+//!    response carries the cluster time: the time that more than half of the registered brokers
+//!    agree on, within [`MAX_SKEW_MS`]. If there is no such majority, the response carries no time.
+//! 2. A broker uses its own clock while it agrees with the cluster time. Otherwise it uses the
+//!    cluster time ([`ClusterClock`]), advanced by its monotonic clock between responses. Until it
+//!    first receives the cluster time, it deletes nothing by age, and its appends have no known
+//!    time.
 //!
-//! A broker alone has nobody to ask: a jump of its clock counts after an hour, so that there is
-//! time to mend it.
+//! A single broker has no other clock to compare with. A jump of its clock takes effect only after
+//! an hour, which leaves time to fix it.
 //!
-//! Wall clocks are milliseconds since 1970; `now` is the duration since any fixed moment.
+//! Wall clocks are in milliseconds since 1970. `now` is the duration since an arbitrary fixed
+//! instant.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -24,14 +25,14 @@ use tidelog_types::{BrokerId, UNKNOWN_APPEND_MS};
 
 use crate::sessions::SESSION_TIMEOUT;
 
-/// How far two clocks may be apart that agree, milliseconds.
+/// Maximum difference between two clocks that still agree, in milliseconds.
 pub const MAX_SKEW_MS: i64 = 60_000;
-/// For how long a reading of a clock is held against later ones.
+/// Time for which a clock reading is kept for comparison with later readings.
 const WINDOW: Duration = Duration::from_secs(10);
-/// For how long a broker alone is taken to have the time that it had before its clock jumped.
+/// Time until a clock jump on a single broker is accepted. Until then the old time continues.
 const BELIEVED_AFTER: Duration = Duration::from_hours(1);
 
-/// What the brokers' clocks tell, as the metadata leader hears it.
+/// The brokers' wall clocks, as reported to the metadata leader.
 #[derive(Debug, Clone, Default)]
 pub struct Clocks {
     told: BTreeMap<BrokerId, Told>,
@@ -39,15 +40,15 @@ pub struct Clocks {
 
 #[derive(Debug, Clone)]
 struct Told {
-    /// What it told within [`WINDOW`], oldest first: at least once.
+    /// Readings reported within [`WINDOW`], oldest first. Never empty.
     readings: VecDeque<Reading>,
-    /// The clock as it went on if it did not jump.
+    /// Latest accepted reading. Extrapolating it gives the time without any pending jump.
     steady: Reading,
-    /// Since when it tells something else than that.
+    /// Time when the clock began to disagree with `steady`.
     jumped: Option<Duration>,
 }
 
-/// What a clock told at a moment.
+/// A wall clock value and the time at which it was received.
 #[derive(Debug, Clone, Copy)]
 struct Reading {
     wall_ms: i64,
@@ -55,7 +56,7 @@ struct Reading {
 }
 
 impl Reading {
-    /// What it tells now.
+    /// Extrapolates the reading to `now`.
     fn now_ms(&self, now: Duration) -> i64 {
         after(self.wall_ms, now.saturating_sub(self.at))
     }
@@ -66,8 +67,8 @@ impl Told {
         self.readings.back().copied().unwrap_or(self.steady)
     }
 
-    /// What the clock tells now. A heartbeat may have been under way for long, so the reading
-    /// counts that is furthest ahead.
+    /// Estimates the broker's current wall clock. Heartbeats may be delayed, so the reading that is
+    /// furthest ahead is used.
     fn now_ms(&self, now: Duration) -> i64 {
         let newest_ms = self.newest().now_ms(now);
         let readings = self.readings.iter().map(|reading| reading.now_ms(now));
@@ -77,7 +78,7 @@ impl Told {
 }
 
 impl Clocks {
-    /// A broker's clock came with a heartbeat.
+    /// Records the wall clock that a broker sent with a heartbeat.
     pub fn heard(&mut self, broker: BrokerId, wall_ms: i64, now: Duration) {
         let clock = Reading { wall_ms, at: now };
         let told = self.told.entry(broker).or_insert_with(|| Told {
@@ -96,8 +97,9 @@ impl Clocks {
         }
     }
 
-    /// The time on which more than half of the brokers agree; none while they disagree. `brokers`
-    /// is how many there are. A single broker agrees with itself, once its clock is steady.
+    /// Returns the time that more than half of the brokers agree on, or `None` if they disagree.
+    /// `brokers` is the number of brokers. A single broker agrees with itself once its clock is
+    /// steady.
     pub fn time(&self, brokers: usize, now: Duration) -> Option<ClusterTime> {
         let lives = |told: &&Told| now.saturating_sub(told.newest().at) <= SESSION_TIMEOUT;
         let brokers = brokers.max(self.told.values().filter(lives).count());
@@ -113,47 +115,47 @@ impl Clocks {
         times.sort_unstable();
         let middle = *times.get(times.len().checked_sub(1)? / 2)?;
         times.retain(|time| agree(*time, middle));
-        // The middle of those that agree: beside a clock that is an hour behind, the middle of all
-        // may be one whose heartbeats are late.
+        // Take the median of the agreeing clocks only. If one clock is an hour behind, the median
+        // of all clocks may belong to a broker whose heartbeats are late.
         let ms = times[times.len() / 2];
         (times.len() * 2 > brokers).then_some(ClusterTime { ms, is_alone })
     }
 }
 
-/// The time, as the metadata leader tells it.
+/// The cluster time, as reported by the metadata leader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ClusterTime {
     pub ms: i64,
-    /// Whether it is the only broker's own: nobody knows whether its clock is right where it
-    /// jumped.
+    /// True if the time comes from the cluster's only broker. After a clock jump it is then unknown
+    /// which time is right.
     pub is_alone: bool,
 }
 
-/// A broker's wall clock, held against the cluster's time.
+/// A broker's wall clock, checked against the cluster time.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct ClusterClock {
     told: Option<ToldTime>,
 }
 
-/// The cluster's time, as an answer told it.
+/// The cluster time from a heartbeat response.
 #[derive(Debug, Clone, Copy)]
 struct ToldTime {
     time: ClusterTime,
-    /// When the heartbeat was sent that was answered with it, and when the answer came: it was told
-    /// in between.
+    /// Times when the heartbeat was sent and its response was received. The leader read `time`
+    /// between the two.
     sent: Duration,
     came: Duration,
 }
 
 impl ClusterClock {
-    /// The time of the cluster came with the answer to a heartbeat.
+    /// Records the cluster time from a heartbeat response.
     pub fn told(&mut self, time: ClusterTime, sent: Duration, now: Duration) {
         let came = now;
         self.told = Some(ToldTime { time, sent, came });
     }
 
-    /// The time with which something is stamped that is kept for so long from then on. Never too
-    /// early: where nobody knows whether the clock is right, the later of both times.
+    /// Returns the timestamp at which a retention period starts. It is never too early: if it is
+    /// unknown which clock is right, the later time is used.
     pub fn stamp_ms(&self, wall_ms: i64, now: Duration) -> i64 {
         let Some(told) = self.told else {
             return wall_ms;
@@ -168,7 +170,8 @@ impl ClusterClock {
         }
     }
 
-    /// The time of an append; [`UNKNOWN_APPEND_MS`] before the cluster's time is known.
+    /// Returns the timestamp for an append, or [`UNKNOWN_APPEND_MS`] until the cluster time is
+    /// known.
     pub fn append_ms(&self, wall_ms: i64, now: Duration) -> i64 {
         match self.told {
             Some(_) => self.stamp_ms(wall_ms, now),
@@ -176,8 +179,8 @@ impl ClusterClock {
         }
     }
 
-    /// The time by which something is old enough to be deleted, never too late; `None` before the
-    /// cluster's is known.
+    /// Returns the time against which expiry is checked, or `None` until the cluster time is known.
+    /// It is never too late, so nothing expires early.
     pub fn expiry_ms(&self, wall_ms: i64, now: Duration) -> Option<i64> {
         if mutant::is_on(Mutant::ObeyClockJump) {
             return Some(wall_ms);
@@ -193,8 +196,8 @@ impl ClusterClock {
         })
     }
 
-    /// How far the broker's clock is ahead of the cluster's time, milliseconds; negative if it is
-    /// behind.
+    /// Returns the offset of the broker's clock from the cluster time, in milliseconds. Negative if
+    /// the clock is behind.
     pub fn skew_ms(&self, wall_ms: i64, now: Duration) -> Option<i64> {
         let told = self.told?;
         let time_ms = after(told.time.ms, now.saturating_sub(told.came));
@@ -263,7 +266,7 @@ mod tests {
     fn a_heartbeat_that_was_long_under_way_sets_no_clock_back() {
         let mut clocks = clocks(&[1_000, 1_000], SECOND);
         for id in [1, 2] {
-            // Sent at the second of two seconds, heard at the fifth.
+            // Sent at second 2 and received at second 5.
             clocks.heard(broker(id), 2_000, 5 * SECOND);
         }
         assert_eq!(ms(clocks.time(3, 5 * SECOND)), Some(5_000));
@@ -272,7 +275,7 @@ mod tests {
     #[test]
     fn a_late_heartbeat_does_not_set_back_who_goes_by_the_others() {
         let mut clocks = clocks(&[5_000, 5_000 - DAY_MS], 5 * SECOND);
-        // The third broker sent it right after the start, and has not been heard since.
+        // The third broker sent this heartbeat right after its start, and none since.
         clocks.heard(broker(3), 100, 5 * SECOND);
         assert_eq!(ms(clocks.time(3, 6 * SECOND)), Some(6_000));
     }
@@ -308,12 +311,12 @@ mod tests {
             (Some(near), near)
         );
         assert_eq!(clock.skew_ms(9_000, later), Some(1_000));
-        // Ten years ahead: between the bounds of what the cluster's time can be.
+        // The clock is ten years ahead, so the lower and upper bounds of the cluster time are used.
         let ahead = 3_650 * DAY_MS;
         assert_eq!(clock.expiry_ms(ahead, later), Some(8_000));
         assert_eq!(clock.stamp_ms(ahead, later), 9_000);
-        // A broker alone does not know which is right: it deletes by the earlier time, and what it
-        // appends is as young as may be.
+        // A single broker cannot know which time is right. It expires by the earlier time and
+        // stamps appends with the later time.
         time.is_alone = true;
         clock.told(time, SECOND, 2 * SECOND);
         let both = |wall_ms| (clock.expiry_ms(wall_ms, later), clock.stamp_ms(wall_ms, later));

@@ -1,4 +1,4 @@
-//! What the metadata log carries.
+//! The commands that the metadata log carries.
 
 use std::collections::BTreeMap;
 
@@ -12,34 +12,35 @@ use crate::ids::{BrokerIncarnation, FeatureLevel, Listener, MetadataIndex};
 /// A proposed change of cluster metadata, validated when it is applied.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Command {
-    /// Gives a new cluster its id. Answered with the id that it has, if it has one.
+    /// Assigns a new cluster its id. If the cluster already has an id, returns that id.
     InitCluster(InitCluster),
-    /// Raises the cluster to a feature level ([`crate::level`]). Does nothing if it is there.
+    /// Raises the cluster's feature level ([`crate::level`]). Does nothing if the level is already
+    /// reached.
     RaiseFeatureLevel(FeatureLevel),
-    /// A broker came up, or lost its session: it gets a new epoch and begins fenced.
+    /// Registers a broker that started or lost its session. It gets a new epoch and starts fenced.
     RegisterBroker(RegisterBroker),
-    /// A broker is dead or silent: it leads nothing and is in no ISR from here on.
+    /// Fences a dead or silent broker. It loses its leaderships and leaves every ISR.
     FenceBroker(BrokerIncarnation),
-    /// A registered broker has caught up with the metadata and serves from here on.
+    /// Unfences a registered broker that has caught up with the metadata, so that it can serve.
     UnfenceBroker(BrokerIncarnation),
-    /// A broker is about to stop: its leaderships and ISR memberships move away wherever another
-    /// replica can take over (R11).
+    /// Drains a broker that is about to stop. Its leaderships and ISR memberships move wherever
+    /// another replica can take over (R11).
     DrainBroker(BrokerIncarnation),
-    /// A broker's disk holds the others up, or does no more.
+    /// Marks a broker's disk as slow, or as healthy again.
     MarkBroker(MarkBroker),
-    /// Makes a topic.
+    /// Creates a new topic.
     CreateTopic(CreateTopic),
     /// Deletes a topic. Its name is free at once; its records are kept until it is purged.
     DeleteTopic(DeleteTopic),
-    /// Brings a deleted topic back with all that it had.
+    /// Restores a deleted topic with all its data.
     RestoreTopic(RestoreTopic),
-    /// Gives up deleted topics whose time is over: brokers remove their records.
+    /// Purges deleted topics whose restore deadline has passed. Brokers then remove their records.
     PurgeTopics(PurgeTopics),
-    /// Every broker has removed what was purged up to this log index: the list of it is cut.
+    /// Trims the purged list up to this log index, once every broker has removed those topics.
     ForgetPurged { through: MetadataIndex },
-    /// Gives a topic more partitions.
+    /// Adds partitions to a topic.
     AddPartitions(AddPartitions),
-    /// Changes a topic's configs, with everything that follows from them.
+    /// Changes a topic's configs and applies their effects on its partitions.
     AlterTopicConfigs(AlterTopicConfigs),
     /// A leader changes the ISR of its partition (R7, KIP-497, KIP-903).
     AlterPartition(AlterPartition),
@@ -53,9 +54,9 @@ pub enum Command {
 /// See [`Command::InitCluster`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct InitCluster {
-    /// Drawn by the proposer.
+    /// Chosen at random by the proposer.
     pub cluster_id: ClusterId,
-    /// The feature level that the cluster begins at.
+    /// Initial feature level of the cluster.
     pub feature_level: FeatureLevel,
 }
 
@@ -63,14 +64,14 @@ pub struct InitCluster {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RegisterBroker {
     pub broker: BrokerId,
-    /// Its data directory. If it differs from the one registered before, the broker leaves every
-    /// ISR and ELR: what it held is gone.
+    /// Id of the broker's data directory. If it differs from the previous registration, the data is
+    /// gone, and the broker leaves every ISR and ELR.
     pub directory: DirectoryId,
-    /// Where other brokers reach it, "host:port".
+    /// Address for other brokers, as "host:port".
     pub peer_address: String,
-    /// Where clients reach it, by listener.
+    /// Addresses advertised to clients, one per listener.
     pub listeners: Vec<Listener>,
-    /// The newest feature level that the broker speaks.
+    /// Newest feature level that the broker supports.
     pub speaks: FeatureLevel,
 }
 
@@ -85,32 +86,31 @@ pub struct MarkBroker {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CreateTopic {
     pub name: TopicName,
-    /// Drawn by the proposer.
+    /// Chosen at random by the proposer.
     pub topic_id: TopicId,
-    /// How many partitions; `None` for the cluster's default.
+    /// Number of partitions, or `None` for the cluster default.
     pub partitions: Option<u32>,
-    /// How many replicas each has; `None` for the default: 3, or the number of brokers if that is
-    /// less.
+    /// Number of replicas per partition. `None` means 3, or the number of brokers if that is less.
     pub replication_factor: Option<u32>,
     /// Kafka's topic configs, as the user gave them.
     pub configs: BTreeMap<String, String>,
-    /// Where placement starts among the brokers: any number, drawn by the proposer, so that topics
-    /// spread.
+    /// Start position of replica placement among the brokers. The proposer picks a random number,
+    /// so that topics spread evenly.
     pub placement_start: u64,
-    /// Whether the cluster itself makes the topic. If so the name must be an internal one, else it
-    /// must not.
+    /// True if the cluster itself creates the topic. The name must be internal if and only if this
+    /// is set.
     pub internal: bool,
 }
 
 /// See [`Command::DeleteTopic`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct DeleteTopic {
-    /// By id, so that a retried deletion cannot hit the topic's successor.
+    /// The id is used so that a retried deletion cannot hit a newer topic with the same name.
     pub topic_id: TopicId,
-    /// The proposer's clock, milliseconds since 1970.
+    /// The proposer's clock, in milliseconds since 1970.
     pub now_ms: i64,
-    /// Whether it is purged with this very command; the clock does not matter then. That goes for a
-    /// topic, too, that was deleted before and could still be restored.
+    /// True to purge the topic immediately, in which case `now_ms` is ignored. Also works on a
+    /// topic that is already deleted but still restorable.
     pub at_once: bool,
 }
 
@@ -118,16 +118,17 @@ pub struct DeleteTopic {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RestoreTopic {
     pub topic_id: TopicId,
-    /// Its name from here on; `None` for the one that it had.
+    /// New name of the topic, or `None` to keep its old name.
     pub name: Option<TopicName>,
 }
 
 /// See [`Command::PurgeTopics`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PurgeTopics {
-    /// Those of them that were restored, or whose time is not over by `now_ms`, are kept.
+    /// Topics to purge. A topic is skipped if it was restored, or if its deadline is after
+    /// `now_ms`.
     pub topics: Vec<TopicId>,
-    /// The proposer's clock, milliseconds since 1970.
+    /// The proposer's clock, in milliseconds since 1970.
     pub now_ms: i64,
 }
 
@@ -135,22 +136,22 @@ pub struct PurgeTopics {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct AddPartitions {
     pub topic_id: TopicId,
-    /// How many partitions the proposer has seen: with another number nothing is done.
+    /// Partition count that the proposer saw. If the actual count differs, nothing is changed.
     pub expected: u32,
-    /// How many there shall be.
+    /// New total number of partitions.
     pub total: u32,
-    /// The proposer's clock, milliseconds since 1970.
+    /// The proposer's clock, in milliseconds since 1970.
     pub now_ms: i64,
 }
 
 /// See [`Command::AlterTopicConfigs`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AlterTopicConfigs {
-    /// By id, so that a retried change cannot hit the topic's successor.
+    /// The id is used so that a retried change cannot hit a newer topic with the same name.
     pub topic_id: TopicId,
     /// Configs to set, by Kafka's names.
     pub set: BTreeMap<String, String>,
-    /// Configs to go back to their defaults.
+    /// Configs to reset to their defaults.
     pub remove: Vec<String>,
 }
 
@@ -158,13 +159,13 @@ pub struct AlterTopicConfigs {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AlterPartition {
     pub partition: TopicIdPartition,
-    /// Its leader, who proposes.
+    /// The partition's leader, which proposes the change.
     pub leader: BrokerIncarnation,
-    /// The leader epoch the proposer leads in.
+    /// The proposer's leader epoch.
     pub leader_epoch: LeaderEpoch,
-    /// The registration the proposer started from.
+    /// Partition epoch that the proposal is based on.
     pub partition_epoch: PartitionEpoch,
-    /// The whole new ISR, the leader included, each member of the registration that it fetched
-    /// with.
+    /// The complete new ISR, including the leader. Each member carries the broker epoch that it
+    /// fetched with.
     pub isr: Vec<BrokerIncarnation>,
 }

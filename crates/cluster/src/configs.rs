@@ -1,8 +1,9 @@
 //! Topic configs by Kafka's names: which exist, which are honoured, and their defaults.
 //!
-//! Programs that are made for Kafka set whatever its brokers take, so all of it is taken, stored
-//! and shown, also what has no effect here; people are told which that is. Refused by name is only
-//! what would change the meaning of stored records, such as `message.timestamp.type=LogAppendTime`.
+//! Kafka applications set any config that a Kafka broker accepts. So all of those are accepted,
+//! stored and shown, and configs without effect here are reported as such. A config is refused only
+//! if it would change the meaning of stored records, such as
+//! `message.timestamp.type=LogAppendTime`.
 
 use std::collections::BTreeMap;
 
@@ -30,7 +31,7 @@ pub const MESSAGE_TIMESTAMP_TYPE: &str = "message.timestamp.type";
 pub const RETENTION_BYTES: &str = "retention.bytes";
 pub const RETENTION_MS: &str = "retention.ms";
 
-/// The configs that every topic has, by name.
+/// Names of the configs that every topic has.
 pub const NAMES: &[&str] = &[
     CLEANUP_POLICY,
     COMPRESSION_TYPE,
@@ -47,13 +48,13 @@ pub const NAMES: &[&str] = &[
     UNCLEAN_LEADER_ELECTION,
 ];
 
-/// What a topic does with old records (`cleanup.policy`).
+/// Values of `cleanup.policy`, which decides what happens to old records.
 const DELETE: &str = "delete";
 const COMPACT: &str = "compact";
 const POLICIES: &[&str] = &[DELETE, COMPACT, "compact,delete", "delete,compact"];
-/// The level from which on everything is taken that Kafka's brokers take.
+/// First feature level that accepts every config that Kafka's brokers accept.
 const ALL_OF_KAFKA: FeatureLevel = FeatureLevel(3);
-/// Configs that say something where the policy has this word, and nothing elsewhere.
+/// Configs that take effect only if `cleanup.policy` contains the given word.
 const OF_POLICY: [(&str, &str); 6] = [
     (DELETE_RETENTION_MS, COMPACT),
     (RETENTION_BYTES, DELETE),
@@ -63,23 +64,23 @@ const OF_POLICY: [(&str, &str); 6] = [
     (MAX_COMPACTION_LAG_MS, COMPACT),
 ];
 
-/// What a new topic gets for `retention.ms` that sets none: seven days. It is written into the
-/// topic, and so those that were made before keep everything.
+/// Default `retention.ms` of a new topic: seven days. The value is stored in the topic's configs,
+/// so older topics without it keep all records.
 pub const NEW_TOPIC_RETENTION_MS: i64 = 7 * 24 * 60 * 60 * 1000;
-/// What `retention.ms` and `retention.bytes` say where nothing is ever deleted for them.
+/// Value of `retention.ms` and `retention.bytes` that means no limit.
 pub(crate) const UNLIMITED: &str = "-1";
-/// How long a deleted topic can be restored by default (delete.delay.ms): an hour.
+/// Default time for which a deleted topic can be restored (`delete.delay.ms`): one hour.
 const DEFAULT_DELETE_DELAY_MS: u32 = 60 * 60 * 1000;
 
-/// Most configs one topic may set: more than there are names.
+/// Maximum number of configs that a topic may set. Larger than the number of known names.
 const MAX_CONFIGS: usize = 64;
 
-/// Whether a config is a list: words with commas between them.
+/// True if the config's value is a comma-separated list.
 pub fn is_list(name: &str) -> bool {
     name == CLEANUP_POLICY || name.ends_with(".throttled.replicas")
 }
 
-/// Whether nothing acts upon a config of a topic that has this `cleanup.policy`.
+/// True if the config has no effect on a topic with this `cleanup.policy`.
 pub fn has_no_effect(name: &str, cleanup_policy: &str) -> bool {
     let is_idle = |(key, word): &(&str, &str)| *key == name && !cleanup_policy.contains(word);
     name == COMPRESSION_TYPE
@@ -87,30 +88,29 @@ pub fn has_no_effect(name: &str, cleanup_policy: &str) -> bool {
         || OF_POLICY.iter().any(is_idle)
 }
 
-/// Whether a topic may set it.
+/// True if `key` is a config that a topic may set.
 pub fn is_known(key: &str) -> bool {
     NAMES.contains(&key) || WITHOUT_EFFECT.iter().any(|(known, _)| *known == key)
 }
 
-/// A topic's configs: what was set for it, valid by construction, and what follows where nothing
-/// was.
+/// A topic's configs: the overrides, which are valid by construction, and defaults for the rest.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct TopicConfigs {
     set: BTreeMap<String, String>,
 }
 
-/// A config as it is in force for a topic.
+/// The effective value of a config for a topic.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct EffectiveConfig {
     pub name: &'static str,
     pub value: String,
-    /// Whether nothing was set for the topic.
+    /// True if the topic does not override the config.
     pub is_default: bool,
 }
 
 impl TopicConfigs {
-    /// Checks what a user (or, for an internal topic, the cluster) wants to set, in a cluster of
-    /// this level.
+    /// Validates the configs to set, for a cluster at feature level `level`. `internal` is true for
+    /// the cluster's own topics.
     pub fn validated(
         set: BTreeMap<String, String>,
         internal: bool,
@@ -135,7 +135,7 @@ impl TopicConfigs {
         Ok(configs)
     }
 
-    /// Refuses a deadline that comes before records may be compacted.
+    /// Refuses a maximum compaction lag that is below the minimum lag.
     fn check_lags(&self) -> Result<(), Refusal> {
         let (least, most) = (self.min_compaction_lag_ms(), self.max_compaction_lag_ms());
         match most {
@@ -147,7 +147,7 @@ impl TopicConfigs {
         }
     }
 
-    /// Refuses what was set for another policy than the topic has, as earlier versions do.
+    /// Refuses configs that belong to a different cleanup policy, as earlier versions do.
     fn check_policy(&self) -> Result<(), Refusal> {
         let Some((key, policy)) = self.without_effect().next() else {
             return Ok(());
@@ -160,8 +160,8 @@ impl TopicConfigs {
         )))
     }
 
-    /// What was set and has no effect under the topic's policy, each with the policy that it is
-    /// for.
+    /// Returns the overrides that have no effect under the topic's policy, each with the policy
+    /// that it belongs to.
     fn without_effect(&self) -> impl Iterator<Item = (&'static str, &'static str)> {
         let is_idle = |(key, policy): &(&str, &str)| {
             let value = self.set.get(*key).map(String::as_str);
@@ -170,7 +170,8 @@ impl TopicConfigs {
         OF_POLICY.into_iter().filter(is_idle)
     }
 
-    /// The same for a new topic: if its records grow old and nothing says when, seven days.
+    /// Sets `retention.ms` to seven days if the topic's records expire and it is not set. Used for
+    /// new topics.
     #[must_use]
     pub fn of_new_topic(mut self) -> Self {
         if self.expires() {
@@ -180,12 +181,12 @@ impl TopicConfigs {
         self
     }
 
-    /// These configs with some set and others back at their defaults.
+    /// Returns these configs with `set` applied and `remove` reset to the defaults.
     ///
-    /// A name that is no config is refused here too, unless it is among those that are set: a newer
-    /// version may have taken it, and this one lets go of it. A topic whose records grow old from
-    /// then on keeps them as long as a new one, unless it says otherwise. Before the third level
-    /// what was set for one `cleanup.policy` goes with it.
+    /// Removing an unknown name is refused, unless the topic has it set: a newer version may have
+    /// accepted it. If the change makes the topic's records expire, the topic gets the default
+    /// retention of a new topic, unless it sets its own. Below feature level 3, changing
+    /// `cleanup.policy` drops the configs that belong to the old policy.
     pub fn altered(
         &self,
         set: &BTreeMap<String, String>,
@@ -216,8 +217,8 @@ impl TopicConfigs {
         Self::validated(changed.set, false, level)
     }
 
-    /// Refuses a min.insync.replicas that was set to more than a topic has replicas: no produce
-    /// with acks=all could ever be taken as it says.
+    /// Refuses a `min.insync.replicas` override above the replication factor, which no `acks=all`
+    /// produce could ever satisfy.
     pub fn check_replicas(&self, replication_factor: u32) -> Result<(), Refusal> {
         match self.number(MIN_INSYNC_REPLICAS) {
             Some(minimum) if minimum > replication_factor => Err(invalid(format!(
@@ -228,73 +229,71 @@ impl TopicConfigs {
         }
     }
 
-    /// Configs that were validated before: read back from disk, or from the log of a broker that
-    /// knows more of them.
+    /// Wraps configs that were already validated: read from disk, or from the log of a broker that
+    /// knows more configs.
     pub const fn trusted(set: BTreeMap<String, String>) -> Self {
         Self { set }
     }
 
-    /// What was set, by name.
+    /// Returns the explicitly set configs, by name.
     pub const fn overrides(&self) -> &BTreeMap<String, String> {
         &self.set
     }
 
-    /// Largest batch the topic takes, bytes.
+    /// Maximum size of a batch, in bytes.
     pub fn max_message_bytes(&self) -> u32 {
         self.number(MAX_MESSAGE_BYTES)
             .unwrap_or(DEFAULT_MAX_MESSAGE_BYTES)
     }
 
-    /// How many in-sync replicas an `acks=all` write needs; by default 2 with three or more
-    /// replicas, else 1.
+    /// Number of in-sync replicas that an `acks=all` write needs. Defaults to 2 with three or more
+    /// replicas, else to 1.
     pub fn min_insync_replicas(&self, replication_factor: u32) -> u32 {
         let default = if replication_factor >= 3 { 2 } else { 1 };
         self.number(MIN_INSYNC_REPLICAS).unwrap_or(default)
     }
 
-    /// For how long records are kept after they were appended, milliseconds; `None` for ever, as
-    /// where nothing was set, or where they do not grow old.
+    /// Time for which records are kept after their append, in milliseconds. `None` means forever,
+    /// as when the config is unset or the policy lacks `delete`.
     pub fn retention_ms(&self) -> Option<i64> {
         self.limit(RETENTION_MS).filter(|_| self.expires())
     }
 
-    /// How large the log of a partition may become before its oldest records are deleted, bytes;
-    /// `None` for any size, as where nothing was set, or where no record goes for that.
+    /// Size of a partition's log above which its oldest records are deleted, in bytes. `None` means
+    /// unlimited, as when the config is unset or the policy lacks `delete`.
     pub fn retention_bytes(&self) -> Option<u64> {
         let limit = self.limit(RETENTION_BYTES).filter(|_| self.expires());
         limit.map(i64::unsigned_abs)
     }
 
-    /// Whether of each key only the newest record is kept.
+    /// True if only the newest record of each key is kept.
     pub fn is_compacted(&self) -> bool {
         self.cleans_up_by(COMPACT)
     }
 
-    /// Whether old records are deleted, where they grow old or the log too large.
+    /// True if old records are deleted by age or by log size.
     pub fn expires(&self) -> bool {
         self.cleans_up_by(DELETE)
     }
 
-    /// Which share of a log must be new for it to be compacted, from 0 to 1.
+    /// Fraction of a log that must be new before it is compacted, from 0 to 1.
     pub fn min_cleanable_dirty_ratio(&self) -> f64 {
         let set = self.set.get(MIN_CLEANABLE_DIRTY_RATIO).map(String::as_str);
         let ratio = set.or(honoured_value(MIN_CLEANABLE_DIRTY_RATIO));
         ratio.and_then(|value| value.parse().ok()).unwrap_or_default()
     }
 
-    /// How long records stay after their append, whether or not there are newer ones of their keys,
-    /// milliseconds.
+    /// Minimum time after its append before a record may be compacted away, in milliseconds.
     pub fn min_compaction_lag_ms(&self) -> i64 {
         self.limit(MIN_COMPACTION_LAG_MS).unwrap_or_default()
     }
 
-    /// How long records that newer ones have replaced may stay, milliseconds; `None` for any time.
+    /// Maximum time that a superseded record may remain, in milliseconds. `None` means no limit.
     pub fn max_compaction_lag_ms(&self) -> Option<i64> {
         self.limit(MAX_COMPACTION_LAG_MS).filter(|lag| *lag < i64::MAX)
     }
 
-    /// How long a record without a value tells readers at least that its key is deleted,
-    /// milliseconds.
+    /// Minimum time for which a tombstone stays visible to readers, in milliseconds.
     pub fn delete_retention_ms(&self) -> i64 {
         let set = self.set.get(DELETE_RETENTION_MS).map(String::as_str);
         let ms = set.or(honoured_value(DELETE_RETENTION_MS));
@@ -309,20 +308,22 @@ impl TopicConfigs {
         self.cleanup_policy().split(',').any(|word| word == policy)
     }
 
-    /// How long the topic can be restored once it is deleted, milliseconds; 0 for not at all.
+    /// Time for which the topic can be restored after deletion, in milliseconds. 0 disables
+    /// restoring.
     pub fn delete_delay_ms(&self) -> u32 {
         self.number(DELETE_DELAY_MS).unwrap_or(DEFAULT_DELETE_DELAY_MS)
     }
 
-    /// Whether a replica that may lack acknowledged records may lead rather than nobody.
+    /// True if a replica that may lack acknowledged records can be elected when there is no other
+    /// candidate.
     pub fn unclean_leader_election(&self) -> bool {
         self.set
             .get(UNCLEAN_LEADER_ELECTION)
             .is_some_and(|value| value == "true")
     }
 
-    /// Every config of a topic with `replication_factor` replicas, as it is in force, in the order
-    /// of [`NAMES`]; and behind them those that were set and have no effect.
+    /// Returns the effective configs of a topic with `replication_factor` replicas, in the order of
+    /// [`NAMES`], followed by the overrides that have no effect.
     pub fn effective(&self, replication_factor: u32) -> Vec<EffectiveConfig> {
         let effective = |name: &&'static str| {
             let set = self.set.get(*name);
@@ -353,8 +354,8 @@ impl TopicConfigs {
         NAMES.iter().map(effective).chain(set).collect()
     }
 
-    /// The same as a broker of Kafka shows it: with everything that could be set. Programs look
-    /// there for a name before they set it.
+    /// Returns the effective configs as a Kafka broker lists them, including every config that
+    /// could be set. Applications look a name up in this list before they set it.
     pub fn effective_for_kafka(&self, replication_factor: u32) -> Vec<EffectiveConfig> {
         let unset = WITHOUT_EFFECT
             .iter()

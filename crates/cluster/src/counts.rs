@@ -1,4 +1,4 @@
-//! Partitions counted: those in trouble, and those on each broker.
+//! Counts of unhealthy partitions, and of partitions per broker.
 
 use std::collections::BTreeMap;
 
@@ -6,19 +6,19 @@ use tidelog_types::BrokerId;
 
 use crate::image::ClusterImage;
 
-/// Partitions in trouble.
+/// Counts of unhealthy partitions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct PartitionCounts {
-    /// With fewer in-sync replicas than replicas.
+    /// Partitions with fewer in-sync replicas than replicas.
     pub under_replicated: u32,
-    /// With fewer in-sync replicas than min.insync.replicas.
+    /// Partitions with fewer in-sync replicas than `min.insync.replicas`.
     pub under_min_isr: u32,
-    /// Without a leader.
+    /// Partitions without a leader.
     pub offline: u32,
 }
 
 impl PartitionCounts {
-    /// Counts them in an image.
+    /// Counts the unhealthy partitions in `image`.
     pub fn of(image: &ClusterImage) -> Self {
         let mut counts = Self::default();
         for registration in image.topics().flat_map(|topic| &topic.partitions) {
@@ -31,17 +31,17 @@ impl PartitionCounts {
     }
 }
 
-/// What a broker holds.
+/// Number of leaderships and replicas on a broker.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct BrokerLoad {
-    /// Partitions that it leads.
+    /// Number of partitions that the broker leads.
     pub leaders: u32,
-    /// Partitions of which it has a replica, led or not.
+    /// Number of replicas on the broker, including leaders.
     pub replicas: u32,
 }
 
 impl BrokerLoad {
-    /// What every broker holds that holds anything.
+    /// Returns the load of every broker that holds at least one replica.
     pub fn by_broker(image: &ClusterImage) -> BTreeMap<BrokerId, Self> {
         let mut loads = BTreeMap::<_, Self>::new();
         for registration in image.topics().flat_map(|topic| &topic.partitions) {

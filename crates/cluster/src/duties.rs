@@ -1,19 +1,19 @@
-//! Whom the metadata leader fences: the duties of one leadership towards the other brokers.
+//! The metadata leader's failure detector, which decides when to fence a broker.
 //!
-//! 1. *Silence* is judged by time: a broker that sends no heartbeat for a session's length is
+//! 1. *Silence* is detected by time: a broker that sends no heartbeat for a session timeout is
 //!    fenced ([`SessionTable`]).
-//! 2. *Death* is judged by connection. A broker whose stream broke is a suspect. A suspect is
-//!    dialled again and again until it is heard, or nothing listens there ([`RefusalCounter`]),
-//!    which fences it. So does a second in which it cannot be dialled at all: a container that dies
-//!    closes its connections and takes its address along. One dial that connects proves nothing: a
-//!    dying process may lose its connections a moment before its listener.
-//! 3. A broker that is unfenced and was never heard in this leadership is a suspect, too. Its
-//!    stream may have broken with the leader before, and would never break here. Only if it led
-//!    itself, and broke the stream of this one, it is known to be gone ([`Duties::lost_before`]);
-//!    any other may just be silent.
-//! 4. A fencing that failed is proposed again while its ground lasts.
+//! 2. *Death* is detected by connection. A broker whose stream broke is a suspect. A suspect is
+//!    dialled repeatedly until it sends a heartbeat. It is fenced if its host refuses the
+//!    connections ([`RefusalCounter`]), or if it cannot be dialled at all for a second: a dying
+//!    container closes its connections and its address disappears. One successful dial proves
+//!    nothing, because a dying process may lose its connections just before its listener.
+//! 3. An unfenced broker that has sent no heartbeat to this leader is also a suspect. Its stream
+//!    may have broken under the previous leader, so this leader would never see it break. It counts
+//!    as gone only if it was the previous leader and this broker's stream to it broke
+//!    ([`FailureDetector::lost_before`]). Any other broker may just be silent.
+//! 4. A failed fencing is proposed again while its reason holds.
 //!
-//! Time is passed in as the duration since any fixed moment.
+//! Time is passed in as the duration since an arbitrary fixed instant.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -24,52 +24,53 @@ use crate::ids::BrokerIncarnation;
 use crate::image::ClusterImage;
 use crate::sessions::{Dial, REFUSAL_WINDOW, REFUSALS_TO_FENCE, RefusalCounter, SessionTable, Verdict};
 
-/// How long one dial may take. A host that refuses does so at once.
+/// Timeout of one dial. A host that refuses a connection does so immediately.
 pub const DIAL_TIMEOUT: Duration = Duration::from_millis(150);
-/// How long after a dial that was not refused, or a fencing that ended, a suspect is dialled again.
+/// Delay before a suspect is dialled again, after a dial that was not refused or after a fencing
+/// attempt.
 const DIAL_AGAIN: Duration = Duration::from_millis(100);
-/// How long a broker whose stream broke may be impossible to dial.
+/// Time for which a broker with a broken stream may be unreachable before it is fenced.
 const GONE_AFTER: Duration = Duration::from_secs(1);
-/// How soon a silent broker is fenced again where that failed.
+/// Delay before a failed fencing of a silent broker is retried.
 const RETRY: Duration = Duration::from_millis(200);
 
-/// What the driver does.
+/// An action for the driver to perform.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Duty {
-    /// Dial the broker's peer listener; tell [`Duties::dialled`].
+    /// Dial the broker's peer listener, then call [`FailureDetector::dialled`].
     Dial(DialOf),
-    /// Propose to fence the broker; tell [`Duties::fencing_ended`].
+    /// Propose to fence the broker, then call [`FailureDetector::fencing_ended`].
     Fence(BrokerIncarnation, Ground),
 }
 
-/// A dial that is under way.
+/// A dial in flight.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct DialOf {
     pub broker: BrokerIncarnation,
     began: Duration,
 }
 
-/// Why a broker is fenced.
+/// Reason for fencing a broker.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Ground {
-    /// It sent no heartbeat for a session's length.
+    /// The broker sent no heartbeat for a session timeout.
     Silent,
-    /// Nothing listens at its address.
+    /// The broker's host refuses connections.
     Refuses,
-    /// Its connection was closed, and no other can be made.
+    /// The broker's connection closed, and no new connection can be opened.
     Gone,
 }
 
-/// One metadata leadership.
+/// Failure detection state of one metadata leadership.
 #[derive(Debug)]
 pub struct Duties {
     me: BrokerId,
     table: SessionTable,
     suspects: BTreeMap<BrokerIncarnation, Suspect>,
-    /// Brokers that were heard or suspected in this leadership.
+    /// Brokers that sent a heartbeat or were suspected during this leadership.
     met: BTreeSet<BrokerIncarnation>,
-    /// Brokers that are fenced for their silence: `None` while that is under way, else when to
-    /// propose it again.
+    /// Brokers being fenced for silence. The value is `None` while the proposal is in flight, else
+    /// the time of the retry.
     silent: BTreeMap<BrokerIncarnation, Option<Duration>>,
 }
 
@@ -77,20 +78,21 @@ pub struct Duties {
 struct Suspect {
     refusals: RefusalCounter,
     next: Next,
-    /// From when on it is gone if it cannot be dialled; `None` if its stream did not break.
+    /// Time from which the broker counts as gone if it cannot be dialled. `None` if its stream did
+    /// not break.
     gone_from: Option<Duration>,
 }
 
-/// What comes next for a suspect.
+/// The next step for a suspect.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Next {
-    /// It is dialled then.
+    /// Dial the suspect at this time.
     Dial(Duration),
-    /// The dial that began then is answered.
+    /// Wait for the result of the dial that began at this time.
     Answer(Duration),
-    /// It is fenced.
+    /// Propose to fence the suspect.
     Fence(Ground),
-    /// That is under way.
+    /// The fencing proposal is in flight.
     Fencing,
 }
 
@@ -103,14 +105,15 @@ impl Suspect {
         }
     }
 
-    /// Its stream is found to be broken.
+    /// Records that the suspect's stream has been broken for `for_long`.
     fn is_lost(&mut self, for_long: Duration, now: Duration) {
         let from = now + GONE_AFTER.saturating_sub(for_long);
         self.gone_from = Some(self.gone_from.map_or(from, |known| known.min(from)));
     }
 
     fn judge(&mut self, outcome: Dial, began: Duration, now: Duration) {
-        // The dials of one verdict fit the window, with room for their own time.
+        // Space the dials so that all of them fit into the window, with room for their own
+        // duration.
         let redial = REFUSAL_WINDOW / (REFUSALS_TO_FENCE + 1);
         if outcome == Dial::Connected && self.gone_from.is_some() {
             self.gone_from = Some(now + GONE_AFTER);
@@ -124,7 +127,7 @@ impl Suspect {
         };
     }
 
-    /// What is to be done about it by now.
+    /// Returns the action that is due for this suspect, if any.
     fn advance(&mut self, broker: BrokerIncarnation, now: Duration) -> Option<Duty> {
         if let Next::Answer(began) = self.next
             && now.saturating_sub(began) >= DIAL_TIMEOUT
@@ -155,8 +158,8 @@ impl Suspect {
 }
 
 impl Duties {
-    /// The duties of broker `me`, which leads from now on. Every unfenced broker has a fresh
-    /// session of this length, and is a suspect.
+    /// Starts failure detection for the new leader `me`. Every unfenced broker gets a fresh session
+    /// of length `timeout` and becomes a suspect.
     pub fn begin(me: BrokerId, timeout: Duration, image: &ClusterImage, now: Duration) -> Self {
         let mut duties = Self {
             me,
@@ -169,7 +172,7 @@ impl Duties {
         duties
     }
 
-    /// The metadata changed.
+    /// Updates sessions and suspects from a new image.
     pub fn follow(&mut self, image: &ClusterImage, now: Duration) {
         self.table.follow(image, now);
         self.suspects.retain(|broker, _| image.is_unfenced_as(*broker));
@@ -189,25 +192,26 @@ impl Duties {
         }
     }
 
-    /// A broker sent a heartbeat.
+    /// Records a heartbeat from a broker.
     pub fn heard(&mut self, broker: BrokerIncarnation, now: Duration) {
         self.table.heard(broker, now);
         self.suspects.remove(&broker);
         self.met.insert(broker);
     }
 
-    /// A broker's stream broke: it may be dead, or it only changed its mind.
+    /// Records that a broker's stream broke. The broker may be dead, or may only have closed the
+    /// stream.
     pub fn broken(&mut self, broker: BrokerIncarnation, now: Duration) {
         if self.table.has(broker) {
             let suspect = self.suspects.entry(broker).or_insert_with(|| Suspect::from(now));
             suspect.is_lost(Duration::ZERO, now);
         } else {
-            // It is a suspect once the metadata have it unfenced.
+            // The broker becomes a suspect once the metadata shows it as unfenced.
             self.met.remove(&broker);
         }
     }
 
-    /// A broker led the metadata before, and its stream with this one broke so long ago.
+    /// Records that this broker's stream to the previous metadata leader `broker` broke `ago` ago.
     pub fn lost_before(&mut self, broker: BrokerId, ago: Duration, now: Duration) {
         let mut suspects = self.suspects.iter_mut();
         if let Some((_, suspect)) = suspects.find(|(suspect, _)| suspect.broker == broker) {
@@ -215,7 +219,7 @@ impl Duties {
         }
     }
 
-    /// A dial came to its end.
+    /// Records the outcome of a dial.
     pub fn dialled(&mut self, dial: DialOf, outcome: Dial, now: Duration) {
         let suspect = self.suspects.get_mut(&dial.broker);
         if let Some(suspect) = suspect.filter(|suspect| suspect.next == Next::Answer(dial.began)) {
@@ -223,7 +227,7 @@ impl Duties {
         }
     }
 
-    /// A fencing came to its end, whatever that is.
+    /// Records that a fencing proposal finished, successfully or not.
     pub fn fencing_ended(&mut self, broker: BrokerIncarnation, ground: Ground, now: Duration) {
         match ground {
             Ground::Silent => {
@@ -241,7 +245,7 @@ impl Duties {
         }
     }
 
-    /// Something that is due, until nothing is.
+    /// Returns the next due action. Call it until it returns `None`.
     pub fn advance(&mut self, now: Duration) -> Option<Duty> {
         let mut suspects = self.suspects.iter_mut();
         let of_suspect = suspects.find_map(|(broker, suspect)| suspect.advance(*broker, now));
@@ -253,14 +257,14 @@ impl Duties {
         Some(Duty::Fence(broker, Ground::Silent))
     }
 
-    /// When time has something to do here, if nothing else happens.
+    /// Returns the time at which the next timer expires.
     pub fn next_wake(&self) -> Option<Duration> {
         let dials = self.suspects.values().filter_map(Suspect::wake);
         dials.chain(self.silences().map(|(_, at)| at)).min()
     }
 
-    /// When each broker is fenced for its silence if it is not heard before. Those whose fencing is
-    /// under way are left out.
+    /// Returns the time at which each broker is fenced unless it sends a heartbeat first. Skips
+    /// brokers whose fencing is in flight.
     fn silences(&self) -> impl Iterator<Item = (BrokerIncarnation, Duration)> {
         self.table.deadlines().filter_map(|(broker, deadline)| {
             let at = match self.silent.get(&broker) {

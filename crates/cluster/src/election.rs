@@ -1,47 +1,47 @@
-//! Who leads one partition, and who may lead it next (R8, KIP-966).
+//! Leader election for one partition, and its eligible leader replicas (R8, KIP-966).
 //!
-//! 1. The ISR becomes the target ISR. A replica that leaves it, while what is left is smaller than
-//!    min.insync.replicas, becomes an eligible leader replica: the high watermark stands still
-//!    below the minimum, so it lacks nothing that was acknowledged. With the minimum reached, the
-//!    watermark may move without them, and nobody is eligible but the ISR.
-//! 2. The leader stays if it is in the ISR and active. Else the first active ISR member in replica
-//!    order leads, else one that is draining but still there; with an empty ISR the first eligible
-//!    leader replica; else, where the topic asks for it, any replica that is alive; else nobody,
-//!    and the last leader is remembered. A broker whose disk is slow leads only if no other active
-//!    ISR member can.
-//! 3. A change of leader, also to nobody, raises the leader epoch. Any change raises the partition
-//!    epoch (M28).
+//! 1. The ISR becomes the target ISR. If that is smaller than `min.insync.replicas`, a replica that
+//!    leaves it becomes an eligible leader replica (ELR). The high watermark does not advance below
+//!    the minimum, so that replica has every acknowledged record. Once the minimum is met, the high
+//!    watermark may advance again, and the ELR is cleared.
+//! 2. The leader stays if it is in the ISR and active. Otherwise the first active ISR member in
+//!    replica order leads, or else a draining member. If the ISR is empty, the first ELR member
+//!    leads, or else any live replica if the topic allows unclean election. If there is no
+//!    candidate, the partition has no leader and the last leader is remembered. A broker with a
+//!    slow disk leads only if no other active ISR member can.
+//! 3. A leader change, including a change to no leader, bumps the leader epoch. Any change bumps
+//!    the partition epoch (M28).
 
 use tidelog_types::mutant::{self, Mutant};
 use tidelog_types::{BrokerId, PartitionRegistration};
 
 use crate::image::ClusterImage;
 
-/// A partition about to change.
+/// The inputs of an election for one partition.
 #[derive(Debug, Clone)]
 pub struct Election<'a> {
-    /// As it is registered.
+    /// The partition's current state.
     pub registration: &'a PartitionRegistration,
-    /// The ISR that it shall have: unfenced brokers only.
+    /// The target ISR. Contains only unfenced brokers.
     pub isr: Vec<BrokerId>,
-    /// A replica whose disk is gone: it is not eligible, whatever it was before.
+    /// A replica that lost its disk. It is not eligible, even if it was before.
     pub lost: Option<BrokerId>,
-    /// Whether the topic would rather have a leader that may lack acknowledged records than none.
+    /// True if the topic prefers a leader that may lack acknowledged records to no leader.
     pub unclean_allowed: bool,
-    /// Whether the preferred leader takes over from a valid one, if it is in sync and active.
+    /// True if the preferred leader replaces a valid leader when it is in sync and active.
     pub prefer_first: bool,
 }
 
-/// What an election came to.
+/// The result of an election.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Elected {
     /// The new registration.
     pub registration: PartitionRegistration,
-    /// Whether its leader may lack acknowledged records.
+    /// True if the new leader may lack acknowledged records.
     pub unclean: bool,
 }
 
-/// Where a leader was found.
+/// The chosen leader, and the set that it came from.
 enum Found {
     InSync(BrokerId),
     Eligible(BrokerId),
@@ -50,7 +50,7 @@ enum Found {
 }
 
 impl<'a> Election<'a> {
-    /// An election that keeps the ISR as it is.
+    /// Creates an election that keeps the current ISR.
     pub fn of(registration: &'a PartitionRegistration, unclean_allowed: bool) -> Self {
         Self {
             registration,
@@ -61,22 +61,22 @@ impl<'a> Election<'a> {
         }
     }
 
-    /// The same with another ISR.
+    /// Sets the target ISR.
     #[must_use]
     pub fn with_isr(mut self, isr: Vec<BrokerId>) -> Self {
         self.isr = isr;
         self
     }
 
-    /// The same without one replica in ISR.
+    /// Removes `broker` from the target ISR.
     #[must_use]
     pub fn without(mut self, broker: BrokerId) -> Self {
         self.isr.retain(|member| *member != broker);
         self
     }
 
-    /// The new registration, if anything differs from the old one. Brokers are alive as `image` has
-    /// them.
+    /// Runs the election, with broker liveness taken from `image`. Returns `None` if nothing
+    /// changes.
     pub fn hold(mut self, image: &ClusterImage) -> Option<Elected> {
         self.drop_draining(image);
         self.drop_slow(image);
@@ -104,14 +104,14 @@ impl<'a> Election<'a> {
         self.registered(isr, elr, leader, unclean)
     }
 
-    /// A broker that is about to stop leaves the ISR, unless it is all there is.
+    /// Removes draining brokers from the ISR, unless no active member would remain.
     fn drop_draining(&mut self, image: &ClusterImage) {
         if self.isr.iter().any(|member| image.is_active(*member)) {
             self.isr.retain(|member| image.is_active(*member));
         }
     }
 
-    /// A broker whose slow disk holds every acknowledgement up leaves the ISR, if that stays large
+    /// Removes a broker whose slow disk delays every acknowledgement, if the ISR stays large
     /// enough.
     fn drop_slow(&mut self, image: &ClusterImage) {
         let is_enough = self.isr.len() > self.registration.effective_min_insync_replicas();

@@ -1,12 +1,12 @@
-//! Whether a metadata leader still hears the other voters.
+//! Detects a metadata leader that receives no calls from the other voters.
 //!
-//! A leader that can dial and cannot be dialled has all its own calls answered: for Raft it is in
-//! perfect health. But no session, proposal or question gets to it, and the whole cluster stops. So
-//! a leader that heard less than a majority of the voters for [`SILENCE`] asks them whether they
-//! can reach it ([`crate::voting::Poll`]). Silence alone proves nothing: brokers that are starting
-//! have no session yet.
+//! If a leader can dial out but cannot be dialled, all its own calls succeed, so Raft sees it as
+//! healthy. But no session, proposal or query reaches it, and the whole cluster stops. So if less
+//! than a majority of the voters has called the leader for [`SILENCE`], it asks them whether they
+//! can reach it ([`crate::voting::PreVoteRound`]). Silence alone proves nothing, because starting
+//! brokers have no session yet.
 //!
-//! Time is passed in as the duration since any fixed moment.
+//! Time is passed in as the duration since an arbitrary fixed instant.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -15,35 +15,35 @@ use tidelog_types::BrokerId;
 
 use crate::voting::is_majority;
 
-/// How long a metadata leader may hear less than a majority before it asks.
+/// Time without calls from a majority after which the metadata leader polls the voters.
 pub const SILENCE: Duration = Duration::from_secs(2);
-/// How often it looks.
+/// Interval between two checks.
 pub const LOOK_INTERVAL: Duration = Duration::from_millis(500);
-/// How much later than planned a look may come. After one that is later still, this process itself
-/// stood still, and what it did not hear meanwhile says nothing about others.
+/// Maximum delay of a check. A longer delay means that this process was paused, so missing calls
+/// prove nothing about other brokers.
 const LATE: Duration = Duration::from_millis(500);
 
-/// Whom one metadata leadership heard, and when.
+/// Tracks the last inbound call from each broker during one metadata leadership.
 #[derive(Debug, Clone, Default)]
 pub struct Hearing {
-    /// Since when it listens; `None` before the first look.
+    /// Start of the current observation period. `None` before the first check.
     since: Option<Duration>,
     looked: Duration,
     heard: BTreeMap<BrokerId, Duration>,
 }
 
 impl Hearing {
-    /// A broker called this one: a session, a proposal, a question. Answers to this broker's own
-    /// calls are none of that.
+    /// Records an inbound call from `broker`: a session, a proposal or a query. Responses to this
+    /// broker's own calls do not count.
     pub fn heard(&mut self, broker: BrokerId, now: Duration) {
         if self.heard.insert(broker, now).is_none() {
-            // Callers may name any broker: those who called once are forgotten.
+            // Callers can claim any broker id, so drop old entries to bound the map.
             self.heard.retain(|_, heard| now.saturating_sub(*heard) < SILENCE);
         }
     }
 
-    /// Whether to ask the voters if they reach this broker. To be called each [`LOOK_INTERVAL`]
-    /// while it leads; `voters` are the sets of which a majority each is needed.
+    /// Returns true if the voters should be asked whether they can reach this broker. Call it every
+    /// [`CHECK_INTERVAL`] while leading. A majority of each set in `voters` is needed.
     pub fn look(&mut self, me: BrokerId, voters: &[Vec<BrokerId>], now: Duration) -> bool {
         let is_late = now.saturating_sub(self.looked) > LOOK_INTERVAL + LATE;
         self.looked = now;
@@ -61,7 +61,7 @@ impl Hearing {
         !is_majority(voters, is_heard)
     }
 
-    /// The voters are asked: it listens anew before it asks again.
+    /// Starts a new observation period. Called when the voters are polled.
     pub fn listen_anew(&mut self, now: Duration) {
         self.since = Some(now);
     }
@@ -79,7 +79,8 @@ mod tests {
         BrokerId::new(broker).unwrap()
     }
 
-    /// Looks as often as is due, up to a moment; when it was first to ask.
+    /// Checks at every interval from `from` to `to`, and returns the first time at which a poll is
+    /// due.
     fn asks(hearing: &mut Hearing, from: u64, to: u64, heard: impl Fn(u64) -> Option<u32>) -> Option<u64> {
         let voters = [(1..=3).map(id).collect()];
         (from..=to).step_by(500).find(|now| {

@@ -1,5 +1,5 @@
-//! How a broker is named: one registration of it, and its addresses for clients. Moments of the
-//! cluster's life: positions in its log, its feature level, and the deletion of a topic.
+//! Small shared types: a broker's registration and client addresses, metadata log positions,
+//! feature levels and topic deletion times.
 
 use std::fmt;
 
@@ -15,25 +15,25 @@ impl fmt::Display for MetadataIndex {
     }
 }
 
-/// When a topic was deleted, and from when on it cannot be restored any more: milliseconds since
-/// 1970, by the clock of the broker that was asked to delete it.
+/// The deletion time and restore deadline of a topic, in milliseconds since 1970. Both come from
+/// the clock of the broker that handled the delete request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Deletion {
     pub deleted_ms: i64,
-    /// It is purged at the first look after this moment.
+    /// The topic is purged at the first check after this time.
     pub purge_ms: i64,
 }
 
-/// A number for what brokers of one version understand, and earlier ones do not.
+/// A version number for features that brokers of earlier versions do not understand.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct FeatureLevel(pub u32);
 
 impl FeatureLevel {
-    /// Clusters that never rose are at this one.
+    /// Level of a cluster that was never upgraded.
     pub const FIRST: Self = Self(1);
-    /// The newest that this build speaks. 2: retention, topics that can be restored, more
-    /// partitions for a topic. 3: every topic config that Kafka's brokers take, exact
-    /// deletion of records, log files.
+    /// Newest level that this build supports. Level 2 adds retention, restorable topics and adding
+    /// partitions. Level 3 adds every topic config that Kafka's brokers accept, exact deletion of
+    /// records, and log files.
     pub const NEWEST: Self = Self(3);
 }
 
@@ -49,18 +49,18 @@ impl fmt::Display for FeatureLevel {
     }
 }
 
-/// One registration of a broker: the compare-and-set of everything that is decided about it.
+/// One registration of a broker. Every decision about the broker is a compare-and-set on it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct BrokerIncarnation {
     pub broker: BrokerId,
-    /// The epoch of its registration.
+    /// Epoch of the registration.
     pub epoch: BrokerEpoch,
 }
 
-/// A client listener, as it is advertised.
+/// An advertised client listener.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Listener {
     pub name: String,
-    /// "host:port".
+    /// Address as "host:port".
     pub address: String,
 }

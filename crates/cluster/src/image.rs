@@ -14,30 +14,30 @@ use crate::configs::TopicConfigs;
 use crate::ids::{BrokerIncarnation, FeatureLevel};
 pub use crate::ids::{Deletion, MetadataIndex};
 
-/// Everything that the brokers agree on. Readers share it by `Arc`; topics and brokers inside are
-/// shared likewise, so an image that follows another costs what changed between them.
+/// The cluster metadata that all brokers agree on. Readers share it by `Arc`. Its topics and
+/// brokers are shared too, so a new image costs only as much as what changed.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct ClusterImage {
     /// The cluster's id, once it has formed.
     pub cluster_id: Option<ClusterId>,
-    /// What may stand in the metadata.
+    /// Limits which commands and configs the metadata may contain.
     pub feature_level: FeatureLevel,
     /// The last log index that was applied.
     pub index: MetadataIndex,
     /// Every broker that was ever registered.
     pub brokers: BTreeMap<BrokerId, Arc<BrokerImage>>,
-    /// The first producer id that was not given away.
+    /// The first unallocated producer id.
     pub next_producer_id: ProducerIdMark,
     topics: BTreeMap<TopicId, Arc<TopicImage>>,
     topic_ids: BTreeMap<TopicName, TopicId>,
-    /// Deleted, and not purged yet.
+    /// Topics that are deleted but not purged yet.
     deleted: BTreeMap<TopicId, Arc<TopicImage>>,
-    /// Purged topics that some broker may still hold, by when they were.
+    /// Purged topics that some broker may still hold, ordered by the log index of the purge.
     purged: Arc<BTreeSet<(MetadataIndex, TopicId)>>,
     partition_count: u32,
 }
 
-/// The first producer id that was not given away; the first of all is 0.
+/// The first unallocated producer id. Starts at 0.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ProducerIdMark(pub ProducerId);
 
@@ -47,32 +47,32 @@ impl Default for ProducerIdMark {
     }
 }
 
-/// A topic, as the cluster knows it.
+/// A topic's entry in the cluster metadata.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TopicImage {
     pub id: TopicId,
     pub name: TopicName,
-    /// Its partitions, by number.
+    /// The topic's partitions, indexed by partition number.
     pub partitions: Vec<PartitionRegistration>,
-    /// What was set for it, and what follows from defaults.
+    /// The topic's overrides, with defaults for all other configs.
     pub configs: TopicConfigs,
-    /// Of a topic that was deleted and can be restored. `name` is the one that it had.
+    /// Set if the topic is deleted and restorable. `name` is then its last name.
     pub deletion: Option<Deletion>,
 }
 
 impl TopicImage {
-    /// One of its partitions.
+    /// Returns the partition with this index.
     pub fn partition(&self, index: PartitionIndex) -> Option<&PartitionRegistration> {
         self.partitions.get(index.0 as usize)
     }
 
-    /// Whether its replicas keep of each key the newest record. The cluster's own topic does not go
-    /// by its policy: groups copy what they need, and cut the rest off.
+    /// True if replicas compact the topic by key. The internal topic is never compacted, whatever
+    /// its policy: group coordinators copy the live records and trim the rest.
     pub fn is_compacted(&self) -> bool {
         self.configs.is_compacted() && !self.name.is_internal()
     }
 
-    /// The change that makes it as it is, but for its partitions.
+    /// Returns the change that recreates this topic, without its partitions.
     pub(crate) fn to_change(&self) -> Change {
         Change::Topic {
             topic_id: self.id,
@@ -82,7 +82,7 @@ impl TopicImage {
         }
     }
 
-    /// Its partitions with the names that brokers give them.
+    /// Iterates over the partitions with their ids.
     pub fn iter(&self) -> impl Iterator<Item = (TopicIdPartition, &PartitionRegistration)> {
         self.partitions.iter().zip(0..).map(|(registration, index)| {
             (
@@ -97,43 +97,43 @@ impl TopicImage {
 }
 
 impl ClusterImage {
-    /// A topic by its id. One that was deleted is none.
+    /// Returns the topic with this id, unless it is deleted.
     pub fn topic(&self, id: TopicId) -> Option<&Arc<TopicImage>> {
         self.topics.get(&id)
     }
 
-    /// A topic that was deleted and can be restored, by its id.
+    /// Returns the deleted but restorable topic with this id.
     pub fn deleted_topic(&self, id: TopicId) -> Option<&Arc<TopicImage>> {
         self.deleted.get(&id)
     }
 
-    /// Every topic that was deleted and can be restored, by id.
+    /// Returns all deleted but restorable topics, ordered by id.
     pub fn deleted_topics(&self) -> impl ExactSizeIterator<Item = &Arc<TopicImage>> {
         self.deleted.values()
     }
 
-    /// Topics whose records brokers are to remove, those that were purged first before the others;
-    /// forgotten once every broker did so.
+    /// Returns the purged topics whose records brokers must remove, oldest first. An entry is
+    /// dropped once every broker has removed the records.
     pub fn purged(&self) -> &BTreeSet<(MetadataIndex, TopicId)> {
         &self.purged
     }
 
-    /// Whether a topic is listed as purged.
+    /// True if the topic is in the purged list.
     pub fn is_purged(&self, id: TopicId) -> bool {
         self.purged.iter().any(|(_, purged)| *purged == id)
     }
 
-    /// A topic by its name.
+    /// Returns the topic with this name.
     pub fn topic_by_name(&self, name: &TopicName) -> Option<&Arc<TopicImage>> {
         self.topics.get(self.topic_ids.get(name)?)
     }
 
-    /// Every topic, by id.
+    /// Returns all topics, ordered by id.
     pub fn topics(&self) -> impl ExactSizeIterator<Item = &Arc<TopicImage>> {
         self.topics.values()
     }
 
-    /// Every topic in the order of their names, from the first that sorts after `after`.
+    /// Returns the topics in name order, starting after `after`.
     pub fn topics_by_name<'a>(
         &'a self,
         after: Option<&TopicName>,
@@ -152,8 +152,8 @@ impl ClusterImage {
             .partition(partition.partition)
     }
 
-    /// A partition's registration, also if its topic was deleted and can be restored: what says
-    /// whether a broker is to keep its replica.
+    /// Returns a partition's registration, even if its topic is deleted but restorable. This
+    /// decides whether a broker keeps its replica.
     pub fn kept_partition(&self, partition: TopicIdPartition) -> Option<&PartitionRegistration> {
         let deleted = || {
             self.deleted
@@ -168,13 +168,14 @@ impl ClusterImage {
         self.brokers.get(&id)
     }
 
-    /// Whether a broker is registered and unfenced, by this very registration.
+    /// True if the broker is unfenced and `incarnation` is its current registration.
     pub fn is_unfenced_as(&self, incarnation: BrokerIncarnation) -> bool {
         self.broker(incarnation.broker)
             .is_some_and(|known| known.epoch == incarnation.epoch && !known.fenced)
     }
 
-    /// Whether a preferred leader that is in sync and alive does not lead.
+    /// True if some partition is not led by its preferred leader, although that replica is in sync
+    /// and should lead.
     pub fn is_unbalanced(&self) -> bool {
         let mut partitions = self.topics().flat_map(|topic| &topic.partitions);
         partitions.any(|partition| {
@@ -186,43 +187,42 @@ impl ClusterImage {
         })
     }
 
-    /// How many brokers are registered and unfenced.
+    /// Returns the number of unfenced brokers.
     pub fn unfenced(&self) -> usize {
         self.brokers.values().filter(|broker| !broker.fenced).count()
     }
 
-    /// Whether a broker may lead and join an ISR.
+    /// True if the broker may lead partitions and join an ISR.
     pub fn is_active(&self, id: BrokerId) -> bool {
         self.brokers.get(&id).is_some_and(|broker| broker.is_active())
     }
 
-    /// Whether a broker should lead: it may, and its disk does not hold the others up.
+    /// True if the broker is active and its disk is not slow.
     pub fn leads_well(&self, id: BrokerId) -> bool {
         self.brokers.get(&id).is_some_and(|broker| broker.leads_well())
     }
 
-    /// The broker whose slow disk takes it out of every ISR that is large enough without it, if
-    /// there is one.
+    /// Returns the broker, if any, whose slow disk excludes it from every ISR that is large enough
+    /// without it.
     pub fn out_for_its_disk(&self) -> Option<BrokerId> {
         let mut brokers = self.brokers.values();
         let found = brokers.find(|broker| broker.disk == DiskPace::SlowAndOut && broker.is_active());
         found.map(|broker| broker.id)
     }
 
-    /// Whether a broker is registered and serves.
+    /// True if the broker is registered and unfenced.
     pub fn is_unfenced(&self, id: BrokerId) -> bool {
         self.brokers.get(&id).is_some_and(|broker| !broker.fenced)
     }
 
-    /// How many partitions there are in all topics, those included that were deleted and can be
-    /// restored.
+    /// Returns the total number of partitions, including those of deleted but restorable topics.
     pub const fn partition_count(&self) -> u32 {
         self.partition_count
     }
 
-    /// Performs the changes that were decided at a log index: the only mutator. An index without
-    /// changes (a refusal, an entry of Raft's own) is replayed too, so that the image says how far
-    /// it has read.
+    /// Applies the changes decided at a log index. This is the only mutator. An index without
+    /// changes (a refusal, or an internal Raft entry) is replayed too, so that `index` tracks the
+    /// log position.
     pub fn replay(&mut self, index: MetadataIndex, changes: &[Change]) {
         assert!(
             index >= self.index,
@@ -291,7 +291,7 @@ impl ClusterImage {
         }
     }
 
-    /// Takes a topic out, deleted or not, with its name.
+    /// Removes a live or deleted topic and releases its name.
     fn take_topic(&mut self, id: TopicId) -> Option<TopicImage> {
         if let Some(topic) = self.topics.remove(&id) {
             self.topic_ids.remove(&topic.name);
@@ -323,7 +323,7 @@ impl ClusterImage {
         }
     }
 
-    /// The brokers alone: enough to see who is alive.
+    /// Returns an image with only the brokers, which is enough to check liveness.
     pub(crate) fn brokers_only(&self) -> Self {
         Self {
             brokers: self.brokers.clone(),
@@ -357,7 +357,7 @@ impl ClusterImage {
         changes
     }
 
-    /// The topics that ask for another retention than in an earlier image.
+    /// Returns the topics whose retention configs differ from those in `earlier`.
     pub fn topics_of_other_retention<'a>(
         &'a self,
         earlier: &'a Self,
@@ -369,8 +369,8 @@ impl ClusterImage {
         })
     }
 
-    /// What differs from an image of an earlier index. Costs a pointer comparison for each topic
-    /// and broker that did not change.
+    /// Returns the differences from an earlier image. Each unchanged topic or broker costs one
+    /// pointer comparison.
     pub fn delta_since(&self, earlier: &Self) -> ImageDelta {
         ImageDelta {
             brokers: self
@@ -385,8 +385,8 @@ impl ClusterImage {
         }
     }
 
-    /// Topics that an image of an earlier index had, or that were listed as purged since. At the
-    /// first feature level nothing is listed, so there it takes the image that had them.
+    /// Returns the topics purged since `earlier`. The first feature level has no purged list, so at
+    /// that level it also returns topics that `earlier` has and this image lacks.
     pub(crate) fn purged_since(&self, earlier: &Self) -> BTreeSet<TopicId> {
         let listed = self
             .purged
@@ -403,12 +403,12 @@ impl ClusterImage {
     }
 }
 
-/// What differs between two images, by name: a reader looks the rest up in the newer one.
+/// Ids of the items that differ between two images. Look up the details in the newer image.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct ImageDelta {
     /// Brokers that were registered or changed.
     pub brokers: Vec<BrokerId>,
-    /// Topics that were made, restored or changed, in any of their partitions.
+    /// Topics that were created, restored or changed, including changes to any of their partitions.
     pub topics: Vec<TopicId>,
     /// Topics that were deleted and can be restored.
     pub deleted_topics: Vec<TopicId>,
@@ -416,7 +416,7 @@ pub struct ImageDelta {
     pub purged_topics: BTreeSet<TopicId>,
 }
 
-/// The topics that are new or differ.
+/// Returns the ids of new or changed topics.
 fn changed(
     now: &BTreeMap<TopicId, Arc<TopicImage>>,
     before: &BTreeMap<TopicId, Arc<TopicImage>>,
@@ -429,7 +429,7 @@ fn changed(
 }
 
 impl ImageDelta {
-    /// Whether nothing differs.
+    /// True if the two images do not differ.
     pub fn is_empty(&self) -> bool {
         let Self {
             brokers,

@@ -1,15 +1,15 @@
-//! Feature levels: what may stand in the metadata log, and so on the brokers' disks, while brokers
-//! of several versions make up a cluster.
+//! Feature levels limit what the metadata log and the brokers' disks may contain while a cluster
+//! runs brokers of several versions.
 //!
-//! 1. A program *speaks* a level: it understands every command and config up to it. Which one, it
-//!    says with its heartbeats.
-//! 2. The cluster is *at* a level. What needs a higher one is refused, so a broker may go back to
-//!    the version that it ran before.
-//! 3. The metadata leader raises the level once every registered broker speaks the next one and all
-//!    have served for an hour: time to find out that one had better go back. In a cluster without
-//!    topics of users it does so at once. Nothing lowers it, and from then on a program that does
-//!    not speak it is refused.
-//! 4. A new cluster begins at the newest level that its first metadata leader speaks.
+//! 1. A broker *supports* a level: it understands every command and config up to that level. It
+//!    reports the level in its heartbeats.
+//! 2. The cluster is *at* a level. Anything that needs a higher level is refused, so a broker can
+//!    still be downgraded to its previous version.
+//! 3. The metadata leader raises the level once every registered broker supports the next level and
+//!    all have served for an hour. That leaves time to decide on a downgrade. A cluster without
+//!    user topics is raised immediately. The level is never lowered, and a broker that does not
+//!    support it is refused.
+//! 4. A new cluster starts at the newest level that its first metadata leader supports.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -24,15 +24,15 @@ use crate::configs::{
 pub use crate::ids::FeatureLevel;
 use crate::image::ClusterImage;
 
-/// How long all brokers serve with a new version before the cluster rises to its level.
+/// Time for which all brokers must serve with a new version before the feature level is raised.
 const TRIED_FOR: Duration = Duration::from_hours(1);
-/// How often it is looked whether all speak a level that the cluster is not at.
+/// Interval between checks of whether all brokers support a higher level.
 const LOOK: Duration = Duration::from_secs(10);
 
 const SECOND: FeatureLevel = FeatureLevel(2);
 const THIRD: FeatureLevel = FeatureLevel(3);
 
-/// The configs that programs of the first level know.
+/// The configs that brokers of the first level know.
 const FIRST_NAMES: [&str; 8] = [
     CLEANUP_POLICY,
     COMPRESSION_TYPE,
@@ -44,11 +44,12 @@ const FIRST_NAMES: [&str; 8] = [
     UNCLEAN_LEADER_ELECTION,
 ];
 
-/// Which level brokers speak, as their last heartbeats said.
+/// The feature level that each broker supports, according to its last heartbeat.
 pub type Spoken = BTreeMap<BrokerId, FeatureLevel>;
 
-/// What the metadata leader asks before it appends a command: whether every broker that may have to
-/// apply it knows it. One that does not could not go on behind it.
+/// Checks that every broker that may have to apply `command` understands it. The metadata leader
+/// calls this before it appends a command, because a broker cannot get past a command that it does
+/// not know.
 pub fn check_proposal(image: &ClusterImage, spoken: &Spoken, command: &Command) -> Result<(), Refusal> {
     match command {
         Command::RaiseFeatureLevel(to) => check_raise(image, spoken, *to),
@@ -56,7 +57,7 @@ pub fn check_proposal(image: &ClusterImage, spoken: &Spoken, command: &Command) 
     }
 }
 
-/// The first level whose programs know a command.
+/// Returns the lowest level whose brokers know `command`.
 pub fn level_of(command: &Command) -> FeatureLevel {
     match command {
         Command::InitCluster(init) => init.feature_level,
@@ -65,36 +66,35 @@ pub fn level_of(command: &Command) -> FeatureLevel {
     }
 }
 
-/// Whether a deletion is for good where nobody said whether it shall be: at the first level there
-/// is no other.
+/// True if a deletion is permanent by default. The first level has only permanent deletion.
 pub fn deletes_for_good(image: &ClusterImage) -> bool {
     image.feature_level == FeatureLevel::FIRST
 }
 
-/// Refuses to delete the oldest records of a partition while an older program may hold a replica of
-/// it: that one does not say whether they are gone from its disk.
+/// Refuses to delete a partition's oldest records while an older broker may hold a replica. Such a
+/// broker does not report whether the records are gone from its disk.
 pub fn check_record_deletion(image: &ClusterImage) -> Result<(), Refusal> {
     of_level(image, SECOND, "deleting the oldest records of a topic")
 }
 
-/// Whether records are deleted up to the exact offset, and not by whole batches. An older program
-/// cannot copy a log that starts inside a batch.
+/// True if records are deleted up to the exact offset rather than by whole batches. An older broker
+/// cannot replicate a log that starts inside a batch.
 pub fn deletes_inside_batches(image: &ClusterImage) -> bool {
     image.feature_level >= THIRD
 }
 
-/// Whether brokers keep batches in log files. An older program cannot open such a data directory.
+/// True if brokers store batches in log files. An older broker cannot open such a data directory.
 pub fn uses_log_files(image: &ClusterImage) -> bool {
     image.feature_level >= THIRD
 }
 
-/// Refuses members of Kafka's classic protocol while an older program may coordinate their group:
-/// that one does not know what they are.
+/// Refuses members of Kafka's classic protocol while an older broker, which does not know that
+/// protocol, may coordinate their group.
 pub fn check_classic_groups(image: &ClusterImage) -> Result<(), Refusal> {
     of_level(image, SECOND, "a group of Kafka's classic protocol")
 }
 
-/// Refuses a command that the cluster's level does not have.
+/// Refuses a command that needs a higher level than the cluster's.
 pub(crate) fn check(image: &ClusterImage, command: &Command) -> Result<(), Refusal> {
     match beyond_first(command) {
         Some((level, what)) => of_level(image, level, &what),
@@ -116,7 +116,8 @@ fn of_level(image: &ClusterImage, needed: FeatureLevel, what: &str) -> Result<()
     ))
 }
 
-/// The level of a command that not all programs understand, and what it does, in words.
+/// If `command` needs more than the first level, returns that level and a description of the
+/// command.
 fn beyond_first(command: &Command) -> Option<(FeatureLevel, String)> {
     let what = match command {
         Command::DeleteTopic(delete) if !delete.at_once => "a deletion that can be undone",
@@ -133,7 +134,7 @@ fn beyond_first(command: &Command) -> Option<(FeatureLevel, String)> {
     Some((SECOND, what.to_owned()))
 }
 
-/// Of configs that are set or removed, one of the highest level.
+/// Returns the set or removed config that needs the highest level, if that is above the first.
 fn newest_config(set: &BTreeMap<String, String>, remove: &[String]) -> Option<(FeatureLevel, String)> {
     let removed = remove.iter().map(|name| (level_of_name(name), name.clone()));
     let set = set
@@ -162,8 +163,8 @@ fn level_of_config(name: &str, value: &str) -> FeatureLevel {
     }
 }
 
-/// Refuses to raise the cluster to a level while a registered broker is down, does not speak it, or
-/// has not said so. Also while no broker is registered: nobody has said what it speaks.
+/// Refuses to raise the level while a registered broker is down, does not support the level, or has
+/// not reported its level. Also refuses while no broker is registered.
 fn check_raise(image: &ClusterImage, spoken: &Spoken, to: FeatureLevel) -> Result<(), Refusal> {
     let refused = |why: String| {
         let text = format!(
@@ -201,16 +202,16 @@ fn check_raise(image: &ClusterImage, spoken: &Spoken, to: FeatureLevel) -> Resul
     Ok(())
 }
 
-/// When one metadata leader raises the level.
+/// Decides when a metadata leader raises the feature level.
 #[derive(Debug, Default)]
 pub(crate) struct Rise {
-    /// Since when all brokers serve and speak the newest level.
+    /// Time since which all brokers have been serving with support for the newest level.
     tried_since: Option<Duration>,
     look_at: Option<Duration>,
 }
 
 impl Rise {
-    /// The level to raise the cluster to, if it is time.
+    /// Returns the level to raise the cluster to, if a raise is due.
     pub(crate) fn advance(
         &mut self,
         image: &ClusterImage,
@@ -232,7 +233,7 @@ impl Rise {
         (!is_used || now >= since + TRIED_FOR).then_some(to)
     }
 
-    /// When it is looked again, if the metadata do not change before.
+    /// Returns the time of the next check, unless the metadata changes first.
     pub(crate) fn next_wake(&self) -> Option<Duration> {
         self.look_at
     }
@@ -284,7 +285,7 @@ mod tests {
         assert!(!rises(&[3], 10));
         assert!(!rises(&[3, 3], 20) && !rises(&[3, 3], 79));
         assert!(rises(&[3, 3], 80));
-        // One of them goes back to the old version for a moment: the hour begins anew.
+        // One broker briefly returns to the old version, which restarts the hour.
         assert!(!rises(&[3, 2], 81) && !rises(&[3, 3], 82));
     }
 

@@ -4,36 +4,36 @@
 //! The metadata log carries [`Command`]s. Every broker applies them in log order, in two steps:
 //!
 //! 1. [`decide()`] validates a command against the image as it is *when the command is applied*, by
-//!    compare-and-set on epochs, and yields [`Change`]s and a result. A refusal is a result like
+//!    compare-and-set on epochs, and returns [`Change`]s and a result. A refusal is a result like
 //!    any other: it is the same on every broker.
-//! 2. [`ClusterImage::replay`] performs the changes. It is the only mutator.
+//! 2. [`ClusterImage::replay`] applies the changes. It is the only mutator.
 //!
-//! Nothing here reads a clock, draws a random number or touches a disk: the proposer of a command
-//! stamps on it what it needs (topic ids, where placement starts), and a broker's epoch is the log
-//! index of its registration. So the image after index *i* is the same everywhere (M26).
+//! Nothing here reads a clock, draws a random number or touches a disk. The proposer puts such
+//! values into the command (topic ids, the placement start), and a broker's epoch is the log index
+//! of its registration. So the image after index *i* is the same everywhere (M26).
 //!
-//! - [`command`], [`outcome`], [`change`]: what goes in, what comes back, what happens
-//! - [`proposal`]: a command with the type of its answer; [`proposer`]: which broker may propose
-//!   what
-//! - [`image`]: the state, shared by `Arc`; [`ImageDelta`] names what differs between two of them
-//! - [`broker`], [`ids`]: a broker in that state, and how it is named
+//! - [`command`], [`outcome`], [`change`]: commands, their results and their effects
+//! - [`proposal`]: a command with its response type; [`proposer`]: which broker may propose which
+//!   command
+//! - [`image`]: the state, shared by `Arc`; [`ImageDelta`] lists the differences between two images
+//! - [`broker`], [`ids`]: a broker's entry in the image, and identifiers
 //! - [`mod@decide`]: one file for each family of commands
-//! - [`election`]: leaders, ISR and ELR of one partition (R8, KIP-966)
-//! - [`placement`]: which brokers hold a new topic's replicas
-//! - [`plan`]: what an image asks of a broker's replicas, and when the broker serves (R3)
+//! - [`election`]: leader, ISR and ELR of one partition (R8, KIP-966)
+//! - [`placement`]: replica placement for new topics
+//! - [`plan`]: the replica changes that an image requires on a broker, and when the broker serves
+//!   (R3)
 //! - [`configs`]: topic configs by Kafka's names
-//! - [`level`]: what may stand in the log while brokers of several versions make up a cluster
-//! - [`counts`]: partitions in trouble, and on each broker
-//! - [`session`]: a broker's own session, as it sees it. Soft state of that broker
-//! - [`duties`]: whom the metadata leader fences; [`upkeep`]: which topics it makes, when it puts
-//!   leaderships back in balance, and when it purges deleted topics. Soft state of that broker
-//! - [`sessions`]: who is alive, as the metadata leader sees it. Soft state of one broker, not of
-//!   the log
-//! - [`clocks`]: which brokers' wall clocks can be trusted to delete by
-//! - [`slow`]: which broker's disk holds the others up; [`stall`]: when a broker's own disk hangs
-//! - [`voting`]: who may lead the metadata, on networks that work one way only; [`hearing`]:
-//!   whether the leader still hears the others; [`reaching`]: whether they can be reached, without
-//!   which no session lasts
+//! - [`level`]: feature levels, for clusters with brokers of several versions
+//! - [`counts`]: counts of unhealthy partitions, and of partitions per broker
+//! - [`session`]: a broker's view of its own session. Soft state of that broker
+//! - [`failure_detector`]: when the metadata leader fences a broker; [`upkeep`]: when it creates
+//!   internal topics, rebalances leaderships and purges deleted topics. Soft state of the leader
+//! - [`sessions`]: the metadata leader's view of broker liveness. Soft state that is not in the log
+//! - [`clocks`]: which wall clocks can be trusted for expiry
+//! - [`slow`]: detection of a slow disk; [`stall`]: detection of a broker's own hanging disk
+//! - [`voting`]: metadata leader election on networks with one-way failures; [`inbound_monitor`]:
+//!   whether the leader still receives calls; [`reachability`]: whether a broker can be reached,
+//!   which its session depends on
 
 pub mod broker;
 pub mod change;

@@ -1,81 +1,83 @@
-//! What a command is answered with.
+//! Results of metadata commands.
 
 use tidelog_types::{BrokerEpoch, ClusterId, PartitionRegistration, ProducerId, Refusal, TopicId, TopicName};
 
 use crate::image::MetadataIndex;
 
-/// A committed and applied command's answer. Refused or accepted, it is what every broker computed.
+/// The result of a committed and applied command. Every broker computes the same result, whether
+/// accepted or refused.
 ///
-/// A proposer that knows which command it proposed reads `A` out of it: [`crate::proposal`].
+/// A proposer that knows the kind of its command reads a typed `A` from it. See
+/// [`crate::proposal`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Outcome<A = Accepted> {
     /// The log index that the command was applied at.
     pub index: MetadataIndex,
-    /// What the command brought about, or why it was refused and changed nothing.
+    /// The command's result, or the reason why it was refused and changed nothing.
     pub result: Result<A, Refusal>,
 }
 
-/// What an accepted command brought about. Append-only.
+/// The result of an accepted command. Variants may only be appended.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Accepted {
-    /// The cluster has an id: the proposed one, or the one it had before.
+    /// The cluster's id: the proposed id, or the existing id if there was one.
     Cluster { cluster_id: ClusterId },
-    /// The cluster is at the feature level, or at a higher one.
+    /// The cluster is at the requested feature level or higher.
     FeatureLevelRaised,
     /// The broker is registered, and fenced.
     BrokerRegistered {
-        /// Its new epoch.
+        /// The broker's new epoch.
         epoch: BrokerEpoch,
     },
-    /// The broker is fenced; it may have been so before.
+    /// The broker is fenced, or already was.
     BrokerFenced,
-    /// The broker serves; it may have done so before.
+    /// The broker is unfenced, or already was.
     BrokerUnfenced,
     /// The broker leads nothing that another replica could lead.
     BrokerDrained {
-        /// How many partitions it still leads, because nobody else can.
+        /// Number of partitions that the broker still leads because no other replica can.
         still_leading: u32,
     },
-    /// The broker is marked so; it may have been before.
+    /// The broker's disk has the requested mark, or already had it.
     BrokerMarked,
     /// The topic exists.
     TopicCreated {
         topic_id: TopicId,
-        /// How many partitions it has.
+        /// Number of partitions.
         partitions: u32,
-        /// How many replicas each has.
+        /// Number of replicas per partition.
         replication_factor: u32,
     },
     /// The topic is deleted.
     TopicDeleted {
-        /// Until when it can be restored, milliseconds since 1970; `None` if it was purged.
+        /// Restore deadline in milliseconds since 1970, or `None` if the topic was purged.
         restorable_until_ms: Option<i64>,
     },
-    /// The topic is back.
+    /// The topic is restored.
     TopicRestored { name: TopicName },
     /// Topics were purged.
     TopicsPurged { count: u32 },
-    /// The list of purged topics is cut.
+    /// The purged list was trimmed.
     PurgedForgotten,
-    /// The topic has this many partitions.
+    /// The topic now has `partitions` partitions.
     PartitionsAdded { partitions: u32 },
-    /// The topic has these configs.
+    /// The topic has the requested configs.
     TopicConfigsAltered,
-    /// The partition is as proposed, or, if its leader is being drained, led by another from here
-    /// on.
+    /// The partition has the proposed ISR. If its leader is draining, another replica leads from
+    /// now on.
     PartitionAltered {
-        /// The partition as it is now.
+        /// The partition's new state.
         registration: PartitionRegistration,
     },
     /// A block of producer ids.
     ProducerIdsAllocated {
-        /// The first of them.
+        /// First id of the block.
         first: ProducerId,
         count: u64,
     },
     /// Preferred leaders lead again where they can.
     PreferredLeadersElected {
-        /// How many leaderships moved.
+        /// Number of leaderships that moved.
         moved: u32,
     },
 }

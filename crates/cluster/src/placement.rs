@@ -1,15 +1,15 @@
-//! Which brokers hold a new topic's replicas.
+//! Replica placement for new topics.
 //!
-//! Kafka's striping: partition *p* is led by the *(start + p)*-th broker, so leaderships spread
-//! evenly; its followers stand at a distance from the leader that grows by one each time all
-//! brokers have led, so that the load of a lost leader spreads too.
+//! Uses Kafka's striping. Partition *p* is led by the *(start + p)*-th broker, so leaderships
+//! spread evenly. The distance between a leader and its followers grows by one after each round
+//! through the brokers, so the load of a failed leader spreads too.
 
 use tidelog_types::BrokerId;
 
-/// The replicas of each of `partitions` partitions, the preferred leader first.
+/// Returns the replicas of each of `partitions` partitions, with the preferred leader first.
 ///
-/// `brokers` must hold at least `replication_factor` brokers, each once; the result depends on
-/// nothing but the arguments.
+/// `brokers` must contain at least `replication_factor` distinct brokers. The result depends only
+/// on the arguments.
 pub fn place(
     brokers: &[BrokerId],
     partitions: u32,

@@ -1,13 +1,14 @@
-//! What an image asks of a broker's replicas, and when the broker serves from them (R3).
+//! Plans the replica changes that an image requires on a broker, and tracks when the broker may
+//! serve (R3).
 //!
-//! 1. The broker is registered under an epoch ([`Standing::registered`]).
-//! 2. Each image leads to a [`Plan`] ([`Applied::plan`]): replicas to delete, to make, and to show
-//!    the image to. The driver performs it in this order and says so ([`Applied::done`]).
-//!    Replicas are deleted where the metadata list their topic as purged, and for no other reason
-//!    (R12). The metadata leader hears up to which index that was done, and the list is cut once
-//!    every broker is past it ([`crate::upkeep`]).
-//! 3. Once an image of the registration is applied, the broker serves ([`Standing::applied`]),
-//!    until it loses touch with the cluster ([`Standing::fence`]) or is registered anew.
+//! 1. The broker is registered under an epoch ([`ServingState::registered`]).
+//! 2. Each image yields a [`Plan`] ([`AppliedImage::plan`]): replicas to delete, to create, and to
+//!    notify of the image. The driver executes it in that order, then calls [`AppliedImage::done`].
+//!    Replicas are deleted only if the metadata lists their topic as purged (R12). The broker
+//!    reports to the metadata leader up to which index it has done so, and the list is trimmed once
+//!    every broker is past an entry ([`crate::upkeep`]).
+//! 3. Once an image of the registration is applied, the broker serves ([`ServingState::applied`]),
+//!    until it loses contact with the cluster ([`ServingState::fence`]) or registers again.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -21,40 +22,41 @@ use crate::image::{ClusterImage, ImageDelta};
 #[derive(Debug, Clone, Default)]
 pub struct Applied {
     image: Option<Arc<ClusterImage>>,
-    /// The registration under which it was applied.
+    /// Broker epoch under which the image was applied.
     broker_epoch: Option<BrokerEpoch>,
 }
 
-/// What an image asks of a broker's replicas, in this order.
+/// The replica changes that an image requires on a broker, in execution order.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Plan {
-    /// Replicas of these topics are deleted, as [`Plan::gone`] names them: the topics were purged.
+    /// Purged topics. [`Plan::gone`] returns their replicas, which must be deleted.
     pub purged: BTreeSet<TopicId>,
-    /// These replicas are made: they are assigned here and do not exist yet.
+    /// Replicas to create: they are assigned to this broker and do not exist yet.
     pub make: Vec<TopicIdPartition>,
-    /// The image is shown to these replicas, those that were just made included.
+    /// Replicas to notify of the image, including the newly created replicas.
     pub show: Show,
-    /// The registration for which the image is applied.
+    /// Broker epoch under which the image is applied.
     pub broker_epoch: BrokerEpoch,
     /// The brokers that may be in an ISR, with their epochs.
     pub alive: BTreeMap<BrokerId, BrokerEpoch>,
-    /// The one of them that joins only an ISR which is too small, for its slow disk.
+    /// The live broker with a slow disk, if any. It joins only an ISR that is too small without it.
     pub slow: Option<BrokerId>,
 }
 
-/// Replicas that an image is shown to.
+/// The set of replicas to notify of an image.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Show {
-    /// Every replica on this broker: the brokers that are alive concern all that it leads.
+    /// All replicas on this broker. A change in broker liveness affects every partition that it
+    /// leads.
     All,
-    /// Those of these that are on this broker.
+    /// The listed partitions, if this broker has a replica of them.
     These(Vec<TopicIdPartition>),
 }
 
 impl Applied {
-    /// What an image asks of the replicas of the broker `local`, which is registered under
-    /// `broker_epoch`; nothing if the image is older than the registration, or not newer than the
-    /// one before. Images may be left out. `exists` says whether the broker has a replica.
+    /// Returns the plan for broker `local`, which is registered under `broker_epoch`. Returns
+    /// `None` if the image predates the registration or is not newer than the last applied image.
+    /// Images may be skipped. `exists` returns true if the broker has a replica.
     pub fn plan(
         &self,
         image: &ClusterImage,
@@ -62,7 +64,7 @@ impl Applied {
         broker_epoch: Option<BrokerEpoch>,
         exists: impl Fn(TopicIdPartition) -> bool,
     ) -> Option<Plan> {
-        // What was before the registration gives this broker nothing.
+        // An image from before the registration assigns nothing to this broker.
         let broker_epoch = broker_epoch.filter(|epoch| image.index.0 >= epoch.0)?;
         let before = self.image.as_deref();
         let delta = match before.filter(|_| self.broker_epoch == Some(broker_epoch)) {
@@ -74,7 +76,8 @@ impl Applied {
             let topics = delta.topics.iter().filter_map(|topic| image.topic(*topic));
             topics.flat_map(|topic| topic.iter())
         };
-        // What is deleted has no leader: its replicas keep their logs, and serve nobody.
+        // Partitions of deleted topics have no leader. Their replicas keep their logs but do not
+        // serve.
         let retired = delta
             .deleted_topics
             .iter()
@@ -102,7 +105,7 @@ impl Applied {
         })
     }
 
-    /// A plan of this image was performed. Returns whether the image is the first at all.
+    /// Records that the plan for `image` was executed. Returns true if this is the first image.
     pub fn done(&mut self, image: Arc<ClusterImage>, plan: &Plan) -> bool {
         self.broker_epoch = Some(plan.broker_epoch);
         self.image.replace(image).is_none()
@@ -115,8 +118,8 @@ impl Applied {
 }
 
 impl Plan {
-    /// Those of a broker's replicas that are to be deleted. `replicas` is asked for all of them, if
-    /// any may be.
+    /// Returns the replicas to delete. `replicas` lists all of the broker's replicas, and is called
+    /// only if something may need deleting.
     pub fn gone<R>(&self, image: &ClusterImage, replicas: impl FnOnce() -> R) -> Vec<TopicIdPartition>
     where
         R: IntoIterator<Item = TopicIdPartition>,
@@ -131,9 +134,9 @@ impl Plan {
     }
 }
 
-/// The delta of a first image, or of the first of a new registration, with the image `before` it:
-/// all is new. Every topic that is listed as purged counts: this broker may have been down when it
-/// was.
+/// Returns a delta in which everything is new, for the first image overall or of a new
+/// registration. `before` is the previous image. All topics in the purged list are included,
+/// because this broker may have been down during their purge.
 fn everything(image: &ClusterImage, before: Option<&ClusterImage>) -> ImageDelta {
     let listed = image.purged().iter().map(|(_, topic)| *topic);
     let gone = before
@@ -147,11 +150,11 @@ fn everything(image: &ClusterImage, before: Option<&ClusterImage>) -> ImageDelta
     }
 }
 
-/// Whether a broker serves from its replicas.
+/// Tracks whether a broker serves from its replicas.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Standing {
     registered: Option<BrokerEpoch>,
-    /// The registration under which the broker lost touch with the cluster.
+    /// Broker epoch under which the broker lost contact with the cluster.
     lost: Option<BrokerEpoch>,
     serves: bool,
 }
@@ -162,13 +165,13 @@ impl Standing {
         self.registered
     }
 
-    /// Whether the broker may acknowledge and answer reads.
+    /// True if the broker may acknowledge writes and serve reads.
     pub const fn serves(&self) -> bool {
         self.serves
     }
 
-    /// The broker was registered. Returns whether this is a new registration: what it led under
-    /// an earlier one ends then.
+    /// Records the broker's registration. Returns true if it is new, in which case all leaderships
+    /// of earlier registrations end.
     pub fn registered(&mut self, epoch: BrokerEpoch) -> bool {
         if self.registered == Some(epoch) {
             return false;
@@ -178,13 +181,14 @@ impl Standing {
         true
     }
 
-    /// The broker has lost touch with the cluster: it serves nothing until it is registered anew.
+    /// Records that the broker lost contact with the cluster. It serves nothing until it registers
+    /// again.
     pub const fn fence(&mut self) {
         self.lost = self.registered;
         self.serves = false;
     }
 
-    /// An image of a registration is applied. Returns whether the broker serves now.
+    /// Records that an image was applied under `epoch`. Returns true if the broker serves now.
     pub fn applied(&mut self, epoch: BrokerEpoch) -> bool {
         self.serves = self.registered == Some(epoch) && self.lost != Some(epoch);
         self.serves

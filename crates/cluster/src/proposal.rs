@@ -1,7 +1,7 @@
-//! What is proposed, with the type of its answer.
+//! Commands paired with their response types.
 //!
-//! A function for each [`Command`] makes a [`Proposal`] of it. The metadata leader may be a broker
-//! of another version, so its answer is read, not trusted: [`Proposal::read`].
+//! For each [`Command`] there is a function that builds its [`Proposal`]. The metadata leader may
+//! run another version, so [`Proposal::read`] checks the response type instead of trusting it.
 
 use tidelog_types::{BrokerEpoch, ClusterId, PartitionRegistration, ProducerId, TopicId, TopicName};
 
@@ -12,31 +12,31 @@ use crate::command::{
 use crate::ids::{BrokerIncarnation, FeatureLevel};
 use crate::outcome::{Accepted, Outcome};
 
-/// A command that is answered with an `A` if it is accepted.
+/// A command that returns an `A` if it is accepted.
 #[derive(Debug, Clone)]
 pub struct Proposal<A> {
     command: Command,
     read: fn(Accepted) -> Option<A>,
 }
 
-/// A topic that was made.
+/// A newly created topic.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct CreatedTopic {
     pub topic_id: TopicId,
-    /// How many partitions it has.
+    /// Number of partitions.
     pub partitions: u32,
-    /// How many replicas each has.
+    /// Number of replicas per partition.
     pub replication_factor: u32,
 }
 
 impl<A> Proposal<A> {
-    /// What goes to the metadata log.
+    /// Returns the command to append to the metadata log.
     pub fn command(&self) -> &Command {
         &self.command
     }
 
-    /// The outcome as this proposal's; `None` if the command was accepted with the answer to
-    /// another kind of command.
+    /// Converts an outcome to this proposal's response type. Returns `None` if it is the result of
+    /// a different kind of command.
     pub fn read(&self, outcome: Outcome) -> Option<Outcome<A>> {
         let result = match outcome.result {
             Ok(accepted) => Ok((self.read)(accepted)?),
@@ -49,7 +49,7 @@ impl<A> Proposal<A> {
     }
 }
 
-/// Declares a function that makes a proposal: its command, and the answer that belongs to it.
+/// Declares functions that build a proposal from a command and its matching response.
 macro_rules! proposals {
     ($($(#[$doc:meta])* $name:ident($what:ty) -> $answer:ty = $command:ident, $accepted:pat => $read:expr;)*) => {
         $(
@@ -68,43 +68,43 @@ macro_rules! proposals {
 }
 
 proposals! {
-    /// [`Command::InitCluster`]; answered with the cluster's id.
+    /// Proposes [`Command::InitCluster`], which returns the cluster's id.
     init_cluster(InitCluster) -> ClusterId = InitCluster, Accepted::Cluster { cluster_id } => cluster_id;
-    /// [`Command::RaiseFeatureLevel`].
+    /// Proposes [`Command::RaiseFeatureLevel`].
     raise_feature_level(FeatureLevel) -> () = RaiseFeatureLevel, Accepted::FeatureLevelRaised => ();
-    /// [`Command::RegisterBroker`]; answered with the broker's new epoch.
+    /// Proposes [`Command::RegisterBroker`], which returns the broker's new epoch.
     register_broker(RegisterBroker) -> BrokerEpoch = RegisterBroker, Accepted::BrokerRegistered { epoch } => epoch;
-    /// [`Command::FenceBroker`].
+    /// Proposes [`Command::FenceBroker`].
     fence_broker(BrokerIncarnation) -> () = FenceBroker, Accepted::BrokerFenced => ();
-    /// [`Command::UnfenceBroker`].
+    /// Proposes [`Command::UnfenceBroker`].
     unfence_broker(BrokerIncarnation) -> () = UnfenceBroker, Accepted::BrokerUnfenced => ();
-    /// [`Command::DrainBroker`]; answered with how many partitions the broker still leads, because
-    /// nobody else can.
+    /// Proposes [`Command::DrainBroker`], which returns the number of partitions that the broker
+    /// still leads because no other replica can.
     drain_broker(BrokerIncarnation) -> u32 = DrainBroker, Accepted::BrokerDrained { still_leading } => still_leading;
-    /// [`Command::CreateTopic`].
+    /// Proposes [`Command::CreateTopic`].
     create_topic(CreateTopic) -> CreatedTopic = CreateTopic,
         Accepted::TopicCreated { topic_id, partitions, replication_factor } =>
             CreatedTopic { topic_id, partitions, replication_factor };
-    /// [`Command::DeleteTopic`]; answered with until when the topic can be restored, in
-    /// milliseconds since 1970, if it can.
+    /// Proposes [`Command::DeleteTopic`], which returns the restore deadline in milliseconds since
+    /// 1970, if the topic can be restored.
     delete_topic(DeleteTopic) -> Option<i64> = DeleteTopic,
         Accepted::TopicDeleted { restorable_until_ms } => restorable_until_ms;
-    /// [`Command::RestoreTopic`]; answered with the topic's name.
+    /// Proposes [`Command::RestoreTopic`], which returns the topic's name.
     restore_topic(RestoreTopic) -> TopicName = RestoreTopic, Accepted::TopicRestored { name } => name;
-    /// [`Command::AddPartitions`]; answered with how many there are.
+    /// Proposes [`Command::AddPartitions`], which returns the new partition count.
     add_partitions(AddPartitions) -> u32 = AddPartitions,
         Accepted::PartitionsAdded { partitions } => partitions;
-    /// [`Command::AlterTopicConfigs`].
+    /// Proposes [`Command::AlterTopicConfigs`].
     alter_topic_configs(AlterTopicConfigs) -> () = AlterTopicConfigs, Accepted::TopicConfigsAltered => ();
-    /// [`Command::AlterPartition`]; answered with the partition as it is then.
+    /// Proposes [`Command::AlterPartition`], which returns the partition's new state.
     alter_partition(AlterPartition) -> PartitionRegistration = AlterPartition,
         Accepted::PartitionAltered { registration } => registration;
-    /// [`Command::AllocateProducerIds`]; answered with the ids.
+    /// Proposes [`Command::AllocateProducerIds`], which returns the range of ids.
     allocate_producer_ids(BrokerIncarnation) -> std::ops::Range<u64> = AllocateProducerIds,
         Accepted::ProducerIdsAllocated { first: ProducerId(first), count } => first..first.saturating_add(count);
 }
 
-/// [`Command::ElectPreferredLeaders`]; answered with how many leaderships moved.
+/// Proposes [`Command::ElectPreferredLeaders`], which returns the number of leaderships that moved.
 pub fn elect_preferred_leaders() -> Proposal<u32> {
     Proposal {
         command: Command::ElectPreferredLeaders,
@@ -115,7 +115,7 @@ pub fn elect_preferred_leaders() -> Proposal<u32> {
     }
 }
 
-/// A proposal of which only counts whether it was accepted.
+/// An untyped proposal, for callers that only need to know whether it was accepted.
 impl From<Command> for Proposal<Accepted> {
     fn from(command: Command) -> Self {
         Self { command, read: Some }

@@ -1,5 +1,6 @@
-//! Which broker may propose what: about itself, about partitions that it leads, and what its
-//! clients ask for. Everything else is for the metadata leader, which proposes to its own log.
+//! Authorizes proposals. A broker may propose commands about itself, about partitions that it
+//! leads, and on behalf of its clients. Only the metadata leader proposes the other commands,
+//! directly to its own log.
 
 use thiserror::Error;
 use tidelog_types::BrokerId;
@@ -7,7 +8,7 @@ use tidelog_types::mutant::{self, Mutant};
 
 use crate::command::Command;
 
-/// A broker proposed what only another one may.
+/// Error for a command that the sending broker may not propose.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 #[error("broker {from} may not propose this: {only}")]
 pub struct NotItsBusiness {

@@ -1,18 +1,19 @@
-//! Whether a broker can be reached: sessions go both ways.
+//! Checks that a broker can be reached, because a session must work in both directions.
 //!
-//! A broker that can dial and cannot be dialled would keep its session for ever, and lead
-//! partitions that nobody can replicate. So a heartbeat of it counts only while the metadata leader
-//! reaches it, too ([`is_reached`]). Else the leader says so, the session runs out as if nothing
-//! had been said, and the broker is not unfenced.
+//! A broker that can dial out but cannot be dialled would keep its session forever, and lead
+//! partitions that cannot be replicated. So its heartbeats count only while the metadata leader can
+//! also reach it ([`is_reached`]). Otherwise the leader reports that in its response, the session
+//! expires as if no heartbeat had arrived, and the broker is not unfenced.
 //!
-//! 1. A call of the leader that the broker answered shows that it is reached. The metadata log
-//!    makes such calls all the time.
-//! 2. If none was answered lately, the broker is dialled when its next heartbeat comes: once a
-//!    heartbeat, for [`DIAL_TIMEOUT`] at most.
-//! 3. Every heartbeat names the brokers that its sender calls in vain ([`Doubts`]). One that most
-//!    of the unfenced brokers name counts as one that the leader cannot reach either ([`Reports`]).
+//! 1. A response to any call from the leader proves that the broker is reachable. Replication of
+//!    the metadata log makes such calls constantly.
+//! 2. If there was no recent response, the leader dials the broker when its next heartbeat arrives.
+//!    It dials once per heartbeat, for at most [`DIAL_TIMEOUT`].
+//! 3. Every heartbeat lists the brokers that its sender fails to reach ([`FailedCalls`]). If a
+//!    majority of the unfenced brokers lists a broker, the leader treats it as unreachable too
+//!    ([`Reports`]).
 //!
-//! Time is passed in as the duration since any fixed moment.
+//! Time is passed in as the duration since an arbitrary fixed instant.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -21,56 +22,56 @@ use tidelog_types::BrokerId;
 
 use crate::image::ClusterImage;
 
-/// How long ago a broker may last have been reached for its heartbeats to count.
+/// A broker's heartbeats count only if it was reached within this time.
 pub const REACHED_WITHIN: Duration = Duration::from_secs(2);
 
-/// How long the dial may take that a heartbeat waits for. It is less than the time between two
-/// heartbeats.
+/// Timeout of the dial that a heartbeat waits for. Shorter than the heartbeat interval.
 pub const DIAL_TIMEOUT: Duration = Duration::from_millis(400);
 
-/// Most brokers that a heartbeat names as unreachable.
+/// Maximum number of unreachable brokers listed in a heartbeat.
 pub const MAX_UNREACHABLE: usize = 64;
 
-/// Whether a broker is reached, by how long ago it last answered a call or a dial (`None` if it
-/// never did where it is now).
+/// True if a broker counts as reachable. `since_answer` is the time since its last response to a
+/// call or a dial, or `None` if it never responded at its current address.
 pub fn is_reached(since_answer: Option<Duration>) -> bool {
     since_answer.is_some_and(|since| since <= REACHED_WITHIN)
 }
 
-/// How often a broker is dialled that was called in vain.
+/// Interval between dials of a broker after a call to it failed.
 pub const DOUBT_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Whom one broker calls in vain. A call may fail for many reasons, so that a dial decides.
+/// The brokers to which this broker's calls fail. A call can fail for many reasons, so a dial
+/// decides whether a broker is unreachable.
 #[derive(Debug, Clone, Default)]
 pub struct Doubts {
-    /// By broker, whether a dial failed, too.
+    /// Brokers with a failed call. The value is true if a dial failed too.
     called: BTreeMap<BrokerId, bool>,
 }
 
 impl Doubts {
-    /// A call to a broker came to nothing, or to an end that nobody wanted.
+    /// Records that a call to `broker` failed or ended unexpectedly.
     pub fn missed(&mut self, broker: BrokerId) {
         self.called.entry(broker).or_insert(false);
     }
 
-    /// A broker answered a call, or a dial.
+    /// Records that `broker` responded to a call or a dial.
     pub fn reached(&mut self, broker: BrokerId) {
         self.called.remove(&broker);
     }
 
-    /// Whom to dial after each [`DOUBT_INTERVAL`].
+    /// Returns the brokers to dial every [`PROBE_INTERVAL`].
     pub fn to_dial(&self) -> Vec<BrokerId> {
         self.called.keys().copied().take(MAX_UNREACHABLE).collect()
     }
 
-    /// A dial of one of them failed.
+    /// Records that a dial of `broker` failed.
     pub fn not_reached(&mut self, broker: BrokerId) {
         if let Some(is_unreachable) = self.called.get_mut(&broker) {
             *is_unreachable = true;
         }
     }
 
-    /// Whom heartbeats name.
+    /// Returns the brokers to list as unreachable in heartbeats.
     pub fn unreachable(&self) -> Vec<BrokerId> {
         let unreachable = self.called.iter().filter(|(_, is_unreachable)| **is_unreachable);
         let brokers = unreachable.map(|(broker, _)| *broker);
@@ -78,7 +79,7 @@ impl Doubts {
     }
 }
 
-/// Whom the brokers cannot reach, as they told the metadata leader.
+/// The unreachable peers that each broker has reported to the metadata leader.
 #[derive(Debug, Clone, Default)]
 pub struct Reports {
     newest: BTreeMap<BrokerId, Report>,
@@ -91,7 +92,7 @@ struct Report {
 }
 
 impl Reports {
-    /// What a broker says with a heartbeat. Each one takes the place of the one before.
+    /// Records the unreachable peers listed in a heartbeat, replacing the sender's previous report.
     pub fn heard(&mut self, from: BrokerId, unreachable: impl IntoIterator<Item = BrokerId>, now: Duration) {
         let unreachable: BTreeSet<_> = unreachable.into_iter().take(MAX_UNREACHABLE).collect();
         if unreachable.is_empty() {
@@ -106,7 +107,8 @@ impl Reports {
         }
     }
 
-    /// Those who cannot reach a broker, if they are most of the unfenced ones.
+    /// Returns the brokers that cannot reach `broker`, if they are a majority of the unfenced
+    /// brokers.
     pub fn against(&self, broker: BrokerId, image: &ClusterImage, now: Duration) -> Option<Vec<BrokerId>> {
         let names_it = |from: &BrokerId| {
             let report = self.newest.get(from);

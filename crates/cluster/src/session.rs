@@ -1,16 +1,15 @@
-//! A broker's own session with the metadata leader, as the broker sees it.
+//! A broker's view of its own session with the metadata leader.
 //!
 //! 1. *Register*. The broker epoch is the log index of the registration.
-//! 2. *Catch up*: once the metadata are applied up to that index, ask to be unfenced. A broker that
-//!    cannot be reached does not: it is told so with the answers to its heartbeats.
-//! 3. *Serve*. Each answered heartbeat extends the time in which the broker may serve, if the
-//!    broker can be reached. It is counted from when the heartbeat was sent, less the time for
-//!    which the metadata leader has not heard from a quorum: another one may have been elected
-//!    since.
-//! 4. Back to 1 when the registration is over or fenced, and when no heartbeat was answered for a
-//!    session's length: then the broker fences itself first.
+//! 2. *Catch up*. Once the metadata is applied up to that index, the broker proposes to be
+//!    unfenced. It does not do so while the heartbeat responses report it as unreachable.
+//! 3. *Serve*. If the broker is reachable, each heartbeat response extends the time for which it
+//!    may serve. That time counts from when the heartbeat was sent, minus the time since a quorum
+//!    last acknowledged the metadata leader, because another leader may have been elected since.
+//! 4. The broker returns to step 1 if its registration is superseded or fenced. It also does so if
+//!    no heartbeat gets a response for a session timeout, and then it fences itself first.
 //!
-//! Time is passed in as the duration since any fixed moment.
+//! Time is passed in as the duration since an arbitrary fixed instant.
 
 mod heartbeats;
 
@@ -25,32 +24,32 @@ use crate::sessions::HeartbeatAnswer;
 
 pub use heartbeats::Heartbeats;
 
-/// How soon a proposal that failed is made again, unless the metadata leader changes sooner.
+/// Delay before a failed proposal is retried, unless the metadata leader changes first.
 pub const RETRY: Duration = Duration::from_millis(100);
 
-/// What the driver does.
+/// An action for the driver to perform.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Step {
-    /// Propose to register the broker; tell [`BrokerSession::registered`] or
+    /// Propose to register the broker, then call [`BrokerSession::registered`] or
     /// [`BrokerSession::not_registered`].
     Register,
-    /// Propose to unfence this registration; tell [`BrokerSession::unfenced`],
+    /// Propose to unfence this registration, then call [`BrokerSession::unfenced`],
     /// [`BrokerSession::unfencing_refused`] or [`BrokerSession::unfencing_failed`].
     Unfence(BrokerIncarnation),
-    /// The registration is lost: stop to serve. The next step is to register anew.
+    /// The registration is lost, so stop serving. The next step is to register again.
     Lost { epoch: BrokerEpoch, why: Loss },
 }
 
-/// Why a registration is lost.
+/// Reason for losing a registration.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Loss {
     /// A newer registration of the broker is known.
     RegisteredAnew,
-    /// The metadata have it fenced.
+    /// The metadata shows the broker as fenced.
     Fenced,
-    /// The request to unfence it was refused.
+    /// The request to unfence the broker was refused.
     NotUnfenced,
-    /// No heartbeat was answered for a session's length, or nobody reached the broker.
+    /// For a session timeout, no heartbeat got a response or the broker was unreachable.
     Silence,
     /// The broker's own disk hangs.
     DiskHangs,
@@ -68,7 +67,7 @@ impl fmt::Display for Loss {
     }
 }
 
-/// The session of one broker, from the start of its process on.
+/// The session of one broker, for the lifetime of its process.
 #[derive(Debug)]
 pub struct BrokerSession {
     broker: BrokerId,
@@ -82,10 +81,10 @@ enum Phase {
     Registered(Registered),
 }
 
-/// Something to propose.
+/// State of a command that the session has to propose.
 #[derive(Debug, Clone, Copy)]
 enum Proposal {
-    /// To be made then.
+    /// The proposal is due at this time.
     Due(Duration),
     UnderWay,
 }
@@ -94,29 +93,30 @@ enum Proposal {
 struct Registered {
     epoch: BrokerEpoch,
     unfencing: Unfencing,
-    /// Whether it was unfenced once: from then on an image that has it fenced is one of a later
-    /// fencing.
+    /// True once the registration has been unfenced. After that, an image that shows it as fenced
+    /// means that it was fenced again.
     was_unfenced: bool,
-    /// Whether the newest image has it unfenced.
+    /// True if the newest image shows the registration as unfenced.
     is_unfenced: bool,
-    /// Whether the broker can be reached, as the metadata leader last said.
+    /// True if the last heartbeat response reported the broker as reachable.
     is_reached: bool,
-    /// When the registration was made, or since when it is confirmed by an answered heartbeat.
+    /// Time of the registration, or of its latest confirmation by a heartbeat response.
     last_answered: Duration,
     serves_until: Duration,
 }
 
 #[derive(Debug, Clone, Copy)]
 enum Unfencing {
-    /// To be proposed once the metadata are applied up to there.
+    /// Unfencing is proposed once the metadata is applied up to this index.
     From(MetadataIndex, Proposal),
-    /// It was decided at this index.
+    /// Unfencing was decided at this index.
     At(MetadataIndex),
     Done,
 }
 
 impl BrokerSession {
-    /// A session of a broker that is not registered yet; `timeout` is a session's length.
+    /// Creates the session of a broker that is not registered yet. `timeout` is the session
+    /// timeout.
     pub fn new(broker: BrokerId, timeout: Duration) -> Self {
         Self {
             broker,
@@ -125,30 +125,30 @@ impl BrokerSession {
         }
     }
 
-    /// The newest registration; `None` before the first, and from the loss of one to the next.
+    /// Returns the epoch of the current registration, or `None` while the broker is not registered.
     pub fn epoch(&self) -> Option<BrokerEpoch> {
         self.known().map(|registered| registered.epoch)
     }
 
-    /// The broker under its newest registration.
+    /// Returns the broker's id and current epoch, if it is registered.
     pub fn incarnation(&self) -> Option<BrokerIncarnation> {
         let broker = self.broker;
         self.epoch().map(|epoch| BrokerIncarnation { broker, epoch })
     }
 
-    /// Whether the newest image that was shown has the registration unfenced.
+    /// True if the latest image passed in shows the registration as unfenced.
     pub fn is_unfenced(&self) -> bool {
         self.known().is_some_and(|registered| registered.is_unfenced)
     }
 
-    /// Until when the broker may serve, if it is unfenced; zero before the first answered
-    /// heartbeat.
+    /// Returns the time until which the broker may serve if it is unfenced. Zero before the first
+    /// heartbeat response.
     pub fn serves_until(&self) -> Duration {
         self.known()
             .map_or(Duration::ZERO, |registered| registered.serves_until)
     }
 
-    /// When time has something to do here.
+    /// Returns the time at which the next timer expires.
     pub fn next_wake(&self) -> Option<Duration> {
         match &self.phase {
             Phase::Unregistered(proposal) => proposal.due(),
@@ -166,7 +166,7 @@ impl BrokerSession {
         }
     }
 
-    /// Everything that is due, by the newest image.
+    /// Returns the step that is due, given the newest image.
     pub fn advance(&mut self, now: Duration, image: &ClusterImage) -> Option<Step> {
         let registered = match &mut self.phase {
             Phase::Unregistered(proposal) => return proposal.begin(now).then_some(Step::Register),
@@ -192,7 +192,7 @@ impl BrokerSession {
         None
     }
 
-    /// The broker was registered, by the entry of the metadata log with this index.
+    /// Records that the broker was registered by the metadata log entry at `index`.
     pub fn registered(&mut self, epoch: BrokerEpoch, index: MetadataIndex, now: Duration) {
         self.phase = Phase::Registered(Registered {
             epoch,
@@ -205,28 +205,28 @@ impl BrokerSession {
         });
     }
 
-    /// The registration was refused, or nobody knows whether it was made.
+    /// Records that the registration was refused or that its outcome is unknown.
     pub fn not_registered(&mut self, now: Duration) {
         if let Phase::Unregistered(proposal) = &mut self.phase {
             *proposal = Proposal::Due(now + RETRY);
         }
     }
 
-    /// This registration was unfenced, by the entry with this index. Here and below, news of an
-    /// earlier registration changes nothing.
+    /// Records that `incarnation` was unfenced by the entry at `index`. Ignored for an earlier
+    /// registration, as in the methods below.
     pub fn unfenced(&mut self, incarnation: BrokerIncarnation, index: MetadataIndex) {
         if let Some(registered) = self.registered_as(incarnation) {
             registered.unfencing = Unfencing::At(index);
         }
     }
 
-    /// This registration may not be unfenced: it is over.
+    /// Records that unfencing was refused, which ends the registration.
     pub fn unfencing_refused(&mut self, incarnation: BrokerIncarnation) -> Option<Step> {
         self.registered_as(incarnation)?;
         self.lose(Loss::NotUnfenced)
     }
 
-    /// Nobody knows whether this registration was unfenced.
+    /// Records that the outcome of the unfencing is unknown, and schedules a retry.
     pub fn unfencing_failed(&mut self, incarnation: BrokerIncarnation, now: Duration) {
         if let Some(registered) = self.registered_as(incarnation)
             && let Unfencing::From(_, proposal) = &mut registered.unfencing
@@ -235,7 +235,7 @@ impl BrokerSession {
         }
     }
 
-    /// Another broker leads the metadata: what waits to be proposed again need not wait.
+    /// Makes a pending retry due immediately, because the metadata leader changed.
     pub fn leader_changed(&mut self) {
         let proposal = match &mut self.phase {
             Phase::Unregistered(proposal) => proposal,
@@ -250,12 +250,12 @@ impl BrokerSession {
         }
     }
 
-    /// The broker's disk hangs: it can acknowledge nothing, and gives its registration up.
+    /// Gives up the registration, because a broker with a hanging disk cannot acknowledge anything.
     pub fn disk_hangs(&mut self) -> Option<Step> {
         self.lose(Loss::DiskHangs)
     }
 
-    /// The metadata leader answered the heartbeat that was sent then.
+    /// Handles the metadata leader's response to the heartbeat sent at `sent`.
     pub fn heartbeat_answered(&mut self, sent: Duration, answer: HeartbeatAnswer) -> Option<Step> {
         let Phase::Registered(registered) = &mut self.phase else {
             return None;
@@ -265,14 +265,14 @@ impl BrokerSession {
         }
         registered.is_reached = answer.is_reached;
         let confirmed = sent.saturating_sub(answer.since_quorum_ack);
-        // A leader that knows better than this broker's image does not prolong what it ended; a new
-        // one that knows less will catch up.
+        // If the leader has fenced the broker and the local image lags, do not extend the session.
+        // If a new leader only lags behind the unfencing, it will catch up.
         let counts = answer.is_reached && !(answer.fenced && registered.was_unfenced);
         if counts {
             registered.serves_until = registered.serves_until.max(confirmed + self.timeout);
         }
-        // Who served and is not reached any more registers anew when its session is over, so that
-        // others lead, and stays registered until it is reached.
+        // A serving broker that becomes unreachable registers again when its session expires, so
+        // that other brokers take over. It then keeps the new registration until it is reachable.
         if counts || !registered.was_unfenced {
             registered.last_answered = registered.last_answered.max(confirmed);
         }
@@ -286,7 +286,7 @@ impl BrokerSession {
         }
     }
 
-    /// The newest registration, if it is this one.
+    /// Returns the current registration if it matches `incarnation`.
     fn registered_as(&mut self, incarnation: BrokerIncarnation) -> Option<&mut Registered> {
         match &mut self.phase {
             Phase::Registered(registered) if registered.epoch == incarnation.epoch => Some(registered),
@@ -302,7 +302,7 @@ impl BrokerSession {
 }
 
 impl Registered {
-    /// Takes note of an image; why the registration is lost by it, if it is.
+    /// Updates the state from an image. Returns the reason if the image ends the registration.
     fn look(&mut self, image: &ClusterImage, incarnation: BrokerIncarnation) -> Option<Loss> {
         let known = image.broker(incarnation.broker);
         if known.is_some_and(|broker| broker.epoch > self.epoch) {
@@ -312,8 +312,8 @@ impl Registered {
         if let Unfencing::At(index) = self.unfencing
             && image.index >= index
         {
-            // Images in between may have been skipped: one without it is one of a fencing that came
-            // after.
+            // Images may have been skipped. If this image shows the broker as fenced, it was fenced
+            // again later.
             self.unfencing = Unfencing::Done;
             self.was_unfenced = true;
         }
@@ -326,7 +326,7 @@ impl Registered {
 }
 
 impl Proposal {
-    /// When it is to be made.
+    /// Returns the time at which the proposal is due.
     fn due(self) -> Option<Duration> {
         match self {
             Self::Due(at) => Some(at),
@@ -334,7 +334,7 @@ impl Proposal {
         }
     }
 
-    /// Whether it is to be made now; it is taken as made.
+    /// If the proposal is due, marks it as in flight and returns true.
     fn begin(&mut self, now: Duration) -> bool {
         let is_due = self.due().is_some_and(|at| at <= now);
         if is_due {

@@ -1,14 +1,18 @@
-//! Who is alive, as the metadata leader sees it.
+//! The metadata leader's view of which brokers are alive.
 //!
-//! Soft state of the broker that leads the metadata, not of the log: it only decides when to
-//! *propose* a fencing. Two ways lead there. *Silence* is judged by time: a broker that sent no
-//! heartbeat for a session's length, or none that counts because nobody reaches the broker
-//! ([`crate::reaching`]). *Death* is judged by connection: when a broker's stream breaks it is
-//! dialled, and refused connections (ECONNREFUSED and nothing else) on [`REFUSALS_TO_FENCE`] dials
-//! within [`REFUSAL_WINDOW`] fence it at once. Fencing the living costs an election and is safe; so
-//! is fencing nobody, until the session ends.
+//! This is soft state of the leader and is not in the log. It only decides when to *propose* a
+//! fencing, for one of two reasons:
 //!
-//! Time is passed in as the duration since any fixed moment.
+//! - *Silence* is detected by time. For a session timeout the broker sent no heartbeat, or none
+//!   counted because the broker was unreachable ([`crate::reachability`]).
+//! - *Death* is detected by connection. When a broker's stream breaks, the leader dials it. If
+//!   [`REFUSALS_TO_FENCE`] dials within [`REFUSAL_WINDOW`] are refused (ECONNREFUSED only), the
+//!   broker is fenced immediately.
+//!
+//! Fencing a live broker costs an election but is safe. Not fencing a broker until its session
+//! expires is safe too.
+//!
+//! Time is passed in as the duration since an arbitrary fixed instant.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -18,63 +22,63 @@ use tidelog_types::mutant::{self, Mutant};
 use crate::ids::BrokerIncarnation;
 use crate::image::ClusterImage;
 
-/// How long a broker may be silent before it is fenced.
+/// Time without heartbeats after which a broker is fenced.
 pub const SESSION_TIMEOUT: Duration = Duration::from_secs(6);
-/// How often a broker sends a heartbeat.
+/// Interval between a broker's heartbeats.
 pub const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(500);
-/// How many dials in a row must be refused.
+/// Number of consecutive refused dials that fence a broker.
 pub const REFUSALS_TO_FENCE: u32 = 3;
-/// How far apart the first and the last of those dials may be.
+/// Maximum time between the first and the last refused dial.
 pub const REFUSAL_WINDOW: Duration = Duration::from_millis(200);
 
-/// For how many of the longest election timeouts after a quorum of the voters last answered it a
-/// metadata leader still answers heartbeats.
+/// Number of maximum election timeouts after the last quorum acknowledgement for which a metadata
+/// leader still responds to heartbeats.
 ///
-/// One that is cut off from the others believes for ever that it leads. Its answers keep up no
-/// session by then ([`HeartbeatAnswer::since_quorum_ack`]), but the brokers that still reach it
-/// would look for no other. Two, so that a slow moment breaks no stream.
+/// A partitioned leader would believe forever that it leads. Its responses no longer extend
+/// sessions ([`HeartbeatReply::since_quorum_ack`]), but the brokers that still reach it would not
+/// look for another leader. The value is 2 so that a short delay breaks no stream.
 pub const ELECTIONS_WITHOUT_QUORUM: u32 = 2;
 
-/// Whether a metadata leader answers heartbeats, by how long ago a quorum of the voters answered it
-/// (`None` if that is not known) and the voters' longest election timeout.
+/// True if a metadata leader responds to heartbeats. `since_quorum_ack` is the time since a quorum
+/// last acknowledged it, or `None` if unknown. `election_max` is the maximum election timeout.
 pub fn answers_heartbeats(since_quorum_ack: Option<Duration>, election_max: Duration) -> bool {
     since_quorum_ack.is_some_and(|since| since <= ELECTIONS_WITHOUT_QUORUM * election_max)
 }
 
-/// After how many heartbeat intervals without contact to the metadata leader what a broker knows of
-/// the cluster counts as stale.
+/// Number of heartbeat intervals without contact with the metadata leader after which a broker's
+/// metadata counts as stale.
 ///
-/// It is less than a session: a client that asks such a broker who is alive is told what was true
-/// before, and must be told that it was. An election of a metadata leader may take longer; nobody
-/// knows who is alive meanwhile.
+/// This is shorter than a session. A client that asks such a broker for the live brokers gets old
+/// data, and must be warned of that. A metadata leader election may take longer than this, but
+/// broker liveness is unknown during an election anyway.
 pub const HEARTBEATS_TO_STALE: u32 = 4;
 
-/// Whether what a broker knows of the cluster is stale, by how long ago it last had contact with
-/// the metadata leader (`None` if it never had) and how often it sends heartbeats. For the leader
-/// itself, contact is that of a quorum of the voters.
+/// True if a broker's metadata is stale. `since_contact` is the time since its last contact with
+/// the metadata leader, or `None` if it never had any. For the leader itself, contact means an
+/// acknowledgement by a quorum.
 pub fn is_stale(since_contact: Option<Duration>, heartbeat_interval: Duration) -> bool {
     since_contact.is_none_or(|since| since > HEARTBEATS_TO_STALE * heartbeat_interval)
 }
 
-/// What a heartbeat is answered with.
+/// The response to a heartbeat.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct HeartbeatAnswer {
-    /// A newer registration of the same broker is known: it must register again.
+    /// True if the broker has a newer registration, so the sender must register again.
     pub stale_epoch: bool,
-    /// It is not registered and unfenced under the epoch that it sent.
+    /// True unless the broker is registered and unfenced under the epoch that it sent.
     pub fenced: bool,
-    /// The broker can be reached. Else its session does not last ([`crate::reaching`]).
+    /// True if the broker is reachable. Otherwise its session expires ([`crate::reachability`]).
     pub is_reached: bool,
-    /// How long ago a quorum of the voters answered the metadata leader. Since then another one may
-    /// have been elected, which ends sessions by its own count: the answer prolongs the session by
-    /// as much less. So a broker serves nobody any more when the next metadata leader fences it,
-    /// also if the two are on different sides of a cut.
+    /// Time since a quorum last acknowledged the metadata leader. A new leader may have been
+    /// elected since, and it expires sessions by its own timer. So the session extension is
+    /// shortened by this much. A broker has then stopped serving by the time the new leader fences
+    /// it, even across a network partition.
     pub since_quorum_ack: Duration,
 }
 
 impl HeartbeatAnswer {
-    /// By what the metadata leader has applied, and whether the broker can be reached. That the
-    /// leader has not applied a registration yet is no reason to register again.
+    /// Builds the response from the leader's image and the broker's reachability. A registration
+    /// that the leader has not applied yet does not count as stale.
     pub fn of(
         image: &ClusterImage,
         incarnation: BrokerIncarnation,
@@ -90,7 +94,7 @@ impl HeartbeatAnswer {
         }
     }
 
-    /// Whether the heartbeat keeps the broker's session up, at the metadata leader and at the
+    /// True if the heartbeat keeps the session alive, both at the metadata leader and at the
     /// broker.
     pub fn keeps_session(&self) -> bool {
         self.is_reached && !self.stale_epoch
@@ -105,8 +109,8 @@ pub struct SessionTable {
 }
 
 impl SessionTable {
-    /// A table in which every unfenced broker has a fresh session: time fences nobody for a whole
-    /// session after the metadata leader changed.
+    /// Creates a table with a fresh session for every unfenced broker, so no broker times out for a
+    /// full session after a leader change.
     pub fn granted(timeout: Duration, image: &ClusterImage, now: Duration) -> Self {
         let mut table = Self {
             timeout,
@@ -116,8 +120,8 @@ impl SessionTable {
         table
     }
 
-    /// Notes who is registered and unfenced now: those without a session get a fresh one, the
-    /// others' end.
+    /// Updates the table from an image. Unfenced brokers without a session get a fresh one, and the
+    /// sessions of fenced or superseded registrations end.
     pub fn follow(&mut self, image: &ClusterImage, now: Duration) {
         self.last_heard
             .retain(|incarnation, _| image.is_unfenced_as(*incarnation));
@@ -131,21 +135,21 @@ impl SessionTable {
         }
     }
 
-    /// A heartbeat came. Those of brokers without a session, fenced or registered anew, count for
-    /// nothing.
+    /// Records a heartbeat. It is ignored if the registration has no session, because it is fenced
+    /// or superseded.
     pub fn heard(&mut self, incarnation: BrokerIncarnation, now: Duration) {
         if let Some(last) = self.last_heard.get_mut(&incarnation) {
             *last = (*last).max(now);
         }
     }
 
-    /// Whether the broker is registered so and unfenced, by the newest image that was followed.
+    /// True if the latest image shows this registration as unfenced.
     pub fn has(&self, incarnation: BrokerIncarnation) -> bool {
         self.last_heard.contains_key(&incarnation)
     }
 
-    /// When each broker's session ends if nothing more is heard of it. A broker stays in the table
-    /// until [`SessionTable::follow`] sees it fenced.
+    /// Returns the time at which each session expires without further heartbeats. A broker stays in
+    /// the table until [`SessionTable::follow`] sees it fenced.
     pub fn deadlines(&self) -> impl Iterator<Item = (BrokerIncarnation, Duration)> {
         self.last_heard
             .iter()
@@ -153,25 +157,26 @@ impl SessionTable {
     }
 }
 
-/// What a dial of a broker whose stream broke came to.
+/// Outcome of dialling a broker whose stream broke.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Dial {
-    /// ECONNREFUSED: the host answers, and nothing listens.
+    /// ECONNREFUSED: the host is up, but nothing listens on the port.
     Refused,
-    /// The broker answers.
+    /// The broker accepted the connection.
     Connected,
-    /// Anything else: unreachable, timed out, a name that does not resolve. That is silence, and is
-    /// left to time.
+    /// Any other failure, such as no route, a timeout or a failed name lookup. It is left to the
+    /// session timeout.
     Unclear,
 }
 
-/// What to do after a dial.
+/// The action to take after a dial.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Verdict {
     DialAgain,
-    /// Nothing listens there: fence it now.
+    /// Nothing listens on the port, so fence the broker now.
     Fence,
-    /// It lives, or nobody can tell: time judges it, unless later dials are refused.
+    /// The broker is alive or its state is unknown. The session timeout decides, unless later dials
+    /// are refused.
     LeaveToSession,
 }
 
@@ -183,7 +188,7 @@ pub struct RefusalCounter {
 }
 
 impl RefusalCounter {
-    /// Judges one more dial, begun at `now`.
+    /// Records a dial that began at `now`, and returns the verdict.
     pub fn dialled(&mut self, dial: Dial, now: Duration) -> Verdict {
         if dial != Dial::Refused {
             *self = Self::default();
@@ -269,7 +274,7 @@ mod tests {
         assert_eq!(answer(&[(new, false)], new), (false, false));
         assert_eq!(answer(&[(new, true)], new), (false, true));
         assert_eq!(answer(&[(new, false)], old), (true, true));
-        // The leader has not applied the newest registration yet, or none.
+        // The leader has not applied the newest registration yet, or has applied none.
         assert_eq!(answer(&[(old, false)], new), (false, true));
         assert_eq!(answer(&[], new), (false, true));
     }

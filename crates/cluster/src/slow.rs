@@ -1,18 +1,18 @@
-//! Which broker's disk holds the others up.
+//! Detects a broker whose slow disk delays the whole cluster.
 //!
-//! A record is acknowledged when every in-sync replica has it on its disk, so one slow disk slows a
-//! whole cluster down. Brokers tell the metadata leader the median of their syncs with every
-//! heartbeat, and it marks one of them at most:
+//! A record is acknowledged when every in-sync replica has it on disk, so one slow disk slows down
+//! the whole cluster. Brokers report their median sync time with every heartbeat, and the metadata
+//! leader marks at most one broker:
 //!
-//! 1. *Slow* is a broker whose median is above [`SLOW`] and more than [`SLOWER`] times the median
-//!    of the others, for [`MARK_AFTER`]. Where all disks are slow, none is.
-//! 2. It is marked until its median has been below [`HEALTHY`] times that of the others, or at most
-//!    [`FAST`], for [`CLEAR_AFTER`].
+//! 1. A broker is *slow* if its median is above [`SLOW`] and more than [`SLOWER`] times the median
+//!    of the other brokers, for [`MARK_AFTER`]. If all disks are slow, none is marked.
+//! 2. The mark stays until the median has been below [`HEALTHY`] times that of the other brokers,
+//!    or at most [`FAST`], for [`CLEAR_AFTER`].
 //!
-//! The mark is part of the metadata: a marked broker leads nothing that another in-sync replica can
+//! The mark is part of the metadata. A marked broker leads nothing that another in-sync replica can
 //! lead, and gets no new replica while there are enough other brokers.
 //!
-//! Time is passed in as the duration since any fixed moment.
+//! Time is passed in as the duration since an arbitrary fixed instant.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -21,28 +21,28 @@ use tidelog_types::BrokerId;
 
 use crate::image::ClusterImage;
 
-/// The shortest median of a slow disk.
+/// A disk counts as slow only if its median sync time exceeds this.
 pub const SLOW: Duration = Duration::from_millis(100);
-/// How many times the others' median that of a slow disk is, at least.
+/// Factor by which a slow disk's median must exceed that of the other brokers.
 pub const SLOWER: u32 = 10;
-/// How long a disk is slow before its broker is marked.
+/// Time for which a disk must be slow before its broker is marked.
 pub const MARK_AFTER: Duration = Duration::from_mins(1);
-/// A disk is healthy again once its median is below this many times that of the others.
+/// A disk is healthy again once its median is below this multiple of the other brokers' median.
 pub const HEALTHY: u32 = 3;
 /// A disk whose median is at most this is healthy, however fast the others are.
 pub const FAST: Duration = Duration::from_millis(10);
-/// How long it is, before the mark goes.
+/// Time for which a disk must be healthy before the mark is cleared.
 pub const CLEAR_AFTER: Duration = Duration::from_mins(10);
-/// How often the metadata leader looks.
+/// Interval between the metadata leader's checks.
 pub const LOOK_INTERVAL: Duration = Duration::from_secs(1);
-/// How long a broker's last word counts.
+/// Time for which a broker's last report stays valid.
 const FRESH: Duration = Duration::from_secs(10);
 
-/// What the brokers told of their disks in one metadata leadership.
+/// The sync times that brokers reported during one metadata leadership.
 #[derive(Debug, Clone, Default)]
 pub struct SyncTimes {
     told: BTreeMap<BrokerId, Told>,
-    /// The broker that may have to be marked, or cleared, and since when.
+    /// The broker that is a candidate for marking or clearing, and the time when it became one.
     since: Option<(BrokerId, Duration)>,
 }
 
@@ -52,37 +52,38 @@ struct Told {
     at: Duration,
 }
 
-/// What the metadata leader is to do.
+/// An action for the metadata leader to take.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Verdict {
-    /// Mark this broker, and say why.
+    /// Mark this broker as slow.
     Slow {
         broker: BrokerId,
-        /// Its median, and that of the others.
+        /// The broker's median sync time. `others` is that of the other brokers.
         median: Duration,
         others: Duration,
     },
-    /// Take the mark of this broker away.
+    /// Clear this broker's mark.
     Healthy(BrokerId),
 }
 
 impl SyncTimes {
-    /// A broker told the median of its recent syncs.
+    /// Records the median of a broker's recent sync times.
     pub fn told(&mut self, broker: BrokerId, median: Duration, now: Duration) {
         self.told.insert(broker, Told { median, at: now });
     }
 
-    /// What is due, by the newest image. Due again with the next look until the image shows it.
+    /// Returns the verdict that is due, given the newest image. The verdict repeats on every check
+    /// until the image reflects it.
     pub fn look(&mut self, image: &ClusterImage, now: Duration) -> Option<Verdict> {
         self.told.retain(|_, told| now.saturating_sub(told.at) < FRESH);
-        // One that is gone may never come back; if it does, it registers without a mark.
+        // Ignore fenced brokers. They may never return, and a new registration has no mark.
         let marked = image.brokers.values();
         let marked = marked
             .filter(|broker| !broker.fenced)
             .find(|broker| broker.disk.is_slow());
         if let Some(broker) = marked.map(|broker| broker.id) {
             let Some((median, others)) = self.compared(broker, image) else {
-                // Its disk has nothing to do, or nobody else's: that says nothing.
+                // This disk is idle, or all other disks are, so there is nothing to compare.
                 return None;
             };
             let is_healthy = median < HEALTHY * others || median <= FAST;
@@ -107,7 +108,8 @@ impl SyncTimes {
         (now.saturating_sub(since) >= MARK_AFTER).then_some(verdict)
     }
 
-    /// Since when something holds of this broker; starts to count if it begins to.
+    /// Returns the time since which the condition has held for `broker`. Starts the timer if it
+    /// just became true.
     fn since(&mut self, broker: BrokerId, holds: bool, now: Duration) -> Option<Duration> {
         if !holds {
             self.since = None;
@@ -122,7 +124,8 @@ impl SyncTimes {
         }
     }
 
-    /// A broker's median, and the median of those of the others that are alive; the larger of two.
+    /// Returns the broker's median and the median over the other live brokers. For an even count,
+    /// the upper middle value is used.
     fn compared(&self, broker: BrokerId, image: &ClusterImage) -> Option<(Duration, Duration)> {
         let of = |id: BrokerId| self.told.get(&id).filter(|_| image.is_unfenced(id));
         let median = of(broker)?.median;
@@ -165,7 +168,7 @@ mod tests {
         image
     }
 
-    /// Each broker tells its median every second. The first verdict, and when it is due.
+    /// Reports each broker's median every second. Returns the first verdict and its time.
     fn verdict(
         times: &mut SyncTimes,
         image: &ClusterImage,

@@ -1,34 +1,35 @@
-//! When a disk counts as hanging, and when as healthy again.
+//! Detects when a disk hangs, and when it has recovered.
 //!
-//! A hanging disk returns no error: a write or a sync of it just does not end. A broker that waits
-//! for it acknowledges nothing, and keeps its session and its leaderships all the while, unless it
-//! looks. It looks how long its oldest write or sync has been under way:
+//! A hanging disk returns no error: a write or a sync just never finishes. Without this check, the
+//! broker would keep its session and its leaderships while acknowledging nothing. The broker checks
+//! how long its oldest write or sync has been in progress:
 //!
-//! 1. Longer than the limit (`storage.stall_ms`): the disk hangs, and the broker steps aside.
-//! 2. Nothing took longer than a fifth of the limit, for as long as the limit: it is healthy again,
-//!    and the broker comes back.
-//! 3. It still hangs twelve times the limit later: it hangs for good, and the broker ends.
+//! 1. If that exceeds the limit (`storage.stall_ms`), the disk hangs, and the broker stops serving.
+//! 2. If nothing takes longer than a fifth of the limit for the length of the limit, the disk has
+//!    recovered, and the broker rejoins.
+//! 3. If the disk still hangs after twelve times the limit, the hang is permanent, and the broker
+//!    exits.
 //!
-//! Time is passed in as the duration since any fixed moment.
+//! Time is passed in as the duration since an arbitrary fixed instant.
 
 use std::time::Duration;
 
-/// How often a broker looks.
+/// Interval between two checks.
 pub const LOOK_INTERVAL: Duration = Duration::from_millis(500);
-/// How much later than planned a look may come. After one that is later still, this process itself
-/// stood still, and so did its writes.
+/// Maximum delay of a check. A longer delay means that this process was paused, along with its
+/// writes.
 const LATE: Duration = Duration::from_millis(500);
-/// The writes of a healthy disk take less than the limit divided by this.
+/// A disk is healthy if its writes take less than the limit divided by this value.
 const HEALTHY_PART: u32 = 5;
-/// A disk that still hangs after this many times the limit hangs for good.
+/// A hang is permanent once it has lasted this many times the limit.
 const PATIENCE: u32 = 12;
 
-/// Judges the disk of one broker.
+/// Detects hangs of one broker's disk.
 #[derive(Debug, Clone)]
 pub struct Stall {
     limit: Duration,
     looked: Duration,
-    /// What was under way before then may have waited for this process.
+    /// End of the last pause of this process. Waiting time before it is not blamed on the disk.
     awake_since: Duration,
     hanging: Option<Hanging>,
 }
@@ -36,25 +37,25 @@ pub struct Stall {
 #[derive(Debug, Clone, Copy)]
 struct Hanging {
     since: Duration,
-    /// When something last took longer than on a healthy disk.
+    /// Last time that an operation took longer than on a healthy disk.
     slow: Duration,
-    /// It was said that it hangs for good.
+    /// True once the hang has been reported as permanent.
     is_over: bool,
 }
 
-/// A change in how the disk stands, and what is to follow.
+/// A change in the disk's state that the broker must act on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Finding {
-    /// The disk hangs: nothing is to be led here, nor acknowledged.
+    /// The disk hangs. The broker must not lead or acknowledge anything.
     Hangs,
-    /// It works again.
+    /// The disk has recovered.
     Works,
-    /// It does not come back: the process is to end, so that somebody notices.
+    /// The hang is permanent. The process must exit, so that the failure is noticed.
     HangsForGood,
 }
 
 impl Stall {
-    /// Of a disk that works; `limit` is the longest that a write or a sync may take.
+    /// Creates a detector for a working disk. `limit` is the maximum duration of a write or a sync.
     pub const fn new(limit: Duration) -> Self {
         Self {
             limit,
@@ -64,8 +65,8 @@ impl Stall {
         }
     }
 
-    /// Takes note of since when the oldest write or sync is under way, if one is. To be called each
-    /// [`LOOK_INTERVAL`].
+    /// Checks the disk. `oldest` is the start time of the oldest write or sync in progress, if any.
+    /// Call it every [`CHECK_INTERVAL`].
     pub fn look(&mut self, oldest: Option<Duration>, now: Duration) -> Option<Finding> {
         if now.saturating_sub(self.looked) > LOOK_INTERVAL + LATE {
             self.awake_since = now;
@@ -108,7 +109,7 @@ mod tests {
         Duration::from_millis(ms)
     }
 
-    /// Looks as often as is due, up to a moment. What is found, and when.
+    /// Checks at every interval in `times`, and returns the events with their times.
     fn findings(
         stall: &mut Stall,
         times: std::ops::RangeInclusive<u64>,
@@ -123,7 +124,7 @@ mod tests {
     #[test]
     fn a_disk_hangs_when_one_write_takes_longer_than_the_limit() {
         let mut stall = Stall::new(LIMIT);
-        // Each takes up to 5 s, and another follows at once.
+        // Each write takes up to 5 s, and the next follows immediately.
         assert_eq!(
             findings(&mut stall, 0..=60_000, |now| Some(now / 5_000 * 5_000)),
             []
@@ -140,7 +141,7 @@ mod tests {
         let oldest = |now| (now < 20_000).then_some(0);
         let found = findings(&mut stall, 0..=60_000, oldest);
         assert_eq!(found, [(5_500, Finding::Hangs), (24_500, Finding::Works)]);
-        // Writes that end after 4 s each are none of a healthy disk.
+        // Writes that take 4 s each do not count as healthy.
         let mut stall = Stall::new(LIMIT);
         let slow = |now| Some(if now < 8_000 { 0 } else { now / 4_000 * 4_000 });
         assert_eq!(findings(&mut stall, 0..=50_000, slow), [(5_500, Finding::Hangs)]);

@@ -1,4 +1,4 @@
-//! Images with brokers in them, for tests.
+//! Test helpers that build images with brokers.
 
 use std::sync::Arc;
 
@@ -9,7 +9,6 @@ use crate::change::Change;
 use crate::ids::{BrokerIncarnation, FeatureLevel};
 use crate::image::{ClusterImage, MetadataIndex};
 
-/// A broker in a registration.
 pub(crate) fn incarnation(broker: u32, epoch: u64) -> BrokerIncarnation {
     BrokerIncarnation {
         broker: BrokerId::new(broker).unwrap(),
@@ -17,8 +16,8 @@ pub(crate) fn incarnation(broker: u32, epoch: u64) -> BrokerIncarnation {
     }
 }
 
-/// The metadata up to an index, of the newest feature level, with these brokers, each fenced or
-/// not.
+/// Returns an image at `index` and the newest feature level. Each broker comes with its `fenced`
+/// flag.
 pub(crate) fn image(index: u64, brokers: &[(BrokerIncarnation, bool)]) -> ClusterImage {
     let broker = |(incarnation, fenced): &(BrokerIncarnation, bool)| {
         Change::Broker(Arc::new(BrokerImage {

@@ -1,17 +1,18 @@
-//! What the metadata leader keeps in order besides sessions: topics that the cluster makes for
-//! itself, deleted topics whose time is over, and leaderships that stand where they should.
+//! The metadata leader's periodic tasks besides sessions: internal topics, purging, feature levels
+//! and leader balance.
 //!
-//! 1. A topic of the list that is missing is made, once enough brokers are active: as many as it
-//!    has replicas, or as vote on metadata if those are fewer ([`internal_topics`]).
-//! 2. A deleted topic is purged once its time is over. Purged topics are listed until every
-//!    registered broker has said that it removed their records from its disk, also a fenced one: it
-//!    may come back with them.
-//! 3. The cluster rises to the newest feature level when all brokers speak it ([`crate::level`]).
-//! 4. Every so often, leaderships go back to their preferred leaders, if any stands elsewhere.
-//! 5. One command at a time. After one that failed nothing is proposed for a moment.
+//! 1. A missing internal topic ([`internal_topics`]) is created once enough brokers are active: as
+//!    many as its replication factor, or as there are metadata voters if that is fewer.
+//! 2. A deleted topic is purged after its restore deadline. It stays in the purged list until every
+//!    registered broker has reported that it removed the records from its disk. This includes
+//!    fenced brokers, which may come back with the records.
+//! 3. The cluster is raised to the newest feature level when all brokers support it
+//!    ([`crate::level`]).
+//! 4. Leaderships periodically move back to their preferred leaders.
+//! 5. Only one command is in flight at a time. After a failure there is a short pause.
 //!
-//! Time is passed in twice: as the duration since any fixed moment, and as the wall clock, by which
-//! deleted topics are kept. Ids of new topics come with it.
+//! Time is passed in twice: as the duration since an arbitrary fixed instant, and as the wall
+//! clock, which expires deleted topics. Ids for new topics are passed in too.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -26,44 +27,45 @@ use crate::decide::MAX_PURGED_AT_ONCE;
 use crate::image::{ClusterImage, MetadataIndex};
 use crate::level::{Rise, Spoken};
 
-/// How soon something is proposed again after a command that failed.
+/// Delay before the next proposal after a command failed.
 const RETRY: Duration = Duration::from_secs(1);
-/// How often brokers' words are looked at while purged topics are listed.
+/// Interval between checks of the brokers' purge progress while the purged list is not empty.
 const LOOK_AT_PURGED: Duration = Duration::from_secs(1);
 
-/// Up to which metadata index each broker has removed what was purged, durably, as it said itself.
+/// The metadata index up to which each broker has durably removed purged topics, as reported by
+/// that broker.
 pub type Acted = BTreeMap<BrokerId, MetadataIndex>;
 
-/// What the upkeep goes by at a moment.
+/// The current inputs of the upkeep.
 #[derive(Debug, Clone, Copy)]
 pub struct Moment<'a> {
     pub image: &'a ClusterImage,
-    /// How many brokers vote on metadata.
+    /// Number of metadata voters.
     pub voters: u32,
-    /// What brokers told this metadata leader.
+    /// Purge progress that brokers reported to this metadata leader.
     pub acted: &'a Acted,
-    /// Which feature levels they speak.
+    /// Feature level that each broker supports.
     pub spoken: &'a Spoken,
-    /// Since any fixed moment.
+    /// Duration since an arbitrary fixed instant.
     pub now: Duration,
-    /// The time by which something is deleted, milliseconds since 1970; `None` before it is known
+    /// Time used for expiry, in milliseconds since 1970. `None` until it is known
     /// ([`crate::clocks`]).
     pub wall_ms: Option<i64>,
 }
 
-/// A topic that the cluster makes for itself.
+/// A topic that the cluster creates for its own use.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct InternalTopic {
     pub name: TopicName,
     pub partitions: u32,
-    /// How many replicas it has where there are as many brokers.
+    /// Number of replicas, if there are enough brokers.
     pub replication_factor: u32,
-    /// By Kafka's names; what is not named has its default.
+    /// Config overrides, by Kafka's names.
     pub configs: &'static [(&'static str, &'static str)],
 }
 
-/// Every topic that the cluster makes for itself, in the order in which they are made. The name of
-/// another one belongs into [`TopicName::is_internal`], too.
+/// Returns all internal topics in creation order. A new internal topic must also be added to
+/// [`TopicName::is_internal`].
 pub fn internal_topics() -> Vec<InternalTopic> {
     vec![InternalTopic {
         name: TopicName::consumer_offsets(),
@@ -79,16 +81,17 @@ pub struct Upkeep {
     topics: Vec<InternalTopic>,
     balance_interval: Duration,
     balance_at: Duration,
-    /// When a deleted topic's time is over, or purged ones are looked at again.
+    /// Time of the next restore deadline, or of the next check of the purged list.
     purge_at: Option<Duration>,
-    /// `None` if somebody else decides when the feature level rises.
+    /// `None` if an operator decides when the feature level is raised.
     rise: Option<Rise>,
-    /// Nothing is proposed before then; `None` while a command is under way.
+    /// Earliest time of the next proposal. `None` while a command is in flight.
     propose_at: Option<Duration>,
 }
 
 impl Upkeep {
-    /// The upkeep of these topics, and of leaderships after each `balance_interval`, from now on.
+    /// Starts the upkeep of the internal `topics`. Leaderships are rebalanced every
+    /// `balance_interval`.
     pub fn begin(topics: Vec<InternalTopic>, balance_interval: Duration, now: Duration) -> Self {
         Self {
             topics,
@@ -100,14 +103,14 @@ impl Upkeep {
         }
     }
 
-    /// The same, but for the feature level: an operator raises it.
+    /// Disables automatic raising of the feature level, which leaves it to an operator.
     #[must_use]
     pub fn without_rising(self) -> Self {
         Self { rise: None, ..self }
     }
 
-    /// The command that is due, if any; [`Upkeep::ended`] is to be told of it. `fresh_id` names a
-    /// new topic.
+    /// Returns the command that is due, if any. Report its outcome with [`Upkeep::ended`].
+    /// `fresh_id` generates the id of a new topic.
     pub fn advance(&mut self, moment: &Moment<'_>, fresh_id: impl FnOnce() -> TopicId) -> Option<Command> {
         if self.propose_at.is_none_or(|at| at > moment.now) {
             return None;
@@ -124,14 +127,13 @@ impl Upkeep {
         Some(command)
     }
 
-    /// The command is accepted, and the image that [`Upkeep::advance`] is shown next has what it
-    /// did; or it failed, whatever the reason.
+    /// Records that the command finished. If it was accepted, the next image passed to
+    /// [`Upkeep::advance`] must include its changes.
     pub fn ended(&mut self, is_accepted: bool, now: Duration) {
         self.propose_at = Some(if is_accepted { now } else { now + RETRY });
     }
 
-    /// When time has something to do here, if the metadata do not change before. `None` while a
-    /// command is under way.
+    /// Returns the time at which the next timer expires, or `None` while a command is in flight.
     pub fn next_wake(&self, now: Duration) -> Option<Duration> {
         let at = self.propose_at?;
         if at > now {
@@ -142,7 +144,7 @@ impl Upkeep {
         looks.into_iter().flatten().min()
     }
 
-    /// The first topic that is missing and can be made, and how many replicas it gets.
+    /// Returns the first missing topic that can be created, and its replication factor.
     fn missing_topic(&self, image: &ClusterImage, voters: u32) -> Option<(&InternalTopic, u32)> {
         let active = image.brokers.values().filter(|broker| broker.is_active()).count() as u32;
         let topic = self.topics.iter().find(|topic| {
@@ -152,7 +154,8 @@ impl Upkeep {
         Some((topic, topic.replication_factor.min(active)))
     }
 
-    /// Purges what nobody can restore any more, and cuts the list of what was purged everywhere.
+    /// Trims the purged list of topics that all brokers have removed, and purges topics past their
+    /// restore deadline.
     fn purge(&mut self, moment: &Moment<'_>) -> Option<Command> {
         let &Moment {
             image, now, wall_ms, ..
@@ -197,7 +200,8 @@ impl Upkeep {
     }
 }
 
-/// Up to where every registered broker has removed what was purged, if anything is listed there.
+/// Returns the index up to which every registered broker has removed purged topics, if the list has
+/// entries up to it.
 fn removed_everywhere(image: &ClusterImage, acted: &Acted) -> Option<MetadataIndex> {
     let (first, _) = image.purged().first()?;
     let said = |broker: &BrokerId| acted.get(broker).copied();
@@ -205,7 +209,7 @@ fn removed_everywhere(image: &ClusterImage, acted: &Acted) -> Option<MetadataInd
         acted.values().copied().max()?
     } else {
         let brokers = image.brokers.keys();
-        // Who said nothing yet has removed nothing.
+        // A broker that has not reported yet counts as having removed nothing.
         brokers.map(|broker| said(broker).unwrap_or_default()).min()?
     };
     (through >= *first).then_some(through)

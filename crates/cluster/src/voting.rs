@@ -1,35 +1,38 @@
-//! Who may lead the metadata: what voters ask of each other beside Raft's own rules.
+//! Election rules for the metadata leader, on top of Raft's own rules.
 //!
-//! Raft thinks of networks that work both ways or not at all. On one that works one way only, any
-//! voter that can speak and not hear would unseat a healthy leader, again and again, and lead where
-//! nobody reaches it. Four rules are against that:
+//! Raft assumes that a link works in both directions or not at all. With a one-way failure, a voter
+//! that can send but not receive would depose a healthy leader again and again, and then lead while
+//! unreachable. Four rules prevent that:
 //!
-//! 1. *A leader that leads stays.* While a majority of the voters answers it, it grants no vote
-//!    ([`keeps_office`]).
-//! 2. *Ask before you stand.* A voter asks the others for their [`Opinion`] first, and raises the
-//!    term only if a majority would vote for it ([`Poll::may_stand`]). One that was cut off comes
-//!    back with the term that it left with, so that its return causes no election. Who is asked
-//!    dials the asker: nobody leads whom a majority cannot reach.
-//! 3. *A deaf leader goes.* One that hears nobody asks the same, and gives its office up if a
-//!    majority answers that it cannot reach it ([`Poll::is_deaf`], [`crate::hearing`]).
-//! 4. *A leader without a majority goes* ([`has_lost_majority`]). Its heartbeats would keep voters
-//!    that it still reaches from electing another one with those that it does not.
+//! 1. *A healthy leader stays.* While a majority of the voters responds to it, it grants no vote
+//!    ([`holds_lease`]).
+//! 2. *Pre-vote before campaigning.* A voter first requests a [`PreVote`] from the others, and
+//!    raises the term only if a majority would vote for it ([`PreVoteRound::may_campaign`]). A
+//!    partitioned voter returns with its old term, so its return causes no election. Each voter
+//!    dials the candidate back, so a node that a majority cannot reach is never elected.
+//! 3. *An unreachable leader steps down.* A leader that receives no calls runs the same pre-vote,
+//!    and steps down if a majority reports that it cannot reach it
+//!    ([`PreVoteRound::is_unreachable`], [`crate::inbound_monitor`]).
+//! 4. *A leader without a majority steps down* ([`has_lost_majority`]). Otherwise its heartbeats
+//!    would keep the voters that it still reaches from electing a new leader with the rest.
 //!
-//! Raft also thinks that no disk forgets. One that was restored from a copy, or lost its last
-//! moment with the power, does. So a node that starts leads nothing, whatever its disk says, and
-//! three more rules keep an election from undoing what was committed:
+//! Raft also assumes that a disk never loses data. But a disk may be restored from a backup, or
+//! lose its last writes in a power failure. So a starting node never resumes leadership from its
+//! disk, and three more rules keep an election from undoing committed entries:
 //!
-//! 5. *Who knows most stands first.* A voter whose own log ends later says so, and the asker leaves
-//!    it the first turn ([`Poll::leaves_the_turn`]). After a start it also waits for those that
-//!    have not answered: they may be starting, too, and hold what a majority forgot.
-//! 6. *After a start, terms go by the time of day* ([`term_after_start`]). A node that forgot an
-//!    election could win one of the same term again, and two different entries would have one log
-//!    id. And where a majority went on without what it forgot, what it wrote since is newer than
-//!    what a voter that comes later still knows.
-//! 7. *A leader is in office while it is heard* ([`is_in_office`]), not because it once was.
+//! 5. *The longest log campaigns first.* A voter reports if its own log ends later, and the
+//!    candidate then defers to it ([`PreVoteRound::should_defer`]). After a start, a candidate also
+//!    waits for voters that have not responded. They may be starting too, and hold entries that a
+//!    majority lost.
+//! 6. *After a start, terms follow the wall clock* ([`term_after_start`]). Otherwise a node that
+//!    forgot an election could win the same term again, and two different entries would share a log
+//!    id. Also, if a majority continued without the entries that it lost, its newer entries outrank
+//!    those of a voter that returns later.
+//! 7. *A leader counts as active only while its calls arrive* ([`is_leader_active`]), not because
+//!    it was elected earlier.
 //!
-//! Refusing a vote, asking, waiting, and giving an office up are always safe: none of it elects
-//! anybody. Nodes are named by the numbers that Raft gives them.
+//! Refusing a vote, running a pre-vote, waiting and stepping down are always safe, because none of
+//! them elects a leader. Nodes are identified by their Raft node ids.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -37,38 +40,37 @@ use std::time::Duration;
 use tidelog_types::BrokerId;
 use tidelog_types::mutant::{self, Mutant};
 
-/// How long a voter tries to reach one that asks for its opinion. A dial takes two round trips:
-/// with less, voters that are far apart or busy would elect nobody.
+/// Time for which a voter tries to reach a candidate during a pre-vote. A dial takes two round
+/// trips. With a shorter timeout, distant or busy voters could not elect a leader.
 pub const DIAL_BACK_TIMEOUT: Duration = Duration::from_millis(400);
 
-/// How long an opinion may take: the question and the answer, and the dial in between.
+/// Timeout of a pre-vote request, including the dial back.
 pub const OPINION_TIMEOUT: Duration = Duration::from_millis(650);
 
-/// For how long a voter that could be elected leaves the first turn to one that knows more; after a
-/// start, to one that has not answered either.
+/// Time for which an electable voter defers to a voter with a longer log. After a start, it also
+/// defers this long to voters that have not responded.
 pub const FIRST_TURN: Duration = Duration::from_secs(2);
 
-/// How long a voter that could be elected waits for the answers of the others. Those that are there
-/// answer at once.
+/// Time for which an electable voter waits for the remaining responses. Live voters respond
+/// immediately.
 pub const LATE_ANSWER: Duration = Duration::from_millis(100);
 
-/// Most terms that the first election after a start skips where the clock gives none; how many is
-/// drawn.
+/// Maximum number of terms that the first election after a start skips if the clock is unusable.
+/// The actual number is random.
 pub const MAX_TERMS_SKIPPED: u64 = 1 << 16;
 
-/// For how many of the longest election timeouts a leader that gave its office up stands for no
-/// election.
+/// Number of maximum election timeouts for which a leader that stepped down does not campaign.
 pub const ELECTIONS_ASIDE: u32 = 10;
 
-/// Who leads the metadata, and in which term of Raft: every leadership has another one.
+/// The metadata leader and its Raft term. Every leadership has a different term.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct MetadataLeader {
     pub term: u64,
     pub broker: BrokerId,
 }
 
-/// Whom a node takes for the leader: the one that it heard itself, or one that others told of and
-/// that was elected later. `term` is the newest that the node knows of.
+/// Returns the leader that a node should assume: the one it `observed` itself, or a later elected
+/// one that other voters `reported`. `term` is the newest term that the node knows.
 pub fn believed_leader(
     heard: Option<MetadataLeader>,
     told: Option<MetadataLeader>,
@@ -79,88 +81,89 @@ pub fn believed_leader(
         .or(heard)
 }
 
-/// Whether a metadata leader refuses every vote, by how long ago a majority of the voters answered
-/// it (`None` if that is not known) and the length of its lease.
+/// True if a metadata leader refuses every vote. `since_quorum_ack` is the time since a majority
+/// last acknowledged it, or `None` if unknown.
 pub fn keeps_office(since_quorum_ack: Option<Duration>, lease: Duration) -> bool {
     !mutant::is_on(Mutant::GrantWhileLeading) && since_quorum_ack.is_some_and(|since| since <= lease)
 }
 
-/// From which term on the first election after a start is held: later than any before, also than
-/// those that this node forgot. `now_ms` is the time of day, milliseconds since any moment that
-/// stays; a clock that lies behind the last term is of no use, and up to [`MAX_TERMS_SKIPPED`]
-/// terms are skipped.
+/// Returns the base term for the first election after a start. It is later than all earlier terms,
+/// including those that this node forgot. `now_ms` is the wall clock, in milliseconds since any
+/// fixed epoch. If the clock is behind the last term, it is unusable, and up to
+/// [`MAX_TERMS_SKIPPED`] terms are skipped instead.
 pub fn term_after_start(last: u64, now_ms: u64, skipped: u64) -> u64 {
     if now_ms > last { now_ms } else { last + skipped }
 }
 
-/// Whether a voter takes the metadata leader that it follows to be in office, by how long ago it
-/// heard it (`None` if not since its start), whether that one's host has refused a connection
-/// since, and the length of the lease. Then it votes for nobody else.
+/// True if a voter considers its leader active, and so votes for no other node. `since_contact` is
+/// the time since the leader's last call, or `None` if there was none since the start. `refuses` is
+/// true if the leader's host has refused a connection since.
 ///
-/// The lease keeps a healthy leader from being unseated, and nothing else rests on it: sessions are
-/// counted from when a quorum answered the leader, so a leader that is gone need not be waited for.
+/// The lease only keeps a healthy leader from being deposed. Sessions count from the leader's last
+/// quorum acknowledgement, so there is no need to wait out the lease of a dead leader.
 pub fn is_in_office(since_heard: Option<Duration>, refuses: bool, lease: Duration) -> bool {
     !refuses && since_heard.is_some_and(|since| since <= lease)
 }
 
-/// For how many of the longest election timeouts a leader stays that no majority answers.
+/// Number of maximum election timeouts for which a leader stays without acknowledgement from a
+/// majority.
 pub const ELECTIONS_WITHOUT_MAJORITY: u32 = 3;
 
-/// Whether a metadata leader gives its office up because no majority of the voters answers it, by
-/// how long ago one did (`None` if none has yet), for how long it has led, and the length of its
-/// lease. Not to be asked of one that is indispensable: nobody could take its place.
+/// True if a metadata leader must step down because no majority acknowledges it. `since_quorum_ack`
+/// is the time since the last acknowledgement, or `None` if there was none yet. Do not call this
+/// for an indispensable leader, which no node could replace.
 pub fn has_lost_majority(since_quorum_ack: Option<Duration>, leads_for: Duration, lease: Duration) -> bool {
     let alone_for = since_quorum_ack.map_or(leads_for, |since| since.min(leads_for));
     alone_for > ELECTIONS_WITHOUT_MAJORITY * lease
 }
 
-/// Whether more than half of each set of voters is meant.
+/// True if `is_meant` holds for more than half of each set of voters.
 pub fn is_majority<Voter>(sets: &[Vec<Voter>], is_meant: impl Fn(&Voter) -> bool) -> bool {
     let more_than_half =
         |set: &Vec<Voter>| 2 * set.iter().filter(|voter| is_meant(voter)).count() > set.len();
     !sets.is_empty() && sets.iter().all(more_than_half)
 }
 
-/// What a voter finds when another one asks for its opinion.
+/// A voter's observations when it receives a pre-vote request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Findings {
-    /// Whether a metadata leader is in office, as far as it knows: it heard one within its lease,
-    /// or is one that [`keeps_office`].
+    /// True if the voter knows of an active leader: a leader called it within the lease, or it is
+    /// the leader and [`holds_lease`].
     pub has_leader: bool,
-    /// Whether the asker's log holds all that its own does.
+    /// True if the candidate's log is at least as up to date as the voter's.
     pub is_log_current: bool,
-    /// Whether the asker answered at its peer address within [`DIAL_BACK_TIMEOUT`].
+    /// True if the candidate responded at its peer address within [`DIAL_BACK_TIMEOUT`].
     pub is_reached: bool,
-    /// Whether nobody can lead without the asker's vote ([`is_indispensable`]).
+    /// True if no leader can be elected without the candidate's vote ([`is_indispensable`]).
     pub is_indispensable: bool,
 }
 
-/// Whether the other voters are no majority without this one, as with two voters. Then nobody could
-/// take its place, and it leads even if it cannot be reached: that is better than no leader.
+/// True if the other voters form no majority without `voter`, as with two voters. No node could
+/// replace it, so it may lead even while unreachable, which is better than no leader.
 pub fn is_indispensable<Voter: PartialEq>(sets: &[Vec<Voter>], voter: &Voter) -> bool {
     !is_majority(sets, |other| other != voter)
 }
 
-/// What a voter thinks of another one as the metadata leader.
+/// A voter's response to a pre-vote request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Opinion {
-    /// It would vote for it now.
+    /// True if the voter would vote for the candidate now.
     pub would_vote: bool,
-    /// It can call it.
+    /// True if the voter can reach the candidate.
     pub reaches: bool,
-    /// Its own log ends later.
+    /// True if the voter's log ends later than the candidate's.
     pub knows_more: bool,
 }
 
 impl Opinion {
-    /// Of a voter that does not know the question: it votes as Raft does.
+    /// Response assumed for a voter that does not support pre-vote. It votes by Raft's rules alone.
     pub const UNASKED: Self = Self {
         would_vote: true,
         reaches: true,
         knows_more: false,
     };
 
-    /// By what a voter finds.
+    /// Computes the response from a voter's observations.
     pub fn by(findings: Findings) -> Self {
         let reaches = findings.is_reached;
         let may_lead = reaches || findings.is_indispensable || mutant::is_on(Mutant::SkipDialBack);
@@ -172,17 +175,17 @@ impl Opinion {
     }
 }
 
-/// One round of questions.
+/// One round of pre-vote requests.
 #[derive(Debug, Clone)]
 pub struct Poll {
     node: u64,
     opinions: BTreeMap<u64, Opinion>,
-    /// Those that cannot be asked.
+    /// Voters whose request failed.
     silent: BTreeSet<u64>,
 }
 
 impl Poll {
-    /// Begun by this node, which is for itself.
+    /// Starts a round for the candidate `node`, which votes for itself.
     pub fn by(node: u64) -> Self {
         Self {
             node,
@@ -191,25 +194,25 @@ impl Poll {
         }
     }
 
-    /// A node answered.
+    /// Records a node's response.
     pub fn answered(&mut self, node: u64, opinion: Opinion) {
         self.opinions.insert(node, opinion);
     }
 
-    /// A node gives no answer, and will not.
+    /// Records that the request to a node failed.
     pub fn is_silent(&mut self, node: u64) {
         self.silent.insert(node);
     }
 
-    /// Whether a majority would vote for the asker.
+    /// True if a majority would vote for the candidate.
     pub fn may_stand(&self, voters: &[Vec<u64>]) -> bool {
         is_majority(voters, |node| {
             self.opinions.get(node).is_some_and(|opinion| opinion.would_vote)
         })
     }
 
-    /// Whether the asker leaves the first turn to another voter, though a majority has been for it
-    /// for this long. `is_new` says that it has heard no leader since its start.
+    /// True if the candidate should let another voter campaign first, although it has had a
+    /// majority for `majority_for`. `is_new` is true if no leader has called it since its start.
     pub fn leaves_the_turn(&self, voters: &[Vec<u64>], for_it_since: Duration, is_new: bool) -> bool {
         if mutant::is_on(Mutant::StandBeforeWhoKnowsMore) {
             return false;
@@ -229,9 +232,9 @@ impl Poll {
         for_it_since < patience
     }
 
-    /// Whether so many voters answered that they cannot reach the asker, that no majority can,
-    /// whatever the others will say. Those that do not answer at all prove nothing: a leader that
-    /// is cut off both ways has lost its majority anyway. One that is indispensable stays.
+    /// True if so many voters cannot reach this node that no majority can, whatever the remaining
+    /// responses are. Missing responses prove nothing: a leader that is cut off in both directions
+    /// loses its majority anyway. Always false for an indispensable node.
     pub fn is_deaf(&self, voters: &[Vec<u64>]) -> bool {
         let may_reach = |node: &u64| self.opinions.get(node).is_none_or(|opinion| opinion.reaches);
         !mutant::is_on(Mutant::DeafLeaderStays)
@@ -370,7 +373,7 @@ mod tests {
     #[test]
     fn terms_after_a_start_are_later_than_those_that_were_forgotten() {
         let before = term_after_start(3, 1_000_000, 5);
-        // The disk went back to term 3, and the clock did not.
+        // The disk was rolled back to term 3, but the clock was not.
         assert!(term_after_start(3, 1_000_001, 1) > before);
         assert_eq!(
             term_after_start(before, 0, 7),

@@ -1,4 +1,4 @@
-//! What is taken, refused and in force.
+//! Tests of config validation and effective values.
 
 use super::*;
 
@@ -10,7 +10,7 @@ fn check(key: &str, value: &str) -> Result<TopicConfigs, Refusal> {
     )
 }
 
-/// The value of a config of a topic with five replicas.
+/// Returns the effective value of a config for a topic with five replicas.
 fn in_force(configs: &TopicConfigs, name: &str) -> String {
     let all = configs.effective(5).into_iter();
     all.filter(|config| config.name == name)
@@ -126,7 +126,7 @@ fn every_name_that_may_be_set_may_be_removed_and_no_other() {
         assert_eq!(refusal.code, ErrorCode::InvalidConfig);
         assert!(refusal.message.contains(key), "{refusal}");
     }
-    // A newer version took it.
+    // A newer version accepted this config.
     let newer = TopicConfigs::trusted([("nosuch".to_owned(), "1".to_owned())].into());
     assert_eq!(remove(&newer, "nosuch").unwrap(), nothing);
 }

@@ -1,4 +1,4 @@
-//! What single configs may be set to, and what they are where nobody sets them.
+//! Allowed values and defaults of individual configs.
 
 use tidelog_types::limits::MAX_MAX_MESSAGE_BYTES;
 use tidelog_types::{ErrorCode, Refusal};
@@ -10,9 +10,9 @@ use super::{
     is_known,
 };
 
-/// Configs of Kafka that nothing here acts upon, with the defaults of its brokers: how they keep
-/// files, store records elsewhere, compress, and throttle each other; and which timestamps they
-/// refuse. The last two are of its versions before 4.0.
+/// Kafka configs that have no effect here, with Kafka's defaults. They cover segment files, tiered
+/// storage, compression, replication throttling and timestamp validation. The last two exist only
+/// in Kafka before 4.0.
 pub const WITHOUT_EFFECT: &[(&str, &str)] = &[
     ("compression.gzip.level", "-1"),
     ("compression.lz4.level", "9"),
@@ -43,7 +43,7 @@ pub const WITHOUT_EFFECT: &[(&str, &str)] = &[
     ("message.timestamp.difference.max.ms", "9223372036854775807"),
 ];
 
-/// Those that programs of the second feature level know.
+/// The configs without effect that brokers of feature level 2 know.
 pub(crate) const OF_FILES: [&str; 9] = [
     "file.delete.delay.ms",
     "flush.messages",
@@ -56,16 +56,18 @@ pub(crate) const OF_FILES: [&str; 9] = [
     "segment.ms",
 ];
 
-/// What Kafka's brokers can compress with. Here records stay as their producer sent them.
+/// Compression types that Kafka's brokers accept. Tidelog stores records as the producer sent them.
 const COMPRESSIONS: &[&str] = &["producer", "uncompressed", "gzip", "snappy", "lz4", "zstd"];
-/// The longest that a deleted topic can be restored: thirty days. Until then it takes up space.
+/// Maximum time for which a deleted topic can be restored: thirty days. It uses disk space until
+/// then.
 const MAX_DELETE_DELAY_MS: u32 = 30 * 24 * 60 * 60 * 1000;
-/// How long deletions of keys are told by default (delete.retention.ms): a day.
+/// Default time for which tombstones are kept (`delete.retention.ms`): one day.
 const DEFAULT_DELETE_RETENTION_MS: &str = "86400000";
-/// Within which time a log is compacted by default (max.compaction.lag.ms): any.
+/// Default of `max.compaction.lag.ms`: no limit.
 const DEFAULT_MAX_COMPACTION_LAG_MS: &str = "9223372036854775807";
 
-/// Checks one config; `all` of what Kafka takes, or what programs of the second feature level do.
+/// Validates one config. If `all` is set, accepts everything that Kafka accepts. Otherwise accepts
+/// only what feature level 2 does.
 pub(super) fn validate(key: &str, value: &str, all: bool) -> Result<(), Refusal> {
     let without_effect = WITHOUT_EFFECT.iter().find(|(name, _)| *name == key);
     match key {
@@ -90,7 +92,7 @@ pub(super) fn validate(key: &str, value: &str, all: bool) -> Result<(), Refusal>
     }
 }
 
-/// Refuses a name that is no config.
+/// Refuses an unknown config name.
 pub(super) fn check_name(key: &str) -> Result<(), Refusal> {
     if is_known(key) {
         Ok(())
@@ -99,8 +101,8 @@ pub(super) fn check_name(key: &str) -> Result<(), Refusal> {
     }
 }
 
-/// What a config without effect may be: of the same kind as Kafka's default. Nobody acts upon it,
-/// so ranges are nobody's concern.
+/// Checks that a config without effect has the same type as Kafka's default. The value is never
+/// used, so its range is not checked.
 fn like_kafkas(key: &str, value: &str, default: &str) -> Result<(), Refusal> {
     let is_replica = |text: &str| {
         let is_number = |part: &str| part.parse::<u32>().is_ok();
@@ -121,7 +123,7 @@ fn like_kafkas(key: &str, value: &str, default: &str) -> Result<(), Refusal> {
     Err(invalid(format!("{key} = {:?} is not {what}", quoted(value))))
 }
 
-/// What programs of earlier versions take for configs of files.
+/// Accepts a number or a boolean, as earlier versions do for file configs.
 fn number_or_flag(key: &str, value: &str) -> Result<(), Refusal> {
     if value.parse::<i64>().is_ok() || value.parse::<bool>().is_ok() {
         return Ok(());
@@ -200,8 +202,8 @@ fn one_of(key: &str, value: &str, allowed: &[&str]) -> Result<(), Refusal> {
     }
 }
 
-/// What is in force where nothing was set. Of a config that nothing acts upon it is the one value
-/// that is taken: it says what happens anyway.
+/// Returns the default of a config. For a config whose alternatives are not implemented, this is
+/// the only accepted value: it describes what happens anyway.
 pub(super) fn honoured_value(key: &str) -> Option<&'static str> {
     match key {
         CLEANUP_POLICY => Some(DELETE),
@@ -235,7 +237,7 @@ fn said_at_creation(key: &str, what: &str) -> Refusal {
     ))
 }
 
-/// A refused value may be of any length; an error message may not.
+/// Truncates a refused value, so that the error message stays short.
 pub(super) fn quoted(value: &str) -> String {
     value.chars().take(100).collect()
 }

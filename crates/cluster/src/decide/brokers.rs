@@ -1,4 +1,4 @@
-//! Brokers: registered, fenced, unfenced, drained.
+//! Commands that register, fence, unfence and drain brokers.
 
 use std::sync::Arc;
 
@@ -13,16 +13,16 @@ use crate::ids::BrokerIncarnation;
 use crate::image::{ClusterImage, MetadataIndex};
 use crate::outcome::Accepted;
 
-/// Most brokers a cluster may register.
+/// Maximum number of registered brokers.
 pub(crate) const MAX_BROKERS: usize = 1000;
-/// Most client listeners a broker may have.
+/// Maximum number of client listeners per broker.
 const MAX_LISTENERS: usize = 16;
-/// Longest address or listener name, bytes: a DNS name and a port.
+/// Maximum length of an address or listener name, in bytes. Fits a DNS name and a port.
 const MAX_ADDRESS_BYTES: usize = 262;
 
-/// A broker comes up with a new epoch, fenced. That takes its leaderships and so bumps their
-/// epochs: it never resumes one (R3). On a new directory it also leaves every ELR, as it holds
-/// nothing any more.
+/// Registers a broker, fenced and with a new epoch. This removes its leaderships and bumps their
+/// epochs, so it never resumes a leadership (R3). With a new data directory it holds no data, so it
+/// also leaves every ELR.
 pub(super) fn register(image: &ClusterImage, index: MetadataIndex, register: &RegisterBroker) -> Decided {
     check_registration(image, register)?;
     let directory_lost = image
@@ -84,7 +84,7 @@ fn check_registration(image: &ClusterImage, register: &RegisterBroker) -> Result
     Ok(())
 }
 
-/// A broker is out: it leaves every ISR, and others lead.
+/// Fences a broker. It leaves every ISR, and other replicas take over its leaderships.
 pub(super) fn fence(image: &ClusterImage, incarnation: BrokerIncarnation) -> Decided {
     let broker = registered(image, incarnation)?;
     if broker.fenced {
@@ -101,7 +101,7 @@ pub(super) fn fence(image: &ClusterImage, incarnation: BrokerIncarnation) -> Dec
     Ok((changes, Accepted::BrokerFenced))
 }
 
-/// The changes that register `broker`, which is fenced, and take it out of every ISR.
+/// Returns the changes that store the fenced `broker` and remove it from every ISR.
 fn take_out(image: &ClusterImage, broker: BrokerImage, directory_lost: bool) -> Vec<Change> {
     let id = broker.id;
     let (mut changes, next) = with_broker(image, broker);
@@ -115,7 +115,7 @@ fn take_out(image: &ClusterImage, broker: BrokerImage, directory_lost: bool) -> 
     changes
 }
 
-/// A broker is in: it leads what waited for it.
+/// Unfences a broker, and runs elections for its partitions that have no leader.
 pub(super) fn unfence(image: &ClusterImage, incarnation: BrokerIncarnation) -> Decided {
     let broker = registered(image, incarnation)?;
     if !broker.fenced {
@@ -146,8 +146,8 @@ pub(super) fn unfence(image: &ClusterImage, incarnation: BrokerIncarnation) -> D
     Ok((changes, Accepted::BrokerUnfenced))
 }
 
-/// A broker is about to stop: wherever another ISR member is active, that one leads and the broker
-/// leaves the ISR, so that nothing waits for it when it is gone (R11).
+/// Drains a broker that is about to stop. Wherever another ISR member is active, that member leads
+/// and the broker leaves the ISR. No write then waits for the broker after it stops (R11).
 pub(super) fn drain(image: &ClusterImage, incarnation: BrokerIncarnation) -> Decided {
     let broker = registered(image, incarnation)?;
     let id = broker.id;
@@ -180,8 +180,8 @@ pub(super) fn drain(image: &ClusterImage, incarnation: BrokerIncarnation) -> Dec
     Ok((changes, Accepted::BrokerDrained { still_leading }))
 }
 
-/// A broker's disk is slow, or healthy again. Another in-sync replica leads wherever there is one.
-/// Leaderships come back to a healthy broker with the next balance.
+/// Marks a broker's disk as slow or healthy. A slow broker's leaderships move to another in-sync
+/// replica if there is one. They return to a healthy broker at the next rebalance.
 pub(super) fn mark(image: &ClusterImage, mark: MarkBroker) -> Decided {
     let broker = registered(image, mark.broker)?;
     if broker.disk == mark.disk {
@@ -200,7 +200,8 @@ pub(super) fn mark(image: &ClusterImage, mark: MarkBroker) -> Decided {
     Ok((changes, Accepted::BrokerMarked))
 }
 
-/// The change of one broker, and the brokers as they are after it: what elections look at.
+/// Returns the change for `broker`, and a brokers-only image with that change applied, for use in
+/// elections.
 fn with_broker(image: &ClusterImage, broker: BrokerImage) -> (Vec<Change>, ClusterImage) {
     let change = Change::Broker(Arc::new(broker));
     let mut next = image.brokers_only();
@@ -208,7 +209,7 @@ fn with_broker(image: &ClusterImage, broker: BrokerImage) -> (Vec<Change>, Clust
     (vec![change], next)
 }
 
-/// The brokers that may hold new replicas, by id.
+/// Returns the brokers that may hold new replicas, sorted by id.
 pub(super) fn active(image: &ClusterImage) -> Vec<BrokerId> {
     image
         .brokers

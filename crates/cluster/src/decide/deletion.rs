@@ -1,12 +1,13 @@
-//! Topics deleted, restored, purged.
+//! Deleting, restoring and purging topics.
 //!
-//! 1. A deleted topic leaves its name, and is kept beside the others with its configs and
-//!    partitions. Nobody leads it. Its ISR stays as it was: a record is acknowledged once every
-//!    member has it on its disk, so each of them holds all that ever was, whatever becomes of the
-//!    brokers meanwhile. Only a member whose directory is lost is taken out.
-//! 2. Restored, it has leaders in new epochs, elected from that ISR.
-//! 3. Purged, only its id is left, in a list. A broker removes the records of what is listed, also
-//!    if it was down meanwhile, and the list is cut when all of them did.
+//! 1. A deleted topic releases its name, but is kept with its configs and partitions. Its
+//!    partitions have no leader. Their ISRs stay unchanged: a record is acknowledged only once
+//!    every member has it on disk, so each member holds all acknowledged records, even if it is
+//!    fenced or restarted later. Only a member that lost its directory is removed.
+//! 2. A restored topic gets leaders in new epochs, elected from those ISRs.
+//! 3. A purged topic leaves only its id in the purged list. Every broker removes the records of
+//!    listed topics, even if it was down during the purge. The list is trimmed once all brokers
+//!    have done so.
 
 use tidelog_types::{BrokerId, ErrorCode, PartitionRegistration, TopicId, TopicIdPartition};
 
@@ -18,19 +19,19 @@ use crate::ids::FeatureLevel;
 use crate::image::{ClusterImage, Deletion, MetadataIndex, TopicImage};
 use crate::outcome::Accepted;
 
-/// Most purged topics that are listed. The oldest are forgotten beyond, and a broker that was down
-/// for so long reports what it holds of them and keeps it.
+/// Maximum length of the purged list. Beyond it the oldest entries are dropped. A broker that was
+/// down for that long reports its replicas of those topics and keeps them.
 pub(crate) const MAX_PURGED: usize = 100_000;
-/// Most topics that one command purges.
+/// Maximum number of topics that one command purges.
 pub(crate) const MAX_PURGED_AT_ONCE: usize = 1_000;
 
-/// Deletes a topic, or purges it at once if that is asked for or its configs say so.
+/// Deletes a topic. Purges it immediately if the command requests that or its delete delay is 0.
 pub(super) fn delete(image: &ClusterImage, index: MetadataIndex, delete: DeleteTopic) -> Decided {
     if let Some(known) = image.deleted_topic(delete.topic_id) {
         if delete.at_once {
             return Ok((purged(image, index, &[known.id]), deleted(None)));
         }
-        // The same proposal, sent again because its answer was lost.
+        // A retry of the same proposal, whose response was lost.
         return Ok((Vec::new(), deleted(known.deletion)));
     }
     let topic = users_topic(image, delete.topic_id, "be deleted")?;
@@ -62,7 +63,7 @@ fn deleted(deletion: Option<Deletion>) -> Accepted {
     }
 }
 
-/// The same partition without a leader. Its last leader leads it no more, in this epoch or another.
+/// Returns the partition without a leader and with new epochs, which ends the last leadership.
 fn retired(registration: &PartitionRegistration) -> PartitionRegistration {
     PartitionRegistration {
         leader: None,
@@ -73,8 +74,8 @@ fn retired(registration: &PartitionRegistration) -> PartitionRegistration {
     }
 }
 
-/// Brings a deleted topic back: its records, configs and partitions, and the offsets that groups
-/// committed, which coordinators keep for as long.
+/// Restores a deleted topic with its records, configs and partitions. Committed offsets come back
+/// too, because coordinators keep them until the purge.
 pub(super) fn restore(image: &ClusterImage, restore: &RestoreTopic) -> Decided {
     let id = restore.topic_id;
     if let Some(topic) = image.topic(id) {
@@ -109,7 +110,8 @@ pub(super) fn restore(image: &ClusterImage, restore: &RestoreTopic) -> Decided {
     Ok((changes, Accepted::TopicRestored { name: name.clone() }))
 }
 
-/// The topic is there: the answer to the same proposal may have been lost.
+/// Handles a restore of a topic that is not deleted. It may be a retry whose first response was
+/// lost.
 fn restored_before(topic: &TopicImage, restore: &RestoreTopic) -> Decided {
     match &restore.name {
         Some(wanted) if *wanted != topic.name => refuse(
@@ -128,7 +130,7 @@ fn restored_before(topic: &TopicImage, restore: &RestoreTopic) -> Decided {
     }
 }
 
-/// Purges those of the topics whose time is over.
+/// Purges the given topics if their restore deadline has passed.
 pub(super) fn purge(
     image: &ClusterImage,
     index: MetadataIndex,
@@ -146,10 +148,10 @@ pub(super) fn purge(
     (purged(image, index, &topics), Accepted::TopicsPurged { count })
 }
 
-/// The changes that purge topics, with room made for them in the list.
+/// Returns the changes that purge `topics` and make room for them in the purged list.
 fn purged(image: &ClusterImage, index: MetadataIndex, topics: &[TopicId]) -> Vec<Change> {
     if image.feature_level == FeatureLevel::FIRST {
-        // Programs of that level know of no list.
+        // Brokers of the first level do not know the purged list.
         return topics.iter().copied().map(Change::TopicGone).collect();
     }
     let listed = image.purged();
@@ -163,14 +165,14 @@ fn purged(image: &ClusterImage, index: MetadataIndex, topics: &[TopicId]) -> Vec
     forgotten.into_iter().chain(purged).collect()
 }
 
-/// Every broker has removed what was purged up to an index.
+/// Trims the purged list up to `through`. Every broker has removed those topics.
 pub(super) fn forget(image: &ClusterImage, through: MetadataIndex) -> (Vec<Change>, Accepted) {
     let is_listed = image.purged().first().is_some_and(|(at, _)| *at <= through);
     let changes = is_listed.then_some(Change::PurgedForgotten { through });
     (changes.into_iter().collect(), Accepted::PurgedForgotten)
 }
 
-/// A broker comes back with another directory: what it held of deleted topics is gone.
+/// Removes a broker that lost its data directory from the ISRs and ELRs of deleted topics.
 pub(super) fn without_directory(image: &ClusterImage, lost: BrokerId) -> impl Iterator<Item = Change> {
     let partitions = image.deleted_topics().flat_map(|topic| topic.iter());
     partitions.filter_map(move |(partition, registration)| without(partition, registration, lost))

@@ -1,5 +1,5 @@
-//! What a command changes and how it is answered, given the image that it is applied to: one file
-//! for each family of commands.
+//! Decides a command against an image, producing its changes and its result. There is one file per
+//! family of commands.
 
 mod brokers;
 mod deletion;
@@ -25,13 +25,13 @@ use crate::image::{ClusterImage, MetadataIndex, TopicImage};
 use crate::level;
 use crate::outcome::{Accepted, Outcome};
 
-/// How many producer ids a broker is given at a time. Kafka's value.
+/// Number of producer ids allocated to a broker at a time. Kafka uses the same value.
 pub const PRODUCER_ID_BLOCK: u64 = 1000;
 
 type Decided = Result<(Vec<Change>, Accepted), Refusal>;
 
-/// Decides a command that stands at `index` in the metadata log. Changes nothing: the changes are
-/// for [`ClusterImage::replay`]. A refusal comes with no change.
+/// Decides the command at `index` of the metadata log. Does not modify the image: pass the changes
+/// to [`ClusterImage::replay`]. A refusal produces no changes.
 pub fn decide(image: &ClusterImage, index: MetadataIndex, command: &Command) -> (Vec<Change>, Outcome) {
     match level::check(image, command).and_then(|()| decided(image, index, command)) {
         Ok((changes, accepted)) => (
@@ -85,7 +85,7 @@ fn init_cluster(image: &ClusterImage, init: InitCluster) -> (Vec<Change>, Accept
     }
 }
 
-/// That every broker speaks the level is known to the metadata leader alone, which asked
+/// Only the metadata leader knows whether every broker supports the level. It checked that with
 /// [`level::check_proposal`].
 fn raise_feature_level(image: &ClusterImage, to: FeatureLevel) -> (Vec<Change>, Accepted) {
     let raised = (to > image.feature_level).then_some(Change::FeatureLevel(to));
@@ -105,7 +105,7 @@ fn allocate_producer_ids(image: &ClusterImage, incarnation: BrokerIncarnation) -
     ))
 }
 
-/// The broker, if this is its newest registration.
+/// Returns the broker if `incarnation` is its latest registration.
 fn registered(image: &ClusterImage, incarnation: BrokerIncarnation) -> Result<&BrokerImage, Refusal> {
     let BrokerIncarnation { broker: id, epoch } = incarnation;
     match image.broker(id) {
@@ -124,7 +124,7 @@ fn registered(image: &ClusterImage, incarnation: BrokerIncarnation) -> Result<&B
     }
 }
 
-/// Every partition of which a broker holds a replica.
+/// Returns every partition that has a replica on `broker`.
 fn replicas_of(
     image: &ClusterImage,
     broker: BrokerId,
@@ -132,7 +132,7 @@ fn replicas_of(
     elections(image).filter(move |(_, _, election)| election.registration.replicas.contains(&broker))
 }
 
-/// Every partition, with an election that keeps its ISR.
+/// Returns every partition, each with an election that keeps its ISR.
 fn elections(image: &ClusterImage) -> impl Iterator<Item = (&TopicImage, TopicIdPartition, Election<'_>)> {
     image.topics().flat_map(|topic| {
         let unclean_allowed = topic.configs.unclean_leader_election();
@@ -142,7 +142,7 @@ fn elections(image: &ClusterImage) -> impl Iterator<Item = (&TopicImage, TopicId
     })
 }
 
-/// What an election comes to, if to anything.
+/// Runs an election and returns the resulting change, if any.
 fn partition_change(
     partition: TopicIdPartition,
     election: Election<'_>,
@@ -156,8 +156,8 @@ fn partition_change(
     })
 }
 
-/// Like [`partition_change`]; where the election changes nothing, the registration as it is with
-/// the next partition epoch. That shuts out every change that was proposed by the epoch before.
+/// Like [`partition_change`], but bumps the partition epoch even if the election changes nothing.
+/// This invalidates every proposal based on the previous epoch.
 fn partition_change_or_epoch(
     partition: TopicIdPartition,
     election: Election<'_>,
@@ -174,7 +174,7 @@ fn partition_change_or_epoch(
     })
 }
 
-/// A topic that a user may change: there is one of that id, and it is not the cluster's own.
+/// Returns the topic if a user may change it: it exists and is not internal.
 fn users_topic<'a>(image: &'a ClusterImage, id: TopicId, what: &str) -> Result<&'a TopicImage, Refusal> {
     let Some(topic) = image.topic(id) else {
         let text = format!("no topic has the id {id}");

@@ -1,4 +1,4 @@
-//! Partitions: the leader changes the ISR, the cluster puts leaderships back in balance.
+//! Partition commands: ISR changes by the leader, and preferred leader election.
 
 use std::collections::BTreeSet;
 
@@ -38,8 +38,8 @@ pub(super) fn alter(image: &ClusterImage, alter: &AlterPartition) -> Decided {
 
     let isr = alter.isr.iter().map(|member| member.broker).collect();
     let election = Election::of(old, topic.configs.unclean_leader_election()).with_isr(isr);
-    // Proposing the ISR as it is raises the partition epoch all the same: that is how a leader
-    // shuts out an earlier proposal of its own whose fate it does not know (P19).
+    // Proposing an unchanged ISR still bumps the partition epoch. A leader uses this to invalidate
+    // an earlier proposal whose outcome it does not know (P19).
     let change = partition_change_or_epoch(partition, election, image);
     let registration = match &change {
         Change::Partition { registration, .. } => registration.clone(),
@@ -108,8 +108,8 @@ fn check_members(name: &str, old: &PartitionRegistration, alter: &AlterPartition
     Ok(())
 }
 
-/// A member must be unfenced and of the registration it fetched with; a broker that is being
-/// drained does not join.
+/// Checks that every member is unfenced and still has the broker epoch that it fetched with. A
+/// draining broker may not join.
 fn check_eligible(
     name: &str,
     old: &PartitionRegistration,
@@ -138,7 +138,7 @@ fn check_eligible(
     Ok(())
 }
 
-/// Leaderships go back to the preferred leaders that can take them.
+/// Moves leaderships back to the preferred leaders where possible.
 pub(super) fn elect_preferred(image: &ClusterImage) -> (Vec<Change>, Accepted) {
     let changes: Vec<_> = elections(image)
         .filter(|(_, _, election)| election.registration.leader.is_some())

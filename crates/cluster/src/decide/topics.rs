@@ -1,4 +1,5 @@
-//! Topics: created, altered, grown. `deletion` has how they go, and come back.
+//! Creating topics, altering their configs and adding partitions. See `deletion` for deleting and
+//! restoring.
 
 use tidelog_types::limits::{MAX_PARTITIONS_PER_CLUSTER, MAX_PARTITIONS_PER_TOPIC, MAX_TOPICS};
 use tidelog_types::{
@@ -16,12 +17,12 @@ use crate::image::ClusterImage;
 use crate::outcome::Accepted;
 use crate::placement::place;
 
-/// How many partitions a topic gets by default.
+/// Default number of partitions of a topic.
 pub const DEFAULT_PARTITIONS: u32 = 3;
-/// How many replicas a partition gets by default, if there are this many brokers.
+/// Default replication factor, if the cluster has that many brokers.
 pub const DEFAULT_REPLICATION_FACTOR: u32 = 3;
 
-/// Makes a topic on the brokers that are active now.
+/// Creates a topic on the currently active brokers.
 pub(super) fn create(image: &ClusterImage, create: &CreateTopic) -> Decided {
     let name = &create.name;
     if create.internal != name.is_internal() {
@@ -32,7 +33,7 @@ pub(super) fn create(image: &ClusterImage, create: &CreateTopic) -> Decided {
     }
     if let Some(known) = image.topic_by_name(name) {
         if known.id == create.topic_id {
-            // The same proposal, sent again because its answer was lost.
+            // A retry of the same proposal, whose response was lost.
             return Ok((
                 Vec::new(),
                 created(
@@ -48,7 +49,7 @@ pub(super) fn create(image: &ClusterImage, create: &CreateTopic) -> Decided {
         );
     }
     if let Some(known) = image.deleted_topic(create.topic_id) {
-        // The same proposal again, which comes so late that the topic was deleted since.
+        // A late retry of the same proposal. The topic has been deleted since.
         let replicas = known.partitions[0].replicas.len();
         return Ok((
             Vec::new(),
@@ -65,8 +66,7 @@ pub(super) fn create(image: &ClusterImage, create: &CreateTopic) -> Decided {
     let active = brokers::active(image);
     let replication_factor = check_replication_factor(image, create, active.len() as u32)?;
     let mut configs = TopicConfigs::validated(create.configs.clone(), create.internal, image.feature_level)?;
-    // The cluster's own topics look after themselves, and at the first feature level all records
-    // are kept.
+    // Internal topics manage their own retention, and the first feature level keeps all records.
     if !create.internal && image.feature_level > FeatureLevel::FIRST {
         configs = configs.of_new_topic();
     }
@@ -147,7 +147,7 @@ fn check_partitions(image: &ClusterImage, create: &CreateTopic) -> Result<u32, R
     Ok(partitions)
 }
 
-/// Refuses partitions beyond those that a cluster may have.
+/// Refuses new partitions that would exceed the cluster's limit.
 fn check_cluster_has_room(image: &ClusterImage, name: &TopicName, more: u32) -> Result<(), Refusal> {
     let present = image.partition_count();
     if present + more <= MAX_PARTITIONS_PER_CLUSTER {
@@ -182,8 +182,8 @@ fn check_replication_factor(image: &ClusterImage, create: &CreateTopic, active: 
     )
 }
 
-/// The code for replicas that the live brokers cannot hold. That passes if brokers are registered
-/// that could: they may have only just started.
+/// Returns the error code for a replication factor that the live brokers cannot satisfy. The error
+/// is temporary if enough brokers are registered, since they may have only just started.
 fn too_few_brokers(image: &ClusterImage, factor: u32) -> ErrorCode {
     if (1..=image.brokers.len() as u32).contains(&factor) {
         ErrorCode::LeaderNotAvailable
@@ -192,8 +192,8 @@ fn too_few_brokers(image: &ClusterImage, factor: u32) -> ErrorCode {
     }
 }
 
-/// Gives a topic more partitions, placed as if it had been made with them. What it has stays where
-/// it is.
+/// Adds partitions to a topic, placed as if it had been created with them. Existing partitions do
+/// not move.
 pub(super) fn add_partitions(image: &ClusterImage, add: AddPartitions) -> Decided {
     let topic = users_topic(image, add.topic_id, "have more partitions")?;
     let (name, present) = (&topic.name, topic.partitions.len() as u32);
@@ -210,7 +210,7 @@ pub(super) fn add_partitions(image: &ClusterImage, add: AddPartitions) -> Decide
         );
     }
     if present == add.total {
-        // The same proposal, sent again because its answer was lost.
+        // A retry of the same proposal, whose response was lost.
         return Ok((Vec::new(), added));
     }
     if present != add.expected {
@@ -245,7 +245,8 @@ pub(super) fn add_partitions(image: &ClusterImage, add: AddPartitions) -> Decide
         );
     }
     let brokers = brokers::for_new_replicas(image, active, replication_factor);
-    // Where placement started when the topic was made, as far as the brokers are the same.
+    // Recover the placement start from the topic's creation. This is exact if the brokers are the
+    // same.
     let start = brokers.partition_point(|broker| Some(broker) < first.replicas.first());
     let placed = place(&brokers, add.total, replication_factor, start as u64);
     let minimum = topic.configs.min_insync_replicas(replication_factor);
@@ -261,9 +262,9 @@ pub(super) fn add_partitions(image: &ClusterImage, add: AddPartitions) -> Decide
     Ok((changes.collect(), added))
 }
 
-/// Changes a topic's configs. Another min.insync.replicas is one step with the new ELR and a new
-/// epoch of every partition (R8): so a leader that goes by an older registration is refused its
-/// next ISR change, and nobody is eligible by a minimum that no longer holds.
+/// Changes a topic's configs. A new `min.insync.replicas` updates the ELR and the epoch of every
+/// partition in the same step (R8). So an ISR change based on older state is refused, and no
+/// replica stays eligible under the old minimum.
 pub(super) fn alter_configs(image: &ClusterImage, alter: &AlterTopicConfigs) -> Decided {
     let topic = users_topic(image, alter.topic_id, "be altered")?;
     let configs = topic
@@ -283,8 +284,8 @@ pub(super) fn alter_configs(image: &ClusterImage, alter: &AlterTopicConfigs) -> 
             min_insync_replicas: configs.min_insync_replicas(old.replicas.len() as u32),
             ..old.clone()
         };
-        // Also where the minimum stays: a partition without a leader may be allowed an unclean one
-        // from here on.
+        // Run the election even if the minimum is unchanged: a leaderless partition may now be
+        // allowed an unclean leader.
         let election = Election::of(&changed, configs.unclean_leader_election());
         if changed.min_insync_replicas == old.min_insync_replicas {
             changes.extend(partition_change(partition, election, image));

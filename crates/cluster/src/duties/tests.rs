@@ -18,7 +18,7 @@ fn duties(brokers: &[(BrokerIncarnation, bool)]) -> Duties {
     Duties::begin(BrokerId::new(ME).unwrap(), TIMEOUT, &image(9, brokers), ms(0))
 }
 
-/// A leader that has heard broker 2.
+/// Returns a detector that has received a heartbeat from broker 2.
 fn calm() -> Duties {
     let mut duties = duties(&[(incarnation(ME, 4), false), (two(), false)]);
     duties.heard(two(), ms(0));
@@ -26,7 +26,7 @@ fn calm() -> Duties {
     duties
 }
 
-/// The dial that is due, of this broker.
+/// Expects a dial of `broker` to be due, and returns it.
 fn dial(duties: &mut Duties, broker: BrokerIncarnation, now: Duration) -> DialOf {
     match duties.advance(now) {
         Some(Duty::Dial(dial)) if dial.broker == broker => dial,
@@ -38,7 +38,7 @@ fn fence(ground: Ground) -> Duty {
     Duty::Fence(two(), ground)
 }
 
-/// Dials until the verdict; when it fell.
+/// Refuses dials until the verdict, and returns the time of the verdict.
 fn refused_from(duties: &mut Duties, mut now: Duration) -> Duration {
     for _ in 0..REFUSALS_TO_FENCE {
         let dial = dial(duties, two(), now);
@@ -65,7 +65,7 @@ fn a_new_leader_dials_everybody_else_until_they_are_heard() {
 fn three_refused_dials_of_a_suspect_fence_it_and_a_fencing_that_failed_is_made_again() {
     let mut duties = calm();
     duties.broken(two(), ms(100));
-    // That it broke twice makes no second suspect.
+    // A second break does not create a second suspect.
     duties.broken(two(), ms(100));
     let now = refused_from(&mut duties, ms(100));
     assert!(now <= ms(100) + REFUSAL_WINDOW, "{now:?}");
@@ -95,7 +95,7 @@ fn a_dial_that_connects_proves_nothing_and_one_without_an_answer_neither() {
     let late = ms(1) + DIAL_AGAIN + DIAL_TIMEOUT;
     assert_eq!(duties.next_wake(), Some(late));
     assert_eq!(duties.advance(late), None);
-    // What answers now was given up, and counts for no later dial.
+    // The second dial has timed out. Its late result does not count for a later dial.
     let third = dial(&mut duties, two(), late + DIAL_AGAIN);
     duties.dialled(second, Refused, late + DIAL_AGAIN);
     assert_eq!(duties.next_wake(), Some(late + DIAL_AGAIN + DIAL_TIMEOUT));
@@ -123,7 +123,7 @@ fn silence_for_a_session_fences_and_is_proposed_again_while_it_lasts() {
     duties.fencing_ended(two(), Ground::Silent, ms(9_000));
     assert_eq!(duties.next_wake(), Some(ms(9_000) + RETRY));
     assert_eq!(duties.advance(ms(9_000) + RETRY), Some(fence(Ground::Silent)));
-    // It is heard before the second proposal fails as well.
+    // A heartbeat arrives before the second proposal also fails.
     duties.heard(two(), ms(9_500));
     duties.fencing_ended(two(), Ground::Silent, ms(9_600));
     duties.heard(incarnation(ME, 4), ms(9_500));
@@ -138,7 +138,7 @@ fn silence_for_a_session_fences_and_is_proposed_again_while_it_lasts() {
 fn who_is_unfenced_and_was_never_heard_here_is_a_suspect() {
     let mut duties = duties(&[(incarnation(ME, 4), false), (two(), true)]);
     assert_eq!(duties.advance(ms(0)), None);
-    // The entry that unfenced it was proposed by the leader before, and is applied only now.
+    // The previous leader proposed the unfencing, and it is applied only now.
     duties.follow(&image(10, &[(incarnation(ME, 4), false), (two(), false)]), ms(50));
     dial(&mut duties, two(), ms(50));
 }
@@ -173,7 +173,7 @@ fn a_new_registration_is_another_broker() {
     );
 }
 
-/// Dials in vain, without any answer, until something else is due.
+/// Lets dials time out until another action is due.
 fn undialled_from(duties: &mut Duties, mut now: Duration) -> (Duty, Duration) {
     for _ in 0..100 {
         match duties.advance(now) {

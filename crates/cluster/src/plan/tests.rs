@@ -1,4 +1,4 @@
-//! Plans for broker 1, whose replicas the tests name.
+//! Tests of plans for broker 1. Each test lists the broker's existing replicas.
 
 use std::collections::BTreeSet;
 
@@ -28,12 +28,12 @@ fn partition(number: u8) -> TopicIdPartition {
     }
 }
 
-/// Brokers 1 and 2, unfenced, and no topic.
+/// Returns an image with unfenced brokers 1 and 2, and no topics.
 fn brokers() -> ClusterImage {
     image(5, &[(incarnation(1, 5), false), (incarnation(2, 2), false)])
 }
 
-/// The image one index later, with a topic of one partition on these brokers.
+/// Returns the next image, with a new single-partition topic on `replicas`.
 fn with_topic(mut image: ClusterImage, number: u8, replicas: &[u32]) -> ClusterImage {
     let replicas: Vec<_> = replicas.iter().filter_map(|id| BrokerId::new(*id)).collect();
     let name: TopicName = format!("topic-{number}").parse().unwrap();
@@ -70,7 +70,7 @@ fn purged(mut image: ClusterImage, number: u8) -> ClusterImage {
     image
 }
 
-/// With a topic deleted that can be restored.
+/// Returns the next image, in which the topic is deleted but restorable.
 fn deleted(mut image: ClusterImage, number: u8) -> ClusterImage {
     let known = image.topic(topic(number)).unwrap();
     let (partition, registration) = known.iter().next().unwrap();
@@ -96,12 +96,12 @@ fn deleted(mut image: ClusterImage, number: u8) -> ClusterImage {
     image
 }
 
-/// Of the partitions of these topics, those whose replicas a plan deletes.
+/// Returns the partitions of the topics in `replicas` that `plan` deletes.
 fn gone(plan: &Plan, image: &ClusterImage, replicas: &[u8]) -> Vec<TopicIdPartition> {
     plan.gone(image, || replicas.iter().map(|number| partition(*number)))
 }
 
-/// What was applied after these images.
+/// Returns the state after applying `images` in order.
 fn applied(images: &[&ClusterImage]) -> Applied {
     let mut applied = Applied::default();
     for image in images {
@@ -177,14 +177,14 @@ fn a_broker_that_changes_concerns_every_replica() {
     assert_eq!(plan.alive, BTreeMap::from([(local(), BrokerEpoch(5))]));
 }
 
-/// R12: metadata that do not know a topic do not say that it is to be deleted.
+/// R12: a topic that is merely missing from the metadata must not be deleted.
 #[test]
 fn r12_replicas_are_deleted_where_their_topic_is_listed_as_purged_and_nowhere_else() {
     let first = with_topic(with_topic(brokers(), 1, &[1]), 2, &[1]);
     let second = purged(first.clone(), 1);
     let next = plan(&applied(&[&first]), &second, &[1, 2, 3]).unwrap();
     assert_eq!(gone(&next, &second, &[1, 2, 3]), [partition(1)]);
-    // A broker that was down when it was purged, and one that heard of it already.
+    // First a broker that was down during the purge, then a broker that has already applied it.
     let start = plan(&Applied::default(), &second, &[1, 2, 3]).unwrap();
     assert_eq!(gone(&start, &second, &[1, 2, 3]), [partition(1)]);
     let third = with_topic(second.clone(), 4, &[1]);
@@ -246,7 +246,7 @@ fn r3_a_broker_serves_from_the_first_image_of_its_registration_until_it_is_fence
     assert!(standing.applied(BrokerEpoch(9)));
 }
 
-/// At the first feature level the metadata list no topic that is gone.
+/// The first feature level has no purged list.
 #[test]
 fn a_broker_that_registers_anew_removes_what_was_deleted_at_the_first_feature_level() {
     let mut before = with_topic(brokers(), 1, &[1]);

@@ -1,20 +1,20 @@
-//! When a broker sends heartbeats on one session stream, and which heartbeat an answer belongs to.
+//! Schedules the heartbeats of one session stream and matches responses to them.
 
 use std::time::Duration;
 
-/// The heartbeats of one stream. While one is unanswered no other is sent: its answer would not
-/// come earlier.
+/// The heartbeats of one stream. At most one is in flight, because a second would get no earlier
+/// response.
 #[derive(Debug, Clone, Copy)]
 pub struct Heartbeats {
     interval: Duration,
     due: Duration,
     sequence: u64,
-    /// When the one that is under way was sent.
+    /// Send time of the heartbeat in flight.
     sent: Option<Duration>,
 }
 
 impl Heartbeats {
-    /// Of a stream that was opened now; the first is due at once.
+    /// Creates the schedule for a stream opened at `now`. The first heartbeat is due immediately.
     pub fn new(interval: Duration, now: Duration) -> Self {
         Self {
             interval,
@@ -24,12 +24,12 @@ impl Heartbeats {
         }
     }
 
-    /// When the next one is due; `None` while one is under way.
+    /// Returns the time of the next heartbeat, or `None` while one is in flight.
     pub fn next_wake(&self) -> Option<Duration> {
         self.sent.is_none().then_some(self.due)
     }
 
-    /// The number of the one to send, if one is due; it is taken as sent.
+    /// If a heartbeat is due, marks it as sent and returns its sequence number.
     pub fn beat(&mut self, now: Duration) -> Option<u64> {
         if self.next_wake()? > now {
             return None;
@@ -40,7 +40,8 @@ impl Heartbeats {
         Some(self.sequence)
     }
 
-    /// When the heartbeat that this is the answer of was sent; `None` if it was answered before.
+    /// Handles the response to heartbeat `sequence` and returns its send time. Returns `None` if
+    /// that heartbeat is not in flight.
     pub fn answered(&mut self, sequence: u64) -> Option<Duration> {
         if sequence != self.sequence {
             return None;
@@ -64,7 +65,8 @@ mod tests {
         assert_eq!((heartbeats.beat(ms(700)), heartbeats.next_wake()), (None, None));
         assert_eq!(heartbeats.answered(1), Some(ms(100)));
         assert_eq!(heartbeats.next_wake(), Some(ms(600)));
-        // The answer was late: the next goes out at once, and the one after it an interval later.
+        // The response was late, so the next heartbeat is sent immediately, and the following one
+        // an interval later.
         assert_eq!(heartbeats.beat(ms(700)), Some(2));
         assert_eq!(heartbeats.answered(2), Some(ms(700)));
         assert_eq!(heartbeats.beat(ms(1_199)), None);

@@ -19,7 +19,7 @@ fn ms(ms: u64) -> Duration {
     Duration::from_millis(ms)
 }
 
-/// The metadata up to an index, with this broker in them.
+/// Returns an image at `index` that contains this broker.
 fn image(index: u64, epoch: BrokerEpoch, fenced: bool) -> ClusterImage {
     let known = BrokerIncarnation {
         epoch,
@@ -37,7 +37,7 @@ fn answer(stale_epoch: bool, fenced: bool) -> HeartbeatAnswer {
     }
 }
 
-/// The answer to a broker that cannot be reached.
+/// Returns the response for an unreachable broker.
 fn unreached(fenced: bool) -> HeartbeatAnswer {
     HeartbeatAnswer {
         is_reached: false,
@@ -45,7 +45,7 @@ fn unreached(fenced: bool) -> HeartbeatAnswer {
     }
 }
 
-/// Registered at index 7 and reached, and not unfenced yet.
+/// Returns a session that is registered at index 7 and reachable, but not unfenced yet.
 fn registered() -> BrokerSession {
     let mut session = just_registered();
     session.heartbeat_answered(ms(0), answer(false, true));
@@ -62,7 +62,7 @@ fn just_registered() -> BrokerSession {
     session
 }
 
-/// Unfenced at index 9, which this broker has applied.
+/// Returns a session that was unfenced at index 9 and has applied that index.
 fn serving() -> BrokerSession {
     let mut session = registered();
     let caught_up = image(7, EPOCH, true);
@@ -91,7 +91,7 @@ fn one_registration_is_proposed_at_a_time_and_again_after_a_pause() {
     session.not_registered(ms(50));
     assert_eq!(session.next_wake(), Some(ms(150)));
     assert_eq!(session.advance(ms(149), &empty), None);
-    // Another leader may take it at once.
+    // A new leader may accept the proposal immediately.
     session.leader_changed();
     assert_eq!(session.advance(ms(149), &empty), Some(Step::Register));
 }
@@ -131,13 +131,14 @@ fn it_serves_for_a_session_from_when_an_answered_heartbeat_was_sent() {
     assert_eq!(session.advance(ms(7_999), &image), None);
     assert_eq!(session.advance(ms(8_000), &image), Some(lost(Loss::Silence)));
     assert_eq!((session.epoch(), session.serves_until()), (None, ms(0)));
-    // An answer that comes late is to a registration that is over.
+    // A late response refers to a registration that has ended.
     assert_eq!(session.heartbeat_answered(ms(7_000), answer(false, false)), None);
     assert_eq!(session.serves_until(), ms(0));
     assert_eq!(session.advance(ms(8_000), &image), Some(Step::Register));
 }
 
-/// By then the others may have elected another leader, which fences this broker a session later.
+/// Without a quorum, another leader may have been elected. It fences this broker one session
+/// timeout later.
 #[test]
 fn it_serves_for_a_session_from_when_the_metadata_leader_had_a_quorum() {
     let alone_for = |ms: u64| HeartbeatAnswer {
@@ -170,7 +171,7 @@ fn a_broker_that_cannot_be_reached_stays_registered_and_does_not_ask_to_be_unfen
         session.advance(ms(20_000), &caught_up),
         Some(Step::Unfence(incarnation()))
     );
-    // One that is proposed again waits for that, too, and wakes nobody meanwhile.
+    // A retry also waits until the broker is reachable, and sets no timer meanwhile.
     session.unfencing_failed(incarnation(), ms(20_010));
     session.heartbeat_answered(ms(20_020), unreached(true));
     assert_eq!(session.next_wake(), Some(ms(26_020)));
@@ -197,14 +198,14 @@ fn a_broker_that_ceases_to_be_reached_registers_anew_when_its_session_is_over() 
 
 #[test]
 fn an_image_without_it_ends_it_once_it_was_unfenced() {
-    // A registration that is not unfenced yet is fenced, and lasts.
+    // A registration survives being shown as fenced if it was never unfenced.
     let mut session = registered();
     assert_eq!(session.advance(ms(1), &image(6, EPOCH, true)), None);
     assert_eq!(
         serving().advance(ms(3), &image(10, EPOCH, true)),
         Some(lost(Loss::Fenced))
     );
-    // The image that had it unfenced may have been skipped.
+    // The image that showed the broker as unfenced may have been skipped.
     let mut session = registered();
     session.advance(ms(1), &image(7, EPOCH, true));
     session.unfenced(incarnation(), MetadataIndex(9));
@@ -246,7 +247,8 @@ fn an_answer_about_an_earlier_registration_changes_nothing() {
         Some(Step::Unfence(incarnation()))
     );
     assert_eq!(session.unfencing_refused(earlier), None);
-    // Had they counted, it would retry by then, and take the image for one of a later fencing.
+    // If these calls counted, the session would retry by then, and would treat the image as a later
+    // fencing.
     session.unfencing_failed(earlier, ms(2));
     session.unfenced(earlier, MetadataIndex(8));
     assert_eq!(session.advance(ms(2) + RETRY, &image(8, EPOCH, true)), None);

@@ -23,7 +23,7 @@ fn upkeep() -> Upkeep {
     Upkeep::begin(internal_topics(), INTERVAL, at(0))
 }
 
-/// A cluster in which these brokers serve.
+/// Returns an image in which `brokers` are unfenced.
 fn serving(brokers: &[u32]) -> ClusterImage {
     let known: Vec<_> = brokers
         .iter()
@@ -32,7 +32,7 @@ fn serving(brokers: &[u32]) -> ClusterImage {
     image(1, &known)
 }
 
-/// A moment at which no broker has said anything.
+/// Returns inputs in which no broker has reported anything.
 fn moment(image: &ClusterImage, voters: u32, now: Duration) -> Moment<'_> {
     const NOTHING: &Acted = &Acted::new();
     const SILENCE: &Spoken = &Spoken::new();
@@ -53,7 +53,7 @@ fn apply(image: &mut ClusterImage, command: &Command) {
     image.replay(index, &changes);
 }
 
-/// The replicas that the offsets topic is to have, if it is to be made.
+/// Returns the replication factor of the offsets topic, if its creation is due.
 fn replicas(upkeep: &mut Upkeep, image: &ClusterImage, voters: u32) -> Option<u32> {
     match upkeep.advance(&moment(image, voters, at(0)), id)? {
         Command::CreateTopic(create) => create.replication_factor,
@@ -128,7 +128,7 @@ fn leaderships_go_back_after_the_interval_if_any_stands_elsewhere() {
     assert_eq!(due, Some(Command::ElectPreferredLeaders));
 }
 
-/// The offsets topic and another one, `t`, made by a cluster of three brokers.
+/// Returns a three-broker cluster with the offsets topic and a user topic `t`.
 fn with_topic(delay_ms: &str) -> ClusterImage {
     let mut image = serving(&[1, 2, 3]);
     let internal = upkeep().advance(&moment(&image, VOTERS, at(0)), id).unwrap();
@@ -194,7 +194,7 @@ fn purged_topics_are_listed_until_every_registered_broker_removed_them() {
     }
     let told = Moment {
         acted: &acted,
-        // The list is cut whatever the clocks say.
+        // The list is trimmed even if the cluster time is unknown.
         wall_ms: None,
         ..moment(&image, VOTERS, at(0))
     };

@@ -1,4 +1,4 @@
-//! Topic configs that change while the topic lives.
+//! Tests of altering the configs of an existing topic.
 
 use super::*;
 use crate::command::AlterTopicConfigs;
@@ -127,7 +127,7 @@ fn a_minimum_above_the_number_of_replicas_is_refused_when_it_is_set() {
     assert_eq!(log.image.topic(topic_id(1)).cloned(), before);
     log.apply(alter(&[("min.insync.replicas", "1")], &[])).unwrap();
 
-    // The cluster's own topic is held to it as well.
+    // The limit applies to internal topics too.
     let mut internal = topic("__consumer_offsets", 1, 1, &[("min.insync.replicas", "2")]);
     internal.topic_id = topic_id(2);
     assert_eq!(log.code(Command::CreateTopic(internal)), ErrorCode::InvalidConfig);
@@ -154,7 +154,7 @@ fn a_partition_that_waits_gets_an_unclean_leader_as_soon_as_it_is_allowed() {
     for broker in [3, 2, 1] {
         log.fence(broker);
     }
-    // It left while the minimum was met, and may lack records.
+    // Broker 3 left the ISR while the minimum was met, so it may lack records.
     log.start(3, 1);
     let waiting = log.partition().clone();
     assert_eq!(waiting.leader, None, "{waiting:?}");

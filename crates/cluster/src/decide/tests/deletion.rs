@@ -1,4 +1,4 @@
-//! Topics deleted, restored, purged.
+//! Tests of deleting, restoring and purging topics.
 
 use std::sync::Arc;
 
@@ -30,7 +30,7 @@ fn at_once(number: u32) -> Command {
     })
 }
 
-/// The partition of a deleted topic.
+/// Returns the partition of the deleted topic.
 fn kept(log: &Log) -> PartitionRegistration {
     log.image.kept_partition(partition()).unwrap().clone()
 }
@@ -93,7 +93,7 @@ fn a_name_that_is_taken_is_no_name_for_a_restored_topic() {
     assert_eq!(log.code(restore(9, None)), ErrorCode::UnknownTopicId);
 }
 
-/// Each member that was in sync when the topic was deleted has all of it, however often it starts.
+/// A member that was in sync at the deletion holds all records, no matter how often it restarts.
 #[test]
 fn a_deleted_topic_keeps_its_isr_but_for_who_lost_the_disk() {
     let mut log = Log::with_brokers(3);

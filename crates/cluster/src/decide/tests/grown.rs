@@ -1,4 +1,4 @@
-//! Partitions added to topics.
+//! Tests of adding partitions to a topic.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Rules one by one; random sequences of commands in a file of their own.
+//! Tests of individual rules. Random command sequences are in `random.rs`.
 
 mod configs;
 mod deletion;
@@ -20,7 +20,7 @@ struct Log {
     image: ClusterImage,
 }
 
-/// Of a cluster at the newest feature level.
+/// Starts at the newest feature level.
 impl Default for Log {
     fn default() -> Self {
         let mut image = ClusterImage::default();
@@ -153,7 +153,7 @@ fn topic(name: &str, partitions: u32, factor: u32, configs: &[(&str, &str)]) -> 
     }
 }
 
-/// A topic is deleted, a second after 1970 began.
+/// Returns a command that deletes a topic at timestamp 1000 ms.
 fn delete(number: u32) -> Command {
     Command::DeleteTopic(DeleteTopic {
         topic_id: topic_id(number),
@@ -183,7 +183,7 @@ fn a_cluster_is_named_once() {
     assert_eq!(log.image.feature_level, FeatureLevel::NEWEST);
 }
 
-/// A cluster that programs of the first feature level made, with three brokers and a topic.
+/// Returns a cluster at the first feature level, with three brokers and a topic.
 fn old_cluster() -> Log {
     let mut log = Log {
         image: ClusterImage::default(),

@@ -7,7 +7,7 @@ use proptest::prelude::*;
 use super::*;
 use crate::command::{AddPartitions, AlterTopicConfigs, PurgeTopics, RestoreTopic};
 
-/// A step of a random history, with numbers that are bent to what exists.
+/// A step of a random history. Its numbers are mapped onto existing brokers and topics.
 #[derive(Debug, Clone)]
 enum Step {
     Register {
@@ -215,7 +215,7 @@ fn check(old: &ClusterImage, new: &ClusterImage) {
     }
 }
 
-/// A leader keeps its epoch only while its broker epoch lives.
+/// Checks that a leader keeps its leader epoch only while its broker epoch is unchanged.
 fn check_r3(
     partition: TopicIdPartition,
     before: &PartitionRegistration,
@@ -246,7 +246,7 @@ proptest! {
                 prop_assert!(epochs.insert(epoch), "M28: a broker epoch is unique");
             }
             check(&before, &log.image);
-            // That purged topics are forgotten concerns nobody.
+            // Trimming the purged list does not show up in a delta.
             if !matches!(step, Step::Forget) {
                 let mut same = before.clone();
                 same.index = log.image.index;
