@@ -1,4 +1,5 @@
-//! From where a coordinator replays its partition, and what a refusal of the log means for it.
+//! Tracks how far a coordinator must replay its partition, and whether a log error leads to a
+//! reload or ends the leadership.
 
 use std::time::Duration;
 
@@ -7,13 +8,14 @@ use tidelog_types::{ErrorCode, Offset, Refusal};
 
 use crate::loading::Loading;
 
-/// Longest pause between attempts to load.
+/// Maximum pause between load attempts.
 pub const LONGEST_PAUSE: Duration = Duration::from_secs(1);
-/// Shortest pause between attempts to load: mostly the broker was elected a moment before it may
-/// serve.
+/// Minimum pause between load attempts. A load usually fails because the broker was elected just
+/// before it is allowed to serve.
 const SHORTEST_PAUSE: Duration = Duration::from_millis(20);
 
-/// One leadership of a coordinator's partition, over all attempts to load and to serve in it.
+/// State of one leadership of a coordinator's partition, kept across all attempts to load and
+/// serve.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Leadership {
     replay_until: Offset,
@@ -21,7 +23,7 @@ pub struct Leadership {
 }
 
 impl Leadership {
-    /// A leadership that began when the log ended at `start_offset`.
+    /// Creates the state of a leadership that began when the log end was `start_offset`.
     pub const fn new(start_offset: Offset) -> Self {
         Self {
             replay_until: start_offset,
@@ -29,33 +31,34 @@ impl Leadership {
         }
     }
 
-    /// Up to where the log belongs to the state that is loaded.
+    /// Returns the offset up to which the log must be replayed.
     pub const fn replay_until(&self) -> Offset {
         self.replay_until
     }
 
-    /// A replay from the start of the partition.
+    /// Starts a replay from the beginning of the partition.
     pub const fn load(&self) -> Loading {
         Loading::new(self.replay_until)
     }
 
-    /// The replay is complete.
+    /// Records that the replay is complete, and resets the retry pause.
     pub const fn loaded(&mut self) {
         self.pause = SHORTEST_PAUSE;
     }
 
-    /// The log refused a read while the coordinator loaded. Returns after which pause to load anew;
-    /// `None` if the leadership is over.
+    /// Handles a read that the log refused during loading. Returns the pause before the next
+    /// attempt, or `None` if the leadership has ended.
     pub fn load_failed(&mut self, error: &Refusal) -> Option<Duration> {
         let pause = may_pass(error).then_some(self.pause)?;
         self.pause = (pause * 2).min(LONGEST_PAUSE);
         Some(pause)
     }
 
-    /// The log refused the leader while it served, having appended up to `log_end`. Returns whether
-    /// to load anew; else the leadership is over.
+    /// Handles an error from the log while the coordinator was serving. `log_end` is the end of its
+    /// last append. Returns true if it should reload, false if the leadership has ended.
     ///
-    /// What was appended in this leadership is replayed as well, and replicated first.
+    /// The reload also replays the records appended during this leadership, once they are
+    /// replicated.
     pub fn interrupted(&mut self, error: &Refusal, log_end: Offset) -> bool {
         if !mutant::is_on(Mutant::ForgetOwnAppends) {
             self.replay_until = self.replay_until.max(log_end);
@@ -64,8 +67,7 @@ impl Leadership {
     }
 }
 
-/// Whether a log that answered so may answer otherwise later in the same leader epoch. A newer
-/// epoch cannot be undone.
+/// True if the error may clear within the same leader epoch. Fencing by a newer epoch is final.
 fn may_pass(error: &Refusal) -> bool {
     error.code.is_retriable() && error.code != ErrorCode::FencedLeaderEpoch
 }

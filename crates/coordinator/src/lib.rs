@@ -1,22 +1,22 @@
-//! A coordinator over one partition of a replicated state topic, whatever it coordinates: how it
-//! loads, works off commands and ends, as pure state machines.
+//! Pure state machines that load, run and stop a coordinator on one partition of a replicated state
+//! topic. They are independent of what is being coordinated.
 //!
-//! 1. The partition's leader makes an empty [`Machine`] and replays the log into it ([`Loading`]).
-//! 2. Then [`Turn`] works: each command is decided, its records are appended, and its effects are
-//!    told once the high watermark covers them.
-//!    Now and then it has the log cut: what is left of it is a state, and what changed since.
-//! 3. When the log refuses the leader, [`Leadership`] says whether the coordinator loads anew or
-//!    ends.
+//! 1. The partition leader creates an empty [`Machine`] and replays the log into it ([`Loader`]).
+//! 2. The [`Executor`] then processes commands. It decides each command, appends its records, and
+//!    sends its effects once the high watermark covers them. From time to time it has the log
+//!    trimmed to a snapshot of the state plus the changes since.
+//! 3. When the log returns an error, [`Leadership`] decides whether the coordinator reloads or
+//!    stops.
 //!
-//! A driver supplies the log, the time and the streams, and performs what comes out. The broker and
-//! the simulation drive the same machines. Consumer groups (`tidelog_group`) are the first
-//! [`Machine`].
+//! A driver supplies the log, the time and the streams, and performs the resulting steps. The
+//! broker and the simulation drive the same machines. Consumer groups (`tidelog_group`) are the
+//! first [`Machine`].
 //!
-//! - [`machine`]: what differs between kinds of coordinators
-//! - [`turn`]: from a command to its effects
-//! - [`loading`]: when a replay is complete
-//! - `snapshot`: when the log is cut, and where
-//! - [`leadership`]: from where to replay, and what a refusal of the log means
+//! - [`machine`]: the trait that each kind of coordinator implements
+//! - [`executor`]: processing of a command, up to its effects
+//! - [`loading`]: progress and completion of a replay
+//! - `snapshot`: when and where the log is trimmed
+//! - [`leadership`]: the replay range, and handling of log errors
 
 pub mod leadership;
 pub mod loading;

@@ -1,36 +1,36 @@
-//! How far a partition must be replayed before its coordinator serves (G12).
+//! Determines how far a partition must be replayed before its coordinator serves (G12).
 //!
-//! Everything below where the leadership began (the leader-epoch start offset) belongs to the
-//! state: nothing is appended in this epoch before the coordinator does so itself. And it must be
-//! committed: the state answers clients, and what is not committed yet may be lost.
+//! All records below the leader-epoch start offset belong to the state, because nothing is appended
+//! in this epoch before the coordinator's own first append. These records must also be committed:
+//! clients are served from the state, and uncommitted records may still be lost.
 
 use tidelog_types::Offset;
 use tidelog_types::mutant::{self, Mutant};
 
-/// A replay under way.
+/// A replay in progress.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Loading {
     end: Offset,
     next: Offset,
 }
 
-/// What to do next.
+/// The next step of a replay.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum LoadStep {
-    /// Read on from there, replay what is read, and tell [`Loading::read`].
+    /// Read from this offset, replay the records, and then call [`Loader::read`].
     Read(Offset),
-    /// What is left is not committed yet: wait until the high watermark is above this, then read
-    /// on.
+    /// The remaining records are not committed yet. Wait until the high watermark is above this
+    /// offset, then continue reading.
     Wait(Offset),
-    /// Everything was replayed: [`crate::Turn::new`].
+    /// The replay is complete. Continue with [`crate::Executor::new`].
     Ready,
-    /// The partition ends there, below where it must reach, and all of it is committed: it lacks
-    /// records.
+    /// Records are missing: the partition is fully committed but ends at this offset, below the
+    /// required end.
     Damaged(Offset),
 }
 
 impl Loading {
-    /// A replay of a partition from its start, for a state that reaches up to `end`.
+    /// Creates a replay from the start of the partition up to `end`.
     pub const fn new(end: Offset) -> Self {
         Self {
             end,
@@ -38,12 +38,12 @@ impl Loading {
         }
     }
 
-    /// Up to where the log belongs to the state.
+    /// Returns the offset up to which the log must be replayed.
     pub const fn end(&self) -> Offset {
         self.end
     }
 
-    /// How the replay begins. An empty partition is ready at once.
+    /// Returns the first step. An empty partition is ready immediately.
     pub fn first(&self) -> LoadStep {
         if self.next >= self.end {
             LoadStep::Ready
@@ -52,7 +52,8 @@ impl Loading {
         }
     }
 
-    /// Everything below `next` was replayed; the high watermark was there when it was read.
+    /// Records that everything below `next` has been replayed, and returns the next step.
+    /// `high_watermark` is the high watermark at the time of the read.
     pub fn read(&mut self, next: Offset, high_watermark: Offset) -> LoadStep {
         let got_nothing = next <= self.next;
         self.next = self.next.max(next);

@@ -1,112 +1,111 @@
-//! What differs between kinds of coordinators.
+//! The trait that each kind of coordinator implements.
 
 use std::fmt::Debug;
 use std::time::Duration;
 
 use tidelog_types::{Offset, Refusal};
 
-/// A state machine over a replicated log: it decides commands, and its state is a replay of its
+/// A state machine on a replicated log. It decides commands, and its state is the replay of its
 /// records.
 ///
-/// What it decides builds on every record that was appended. What it tells (answers, events, reads)
-/// waits until the high watermark covers all that it builds on, because a record that is not
-/// replicated may be lost with its leader.
+/// A decision builds on all appended records. Its effects (responses, events, reads) are held back
+/// until the high watermark covers those records, because an unreplicated record may be lost with
+/// its leader.
 pub trait Machine {
-    /// What it is asked.
+    /// Input to the machine.
     type Command: Debug;
-    /// One line of its log.
+    /// One record of the machine's log.
     type Record: Debug;
-    /// Records and effects that a command leads to. A proposal: dropping it leaves no trace.
+    /// The records and effects that result from a command. A decision is only a proposal: dropping
+    /// it changes nothing.
     type Decision: Debug;
-    /// What it tells somebody.
+    /// Output of the machine, such as a response or an event.
     type Effect: Debug;
-    /// What its state holds a value for. Keys have an order.
+    /// Key of an entry in the state. Keys are ordered.
     type Key: Debug;
 
-    /// Takes in one record of the log, in offset order, before [`Self::start`].
+    /// Replays one log record. Called in offset order, before [`Self::start`].
     fn replay(&mut self, record: &Self::Record);
 
-    /// Everything below `end` was replayed and is replicated: from now on it decides.
+    /// Starts serving. Everything below `end` has been replayed and is replicated.
     fn start(&mut self, end: Offset, now: Now);
 
-    /// Decides a command. Changes nothing.
+    /// Decides a command without changing the state.
     fn decide(&self, command: &Self::Command, now: Now) -> Self::Decision;
 
-    /// The records of a decision, in the order of the log.
+    /// Returns the records of a decision, in log order.
     fn records(decision: &Self::Decision) -> &[Self::Record];
 
-    /// Whether a decision may be appended in several batches, of which a crash may lose the later
-    /// ones. The records of any other decision make one batch.
+    /// True if the decision may be split into several batches, so that a crash may lose the later
+    /// ones. Otherwise its records are appended as one batch.
     fn may_be_cut(decision: &Self::Decision) -> bool;
 
-    /// The first records of a decision that may be cut, without any effect: what is left of it when
-    /// the log refused the rest.
+    /// Reduces a splittable decision to its first `count` records and drops its effects. Used when
+    /// the log refused the remaining records.
     fn first_records(decision: Self::Decision, count: usize) -> Self::Decision;
 
-    /// Takes a decision in, whose records stand in the log up to `end`; `None` for a decision
-    /// without records.
+    /// Applies a decision whose records have been appended up to `end`. `end` is `None` for a
+    /// decision without records.
     fn apply(&mut self, decision: Self::Decision, end: Option<Offset>, now: Now);
 
-    /// Everything below the high watermark is replicated. Returns the effects that may be told now,
-    /// in order.
+    /// Advances the high watermark. Returns the effects that may now be sent, in order.
     fn advance(&mut self, high_watermark: Offset) -> Vec<Self::Effect>;
 
-    /// The newest records of the keys that follow `after`, about `bytes` of them and at least one
-    /// if there is one, as a decision that may be cut and tells nothing; and the last of these
-    /// keys, or `None` if no key is left.
+    /// Copies the newest records of the keys that follow `after`: about `bytes` in total, and at
+    /// least one record if any is left. Returns them as a splittable decision without effects,
+    /// together with the last key copied, or `None` if no key is left.
     ///
-    /// Newest is what was appended last, replicated or not. Replaying the records of all keys, in
-    /// any order, gives the state.
+    /// The newest record is the last one appended, whether replicated or not. Replaying the records
+    /// of all keys, in any order, restores the state.
     fn copy(&self, after: Option<&Self::Key>, bytes: usize) -> (Self::Decision, Option<Self::Key>);
 
-    /// Roughly how much a record takes up in the log, bytes.
+    /// Returns the approximate size of a record in the log, in bytes.
     fn size_bytes(record: &Self::Record) -> usize;
 
-    /// A shorter log is not cut, bytes.
+    /// Returns the log size below which the log is not trimmed, in bytes.
     fn shortest_log_bytes(&self) -> usize;
 
-    /// How many decisions wait for the high watermark.
+    /// Returns the number of decisions that are waiting for the high watermark.
     fn pending_count(&self) -> usize;
 
-    /// The next command that time or a changed view makes due. Each is applied or postponed before
-    /// the next is asked for.
+    /// Returns the next command that has become due through time or a changed view. Each command is
+    /// applied or postponed before the next call.
     fn due(&mut self, now: Now) -> Option<Self::Command>;
 
-    /// The step in which [`Self::due`] was last asked took so long, by the driver's clock.
+    /// Reports the duration of the step that last called [`Self::due`], as measured by the driver.
     fn took(&mut self, elapsed: Duration, now: Now);
 
-    /// A due command could not be appended: it becomes due again a little later.
+    /// Reschedules a due command that could not be appended. It becomes due again shortly.
     fn postpone(&mut self, command: &Self::Command, now: Now);
 
-    /// The latest moment at which to ask [`Self::due`] again, by the monotonic clock.
+    /// Returns the monotonic time by which [`Self::due`] must be called again.
     fn next_deadline(&self) -> Duration;
 
-    /// A command that somebody gave could not be appended, for this error.
+    /// Handles a submitted command whose append failed with `error`.
     fn refused(command: &Self::Command, error: Refusal) -> Refused<Self>
     where
         Self: Sized;
 
-    /// The addressee of an effect does not take it any more. Returns the command that takes note of
-    /// that.
+    /// Handles an effect whose recipient is gone. Returns the command that records this, if any.
     fn unheard(effect: &Self::Effect) -> Option<Self::Command>;
 
-    /// A refusal in the words of this kind of coordinator.
+    /// Converts `why` into the error that this kind of coordinator returns.
     fn refusal(why: NotServed) -> Refusal;
 }
 
-/// What follows when a command could not be appended.
+/// The consequences of a command that could not be appended.
 #[derive(Debug)]
 pub struct Refused<M: Machine> {
-    /// What is told, at once.
+    /// Effects to send immediately.
     pub effects: Vec<M::Effect>,
     /// A command to run next.
     pub then: Option<M::Command>,
 }
 
-/// Why a coordinator does not serve.
+/// The reason why a coordinator does not serve.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum NotServed {
-    /// The broker does not lead the partition, or no more.
+    /// The broker does not lead the partition, or no longer does.
     NotHere,
     /// The broker leads the partition, and has not replayed it yet (G12).
     Loading,
@@ -116,11 +115,11 @@ pub enum NotServed {
     TooLarge(String),
 }
 
-/// The time, on both of the clocks that a coordinator needs.
+/// The current time on both clocks that a coordinator uses.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Now {
-    /// Since an arbitrary start; never goes back. Deadlines run by it.
+    /// Time since an arbitrary start. It never goes backwards, and is used for deadlines.
     pub monotonic: Duration,
-    /// Milliseconds since 1970, by the coordinator's clock. Persisted moments are of it.
+    /// Milliseconds since 1970 on the coordinator's clock. Used for persisted timestamps.
     pub wall_ms: i64,
 }

@@ -1,34 +1,33 @@
-//! Keeps a state's log short, so that its next coordinator serves soon.
+//! Keeps a coordinator's log short, so that the next coordinator loads quickly.
 //!
-//! A state is a replay of its log, and the log grows with every change. Once it is several times as
-//! large as the state, the newest record of every key is appended once more, some of them at a time
-//! between other commands. When all of them are replicated, the log may begin where the first of
-//! them stands:
+//! The state is a replay of the log, and the log grows with every change. Once the log is several
+//! times as large as the state, the newest record of every key is appended again, in chunks between
+//! other commands. When all copies are replicated, the log start may move to the first copy:
 //!
 //! ```text
 //!   log start               first copy                        last copy
 //!      │ what is cut off       │ copies, and changes meanwhile    │
 //! ```
 //!
-//! Of each key that lives the newest record stands behind that line: it was copied, or it changed
-//! since. Of a key that was removed before it nothing stands there, so no removal need be kept.
-//! Copies are taken from everything that was appended: a replicated value that a later record has
-//! changed already would undo that one.
+//! The newest record of every live key is at or after the first copy, because the key was either
+//! copied or changed since. A key removed before the first copy has no record there, so its
+//! tombstone need not be kept. Copies are taken from the appended state, not the replicated state:
+//! copying an older, replicated value would undo a later record.
 
 use std::time::Duration;
 
 use tidelog_types::Offset;
 use tidelog_types::mutant::{self, Mutant};
 
-/// The log is cut once it is this many times as large as the state.
+/// The log is trimmed once it is this many times as large as the state.
 const LOG_PER_STATE: usize = 4;
-/// Copies go out in parts, between other commands: each is the shortest log divided by this. The
-/// next part waits until the last one is replicated.
+/// Copies are appended in parts, between other commands. The size of a part is the minimum log size
+/// divided by this number. Each part waits until the previous one is replicated.
 const PARTS: usize = 16;
-/// How long copies wait that the log refused.
+/// Pause before a refused snapshot append is retried.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 
-/// When a log is to be cut, and how far that is.
+/// Decides when to take a snapshot and trim the log, and tracks the snapshot's progress.
 #[derive(Debug)]
 pub(crate) struct Snapshots<Key> {
     shortest_log_bytes: usize,
@@ -40,17 +39,17 @@ pub(crate) struct Snapshots<Key> {
 
 #[derive(Debug)]
 struct Snapshot<Key> {
-    /// Where the first copy stands.
+    /// Offset of the first copy.
     begins: Offset,
-    /// Bytes of the log before that.
+    /// Size of the log before the first copy, in bytes.
     cut_off_bytes: usize,
     copied_bytes: usize,
     next: Next<Key>,
-    /// Where the last part ends: the next step waits until it is replicated.
+    /// End of the last part. The next step waits until this offset is replicated.
     replicated: Offset,
 }
 
-/// What is to be copied next.
+/// Position from which copying continues.
 #[derive(Debug)]
 enum Next<Key> {
     After(Option<Key>),
@@ -58,8 +57,8 @@ enum Next<Key> {
 }
 
 impl<Key> Snapshots<Key> {
-    /// Of a log and a state that are so large, bytes. A log below `shortest_log_bytes` is left
-    /// alone.
+    /// Creates the tracker for a log and a state of the given sizes in bytes. A log smaller than
+    /// `min_log_bytes` is never trimmed.
     pub(crate) const fn new(shortest_log_bytes: usize, log_bytes: usize, state_bytes: usize) -> Self {
         Self {
             shortest_log_bytes,
@@ -70,18 +69,18 @@ impl<Key> Snapshots<Key> {
         }
     }
 
-    /// How much to copy at a time, bytes.
+    /// Returns the size of one part, in bytes.
     pub(crate) const fn part_bytes(&self) -> usize {
         self.shortest_log_bytes / PARTS
     }
 
-    /// Records of this size were appended.
+    /// Adds `bytes` of appended records to the log size.
     pub(crate) const fn appended(&mut self, bytes: usize) {
         self.log_bytes += bytes;
     }
 
-    /// The key after which to copy now, if it is time to. A snapshot begins with it where the log
-    /// ends.
+    /// Returns the key after which to copy next, or `None` if no part is due. If the log is long
+    /// enough, starts a new snapshot at `log_end`.
     pub(crate) fn next_part(
         &mut self,
         log_end: Offset,
@@ -107,7 +106,8 @@ impl<Key> Snapshots<Key> {
         }
     }
 
-    /// A part stands in the log, up to `end`; `last` is its last key, or `None` if no key is left.
+    /// Records that a part has been appended up to `end`. `last` is its last key, or `None` if no
+    /// key is left.
     pub(crate) fn copied(&mut self, bytes: usize, last: Option<Key>, end: Offset) {
         if let Some(snapshot) = &mut self.under_way {
             snapshot.copied_bytes += bytes;
@@ -116,13 +116,13 @@ impl<Key> Snapshots<Key> {
         }
     }
 
-    /// The log refused a part.
+    /// Delays the next attempt after the log refused a part.
     pub(crate) fn refused(&mut self, now: Duration) {
         self.not_before = now + RETRY_AFTER;
     }
 
-    /// Where the log may begin from now on: told once, when everything was copied and is
-    /// replicated.
+    /// Returns the new log start once all copies are appended and replicated. It is returned only
+    /// once per snapshot.
     pub(crate) fn new_log_start(&mut self, replicated: Offset) -> Option<Offset> {
         let is_done = |snapshot: &mut Snapshot<Key>| {
             let is_whole = matches!(snapshot.next, Next::Nothing);
@@ -136,8 +136,8 @@ impl<Key> Snapshots<Key> {
         Some(snapshot.begins)
     }
 
-    /// The latest moment at which to ask [`Self::next_part`] again; `None` while it waits for
-    /// replication, or for a longer log.
+    /// Returns the time by which [`Self::next_part`] must be called again, or `None` while waiting
+    /// for replication or for the log to grow.
     pub(crate) fn next_deadline(&self, replicated: Offset) -> Option<Duration> {
         let is_due = match &self.under_way {
             Some(snapshot) => replicated >= snapshot.replicated,
@@ -196,7 +196,7 @@ mod tests {
         snapshots.appended(50);
         snapshots.copied(50, None, Offset(60));
         assert!(snapshots.new_log_start(Offset(60)).is_some());
-        // 50 bytes of copies stand in it.
+        // The log now holds 50 bytes of copies.
         snapshots.appended(149);
         assert_eq!(snapshots.next_part(Offset(90), Offset(90), NOW), None);
         snapshots.appended(1);

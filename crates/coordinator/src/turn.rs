@@ -1,16 +1,16 @@
-//! From a command to its effects.
+//! Processes commands: decides them, appends their records and releases their effects.
 //!
-//! One command at a time is decided and appended; a decision's effects wait for the high watermark
-//! while the next commands are worked off.
+//! One command at a time is decided and appended. Its effects wait for the high watermark while the
+//! next commands are processed.
 //!
 //! ```text
-//! take ─▶ decide ─▶ append, batch by batch ─▶ apply ─▶ (high watermark) ─▶ tell
+//! take ─▶ decide ─▶ append, batch by batch ─▶ apply ─▶ (high watermark) ─▶ send
 //!                        │ refused
-//!                        ├─ a command that was given: its giver is told
+//!                        ├─ a submitted command: its caller gets the error
 //!                        └─ a command that was due: it becomes due again later
 //! ```
 //!
-//! When nothing else is to be done, it keeps the log short: see `snapshot.rs`.
+//! When idle, the executor keeps the log short: see `snapshot.rs`.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -21,11 +21,11 @@ use tidelog_types::{Offset, Refusal};
 use crate::machine::{Machine, NotServed, Now};
 use crate::snapshot::Snapshots;
 
-/// A machine at work in one leadership.
+/// Runs a machine for the duration of one leadership.
 ///
-/// The driver gives commands with [`Self::take`] while nothing is under way, reports moves of the
-/// high watermark with [`Self::advance`], and performs the steps that [`Self::next`] returns until
-/// there is none.
+/// The driver submits commands with [`Self::take`] while no append is in progress, and reports a
+/// new high watermark with [`Self::advance`]. It performs the steps from [`Self::next`] until that
+/// returns `None`.
 #[derive(Debug)]
 pub struct Turn<M: Machine> {
     machine: M,
@@ -37,21 +37,21 @@ pub struct Turn<M: Machine> {
     snapshots: Snapshots<M::Key>,
 }
 
-/// What the driver does next.
+/// The next action for the driver.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Step<'a, R, E> {
-    /// Append these records, then report [`Turn::appended`] or [`Turn::refused`].
+    /// Append these records, then call [`Executor::appended`] or [`Executor::refused`].
     Append {
-        /// The records, in the order of the log.
+        /// The records, in log order.
         records: &'a [R],
-        /// All of them make one batch; else the driver appends as many of the first as it likes, at
-        /// least one.
+        /// True if all records must go into one batch. Otherwise the driver may append any
+        /// non-empty prefix.
         as_one: bool,
     },
-    /// Tell this; report [`Turn::unheard`] if its addressee takes nothing any more.
+    /// Send this effect. Call [`Executor::undelivered`] if its recipient is gone.
     Tell(E),
-    /// What stands below is not needed any more: the log may begin there, where a batch begins. If
-    /// the log refuses, nothing is lost by it, and nothing is reported.
+    /// Move the log start to this offset, which is a batch boundary. The records below it are no
+    /// longer needed. If the log refuses, no data is lost and the driver need not report it.
     Trim(Offset),
 }
 
@@ -65,16 +65,16 @@ struct UnderWay<M: Machine> {
     now: Now,
 }
 
-/// Where a decision came from.
+/// The source of a decision.
 #[derive(Debug)]
 enum Origin<M: Machine> {
-    /// Somebody gave this command.
+    /// A caller submitted this command.
     Given(M::Command),
-    /// This command takes note of a refusal, or of an addressee that is gone.
+    /// This command follows up on a refusal, or on a recipient that is gone.
     FollowUp(M::Command),
     /// Time or a changed view made this command due.
     Due(M::Command),
-    /// A snapshot: the last key of this part, or `None` if no key is left.
+    /// A part of a snapshot. Holds the part's last key, or `None` if no key is left.
     Snapshot(Option<M::Key>),
 }
 
@@ -88,9 +88,11 @@ impl<M: Machine> Origin<M> {
 }
 
 impl<M: Machine> Turn<M> {
-    /// A machine that replayed everything below `end`, which is replicated: so many bytes of
-    /// records, by [`Machine::size_bytes`]. `None` if it had to leave records out that only newer
-    /// programs know: then the log is never cut, since they would be lost with it.
+    /// Starts a machine that has replayed everything below `end`. All of it must be replicated.
+    ///
+    /// `replayed_bytes` is the size of the replayed records, measured by [`Machine::size_bytes`].
+    /// It is `None` if the replay skipped records that only newer versions understand. The log is
+    /// then never trimmed, because those records would be lost.
     pub fn new(mut machine: M, end: Offset, replayed_bytes: Option<usize>, now: Now) -> Self {
         machine.start(end, now);
         let state_bytes = state_bytes(&machine);
@@ -106,32 +108,33 @@ impl<M: Machine> Turn<M> {
         }
     }
 
-    /// The machine, to read from.
+    /// Returns the machine for reading.
     pub const fn machine(&self) -> &M {
         &self.machine
     }
 
-    /// The machine, to show it a changed view of the world.
+    /// Returns the machine mutably, so that the driver can update its view of the world.
     pub const fn machine_mut(&mut self) -> &mut M {
         &mut self.machine
     }
 
-    /// Up to where the log is known to be replicated.
+    /// Returns the offset up to which the log is known to be replicated.
     pub const fn high_watermark(&self) -> Offset {
         self.high_watermark
     }
 
-    /// Where the last append ended.
+    /// Returns the end offset of the last append.
     pub const fn log_end(&self) -> Offset {
         self.log_end
     }
 
-    /// Whether something can only be told once the high watermark moved.
+    /// True if any decision is waiting for the high watermark to advance.
     pub fn awaits_replication(&self) -> bool {
         self.machine.pending_count() > 0
     }
 
-    /// Whether a decision's records are being appended: then no command is taken.
+    /// True while a decision's records are being appended. No command may be submitted during that
+    /// time.
     pub fn is_appending(&self) -> bool {
         self.under_way.is_some()
     }
@@ -141,39 +144,40 @@ impl<M: Machine> Turn<M> {
         self.under_way.as_ref()?.origin.command()
     }
 
-    /// Whether nobody gave what is under way, so that nobody is told its refusal.
+    /// True if the append in progress belongs to a due command or a snapshot, so that no caller
+    /// would receive its error.
     pub fn is_due(&self) -> bool {
         let origin = self.under_way.as_ref().map(|under_way| &under_way.origin);
         matches!(origin, Some(Origin::Due(_) | Origin::Snapshot(_)))
     }
 
-    /// Whether records that stand in the log already are being copied to its end.
+    /// True if the append in progress is part of a snapshot.
     pub fn is_copying(&self) -> bool {
         let origin = self.under_way.as_ref().map(|under_way| &under_way.origin);
         matches!(origin, Some(Origin::Snapshot(_)))
     }
 
-    /// Whether some records of the decision under way stand in the log, and some do not.
+    /// True if the current decision is partly appended.
     pub fn has_appended_some(&self) -> bool {
         self.under_way
             .as_ref()
             .is_some_and(|under_way| under_way.end.is_some())
     }
 
-    /// The latest moment at which to ask [`Self::next`] again, by the monotonic clock.
+    /// Returns the monotonic time by which [`Self::next`] must be called again.
     pub fn next_deadline(&self) -> Duration {
         let snapshot = self.snapshots.next_deadline(self.high_watermark);
         let machine = self.machine.next_deadline();
         snapshot.map_or(machine, |snapshot| machine.min(snapshot))
     }
 
-    /// Takes a command that somebody gave. The driver has just asked the log whether the broker
-    /// still leads.
+    /// Accepts a command from a caller. The driver must just have checked with the log that the
+    /// broker still leads.
     pub fn take(&mut self, command: M::Command, now: Now) {
         self.begin(Origin::Given(command), now);
     }
 
-    /// Everything below the high watermark is replicated.
+    /// Advances the high watermark, and queues the effects that it now covers.
     pub fn advance(&mut self, high_watermark: Offset) {
         self.high_watermark = self.high_watermark.max(high_watermark);
         let covered = if mutant::is_on(Mutant::TellBeforeReplicated) {
@@ -184,18 +188,19 @@ impl<M: Machine> Turn<M> {
         self.effects.extend(self.machine.advance(covered));
     }
 
-    /// What to do next; `None` until a command, a move of the high watermark or time brings more.
+    /// Returns the next step, or `None` until a command arrives, the high watermark advances or
+    /// time passes.
     pub fn next(&mut self, now: Now) -> Option<Step<'_, M::Record, M::Effect>> {
         self.step(now, true)
     }
 
-    /// What to do next for the commands that were given. A driver asks this while more of them
-    /// wait: what all of them make due is then done once.
+    /// Returns the next step for submitted commands only. The driver calls this while more commands
+    /// are queued, so that the work they make due is done only once.
     pub fn next_given(&mut self, now: Now) -> Option<Step<'_, M::Record, M::Effect>> {
         self.step(now, false)
     }
 
-    /// The last step took so long, by the driver's clock.
+    /// Reports the duration of the last step, as measured by the driver.
     pub fn took(&mut self, elapsed: Duration, now: Now) {
         self.machine.took(elapsed, now);
     }
@@ -228,7 +233,7 @@ impl<M: Machine> Turn<M> {
         })
     }
 
-    /// The first `count` of the records to append stand in the log, up to `end`.
+    /// Reports that the first `count` of the pending records were appended, up to `end`.
     pub fn appended(&mut self, count: usize, end: Offset) {
         assert!(
             count > 0 && end > self.log_end,
@@ -260,18 +265,18 @@ impl<M: Machine> Turn<M> {
         }
     }
 
-    /// The log refused the records to append. Records of the same decision that it took before stay
-    /// in force; the effects of the decision are not told.
+    /// Reports that the log refused the pending records. Records of the same decision that were
+    /// appended earlier stay in force. The decision's effects are dropped.
     pub fn refused(&mut self, error: Refusal) {
         self.not_appended(M::refusal(NotServed::Log(error)));
     }
 
-    /// The records to append do not fit a batch, for this reason.
+    /// Reports that the pending records do not fit in a batch, for the reason `why`.
     pub fn too_large(&mut self, why: String) {
         self.not_appended(M::refusal(NotServed::TooLarge(why)));
     }
 
-    /// The addressee of an effect takes nothing any more.
+    /// Reports that the recipient of an effect is gone.
     pub fn unheard(&mut self, effect: &M::Effect) {
         self.follow_ups.extend(M::unheard(effect));
     }
@@ -292,7 +297,7 @@ impl<M: Machine> Turn<M> {
         self.append(origin, decision, now);
     }
 
-    /// Begins the next part of a snapshot, if it is time for one.
+    /// Starts the next part of a snapshot if one is due. Returns false otherwise.
     fn copy(&mut self, now: Now) -> bool {
         let part_bytes = self.snapshots.part_bytes();
         let next = self
@@ -322,7 +327,7 @@ impl<M: Machine> Turn<M> {
 
     fn apply(&mut self, decision: M::Decision, end: Option<Offset>, now: Now) {
         self.machine.apply(decision, end, now);
-        // A decision without records waits only for what it builds on.
+        // A decision without records waits only for the records that it builds on.
         self.advance(self.high_watermark);
     }
 
@@ -358,9 +363,9 @@ impl<M: Machine> Turn<M> {
     }
 }
 
-/// What one record for each key takes up, bytes.
+/// Returns the total size of one record per key, in bytes.
 fn state_bytes<M: Machine>(machine: &M) -> usize {
-    /// At a time, bytes: copies take up memory.
+    /// Bytes to copy at a time, which bounds the memory used.
     const PART_BYTES: usize = 1024 * 1024;
     let (mut bytes, mut after) = (0, None);
     loop {

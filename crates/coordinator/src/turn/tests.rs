@@ -1,11 +1,12 @@
-//! A machine that sums numbers, over a log that the test writes.
+//! Tests the executor with a machine that sums numbers. The tests play the role of the log.
 
 use tidelog_types::ErrorCode;
 
 use super::*;
 use crate::machine::Refused;
 
-/// Adds numbers, as one batch or one by one; or is due to add one.
+/// Commands of the test machine. `Add` appends its numbers as one batch, `AddEach` may split them,
+/// and `Due` adds one number when due.
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Command {
     Add(Vec<u64>),
@@ -20,7 +21,7 @@ struct Decision {
     records: Vec<u64>,
     told: Vec<Told>,
     may_be_cut: bool,
-    /// Its record is the total, which stands in the log already.
+    /// True for a snapshot copy. Its record is the total, which the log already contains.
     is_copy: bool,
 }
 
@@ -30,7 +31,7 @@ enum Told {
     Refused(ErrorCode),
 }
 
-/// The total of every record that was appended.
+/// A machine whose state is the sum of all appended records.
 #[derive(Debug, Default)]
 struct Sum {
     total: u64,
@@ -178,7 +179,7 @@ fn turn() -> Turn<Sum> {
     turn_with_log(usize::MAX)
 }
 
-/// A turn that cuts its log from so many bytes on.
+/// Returns an executor that trims its log once it reaches `min_log_bytes`.
 fn turn_with_log(shortest_log_bytes: usize) -> Turn<Sum> {
     let machine = Sum {
         shortest_log_bytes,
@@ -191,7 +192,7 @@ fn full() -> Refusal {
     Refusal::new(ErrorCode::DiskFull, "full")
 }
 
-/// The next step, which must be to append these.
+/// Asserts that the next step is to append `wanted`.
 fn must_append(turn: &mut Turn<Sum>, wanted: &[u64], whole: bool) {
     let step = turn.next(NOW);
     let append = Step::Append {
@@ -201,7 +202,7 @@ fn must_append(turn: &mut Turn<Sum>, wanted: &[u64], whole: bool) {
     assert_eq!(step, Some(append));
 }
 
-/// Everything that is told before the next append.
+/// Returns all effects that are sent before the next append.
 fn told(turn: &mut Turn<Sum>) -> Vec<Told> {
     let mut told = Vec::new();
     while let Some(Step::Tell(effect)) = turn.next(NOW) {
