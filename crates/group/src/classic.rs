@@ -1,5 +1,5 @@
-//! A classic group as its coordinator knows it: with the requests that it holds, and its timers.
-//! What happens to it is decided in [`decide`](crate::decide).
+//! In-memory state of a classic group, including parked requests and timers. State transitions are
+//! in [`decide`](crate::decide).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use crate::ids::{InstanceId, MemberId, RequestId};
 use crate::record::{ClassicMember, ClassicValue, GroupValue};
 use crate::state::GroupPhase;
 
-/// The classic groups of a coordinator, and the earliest deadline of all.
+/// The classic groups of a coordinator, indexed by their next deadline.
 #[derive(Debug, Default)]
 pub(crate) struct ClassicGroups {
     groups: BTreeMap<GroupId, Arc<ClassicGroup>>,
@@ -20,17 +20,16 @@ pub(crate) struct ClassicGroups {
 }
 
 impl ClassicGroups {
-    /// A group that has members, or is about to.
+    /// Returns the group if it has members or pending joins.
     pub(crate) fn get(&self, id: &GroupId) -> Option<&Arc<ClassicGroup>> {
         self.groups.get(id)
     }
 
-    /// A group that has members.
+    /// Returns the group if it has members.
     pub(crate) fn with_members(&self, id: &GroupId) -> Option<&Arc<ClassicGroup>> {
         self.get(id).filter(|group| group.member_count() > 0)
     }
 
-    /// How many there are.
     pub(crate) fn len(&self) -> usize {
         self.groups.len()
     }
@@ -52,13 +51,13 @@ impl ClassicGroups {
         self.deadlines.first().map(|(at, _)| *at)
     }
 
-    /// A group whose deadline has passed.
+    /// Returns a group whose deadline has passed.
     pub(crate) fn due(&self, now: Duration) -> Option<GroupId> {
         let (at, group) = self.deadlines.first()?;
         (*at <= now).then(|| group.clone())
     }
 
-    /// Lets a group be whose deadline has passed, and for which nothing could be written.
+    /// Defers a due group to `until`, because its records could not be written.
     pub(crate) fn postpone(&mut self, id: &GroupId, until: Duration) {
         if let Some(known) = self.groups.get(id) {
             let mut group = (**known).clone();
@@ -68,88 +67,89 @@ impl ClassicGroups {
     }
 }
 
-/// A group between two requests; its log knows less of it.
+/// Live state of a classic group. Only part of it is persisted in the log.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(crate) struct ClassicGroup {
     pub(crate) phase: Phase,
     pub(crate) generation: u32,
-    /// The newest generation that anybody was told of, by any coordinator: no number is given to
-    /// two.
+    /// The highest generation that any coordinator has announced. Ensures that no generation number
+    /// is reused.
     pub(crate) newest: u32,
-    /// What kind of members it has, such as "consumer".
+    /// The members' protocol type, such as "consumer".
     pub(crate) protocol_type: Arc<str>,
-    /// What all members agreed on.
+    /// The protocol selected for this generation.
     pub(crate) protocol: Option<Arc<str>>,
     pub(crate) leader: Option<MemberId>,
     pub(crate) members: BTreeMap<MemberId, Member>,
-    /// When members go that have not asked for their assignment.
+    /// Deadline for `SyncGroup`. Members that miss it are removed.
     pub(crate) syncs_until: Duration,
-    /// Ids that were given out, and until when they may be used.
+    /// Member ids that were issued but not used yet, with their expiry times.
     pub(crate) promised: BTreeMap<MemberId, Duration>,
-    /// Nothing is due earlier.
+    /// Lower bound for the group's next deadline.
     pub(crate) not_before: Duration,
 }
 
-/// Where a group is.
+/// Rebalance state of a group.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(crate) enum Phase {
-    /// It has no members.
+    /// The group has no members.
     #[default]
     Empty,
-    /// Members join: those of a former generation, too.
+    /// Waiting for members to join. Members of the previous generation must join again.
     Preparing {
-        /// When those that have come are enough.
+        /// Deadline after which the rebalance proceeds with the members that have joined.
         until: Duration,
-        /// Of a group that was empty.
+        /// Set if the group was empty before this rebalance.
         first: Option<FirstJoins>,
     },
-    /// The leader assigns.
+    /// Waiting for the leader's assignment.
     Completing,
-    /// Every member can have its assignment.
+    /// The assignment is available to every member.
     Stable,
 }
 
-/// The first members of a group: others often follow at once, and are waited for.
+/// Initial rebalance delay of a new group. More members often follow the first one, so the
+/// rebalance waits for them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct FirstJoins {
-    /// Whether somebody came since it was looked last.
+    /// True if a member has joined since the last check.
     pub(crate) more_came: bool,
-    /// The wait ends then, even if more come.
+    /// Upper limit of the delay, even if members keep joining.
     pub(crate) latest: Duration,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Member {
     pub(crate) value: Arc<ClassicMember>,
-    /// What the leader gave it.
+    /// The assignment that the leader sent for this member.
     pub(crate) assignment: Arc<[u8]>,
-    /// A join that is held.
+    /// The member's parked `JoinGroup` request.
     pub(crate) joining: Option<RequestId>,
-    /// A question for its assignment that is held.
+    /// The member's parked `SyncGroup` request.
     pub(crate) syncing: Option<RequestId>,
-    /// Whether it has asked for its assignment in this generation.
+    /// True if the member has sent `SyncGroup` in this generation.
     pub(crate) has_synced: bool,
-    /// Whether no generation has had it yet. Nobody may remember that it joins.
+    /// True until the member is part of a generation. Its client may have abandoned the join.
     pub(crate) is_new: bool,
-    /// When silence removes it, unless a request of it is held.
+    /// Session deadline. It does not apply while a request of the member is parked.
     pub(crate) expires: Duration,
 }
 
 impl Member {
-    /// Whether it is waited upon: then it need not say that it lives.
+    /// True if the member is waiting for a response, and so need not send heartbeats.
     fn is_held(&self) -> bool {
         !self.is_new && (self.joining.is_some() || self.syncing.is_some())
     }
 
-    /// Whether it was silent for too long.
+    /// True if the member's session has timed out.
     pub(crate) fn is_gone(&self, now: Duration) -> bool {
         !self.is_held() && self.expires <= now
     }
 }
 
 impl ClassicGroup {
-    /// The topics that its members read; `None` if that cannot be told: what members of other kinds
-    /// do is theirs to know.
+    /// Returns the topics that the members subscribe to. `None` if their metadata is not in the
+    /// consumer protocol's format.
     pub(crate) fn topics(&self) -> Option<BTreeSet<TopicName>> {
         let said = self.members.values().flat_map(|member| &member.value.protocols);
         let topics = said.map(|protocol| consumer_protocol::subscribed(&protocol.metadata));
@@ -157,7 +157,8 @@ impl ClassicGroup {
         Some(topics?.into_iter().flatten().collect())
     }
 
-    /// A group as its log has it: its members go on in their generation, with a fresh session each.
+    /// Restores a group from the log. Its members keep their generation and get a fresh session
+    /// each.
     pub(crate) fn restored(value: GroupValue, classic: &ClassicValue, now: Duration) -> Self {
         let members = classic.members.iter().map(|(id, (value, assignment))| {
             let member = Member {
@@ -190,7 +191,7 @@ impl ClassicGroup {
         }
     }
 
-    /// The group as its log keeps it once its members are assigned something.
+    /// Returns the value that is persisted once the members have an assignment.
     pub(crate) fn value(&self) -> ClassicValue {
         let members = self.members.iter().map(|(id, member)| {
             let parts = (Arc::clone(&member.value), Arc::clone(&member.assignment));
@@ -205,12 +206,12 @@ impl ClassicGroup {
         }
     }
 
-    /// How many members it has, those included that have just joined.
+    /// Number of members, including those that have just joined.
     pub(crate) fn member_count(&self) -> usize {
         self.members.len()
     }
 
-    /// Whether time is up for members that have not asked for their assignment.
+    /// True if a member has missed the `SyncGroup` deadline.
     pub(crate) fn is_late(&self, now: Duration) -> bool {
         self.syncs_by().is_some_and(|until| until <= now)
     }
@@ -221,7 +222,7 @@ impl ClassicGroup {
         waits.then_some(self.syncs_until)
     }
 
-    /// The group after a member was heard of.
+    /// Returns a copy of the group in which the member's session is renewed.
     pub(crate) fn heard(&self, id: &MemberId, now: Duration) -> Arc<Self> {
         let mut group = self.clone();
         if let Some(member) = group.members.get_mut(id).filter(|member| !member.is_new) {
@@ -230,7 +231,7 @@ impl ClassicGroup {
         Arc::new(group)
     }
 
-    /// What Kafka calls its state.
+    /// Returns the group's state in Kafka's terms.
     pub(crate) fn phase(&self) -> GroupPhase {
         match self.phase {
             Phase::Empty => GroupPhase::Empty,
@@ -240,20 +241,21 @@ impl ClassicGroup {
         }
     }
 
-    /// The member that holds an instance id.
+    /// Returns the member that holds an instance id.
     pub(crate) fn instance(&self, instance: &InstanceId) -> Option<&MemberId> {
         let holds = |member: &Member| member.value.instance_id.as_ref() == Some(instance);
         let mut members = self.members.iter();
         members.find(|(_, member)| holds(member)).map(|(id, _)| id)
     }
 
-    /// The longest that any member may take to join anew.
+    /// Returns the longest rebalance timeout of any member.
     pub(crate) fn rebalance_timeout(&self) -> Duration {
         let timeouts = self.members.values().map(|member| member.value.rebalance_timeout);
         timeouts.max().unwrap_or_default()
     }
 
-    /// Nobody is there, and nobody is to come: the log alone knows it.
+    /// True if the group has no members and no pending joins, so that it need not be kept in
+    /// memory.
     fn is_over(&self) -> bool {
         self.members.is_empty() && self.promised.is_empty() && self.phase == Phase::Empty
     }

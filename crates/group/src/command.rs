@@ -1,4 +1,4 @@
-//! What goes into a coordinator, and what comes out.
+//! Inputs and outputs of a coordinator.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -14,52 +14,46 @@ use crate::record::{ClassicProtocol, Record};
 use crate::sessions::SessionChange;
 use crate::subscription::Subscription;
 
-/// One thing to decide.
+/// An input for the coordinator to decide on.
 #[derive(Debug, Clone)]
 pub enum Command {
-    /// A stream's first message: join, or resume.
+    /// The first message of a stream, which joins the group or resumes a session.
     Join {
-        /// The stream it came by.
         stream: StreamId,
-        /// What it says.
         join: Box<Join>,
     },
-    /// The member lives.
+    /// Keeps the member's session alive.
     Heartbeat {
-        /// The stream it came by.
         stream: StreamId,
-        /// The member's newest epoch.
+        /// The latest epoch that the member has received.
         epoch: MemberEpoch,
     },
-    /// The member gave up what an assignment took away.
+    /// The member has released the partitions that an assignment revoked.
     Revoked {
-        /// The stream it came by.
         stream: StreamId,
-        /// The assignment this answers.
+        /// The assignment that is being acknowledged.
         version: AssignmentVersion,
-        /// Everything it still owns.
+        /// All partitions that the member still owns.
         owned: BTreeSet<TopicIdPartition>,
     },
-    /// The member wants to read something else.
+    /// The member changes its subscription.
     Subscribe {
-        /// The stream it came by.
         stream: StreamId,
-        /// What it wants now.
         subscription: Subscription,
     },
-    /// The member leaves.
+    /// The member leaves the group.
     Leave {
-        /// The stream it came by.
         stream: StreamId,
-        /// A static member that will be back keeps its partitions until its session ends.
+        /// If true, a static member keeps its partitions until its session expires, because it will
+        /// return.
         keep_instance: bool,
     },
-    /// A stream is gone. Its member stays until its session ends.
+    /// A stream has closed. Its member stays in the group until its session expires.
     Disconnected { stream: StreamId },
-    /// The connection of a stream broke. A member that lives notices, and comes back at once; one
-    /// that does not is dead, and its partitions wait no longer for it.
+    /// A stream's connection broke. A live member notices and reconnects at once. A member that
+    /// does not is presumed dead, and its partitions are reassigned early.
     Broken { stream: StreamId },
-    /// A polling member joins or resumes. `stream` stands for its connection from now on.
+    /// A polling member joins or resumes. From now on `stream` identifies its connection.
     PollJoin {
         request: RequestId,
         stream: StreamId,
@@ -76,79 +70,74 @@ pub enum Command {
         request: RequestId,
         group: GroupId,
         member: MemberId,
-        /// The member's stream on the connection of the request, if it has one there.
+        /// The member's stream on the request's connection, if there is one.
         stream: Option<StreamId>,
-        /// As in [`Self::Leave`].
+        /// See [`Self::Leave`].
         keep_instance: bool,
     },
-    /// A member of a classic group asks something.
+    /// A request from a member of a classic group.
     Classic {
-        /// Where the reply goes.
         request: RequestId,
         group: GroupId,
         asks: ClassicAsk,
     },
-    /// Time is up for members of a classic group. Made due by time.
+    /// A timer of a classic group has expired. Generated internally.
     ClassicDue { group: GroupId },
-    /// Commits offsets, of a member or of a consumer that is none.
+    /// Commits offsets for a member or a standalone consumer.
     Commit {
-        /// Where the reply goes.
         request: RequestId,
         group: GroupId,
-        /// By whom, in which epoch; `None` for a consumer that is no member.
+        /// The committing member and its epoch. `None` for a standalone consumer.
         member: Option<(MemberId, MemberEpoch)>,
-        /// The static name of a classic group's member.
+        /// Instance id of a static member of a classic group.
         instance_id: Option<InstanceId>,
         offsets: Vec<OffsetToCommit>,
     },
-    /// Forget committed offsets of topics that no member reads.
+    /// Deletes committed offsets of topics that no member subscribes to.
     DeleteOffsets {
-        /// Where the reply goes.
         request: RequestId,
         group: GroupId,
         partitions: Vec<(TopicName, PartitionIndex)>,
     },
-    /// Delete an empty group and its offsets.
+    /// Deletes an empty group and its offsets.
     Delete {
-        /// Where the reply goes.
         request: RequestId,
         group: GroupId,
     },
-    /// Members were silent, or too slow in giving partitions up. Made due by time.
+    /// Removes members that missed their session or revocation deadline. Generated internally.
     Expire {
         group: GroupId,
         /// The members to remove.
         members: Vec<MemberId>,
     },
-    /// Members came or went, or want to read something else: new targets for all of them. Made due
-    /// by that change, once for all that came together.
+    /// Recomputes the target assignment after membership or subscription changes. Generated
+    /// internally, once per batch of changes.
     Assign { group: GroupId },
-    /// Topics that concern the group changed. Made due by that change.
+    /// Topics used by the group have changed. Generated internally.
     TopicsChanged { group: GroupId },
-    /// Some of the group's offsets have expired. Made due by time.
+    /// Some of the group's offsets have expired. Generated internally.
     ExpireOffsets { group: GroupId },
 }
 
-/// A join (epoch 0), or the resumption of a broken stream (the last epoch, and everything still
-/// owned).
+/// Request to join (with epoch 0), or to resume after a broken stream (with the last epoch and all
+/// owned partitions).
 #[derive(Debug, Clone)]
 pub struct Join {
     pub group: GroupId,
-    /// The member's id: a fresh one if it named none.
+    /// The member's id. Newly generated if the request had none.
     pub member: MemberId,
-    /// 0 to join; else the last epoch it was given.
+    /// 0 to join. Otherwise the last epoch that the member received.
     pub epoch: MemberEpoch,
-    /// Its static name.
+    /// Instance id of a static member.
     pub instance_id: Option<InstanceId>,
-    /// What it wants to read.
     pub subscription: Subscription,
-    /// Everything it still owns.
+    /// All partitions that the member still owns.
     pub owned: BTreeSet<TopicIdPartition>,
-    /// Name for people.
+    /// Human-readable client name.
     pub client_id: String,
-    /// Where it connects from.
+    /// The host that the client connects from.
     pub client_host: String,
-    /// How long it may take to give partitions up.
+    /// Maximum time that the member may take to release revoked partitions.
     pub max_poll_interval: Duration,
 }
 
@@ -176,144 +165,145 @@ pub struct PollResponse {
     pub is_assignment_due: bool,
 }
 
-/// What a member of a classic group asks.
+/// A request from a member of a classic group.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ClassicAsk {
-    /// To join, or to join anew: answered once the others have joined, too.
+    /// Joins or rejoins the group. The response is sent once the other members have joined too.
     Join(Box<ClassicJoin>),
-    /// For its assignment: answered once the leader has assigned, which brings everybody's.
+    /// Fetches the member's assignment. The response is sent once the leader's sync has delivered
+    /// all assignments.
     Sync(Box<ClassicSync>),
-    /// Whether all is as it was: it lives.
+    /// Keeps the session alive and checks for a rebalance.
     Heartbeat {
         member: MemberId,
-        /// The generation that it is in.
+        /// The member's current generation.
         generation: i32,
-        /// Its static name.
+        /// Instance id of a static member.
         instance_id: Option<InstanceId>,
     },
-    /// To leave, or that others leave.
+    /// Removes the sender or other members from the group.
     Leave(Vec<ClassicLeaver>),
 }
 
-/// A join of a classic group.
+/// A `JoinGroup` request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ClassicJoin {
-    /// The id that the member has; `None` for one that is new, or was started anew.
+    /// The member's id. `None` for a new or restarted member.
     pub member: Option<MemberId>,
-    /// An id that nobody has, for a member without one.
+    /// An unused id, for a member that has none.
     pub fresh: MemberId,
-    /// Whether a member without an id or a static name is only given one at first (KIP-394).
+    /// If true, a dynamic member without an id only receives one, and must then join again
+    /// (KIP-394).
     pub asks_for_id: bool,
-    /// Whether a leader that comes back under its static name is told to assign nothing (KIP-814).
+    /// True if a returning static leader can be instructed to skip the assignment (KIP-814).
     pub may_skip_assignment: bool,
-    /// Its static name.
+    /// Instance id of a static member.
     pub instance_id: Option<InstanceId>,
-    /// Name for people.
+    /// Human-readable client name.
     pub client_id: String,
-    /// Where it connects from.
+    /// The host that the client connects from.
     pub client_host: String,
-    /// How long it may be silent.
+    /// Maximum time between heartbeats.
     pub session_timeout: Duration,
-    /// How long it may take to join anew.
+    /// Maximum time that the member may take to rejoin in a rebalance.
     pub rebalance_timeout: Duration,
-    /// What kind of member it is, such as "consumer".
+    /// The member's protocol type, such as "consumer".
     pub protocol_type: Arc<str>,
-    /// The protocols it knows, those it likes best first.
+    /// Supported protocols, in order of preference.
     pub protocols: Vec<ClassicProtocol>,
 }
 
-/// A question for an assignment.
+/// A `SyncGroup` request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ClassicSync {
     pub member: MemberId,
-    /// The generation that it is in.
+    /// The member's current generation.
     pub generation: i32,
-    /// Its static name.
+    /// Instance id of a static member.
     pub instance_id: Option<InstanceId>,
-    /// What kind of group it takes it for; `None` in older versions.
+    /// The protocol type that the member expects. `None` in older versions.
     pub protocol_type: Option<Arc<str>>,
-    /// What it believes that the group agreed on; `None` in older versions.
+    /// The protocol that the member expects. `None` in older versions.
     pub protocol: Option<Arc<str>>,
-    /// Of the leader: who gets what.
+    /// The assignment of every member. Only the leader sends it.
     pub assignments: BTreeMap<MemberId, Arc<[u8]>>,
 }
 
-/// Who leaves a classic group: by its id, or by its static name alone.
+/// A member that leaves a classic group, identified by member id or only by instance id.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ClassicLeaver {
     pub member: Option<MemberId>,
     pub instance_id: Option<InstanceId>,
 }
 
-/// What a member of a classic group is answered.
+/// Response to a classic group request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ClassicAnswer {
-    /// An id to join with.
+    /// The member must join again with this id.
     Named(MemberId),
-    /// A place in a generation.
+    /// The member has joined a generation.
     Joined(ClassicGeneration),
-    /// What it was assigned.
+    /// The member's assignment.
     Assigned(ClassicAssignment),
-    /// It was heard, and all is as it was.
+    /// The heartbeat was accepted, and no rebalance is in progress.
     Heard,
-    /// What came of each that was to leave.
+    /// One result per leaving member.
     Left(Vec<Result<(), Refusal>>),
 }
 
-/// A generation of a classic group, as a member is told.
+/// A `JoinGroup` response, which describes the generation to one member.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ClassicGeneration {
-    /// Who the member is.
+    /// Id of the receiving member.
     pub member: MemberId,
-    /// The generation's number.
     pub generation: u32,
     pub protocol_type: Arc<str>,
-    /// What all members agreed on.
+    /// The protocol selected for this generation.
     pub protocol: Option<Arc<str>>,
     pub leader: Option<MemberId>,
-    /// The leader need not assign: everybody has what it had.
+    /// True if the leader need not assign, because every member keeps its assignment.
     pub skips_assignment: bool,
-    /// What every member wants, for the leader alone.
+    /// Metadata of every member. Empty except in the leader's response.
     pub members: Vec<ClassicWish>,
 }
 
-/// What a member of a classic group wants, for the leader.
+/// A member's protocol metadata, as sent to the leader of a classic group.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ClassicWish {
     pub member: MemberId,
     pub instance_id: Option<InstanceId>,
-    /// In the words of the protocol.
+    /// Opaque bytes in the format of the selected protocol.
     pub metadata: Arc<[u8]>,
 }
 
-/// What a member of a classic group was assigned.
+/// A `SyncGroup` response.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ClassicAssignment {
     pub protocol_type: Arc<str>,
-    /// What all members agreed on.
+    /// The protocol selected for this generation.
     pub protocol: Option<Arc<str>>,
-    /// In the words of the protocol.
+    /// Opaque bytes in the format of the selected protocol.
     pub assignment: Arc<[u8]>,
 }
 
-/// One offset to commit.
+/// An offset to commit.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct OffsetToCommit {
     pub topic: TopicName,
-    /// The topic's id, if the consumer named it: its records are those that were processed.
+    /// Id of the topic that the processed records came from, if the consumer sent it.
     pub topic_id: Option<TopicId>,
     pub partition: PartitionIndex,
-    /// The offset to go on from; `None` forgets what was committed.
+    /// The next offset to read. `None` deletes the committed offset.
     pub offset: Option<Offset>,
-    /// As in [`CommittedOffset`](crate::CommittedOffset).
+    /// See [`CommittedOffset`](crate::CommittedOffset).
     pub is_beginning: bool,
     /// Leader epoch of the last processed record, if known.
     pub leader_epoch: Option<LeaderEpoch>,
-    /// The consumer's note.
+    /// Free-form metadata from the consumer.
     pub metadata: String,
 }
 
-/// One offset that was not committed, or not forgotten.
+/// An offset that could not be committed or deleted.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CommitFailure {
     pub topic: TopicName,
@@ -321,28 +311,28 @@ pub struct CommitFailure {
     pub error: Refusal,
 }
 
-/// What a coordinator proposes: records to append and, once they are replicated, effects to
-/// perform. Nothing of it has happened yet; dropping it leaves no trace.
+/// Records to append, and effects to perform once they are replicated. A decision is only a
+/// proposal: dropping it changes nothing.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 #[must_use = "a decision is only a proposal until it is applied"]
 pub struct Decision {
-    /// For the log: in one batch, unless the decision may be cut.
+    /// Records to append. They form one batch unless the decision is splittable.
     pub records: Vec<Record>,
-    /// For the world, after the high watermark has covered the records.
+    /// Effects to perform once the high watermark covers the records.
     pub effects: Vec<Effect>,
-    /// Its records may be appended in several batches, of which the later ones may be lost.
-    /// Removals of offsets and of groups are so: a part of them is a state that a client may see,
-    /// and they are unbounded. Every other decision fits a batch, by the limits of groups and of
-    /// the cluster.
+    /// True if the records may be appended in several batches, the later of which may be lost. This
+    /// applies to deletions of offsets and groups: their size is unbounded, and any prefix is a
+    /// valid state for clients to see. The group and cluster limits ensure that every other
+    /// decision fits in one batch.
     pub may_be_cut: bool,
     pub(crate) sessions: Vec<SessionChange>,
     pub(crate) group: Option<GroupId>,
-    /// A classic group as it is from then on.
+    /// The new state of a classic group.
     pub(crate) classic: Option<Arc<ClassicGroup>>,
 }
 
 impl Decision {
-    /// The first records alone, without any effect.
+    /// Keeps only the first `count` records, and drops all effects.
     pub(crate) fn first_records(mut self, count: usize) -> Self {
         self.records.truncate(count);
         Self {
@@ -353,44 +343,43 @@ impl Decision {
     }
 }
 
-/// What a coordinator tells the world.
+/// A message from the coordinator to a client.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Effect {
     /// The first event of a stream.
     Joined {
         stream: StreamId,
-        /// Who it is from now on.
+        /// The member's id from now on.
         member: MemberId,
         epoch: MemberEpoch,
     },
-    /// What a member shall own.
+    /// A new assignment for a member.
     Assign {
         stream: StreamId,
-        /// Which assignment of this stream.
+        /// Sequence number of the assignment on this stream.
         version: AssignmentVersion,
-        /// The member's epoch with it.
+        /// The member's epoch under this assignment.
         epoch: MemberEpoch,
-        /// All of it. What the member owns beyond this it gives up.
+        /// The full assignment. The member must release any other partitions that it owns.
         partitions: Partitions,
-        /// Subscribed names that do not exist.
+        /// Subscribed topics that do not exist.
         unknown_topics: Vec<TopicName>,
     },
-    /// A heartbeat was heard.
+    /// Acknowledges a heartbeat.
     HeartbeatAnswer {
         stream: StreamId,
         /// The member's epoch.
         epoch: MemberEpoch,
     },
-    /// The stream is at its end.
+    /// Closes the stream.
     End {
         stream: StreamId,
-        /// Why; `None` after an orderly leave.
+        /// The reason for closing. `None` after an orderly leave.
         error: Option<Refusal>,
     },
-    /// A request's reply.
+    /// The reply to a request.
     Reply {
         request: RequestId,
-        /// The request's outcome.
         reply: Reply,
     },
 }
@@ -398,12 +387,13 @@ pub enum Effect {
 /// The outcome of a request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Reply {
-    /// Of a commit, or of the deletion of offsets: the partitions refused, or why the whole was.
+    /// Result of committing or deleting offsets: the partitions that failed, or an error for the
+    /// whole request.
     Committed(Result<Vec<CommitFailure>, Refusal>),
     /// Result of a polling member's join or heartbeat.
     Polled(Result<PollResponse, Refusal>),
     /// Result of deleting a group or removing a member.
     Deleted(Result<(), Refusal>),
-    /// Of what a member of a classic group asked.
+    /// Result of a classic group request.
     Classic(Result<ClassicAnswer, Refusal>),
 }

@@ -1,30 +1,30 @@
-//! Settings of every group of a coordinator.
+//! Settings shared by all groups of a coordinator.
 
 use std::time::Duration;
 
 use crate::limits::{MAX_MEMBERS_PER_GROUP, SHORTEST_LOG_BYTES};
 
-/// Settings that hold for every group.
+/// Settings that apply to every group.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct GroupConfig {
-    /// How often a member heartbeats.
+    /// Interval between a member's heartbeats.
     pub heartbeat_interval: Duration,
-    /// How long a member may be silent before it is removed.
+    /// Time without a heartbeat after which a member is removed.
     pub session_timeout: Duration,
-    /// How long a member may take to come back whose connection broke. A static one has its whole
-    /// session.
+    /// Time that a member has to reconnect after its connection broke. A static member gets the
+    /// full session timeout.
     pub resume_timeout: Duration,
-    /// How long offsets are kept after their group became empty.
+    /// Time that offsets are kept after their group became empty.
     pub offsets_retention: Duration,
-    /// Most members of one group.
+    /// Maximum number of members per group.
     pub max_members: usize,
-    /// How long the first members of a classic group wait for others (Kafka's
+    /// Time that the first members of a classic group wait for others (Kafka's
     /// group.initial.rebalance.delay.ms).
     pub initial_rebalance_delay: Duration,
-    /// Shortest and longest session that a member of a classic group may ask for (Kafka's
+    /// Minimum and maximum session timeout that a member of a classic group may request (Kafka's
     /// group.min.session.timeout.ms and group.max.session.timeout.ms).
     pub classic_session_bounds: (Duration, Duration),
-    /// A coordinator's log below this is not cut, bytes.
+    /// A coordinator's log is not trimmed while it is smaller than this, in bytes.
     pub shortest_log_bytes: usize,
 }
 

@@ -1,5 +1,6 @@
-//! What members of classic groups say among themselves if they are Kafka's consumers. It assigns
-//! nothing here: people want to see who has what, and offsets of topics that are read stay.
+//! Parses the metadata that Kafka consumers exchange in classic groups. It is not used for
+//! assigning. It serves to show which member owns which partitions, and to protect the offsets of
+//! subscribed topics.
 
 use std::collections::BTreeSet;
 
@@ -7,8 +8,8 @@ use tidelog_types::{PartitionIndex, TopicIdPartition, TopicName};
 
 use crate::topics::Topics;
 
-/// Kafka's `ConsumerProtocolAssignment`: a version, and for each topic its name and the numbers of
-/// partitions. `None` for what ends within.
+/// Parses Kafka's `ConsumerProtocolAssignment`: a version, then the name and partition numbers of
+/// each topic. `None` if the input is truncated.
 pub(crate) fn partitions(mut rest: &[u8], topics: &Topics) -> Option<BTreeSet<TopicIdPartition>> {
     let mut found = BTreeSet::new();
     take::<2>(&mut rest)?;
@@ -25,8 +26,8 @@ pub(crate) fn partitions(mut rest: &[u8], topics: &Topics) -> Option<BTreeSet<To
     Some(found)
 }
 
-/// Kafka's `ConsumerProtocolSubscription`: a version, and the names of topics. `None` for what ends
-/// within, or names what is no topic.
+/// Parses Kafka's `ConsumerProtocolSubscription`: a version, then topic names. `None` if the input
+/// is truncated or a name is invalid.
 pub(crate) fn subscribed(mut rest: &[u8]) -> Option<BTreeSet<TopicName>> {
     let mut found = BTreeSet::new();
     take::<2>(&mut rest)?;

@@ -1,4 +1,4 @@
-//! The coordinator as a whole: two replays of one log, and what waits between them.
+//! The group coordinator: two states replayed from one log, and the decisions pending between them.
 //!
 //! ```text
 //!      committed                     latest
@@ -7,15 +7,17 @@
 //!     high watermark                 log end
 //! ```
 //!
-//! *Latest* has everything that was appended, and is what decisions build on; so appends are
-//! pipelined and a slow one holds nobody up. *Committed* has what the high watermark covers, and is
-//! all that reads answer from. Effects wait in order until the high watermark covers whatever they
-//! build on, an empty decision's too: a refusal may rest on a record that is not replicated yet.
+//! The *latest* state includes every appended record. Decisions are based on it, so appends are
+//! pipelined and a slow one blocks nothing. The *committed* state includes only records below the
+//! high watermark, and all reads are served from it. Effects are queued in order until the high
+//! watermark covers the records that they depend on. This includes decisions without records,
+//! because a refusal may depend on a record that is not replicated yet.
 //!
-//! Nothing is ever rolled back in place. A decision that could not be appended was never replayed:
-//! it is dropped. A record that was appended is either covered one day or lost with this broker's
-//! leadership, and then the whole coordinator is dropped and the next one replays the log. The
-//! price is that state is held twice; large values are shared by `Arc` between the two.
+//! State is never rolled back in place. A decision that could not be appended was never replayed,
+//! and is simply dropped. An appended record is either committed eventually or lost with this
+//! broker's leadership. In the latter case the whole coordinator is dropped, and the next one
+//! replays the log. The cost is that the state is held twice. The two copies share large values
+//! through `Arc`.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -43,9 +45,10 @@ use crate::state::{Group, GroupPhase, State};
 use crate::subscription::Subscription;
 use crate::topics::Topics;
 
-/// The coordinator of one partition of `__consumer_offsets`, for one leadership.
+/// The coordinator of one partition of `__consumer_offsets`. It lives as long as this broker's
+/// leadership.
 ///
-/// It is a [`Machine`], and [`tidelog_coordinator::Turn`] drives it.
+/// It is a [`Machine`], driven by [`tidelog_coordinator::Executor`].
 #[derive(Debug)]
 pub struct Coordinator {
     config: GroupConfig,
@@ -67,7 +70,7 @@ struct Pending {
     effects: Vec<Effect>,
 }
 
-/// Work that no client asked for.
+/// Background work that no client requested.
 #[derive(Debug, Default)]
 struct Upkeep {
     assignments: Pace,
@@ -78,7 +81,8 @@ struct Upkeep {
 }
 
 impl Coordinator {
-    /// An empty coordinator. `topics` must be at least as new as the leadership it is for.
+    /// Creates an empty coordinator. `topics` must be at least as recent as the partition's
+    /// leadership.
     pub fn new(config: GroupConfig, topics: Arc<Topics>) -> Self {
         Self {
             config,
@@ -94,7 +98,7 @@ impl Coordinator {
         }
     }
 
-    /// Topics changed. What follows for groups comes from [`Self::due`].
+    /// Updates the topics. [`Self::due`] later returns the commands for the affected groups.
     pub fn set_topics(&mut self, topics: Arc<Topics>) {
         let before = std::mem::replace(&mut self.topics, topics);
         if *before == *self.topics {
@@ -117,29 +121,31 @@ impl Coordinator {
         self.upkeep.topics_changed.extend(bereft);
     }
 
-    /// The replicated state.
+    /// Returns the replicated state.
     pub fn committed(&self) -> &State {
         &self.committed
     }
 
-    /// The state with everything appended.
+    /// Returns the state including all appended records.
     pub fn latest(&self) -> &State {
         &self.latest
     }
 
-    /// Streams, sessions and deadlines.
+    /// Returns the streams, sessions and deadlines.
     pub fn sessions(&self) -> &Sessions {
         &self.sessions
     }
 
-    /// The topics it assigns.
+    /// Returns the topics available for assignment.
     pub fn topics(&self) -> &Topics {
         &self.topics
     }
 
-    /// Committed offsets of a group: of these partitions, or all. For a member fenced as a commit
-    /// is. A request for a partition of a deleted topic is refused: a member that heard that
-    /// nothing is committed could begin at the wrong place once the topic is restored.
+    /// Returns a group's committed offsets for `partitions`, or for all partitions if that is
+    /// `None`. A member is fenced as it is for a commit.
+    ///
+    /// A request for a partition of a deleted topic is refused. If the response showed no committed
+    /// offset, the member could start at the wrong position once the topic is restored.
     pub fn offsets(
         &self,
         group: &GroupId,
@@ -182,10 +188,10 @@ impl Coordinator {
         })
     }
 
-    /// Those of some partitions that a group begins at their log start, wherever it would begin
-    /// others: it committed nothing of them, and they were added to their topics after the group
-    /// came to be, or shortly before. Else what is produced to them before a member looks for the
-    /// first time would be skipped by who begins at the end (KAFKA-12261).
+    /// Returns those of `partitions` that the group must read from the log start, regardless of its
+    /// reset policy. These have no committed offset, and were added to their topic after the group
+    /// was created, or shortly before. Otherwise a consumer that resets to the end would skip
+    /// records produced before it discovered the partition (KAFKA-12261).
     pub fn newer_than(&self, group: &GroupId, partitions: &[TopicIdPartition]) -> BTreeSet<TopicIdPartition> {
         let Some(known) = self.committed.group(group) else {
             return BTreeSet::new();
@@ -199,7 +205,7 @@ impl Coordinator {
         partitions.iter().filter(is_newer).copied().collect()
     }
 
-    /// At most `max` groups whose ids follow `after`, by id.
+    /// Returns up to `max` groups with ids greater than `after`, in id order.
     pub fn list(&self, after: Option<&GroupId>, max: usize) -> Vec<GroupSummary> {
         self.committed
             .groups_after(after)
@@ -219,7 +225,7 @@ impl Coordinator {
             .collect()
     }
 
-    /// A group in full. GROUP_ID_NOT_FOUND if there is none.
+    /// Describes a group. Fails with GROUP_ID_NOT_FOUND if it does not exist.
     pub fn describe(&self, id: &GroupId) -> Result<GroupDescription, Refusal> {
         let group = self
             .committed
@@ -235,7 +241,7 @@ impl Coordinator {
                 target: group.target(member),
             }
         };
-        // Who has come or left since the last assignment stands in no record yet.
+        // Joins and leaves since the last assignment are not in the log yet.
         let live = self.classic.with_members(id);
         let classic = live
             .map(|live| Arc::new(live.value()))
@@ -256,7 +262,8 @@ impl Coordinator {
         })
     }
 
-    /// Members of a classic group, with the partitions that their leader gave them.
+    /// Describes the members of a classic group, with the partitions that the leader assigned to
+    /// them.
     fn classic_members(&self, classic: &ClassicValue) -> Vec<MemberDescription> {
         let members = classic.members.iter().map(|(id, (member, assignment))| {
             let owned = consumer_protocol::partitions(assignment, &self.topics);
@@ -483,7 +490,7 @@ impl Machine for Coordinator {
             Command::ClassicDue { group } => self.classic.postpone(group, until),
             Command::Assign { group } => self.upkeep.assignments.postpone(group, until),
             Command::TopicsChanged { .. } => self.upkeep.topics_not_before = until,
-            // Age waits for the next check.
+            // Offset expiry is retried at the next periodic check.
             _ => {}
         }
     }
@@ -533,7 +540,8 @@ impl Machine for Coordinator {
                 };
             }
         };
-        // The member resumes with what it owns, which says again what was lost here.
+        // The member will resume with its owned partitions, which makes up for the message lost
+        // here.
         let error = Some(error);
         Refused {
             effects: vec![Effect::End { stream, error }],
@@ -546,7 +554,7 @@ impl Machine for Coordinator {
             Effect::Joined { stream, .. }
             | Effect::Assign { stream, .. }
             | Effect::HeartbeatAnswer { stream, .. } => Some(Command::Disconnected { stream: *stream }),
-            // A stream that ends is known to; a request whose asker is gone leaves nothing behind.
+            // A closing stream is already detached. An undelivered reply needs no cleanup.
             Effect::End { .. } | Effect::Reply { .. } => None,
         }
     }
@@ -563,59 +571,55 @@ fn reply(request: RequestId, reply: Reply) -> Refused<Coordinator> {
     }
 }
 
-/// A group in one line.
+/// Summary of a group, for listings.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct GroupSummary {
     pub group: GroupId,
-    /// What Kafka calls its state.
+    /// The group's state in Kafka's terms.
     pub phase: GroupPhase,
-    /// How many members it has.
     pub member_count: usize,
-    /// Of a classic group, what kind of members it has, such as "consumer"; empty of a group that
-    /// never had any.
+    /// Protocol type of a classic group, such as "consumer". Empty for a group that never had
+    /// members.
     pub protocol_type: Option<Arc<str>>,
 }
 
-/// A group in full.
+/// Full description of a group.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct GroupDescription {
-    /// What Kafka calls its state.
+    /// The group's state in Kafka's terms.
     pub phase: GroupPhase,
-    /// Counts target assignments.
+    /// The group epoch, which counts target assignments.
     pub epoch: GroupEpoch,
     /// The assignor in use.
     pub assignor: AssignorName,
-    /// As [`GroupSummary::protocol_type`].
+    /// See [`GroupSummary::protocol_type`].
     pub protocol_type: Option<Arc<str>>,
-    /// What it is as a classic group, which has no members of the other kind.
+    /// Set for a classic group. Such a group has no members of the newer protocol.
     pub classic: Option<Arc<ClassicValue>>,
-    /// Its members, by id.
+    /// The members, sorted by id.
     pub members: Vec<MemberDescription>,
-    /// Everything it committed, by partition.
+    /// All committed offsets, sorted by partition.
     pub offsets: Vec<NamedOffset>,
 }
 
-/// A committed offset with its partition's names: the present one, and the id, which no other topic
-/// ever has.
+/// A committed offset, with the topic's current name and its unique id.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NamedOffset {
     pub partition: TopicPartition,
-    /// Its topic's id.
     pub topic_id: TopicId,
-    /// What was committed for it.
     pub committed: CommittedOffset,
 }
 
-/// A member in full.
+/// Full description of a member.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MemberDescription {
     pub member: MemberId,
-    /// What it said of itself.
+    /// The metadata that the member sent.
     pub value: Arc<MemberValue>,
-    /// How far it has reconciled.
+    /// The epoch that the member has reconciled to.
     pub epoch: MemberEpoch,
-    /// What it owns, with what it has not given up yet.
+    /// The owned partitions, including those still being revoked.
     pub owned: Partitions,
-    /// What it shall own.
+    /// The target assignment.
     pub target: Partitions,
 }

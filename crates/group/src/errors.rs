@@ -1,4 +1,4 @@
-//! The refusals, in words: what happened, to what, and what to do.
+//! Error messages. Each states what happened, to what, and what to do.
 
 use tidelog_types::{ErrorCode, GroupId, Refusal, TopicIdPartition, TopicName};
 

@@ -1,4 +1,4 @@
-//! The keys of the state, in an order, and the newest records of each.
+//! Ordered keys of the state, and the latest records for each key.
 
 use tidelog_types::{GroupId, TopicIdPartition};
 
@@ -6,7 +6,7 @@ use crate::ids::MemberId;
 use crate::record::Record;
 use crate::state::{State, next};
 
-/// What a group's state is kept under, in the order in which a snapshot copies it.
+/// Key of a piece of group state. Snapshots copy the state in key order.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Key {
     group: GroupId,
@@ -17,14 +17,14 @@ pub struct Key {
 enum Part {
     /// The group as a whole.
     Whole,
-    /// What a member said, shall own and owns.
+    /// A member's metadata, target assignment and current assignment.
     Member(MemberId),
     Offset(TopicIdPartition),
 }
 
 impl State {
-    /// The records of the keys that follow `after`, about `bytes` of them by
-    /// [`Record::size_bytes`]; and the last of these keys, or `None` if no key is left.
+    /// Returns the records of the keys after `after`, up to about `bytes` as measured by
+    /// [`Record::size_bytes`]. Also returns the last key copied, or `None` if no keys remain.
     pub(crate) fn copy(&self, after: Option<&Key>, bytes: usize) -> (Vec<Record>, Option<Key>) {
         let (mut records, mut copied_bytes, mut at) = (Vec::new(), 0, after.cloned());
         while copied_bytes < bytes || records.is_empty() {

@@ -1,40 +1,41 @@
 //! The consumer-group coordinator of one `__consumer_offsets` partition, as a pure state machine.
 //!
-//! The protocol is KIP-848's with pushed assignments. The server owns the assignment; a member
-//! reconciles towards it by giving up first. In steps:
+//! The protocol is KIP-848, with pushed assignments. The server owns the assignment, and members
+//! reconcile towards it by releasing partitions first:
 //!
-//! 1. A join, a leave or a changed subscription raises the *group epoch*. Every member's *target*
-//!    assignment is computed then, once for all the changes that came together ([`assignor`],
-//!    `pace`). Topics that changed move targets and raise the epoch likewise.
-//! 2. A member that holds more than its target is told to give the rest up. Until it acknowledges
-//!    that, it keeps its *member epoch*, so that it may still commit what it gives up.
-//! 3. A member with nothing to give up gets those partitions of its target that nobody holds. The
-//!    others follow as their holders acknowledge, or are removed for silence (G14). Whenever what
-//!    it owns changes, a member moves to the group epoch: so who owns a partition does so in a
-//!    newer epoch than all its owners before. Whose partitions stay keeps its epoch, and hears
-//!    nothing.
-//! 4. Every commit carries the member epoch; any other than the member's own is refused (G13).
+//! 1. A join, a leave or a subscription change bumps the *group epoch*. The *target* assignment of
+//!    every member is then computed, once per batch of changes ([`assignor`], `assignment_delay`).
+//!    Topic changes also move targets and bump the epoch.
+//! 2. A member that holds partitions outside its target is sent a revocation. It keeps its *member
+//!    epoch* until it acknowledges, so that it can still commit offsets for the revoked partitions.
+//! 3. A member with nothing to release gets the free partitions of its target. The rest follow when
+//!    their holders acknowledge or time out (G14). A member moves to the group epoch whenever its
+//!    partitions change, so a partition's owner always has a newer epoch than its previous owners.
+//!    A member whose partitions are unchanged keeps its epoch and receives no push.
+//! 4. Every commit carries the member epoch. A commit with any epoch other than the member's own is
+//!    refused (G13).
 //!
-//! How it is built: `Coordinator::decide` looks and proposes, as data: [`Record`]s for the log and
-//! [`Effect`]s for the world. [`State::replay`] is the only thing that changes replicated state.
-//! What is decided builds on everything appended so far; what is *told* (answers, pushes, reads)
-//! waits until the high watermark covers it. See [`Coordinator`] for how the two meet.
+//! `Coordinator::decide` only reads the state. It returns its proposal as data: [`Record`]s for the
+//! log and [`Effect`]s for clients. Only [`State::replay`] changes replicated state. Decisions are
+//! based on all appended records, but responses, pushes and reads expose only records below the
+//! high watermark. See [`Coordinator`] for details.
 //!
-//! No I/O, clock or randomness: time and fresh ids are passed in.
+//! The crate uses no I/O, clock or randomness: the time and new ids are passed in.
 //!
-//! - [`coordinator`]: the two states, what waits for the high watermark, and the entry points
-//! - [`state`], [`record`]: the replicated state, and the records it is a replay of
-//! - `keys`: the state as the newest record of each key
-//! - [`command`]: what goes in and what comes out
-//! - [`decide`]: one file for each kind of command
-//! - `classic`: groups of Kafka's older protocol, whose members assign partitions themselves;
-//!   `consumer_protocol`: what Kafka's consumers say among themselves
-//! - [`assignor`]: who gets which partitions
+//! - [`coordinator`]: the two states, the effects that wait for the high watermark, and the entry
+//!   points
+//! - [`state`], [`record`]: the replicated state, and the records that it is replayed from
+//! - `keys`: the state as the latest record of each key
+//! - [`command`]: inputs and outputs
+//! - [`decide`]: one file per kind of command
+//! - `classic`: groups of Kafka's older protocol, whose members assign partitions themselves
+//! - `consumer_protocol`: the metadata that Kafka consumers exchange in classic groups
+//! - [`assignor`]: partition assignors
 //! - [`polled`]: members that poll for their assignment, as Kafka's clients do
-//! - `pace`: when new targets are computed
-//! - `refusals`: why a coordinator does not serve, in words
-//! - [`sessions`]: streams and deadlines; soft state that dies with this coordinator
-//! - [`topics`], [`subscription`]: what can be assigned, and who wants it
+//! - `assignment_delay`: scheduling of target computations
+//! - `refusals`: errors for a coordinator that cannot serve requests
+//! - [`sessions`]: streams and deadlines; soft state that is lost with this coordinator
+//! - [`topics`], [`subscription`]: assignable topics, and members' subscriptions
 
 pub mod assignor;
 mod classic;

@@ -1,10 +1,11 @@
-//! When a group's new targets are computed: at once, but not again and again in a storm of joins.
+//! Schedules target computations: immediately as a rule, but throttled during a storm of joins.
 //!
-//! All changes that come together share one assignment, because it becomes due after the commands
-//! that wait. Each is followed by a pause in which more changes gather: the longer, the more
-//! members there are to tell, and ten times as long as the computing took if that was long. So a
-//! large group costs its coordinator a tenth of the time at most, the other groups of the partition
-//! are served, and a small group notices nothing. Kafka spaces assignments likewise (KIP-1263).
+//! An assignment becomes due only after the queued commands, so changes that arrive together share
+//! one. Each assignment is followed by a pause in which further changes accumulate. The pause grows
+//! with the number of members to notify. After a slow computation it is ten times the computation
+//! time. A large group therefore takes at most a tenth of the coordinator's time, the partition's
+//! other groups are still served, and small groups are unaffected. Kafka spaces assignments in a
+//! similar way (KIP-1263).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -13,21 +14,22 @@ use tidelog_types::GroupId;
 
 use crate::limits::{ASSIGNMENT_PAUSE_FACTOR, LONGEST_ASSIGNMENT_PAUSE, PAUSE_PER_MEMBER, QUICK_ASSIGNMENT};
 
-/// The groups that wait for new targets. Soft state: a new coordinator finds them in the log.
+/// The groups that are waiting for new targets. This is soft state: a new coordinator rebuilds it
+/// from the log.
 #[derive(Debug, Default)]
 pub(crate) struct Pace {
-    /// From when on each group that waits may have them.
+    /// Earliest time at which each waiting group's targets may be computed.
     waiting: BTreeMap<GroupId, Duration>,
-    /// The same, the earliest first.
+    /// The entries of `waiting`, ordered by time.
     order: BTreeSet<(Duration, GroupId)>,
-    /// Until when groups pause that do not wait.
+    /// End of the pause for groups that are not waiting.
     pauses: BTreeMap<GroupId, Duration>,
-    /// Whose targets are being computed.
+    /// The group whose targets are being computed.
     computing: Option<GroupId>,
 }
 
 impl Pace {
-    /// Takes note of whether a group waits for new targets.
+    /// Records whether a group needs new targets.
     pub(crate) fn note(&mut self, group: &GroupId, is_due: bool) {
         if is_due && !self.waiting.contains_key(group) {
             let from = self.pauses.remove(group).unwrap_or_default();
@@ -37,15 +39,15 @@ impl Pace {
         }
     }
 
-    /// A group whose targets are to be computed now.
+    /// Returns a group whose targets should be computed now.
     pub(crate) fn due(&mut self, now: Duration) -> Option<GroupId> {
         let (_, group) = self.order.first().filter(|(from, _)| *from <= now)?;
         self.computing = Some(group.clone());
         self.computing.clone()
     }
 
-    /// Computing the targets of the group that was due last took so long. `members` tells how many
-    /// members a group has.
+    /// Records the computation time for the group that `due` last returned, and starts its pause.
+    /// `members` returns a group's member count.
     pub(crate) fn took(&mut self, elapsed: Duration, now: Duration, members: impl Fn(&GroupId) -> usize) {
         let Some(group) = self.computing.take() else {
             return;
@@ -61,7 +63,7 @@ impl Pace {
         self.pauses.insert(group, now + pause);
     }
 
-    /// The targets could not be written: they are computed again, not before this moment.
+    /// Schedules a retry, no earlier than `until`, after the targets could not be written.
     pub(crate) fn postpone(&mut self, group: &GroupId, until: Duration) {
         if let Some(from) = self.waiting.get(group).copied() {
             self.order.remove(&(from, group.clone()));
@@ -69,7 +71,7 @@ impl Pace {
         }
     }
 
-    /// When the next group is due, if one waits.
+    /// Returns the time at which the next group is due, if any is waiting.
     pub(crate) fn next_deadline(&self) -> Option<Duration> {
         self.order.first().map(|(from, _)| *from)
     }

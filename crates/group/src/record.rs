@@ -1,8 +1,8 @@
-//! The records of `__consumer_offsets`, as domain types. Their bytes are the driver's matter.
+//! The records of `__consumer_offsets` as domain types. The driver handles their encoding.
 //!
-//! The topic is compacted: of each key only the newest record is sure to be there, so a replay may
-//! meet a member's target before the member itself. A record therefore never relies on another that
-//! came before it.
+//! The topic is compacted, so only the latest record of each key is guaranteed to exist. A replay
+//! may, for example, see a member's target before the member itself. No record may therefore depend
+//! on an earlier one.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,55 +13,51 @@ use tidelog_types::{GroupId, LeaderEpoch, Offset, TopicIdPartition};
 use crate::ids::{GroupEpoch, InstanceId, MemberEpoch, MemberId, Partitions};
 use crate::{AssignorName, Subscription};
 
-/// One record: a key, and its newest value or `None` for "gone" (a tombstone).
+/// A key with its latest value. A value of `None` is a tombstone.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Record {
-    /// What a group is as a whole.
+    /// The group-level metadata.
     Group {
         group: GroupId,
-        /// What it is now.
         value: Option<GroupValue>,
     },
-    /// A member's own words.
+    /// The metadata that a member sent.
     Member {
         group: GroupId,
         member: MemberId,
-        /// What it said.
         value: Option<Arc<MemberValue>>,
     },
-    /// What a member shall own in the end.
+    /// A member's target assignment.
     Target {
         group: GroupId,
         member: MemberId,
-        /// All of it.
+        /// The full target, not a delta.
         value: Option<Partitions>,
     },
-    /// What a member owns.
+    /// A member's current assignment.
     Current {
         group: GroupId,
         member: MemberId,
-        /// All of it, and its epoch.
+        /// The full assignment and its epoch.
         value: Option<Arc<CurrentAssignment>>,
     },
-    /// A classic group: its members, and what its leader gave them.
+    /// A classic group's members and their assignments.
     Classic {
         group: GroupId,
-        /// All of it.
         value: Option<Arc<ClassicValue>>,
     },
     /// A committed offset.
     Offset {
         group: GroupId,
-        /// Which partition. By topic id: a topic created anew under its name starts without
-        /// offsets.
+        /// Keyed by topic id, so a topic recreated under the same name starts without offsets.
         partition: TopicIdPartition,
-        /// `None` where the offset was deleted or expired.
+        /// `None` if the offset was deleted or has expired.
         value: Option<CommittedOffset>,
     },
 }
 
 impl Record {
-    /// The group it belongs to.
+    /// Returns the group that the record belongs to.
     pub fn group(&self) -> &GroupId {
         match self {
             Self::Group { group, .. }
@@ -73,9 +69,9 @@ impl Record {
         }
     }
 
-    /// Roughly how much it takes up in the log, bytes.
+    /// Estimates the record's size in the log, in bytes.
     pub fn size_bytes(&self) -> usize {
-        /// Of ids, numbers and lengths.
+        /// Allowance for ids, numbers and length fields.
         const OF_A_RECORD: usize = 64;
         const OF_A_PARTITION: usize = 6;
         let partitions = |partitions: &Partitions| partitions.len() * OF_A_PARTITION;
@@ -97,92 +93,93 @@ impl Record {
     }
 }
 
-/// A group as a whole.
+/// Group-level metadata in the log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct GroupValue {
-    /// Counts changes of members and of target assignments.
+    /// Incremented when the members or the target assignment change.
     pub epoch: GroupEpoch,
     /// The assignor in use.
     pub assignor: AssignorName,
-    /// Since when it has no members, milliseconds since 1970; `None` while it has some.
+    /// Time at which the group became empty, in milliseconds since 1970. `None` while it has
+    /// members.
     pub empty_since_ms: Option<i64>,
-    /// Members or subscriptions changed since the targets were computed.
+    /// True if members or subscriptions have changed since the targets were computed.
     pub is_assignment_due: bool,
-    /// When the group came to be, milliseconds since 1970; 0 where that was not noted.
+    /// Creation time in milliseconds since 1970. 0 if it was not recorded.
     pub created_ms: i64,
 }
 
-/// What a member said of itself.
+/// The metadata that a member sent.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MemberValue {
-    /// Its static name, if it has one.
+    /// Instance id of a static member.
     pub instance_id: Option<InstanceId>,
-    /// What it wants to read.
     pub subscription: Subscription,
-    /// Name for people.
+    /// Human-readable client name.
     pub client_id: String,
-    /// Where it connects from.
+    /// The host that the client connects from.
     pub client_host: String,
-    /// How long it may take to give partitions up.
+    /// Maximum time that the member may take to release revoked partitions.
     pub max_poll_interval: Duration,
 }
 
-/// What a member owns, and since which epoch.
+/// The partitions that a member owns, and the epoch since which it has owned them.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct CurrentAssignment {
-    /// The group's epoch when what it owns changed last.
+    /// The group epoch at which the member's partitions last changed.
     pub epoch: MemberEpoch,
-    /// The one it had before, for coordinators of earlier versions: they take no older one from a
-    /// member that resumes.
+    /// The member's previous epoch. Kept for coordinators of earlier versions, which refuse a
+    /// resuming member with an older epoch than this.
     pub previous_epoch: MemberEpoch,
-    /// What it may own.
+    /// Partitions that the member may own.
     pub assigned: Partitions,
-    /// What it was told to give up and may still own. Nobody else gets it before it says so.
+    /// Revoked partitions that the member may still own. They are not reassigned until it
+    /// acknowledges the revocation.
     pub revoking: Partitions,
 }
 
-/// A classic group as its leader left it.
+/// A classic group as of its last assignment.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct ClassicValue {
-    /// In which generation its leader assigned. The group's epoch is the newest that anybody was
-    /// told of.
+    /// The generation of the last assignment. The highest generation announced so far is the group
+    /// epoch.
     pub generation: u32,
-    /// What kind of members it has, such as "consumer".
+    /// The members' protocol type, such as "consumer".
     pub protocol_type: Arc<str>,
-    /// What all members agreed on.
+    /// The protocol selected for this generation.
     pub protocol: Option<Arc<str>>,
     pub leader: Option<MemberId>,
-    /// Each member with its assignment, in the words of the protocol.
+    /// Each member with its assignment, in the format of the selected protocol.
     pub members: BTreeMap<MemberId, (Arc<ClassicMember>, Arc<[u8]>)>,
 }
 
-/// What a member of a classic group said of itself.
+/// The metadata that a member of a classic group sent.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ClassicMember {
-    /// Its static name, if it has one.
+    /// Instance id of a static member.
     pub instance_id: Option<InstanceId>,
-    /// Name for people.
+    /// Human-readable client name.
     pub client_id: String,
-    /// Where it connects from.
+    /// The host that the client connects from.
     pub client_host: String,
-    /// How long it may be silent.
+    /// Maximum time between heartbeats.
     pub session_timeout: Duration,
-    /// How long it may take to join anew.
+    /// Maximum time that the member may take to rejoin in a rebalance.
     pub rebalance_timeout: Duration,
-    /// The protocols it knows, those it likes best first.
+    /// Supported protocols, in order of preference.
     pub protocols: Vec<ClassicProtocol>,
 }
 
-/// A way to assign partitions, and what a member says in it.
+/// An assignment protocol, with a member's metadata for it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ClassicProtocol {
-    /// Such as "range".
+    /// The protocol's name, such as "range".
     pub name: Arc<str>,
-    /// What the member wants, for the leader.
+    /// Opaque metadata that is passed to the leader.
     pub metadata: Arc<[u8]>,
 }
 
-/// What a member says in all protocols, with their names, bytes.
+/// Returns the total size of the protocols' names and metadata, in bytes.
 pub(crate) fn bytes_of(protocols: &[ClassicProtocol]) -> usize {
     let said = protocols.iter();
     said.map(|protocol| protocol.name.len() + protocol.metadata.len())
@@ -200,18 +197,18 @@ impl ClassicValue {
     }
 }
 
-/// How far a group has processed a partition.
+/// A group's committed position in a partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CommittedOffset {
-    /// The offset to go on from.
+    /// The next offset to read.
     pub offset: Offset,
-    /// No offset was committed but the beginning of the log, wherever that is by then: -2 for
-    /// clients of Kafka, some of which reset a group so. `offset` is 0.
+    /// True if the commit means "the log start at the time of reading" instead of an offset. Kafka
+    /// clients see this as -2, and some reset a group this way. `offset` is then 0.
     pub is_beginning: bool,
-    /// Leader epoch of the last processed record, if the consumer named it.
+    /// Leader epoch of the last processed record, if the consumer sent it.
     pub leader_epoch: Option<LeaderEpoch>,
-    /// The consumer's own note.
+    /// Free-form metadata from the consumer.
     pub metadata: String,
-    /// When it was committed, milliseconds since 1970.
+    /// Commit time in milliseconds since 1970.
     pub committed_ms: i64,
 }

@@ -1,10 +1,10 @@
-//! Why a coordinator of groups does not serve, in words.
+//! Errors for a group coordinator that cannot serve requests.
 
 use tidelog_coordinator::NotServed;
 use tidelog_types::{ErrorCode, Refusal};
 
-/// A refusal, as a client is told: the group's coordinator is looked for again if it is elsewhere,
-/// and what can pass is retriable.
+/// Converts the reason into a client error. The code makes the client look up the coordinator again
+/// if it has moved, and is retriable if the condition is transient.
 pub(crate) fn refusal(why: NotServed) -> Refusal {
     let (code, message) = match why {
         NotServed::NotHere => (

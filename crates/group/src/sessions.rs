@@ -1,5 +1,5 @@
-//! Streams and deadlines: what a coordinator knows beside the log. Soft state: a new coordinator
-//! grants every member a fresh session.
+//! Streams and deadlines, which the coordinator keeps outside the log. This is soft state: a new
+//! coordinator grants every member a fresh session.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -9,60 +9,60 @@ use tidelog_types::{GroupId, TopicName};
 use crate::ids::{AssignmentVersion, MemberEpoch, MemberId, Partitions, StreamId};
 use crate::polled::PollState;
 
-/// What a member was last told on its stream.
+/// The last assignment pushed on a member's stream.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Pushed {
-    /// Counts the assignments that were sent on the stream.
+    /// Number of assignments sent on the stream.
     pub version: AssignmentVersion,
-    /// The newest push that took something away: only an acknowledgement of it, or of a later one,
-    /// proves that the member has not still to learn of an *earlier* push that gave it the very
-    /// same partition.
+    /// Version of the latest push that revoked a partition. Only an acknowledgement of this or a
+    /// later version proves that no *earlier* push, which assigned the same partition, is still in
+    /// flight.
     pub revoke_version: AssignmentVersion,
-    /// The epoch told.
+    /// The epoch that was pushed.
     pub epoch: MemberEpoch,
-    /// The assignment told.
+    /// The assignment that was pushed.
     pub assigned: Partitions,
-    /// What it was giving up then.
+    /// Partitions that were being revoked at the time.
     pub revoking: Partitions,
-    /// The unknown topics told.
+    /// The unknown topics that were pushed.
     pub unknown_topics: Vec<TopicName>,
 }
 
-/// A change of soft state, part of a decision.
+/// A change to soft state, as part of a decision.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum SessionChange {
-    /// A member is served by this stream from now on.
+    /// Attaches a stream to a member.
     Attach(MemberId, StreamId),
-    /// A stream is gone; its member's session goes on.
+    /// Detaches a closed stream. The member's session continues.
     Detach(StreamId),
-    /// A member's session ends by then, unless it gives a sign of life.
+    /// Shortens a member's session to this deadline. A heartbeat renews it as usual.
     ExpireBy(MemberId, Duration),
-    /// A member gave a sign of life.
+    /// Renews a member's session.
     Heard(MemberId),
-    /// A member was told.
+    /// Records a push to a member.
     Told(MemberId, Pushed),
     /// A polling member sent a heartbeat. Renews its session.
     Poll(MemberId, PollState),
-    /// Until when a member must have given up what it was told to; `None` if there is nothing.
+    /// Sets a member's revocation deadline. `None` if it has nothing to release.
     RevokeBy(MemberId, Option<Duration>),
-    /// A member is gone.
+    /// Removes a member's session.
     Remove(MemberId),
-    /// The group's targets were looked at again after topics changed.
+    /// The group's targets have been rechecked after a topic change.
     TopicsSeen,
 }
 
 /// One member's session.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Session {
-    /// Its stream, while it has one.
+    /// The member's stream, while it is connected.
     pub stream: Option<StreamId>,
-    /// What it was last told there.
+    /// The last push on the stream.
     pub pushed: Option<Pushed>,
     /// Set if the member polls for its assignment. Outlives its stream.
     pub poll: Option<PollState>,
-    /// When silence removes it.
+    /// Time at which the member is removed unless it sends a heartbeat.
     pub expires: Duration,
-    /// When slowness in giving partitions up removes it.
+    /// Time at which the member is removed unless it releases its revoked partitions.
     pub revoke_by: Option<Duration>,
 }
 
@@ -73,7 +73,7 @@ impl Session {
     }
 }
 
-/// Every member's session, and the earliest deadline of all: a driver needs one timer.
+/// The sessions of all members, indexed by deadline so that a driver needs only one timer.
 #[derive(Debug, Default)]
 pub struct Sessions {
     groups: BTreeMap<GroupId, BTreeMap<MemberId, Session>>,
@@ -82,32 +82,32 @@ pub struct Sessions {
 }
 
 impl Sessions {
-    /// Whose stream this is.
+    /// Returns the group and member that a stream belongs to.
     pub fn stream(&self, stream: StreamId) -> Option<&(GroupId, MemberId)> {
         self.streams.get(&stream)
     }
 
-    /// Every connected stream.
+    /// Returns all connected streams.
     pub fn streams(&self) -> impl Iterator<Item = StreamId> {
         self.streams.keys().copied()
     }
 
-    /// A member's session.
+    /// Returns a member's session.
     pub fn get(&self, group: &GroupId, member: &MemberId) -> Option<&Session> {
         self.groups.get(group)?.get(member)
     }
 
-    /// The sessions of a group.
+    /// Returns the sessions of a group.
     pub fn of_group(&self, group: &GroupId) -> impl Iterator<Item = (&MemberId, &Session)> {
         self.groups.get(group).into_iter().flatten()
     }
 
-    /// The earliest moment at which some member is to be removed.
+    /// Returns the earliest deadline of any member.
     pub fn next_deadline(&self) -> Option<Duration> {
         self.deadlines.first().map(|(at, ..)| *at)
     }
 
-    /// Members whose deadline has passed, of one group at a time. They are to be removed.
+    /// Returns the members of one group whose deadline has passed. They must be removed.
     pub fn due(&self, now: Duration) -> Option<(GroupId, Vec<MemberId>)> {
         let (at, group, _) = self.deadlines.first()?;
         if *at > now {
@@ -121,12 +121,12 @@ impl Sessions {
         Some((group.clone(), members))
     }
 
-    /// Grants a member a session that it has no stream for yet.
+    /// Grants a session to a member that has no stream yet.
     pub(crate) fn grant(&mut self, group: &GroupId, member: &MemberId, expires: Duration) {
         self.change(group, member, |session| session.expires = expires);
     }
 
-    /// Grants a member that should be removed, but cannot be now, a little longer.
+    /// Extends the deadlines of an expired member that cannot be removed right now.
     pub(crate) fn postpone(&mut self, group: &GroupId, member: &MemberId, until: Duration) {
         if self.get(group, member).is_some() {
             self.change(group, member, |session| {
@@ -136,7 +136,7 @@ impl Sessions {
         }
     }
 
-    /// Takes one change in. `expires` is when a session ends that was heard of now.
+    /// Applies one change. `expires` is the deadline for a session that is renewed now.
     pub(crate) fn apply(&mut self, group: &GroupId, change: SessionChange, expires: Duration) {
         match change {
             SessionChange::Attach(member, stream) => self.attach(group, &member, stream, expires),

@@ -1,4 +1,4 @@
-//! The replicated state: a replay of one partition of `__consumer_offsets`, and nothing else.
+//! The replicated state, built solely by replaying one partition of `__consumer_offsets`.
 
 use std::collections::BTreeMap;
 use std::ops::Bound::{Excluded, Unbounded};
@@ -9,16 +9,16 @@ use tidelog_types::{GroupId, TopicIdPartition};
 use crate::ids::{InstanceId, MemberEpoch, MemberId, Partitions};
 use crate::record::{ClassicValue, CommittedOffset, CurrentAssignment, GroupValue, MemberValue, Record};
 
-/// Every group of a coordinator, and every committed offset.
+/// All groups and committed offsets of a coordinator.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct State {
     groups: BTreeMap<GroupId, Group>,
-    /// Apart from the groups, so that a decision about members copies no offsets.
+    /// Stored separately from the groups, so that a decision about members copies no offsets.
     offsets: BTreeMap<GroupId, BTreeMap<TopicIdPartition, CommittedOffset>>,
 }
 
 impl State {
-    /// Takes one record in. The only thing that changes a state.
+    /// Applies one record. This is the only way to change the state.
     pub fn replay(&mut self, record: &Record) {
         if let Record::Offset {
             group,
@@ -35,12 +35,12 @@ impl State {
         }
     }
 
-    /// A group's members, if it was ever registered and not deleted since.
+    /// Returns a group, if it exists.
     pub fn group(&self, group: &GroupId) -> Option<&Group> {
         self.groups.get(group)
     }
 
-    /// Every group, by id.
+    /// Returns all groups in id order.
     pub fn groups(&self) -> impl Iterator<Item = (&GroupId, &Group)> {
         self.groups.iter()
     }
@@ -55,33 +55,32 @@ impl State {
         &self.offsets
     }
 
-    /// Groups whose id is greater than `after`, by id.
+    /// Returns the groups with ids greater than `after`, in id order.
     pub fn groups_after(&self, after: Option<&GroupId>) -> impl Iterator<Item = (&GroupId, &Group)> {
         let from = after.map_or(Unbounded, Excluded);
         self.groups.range::<GroupId, _>((from, Unbounded))
     }
 
-    /// How many groups there are.
     pub fn group_count(&self) -> usize {
         self.groups.len()
     }
 
-    /// A group's committed offsets, by partition.
+    /// Returns a group's committed offsets in partition order.
     pub fn offsets(&self, group: &GroupId) -> impl Iterator<Item = (&TopicIdPartition, &CommittedOffset)> {
         self.offsets.get(group).into_iter().flatten()
     }
 
-    /// Of how many partitions a group committed anything.
+    /// Number of partitions for which a group has a committed offset.
     pub fn offset_count(&self, group: &GroupId) -> usize {
         self.offsets.get(group).map_or(0, BTreeMap::len)
     }
 
-    /// One committed offset.
+    /// Returns a group's committed offset for a partition.
     pub fn offset(&self, group: &GroupId, partition: TopicIdPartition) -> Option<&CommittedOffset> {
         self.offsets.get(group)?.get(&partition)
     }
 
-    /// The groups that committed anything.
+    /// Returns the groups that have committed offsets.
     pub fn groups_with_offsets(&self) -> impl Iterator<Item = &GroupId> {
         self.offsets.keys()
     }
@@ -111,25 +110,25 @@ impl State {
     }
 }
 
-/// What Kafka calls the state of a group.
+/// The state of a group in Kafka's terms.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum GroupPhase {
-    /// It has no members.
+    /// The group has no members.
     Empty,
-    /// Members or subscriptions changed, and the targets were not computed since.
+    /// Members or subscriptions have changed, and the targets have not been recomputed yet.
     Assigning,
-    /// Some member has not reached the target yet.
+    /// At least one member has not reached its target yet.
     Reconciling,
     /// Every member owns its target.
     Stable,
-    /// Members of a classic group join.
+    /// A classic group is waiting for its members to join.
     PreparingRebalance,
-    /// The leader of a classic group assigns.
+    /// A classic group is waiting for its leader's assignment.
     CompletingRebalance,
 }
 
 impl GroupPhase {
-    /// The word that Kafka has for it.
+    /// Returns Kafka's name for the state.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Empty => "Empty",
@@ -142,21 +141,21 @@ impl GroupPhase {
     }
 }
 
-/// One group's members and who owns what.
+/// A group's members and their assignments.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Group {
     value: Option<GroupValue>,
     members: BTreeMap<MemberId, Arc<MemberValue>>,
     targets: BTreeMap<MemberId, Partitions>,
     currents: BTreeMap<MemberId, Arc<CurrentAssignment>>,
-    /// Who holds each partition (assigned or not given up yet): derived from `currents`.
+    /// Owner of each partition that is assigned or still being revoked. Derived from `currents`.
     owners: BTreeMap<TopicIdPartition, MemberId>,
-    /// Of a classic group, which has no members of the other kind.
+    /// Set for a classic group. Such a group has no members of the newer protocol.
     classic: Option<Arc<ClassicValue>>,
 }
 
 impl Group {
-    /// Takes one record of this group in; offsets are not its matter.
+    /// Applies one record of this group. Offset records are ignored.
     pub(crate) fn replay(&mut self, record: &Record) {
         match record {
             Record::Group { value, .. } => self.value = *value,
@@ -168,7 +167,7 @@ impl Group {
         }
     }
 
-    /// The records of the group as a whole, if there are any.
+    /// Returns the group-level records, if there are any.
     pub(crate) fn copy_whole(&self, group: &GroupId) -> impl Iterator<Item = Record> + use<> {
         let whole = self.value.map(|value| Record::Group {
             group: group.clone(),
@@ -181,12 +180,12 @@ impl Group {
         whole.into_iter().chain(classic)
     }
 
-    /// What it is as a classic group.
+    /// Returns the classic group state, if this is a classic group.
     pub fn classic(&self) -> Option<&Arc<ClassicValue>> {
         self.classic.as_ref()
     }
 
-    /// The records of one member.
+    /// Returns the records of one member.
     pub(crate) fn copy_member(
         &self,
         group: &GroupId,
@@ -211,7 +210,7 @@ impl Group {
         [value, target, current].into_iter().flatten()
     }
 
-    /// The member with records whose id follows, or the first.
+    /// Returns the next member after `member` that has records. `None` starts from the first.
     pub(crate) fn member_after(&self, member: Option<&MemberId>) -> Option<&MemberId> {
         let members = next(&self.members, member);
         let targets = next(&self.targets, member);
@@ -219,32 +218,32 @@ impl Group {
         [members, targets, currents].into_iter().flatten().min()
     }
 
-    /// The group as a whole; the default until it is first written.
+    /// Returns the group-level metadata, or the default if none was written yet.
     pub fn value(&self) -> GroupValue {
         self.value.unwrap_or_default()
     }
 
-    /// When it came to be, if it is there: milliseconds since 1970.
+    /// Creation time in milliseconds since 1970, if the group has a record.
     pub fn created_ms(&self) -> Option<i64> {
         self.value.map(|value| value.created_ms)
     }
 
-    /// Every member, by id.
+    /// Returns all members in id order.
     pub fn members(&self) -> impl Iterator<Item = (&MemberId, &Arc<MemberValue>)> {
         self.members.iter()
     }
 
-    /// What a member said of itself; `None` if the group has no such member.
+    /// Returns a member's metadata. `None` if the group has no such member.
     pub fn member(&self, member: &MemberId) -> Option<&Arc<MemberValue>> {
         self.members.get(member)
     }
 
-    /// How many members it has, of whichever protocol.
+    /// Number of members, of either protocol.
     pub fn member_count(&self) -> usize {
         self.members.len() + self.classic.as_ref().map_or(0, |classic| classic.members.len())
     }
 
-    /// The member that holds an instance id.
+    /// Returns the member that holds an instance id.
     pub fn instance(&self, instance: &InstanceId) -> Option<&MemberId> {
         let holds = |value: &MemberValue| value.instance_id.as_ref() == Some(instance);
         self.members
@@ -253,30 +252,30 @@ impl Group {
             .map(|(member, _)| member)
     }
 
-    /// What a member shall own.
+    /// Returns a member's target assignment.
     pub fn target(&self, member: &MemberId) -> Partitions {
         self.targets.get(member).cloned().unwrap_or_default()
     }
 
-    /// What a member owns.
+    /// Returns a member's current assignment.
     pub fn current(&self, member: &MemberId) -> Arc<CurrentAssignment> {
         self.currents.get(member).cloned().unwrap_or_default()
     }
 
-    /// A member's epoch; [`MemberEpoch::NONE`] for who is none.
+    /// Returns a member's epoch, or [`MemberEpoch::NONE`] for a non-member.
     pub fn member_epoch(&self, member: &MemberId) -> MemberEpoch {
         self.currents
             .get(member)
             .map_or(MemberEpoch::NONE, |current| current.epoch)
     }
 
-    /// Who holds a partition: has it assigned, or has not given it up yet.
+    /// Returns the member that is assigned a partition or has not released it yet.
     pub fn owner(&self, partition: TopicIdPartition) -> Option<&MemberId> {
         self.owners.get(&partition)
     }
 
-    /// Of a classic group, what kind of members it has, such as "consumer". Empty where only
-    /// offsets were ever committed: Kafka counts those among the classic ones, too.
+    /// Returns the protocol type of a classic group, such as "consumer". It is empty for a group
+    /// that has only ever committed offsets, which Kafka also counts as classic.
     pub fn protocol_type(&self) -> Option<Arc<str>> {
         let has_only_offsets = self.member_count() == 0 && self.value().epoch.0 == 0;
         let classic = self.classic.as_ref();
@@ -285,7 +284,7 @@ impl Group {
             .or_else(|| has_only_offsets.then(Arc::default))
     }
 
-    /// What Kafka calls its state.
+    /// Returns the group's state in Kafka's terms.
     pub fn phase(&self) -> GroupPhase {
         if self.member_count() == 0 {
             return GroupPhase::Empty;
@@ -304,8 +303,8 @@ impl Group {
         }
     }
 
-    /// Whether every partition has at most one holder (G14). Always true after a whole decision was
-    /// replayed.
+    /// True if every partition has at most one owner (G14). This always holds after a complete
+    /// decision has been replayed.
     pub fn has_single_owners(&self) -> bool {
         let held: usize = self
             .currents
@@ -323,8 +322,8 @@ impl Group {
     fn replay_current(&mut self, member: &MemberId, value: Option<Arc<CurrentAssignment>>) {
         if let Some(old) = self.currents.get(member) {
             for partition in old.assigned.iter().chain(old.revoking.iter()) {
-                // In a compacted log another member's newer record may have come first: only one's
-                // own entry goes.
+                // In a compacted log, another member's newer record may have been replayed first.
+                // Remove only this member's own entry.
                 if self.owners.get(partition) == Some(member) {
                     self.owners.remove(partition);
                 }
@@ -339,7 +338,7 @@ impl Group {
     }
 }
 
-/// The first key after another one, or of all.
+/// Returns the first key greater than `after`, or the first key if `after` is `None`.
 pub(crate) fn next<'a, K: Ord, V>(map: &'a BTreeMap<K, V>, after: Option<&K>) -> Option<&'a K> {
     let from = after.map_or(Unbounded, Excluded);
     map.range::<K, _>((from, Unbounded)).next().map(|(key, _)| key)

@@ -1,4 +1,4 @@
-//! What a member wants to read.
+//! A member's topic subscription.
 
 use std::collections::BTreeSet;
 
@@ -11,8 +11,8 @@ use crate::AssignorName;
 use crate::limits::{MAX_COMPILED_REGEX_BYTES, MAX_REGEX_BYTES, MAX_SUBSCRIBED_BYTES};
 use crate::topics::Topics;
 
-/// A valid subscription: names, a regular expression over names, or both, and the assignor the
-/// member prefers.
+/// A validated subscription: topic names, a regular expression or both, and the member's preferred
+/// assignor.
 #[derive(Debug, Clone)]
 pub struct Subscription {
     topics: BTreeSet<TopicName>,
@@ -23,16 +23,16 @@ pub struct Subscription {
 #[derive(Debug, Clone)]
 struct Pattern {
     source: String,
-    /// `None` for an expression that an earlier version took and this one does not: it matches
-    /// nothing, and replaying a log never fails for it.
+    /// `None` for an expression that an earlier version accepted but this version does not. It
+    /// matches nothing, so that replaying a log never fails.
     compiled: Option<Regex>,
 }
 
 impl Subscription {
-    /// Checks and compiles a subscription.
+    /// Validates and compiles a subscription.
     ///
-    /// INVALID_REQUEST for too many topics or none at all, INVALID_REGULAR_EXPRESSION for an
-    /// expression that is too long or does not compile.
+    /// Fails with INVALID_REQUEST if there are too many topics or none, and with
+    /// INVALID_REGULAR_EXPRESSION if the expression is too long or does not compile.
     pub fn new(
         topics: BTreeSet<TopicName>,
         regex: Option<String>,
@@ -59,8 +59,8 @@ impl Subscription {
         })
     }
 
-    /// A subscription as it stands in the log: it was checked when it was written, and is never
-    /// refused.
+    /// Restores a subscription from the log. It was validated when it was written, so this never
+    /// fails.
     pub fn restored(topics: BTreeSet<TopicName>, regex: Option<String>, assignor: AssignorName) -> Self {
         let pattern = regex.map(|source| {
             let compiled = compile(source.clone()).ok().and_then(|pattern| pattern.compiled);
@@ -73,28 +73,28 @@ impl Subscription {
         }
     }
 
-    /// The names subscribed to.
+    /// Returns the subscribed topic names.
     pub fn topics(&self) -> &BTreeSet<TopicName> {
         &self.topics
     }
 
-    /// The regular expression, as the member wrote it.
+    /// Returns the regular expression as the member sent it.
     pub fn regex(&self) -> Option<&str> {
         self.pattern.as_ref().map(|pattern| pattern.source.as_str())
     }
 
-    /// The assignor the member prefers.
+    /// Returns the member's preferred assignor.
     pub fn assignor(&self) -> AssignorName {
         self.assignor
     }
 
-    /// Whether the subscription covers a topic of this name. An expression must match the whole
-    /// name, and never matches an internal topic.
+    /// True if the subscription covers the topic. An expression must match the whole name, and
+    /// never matches an internal topic.
     pub fn covers(&self, name: &TopicName) -> bool {
         self.topics.contains(name) || self.matches(name)
     }
 
-    /// The existing topics that are subscribed to.
+    /// Returns the ids of the subscribed topics that exist.
     pub fn resolve(&self, topics: &Topics) -> BTreeSet<TopicId> {
         let named = self
             .topics
@@ -113,7 +113,7 @@ impl Subscription {
         resolved
     }
 
-    /// Subscribed names that do not exist.
+    /// Returns the subscribed names that do not exist.
     pub fn unknown(&self, topics: &Topics) -> Vec<TopicName> {
         self.topics
             .iter()
@@ -158,9 +158,8 @@ fn compile(source: String) -> Result<Pattern, Refusal> {
     })
 }
 
-/// What matches a name from its first character to its last. The expression is parsed by itself and
-/// anchored as what it then is: text pasted around it would become part of it, and `)|(` or a
-/// comment would change what it means.
+/// Compiles an expression that must match the whole name. The anchors are added to the parsed
+/// expression. Adding them as text would let `)|(` or a comment change the meaning.
 fn whole_name(source: &str) -> Result<Regex, String> {
     let parsed = syntax::parse(source).map_err(|error| error.to_string())?;
     let anchored = Hir::concat(vec![Hir::look(Look::Start), parsed, Hir::look(Look::End)]);
@@ -198,11 +197,11 @@ mod tests {
     #[test]
     fn what_is_written_is_what_is_matched() {
         let covered = |source: &str, topic: &str| pattern(source).unwrap().covers(&name(topic));
-        // Alternatives belong to the expression, and the anchors to all of them.
+        // The anchors apply to all alternatives.
         assert!(covered("orders|orders-eu", "orders-eu"));
         assert!(!covered("orders|orders-eu", "orders-eu-1"));
         assert!(!covered("orders|eu", "orders-eu"));
-        // Flags and comments end with the expression.
+        // Flags and comments do not extend past the expression.
         assert!(covered("(?x) orders # all of them", "orders"));
         assert!(!covered("(?x) orders # all of them", "orders-eu"));
         assert!(covered(

@@ -1,4 +1,4 @@
-//! What can be assigned: the cluster's topics, as far as groups care.
+//! The groups' view of the cluster's topics.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,27 +6,27 @@ use tidelog_types::{
     ErrorCode, PartitionIndex, Refusal, TopicId, TopicIdPartition, TopicName, check_topic_id,
 };
 
-/// A topic as far as an assignment needs it.
+/// The properties of a topic that an assignment needs.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Topic {
     pub id: TopicId,
-    /// How many partitions it has.
     pub partition_count: u32,
 }
 
-/// Every topic of the cluster, by name and by id. Immutable; a change makes another one.
+/// All topics of the cluster, by name and by id. Immutable: a change creates a new value.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Topics {
     by_name: BTreeMap<TopicName, Topic>,
     names: BTreeMap<TopicId, TopicName>,
-    /// Deleted topics that can be restored, with how many partitions they have.
+    /// Partition counts of deleted topics that can still be restored.
     deleted: BTreeMap<TopicId, u32>,
-    /// When partitions were made that their topics did not begin with, milliseconds since 1970.
+    /// Creation time of each partition that was added to an existing topic, in milliseconds since
+    /// 1970.
     added: BTreeMap<TopicIdPartition, i64>,
 }
 
 impl Topics {
-    /// A view of these topics.
+    /// Creates a view of the given topics.
     pub fn new(topics: impl IntoIterator<Item = (TopicName, Topic)>) -> Self {
         let by_name: BTreeMap<TopicName, Topic> = topics.into_iter().collect();
         let names = by_name
@@ -40,33 +40,33 @@ impl Topics {
         }
     }
 
-    /// The same, with deleted topics that can be restored, and how many partitions each has: nobody
-    /// reads them, and what was committed for them is kept.
+    /// Adds the deleted topics that can still be restored, with their partition counts. They are
+    /// not assigned, but their committed offsets are kept.
     #[must_use]
     pub fn with_deleted(mut self, topics: impl IntoIterator<Item = (TopicId, u32)>) -> Self {
         self.deleted = topics.into_iter().collect();
         self
     }
 
-    /// The same, with partitions that were added to their topics, and when that was, in
-    /// milliseconds since 1970.
+    /// Adds the creation times of partitions that were added to existing topics, in milliseconds
+    /// since 1970.
     #[must_use]
     pub fn with_added(mut self, partitions: impl IntoIterator<Item = (TopicIdPartition, i64)>) -> Self {
         self.added = partitions.into_iter().collect();
         self
     }
 
-    /// The topic of a name.
+    /// Looks up a topic by name.
     pub fn get(&self, name: &TopicName) -> Option<&Topic> {
         self.by_name.get(name)
     }
 
-    /// The name of an id.
+    /// Looks up a topic's name by id.
     pub fn name(&self, id: TopicId) -> Option<&TopicName> {
         self.names.get(&id)
     }
 
-    /// How many partitions the topic of an id has; 0 if there is none.
+    /// Returns a topic's partition count, or 0 if the topic does not exist.
     pub fn partition_count(&self, id: TopicId) -> u32 {
         self.names
             .get(&id)
@@ -74,20 +74,22 @@ impl Topics {
             .map_or(0, |topic| topic.partition_count)
     }
 
-    /// Whether what was committed for a partition is of use: it exists, or can be restored.
+    /// True if a partition's committed offset must be kept, because the partition exists or can be
+    /// restored.
     pub fn keeps_offset(&self, partition: TopicIdPartition) -> bool {
         let id = partition.topic_id;
         let deleted = self.deleted.get(&id).copied().unwrap_or_default();
         partition.partition.0 < self.partition_count(id).max(deleted)
     }
 
-    /// When a partition was added to its topic, milliseconds since 1970; `None` for one that the
-    /// topic began with.
+    /// Returns the time at which a partition was added to its topic, in milliseconds since 1970.
+    /// `None` for an original partition.
     pub fn added_ms(&self, partition: TopicIdPartition) -> Option<i64> {
         self.added.get(&partition).copied()
     }
 
-    /// A partition by its topic's name, if it exists and the topic is the one that is meant.
+    /// Resolves a partition by topic name. Fails if it does not exist, or if the topic does not
+    /// have the expected id.
     pub fn resolve(
         &self,
         name: &TopicName,
@@ -108,12 +110,13 @@ impl Topics {
             })
     }
 
-    /// Every topic, by name.
+    /// Returns all topics in name order.
     pub fn iter(&self) -> impl Iterator<Item = (&TopicName, &Topic)> {
         self.by_name.iter()
     }
 
-    /// Names of the topics that differ between two views: created, deleted, created anew, or grown.
+    /// Returns the names of the topics that were created, deleted, recreated or expanded since
+    /// `earlier`.
     pub fn changed_since<'a>(&'a self, earlier: &'a Self) -> Vec<&'a TopicName> {
         let new_or_changed = self
             .by_name
@@ -128,7 +131,7 @@ impl Topics {
     }
 }
 
-/// Partitions by their topics, in order.
+/// Groups partitions by topic, in order.
 pub fn by_topic(partitions: &BTreeSet<TopicIdPartition>) -> BTreeMap<TopicId, Vec<PartitionIndex>> {
     let mut topics: BTreeMap<TopicId, Vec<PartitionIndex>> = BTreeMap::new();
     for partition in partitions {

@@ -1,5 +1,5 @@
-//! Who gets which partitions. An assignor is a pure function of members, topics and the assignment
-//! before.
+//! Partition assignors. An assignor is a pure function of the members, the topics and the previous
+//! assignment.
 
 mod range;
 #[cfg(test)]
@@ -14,19 +14,20 @@ use tidelog_types::{ErrorCode, Refusal, TopicId, TopicIdPartition};
 
 use crate::ids::{InstanceId, MemberId, Partitions};
 
-/// The assignors there are.
+/// The available assignors.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub enum AssignorName {
-    /// Balanced within one over all topics, moving as little as possible.
+    /// Balances partition counts to within one across all topics, and moves as few partitions as
+    /// possible.
     #[default]
     Uniform,
-    /// Each topic in contiguous ranges, the same members first: equal partition numbers of equally
-    /// large topics meet at one member.
+    /// Splits each topic into contiguous ranges, always in the same member order. Equally numbered
+    /// partitions of equally large topics go to the same member.
     Range,
 }
 
 impl AssignorName {
-    /// Kafka's name of the assignor, as clients and records say it.
+    /// Returns Kafka's name for the assignor, as used by clients and in records.
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Uniform => "uniform",
@@ -44,7 +45,7 @@ impl fmt::Display for AssignorName {
 impl FromStr for AssignorName {
     type Err = Refusal;
 
-    /// Empty is the default; UNSUPPORTED_ASSIGNOR for a name that is none.
+    /// An empty name selects the default. An unknown name fails with UNSUPPORTED_ASSIGNOR.
     fn from_str(name: &str) -> Result<Self, Refusal> {
         match name {
             "" | "uniform" => Ok(Self::Uniform),
@@ -58,27 +59,27 @@ impl FromStr for AssignorName {
     }
 }
 
-/// One member, as an assignor sees it.
+/// An assignor's view of a member.
 #[derive(Debug, Clone, Default)]
 pub struct MemberSpec {
-    /// Its static name: `range` sorts by it, so that a restart changes nothing.
+    /// Instance id of a static member. `range` sorts by it, so that a restart changes nothing.
     pub instance_id: Option<InstanceId>,
-    /// The existing topics it subscribes to.
+    /// The existing topics that the member subscribes to.
     pub topics: BTreeSet<TopicId>,
-    /// Its target so far.
+    /// The member's previous target assignment.
     pub previous: Partitions,
 }
 
-/// What to assign, and to whom.
+/// Input to an assignor.
 #[derive(Debug, Clone, Default)]
 pub struct AssignmentSpec {
     pub members: BTreeMap<MemberId, MemberSpec>,
-    /// How many partitions each subscribed topic has.
+    /// Partition count of each subscribed topic.
     pub topics: BTreeMap<TopicId, u32>,
 }
 
-/// What each member shall own. Every partition of a subscribed topic has exactly one owner, which
-/// subscribes to it.
+/// Target partitions of each member. Every partition of a subscribed topic has exactly one owner,
+/// and that owner subscribes to the topic.
 pub type Assignment = BTreeMap<MemberId, BTreeSet<TopicIdPartition>>;
 
 /// Computes an assignment.
@@ -89,7 +90,7 @@ pub fn assign(name: AssignorName, spec: &AssignmentSpec) -> Assignment {
     }
 }
 
-/// The assignor that most members prefer; `uniform` wins a draw.
+/// Returns the assignor that most members prefer. `uniform` wins a tie.
 pub fn preferred(votes: impl IntoIterator<Item = AssignorName>) -> AssignorName {
     let (mut uniform, mut range) = (0_usize, 0_usize);
     for vote in votes {

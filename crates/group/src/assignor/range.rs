@@ -1,4 +1,4 @@
-//! `range`: topic by topic, contiguous ranges in the order of the members.
+//! The `range` assignor: splits each topic into contiguous ranges, in member order.
 
 use std::collections::BTreeSet;
 
@@ -13,8 +13,8 @@ pub(super) fn assign(spec: &AssignmentSpec) -> Assignment {
         .keys()
         .map(|member| (member.clone(), BTreeSet::new()))
         .collect();
-    // Static members first and by their names, as Kafka sorts them: ids change over a restart,
-    // names do not.
+    // Like Kafka, put static members first and sort them by instance id. A restart changes the
+    // member id, but not the instance id.
     let mut members: Vec<(&MemberId, &MemberSpec)> = spec.members.iter().collect();
     members.sort_by_key(|(id, member)| {
         (

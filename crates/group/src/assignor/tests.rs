@@ -14,7 +14,7 @@ fn partition(topic: u8, partition: u32) -> TopicIdPartition {
     }
 }
 
-/// Members 0.. with the topics each subscribes to.
+/// Builds a spec with members numbered from 0. `members` lists the topics of each.
 fn spec(members: &[&[u8]], topics: &[(u8, u32)]) -> AssignmentSpec {
     let member = |topics: &&[u8]| MemberSpec {
         topics: topics.iter().map(|topic| topic_id(*topic)).collect(),
@@ -43,7 +43,7 @@ fn remember(spec: &mut AssignmentSpec, assignment: &Assignment) {
     }
 }
 
-/// How many partitions have another owner than before.
+/// Counts the partitions whose owner changed.
 fn moved(before: &Assignment, after: &Assignment) -> usize {
     let owners = |assignment: &Assignment| -> BTreeMap<TopicIdPartition, MemberId> {
         assignment
@@ -83,7 +83,7 @@ fn uniform_moves_only_what_a_newcomer_needs() {
 
 #[test]
 fn uniform_respects_what_each_member_subscribes_to() {
-    // Member 1 alone reads topic 2, so topic 1 is member 0's as far as that balances.
+    // Only member 1 reads topic 2, so balance requires that member 0 gets all of topic 1.
     let assignment = assign(AssignorName::Uniform, &spec(&[&[1], &[1, 2]], &[(1, 4), (2, 4)]));
     assert_eq!(sizes(&assignment), [4, 4]);
     assert!(
@@ -95,7 +95,7 @@ fn uniform_respects_what_each_member_subscribes_to() {
 
 #[test]
 fn uniform_hands_on_along_a_chain_of_members_that_share_no_topic() {
-    // What member 0 has too much of can only come to member 2 by way of member 1.
+    // Member 0's surplus can reach member 2 only through member 1.
     let mut spec = spec(&[&[1], &[1, 2], &[2]], &[(1, 4), (2, 5)]);
     let own = |topic, from, to| Arc::new((from..to).map(|number| partition(topic, number)).collect());
     for (member, held) in [(0, own(1, 0, 4)), (1, own(2, 0, 3)), (2, own(2, 3, 5))] {
@@ -160,7 +160,7 @@ fn change() -> impl Strategy<Value = Change> {
     })
 }
 
-/// One that all assignments can be tried of.
+/// Generates a change that is small enough for an exhaustive search of all assignments.
 fn small_change() -> impl Strategy<Value = Change> {
     let members = prop::collection::vec(prop::collection::btree_set(0..3_u8, 0..4), 1..5);
     let topics = prop::collection::btree_map(0..3_u8, 0..5_u32, 0..4);
@@ -217,8 +217,8 @@ fn check_balanced(spec: &AssignmentSpec, assignment: &Assignment) {
     }
 }
 
-/// Of all assignments the most balanced ones (the smallest sum of squared loads), and the fewest
-/// partitions that one of them moves. By trying all.
+/// Searches all assignments. Returns the smallest sum of squared loads, and the fewest moves that
+/// achieve it.
 fn best(spec: &AssignmentSpec) -> (usize, usize) {
     let readers = |topic: &TopicId| -> Vec<&MemberId> {
         let all = spec.members.iter();
@@ -264,8 +264,8 @@ fn best(spec: &AssignmentSpec) -> (usize, usize) {
         .unwrap_or_default()
 }
 
-/// The fewest partitions that must move so that loads differ by at most one, where all members are
-/// alike.
+/// Returns the minimum number of moves that balance the loads to within one. Assumes that all
+/// members have the same subscription.
 fn fewest_moves(spec: &AssignmentSpec) -> usize {
     let total: usize = spec.topics.values().map(|count| *count as usize).sum();
     let mut kept: Vec<usize> = spec
@@ -304,7 +304,7 @@ proptest! {
                 let held: Assignment = spec.members.iter().map(|(id, m)| (id.clone(), (*m.previous).clone())).collect();
                 prop_assert!(moved(&held, &after) <= fewest_moves(&spec));
             }
-            // Asked again with nothing changed, it changes nothing.
+            // A second run on unchanged input changes nothing.
             let mut again = spec.clone();
             remember(&mut again, &after);
             prop_assert_eq!(&assign(AssignorName::Uniform, &again), &after);

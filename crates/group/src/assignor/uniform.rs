@@ -1,19 +1,22 @@
-//! `uniform`: balanced within one, moving as little as possible.
+//! The `uniform` assignor: balances loads to within one, and moves as few partitions as possible.
 //!
-//! 1. Every member keeps what it had and still subscribes to.
-//! 2. Every free partition goes to the least loaded of its topic's subscribers, topics with few
-//!    subscribers first.
-//! 3. While some partition's owner holds at least two more than another subscriber of its topic, it
-//!    moves there, where the two are furthest apart first. Each move lowers the sum of the squared
-//!    loads, so this ends.
-//! 4. Where members subscribe to different topics, two may be far apart and share none. Then a
-//!    chain of members between them hands on: each gives a partition to the next, which reads its
-//!    topic. When no chain helps, no assignment is more balanced (an optimal semi-matching).
+//! 1. Every member keeps its previous partitions of the topics that it still subscribes to.
+//! 2. Every free partition goes to the least loaded subscriber of its topic. Topics with few
+//!    subscribers are placed first.
+//! 3. While a partition's owner holds at least two more partitions than another subscriber of the
+//!    topic, the partition moves to that subscriber. The largest gap is closed first. Each move
+//!    lowers the sum of the squared loads, so the loop terminates.
+//! 4. With different subscriptions, two members may have very different loads but no topic in
+//!    common. Partitions are then shifted along a chain of members: each gives the next one a
+//!    partition of a topic that both read. When no chain helps, the balance is optimal (an optimal
+//!    semi-matching).
 //!
-//! Where all members subscribe to the same topics, loads then differ by at most one, and no
-//! assignment so balanced moves fewer partitions. Where they do not, one that moves a partition or
-//! two fewer may exist: it is not searched for. Topics with the same subscribers form one *class*,
-//! so that the usual group, all members alike, costs one ordered set instead of one a topic.
+//! If all members subscribe to the same topics, loads differ by at most one, and no equally
+//! balanced assignment moves fewer partitions. Otherwise an assignment with one or two fewer moves
+//! may exist, but it is not searched for.
+//!
+//! Topics with the same subscribers form one *class*. The usual group, in which all members have
+//! the same subscription, therefore needs one ordered set instead of one per topic.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -37,25 +40,26 @@ pub(super) fn assign(spec: &AssignmentSpec) -> Assignment {
 
 /// Index of a class of topics with the same subscribers.
 type Class = usize;
-/// Index of a member, in the order of ids.
+/// Index of a member, in id order.
 type Place = usize;
-/// From whom to whom a partition of the class goes.
+/// A move of one partition: source member, topic class, destination member.
 type Move = (Place, Class, Place);
 
 struct Balance {
     members: Vec<MemberId>,
-    /// What each member has, by class, so that a move finds a partition of the right class at once.
+    /// Each member's partitions, grouped by class so that a move needs no search.
     held: Vec<BTreeMap<Class, BTreeSet<Held>>>,
     loads: Vec<usize>,
     class_of: BTreeMap<TopicId, Class>,
-    /// Per class its subscribers, least loaded first.
+    /// The subscribers of each class, least loaded first.
     subscribers: Vec<BTreeSet<(usize, Place)>>,
     classes_of: Vec<Vec<Class>>,
-    /// Who keeps what it had.
+    /// Previous owner of each partition that was kept in step 1.
     keepers: BTreeMap<TopicIdPartition, Place>,
 }
 
-/// A partition that a member has. The last goes first: what it did not have before.
+/// A partition held by a member. Newly assigned partitions sort last, and are the first to be
+/// moved.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct Held {
     is_new: bool,
@@ -154,8 +158,8 @@ impl Balance {
         }
     }
 
-    /// The move of a partition of this class from its most loaded holder to its least loaded
-    /// subscriber, with the difference of their loads; `None` if that is less than two.
+    /// Returns the load gap between the class's most loaded holder and its least loaded subscriber,
+    /// and the move between them. `None` if the gap is less than two.
     fn improvement(&self, class: Class) -> Option<(usize, Move)> {
         let &(least, to) = self.subscribers[class].first()?;
         self.subscribers[class]
@@ -166,12 +170,14 @@ impl Balance {
             .map(|&(load, from)| (load - least, (from, class, to)))
     }
 
-    /// The shortest way from a member, the most loaded first, to one with at least two less.
+    /// Finds the shortest chain of moves from a member to another that has at least two partitions
+    /// fewer. The most loaded sources are tried first.
     ///
-    /// What was reached in vain from one member has no less than that one's load but one, and so
-    /// nothing for those with a smaller load: each member and class is looked at once.
+    /// After a failed search, every visited member has at least the source's load minus one, so it
+    /// cannot help a less loaded source either. Each member and class is therefore visited only
+    /// once.
     fn chain(&self) -> Option<Vec<Move>> {
-        // All alike: whatever a chain reaches is reached directly.
+        // With a single class, a direct move reaches every member that a chain could.
         if self.subscribers.len() < 2 {
             return None;
         }
@@ -207,7 +213,8 @@ impl Balance {
         None
     }
 
-    /// Makes the moves of a chain, the last one first: nobody hands on what it was just handed.
+    /// Applies the moves of a chain, last move first, so that no member passes on a partition that
+    /// it has just received.
     fn hand_on(&mut self, chain: &[Move]) {
         for &(from, class, to) in chain {
             let partition = self.remove_one(from, class);

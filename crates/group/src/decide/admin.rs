@@ -1,4 +1,4 @@
-//! What operators ask for.
+//! Admin requests: deleting groups and offsets.
 
 use std::collections::BTreeSet;
 
@@ -51,7 +51,7 @@ pub(super) fn delete_offsets(
     let Some(known) = context.state.group(group) else {
         return commit::reply(request, Vec::new(), Err(errors::group_not_found(group)));
     };
-    // A member that reads a topic would lose its place.
+    // A member that subscribes to a topic would lose its position.
     let read = read_topics(context, group, known);
     let (mut records, mut failures) = (Vec::new(), Vec::new());
     for (topic, partition) in partitions {
@@ -80,7 +80,7 @@ pub(super) fn delete_offsets(
     }
 }
 
-/// The topics that a group's members read; `None` if that cannot be told.
+/// Returns the topics that the group's members subscribe to. `None` if they cannot be determined.
 fn read_topics(context: Context<'_>, id: &GroupId, group: &Group) -> Option<BTreeSet<TopicId>> {
     let members = group.members();
     let read = members.flat_map(|(_, member)| member.subscription.resolve(context.topics));
@@ -93,8 +93,8 @@ fn read_topics(context: Context<'_>, id: &GroupId, group: &Group) -> Option<BTre
     Some(read)
 }
 
-/// The end of an empty group. Its own record goes last, so that a part of these leaves a group that
-/// can be deleted again.
+/// Returns the records that delete an empty group. The group's own tombstone comes last, so that a
+/// partial deletion can be repeated.
 fn tombstones(state: &State, group: &GroupId) -> Vec<Record> {
     let offset = |partition| Record::Offset {
         group: group.clone(),

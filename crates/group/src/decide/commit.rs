@@ -39,7 +39,7 @@ pub(super) fn decide(
     if let Err(error) = checked {
         return reply(request, Vec::new(), Err(error));
     }
-    // Who owns what in a classic group only its members know.
+    // In a classic group only the members know who owns which partition.
     let classic = context.classic.with_members(group);
     let owning = member.filter(|_| classic.is_none());
     let mut records = Vec::new();
@@ -71,7 +71,7 @@ pub(super) fn decide(
         }
     }
     if !records.is_empty() && context.state.group(group).is_none() {
-        // A group that only ever commits: it is empty from its first commit on.
+        // A group that is used only for commits counts as empty since its first commit.
         let value = GroupValue {
             epoch: crate::GroupEpoch(0),
             assignor: crate::AssignorName::default(),
@@ -97,8 +97,8 @@ pub(super) fn decide(
     }
 }
 
-/// Returns the member with the epoch in which its request about `partitions` is checked. That is
-/// its current epoch if it polls and could not have known it yet.
+/// Returns the member, with the epoch against which its request for `partitions` is checked. For a
+/// polling member that could not know its current epoch yet, this is the current epoch.
 pub(crate) fn effective_epoch(
     state: &State,
     sessions: &Sessions,
@@ -116,7 +116,8 @@ pub(crate) fn effective_epoch(
     (member.clone(), if is_excused { current } else { *epoch })
 }
 
-/// Who may commit for a group: a member at its own epoch, or anybody while there are no members.
+/// Checks who may commit for a group: a member at its current epoch, or any client while the group
+/// has no members.
 pub(crate) fn check_committer(
     state: &State,
     classic: &ClassicGroups,
@@ -206,11 +207,11 @@ fn check_offset<'a>(
         return Err(errors::invalid_request(message));
     }
     match (member, owner(partition)) {
-        // Kafka trusts the member here. We know who owns the partition, so a member that gave it up
-        // cannot move its new owner's offset back (G12).
+        // Kafka trusts the member here. We know the partition's owner, so a former owner cannot
+        // move the new owner's offset back (G12).
         (Some(member), Some(owner)) if owner != member => Err(errors::not_owner(member, owner)),
-        // By its name alone a partition that nobody owns may be that of a topic which was made anew
-        // since the member read the old one.
+        // Without a topic id, an unowned partition may belong to a topic that was recreated after
+        // the member read the old one.
         (Some(member), None) if wanted.topic_id.is_none() => Err(errors::nobodys(member)),
         _ => Ok(partition),
     }

@@ -1,8 +1,8 @@
-//! A group as it will be: the common part of every decision about members.
+//! A working copy of a group, used by every decision about members.
 //!
-//! A draft is a copy of the group to which each proposed record is replayed at once, so that the
-//! next step builds on it. [`Draft::finish`] compares the outcome with what each member was last
-//! told, and adds the pushes.
+//! Each proposed record is replayed into the draft at once, so that the next step can build on it.
+//! [`Draft::finish`] compares the result with the last push to each member, and adds the new
+//! pushes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -28,7 +28,7 @@ pub(super) struct Draft<'a> {
     attached: Option<(MemberId, StreamId)>,
     /// True if the attached member polls, and so gets no pushes.
     is_polling: bool,
-    /// Others than the member on the attached stream may have to be told something.
+    /// True if members other than the attached one may need a push.
     concerns_all: bool,
 }
 
@@ -50,7 +50,7 @@ impl<'a> Draft<'a> {
         }
     }
 
-    /// Serves a member by this stream. An older stream of it ends.
+    /// Attaches a stream to a member, and closes the member's previous stream.
     pub(super) fn attach(&mut self, member: &MemberId, stream: StreamId) {
         let older = self.session(member).and_then(|session| session.stream);
         if let Some(older) = older.filter(|older| *older != stream) {
@@ -110,7 +110,7 @@ impl<'a> Draft<'a> {
         self.decision.effects.push(Effect::End { stream, error });
     }
 
-    /// An empty group may take the other protocol. Its offsets stay.
+    /// Switches an empty classic group to the newer protocol. Its offsets are kept.
     pub(super) fn be_no_classic_group(&mut self) {
         if self.group.classic().is_some() {
             self.emit(Record::Classic {
@@ -146,7 +146,7 @@ impl<'a> Draft<'a> {
         }
     }
 
-    /// Takes a member out: what it held is free. Its stream, if it has one, ends with `why`.
+    /// Removes a member and frees its partitions. Its stream, if any, is closed with `why`.
     pub(super) fn remove(&mut self, member: &MemberId, why: Option<Refusal>) {
         let (group, member) = (self.id.clone(), member.clone());
         self.emit(Record::Current {
@@ -170,8 +170,8 @@ impl<'a> Draft<'a> {
         self.note(SessionChange::Remove(member));
     }
 
-    /// What a member was told to give up and does not own any more is free, and goes to whose
-    /// target it is in.
+    /// Frees the member's revoked partitions that are not in `owned`, and assigns them to their
+    /// target owners.
     pub(super) fn release(&mut self, member: &MemberId, owned: &BTreeSet<TopicIdPartition>) {
         let current = self.group.current(member);
         let revoking: BTreeSet<_> = current.revoking.intersection(owned).copied().collect();
@@ -187,13 +187,13 @@ impl<'a> Draft<'a> {
         }
     }
 
-    /// Members or their subscriptions changed: the group's epoch rises, and new targets are due.
-    /// They are computed apart, once for all the changes that came together.
+    /// Bumps the group epoch after a membership or subscription change, and marks the target
+    /// assignment as due. It is computed later, once per batch of changes.
     pub(super) fn members_changed(&mut self) {
         self.raise_epoch(true);
     }
 
-    /// Raises the group's epoch; whether new targets are due besides.
+    /// Bumps the group epoch. With `moves_targets`, also marks the target assignment as due.
     pub(super) fn raise_epoch(&mut self, moves_targets: bool) {
         let before = self.group.value();
         let has_members = self.group.members().next().is_some();
@@ -207,8 +207,8 @@ impl<'a> Draft<'a> {
         });
     }
 
-    /// Takes a member in that owns nothing. Its epoch is new, so that no commit of an earlier life
-    /// of it is taken.
+    /// Adds a member that owns nothing. It gets a new epoch, which fences commits from its earlier
+    /// incarnations.
     pub(super) fn admit(&mut self, member: &MemberId, value: MemberValue) {
         self.put_member(member, value);
         self.members_changed();
@@ -222,11 +222,11 @@ impl<'a> Draft<'a> {
         );
     }
 
-    /// Computes every member's target anew.
+    /// Recomputes the target assignment of every member.
     ///
-    /// Partitions that move will be owned in the group's epoch, in which nobody may have owned them
-    /// before. So it rises, unless no member owns anything in it yet: then a change of members has
-    /// just raised it.
+    /// Partitions that move will be owned in the group epoch, and must have had no other owner in
+    /// that epoch. The epoch is therefore bumped, unless no member owns anything in it yet. In that
+    /// case a membership change has just bumped it.
     pub(super) fn assign(&mut self) {
         let assignor = assignor::preferred(
             self.group
@@ -270,8 +270,8 @@ impl<'a> Draft<'a> {
         });
     }
 
-    /// Moves every member towards its target as far as it goes now: first everybody gives up, then
-    /// who has nothing left to give up gets what is free.
+    /// Moves every member as far towards its target as is possible now. First, excess partitions
+    /// are revoked. Then members with nothing left to release get their free target partitions.
     pub(super) fn reconcile(&mut self) {
         self.concerns_all = true;
         let members: Vec<MemberId> = self.group.members().map(|(member, _)| member.clone()).collect();
@@ -302,9 +302,9 @@ impl<'a> Draft<'a> {
         );
     }
 
-    /// Gives a member what is free of its target. It moves to the group's epoch if it owns
-    /// something else than before: so a commit that it sent when it owned a partition earlier is
-    /// refused, and nobody's epoch moves because of others.
+    /// Assigns a member the free partitions of its target. If its partitions change, the member
+    /// moves to the group epoch. This fences commits from an earlier ownership of a partition. A
+    /// member's epoch never changes because of other members.
     fn advance(&mut self, member: &MemberId) {
         let (current, target) = (self.group.current(member), self.group.target(member));
         if !current.revoking.is_empty() {
@@ -342,7 +342,7 @@ impl<'a> Draft<'a> {
         }
     }
 
-    /// What a member owned before this decision.
+    /// Returns a member's assignment from before this decision.
     fn before(&self, member: &MemberId) -> Arc<CurrentAssignment> {
         let group = self.context.state.group(&self.id);
         group.map(|group| group.current(member)).unwrap_or_default()
@@ -352,7 +352,7 @@ impl<'a> Draft<'a> {
         !self.decision.records.is_empty()
     }
 
-    /// The decision: the records, then the pushes that follow from them.
+    /// Builds the decision: the records, and the pushes that result from them.
     pub(super) fn finish(mut self) -> Decision {
         if let Some((member, stream)) = self.attached.clone().filter(|_| !self.is_polling) {
             let epoch = self.group.member_epoch(&member);
@@ -386,7 +386,7 @@ impl<'a> Draft<'a> {
         let current = self.group.current(member);
         let owns_nothing = current.assigned.is_empty() && current.revoking.is_empty();
         if told.is_none() && owns_nothing && self.group.value().is_assignment_due {
-            // It hears of its first assignment in a moment.
+            // The member's first assignment is about to be computed and pushed.
             return;
         }
         let unknown_topics = value.subscription.unknown(self.context.topics);

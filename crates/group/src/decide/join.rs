@@ -1,4 +1,4 @@
-//! Joining a group, taking over a static name, and resuming a broken stream.
+//! Joining a group, taking over an instance id, and resuming a broken stream.
 
 use std::collections::BTreeSet;
 
@@ -44,7 +44,8 @@ pub(super) fn draft<'a>(
     Ok(draft)
 }
 
-/// Epoch 0: a new member, a member that starts over, or a static name's new holder.
+/// Handles a join with epoch 0: a new member, a member that starts over, or the new holder of an
+/// instance id.
 fn enter<'a>(context: Context<'a>, join: &Join) -> Result<Draft<'a>, Refusal> {
     if context.classic.with_members(&join.group).is_some() {
         return Err(errors::classic_members(&join.group));
@@ -71,8 +72,8 @@ fn enter<'a>(context: Context<'a>, join: &Join) -> Result<Draft<'a>, Refusal> {
     Ok(draft)
 }
 
-/// Who else holds the instance id that is asked for. While that member is connected, nobody takes
-/// the name from it.
+/// Returns the other member that holds the requested instance id, if any. Fails while that member
+/// is connected.
 fn released_holder(context: Context<'_>, group: &Group, join: &Join) -> Result<Option<MemberId>, Refusal> {
     let Some(instance) = &join.instance_id else {
         return Ok(None);
@@ -87,8 +88,8 @@ fn released_holder(context: Context<'_>, group: &Group, join: &Join) -> Result<O
     Ok(Some(holder.clone()))
 }
 
-/// A member that owns nothing any more: what it held is free, and so is what the former holder of
-/// its new name held.
+/// Readmits a member that has dropped all its partitions. They are freed, as are those of the
+/// previous holder of its instance id.
 fn start_over(draft: &mut Draft<'_>, join: &Join, holder: Option<&MemberId>) {
     if let Some(holder) = holder {
         draft.remove(holder, None);
@@ -96,7 +97,8 @@ fn start_over(draft: &mut Draft<'_>, join: &Join, holder: Option<&MemberId>) {
     draft.admit(&join.member, member_value(join));
 }
 
-/// KIP-345: a restarted static member gets its predecessor's partitions, and nobody else notices.
+/// Gives a restarted static member its predecessor's partitions, without affecting other members
+/// (KIP-345).
 fn take_over(draft: &mut Draft<'_>, join: &Join, holder: &MemberId) {
     let target = draft.group.target(holder);
     let value = member_value(join);
@@ -111,12 +113,12 @@ fn take_over(draft: &mut Draft<'_>, join: &Join, holder: &MemberId) {
     draft.reconcile();
 }
 
-/// A later epoch: the stream broke, the member lives.
+/// Handles a join with a nonzero epoch: the stream broke, but the member is alive.
 ///
-/// It may have missed what it was told, any number of times: an answer that was lost gave it
-/// something, and what came behind that took it away again. So any epoch up to its own is taken,
-/// and what it says that it owns decides. What it was told to give up is its own until it has heard
-/// of that (G14).
+/// The member may have missed any number of pushes. For example, a lost push assigned it a
+/// partition and a later one revoked it. Any epoch up to the member's current one is therefore
+/// accepted, and the partitions that it reports as owned are authoritative. A revoked partition
+/// stays with the member until it has received the revocation (G14).
 fn resume<'a>(context: Context<'a>, join: &Join) -> Result<Draft<'a>, Refusal> {
     let mut draft = Draft::new(context, &join.group);
     check_identity(&draft.group, join)?;

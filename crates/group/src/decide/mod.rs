@@ -1,5 +1,5 @@
-//! Deciding: one file for each kind of command. Each looks at the state and proposes a
-//! [`Decision`]; none changes anything.
+//! Decision logic, with one file per kind of command. Each handler reads the state and proposes a
+//! [`Decision`]. No handler modifies the state.
 
 mod admin;
 mod classic;
@@ -22,7 +22,7 @@ use crate::sessions::Sessions;
 use crate::state::State;
 use crate::topics::Topics;
 
-/// What a decision may look at.
+/// The read-only inputs of a decision.
 #[derive(Clone, Copy)]
 pub(crate) struct Context<'a> {
     pub(crate) config: &'a GroupConfig,

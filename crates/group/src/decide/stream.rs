@@ -1,5 +1,5 @@
-//! What a member says on its stream after it joined. Messages of a stream that is at its end change
-//! nothing: its end was told already.
+//! Handles a member's stream messages after the join. Messages on a closed stream are ignored,
+//! because the member has already been notified of the close.
 
 use std::collections::BTreeSet;
 
@@ -26,7 +26,7 @@ pub(super) fn heartbeat(context: Context<'_>, stream: StreamId, epoch: MemberEpo
         let error = Some(errors::fenced_epoch(member, epoch, held));
         (Effect::End { stream, error }, SessionChange::Detach(stream))
     } else {
-        // An older epoch only says that the newest push is still on its way to the member.
+        // An older epoch only means that the latest push is still in flight.
         (
             Effect::HeartbeatAnswer { stream, epoch: held },
             SessionChange::Heard(member.clone()),
@@ -52,9 +52,9 @@ pub(super) fn revoked(
     let session = context.sessions.get(group, member);
     let pushed = session.and_then(|session| session.pushed.as_ref());
     let heard = vec![SessionChange::Heard(member.clone())];
-    // Of an assignment older than the one that took something away, the answer says nothing about
-    // it (G14): the member may not have seen yet an assignment in between that gave it the very
-    // same partition. A later answer will come.
+    // Ignore an acknowledgement that is older than the last revocation (G14). The member may not
+    // yet have seen an intermediate assignment that gave it the same partition. A later
+    // acknowledgement will follow.
     if pushed.is_none_or(|pushed| version < pushed.revoke_version) {
         return Decision {
             sessions: heard,
@@ -110,8 +110,8 @@ pub(super) fn disconnected(context: Context<'_>, stream: StreamId) -> Decision {
     }
 }
 
-/// A static member keeps its session: that it may be away for a while is what its name is for
-/// (KIP-345).
+/// Shortens the session of a member whose connection broke. A static member keeps its full session,
+/// because static membership exists to allow short absences (KIP-345).
 pub(super) fn broken(context: Context<'_>, stream: StreamId) -> Decision {
     let Some((group, member)) = context.sessions.stream(stream) else {
         return Decision::default();

@@ -1,4 +1,4 @@
-//! What happens by itself: silence, changed topics, age.
+//! Background decisions: member timeouts, topic changes and offset expiry.
 
 use tidelog_types::{ErrorCode, GroupId, Refusal, TopicIdPartition};
 
@@ -24,7 +24,7 @@ pub(super) fn expire_members(context: Context<'_>, group: &GroupId, members: &[M
     draft.finish()
 }
 
-/// New targets after members or subscriptions changed.
+/// Recomputes the targets after a membership or subscription change.
 pub(super) fn assign(context: Context<'_>, group: &GroupId) -> Decision {
     let mut draft = Draft::new(context, group);
     draft.assign();
@@ -32,10 +32,12 @@ pub(super) fn assign(context: Context<'_>, group: &GroupId) -> Decision {
     draft.finish()
 }
 
-/// New targets where topics came, went or grew; and no offsets of topics that are gone for good.
+/// Recomputes the targets after topics were created, deleted or expanded. Also deletes the offsets
+/// of purged topics.
 ///
-/// The topics view is at least as new as this broker's leadership, and an older leader's commits
-/// named only topics older than that: a topic it does not hold was purged.
+/// The topics view is at least as recent as this broker's leadership, and commits under earlier
+/// leaders named only topics older than that. A topic missing from the view has therefore been
+/// purged.
 pub(super) fn topics_changed(context: Context<'_>, group: &GroupId) -> Decision {
     let mut draft = Draft::new(context, group);
     if draft.group.members().next().is_some() {
@@ -44,7 +46,7 @@ pub(super) fn topics_changed(context: Context<'_>, group: &GroupId) -> Decision 
     }
     let gone = offsets_of_deleted_topics(context, group);
     if draft.has_records() && !gone.is_empty() {
-        // The group is still due: its offsets follow, as a decision that may be cut.
+        // The group stays due. Its offsets are deleted next, in a separate splittable decision.
         return draft.finish();
     }
     draft.note(SessionChange::TopicsSeen);
@@ -101,7 +103,7 @@ pub(super) fn expire_offsets(context: Context<'_>, group: &GroupId) -> Decision 
     }
 }
 
-/// Whether a group has anything that [`expire_offsets`] would remove.
+/// True if [`expire_offsets`] would remove anything from the group.
 pub(crate) fn has_anything_expired(context: Context<'_>, group: &GroupId) -> bool {
     let mut offsets = context.state.offsets(group).peekable();
     if offsets.peek().is_none() {
@@ -110,8 +112,8 @@ pub(crate) fn has_anything_expired(context: Context<'_>, group: &GroupId) -> boo
     offsets.any(|(_, committed)| has_expired(context, group, committed))
 }
 
-/// A week after the group became empty *and* after the commit, by the moments that stand in the
-/// log.
+/// True if the retention time has passed since the group became empty *and* since the commit. Uses
+/// the timestamps in the log.
 fn has_expired(context: Context<'_>, group: &GroupId, committed: &CommittedOffset) -> bool {
     let retention_ms = context.config.offsets_retention.as_millis() as i64;
     group_is_old(context, group) && context.now.wall_ms >= committed.committed_ms.saturating_add(retention_ms)

@@ -1,4 +1,4 @@
-//! Classic groups: joins that are held, a leader that assigns, and who goes.
+//! Classic groups: parked joins, the leader's assignment, and member removal.
 
 use std::collections::BTreeMap;
 
@@ -8,10 +8,10 @@ use super::*;
 
 pub(super) const SESSION: Duration = Duration::from_secs(10);
 pub(super) const REBALANCE: Duration = Duration::from_mins(1);
-/// How long the first members wait for others.
+/// The initial rebalance delay.
 pub(super) const FIRST: Duration = Duration::from_secs(3);
 
-/// A member that knows these protocols, and says this in each of them.
+/// Builds a join that offers `protocols`, each with a subscription to t1.
 pub(super) fn classic_join(member: Option<u8>, fresh: u8, protocols: &[&str]) -> ClassicJoin {
     let protocol = |name: &&str| ClassicProtocol {
         name: (*name).into(),
@@ -80,7 +80,7 @@ impl Bench {
         self.ask(request, ClassicAsk::Sync(Box::new(sync)))
     }
 
-    /// The code of a heartbeat's answer.
+    /// Sends a heartbeat and returns its error code, if any.
     pub(super) fn beat(&mut self, member: u8, generation: i32) -> Option<ErrorCode> {
         let beat = ClassicAsk::Heartbeat {
             member: member_id(member),
@@ -101,12 +101,12 @@ impl Bench {
         self.ask(901, ClassicAsk::Leave(vec![leaver]))
     }
 
-    /// Two members in generation 1, the first of which leads.
+    /// Creates a group with two members in generation 1. The first is the leader.
     pub(super) fn with_two() -> Self {
         let mut bench = Self::new(&[2]);
         bench.classic(1, new(1));
         bench.classic(2, new(2));
-        // Somebody came meanwhile: the wait is prolonged once.
+        // A member joined during the initial delay, so the delay is extended once.
         bench.pass(FIRST);
         let effects = bench.pass(FIRST);
         assert_eq!(generation(&effects, 1), (1, 1, 2));
@@ -121,7 +121,7 @@ impl Bench {
     }
 }
 
-/// What a request was answered with: nothing yet, or perhaps a refusal.
+/// Returns the result of a request, or `None` if there is no response yet.
 pub(super) fn told(effects: &[Effect], request: u64) -> Option<Result<(), ErrorCode>> {
     effects.iter().find_map(|effect| match effect {
         Effect::Reply { request: of, reply } if of.0 == request => Some(match reply {
@@ -142,7 +142,7 @@ fn joined_as(effects: &[Effect], request: u64) -> Option<ClassicAnswer> {
     })
 }
 
-/// Of a join: the generation, the leader's number, and of how many members the asker was told.
+/// Returns the generation, the leader's number and the member count from a join response.
 pub(super) fn generation(effects: &[Effect], request: u64) -> (u32, u8, usize) {
     let Some(ClassicAnswer::Joined(told)) = joined_as(effects, request) else {
         panic!("request {request} was not answered with a generation: {effects:?}");
@@ -186,7 +186,7 @@ fn members_join_together_and_their_leader_assigns() {
     let mut bench = Bench::with_two();
     assert_eq!((bench.beat(1, 1), bench.beat(2, 1)), (None, None));
     assert_eq!(bench.beat(2, 2), Some(ErrorCode::IllegalGeneration));
-    // A third one comes: the others hear of it, and join anew.
+    // A third member joins. The others learn of the rebalance and rejoin.
     assert_eq!(bench.classic(10, new(3)), []);
     assert_eq!(bench.beat(1, 1), Some(ErrorCode::RebalanceInProgress));
     assert_eq!(bench.classic(11, again(1)), []);
@@ -198,7 +198,7 @@ fn members_join_together_and_their_leader_assigns() {
     assert_eq!(assigned(&bench.sync(14, 3, 2, &[]), 14), "both");
 }
 
-/// KG1: who was not told of a generation gets nothing of it.
+/// KG1: a member that did not join a generation gets no assignment in it.
 #[test]
 fn kafka_w25_who_did_not_join_anew_is_out_and_a_join_raises_no_generation_by_itself() {
     let mut bench = Bench::with_two();
@@ -206,7 +206,7 @@ fn kafka_w25_who_did_not_join_anew_is_out_and_a_join_raises_no_generation_by_its
     let effects = bench.pass(REBALANCE);
     assert_eq!(generation(&effects, 10), (2, 1, 1));
     assert_eq!(bench.beat(2, 2), Some(ErrorCode::UnknownMemberId));
-    // The answer was lost: the same again, and no further generation.
+    // The response was lost. A repeated join gets the same generation.
     assert_eq!(generation(&bench.classic(11, again(1)), 11), (2, 1, 1));
     assert_eq!(bench.sync(12, 2, 1, &[]).len(), 1);
 }
@@ -225,7 +225,7 @@ fn a_member_without_an_id_is_given_one_first() {
     let effects = bench.classic(3, asks(again(7)));
     assert_eq!(told(&effects, 3), Some(Err(ErrorCode::UnknownMemberId)));
     bench.sync(20, 1, 1, &[(1, "all")]);
-    // Who never comes with its id holds nobody up for longer than a session.
+    // An issued id that is never used delays the group by at most one session timeout.
     bench.classic(4, asks(new(2)));
     bench.classic(5, asks(again(1)));
     assert_eq!(generation(&bench.pass(SESSION), 5), (2, 1, 1));
@@ -257,7 +257,7 @@ fn a_leader_that_does_not_assign_goes_and_another_one_leads() {
     bench.classic(10, again(1));
     bench.classic(11, again(2));
     bench.sync(12, 2, 2, &[]);
-    // It goes on to say that it lives.
+    // The leader keeps sending heartbeats.
     for _ in 0..12 {
         bench.pass(REBALANCE / 13);
         assert_eq!(bench.beat(1, 2), None);
@@ -267,7 +267,7 @@ fn a_leader_that_does_not_assign_goes_and_another_one_leads() {
     assert_eq!(generation(&bench.classic(13, again(2)), 13), (3, 2, 1));
 }
 
-/// KIP-345, and KG6: a static member may be started anew within its session.
+/// KIP-345 and KG6: a static member may restart within its session.
 #[test]
 fn kafka_w24_a_static_member_keeps_its_place() {
     let mut bench = Bench::new(&[2]);
@@ -276,7 +276,7 @@ fn kafka_w24_a_static_member_keeps_its_place() {
     bench.pass(FIRST);
     bench.pass(FIRST);
     bench.sync(3, 1, 1, &[(1, "0"), (2, "1")]);
-    // A follower, and then the leader, which must not assign again.
+    // Restart a follower, then the leader. The leader must not compute a new assignment.
     let effects = bench.classic(4, named(new(3), "till-2"));
     assert_eq!(generation(&effects, 4), (1, 1, 0));
     assert_eq!(assigned(&bench.sync(5, 3, 1, &[]), 5), "1");
@@ -298,12 +298,12 @@ fn kafka_w24_a_static_member_keeps_its_place() {
     assert_eq!(told(&effects, 9), Some(Err(ErrorCode::FencedInstanceId)));
 }
 
-/// KG2, KG7: what was assigned is what the next coordinator knows.
+/// KG2, KG7: the next coordinator knows the last assignment.
 #[test]
 fn another_coordinator_goes_on_in_the_generation_that_was_assigned() {
     let mut bench = Bench::with_two();
     let before = bench.coordinator.committed().clone();
-    // A rebalance that nobody finished is forgotten.
+    // An unfinished rebalance is lost in the failover.
     bench.classic(10, new(3));
     bench.fail_over();
     assert_eq!(*bench.coordinator.committed(), before);
@@ -347,7 +347,7 @@ fn members_agree_on_what_most_like_best_or_are_refused() {
     assert_eq!(&*told.members[1].metadata, b"range: t1");
 }
 
-/// KG3, KG4: fenced by generation.
+/// KG3, KG4: commits are fenced by generation.
 #[test]
 fn members_commit_in_their_generation_until_the_next_is_assigned() {
     let mut bench = Bench::with_two();

@@ -1,8 +1,8 @@
-//! Random schedules of a classic group: members that die, leave, are started anew under a static
-//! name, and whose requests come late; a log that replicates late; coordinators that fail over.
+//! Random schedules for a classic group. Members crash, leave, restart under an instance id, and
+//! send late requests. The log replicates late, and the coordinator fails over.
 //!
-//! Members conform: a leader gives each of them a token with the generation, and what comes of a
-//! request is judged by what they were told.
+//! The members follow the protocol. The leader assigns each a token that names the generation, and
+//! the result of each request is checked against the responses received so far.
 
 use std::collections::BTreeMap;
 
@@ -18,19 +18,19 @@ const MEMBERS: u8 = 4;
 
 #[derive(Debug, Clone)]
 enum Step {
-    /// The next that its protocol asks of a member.
+    /// The member takes its next protocol step.
     Act(u8),
-    /// Its process dies, and another one begins in its place.
+    /// The member's process crashes and restarts.
     Crash(u8),
-    /// Its connection breaks: what it is answered is lost, and it joins again.
+    /// The member's connection breaks. It loses the pending response and joins again.
     Lose(u8),
     Leave(u8),
     Commit(u8),
-    /// What it committed in its former generation arrives now.
+    /// A commit from the member's previous generation arrives.
     CommitLate(u8),
-    /// What it sent last as a leader arrives a second time.
+    /// The member's last sync request arrives a second time.
     Echo(u8),
-    /// The last one that left commits all the same.
+    /// The member that left last sends a commit.
     Ghost,
     Replicate,
     FailOver,
@@ -56,14 +56,14 @@ fn step() -> impl Strategy<Value = Step> {
 
 #[derive(Default)]
 enum Doing {
-    /// It has to join.
+    /// The member must join.
     #[default]
     Nothing,
-    /// A request of it is under way.
+    /// A request is in flight.
     Waiting,
-    /// It knows its generation; a leader also what everybody wants.
+    /// The member knows its generation. A leader also has all members' metadata.
     Joined(Vec<ClassicWish>),
-    /// It has its assignment, and heartbeats.
+    /// The member has its assignment and sends heartbeats.
     Reading,
 }
 
@@ -71,7 +71,7 @@ enum Doing {
 struct Client {
     id: Option<MemberId>,
     generation: u32,
-    /// The generation before; 0 for none.
+    /// The previous generation, or 0 if there was none.
     former: u32,
     doing: Doing,
     sent: Option<ClassicSync>,
@@ -80,14 +80,14 @@ struct Client {
 struct World {
     bench: Bench,
     clients: Vec<Client>,
-    /// Whose request is under way. Of a client that died nobody waits for the answer.
+    /// Sender of each request in flight. `None` if no client is waiting for the response.
     asked: BTreeMap<RequestId, Option<u8>>,
     next: u64,
-    /// The newest generation that this coordinator told anybody of.
+    /// The highest generation that this coordinator has announced.
     newest: u32,
-    /// Which assignment of a generation members were given.
+    /// The assignment that members received in each generation.
     given: BTreeMap<u32, String>,
-    /// Who left this coordinator last, and in which generation.
+    /// The member that last left at this coordinator, and its generation.
     left: Option<(MemberId, u32)>,
 }
 
@@ -173,7 +173,7 @@ impl World {
         request
     }
 
-    /// Whether it was taken: then it stands in the log.
+    /// Sends a commit. Returns true if it was accepted and written to the log.
     fn commit(&mut self, member: MemberId, generation: u32) -> bool {
         let before = self.bench.log.len();
         let request = self.request(None);
@@ -224,7 +224,7 @@ impl World {
         }
     }
 
-    /// The first half of them have static names.
+    /// Sends a join. The first half of the members are static.
     fn join(&mut self, n: u8, id: Option<MemberId>) {
         let instance: Option<InstanceId> =
             (n < MEMBERS / 2).then(|| format!("instance-{n}").parse().unwrap());
@@ -276,7 +276,7 @@ impl World {
         self.left = Some((member, client.generation));
     }
 
-    /// Nobody waits any more for what this client asked.
+    /// Abandons the client's pending requests.
     fn forget(&mut self, n: u8) {
         for from in self.asked.values_mut().filter(|from| **from == Some(n)) {
             *from = None;
@@ -336,7 +336,7 @@ impl World {
         }
     }
 
-    /// A generation has one assignment, of its leader, for ever.
+    /// Checks that a generation only ever has one assignment, made by its leader.
     fn check_assignment(&mut self, n: u8, generation: u32, token: &str) {
         let (by, whose) = token.split_once(" for ").expect("K37: leaders leave nobody out");
         assert_eq!(whose, n.to_string(), "K37: an assignment of somebody else");
@@ -348,7 +348,8 @@ impl World {
         assert_eq!(known, by, "K37: generation {generation} has two assignments");
     }
 
-    /// Whose assignment is replicated goes on. Everybody else joins at the next coordinator.
+    /// Fails over. Members with a replicated assignment continue, and the others join at the new
+    /// coordinator.
     fn fail_over(&mut self) {
         let settled = self.bench.coordinator.latest() == self.bench.coordinator.committed()
             && self.phase() == Some(GroupPhase::Stable);
@@ -357,7 +358,7 @@ impl World {
         self.asked.clear();
         for n in 0..MEMBERS {
             let client = &mut self.clients[usize::from(n)];
-            // The generation that was never assigned is forgotten, and the one before goes on.
+            // A generation without an assignment is lost, and the previous one continues.
             client.former = 0;
             let reads = matches!(client.doing, Doing::Reading);
             if matches!(client.doing, Doing::Waiting) {
@@ -381,7 +382,8 @@ impl World {
             .map_or(0, |classic| classic.generation)
     }
 
-    /// Everything that is held is answered in time, and then all read in one generation.
+    /// Checks that all parked requests get a response in time, and that all members end up in one
+    /// generation.
     fn settle(&mut self) {
         self.bench.hold = false;
         let effects = self.bench.replicate();
@@ -418,7 +420,7 @@ fn run(steps: &[Step]) {
     world.settle();
 }
 
-/// The simulation has no classic groups, so that these rules are broken here.
+/// The simulator has no classic groups, so their mutants are tested here.
 #[cfg(feature = "mutants")]
 #[test]
 fn each_mutant_of_classic_groups_is_noticed() {

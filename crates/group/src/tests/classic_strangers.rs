@@ -1,12 +1,12 @@
-//! Classic groups and members that die, lie, come in masses, or never ask.
+//! Classic groups with misbehaving members: dead, dishonest, too numerous, or never syncing.
 
 use tidelog_types::ErrorCode;
 
 use super::classic::*;
 use super::*;
 
-/// KIP-345: both copies of a static member run. The older one is to stop, not to take its place
-/// back.
+/// KIP-345: two processes run with the same instance id. The older one must stop, not take its
+/// place back.
 #[test]
 fn a_replaced_static_member_is_fenced_when_it_commits() {
     let mut bench = Bench::new(&[1]);
@@ -77,7 +77,7 @@ fn ids_that_nobody_came_back_for_lock_no_group() {
     assert_eq!(told(&bench.classic(6, again(2)), 6), None);
     let effects = bench.classic(7, new(7));
     assert_eq!(told(&effects, 7), Some(Err(ErrorCode::GroupMaxSizeReached)));
-    // Two that joined and died take no place from those who come instead.
+    // Two members that joined and died do not take the places of their replacements.
     bench.pass(FIRST);
     bench.pass(FIRST);
     bench.sync(20, 2, 1, &[(2, "all")]);
@@ -121,7 +121,7 @@ fn groups_that_only_ever_join_are_bounded() {
     assert_eq!(ask(limits::MAX_GROUPS), Some(Err(ErrorCode::GroupMaxSizeReached)));
 }
 
-/// Nobody says that the client behind a held join still waits.
+/// The client behind a parked join may have given up without notice.
 #[test]
 fn a_new_member_is_waited_upon_for_five_minutes() {
     let mut bench = Bench::new(&[1]);

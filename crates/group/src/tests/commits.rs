@@ -72,8 +72,8 @@ fn a_commit_for_a_topic_never_lands_on_another_that_was_made_under_its_name() {
     let mut bench = Bench::new(&[2]);
     bench.join(1, join(1));
     bench.recreate(7, 2);
-    // The member read the old topic up to 5, and its commit comes before the new assignment reached
-    // it.
+    // The member read the old topic up to offset 5, and commits before it receives the new
+    // assignment.
     for partition in [0, 1] {
         let late = to_commit("t1", Some(1), partition, 5);
         let refused = bench.commit_all(Some((1, 1)), vec![late]);
@@ -116,7 +116,7 @@ fn a_commit_for_a_topic_that_is_gone_says_so_whoever_commits() {
 fn without_the_topics_id_a_member_commits_only_what_somebody_owns() {
     let mut bench = Bench::new(&[1, 1]);
     bench.join(1, join(1));
-    // It owns t1-0; nobody reads t2.
+    // The member owns t1-0. No member subscribes to t2.
     assert_eq!(refusal(&bench.commit(Some((1, 1)), &[("t1", 0, 3)])), None);
     assert_eq!(
         refusal(&bench.commit(Some((1, 1)), &[("t2", 0, 3)])),

@@ -24,7 +24,7 @@ fn a_partition_moves_only_after_its_owner_gave_it_up() {
         effects,
         [joined(2, 2, 2), assign(1, 2, 1, &[p(1, 0)]), assign(2, 1, 2, &[])]
     );
-    // Still at its old epoch, so that it may commit what it gives up.
+    // The member is still at its old epoch, so it can commit for the revoked partition.
     assert_eq!(bench.commit(Some((1, 1)), &[("t1", 1, 7)]).len(), 1);
     assert_eq!(bench.committed(p(1, 1)), Some(7));
 
@@ -44,8 +44,8 @@ fn an_acknowledgement_of_an_older_assignment_frees_nothing() {
     let mut bench = Bench::new(&[2]);
     bench.join(1, join(1));
     bench.join(2, join(2));
-    // Version 1 gave the member both partitions. It says that it owns neither, and may still take
-    // them on.
+    // Version 1 assigned both partitions. The member reports that it owns neither, but may still
+    // take them.
     assert_eq!(bench.revoked(1, 1, &[]), []);
     let owner = bench
         .coordinator
@@ -70,7 +70,7 @@ fn nothing_is_told_before_it_is_replicated() {
     let mut bench = Bench::new(&[2]);
     bench.hold = true;
     assert_eq!(bench.join(1, join(1)), []);
-    // An answer that rests on what is not replicated waits with it, though it writes nothing
+    // A response that depends on unreplicated records waits for them, even if it writes nothing
     // itself.
     assert_eq!(bench.heartbeat(1, 1), []);
     assert!(bench.coordinator.describe(&group_id()).is_err());
@@ -192,7 +192,7 @@ fn an_older_epoch_resumes_only_with_what_is_still_the_members_own() {
     bench.join(1, join(1));
     bench.join(2, join(2));
     bench.revoked(1, 2, &[p(1, 0)]);
-    // The member is at epoch 2 now, and says 1: only the push of 2 was lost.
+    // The member is now at epoch 2 but sends 1, because the push of epoch 2 was lost.
     let with = |owned: &[TopicIdPartition], epoch| Join {
         epoch: MemberEpoch(epoch),
         owned: set(owned),
@@ -210,7 +210,7 @@ fn an_older_epoch_resumes_only_with_what_is_still_the_members_own() {
     assert_eq!(effects[1..], [joined(7, 1, 2), assign(7, 1, 2, &[p(1, 0)])]);
 }
 
-/// It is given a partition and then told to give it up again, and hears of neither.
+/// A partition is assigned to the member and then revoked, and the member misses both pushes.
 #[test]
 fn a_member_that_missed_several_assignments_resumes() {
     for polls in [false, true] {
@@ -338,7 +338,7 @@ fn a_static_name_is_released_when_its_stream_is_broken() {
         [joined(4, 3, 3), assign(4, 1, 3, &[p(1, 0)])],
         "and the other member notices nothing"
     );
-    // The one that was replaced.
+    // The replaced member tries to resume.
     let back = Join {
         epoch: MemberEpoch(2),
         ..static_join(1)
@@ -350,7 +350,7 @@ fn a_static_name_is_released_when_its_stream_is_broken() {
     );
 }
 
-/// It is a member already, by a member id and without a name: starting over it asks for one.
+/// The member first joins without an instance id, and requests one when it starts over.
 #[test]
 fn a_member_that_starts_over_takes_no_name_from_one_that_is_connected() {
     let mut bench = Bench::new(&[2]);
@@ -361,7 +361,7 @@ fn a_member_that_starts_over_takes_no_name_from_one_that_is_connected() {
     assert_eq!(refusal(&effects), Some(ErrorCode::UnreleasedInstanceId));
     assert_eq!(bench.log, before, "a refusal leaves no trace");
 
-    // Under its own name, or none, it starts over as before.
+    // It can still start over with its own instance id, or with none.
     bench.run(Command::Disconnected { stream: StreamId(1) });
     assert!(bench.join(4, static_join(1)).contains(&joined(4, 1, 3)));
     assert!(bench.join(5, join(2)).contains(&joined(5, 2, 4)));
@@ -482,7 +482,7 @@ fn a_compacted_log_may_bring_a_members_target_before_the_member() {
     bench.join(1, join(1));
     bench.join(2, join(2));
     bench.commit(Some((2, 2)), &[("t1", 0, 1)]);
-    // Of each key only the newest record, in any order, makes the same state.
+    // Replaying only the latest record of each key, in any order, gives the same state.
     let mut newest: Vec<Record> = Vec::new();
     let key = |record: &Record| match record {
         Record::Group { .. } => "g".to_owned(),

@@ -1,4 +1,4 @@
-//! A coordinator with a log beside it, and shorthand for what members say.
+//! Test harness: a coordinator with an in-memory log, and helpers that build member requests.
 
 mod classic;
 mod classic_random;
@@ -37,7 +37,7 @@ pub(crate) fn group_id() -> GroupId {
     "g".parse().unwrap()
 }
 
-/// Topics t1, t2 … with these partition counts.
+/// Creates topics t1, t2 … with the given partition counts.
 pub(crate) fn topics(counts: &[u32]) -> Arc<Topics> {
     let topic = |(i, count): (usize, &u32)| {
         let n = i as u8 + 1;
@@ -82,13 +82,13 @@ pub(crate) fn join(member: u8) -> Join {
     }
 }
 
-/// A coordinator, its log, and a log that replicates at once unless told to hold.
+/// A coordinator with a log that replicates immediately unless `hold` is set.
 pub(crate) struct Bench {
     pub(crate) coordinator: Coordinator,
     pub(crate) log: Vec<(Record, Offset)>,
     pub(crate) high_watermark: Offset,
     pub(crate) hold: bool,
-    /// More commands always wait, so that what becomes due is not worked off with each.
+    /// Simulates a backlog of commands: due work is not run after each command.
     pub(crate) is_busy: bool,
     pub(crate) now: Now,
     pub(crate) topics: Arc<Topics>,
@@ -114,7 +114,7 @@ impl Bench {
         }
     }
 
-    /// Works a command off, and what it makes due; what the world is told.
+    /// Runs a command and any work that it makes due. Returns the effects.
     pub(crate) fn run(&mut self, command: Command) -> Vec<Effect> {
         let mut effects = self.step(command);
         if !self.is_busy {
@@ -123,7 +123,7 @@ impl Bench {
         effects
     }
 
-    /// Decides, appends, applies, and replicates unless held.
+    /// Decides, appends and applies a command. Replicates unless `hold` is set.
     fn step(&mut self, command: Command) -> Vec<Effect> {
         let decision = self.coordinator.decide(&command, self.now);
         let mut end = None;
@@ -166,7 +166,7 @@ impl Bench {
         self.run_due()
     }
 
-    /// Another broker takes over, with what was replicated and nothing else.
+    /// Replaces the coordinator with one that has only the replicated records.
     pub(crate) fn fail_over(&mut self) {
         self.log.truncate(self.high_watermark.0 as usize);
         let mut next = Coordinator::new(GroupConfig::default(), Arc::clone(&self.topics));
@@ -184,14 +184,14 @@ impl Bench {
         })
     }
 
-    /// Whether the group knows this member: it was neither removed nor replaced.
+    /// True if the group has this member, that is, it was neither removed nor replaced.
     pub(crate) fn knows(&self, member: u8, instance: Option<&InstanceId>) -> bool {
         let group = self.coordinator.latest().group(&group_id());
         let known = group.and_then(|group| group.member(&member_id(member)));
         known.is_some_and(|known| known.instance_id.as_ref() == instance)
     }
 
-    /// Whether this stream serves the member.
+    /// True if the stream is attached to the member.
     pub(crate) fn serves(&self, member: u8, stream: StreamId) -> bool {
         let session = self.coordinator.sessions().get(&group_id(), &member_id(member));
         session.is_some_and(|session| session.stream == Some(stream))
@@ -213,7 +213,7 @@ impl Bench {
         })
     }
 
-    /// The topic t1 is deleted and made anew with another id.
+    /// Deletes topic t1 and recreates it with the given id.
     pub(crate) fn recreate(&mut self, id: u8, partition_count: u32) -> Vec<Effect> {
         let topic = Topic {
             id: topic_id(id),
@@ -224,7 +224,7 @@ impl Bench {
         self.run_due()
     }
 
-    /// The topics are these from now on.
+    /// Replaces the topics.
     pub(crate) fn show(&mut self, topics: Topics) -> Vec<Effect> {
         self.topics = Arc::new(topics);
         self.coordinator.set_topics(Arc::clone(&self.topics));
@@ -289,7 +289,7 @@ pub(crate) fn assign(stream: u64, version: u64, epoch: u32, partitions: &[TopicI
     }
 }
 
-/// The code that a refusal carries, of a reply or of a stream's end.
+/// Returns the first error code in a reply or a stream close.
 pub(crate) fn refusal(effects: &[Effect]) -> Option<tidelog_types::ErrorCode> {
     effects.iter().find_map(|effect| match effect {
         Effect::End {
@@ -307,7 +307,7 @@ pub(crate) fn refusal(effects: &[Effect]) -> Option<tidelog_types::ErrorCode> {
     })
 }
 
-/// Whether every instance id is held by one member: true after every whole decision.
+/// True if every instance id has one holder. This holds after every complete decision.
 pub(crate) fn has_single_instances(group: &Group) -> bool {
     let mut seen = BTreeSet::new();
     let mut held = group

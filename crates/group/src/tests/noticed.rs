@@ -1,4 +1,4 @@
-//! Rules that are broken on purpose, and random schedules that must notice it.
+//! Mutation testing: checks that random schedules catch a deliberately broken rule.
 
 use std::fmt::Debug;
 
@@ -6,7 +6,7 @@ use proptest::prelude::*;
 use proptest::test_runner::{Config, RngAlgorithm, TestError, TestRng, TestRunner};
 use tidelog_types::mutant::{Mutant, switch_here};
 
-/// One of 1,000 schedules fails, and names this invariant.
+/// Asserts that one of 1,000 schedules fails with a message that names `invariant`.
 pub(super) fn by_schedules<S: Debug>(
     mutant: Mutant,
     invariant: &str,

@@ -1,5 +1,6 @@
-//! Random schedules of members that ask what changed: they act late on what they hear, lose answers
-//! and connections, die, and join. Checked after every step: no partition is used by two (G14).
+//! Random schedules for polling members. They apply assignments late, lose responses and
+//! connections, crash, and join. G14 is checked after every step: no partition is used by two
+//! members.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,19 +16,19 @@ const PARTITIONS: u32 = 4;
 
 #[derive(Debug, Clone)]
 enum Step {
-    /// Asks, or joins.
+    /// Sends a heartbeat or a join.
     Ask(u8),
-    /// Does what it was told, and says so when it asks next.
+    /// Applies the last assignment. The next heartbeat reports the result.
     Reconcile(u8),
-    /// The answer is lost with the connection; it goes on by another one.
+    /// Sends a heartbeat, but the connection breaks and the response is lost.
     Lose(u8),
-    /// The connection breaks while nothing is asked.
+    /// The connection breaks with no request in flight.
     Disconnect(u8),
-    /// Sends a commit of all that it has.
+    /// Sends a commit for all owned partitions.
     Commit(u8),
-    /// The commit arrives, however late.
+    /// The commit arrives, after an arbitrary delay.
     Arrive(u8),
-    /// Its process dies, and another one begins.
+    /// The member's process crashes and restarts.
     Crash(u8),
     Leave(u8),
     Pass(u8),
@@ -48,7 +49,7 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
-/// A client as Kafka's are: it says what it owns when that has changed.
+/// Behaves like a Kafka client: reports its owned partitions only when they change.
 #[derive(Default)]
 struct Client {
     stream: Option<StreamId>,
@@ -59,11 +60,11 @@ struct Client {
     sent: Option<Sent>,
 }
 
-/// A commit on its way.
+/// A commit in flight.
 struct Sent {
     epoch: MemberEpoch,
     partitions: BTreeSet<TopicIdPartition>,
-    /// Its member has said since that it gave one of them up.
+    /// True if the member has since reported that it released one of the partitions.
     is_over: bool,
 }
 
@@ -138,7 +139,8 @@ impl World {
         }
     }
 
-    /// G13: a commit in an older epoch counts only for what its member has had all the while.
+    /// Delivers a commit. G13: with an old epoch, it is valid only for partitions that the member
+    /// has owned throughout.
     fn arrive(&mut self, n: u8) {
         let client = self.client(n);
         let Some(sent) = client.sent.take() else {
@@ -158,7 +160,8 @@ impl World {
         );
     }
 
-    /// Sends a heartbeat, on a new stream if it has none. After an error the client loses all.
+    /// Sends a heartbeat, on a new stream if the client has none. After an error the client drops
+    /// all its state.
     fn ask(&mut self, n: u8, is_answered: bool) {
         let (request, fresh) = (RequestId(1), StreamId(self.next_stream));
         self.next_stream += 1;
@@ -223,14 +226,14 @@ impl World {
         }
     }
 
-    /// Whom the coordinator counts.
+    /// Checks G14 for the clients that the coordinator counts as members.
     fn check_owners(&self) {
         let Some(group) = self.bench.coordinator.committed().group(&group_id()) else {
             return;
         };
         let mut users: BTreeMap<TopicIdPartition, u8> = BTreeMap::new();
         for (n, client) in &self.clients {
-            // It may have missed any number of epochs.
+            // The client may have missed any number of epochs.
             let counts = group.member(&member_id(*n)).is_some()
                 && (MemberEpoch(1)..=group.member_epoch(&member_id(*n))).contains(&client.epoch);
             for partition in client.owned.iter().filter(|_| counts) {
@@ -240,7 +243,7 @@ impl World {
         }
     }
 
-    /// Everybody asks and reconciles, for less time than a session lasts.
+    /// Lets all members poll and reconcile, for less than a session timeout.
     fn settle(&mut self) {
         for _ in 0..8 {
             for n in 0..MEMBERS {
@@ -264,7 +267,7 @@ fn run(steps: &[Step]) {
     world.settle();
 }
 
-/// Its connections last no longer than a question, as behind some balancers of load.
+/// Each connection lasts for only one request, as with some load balancers.
 #[test]
 fn a_member_that_comes_by_another_connection_each_time_gives_up_what_it_is_told_to() {
     let mut world = World::new();
@@ -285,7 +288,7 @@ fn a_member_that_comes_by_another_connection_each_time_gives_up_what_it_is_told_
     assert_eq!(shares(&world), [2, 2]);
 }
 
-/// It was given a partition and told to give it up again while nobody could tell it.
+/// A partition is assigned to the member and revoked again while the member is unreachable.
 #[test]
 fn a_member_that_never_heard_of_a_partition_need_not_give_it_up() {
     let mut world = World::new();
@@ -312,7 +315,8 @@ fn a_member_that_never_heard_of_a_partition_need_not_give_it_up() {
     assert_eq!([0, 2].map(|n| world.clients[&n].owned.len()), [2, 2]);
 }
 
-/// Java's consumer sends both at once, and takes a refusal for final.
+/// The Java consumer sends commits and heartbeats concurrently, and treats a refused commit as
+/// fatal.
 #[test]
 fn a_commit_on_its_way_counts_when_its_member_is_told_of_a_new_epoch() {
     let mut world = World::new();
@@ -363,7 +367,7 @@ fn the_time_to_give_up_partitions_begins_when_a_member_may_have_heard_of_it() {
     assert_eq!(within(0), Duration::ZERO, "it stands for the default");
 }
 
-/// The simulation has no such members, so that this rule is broken here.
+/// The simulator has no polling members, so this mutant is tested here.
 #[cfg(feature = "mutants")]
 #[test]
 fn the_mutant_that_forgets_what_a_member_missed_is_noticed() {

@@ -1,6 +1,6 @@
-//! Random schedules: members that act on pushes late, lose streams, crash and start over; a log
-//! that replicates late; coordinators that fail over and lose what was not replicated; the topic is
-//! deleted and made anew under its name. Checked after every step: G12, G13, G14, and that an
+//! Random schedules for streaming members. They handle pushes late, lose streams, crash and start
+//! over. The log replicates late, coordinators fail over and lose unreplicated records, and the
+//! topic is deleted and recreated. After every step the test checks G12, G13, G14, and that each
 //! instance id has one holder.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -14,30 +14,30 @@ use super::*;
 
 const MEMBERS: u8 = 4;
 const PARTITIONS: u32 = 5;
-/// Fewer names than members, so that they are fought over.
+/// Fewer instance ids than members, so that members compete for them.
 const INSTANCES: u8 = 2;
 
 #[derive(Debug, Clone)]
 enum Step {
-    /// Joins, or resumes if it was a member and lost its stream.
+    /// Joins, or resumes if the client is a member that lost its stream.
     Connect(u8),
-    /// Forgets everything and starts over, as a restarted process does.
+    /// Drops all state and starts over, like a restarted process.
     Crash(u8),
-    /// Starts over under a static name, which another member may hold, or without one.
+    /// Starts over with an instance id, which another member may hold, or with none.
     Rename(u8, Option<u8>),
     Disconnect(u8),
-    /// Acts on the oldest event that reached it.
+    /// Handles the oldest event in the client's inbox.
     Act(u8),
     Heartbeat(u8),
     Leave(u8),
     Commit(u8, u32),
     Replicate,
-    /// No command waits: what is due is worked off.
+    /// The command queue is empty, so due work runs.
     Idle,
     FailOver,
     Pass(u8),
     Grow(u32),
-    /// The topic is deleted and made anew, with as many partitions.
+    /// The topic is deleted and recreated with the same partition count.
     Recreate,
 }
 
@@ -65,11 +65,11 @@ fn step() -> impl Strategy<Value = Step> {
 struct Client {
     stream: Option<StreamId>,
     instance: Option<u8>,
-    /// 0 until it joined.
+    /// 0 until the client has joined.
     epoch: MemberEpoch,
     owned: BTreeSet<TopicIdPartition>,
     inbox: VecDeque<Effect>,
-    /// When the coordinator may have given up on it: what it owns does not count then.
+    /// Last time that the coordinator still had a session for this client.
     heard: Duration,
 }
 
@@ -78,12 +78,12 @@ struct World {
     clients: BTreeMap<u8, Client>,
     next_stream: u64,
     next_offset: u64,
-    /// What a commit asked for, until it is answered.
+    /// Commits that are awaiting a reply.
     asked: BTreeMap<RequestId, (u8, TopicIdPartition, u64)>,
-    /// The newest acknowledged commit.
+    /// The latest acknowledged commit of each partition.
     acknowledged: BTreeMap<TopicIdPartition, u64>,
     grown: u32,
-    /// The id of the topic that exists.
+    /// The id of the current topic.
     topic: u8,
 }
 
@@ -207,7 +207,8 @@ impl World {
         }
     }
 
-    /// A conforming member: gives up first, then says so; takes what it is given.
+    /// Handles one event like a conforming member: applies the assignment, and only then
+    /// acknowledges it.
     fn act(&mut self, n: u8) {
         match self.client(n).inbox.pop_front() {
             Some(Effect::Joined { epoch, .. }) => {
@@ -231,13 +232,13 @@ impl World {
                     owned,
                 });
             }
-            // Fenced or removed: everything is lost.
+            // The member was fenced or removed, and drops all its state.
             Some(Effect::End { .. }) => *self.client(n) = Client::default(),
             _ => {}
         }
     }
 
-    /// A member commits for the topic that it read, which may be gone.
+    /// Commits for the topic that the member read, which may have been deleted since.
     fn commit(&mut self, n: u8, index: PartitionIndex) {
         let exists = p(self.topic, index.0);
         let client = self.client(n);
@@ -255,7 +256,8 @@ impl World {
             topic_id: Some(partition.topic_id),
             ..to_commit("t1", None, index.0, offset)
         };
-        // G13, judged from outside: what the log says now of this member decides.
+        // G13, checked independently: the member's latest state in the log determines the expected
+        // result.
         let latest = self.bench.coordinator.latest().group(&group_id());
         let may = latest.is_some_and(|group| {
             group.member(&member_id(n)).is_some()
@@ -286,7 +288,7 @@ impl World {
             client.stream = None;
             client.inbox.clear();
         }
-        // What was acknowledged is in the next coordinator (G12).
+        // Acknowledged commits survive the failover (G12).
         self.check_offsets();
         let effects = self.bench.run_due();
         self.deliver(effects);
@@ -324,8 +326,7 @@ impl World {
         }
     }
 
-    /// G12: what the committed state answers is at least what was acknowledged, of the topic that
-    /// exists.
+    /// G12: for the current topic, the committed state returns at least the acknowledged offsets.
     fn check_offsets(&self) {
         let exists = |partition: &TopicIdPartition| partition.topic_id == topic_id(self.topic);
         for (partition, offset) in self
@@ -341,8 +342,7 @@ impl World {
         }
     }
 
-    /// G14: among the members that the log counts, no partition is *used* by two; and a member that
-    /// uses one is its owner there.
+    /// G14: no partition is *used* by two clients that the log counts as members.
     fn check_owners(&self) {
         for state in [
             self.bench.coordinator.committed(),
@@ -357,7 +357,7 @@ impl World {
         let committed = self.bench.coordinator.committed().group(&group_id());
         let mut users: BTreeMap<TopicIdPartition, u8> = BTreeMap::new();
         for (n, client) in &self.clients {
-            // It may have missed any number of epochs.
+            // The client may have missed any number of epochs.
             let counts = committed.is_some_and(|group| {
                 group.member(&member_id(*n)).is_some()
                     && (MemberEpoch(1)..=group.member_epoch(&member_id(*n))).contains(&client.epoch)
@@ -369,7 +369,7 @@ impl World {
         }
     }
 
-    /// The records that a snapshot copies are the state.
+    /// Checks that replaying a snapshot's records reproduces the state.
     fn check_copies(&self) {
         let latest = self.bench.coordinator.latest();
         let (mut copied, mut after) = (State::default(), None);
@@ -386,8 +386,8 @@ impl World {
         assert_eq!(copied, *latest);
     }
 
-    /// Everybody connects, acts on everything and is replicated: then the group is stable and
-    /// everything is owned once.
+    /// Connects all members, handles all events and replicates everything. The group must then be
+    /// stable, with one owner per partition.
     fn settle(&mut self) {
         self.bench.hold = false;
         self.bench.is_busy = false;
@@ -427,7 +427,7 @@ fn run(steps: &[Step]) {
     world.settle();
 }
 
-/// The simulation's topics never go, so that this rule is broken here.
+/// The simulator's topics are never recreated, so this mutant is tested here.
 #[cfg(feature = "mutants")]
 #[test]
 fn the_mutant_that_goes_by_topic_name_is_noticed() {

@@ -1,4 +1,4 @@
-//! Many members that come and go at once: what a join costs the others.
+//! Join storms: the cost of many concurrent joins and leaves to the other members.
 
 use tidelog_types::ErrorCode;
 
@@ -6,7 +6,7 @@ use super::*;
 
 const MEMBERS: u8 = 200;
 
-/// A group of 200 members that share 100 partitions, and have given up what they had to.
+/// Creates a stable group of 200 members that share 100 partitions.
 fn crowd() -> Bench {
     let mut bench = Bench::new(&[100]);
     bench.is_busy = true;
@@ -40,8 +40,9 @@ fn assignments(log: &[(Record, Offset)]) -> usize {
 fn joins_that_come_together_share_one_assignment() {
     let bench = crowd();
     assert_eq!(assignments(&bench.log), 1);
-    // Of each its own words, its epoch and the group's; then one assignment with the targets and
-    // what they own of the hundred that got a partition.
+    // Three records per member: its metadata, its epoch and the group epoch. Then one group record
+    // for the assignment, and a target and a current assignment for each of the 100 members that
+    // got a partition.
     assert_eq!(bench.log.len(), usize::from(MEMBERS) * 3 + 1 + 2 * 100);
 }
 
@@ -76,8 +77,8 @@ fn another_coordinator_makes_the_assignment_that_was_due() {
     assert_eq!(*group.target(&member_id(1)), set(&[p(1, 0), p(1, 1)]));
 }
 
-/// G12: the commit was sent when the member owned the partition for the first time. Since then
-/// another one has committed more of it.
+/// G12: the commit was sent during the member's first ownership of the partition. Another member
+/// has since committed a higher offset.
 #[test]
 fn a_commit_of_an_earlier_ownership_is_refused() {
     let mut bench = Bench::new(&[2]);

@@ -1,4 +1,4 @@
-//! Silence, topics that come and go, and age.
+//! Session timeouts, topic changes and offset expiry.
 
 use tidelog_types::ErrorCode;
 
@@ -110,8 +110,8 @@ fn a_deleted_topic_takes_its_offsets_with_it() {
     );
 }
 
-/// What changed topics do to members is one decision, which is appended whole; the offsets that go
-/// are another, which may be cut.
+/// The reassignment after a topic change is one atomic decision. The offset deletions are a second,
+/// splittable one.
 #[test]
 fn a_deleted_topic_moves_members_and_takes_offsets_in_two_decisions() {
     let mut bench = Bench::new(&[1, 1]);
@@ -289,7 +289,7 @@ fn a_group_begins_partitions_that_are_newer_than_itself_at_their_log_start() {
     let epoch = epoch.member_epoch(&member_id(1)).0;
     bench.commit(Some((1, epoch)), &[("t1", 2, 5)]);
     assert_eq!(newer(&bench), set(&[p(1, 3)]), "it goes on where it committed");
-    // Who heard of the group before it heard of the partition may have produced meanwhile.
+    // A client that learned of the group before the partition may have produced in the meantime.
     bench.show(grown(created_ms - limits::HEARD_WITHIN_MS + 1));
     assert_eq!(newer(&bench), set(&[p(1, 3)]));
     bench.show(grown(created_ms - limits::HEARD_WITHIN_MS));

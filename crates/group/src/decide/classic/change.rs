@@ -1,4 +1,4 @@
-//! A classic group as it will be: what all decisions about it are made of.
+//! A working copy of a classic group. Every decision about such a group is built with it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -22,9 +22,10 @@ pub(super) struct Change<'a> {
     pub(super) id: &'a GroupId,
     pub(super) group: ClassicGroup,
     effects: Vec<Effect>,
-    /// Whether a generation begins: its number is written down before anybody hears of it.
+    /// True if a generation starts. Its number is persisted before any member receives it.
     is_numbered: bool,
-    /// Whether members have an assignment, or are gone: all of it is written down.
+    /// True if the whole group must be persisted, because it has a new assignment or has become
+    /// empty.
     is_written: bool,
 }
 
@@ -32,7 +33,7 @@ impl<'a> Change<'a> {
     pub(super) fn of(context: Context<'a>, id: &'a GroupId) -> Self {
         let group = context.classic.get(id).map(|group| (**group).clone());
         let mut group = group.unwrap_or_default();
-        // An epoch that it had as a group of the other kind is not given out again.
+        // Do not reuse an epoch that the group had under the newer protocol.
         let epoch = context.state.group(id).map_or(0, |known| known.value().epoch.0);
         group.newest = group.newest.max(epoch);
         Self {
@@ -54,12 +55,12 @@ impl<'a> Change<'a> {
         self.effects.push(Effect::Reply { request, reply });
     }
 
-    /// The group has to be written down.
+    /// Marks the group to be persisted.
     pub(super) fn write(&mut self) {
         self.is_written = true;
     }
 
-    /// A member was heard of.
+    /// Renews a member's session.
     pub(super) fn heard(&mut self, id: &MemberId) {
         let now = self.now();
         let member = self.group.members.get_mut(id);
@@ -68,7 +69,7 @@ impl<'a> Change<'a> {
         }
     }
 
-    /// Members came, went, or want something else: all of them have to join.
+    /// Starts a rebalance after a change of members or metadata. All members must rejoin.
     pub(super) fn rebalance(&mut self) {
         match self.group.phase {
             Phase::Preparing { .. } => return self.complete_if_all_came(),
@@ -105,7 +106,8 @@ impl<'a> Change<'a> {
         self.complete_if_all_came();
     }
 
-    /// Goes on as soon as nobody is missing; the first members of a group wait for others.
+    /// Completes the join phase if all members have joined. Does nothing during the initial
+    /// rebalance delay.
     pub(super) fn complete_if_all_came(&mut self) {
         let has_all = self.group.promised.is_empty()
             && self.group.members.values().all(|member| member.joining.is_some());
@@ -114,8 +116,8 @@ impl<'a> Change<'a> {
         }
     }
 
-    /// Begins the next generation with those that joined. Static members that did not keep their
-    /// place until their session ends.
+    /// Starts the next generation with the members that have joined. Static members that have not
+    /// joined stay until their sessions expire.
     pub(super) fn complete(&mut self) {
         let now = self.now();
         let stays = |member: &Member| member.joining.is_some() || member.value.instance_id.is_some();
@@ -127,7 +129,8 @@ impl<'a> Change<'a> {
             .filter(|(_, member)| member.joining.is_some());
         let first = joined.next().map(|(id, _)| id.clone());
         if first.is_none() && !self.group.members.is_empty() {
-            // Nobody is there who could lead: their sessions end, or one of them comes.
+            // No member has joined that could be leader. Wait until one joins or the sessions
+            // expire.
             let until = now + self.group.rebalance_timeout();
             self.group.phase = Phase::Preparing { until, first: None };
             return;
@@ -151,7 +154,7 @@ impl<'a> Change<'a> {
         self.group.syncs_until = now + self.group.rebalance_timeout();
         let mut answers = Vec::new();
         for (id, member) in &mut self.group.members {
-            // A static member that is away need not ask.
+            // An absent static member need not sync.
             member.has_synced = member.joining.is_none();
             if let Some(request) = member.joining.take() {
                 member.is_new = false;
@@ -165,7 +168,7 @@ impl<'a> Change<'a> {
         }
     }
 
-    /// Takes a member out. Requests of it that are held are refused with this.
+    /// Removes a member, and fails its parked requests with the given error.
     pub(super) fn remove(&mut self, id: &MemberId, why: &Refusal) {
         let Some(member) = self.group.members.remove(id) else {
             return;
@@ -207,8 +210,9 @@ impl<'a> Change<'a> {
         }
     }
 
-    /// Until members are assigned something, a coordinator that does not know them takes the group
-    /// for as empty as it was.
+    /// Returns the group record with the new generation number. Until an assignment is persisted,
+    /// the record keeps its previous empty-since time, because a successor would not know the new
+    /// members.
     fn numbered(&self) -> GroupValue {
         let wall_ms = self.context.now.wall_ms;
         let known = self.context.state.group(self.id);
@@ -228,7 +232,7 @@ impl<'a> Change<'a> {
 }
 
 impl ClassicGroup {
-    /// What a member is told of the present generation. The leader hears what everybody wants.
+    /// Builds a member's `JoinGroup` response. The leader's includes the metadata of all members.
     pub(super) fn generation_for(&self, id: &MemberId) -> ClassicGeneration {
         let is_leader = self.leader.as_ref() == Some(id);
         ClassicGeneration {
@@ -242,7 +246,7 @@ impl ClassicGroup {
         }
     }
 
-    /// What every member says in the protocol that was agreed on.
+    /// Returns each member's metadata for the selected protocol.
     pub(super) fn wishes(&self) -> Vec<ClassicWish> {
         let members = self.members.iter().map(|(id, member)| {
             let said = member.value.protocols.iter();
@@ -259,7 +263,7 @@ impl ClassicGroup {
         members.collect()
     }
 
-    /// What a member is told of its assignment.
+    /// Builds a member's `SyncGroup` response.
     pub(super) fn assignment_of(&self, id: &MemberId) -> ClassicAssignment {
         let member = self.members.get(id);
         ClassicAssignment {
@@ -271,7 +275,7 @@ impl ClassicGroup {
         }
     }
 
-    /// The protocol that most members like best, of those that all of them know.
+    /// Selects the protocol that most members prefer, among those that all members support.
     pub(super) fn agreed(&self) -> Option<Arc<str>> {
         let members = || self.members.values().map(|member| &*member.value.protocols);
         let common = common_protocols(members());
@@ -283,7 +287,7 @@ impl ClassicGroup {
         for name in members().filter_map(favourite) {
             *votes.entry(name).or_default() += 1;
         }
-        // Of several the first by name, so that it does not change by itself.
+        // Break ties by name, so that the choice is stable.
         let mut votes = votes.into_iter().rev();
         let first = votes.next()?;
         let most = votes.fold(first, |most, vote| if vote.1 >= most.1 { vote } else { most });
@@ -291,7 +295,7 @@ impl ClassicGroup {
     }
 }
 
-/// The names of the protocols that every one of these members knows.
+/// Returns the names of the protocols that all `members` support.
 pub(super) fn common_protocols<'a>(
     mut members: impl Iterator<Item = &'a [ClassicProtocol]>,
 ) -> BTreeSet<&'a str> {
@@ -303,7 +307,7 @@ pub(super) fn common_protocols<'a>(
     common
 }
 
-/// Refuses a member that the group does not have, or whose instance id another one holds by now.
+/// Refuses an unknown member, or a member whose instance id has been taken over.
 pub(super) fn check_member(
     id: &GroupId,
     group: &ClassicGroup,
@@ -322,7 +326,7 @@ pub(super) fn check_member(
     Err(errors::unknown_member(id, member))
 }
 
-/// Refuses a member of another generation.
+/// Refuses a request from a different generation.
 pub(super) fn check_generation(id: &GroupId, group: &ClassicGroup, generation: i32) -> Result<(), Refusal> {
     if i64::from(generation) == i64::from(group.generation) {
         return Ok(());

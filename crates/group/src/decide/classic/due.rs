@@ -1,4 +1,4 @@
-//! What happens by itself: time is up for members that are missing, or silent.
+//! Timeouts of a classic group: session, join and sync deadlines.
 
 use tidelog_types::{ErrorCode, GroupId, Refusal};
 
@@ -34,7 +34,7 @@ pub(in crate::decide) fn decide(context: Context<'_>, id: &GroupId) -> Decision 
     change.finish()
 }
 
-/// Time is up for members to join. Of a group that was empty more may follow who has just come.
+/// Handles the join deadline. The initial rebalance delay is extended if a member joined during it.
 fn prepared(change: &mut Change<'_>, first: Option<FirstJoins>) {
     let now = change.now();
     match first {

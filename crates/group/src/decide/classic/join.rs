@@ -1,4 +1,4 @@
-//! Joining: for the first time, anew in a rebalance, or under a static name.
+//! Handles `JoinGroup`: first joins, rejoins during a rebalance, and static members.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -90,7 +90,7 @@ fn said_bytes(join: &ClassicJoin) -> usize {
     join.protocol_type.len() + bytes_of(&join.protocols)
 }
 
-/// Refuses a new member of a group that is full, or of one that is one too many.
+/// Refuses a new member if the group is full, or if a new group would exceed the group limit.
 fn check_room(change: &Change<'_>) -> Result<(), Refusal> {
     let Context {
         config,
@@ -99,7 +99,7 @@ fn check_room(change: &Change<'_>) -> Result<(), Refusal> {
         ..
     } = change.context;
     let (id, members) = (change.id, &change.group.members);
-    // While members join, those that died or will not come take nobody's place.
+    // During the join phase, members that have not rejoined do not count. They may be dead.
     let present = match change.group.phase {
         Phase::Preparing { .. } => members.values().filter(|member| member.joining.is_some()).count(),
         _ => members.len(),
@@ -114,7 +114,7 @@ fn check_room(change: &Change<'_>) -> Result<(), Refusal> {
     Ok(())
 }
 
-/// Gives a member its id. Of too many that never came back the oldest is forgotten.
+/// Issues a member id. If too many issued ids are unused, the oldest is dropped.
 fn promise(change: &mut Change<'_>, join: &ClassicJoin) {
     let max = change.context.config.max_members;
     let until = change.now() + join.session_timeout;
@@ -127,7 +127,7 @@ fn promise(change: &mut Change<'_>, join: &ClassicJoin) {
     promised.insert(join.fresh.clone(), until);
 }
 
-/// A member that is new to the group.
+/// Adds a new member to the group.
 fn add(
     change: &mut Change<'_>,
     request: RequestId,
@@ -159,7 +159,7 @@ fn add(
     Ok(())
 }
 
-/// A member that has an id.
+/// Handles a join that carries a member id.
 fn rejoin(
     change: &mut Change<'_>,
     request: RequestId,
@@ -174,9 +174,9 @@ fn rejoin(
     let member = &change.group.members[id];
     let says_the_same = member.value.protocols == join.protocols;
     let may_go_on = match change.group.phase {
-        // The answer to its join was lost.
+        // The response to its previous join was lost.
         Phase::Completing => says_the_same,
-        // A leader that comes again wants to assign again.
+        // A leader that rejoins wants to compute a new assignment.
         Phase::Stable => says_the_same && !is_leader,
         Phase::Empty | Phase::Preparing { .. } => false,
     };
@@ -191,7 +191,8 @@ fn rejoin(
     Ok(())
 }
 
-/// Holds a member's join. An older one of it, on a connection that it gave up, is at its end.
+/// Parks a member's join. An older parked join, from a connection that the member abandoned, is
+/// failed.
 fn hold(change: &mut Change<'_>, request: RequestId, id: &MemberId, join: &ClassicJoin) {
     let now = change.now();
     let Some(member) = change.group.members.get_mut(id) else {
@@ -207,7 +208,7 @@ fn hold(change: &mut Change<'_>, request: RequestId, id: &MemberId, join: &Class
     }
 }
 
-/// KIP-345: a static member that was started anew takes the place that it had, under a new id.
+/// Replaces a restarted static member. It keeps its assignment under a new member id (KIP-345).
 fn replace(change: &mut Change<'_>, request: RequestId, holder: &MemberId, join: &ClassicJoin) {
     let Some(mut member) = change.group.members.remove(holder) else {
         return;
@@ -227,13 +228,13 @@ fn replace(change: &mut Change<'_>, request: RequestId, holder: &MemberId, join:
         && change.group.agreed() == change.group.protocol
         && !mutant::is_on(Mutant::DisturbForStaticMember)
     {
-        // Nobody else notices. The new id has to be known to the next coordinator.
+        // No rebalance is needed. The new id must be persisted for the next coordinator.
         let mut generation = change.group.generation_for(id);
         if is_leader && join.may_skip_assignment {
             generation.skips_assignment = true;
         } else if is_leader {
-            // An older client would assign again: it takes itself for a follower, and asks for what
-            // it had.
+            // An older client would compute a new assignment. Report the old id as leader, so that
+            // the client acts as a follower and fetches its existing assignment.
             generation.leader = Some(holder.clone());
             generation.members.clear();
         }
@@ -261,7 +262,7 @@ fn value_of(join: &ClassicJoin) -> ClassicMember {
 }
 
 impl ClassicGroup {
-    /// What the other members say.
+    /// Returns the protocols of all members except the joining one.
     fn others(&self, join: &ClassicJoin) -> impl Iterator<Item = &[ClassicProtocol]> {
         let is_self = |id: &MemberId, instance: Option<&InstanceId>| {
             join.member.as_ref() == Some(id) || (instance.is_some() && join.instance_id.as_ref() == instance)
@@ -271,7 +272,7 @@ impl ClassicGroup {
         others.map(|(_, member)| &*member.value.protocols)
     }
 
-    /// Whether the group has a protocol in common with who joins.
+    /// True if the joining member has a protocol in common with the group.
     fn takes(&self, join: &ClassicJoin) -> bool {
         if join.protocol_type.is_empty() || join.protocols.is_empty() {
             return false;

@@ -1,4 +1,4 @@
-//! Members that live, leave, and commit.
+//! Handles heartbeats and leaves in a classic group, and validates its commits.
 
 use tidelog_types::mutant::{self, Mutant};
 use tidelog_types::{ErrorCode, GroupId, Refusal};
@@ -26,7 +26,7 @@ pub(super) fn heartbeat(
     Ok(())
 }
 
-/// Each goes or is refused by itself.
+/// Handles `LeaveGroup`. Each member succeeds or fails independently.
 pub(super) fn leave(change: &mut Change<'_>, request: RequestId, leavers: &[ClassicLeaver]) {
     let left: Vec<_> = leavers.iter().map(|leaver| leave_one(change, leaver)).collect();
     if left.iter().any(Result::is_ok) {
@@ -55,8 +55,8 @@ fn leave_one(change: &mut Change<'_>, leaver: &ClassicLeaver) -> Result<(), Refu
     Ok(())
 }
 
-/// Whether a member may commit. What it read until a rebalance began it may still commit while the
-/// others join; not between that and its assignment.
+/// Checks that a member may commit. Commits are allowed during the join phase, for records read
+/// before the rebalance. They are refused between the end of that phase and the assignment.
 pub(in crate::decide) fn check_committer(
     id: &GroupId,
     group: &ClassicGroup,

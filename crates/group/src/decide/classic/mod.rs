@@ -1,24 +1,24 @@
 //! Classic groups: Kafka's protocol from before KIP-848, in which one member assigns the
 //! partitions.
 //!
-//! The coordinator carries what members say to each other and understands none of it, so that
-//! Connect, Streams and schema registries form groups by it, too. In steps:
+//! The coordinator relays the members' metadata without interpreting it, so Connect, Streams and
+//! schema registries can use the protocol too. It has three steps:
 //!
-//! 1. Who joins, leaves, falls silent or wants something else begins a *rebalance*. Every member
-//!    joins anew; its request is held until all did, or time is up.
-//! 2. That completes a *generation*: a number, a protocol that all members know, and a leader,
-//!    which is told what every member wants.
-//! 3. The leader sends who gets what. The coordinator writes it down, and answers every member that
-//!    waits for it. From then on the group is stable.
+//! 1. A *rebalance* starts when a member joins, leaves, times out or changes its metadata. Every
+//!    member rejoins. The requests are parked until all members have joined or the deadline passes.
+//! 2. This completes a *generation*: a number, a protocol that all members support, and a leader.
+//!    The leader receives the metadata of all members.
+//! 3. The leader sends the assignment. The coordinator persists it and responds to every waiting
+//!    member. The group is then stable.
 //!
-//! A generation's number is replicated before anybody hears it, and what its leader sent
-//! ([`ClassicValue`](crate::ClassicValue)) before anybody has it. Members that wait when the
-//! coordinator moves elsewhere hear that, and join there; the others go on in the generation that
-//! was assigned last. No number is given out twice.
+//! A generation number is replicated before any member receives it, and so is the leader's
+//! assignment ([`ClassicValue`](crate::ClassicValue)). When the coordinator moves, waiting members
+//! get an error and join at the new coordinator. The other members continue in the last generation
+//! that has an assignment. No generation number is reused.
 //!
-//! - `change`: what all decisions are made of
-//! - [`join`], [`sync`], [`member`]: one kind of request each
-//! - [`due`]: what happens by itself
+//! - `change`: the working copy used by all decisions
+//! - [`join`], [`sync`], [`member`]: request handlers
+//! - [`due`]: timeouts
 
 mod change;
 pub(super) mod due;
@@ -33,7 +33,7 @@ use super::Context;
 use crate::command::{ClassicAsk, Decision, Effect, Reply};
 use crate::ids::RequestId;
 
-/// Decides what a member asks. What is refused changes nothing.
+/// Decides a member's request. A refused request changes nothing.
 pub(super) fn decide(context: Context<'_>, request: RequestId, id: &GroupId, asks: &ClassicAsk) -> Decision {
     let mut change = Change::of(context, id);
     let decided = match asks {
