@@ -1,17 +1,17 @@
-//! The model of a store's disk: one log of writes over all partitions, without threads, clock or
-//! chance.
+//! A deterministic model of a store's disk: one sequence of writes across all partitions, with no
+//! threads, clock or randomness.
 //!
-//! 1. [`Disk::enqueue`] takes a write. It cannot be read yet.
-//! 2. [`Disk::write_next`] performs the oldest write that waits. It can be read.
+//! 1. [`Disk::enqueue`] queues a write. It is not readable yet.
+//! 2. [`Disk::write_next`] performs the oldest queued write, which makes it readable.
 //! 3. A sync makes durable everything that was written when it began ([`Disk::begin_sync`],
-//!    [`Disk::end_sync`]). Writes go on meanwhile.
-//! 4. A crash keeps what is durable and the oldest of the writes after it ([`Disk::crash`]): one
-//!    prefix over all partitions.
+//!    [`Disk::end_sync`]). Writes continue during a sync.
+//! 4. A crash keeps the durable writes and the oldest of the unsynced ones ([`Disk::crash`]). The
+//!    result is one prefix across all partitions.
 //!
-//! A truncation is synced alone: before a sync covers it, nothing is written behind it, and its
-//! written end is not reported.
+//! A truncation acts as a barrier. Until it is synced, no later write is performed and its written
+//! end is not reported.
 //!
-//! The driver decides when each step happens, and how much of what is not synced a crash keeps.
+//! The driver decides when each step happens, and how many unsynced writes survive a crash.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt::Display;
@@ -24,84 +24,85 @@ use tidelog_types::{
 
 use crate::{Progress, StoreError};
 
-/// A batch as a driver keeps it. Clones share their payload.
+/// A driver's representation of a batch. Clones share their payload.
 pub trait Stored: Clone {
     /// The batch's header.
     fn info(&self) -> &BatchInfo;
 }
 
-/// A change of one partition's log; [`LogStore`](crate::LogStore) says what each does.
+/// A change to one partition's log. [`LogStore`](crate::LogStore) documents each operation.
 #[derive(Debug, Clone)]
 pub enum Write<B> {
     /// Adds batches at the log end.
     Append {
-        /// At least one, the first at the log end, each other one where the one before it ends.
+        /// At least one batch. The first starts at the log end, and the rest follow without gaps.
         batches: Vec<B>,
         /// Leader epochs that begin with these batches.
         epochs: Vec<EpochEntry>,
-        /// Changed producers, as they are after these batches.
+        /// State of the changed producers after these batches.
         producers: Vec<ProducerState>,
-        /// The wall clock, milliseconds since 1970.
+        /// Wall-clock time, in milliseconds since 1970.
         append_ms: i64,
     },
     /// Removes everything from an offset on.
     Truncate {
-        /// The new log end. A batch that spans it goes too.
+        /// The new log end. A batch that spans this offset is removed too.
         to: Offset,
-        /// Changed producers, as they are afterwards.
+        /// State of the changed producers after the truncation.
         producers: Vec<ProducerState>,
-        /// Producers of whom nothing is left.
+        /// Producers whose state is removed entirely.
         forgotten: Vec<ProducerId>,
     },
     /// Advances the log start.
     Trim(Offset),
     /// Empties the log.
     BeginAnew {
-        /// Where it begins and ends from then on.
+        /// The new log start and log end.
         start: Offset,
-        /// All that it remembers of producers.
+        /// The complete new producer state.
         producers: Vec<ProducerState>,
     },
-    /// Puts each of these batches, in offset order, in the place of those whose offsets it covers.
+    /// Each of these batches, given in offset order, replaces the batches whose offsets it covers.
     Replace(Vec<B>),
-    /// Notes the high watermark.
+    /// Checkpoints the high watermark.
     Checkpoint(Offset),
 }
 
 impl<B> Write<B> {
-    /// Whether it is synced before anything is written behind it, and before it is reported.
+    /// True if this write must be synced before it is reported and before any later write is
+    /// performed.
     const fn is_synced_alone(&self) -> bool {
         matches!(self, Self::Truncate { .. } | Self::BeginAnew { .. })
     }
 }
 
-/// The progress that a sync brings, in the order in which it is reported.
+/// The progress resulting from a sync. The fields are reported in this order.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Synced<P> {
-    /// The written end after a truncation, which is reported once it is durable.
+    /// The written end after a truncation. It is reported only once the truncation is durable.
     pub written: Option<Progress<P>>,
-    /// What became durable.
+    /// The progress that became durable.
     pub durable: Vec<Progress<P>>,
 }
 
-/// The disk of one data directory. `P` names a partition, and no two partitions ever; `B` is a
-/// batch.
+/// The disk of one data directory. `P` identifies a partition and is never reused. `B` is the batch
+/// type.
 #[derive(Debug, Clone)]
 pub struct Disk<P, B> {
     queued: VecDeque<(P, Write<B>)>,
-    /// How many writes were taken.
+    /// Total number of writes enqueued.
     taken: u64,
-    /// With everything written.
+    /// The logs with all performed writes applied.
     written: BTreeMap<P, Log<B>>,
-    /// As a crash leaves it that loses everything no sync covered.
+    /// The logs with only synced writes applied, as the worst crash would leave them.
     durable: BTreeMap<P, Log<B>>,
-    /// What is in `written` and not in `durable`, oldest first.
+    /// Writes that are in `written` but not in `durable`, oldest first.
     unsynced: VecDeque<(P, Write<B>)>,
-    /// How many of the unsynced writes the sync that is under way covers.
+    /// Number of unsynced writes that the sync in progress covers.
     syncing: Option<usize>,
-    /// A write that is synced alone is among the unsynced ones, as the last of them.
+    /// True if the last unsynced write is a barrier.
     is_blocked: bool,
-    /// Log starts that were asked for: what lies below is unreadable at once.
+    /// Requested log starts. Offsets below them become unreadable immediately.
     raised: BTreeMap<P, Offset>,
 }
 
@@ -126,37 +127,36 @@ impl<P: Copy + Ord + Display, B: Stored> Disk<P, B> {
         self.written.keys().copied()
     }
 
-    /// Whether the partition is here.
+    /// True if the partition exists.
     pub fn contains(&self, partition: P) -> bool {
         self.written.contains_key(&partition)
     }
 
-    /// Makes an empty partition, durably and at once. What is queued or unsynced stays so: a driver
-    /// whose store waits for that first does so itself.
+    /// Creates an empty partition, immediately and durably. Queued and unsynced writes are not
+    /// affected: if the modelled store flushes them first, the driver must do that itself.
     ///
     /// # Panics
-    /// If the partition is here.
+    /// If the partition already exists.
     pub fn create(&mut self, partition: P) {
         assert!(!self.contains(partition), "{partition} is created once");
         self.written.insert(partition, Log::default());
         self.durable.insert(partition, Log::default());
     }
 
-    /// Removes a partition, durably and at once. Writes to it that are queued or unsynced do
-    /// nothing.
+    /// Deletes a partition, immediately and durably. Its queued and unsynced writes have no effect.
     pub fn delete(&mut self, partition: P) {
         self.written.remove(&partition);
         self.durable.remove(&partition);
         self.raised.remove(&partition);
     }
 
-    /// What a partition's written log remembers; `None` without such a partition.
+    /// Returns the state of a partition's written log, or `None` if the partition does not exist.
     pub fn load(&self, partition: P) -> Option<PartitionLog> {
         self.written.get(&partition).map(Log::load)
     }
 
-    /// The first readable offset: the log start, or a higher one that was asked for and is not yet
-    /// written. 0 without such a partition.
+    /// Returns the first readable offset: the log start, or a higher one from a trim that is still
+    /// queued. Returns 0 if the partition does not exist.
     pub fn readable_start(&self, partition: P) -> Offset {
         let start = self.written.get(&partition).map(|log| log.start);
         start
@@ -164,13 +164,14 @@ impl<P: Copy + Ord + Display, B: Stored> Disk<P, B> {
             .unwrap_or_default()
     }
 
-    /// The written batches from the one that holds `from`, or the first after it, up to the first
-    /// that begins at `until`; none that ends at or below [`Disk::readable_start`].
+    /// Returns the written batches from the one that contains `from` (or the first after it),
+    /// stopping before the first that starts at `until`. Skips batches that end at or below
+    /// [`Disk::readable_start`].
     pub fn read(&self, partition: P, from: Offset, until: Offset) -> impl Iterator<Item = &B> {
         self.read_dated(partition, from, until).map(|(batch, _)| batch)
     }
 
-    /// The same, each batch with the time of its append, milliseconds since 1970.
+    /// Like `read`, but also returns each batch's append time in milliseconds since 1970.
     pub fn read_dated(&self, partition: P, from: Offset, until: Offset) -> impl Iterator<Item = (&B, i64)> {
         let from = from.max(self.readable_start(partition));
         let log = self.written.get(&partition).filter(|_| from < until);
@@ -186,14 +187,15 @@ impl<P: Copy + Ord + Display, B: Stored> Disk<P, B> {
             .map(|(batch, _)| batch)
     }
 
-    /// Length of the batches from [`Disk::readable_start`] on, bytes.
+    /// Returns the total size of the batches from [`Disk::readable_start`] on, in bytes.
     pub fn size_bytes(&self, partition: P) -> u64 {
         let batches = self.read(partition, Offset::ZERO, Offset::MAX);
         batches.map(|batch| u64::from(batch.info().size_bytes)).sum()
     }
 
-    /// The oldest intervals of a partition, of one batch each; the last batch is the tail. What
-    /// lies below [`Disk::readable_start`] is left out, so a trim counts before it is written.
+    /// Returns up to `max` of the oldest intervals of a partition. Each batch is one interval, and
+    /// the last batch is the tail. Batches below [`Disk::readable_start`] are excluded, so a trim
+    /// counts before it is written.
     pub fn intervals(&self, partition: P, most: usize) -> LogIntervals {
         let mut told = LogIntervals::default();
         let mut max_timestamp_ms = i64::MIN;
@@ -221,7 +223,7 @@ impl<P: Copy + Ord + Display, B: Stored> Disk<P, B> {
         told
     }
 
-    /// Takes a write, which is performed after those taken before it.
+    /// Queues a write. Writes are performed in queue order.
     pub fn enqueue(&mut self, partition: P, write: Write<B>) {
         if self.contains(partition) {
             let raised = self.raised.entry(partition).or_default();
@@ -235,18 +237,18 @@ impl<P: Copy + Ord + Display, B: Stored> Disk<P, B> {
         self.taken += 1;
     }
 
-    /// How many writes were taken so far.
+    /// Returns the total number of writes enqueued so far.
     pub const fn taken(&self) -> u64 {
         self.taken
     }
 
-    /// Whether the oldest `writes` of all writes that were taken are durable.
+    /// True if the first `writes` enqueued writes are durable.
     pub fn has_synced(&self, writes: u64) -> bool {
         let rest = self.queued.len() + self.unsynced.len();
         self.taken - rest as u64 >= writes
     }
 
-    /// Bytes of the batches that wait to be written.
+    /// Returns the size of the queued batches, in bytes.
     pub fn queued_bytes(&self) -> usize {
         let batches = self.queued.iter().flat_map(|(_, write)| match write {
             Write::Append { batches, .. } | Write::Replace(batches) => batches.as_slice(),
@@ -255,42 +257,42 @@ impl<P: Copy + Ord + Display, B: Stored> Disk<P, B> {
         batches.map(|batch| batch.info().size_bytes as usize).sum()
     }
 
-    /// Forgets what waits to be written, as a store that failed does.
+    /// Drops all queued writes, as a failed store does.
     pub fn forget_queued(&mut self) {
         self.queued.clear();
     }
 
-    /// How many writes a crash may lose.
+    /// Returns the number of performed writes that a crash may lose.
     pub fn unsynced_writes(&self) -> usize {
         self.unsynced.len()
     }
 
-    /// Whether something waits to be written and may be.
+    /// True if a write is queued and no barrier blocks it.
     pub fn may_write(&self) -> bool {
         !self.queued.is_empty() && !self.is_blocked
     }
 
-    /// Whether something waits to be written behind a write that is synced alone.
+    /// True if a write is queued behind an unsynced barrier.
     pub fn is_held_up(&self) -> bool {
         !self.queued.is_empty() && self.is_blocked
     }
 
-    /// Whether something waits to be synced, and nothing is being synced.
+    /// True if there are unsynced writes and no sync is in progress.
     pub fn may_sync(&self) -> bool {
         self.syncing.is_none() && !self.unsynced.is_empty()
     }
 
-    /// Whether a sync is under way.
+    /// True if a sync is in progress.
     pub fn is_syncing(&self) -> bool {
         self.syncing.is_some()
     }
 
-    /// Performs the oldest write that waits, if it may be ([`Disk::may_write`]). Gives the progress
-    /// to report. A write to a partition that is not here does nothing.
+    /// Performs the oldest queued write, if allowed ([`Disk::may_write`]). Returns the progress to
+    /// report. A write to a partition that does not exist has no effect.
     ///
     /// # Errors
-    /// An append that leaves a hole or begins within the log, or a batch in the place of others
-    /// that it does not cover. Nothing of it is written.
+    /// If an append leaves a gap or starts inside the log, or if a replacement batch does not
+    /// exactly cover existing batches. Nothing is written in that case.
     pub fn write_next(&mut self) -> Result<Option<Progress<P>>, StoreError> {
         if self.is_blocked {
             return Ok(None);
@@ -309,17 +311,18 @@ impl<P: Copy + Ord + Display, B: Stored> Disk<P, B> {
         self.syncing = Some(self.unsynced.len());
     }
 
-    /// Ends the sync that was begun, if one was: what it covers is durable.
+    /// Completes the sync in progress, if any. The writes that it covers become durable.
     pub fn end_sync(&mut self) -> Synced<P> {
         let count = self.syncing.take().unwrap_or(0);
         self.harden(count)
     }
 
-    /// Loses what is queued, and of the unsynced writes all but the oldest `kept`. Those become
-    /// durable.
+    /// Simulates a crash. Drops the queued writes and all but the oldest `kept` unsynced writes,
+    /// which become durable.
     ///
     /// # Panics
-    /// If a log that is left ends below its noted high watermark: no store opens on it.
+    /// If a surviving log ends below its checkpointed high watermark. A store would refuse to open
+    /// it.
     pub fn crash(&mut self, kept: usize) {
         self.harden(kept.min(self.unsynced.len()));
         self.check_opens();
@@ -330,13 +333,13 @@ impl<P: Copy + Ord + Display, B: Stored> Disk<P, B> {
         };
     }
 
-    /// Writes and syncs everything, as an orderly stop does. Nothing is reported.
+    /// Writes and syncs everything, like a clean shutdown. Nothing is reported.
     ///
     /// # Errors
-    /// As [`Disk::write_next`].
+    /// See [`Disk::write_next`].
     ///
     /// # Panics
-    /// As [`Disk::crash`].
+    /// See [`Disk::crash`].
     pub fn close(&mut self) -> Result<(), StoreError> {
         loop {
             while self.may_write() {
@@ -351,7 +354,8 @@ impl<P: Copy + Ord + Display, B: Stored> Disk<P, B> {
         }
     }
 
-    /// Checks what a store checks when it opens: that no log ends below its noted high watermark.
+    /// Asserts that no log ends below its checkpointed high watermark, as a store does when it
+    /// opens.
     fn check_opens(&self) {
         for (partition, log) in &self.durable {
             let (noted, end) = (log.high_watermark, log.end);
@@ -380,7 +384,7 @@ impl<P: Copy + Ord + Display, B: Stored> Disk<P, B> {
     }
 }
 
-/// Performs a write. Gives where the log begins and ends then, if the write is reported.
+/// Performs a write. If this kind of write is reported, returns the resulting log start and end.
 fn perform<P: Copy + Ord + Display, B: Stored>(
     logs: &mut BTreeMap<P, Log<B>>,
     partition: P,
@@ -450,7 +454,7 @@ struct Log<B> {
     start: Offset,
     end: Offset,
     high_watermark: Offset,
-    /// Each with the time of its append.
+    /// The batches, each with its append time.
     batches: VecDeque<(B, i64)>,
     epochs: BTreeMap<LeaderEpoch, Offset>,
     producers: BTreeMap<ProducerId, ProducerState>,
@@ -526,7 +530,7 @@ impl<B: Stored> Log<B> {
                 "a batch in {partition} was to take the place of others that it does not cover"
             )));
         };
-        // From the last one on: places before it stay where they are.
+        // Go backwards, so that the indices of earlier batches stay valid.
         for (batch, place) in batches.iter().zip(places).rev() {
             let append_ms = self.batches[place.start].1;
             self.batches.drain(place.start + 1..place.end);
@@ -535,7 +539,7 @@ impl<B: Stored> Log<B> {
         Ok(())
     }
 
-    /// Which batches cover just the offsets of this one.
+    /// Returns the index range of the batches that cover exactly the offsets of `info`.
     fn place_of(&self, info: &BatchInfo) -> Option<Range<usize>> {
         let at = |offset: Offset| {
             let found = self

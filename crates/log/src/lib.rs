@@ -1,9 +1,10 @@
-//! Partition logs without a disk: what a broker asks of a store, and what it may rely on.
+//! The interface between a broker and its log store, with its guarantees. This crate does no disk
+//! I/O.
 //!
-//! - [`LogStore`]: the contract. `tidelog-storage` keeps it on RocksDB
-//! - [`disk`]: the model of a store's disk, which the simulation runs on
-//! - [`MemoryStore`]: the contract kept on that model, for tests
-//! - `conformance`: the suite that every store passes, with the feature of that name
+//! - [`LogStore`]: the contract. `tidelog-storage` implements it on RocksDB
+//! - [`disk`]: a model of a store's disk, used by the simulation
+//! - [`MemoryStore`]: an implementation on that model, for tests
+//! - `conformance`: the suite that every store must pass, behind the feature of the same name
 
 #[cfg(any(test, feature = "conformance"))]
 #[allow(clippy::unwrap_used, reason = "a test fails by it")]

@@ -8,7 +8,7 @@ use tidelog_types::{
     TopicIdPartition,
 };
 
-/// All partition replicas of one data directory.
+/// Stores all partition replicas of one data directory.
 ///
 /// ```text
 ///   log start            high watermark       durable end        log end
@@ -17,75 +17,78 @@ use tidelog_types::{
 ///       │        survives a crash of this machine  │ may be lost    │
 /// ```
 ///
-/// **Ordering.** Operations on one partition take effect in the order of the calls. `append`,
-/// `truncate`, `trim`, `begin_anew`, `replace` and `checkpoint` only enqueue: they never wait for
-/// the disk, so they may be called under a lock, and bounding what is enqueued is the caller's part
-/// ([`LogStore::queued_bytes`]).
+/// **Ordering.** Operations on one partition take effect in call order. `append`, `truncate`,
+/// `trim`, `reset_log`, `replace` and `checkpoint` only enqueue. They never wait for the disk, so
+/// they may be called under a lock. The caller must bound the queue ([`LogStore::queued_bytes`]).
 ///
-/// **Durability.** Every step is *written* first and *durable* later; both are reported to the
-/// [`StoreListener`] where the log's end is concerned. What was reported durable survives a crash
-/// at any moment. What was only written survives in part: always a prefix of the sequence of writes
-/// over all partitions, and never part of one [`Append`].
+/// **Durability.** Every operation is *written* first and becomes *durable* later. Both stages are
+/// reported to the [`StoreListener`] if they concern the log end. Data reported as durable survives
+/// a crash at any moment. Of the data that is only written, a prefix of the write sequence across
+/// all partitions survives. An [`Append`] never survives in part.
 ///
-/// **Failure.** The first failed write or sync poisons the store: it is reported once through
-/// [`StoreListener::failed`], nothing is reported durable afterwards, and every later call fails.
-/// The process is expected to end.
+/// **Failure.** The first failed write or sync poisons the store. The failure is reported once
+/// through [`StoreListener::failed`], nothing is reported as durable afterwards, and every later
+/// call fails. The process is expected to exit.
 pub trait LogStore: Send + Sync + 'static {
     /// Every partition in the directory.
     fn partitions(&self) -> Result<Vec<StoredPartition>, StoreError>;
 
-    /// Makes an empty partition, durably; blocks for a sync. The number returned was never used in
-    /// this directory before. A partition that is here already is [`StoreError::AlreadyExists`].
+    /// Durably creates an empty partition, blocking for a sync. The returned id has never been used
+    /// in this directory. Returns [`StoreError::AlreadyExists`] if the partition exists.
     fn create(&self, partition: TopicIdPartition) -> Result<LocalPartition, StoreError>;
 
-    /// Removes a partition and everything in it, durably; blocks for a sync.
+    /// Durably deletes a partition and all its data, blocking for a sync.
     fn delete(&self, partition: LocalPartition) -> Result<(), StoreError>;
 
-    /// What a partition's log remembers, as after everything that was enqueued before; blocks.
+    /// Returns the state of a partition's log after all previously enqueued operations. Blocks.
     fn load(&self, partition: LocalPartition) -> Result<PartitionLog, StoreError>;
 
-    /// Enqueues batches at the end of the log: all of them, with their epoch and producer changes,
-    /// in one atomic write.
+    /// Enqueues batches at the log end. All batches and their epoch and producer changes form one
+    /// atomic write.
     ///
-    /// Each batch must [continue](tidelog_types::BatchInfo::continues) the log: else the store is
-    /// poisoned before anything of it is written. To a partition that was deleted it does nothing,
-    /// as do the other calls that only enqueue.
+    /// Each batch must [continue](tidelog_types::BatchInfo::continues) the log. Otherwise the store
+    /// is poisoned and nothing is written. Like all calls that only enqueue, this has no effect on
+    /// a deleted partition.
     fn append(&self, append: Append);
 
-    /// Enqueues the removal of everything from an offset on. It is synced before it is reported, as
-    /// written or as durable, and before anything is written behind it.
+    /// Enqueues the removal of everything from an offset on. The truncation is synced before it is
+    /// reported as written or durable, and before any later write.
     fn truncate(&self, truncate: Truncate);
 
-    /// Enqueues an advance of the log start offset, at most to the log end: what lies below is
-    /// unreadable at once, its space is freed later. It is reported, with the log's end as it is
-    /// then: who truncates waits for that report, too, or would take that end for a later one.
+    /// Enqueues an advance of the log start offset, at most to the log end. Records below it become
+    /// unreadable immediately, and their space is freed later.
+    ///
+    /// The trim is reported with the log end at that point. A caller that truncates must wait for
+    /// this report too, or it would mistake that log end for a later one.
     fn trim(&self, partition: LocalPartition, log_start: Offset);
 
-    /// Enqueues the removal of everything in a log, which then begins and ends elsewhere: how a
-    /// follower goes on whose log has nothing in common with its leader's. A crash leaves the log
-    /// as it was, or empty. It is synced and reported as a truncation is.
+    /// Enqueues a reset that empties the log and moves its start and end to a new offset. A
+    /// follower uses this when its log has nothing in common with the leader's. A crash leaves the
+    /// log either unchanged or empty. The reset is synced and reported like a truncation.
     fn begin_anew(&self, anew: BeginAnew);
 
-    /// Enqueues what compaction leaves of some batches, in one atomic write. The log's bounds, its
-    /// epochs and its producers stay as they are, so nothing is reported; who reads meanwhile gets
-    /// the old batches or the new ones.
+    /// Enqueues the replacement of some batches by their compacted form, as one atomic write. The
+    /// log's bounds, epochs and producers do not change, so nothing is reported. A concurrent
+    /// reader gets either the old batches or the new ones. The space is freed later.
     ///
-    /// Each batch that is replaced ends behind the log start, and at the log end or before it:
-    /// else the store is poisoned before anything of it is written. And it is what is stored there:
-    /// who has read it makes sure that nothing was truncated, trimmed or begun anew since. The
-    /// space is freed later.
+    /// Each replaced batch must end after the log start and at or before the log end. Otherwise the
+    /// store is poisoned and nothing is written. Each must also match the stored batch: the caller
+    /// must ensure that the log was not truncated, trimmed or reset since the batch was read.
     fn replace(&self, replace: Replace);
 
-    /// Makes everything durable that was enqueued before, reported or not; blocks for a sync.
+    /// Makes all previously enqueued operations durable, including those that are not reported.
+    /// Blocks for a sync.
     fn sync(&self) -> Result<(), StoreError>;
 
-    /// Enqueues a note of the high watermark, at most the log end. Not synced by itself. A log that
-    /// ends below its note has lost committed records: a store refuses to open on it.
+    /// Enqueues a checkpoint of the high watermark, which must not exceed the log end. It does not
+    /// trigger a sync. A log that ends below its checkpoint has lost committed records, and the
+    /// store refuses to open it.
     fn checkpoint(&self, partition: LocalPartition, high_watermark: Offset);
 
-    /// Whole batches from the one that holds `from` (or the first after it) up to the first that
-    /// begins at `until`, at most `max_bytes` but always at least one if there is one. Served from
-    /// memory alone, or `None` if the disk must be asked.
+    /// Reads whole batches, from the one that contains `from` (or the first after it), stopping
+    /// before the first that starts at `until`. Returns at most `max_bytes`, but always at least
+    /// one batch if there is any. Reads from memory only, and returns `None` if the disk would be
+    /// needed.
     fn read_cached(
         &self,
         partition: LocalPartition,
@@ -94,10 +97,12 @@ pub trait LogStore: Send + Sync + 'static {
         max_bytes: usize,
     ) -> Option<ReadBatches>;
 
-    /// The same from memory or disk; blocks, so never on a thread that others wait for. From the
-    /// disk it may end as soon as another batch of the last one's size would not fit. Sees what was
-    /// reported written. Each batch's checksum is verified when it comes from the disk: a damaged
-    /// one is [`StoreError::Corrupt`], never bytes.
+    /// Like `read_cached`, but falls back to the disk. It blocks, so never call it on a thread that
+    /// other tasks depend on. It sees everything reported as written.
+    ///
+    /// A disk read may stop as soon as another batch of the last batch's size would not fit. It
+    /// verifies each batch's checksum, and returns [`StoreError::Corrupt`] instead of a damaged
+    /// batch.
     fn read(
         &self,
         partition: LocalPartition,
@@ -106,67 +111,70 @@ pub trait LogStore: Send + Sync + 'static {
         max_bytes: usize,
     ) -> Result<ReadBatches, StoreError>;
 
-    /// A batch-start offset from which on to look for the first record with a timestamp of at least
-    /// `timestamp_ms` (no earlier batch holds one); `None` if the whole log is older. From the
-    /// sparse index; blocks.
+    /// Returns the base offset of the batch at which to start searching for the first record with a
+    /// timestamp of at least `timestamp_ms`. No earlier batch holds such a record. Returns `None`
+    /// if the whole log is older. Uses the sparse index, and blocks.
     fn offset_for_timestamp(
         &self,
         partition: LocalPartition,
         timestamp_ms: i64,
     ) -> Result<Option<Offset>, StoreError>;
 
-    /// The size of a partition's log, bytes: its written batches as they were appended, from the
-    /// one that holds the log start on. After a trim, up to 256 KiB of trimmed batches may be
-    /// counted too. From memory: never waits for the disk.
+    /// Returns the size of a partition's log in bytes: its written batches as they were appended,
+    /// starting with the one that contains the log start. After a trim, up to 256 KiB of trimmed
+    /// batches may be included. Never waits for the disk.
     ///
-    /// Batches that were stored by versions without this count may be counted too low: by less than
-    /// half if none of them is larger than 256 KiB.
+    /// Batches stored by versions that did not track the size may be undercounted. The error is
+    /// less than half if none of them exceeds 256 KiB.
     fn size_bytes(&self, partition: LocalPartition) -> Result<u64, StoreError>;
 
-    /// How old and how large the oldest `most` intervals of a log are, as after everything that was
-    /// enqueued before; blocks.
+    /// Returns the age and size of the oldest `max` intervals of a log, after all previously
+    /// enqueued operations. Blocks.
     ///
-    /// An interval ends with a batch once it has 256 KiB, or once that batch was appended ten
-    /// minutes after the interval before it: so logs to which little is written grow old by parts,
-    /// too. Its time of append is never too early. It is [`UNKNOWN_APPEND_MS`] of what belonged to
-    /// no interval when the store was opened, and of what was stored by versions without these
-    /// times.
+    /// A batch closes an interval once the interval has 256 KiB, or if the batch was appended ten
+    /// minutes after the previous interval. The time limit lets low-traffic logs expire piece by
+    /// piece too.
+    ///
+    /// An interval's append time is never too early. It is [`UNKNOWN_APPEND_MS`] for batches that
+    /// belonged to no interval when the store was opened, and for batches stored by versions that
+    /// did not record append times.
     ///
     /// [`UNKNOWN_APPEND_MS`]: tidelog_types::UNKNOWN_APPEND_MS
     fn intervals(&self, partition: LocalPartition, most: usize) -> Result<LogIntervals, StoreError>;
 
-    /// Bytes that were enqueued and are not written yet.
+    /// Returns the number of bytes that are enqueued but not yet written.
     fn queued_bytes(&self) -> usize;
 }
 
-/// Is told how far what was enqueued is, on the store's own threads: it must be quick and never
-/// call back into anything of the store that blocks.
+/// Receives progress reports for enqueued operations. It is called on the store's own threads, so
+/// it must be fast and must never call a blocking method of the store.
 pub trait StoreListener: Send + Sync + 'static {
-    /// Steps are written: readable, not yet durable. In order for each partition.
+    /// Reports operations that are written: readable, but not yet durable. Reports are in order per
+    /// partition.
     fn written(&self, progress: &[Progress]);
-    /// Steps are durable. In order for each partition; several written steps may be reported as
-    /// one.
+    /// Reports operations that are durable. Reports are in order per partition, and several written
+    /// operations may be merged into one.
     fn durable(&self, progress: &[Progress]);
     /// The store failed and is poisoned. Called once.
     fn failed(&self, error: &StoreError);
 }
 
-/// Where a partition's log begins and ends after a step. `P` names the partition: stores number
-/// theirs.
+/// The start and end of a partition's log after an operation. `P` identifies the partition, by
+/// default with the store's local id.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Progress<P = LocalPartition> {
     pub partition: P,
-    /// Its log start.
+    /// The log start offset.
     pub log_start: Offset,
-    /// Its log end (written) or durable end (durable). After a truncation it is lower than the one
-    /// reported before.
+    /// The log end in a `written` report, or the durable end in a `durable` report. After a
+    /// truncation it is lower than in the previous report.
     pub end: Offset,
 }
 
 impl<P: Copy + Ord> Progress<P> {
-    /// Makes one report of several steps, given in order. Of each partition's rising ends only the
-    /// last is left, but a fall, which a truncation brings, stays visible. The result is in the
-    /// order of partitions.
+    /// Merges several reports, given in order. For each partition, a run of rising ends collapses
+    /// to the last one, but a drop caused by a truncation stays visible. The result is sorted by
+    /// partition.
     pub fn merged(steps: impl IntoIterator<Item = Self>) -> Vec<Self> {
         let mut merged: BTreeMap<P, Vec<Self>> = BTreeMap::new();
         for step in steps {
@@ -183,9 +191,9 @@ impl<P: Copy + Ord> Progress<P> {
 /// A partition in a data directory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct StoredPartition {
-    /// Its number here.
+    /// The partition's id within this directory.
     pub local: LocalPartition,
-    /// What it is a replica of.
+    /// The partition that this log replicates.
     pub partition: TopicIdPartition,
 }
 
@@ -193,22 +201,23 @@ pub struct StoredPartition {
 #[derive(Debug, Clone)]
 pub struct Append {
     pub partition: LocalPartition,
-    /// At least one.
+    /// At least one batch.
     pub batches: Vec<BatchToAppend>,
     /// Leader epochs that begin with these batches.
     pub epochs: Vec<EpochEntry>,
-    /// Producers as they are after these batches; only the changed ones.
+    /// State of the changed producers after these batches.
     pub producers: Vec<ProducerState>,
-    /// The wall clock, milliseconds since 1970: for how long the batches are kept counts from here.
+    /// Wall-clock time, in milliseconds since 1970. Retention of the batches counts from this time.
     pub append_ms: i64,
 }
 
-/// A batch, final: base offset and leader epoch filled in, `info` read from these very bytes.
+/// A batch in its final form. Base offset and leader epoch are filled in, and `info` was read from
+/// exactly these bytes.
 #[derive(Debug, Clone)]
 pub struct BatchToAppend {
-    /// What the header of `bytes` says.
+    /// The parsed header of `bytes`.
     pub info: BatchInfo,
-    /// Kafka's RecordBatch v2, stored as it is.
+    /// A Kafka RecordBatch v2, stored unchanged.
     pub bytes: Bytes,
 }
 
@@ -216,46 +225,47 @@ pub struct BatchToAppend {
 #[derive(Debug, Clone)]
 pub struct Truncate {
     pub partition: LocalPartition,
-    /// The new log end. Batches that begin at or after it go; one that spans it goes too, so the
-    /// end may become lower.
+    /// The new log end. Batches that start at or after this offset are removed. A batch that spans
+    /// it is removed too, so the actual end may be lower.
     pub to: Offset,
-    /// Producers whose state changes by it, as they are afterwards.
+    /// State of the changed producers after the truncation.
     pub producers: Vec<ProducerState>,
-    /// Producers of whom nothing is left.
+    /// Producers whose state is removed entirely.
     pub forgotten: Vec<ProducerId>,
 }
 
-/// A log that begins anew, empty.
+/// A reset of a log to empty.
 #[derive(Debug, Clone)]
 pub struct BeginAnew {
     pub partition: LocalPartition,
-    /// Where it begins and ends, wherever it began before.
+    /// The new log start and log end, regardless of the previous log start.
     pub start: Offset,
-    /// All that it remembers of producers.
+    /// The complete new producer state.
     pub producers: Vec<ProducerState>,
 }
 
-/// Batches that take the place of others.
+/// A set of batch replacements in one partition.
 #[derive(Debug, Clone)]
 pub struct Replace {
     pub partition: LocalPartition,
-    /// At least one, in offset order. What lies between them stays as it is.
+    /// At least one replacement, in offset order. Batches between them are unchanged.
     pub batches: Vec<Replacement>,
 }
 
-/// One batch in the place of one, or of several neighbouring ones of which no record is left. It is
-/// as old as the first of them.
+/// A batch that replaces one batch, or several adjacent batches that have no records left. It
+/// inherits the age of the first replaced batch.
 #[derive(Debug, Clone)]
 pub struct Replacement {
-    /// It begins where the first of them begins and ends where the last one ends, and has their
-    /// leader epoch and the largest of their timestamps.
+    /// The new batch. It covers exactly the offsets of the replaced batches, and has their leader
+    /// epoch and their largest timestamp.
     pub batch: BatchToAppend,
-    /// The headers of the batches that go, as they are stored: at least one, in offset order.
+    /// The stored headers of the replaced batches: at least one, in offset order.
     pub replaced: Vec<BatchInfo>,
 }
 
 impl Replacement {
-    /// Checks that its batch covers just what it replaces; the error says what does not fit.
+    /// Checks that the new batch covers exactly the replaced batches. The error describes the
+    /// mismatch.
     pub fn check(&self) -> Result<(), String> {
         let new = self.batch.info;
         let (Some(first), Some(last)) = (self.replaced.first(), self.replaced.last()) else {
@@ -284,22 +294,22 @@ impl Replacement {
     }
 }
 
-/// What a read found.
+/// The result of a read.
 #[derive(Debug, Clone, Default)]
 pub struct ReadBatches {
     /// Whole batches in offset order, each as it was stored.
     pub batches: Vec<Bytes>,
-    /// The offset after the last of them; where the read began if there is none.
+    /// The offset after the last batch, or the start of the read if there are no batches.
     pub next: Offset,
-    /// When the last of them was appended, or later, as [`LogStore::intervals`] tells it;
-    /// milliseconds since 1970. `None` if there is none.
+    /// Upper bound on the append time of the last batch, as [`LogStore::intervals`] reports it, in
+    /// milliseconds since 1970. `None` if there are no batches.
     pub append_ms: Option<i64>,
 }
 
-/// Why the storage could not do it.
+/// An error from the log store.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum StoreError {
-    /// The disk failed, now or before: the store is poisoned.
+    /// The disk failed during this or an earlier call. The store is poisoned.
     #[error("storage failed: {0}; the broker must stop, and starts again when the disk is healthy")]
     Failed(String),
     /// Stored bytes are damaged.
@@ -308,18 +318,18 @@ pub enum StoreError {
         partition: LocalPartition,
         /// The batch's base offset.
         offset: Offset,
-        /// What does not fit.
+        /// Description of the damage.
         what: String,
     },
     /// No such partition in this directory.
     #[error("{0} is not in this data directory")]
     UnknownPartition(LocalPartition),
-    /// The directory holds a replica of that partition already.
+    /// The directory already holds a replica of this partition.
     #[error("{partition} is in this data directory already, as {local}")]
     AlreadyExists {
-        /// What was to be created.
+        /// The partition that was to be created.
         partition: TopicIdPartition,
-        /// The number under which the directory has it.
+        /// The local id of the existing replica.
         local: LocalPartition,
     },
 }

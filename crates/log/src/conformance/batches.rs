@@ -1,35 +1,35 @@
-//! Batches to store. Their headers and checksums are right; what lies behind the header is noise,
-//! which no storage opens.
+//! Builds test batches. Headers and checksums are valid. The payload is random, since no store
+//! parses it.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use tidelog_types::{BatchInfo, LeaderEpoch, Offset, ProducerStamp};
 
 use crate::BatchToAppend;
 
-/// A batch without payload, bytes.
+/// Size of a batch without payload, in bytes.
 pub(crate) const HEADER_BYTES: usize = 61;
 
-/// What a made batch is like.
+/// Parameters of a test batch.
 #[derive(Debug, Clone, Copy)]
 pub struct BatchSpec {
     /// Offset of its first record.
     pub base: Offset,
-    /// How many records it claims, at least 1.
+    /// Record count in the header, at least 1.
     pub count: u32,
     /// The leader epoch.
     pub epoch: LeaderEpoch,
-    /// Its largest timestamp, milliseconds.
+    /// The largest timestamp, in milliseconds.
     pub timestamp_ms: i64,
-    /// Who produced it.
+    /// Producer id, epoch and sequence, if any.
     pub producer: Option<ProducerStamp>,
-    /// Bytes behind the header.
+    /// Number of bytes after the header.
     pub payload_bytes: usize,
-    /// What those bytes are drawn from.
+    /// Seed for the random payload.
     pub seed: u64,
 }
 
 impl BatchSpec {
-    /// One record at an offset, epoch 0, 100 bytes.
+    /// Describes a batch of one record at `base`, with epoch 0 and a 100-byte payload.
     pub fn at(base: Offset) -> Self {
         Self {
             base,
@@ -42,7 +42,7 @@ impl BatchSpec {
         }
     }
 
-    /// The bytes of the batch, with a header that fits them.
+    /// Encodes the batch with a valid header.
     pub fn build(&self) -> BatchToAppend {
         let bytes = self.encode();
         let info = BatchInfo {

@@ -1,4 +1,5 @@
-//! The suite: random histories of calls and restarts, a store against the [`Reference`].
+//! The conformance suite: runs random histories of calls and restarts on a store, and compares it
+//! with the [`Reference`].
 
 use std::marker::PhantomData;
 use std::sync::Arc;
@@ -13,31 +14,32 @@ use super::recorder::Recorder;
 use super::reference::{Draw, RefLog, Reference, Step, draws};
 use crate::{LogStore, StoreError, StoreListener, StoredPartition};
 
-/// The longest history, in draws.
+/// Maximum number of steps drawn for one history.
 const MAX_DRAWS: usize = 60;
-/// How many simpler histories are tried once one fails.
+/// Maximum number of shrink attempts after a history fails.
 const MAX_SHRINKS: u32 = 200;
 
-/// A store under test, with what it needs to start again.
+/// A store under test, together with the state needed to restart it.
 pub trait Subject: Sized {
-    /// An empty store.
+    /// Creates an empty store.
     fn fresh(listener: Arc<dyn StoreListener>) -> Self;
-    /// The store as it runs now; another one after a restart.
+    /// Returns the running store. A restart replaces it.
     fn store(&self) -> &dyn LogStore;
-    /// Waits until where a log begins and ends is reported durable.
+    /// Waits until the given log start and log end are reported as durable.
     fn wait_durable(&self, recorder: &Recorder, partition: LocalPartition, log_start: Offset, end: Offset) {
         recorder.wait_durable(partition, end);
         recorder.wait_durable_start(partition, log_start);
     }
-    /// Stops after everything was made durable, in order or not, and starts on what is there.
+    /// Stops the store, cleanly if `orderly`, and reopens it on the same data. Called after
+    /// everything is durable.
     #[must_use]
     fn restart(self, orderly: bool, listener: Arc<dyn StoreListener>) -> Self;
 }
 
-/// Runs the suite: `histories` random histories.
+/// Runs the suite with `histories` random histories.
 ///
 /// # Panics
-/// With a short history that the store does not follow.
+/// If the store deviates from the reference. The message shows a minimized history.
 pub fn check<S: Subject>(histories: u32) {
     let config = Config {
         cases: histories,
@@ -55,7 +57,7 @@ pub fn check<S: Subject>(histories: u32) {
     }
 }
 
-/// The machine that draws histories.
+/// The state machine that generates histories.
 struct Histories;
 
 impl ReferenceStateMachine for Histories {
@@ -195,7 +197,8 @@ impl<S: Subject> Running<S> {
         }
     }
 
-    /// Waits until a partition is durable as it should be, if anything of it was reported at all.
+    /// Waits until a partition is durable up to the expected end. Does not wait if no write was
+    /// reported for it.
     fn settle(&self, local: LocalPartition, log: &RefLog) {
         self.subject.store().load(local).unwrap();
         if self.recorder.heard().written_ends().contains_key(&local) {
@@ -206,7 +209,7 @@ impl<S: Subject> Running<S> {
     }
 }
 
-/// Compares everything there is, read back every way there is.
+/// Compares the whole store with the reference, using every read method.
 pub(crate) fn compare(store: &dyn LogStore, state: &Reference) {
     let stored = |(&local, log): (_, &RefLog)| StoredPartition {
         local,

@@ -1,5 +1,6 @@
-//! What tests of a [`LogStore`](crate::LogStore) need, and the suite that every store passes:
-//! random histories of calls and restarts, compared with a plain reference.
+//! Test helpers for a [`LogStore`](crate::LogStore), and the conformance suite that every store
+//! must pass. The suite runs random histories of calls and restarts against a simple reference
+//! model.
 
 mod batches;
 mod machine;

@@ -1,4 +1,4 @@
-//! A listener that remembers what it is told.
+//! A store listener that records all reports.
 
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
@@ -8,24 +8,24 @@ use tidelog_types::{LocalPartition, Offset};
 
 use crate::{Progress, StoreError, StoreListener};
 
-/// Longest that a test waits for a report.
+/// Maximum time that a test waits for a report.
 const DEADLINE: Duration = Duration::from_secs(20);
 
-/// Remembers every report, and lets a test wait for one.
+/// Records every report, and lets a test wait for one.
 #[derive(Default)]
 pub struct Recorder {
     heard: Mutex<Heard>,
     changed: Condvar,
 }
 
-/// What a [`Recorder`] was told.
+/// The reports that a [`Recorder`] has received.
 #[derive(Debug, Clone, Default)]
 pub struct Heard {
-    /// Every written step, in order.
+    /// All `written` reports, in order.
     pub written: Vec<Progress>,
-    /// Every durable step, in order.
+    /// All `durable` reports, in order.
     pub durable: Vec<Progress>,
-    /// Every reported failure: a store reports one at most.
+    /// All reported failures. A store reports at most one.
     pub failures: Vec<StoreError>,
 }
 
@@ -56,20 +56,20 @@ impl Heard {
 }
 
 impl Recorder {
-    /// What was heard so far.
+    /// Returns the reports received so far.
     pub fn heard(&self) -> Heard {
         self.heard.lock().clone()
     }
 
-    /// Begins anew, as with a store that was started again.
+    /// Clears all reports, as needed after a store restart.
     pub fn forget(&self) {
         *self.heard.lock() = Heard::default();
     }
 
-    /// Waits until what was heard is as asked.
+    /// Waits until `reached` is true for the received reports.
     ///
     /// # Panics
-    /// If it is not within the deadline.
+    /// If that does not happen before the deadline.
     pub fn wait_until(&self, what: &str, mut reached: impl FnMut(&Heard) -> bool) {
         #[expect(
             clippy::disallowed_methods,
@@ -86,7 +86,7 @@ impl Recorder {
         }
     }
 
-    /// Waits until a partition is durable up to an end.
+    /// Waits until a partition is durable up to `end`.
     pub fn wait_durable(&self, partition: LocalPartition, end: Offset) {
         self.wait_until("durability", |heard| {
             heard.durable_ends().get(&partition) == Some(&end)

@@ -1,4 +1,4 @@
-//! What a store should hold, worked out as plainly as can be: lists, scans, no index.
+//! Reference model of a store's contents. It is as simple as possible: lists and scans, no index.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -12,7 +12,7 @@ use uuid::Uuid;
 use super::batches::{BatchSpec, HEADER_BYTES};
 use crate::{Append, BatchToAppend, BeginAnew, ReadBatches, Replace, Replacement, Truncate};
 
-/// A step as it is drawn: which partition is meant, and where, depends on what there is.
+/// A randomly drawn step. The partition and offsets that it refers to depend on the current state.
 #[derive(Debug, Clone)]
 pub(crate) enum Draw {
     Create,
@@ -37,7 +37,7 @@ pub(crate) enum Draw {
         pick: u8,
         start: u64,
     },
-    /// `first` picks one of the log's batches, and this many from there on become one.
+    /// Merges `count` batches into one, starting at the batch that `first` selects.
     Replace {
         pick: u8,
         first: u8,
@@ -63,10 +63,10 @@ pub(crate) enum Draw {
     },
 }
 
-/// A step as it is done.
+/// A concrete step to run on the store.
 #[derive(Debug, Clone)]
 pub enum Step {
-    /// Creates a partition, which gets that number.
+    /// Creates a partition, which must get the given local id.
     Create(TopicIdPartition, LocalPartition),
     /// Deletes a partition with its log.
     Delete(LocalPartition),
@@ -76,27 +76,27 @@ pub enum Step {
     Truncate(Truncate),
     /// Advances the log start.
     Trim(LocalPartition, Offset),
-    /// See [`LogStore::begin_anew`](crate::LogStore::begin_anew).
+    /// See [`LogStore::reset_log`](crate::LogStore::reset_log).
     BeginAnew(BeginAnew),
     /// See [`LogStore::replace`](crate::LogStore::replace).
     Replace(Replace),
-    /// Notes the high watermark.
+    /// Checkpoints the high watermark.
     Checkpoint(LocalPartition, Offset),
     /// See [`LogStore::read`](crate::LogStore::read).
     Read {
         local: LocalPartition,
         /// The first offset.
         from: Offset,
-        /// The end of the offsets.
+        /// The end offset, exclusive.
         until: Offset,
-        /// The most bytes, if more than one batch is read.
+        /// Size limit in bytes. It applies only if more than one batch is read.
         max_bytes: usize,
     },
-    /// Looks a timestamp up, milliseconds.
+    /// Looks up a timestamp, given in milliseconds.
     Find(LocalPartition, i64),
     /// Stops the store and starts it again.
     Restart {
-        /// Whether it is closed before.
+        /// True if the store is closed cleanly first.
         orderly: bool,
     },
 }
@@ -123,39 +123,39 @@ pub(crate) fn draws() -> impl Strategy<Value = Draw> {
     ]
 }
 
-/// Every partition that there should be.
+/// The expected state of all partitions.
 #[derive(Debug, Clone, Default)]
 pub struct Reference {
-    /// By their number.
+    /// The logs by local partition id.
     pub logs: BTreeMap<LocalPartition, RefLog>,
     created: u32,
-    /// The last draw, as it came to be done.
+    /// The concrete step that the last draw resolved to.
     pub(crate) last: Option<Step>,
 }
 
-/// One of them.
+/// The expected state of one partition's log.
 #[derive(Debug, Clone)]
 pub struct RefLog {
-    /// What it is a replica of.
+    /// The partition that this log replicates.
     pub partition: TopicIdPartition,
     /// The first readable offset.
     pub start: Offset,
     /// The offset after the last batch.
     pub end: Offset,
     high_watermark: Offset,
-    /// What the log holds, in offset order.
+    /// The log's batches, in offset order.
     pub batches: Vec<BatchToAppend>,
-    /// When the batch was appended that last began at an offset.
+    /// For each base offset, the append time of the latest batch that started there.
     appended: BTreeMap<Offset, i64>,
-    /// Where a batch begins that took the place of several: it may be told to be younger than the
-    /// first of them.
+    /// Base offsets of batches that replaced several others. A store may report such a batch as
+    /// younger than the first batch it replaced.
     merged: BTreeSet<Offset>,
     epochs: Vec<EpochEntry>,
     producers: BTreeMap<ProducerId, ProducerState>,
 }
 
 impl Reference {
-    /// Works out what a draw means here, and does it.
+    /// Resolves a draw against the current state, and applies it.
     pub(crate) fn draw(&mut self, draw: &Draw) {
         self.last = self.concrete(draw);
         if let Some(step) = self.last.clone() {
@@ -163,7 +163,7 @@ impl Reference {
         }
     }
 
-    /// Does what a step does. Reads and restarts change nothing.
+    /// Applies a step. Reads and restarts change nothing.
     pub fn apply(&mut self, step: &Step) {
         match step {
             Step::Create(partition, local) => {
@@ -272,8 +272,9 @@ impl RefLog {
         }
     }
 
-    /// An append at the log end. `batches` gives for each batch the number of records, the bytes of
-    /// payload, and how many milliseconds its timestamp is ahead of its base offset.
+    /// Builds an append at the log end. Each entry of `batches` gives a batch's record count, its
+    /// payload size in bytes, and the number of milliseconds by which its timestamp exceeds its
+    /// base offset.
     pub fn make_append(
         &self,
         partition: LocalPartition,
@@ -338,7 +339,7 @@ impl RefLog {
         }
     }
 
-    /// A truncation, with the producers that it changes.
+    /// Builds a truncation, including its changes to producer state.
     pub fn make_truncate(&self, partition: LocalPartition, to: Offset) -> Truncate {
         let mut truncate = Truncate {
             partition,
@@ -363,8 +364,8 @@ impl RefLog {
         truncate
     }
 
-    /// One batch with that payload in the place of at most `count`, from the picked one on; `None`
-    /// if the log is empty.
+    /// Builds a replacement of up to `count` batches, starting at the picked one, by a single batch
+    /// with the given payload size. Returns `None` if the log is empty.
     pub fn make_replace(
         &self,
         partition: LocalPartition,
@@ -445,7 +446,7 @@ impl RefLog {
         self.batches.retain(|batch| batch.info.end_offset() > start);
     }
 
-    /// An empty log that begins there, and remembers of all its producers the last one.
+    /// Builds a reset to an empty log at `start` that keeps only the last producer.
     pub fn make_begin_anew(&self, partition: LocalPartition, start: Offset) -> BeginAnew {
         BeginAnew {
             partition,
@@ -465,7 +466,7 @@ impl RefLog {
         };
     }
 
-    /// What the log remembers.
+    /// Returns the expected result of loading the log.
     pub fn load(&self) -> PartitionLog {
         let mut epochs = self.epochs.clone();
         while epochs.len() > 1 && epochs[1].start_offset <= self.start {
@@ -483,7 +484,7 @@ impl RefLog {
         }
     }
 
-    /// The batches that a read gives, and where it ends.
+    /// Returns the batches that a read should return, and the next offset.
     pub(crate) fn read(&self, from: Offset, until: Offset, max_bytes: usize) -> (Vec<BatchToAppend>, Offset) {
         let from = from.max(self.start);
         let mut found: Vec<BatchToAppend> = Vec::new();
@@ -499,8 +500,8 @@ impl RefLog {
         (found, next)
     }
 
-    /// Checks the size that a store tells of it: exact before the first trim, at most 256 KiB too
-    /// large after it.
+    /// Checks the log size that a store reports. It must be exact before the first trim, and at
+    /// most 256 KiB too large after it.
     pub fn check_size(&self, told: u64) {
         let exact: u64 = self.batches.iter().map(|batch| batch.bytes.len() as u64).sum();
         let spare = if self.start == Offset::ZERO { 0 } else { 256 * 1024 };
@@ -513,8 +514,8 @@ impl RefLog {
         );
     }
 
-    /// Checks the intervals that a store tells of it, all of them: together they have the size that
-    /// it tells, and none is said to be older than it is.
+    /// Checks the full list of intervals that a store reports. Their sizes must add up to the
+    /// reported log size, and no interval may be reported as older than it is.
     pub fn check_intervals(&self, told: &LogIntervals, size_bytes: u64) {
         let tail = told.tail.expect("all intervals were asked for");
         let sum: u64 = told.intervals.iter().map(|interval| interval.size_bytes).sum();
@@ -532,8 +533,8 @@ impl RefLog {
                 before < 256 * 1024,
                 "{interval:?} could end before its last batch"
             );
-            // What is not known any more is told as the time at which the store was opened, and
-            // that is later than every time here.
+            // An append time that is no longer known is reported as the time at which the store was
+            // opened. That is later than any time in this test.
             let (appended, at) = (self.appended[&interval.last_batch], interval.append_ms);
             let is_known = at == appended || at > append_ms(Offset(1_000_000));
             let may_be_younger = self.merged.contains(&interval.last_batch) && at > appended;
@@ -545,7 +546,7 @@ impl RefLog {
         }
     }
 
-    /// Checks when the last batch of a read is said to have been appended.
+    /// Checks the append time reported for the last batch of a read.
     pub(crate) fn check_read_append_ms(&self, read: &ReadBatches) {
         let last = read.batches.last().map(|last| {
             let same = |batch: &&BatchToAppend| batch.bytes == *last;
@@ -572,8 +573,8 @@ impl RefLog {
     }
 }
 
-/// When what begins at an offset is appended: a record a minute, so that some intervals end for
-/// their bytes and some for their time.
+/// Returns the append time of a batch with this base offset. Time advances one minute per record,
+/// so that some intervals are closed by size and others by age.
 const fn append_ms(base: Offset) -> i64 {
     base.0 as i64 * 60_000
 }

@@ -1,4 +1,4 @@
-//! A [`LogStore`] in memory, on the model of a disk.
+//! An in-memory [`LogStore`], built on the disk model.
 
 #[cfg(test)]
 mod tests;
@@ -15,14 +15,15 @@ use crate::{
     StoredPartition, Truncate,
 };
 
-/// Partition logs in memory, for tests. It moves only when it is told to
-/// ([`MemoryStore::step_write`], [`MemoryStore::step_sync`], [`MemoryStore::crash`]) and in calls
-/// that block, which write everything enqueued first. Listeners are called by the caller of the
-/// step.
+/// In-memory partition logs for tests.
+///
+/// The store makes progress only on explicit steps ([`MemoryStore::step_write`],
+/// [`MemoryStore::step_sync`], [`MemoryStore::crash`]) and in blocking calls, which first write
+/// everything enqueued. The listener runs on the caller's thread.
 pub struct MemoryStore {
     listener: Arc<dyn StoreListener>,
     state: Mutex<State>,
-    /// Held over a step and its report, so that reports keep the order of the steps.
+    /// Held during a step and its report, so that reports are in step order.
     stepping: Mutex<()>,
 }
 
@@ -45,7 +46,7 @@ impl State {
         self.failure.clone().map_or(Ok(()), Err)
     }
 
-    /// Checks also that a partition is here.
+    /// Checks that the store is not poisoned and that the partition exists.
     fn check_holds(&self, local: LocalPartition) -> Result<(), StoreError> {
         self.check()?;
         if self.disk.contains(local) {
@@ -65,8 +66,8 @@ impl MemoryStore {
         })
     }
 
-    /// Writes the oldest of what is enqueued. False if there is nothing, if the store failed, or if
-    /// a truncation has to be synced first.
+    /// Performs the oldest queued write. Returns false if the queue is empty, the store has failed,
+    /// or a truncation must be synced first.
     pub fn step_write(&self) -> bool {
         let _stepping = self.stepping.lock();
         self.write_next()
@@ -78,27 +79,27 @@ impl MemoryStore {
         self.sync_written()
     }
 
-    /// Begins a sync of everything written, for [`MemoryStore::end_sync`] to end. False if there is
-    /// nothing to sync, or a sync is under way.
+    /// Begins a sync of everything written, which [`MemoryStore::end_sync`] completes. Returns
+    /// false if there is nothing to sync or a sync is in progress.
     pub fn begin_sync(&self) -> bool {
         let _stepping = self.stepping.lock();
         self.begin()
     }
 
-    /// Ends the sync that is under way. False if there is none.
+    /// Completes the sync in progress. Returns false if there is none.
     pub fn end_sync(&self) -> bool {
         let _stepping = self.stepping.lock();
         self.end()
     }
 
-    /// How many writes a crash may lose: those written and not synced.
+    /// Returns the number of unsynced writes, which a crash may lose.
     pub fn unsynced_writes(&self) -> usize {
         self.state.lock().disk.unsynced_writes()
     }
 
-    /// The machine stops and starts again: what was enqueued is lost, and of the unsynced writes
-    /// all but the first `survivors`. What is left is durable then. A failed store is whole again.
-    /// Nothing is reported.
+    /// Simulates a machine crash and restart. Queued writes are lost, as are all but the first
+    /// `survivors` unsynced writes. The rest becomes durable, and a failed store recovers. Nothing
+    /// is reported.
     pub fn crash(&self, survivors: usize) {
         let _stepping = self.stepping.lock();
         let mut state = self.state.lock();
@@ -106,8 +107,7 @@ impl MemoryStore {
         state.disk.crash(survivors);
     }
 
-    /// The process ends in order and starts again: what was enqueued is written and synced. Nothing
-    /// is reported.
+    /// Simulates a clean restart: all queued writes are written and synced. Nothing is reported.
     pub fn restart(&self) -> Result<(), StoreError> {
         let _stepping = self.stepping.lock();
         let mut state = self.state.lock();
@@ -115,7 +115,7 @@ impl MemoryStore {
         state.disk.close()
     }
 
-    /// The disk fails: the store is poisoned until the next [`MemoryStore::crash`].
+    /// Simulates a disk failure. The store is poisoned until the next [`MemoryStore::crash`].
     pub fn fail(&self, reason: &str) {
         let _stepping = self.stepping.lock();
         self.poison(StoreError::Failed(reason.to_owned()));
@@ -133,8 +133,8 @@ impl MemoryStore {
         self.listener.failed(&error);
     }
 
-    /// Writes the oldest of what is enqueued and reports it. False if nothing may be written. The
-    /// caller holds `stepping`, here and below.
+    /// Performs and reports the oldest queued write. Returns false if nothing can be written. For
+    /// this method and those below, the caller must hold `stepping`.
     fn write_next(&self) -> bool {
         let written = {
             let mut state = self.state.lock();
@@ -174,7 +174,7 @@ impl MemoryStore {
         true
     }
 
-    /// Ends a sync that is under way, then makes one of everything written.
+    /// Completes any sync in progress, then syncs everything written.
     fn sync_written(&self) -> bool {
         let ended = self.end();
         (self.begin() && self.end()) || ended

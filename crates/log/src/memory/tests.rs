@@ -1,4 +1,4 @@
-//! The suite, and what it leaves out: steps, crashes, failure.
+//! Runs the conformance suite, and tests what it omits: single steps, crashes and failures.
 
 mod crashes;
 
@@ -104,7 +104,7 @@ fn an_append_that_leaves_a_hole_fails_the_store_once_and_for_all() {
     let (store, recorder, local) = stepped();
     append(&store, local, 0);
     store.step_write();
-    // Its second batch leaves a hole.
+    // The second batch leaves a gap.
     store.append(Append {
         partition: local,
         batches: [1, 5].map(|base| BatchSpec::at(Offset(base)).build()).into(),

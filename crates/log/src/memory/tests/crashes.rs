@@ -1,5 +1,5 @@
-//! Random histories whose writes, syncs and crashes are drawn one by one, compared after each with
-//! the reference as it was after every write.
+//! Random histories in which each write, sync and crash is a separate event. After each event, the
+//! store is compared with the reference state at the corresponding write.
 
 use std::collections::HashMap;
 
@@ -8,17 +8,17 @@ use proptest::prelude::*;
 use super::*;
 use crate::conformance::{Draw, Reference, Step, compare, draws};
 
-/// What happens next.
+/// One event of a history.
 #[derive(Debug, Clone)]
 enum Happening {
     Call(Draw),
-    /// At most this many writes.
+    /// Performs at most this many writes.
     Write(usize),
     BeginSync,
     EndSync,
-    /// Loads a log, and so writes everything that was enqueued.
+    /// Loads a log, which writes everything that was enqueued.
     Load(u8),
-    /// Keeps this many of the unsynced writes.
+    /// Crashes, keeping this many unsynced writes.
     Crash(usize),
     Restart,
 }
@@ -36,16 +36,17 @@ fn happenings() -> impl Strategy<Value = Vec<Happening>> {
     prop::collection::vec(one, 1..80)
 }
 
-/// What the disk should hold: everything before the first of the writes is durable.
+/// The expected disk contents over time. Everything before the first of `writes` is durable.
 struct Timeline {
-    /// What is on the disk after none of the writes, after the first, and so on.
+    /// The disk state before the first write, and after each write.
     states: Vec<Reference>,
     writes: Vec<Step>,
-    /// How many of the writes are written, durable, and covered by the sync that is under way.
+    /// Number of writes that are written, durable, and covered by the sync in progress,
+    /// respectively.
     written: usize,
     durable: usize,
     syncing: Option<usize>,
-    /// What was reported since the last crash.
+    /// The expected reports since the last crash.
     told_written: Vec<Progress>,
     told_durable: HashMap<LocalPartition, (Offset, Offset)>,
 }
@@ -72,13 +73,13 @@ impl Timeline {
         self.states.push(state);
     }
 
-    /// Whether a truncation waits to be synced.
+    /// True if a truncation is waiting to be synced.
     fn is_blocked(&self) -> bool {
         let unsynced = &self.writes[self.durable..self.written];
         unsynced.iter().any(is_synced_alone)
     }
 
-    /// What a write brings, if it is reported.
+    /// Returns the progress that a write reports, if any.
     fn progress(&self, write: usize) -> Option<Progress> {
         let partition = match &self.writes[write] {
             Step::Append(append) => append.partition,
@@ -95,7 +96,7 @@ impl Timeline {
         })
     }
 
-    /// Whether there was something to write.
+    /// Performs the next write. Returns false if none can be performed.
     fn write(&mut self) -> bool {
         if self.written == self.writes.len() || self.is_blocked() {
             return false;
@@ -108,7 +109,7 @@ impl Timeline {
         true
     }
 
-    /// Whether there was something to sync.
+    /// Begins a sync. Returns false if one is in progress or there is nothing to sync.
     fn begin_sync(&mut self) -> bool {
         let may = self.syncing.is_none() && self.durable < self.written;
         if may {
@@ -117,7 +118,7 @@ impl Timeline {
         may
     }
 
-    /// Whether a sync was under way.
+    /// Completes the sync. Returns false if none was in progress.
     fn end_sync(&mut self) -> bool {
         let Some(end) = self.syncing.take() else {
             return false;
@@ -149,7 +150,7 @@ impl Timeline {
     }
 }
 
-/// A store, and what is expected of it.
+/// A store and its expected state.
 struct Driven {
     store: Arc<MemoryStore>,
     recorder: Arc<Recorder>,
@@ -230,13 +231,13 @@ impl Driven {
             Step::BeginAnew(anew) => self.store.begin_anew(anew.clone()),
             Step::Replace(replace) => self.store.replace(replace.clone()),
             Step::Checkpoint(local, offset) => self.store.checkpoint(*local, *offset),
-            // Everything is read after every step.
+            // Every step is followed by a full read anyway.
             Step::Read { .. } | Step::Find(..) | Step::Restart { .. } => return,
         }
         self.expected.push(step, state);
     }
 
-    /// Everything is durable, and nothing is under way.
+    /// Restarts the timeline at `state`, when everything is durable and nothing is in progress.
     fn settle(&mut self, state: Reference) {
         let Timeline {
             told_written,
@@ -253,14 +254,14 @@ impl Driven {
         self.expected = Timeline::beginning_with(state);
     }
 
-    /// Compares what is readable and what was reported, without a call that writes anything.
+    /// Compares readable data and reports with the timeline, using only calls that write nothing.
     fn compare_as_it_is(&self) {
         let (written, latest) = (
             &self.expected.states[self.expected.written],
             self.expected.latest(),
         );
         for (&local, log) in &written.logs {
-            // What was trimmed is unreadable before that is written.
+            // Trimmed records are unreadable even before the trim is written.
             let start = latest.logs[&local].start;
             let (expected, next) = log.read(start, Offset::MAX, usize::MAX);
             let expected: Vec<_> = expected.into_iter().map(|batch| batch.bytes).collect();
