@@ -1,4 +1,4 @@
-//! Takes a history and stops at the first event that breaks an invariant.
+//! Checks a history, and stops at the first event that violates an invariant.
 
 use std::fmt;
 use std::time::Duration;
@@ -9,16 +9,17 @@ use crate::invariants::{self, Check};
 use crate::world::Moment;
 use crate::world::World;
 
-/// What no correct cluster does.
+/// A violated invariant. A correct cluster never causes one.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Violation {
-    /// Which invariant is broken.
+    /// The violated invariant.
     pub invariant: Invariant,
-    /// The number of the event that breaks it: its index in the history, from 0.
+    /// Index of the violating event in the history, counted from 0.
     pub position: usize,
-    /// When that event happened, since the run began.
+    /// Time of that event, measured from the start of the run.
     pub at: Duration,
-    /// What is wrong, where, and with which earlier event (`#` and its number) it collides.
+    /// Describes the violation, its location, and the earlier event that it conflicts with (as `#`
+    /// and index).
     pub message: String,
 }
 
@@ -39,7 +40,7 @@ impl fmt::Display for Violation {
 
 impl std::error::Error for Violation {}
 
-/// Judges one history, event by event. After the first violation it is of no more use.
+/// Checks one history, event by event. It must not be used after the first violation.
 pub struct Checker {
     world: World,
     checks: Vec<(Invariant, Box<dyn Check>)>,
@@ -62,7 +63,7 @@ impl fmt::Debug for Checker {
 }
 
 impl Checker {
-    /// A checker of a history that begins.
+    /// Creates a checker for a new history.
     pub fn new() -> Self {
         Self {
             world: World::default(),
@@ -72,12 +73,12 @@ impl Checker {
         }
     }
 
-    /// How many events it has taken: the number of the next one.
+    /// Returns the number of events checked so far, which is the index of the next one.
     pub const fn taken(&self) -> usize {
         self.taken
     }
 
-    /// Takes the next event.
+    /// Checks the next event.
     pub fn take(&mut self, event: &Event) -> Result<(), Violation> {
         let moment = Moment {
             position: self.taken,
@@ -100,8 +101,9 @@ impl Checker {
         Ok(())
     }
 
-    /// Takes note that the history ends here. A run that breaks off owes only what was due by the
-    /// time of its last event; what a whole run owes is judged at [`Ended`](crate::What::Ended).
+    /// Marks the end of the history. A run that stops early is checked only for what was due by the
+    /// time of its last event. The requirements for a complete run are checked at
+    /// [`Ended`](crate::EventKind::Ended).
     pub fn finish(&mut self) -> Result<(), Violation> {
         for (invariant, check) in &mut self.checks {
             if let Err(message) = check.finish(self.last_at) {
@@ -117,7 +119,7 @@ impl Checker {
     }
 }
 
-/// Judges a whole history.
+/// Checks a whole history.
 pub fn check(history: &[Event]) -> Result<(), Violation> {
     let mut checker = Checker::new();
     for event in history {

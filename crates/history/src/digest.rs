@@ -1,15 +1,14 @@
-//! A hash over a history, by which two runs are compared; and over anything else that can be
-//! printed.
+//! A hash of a history, used to compare two runs. It can also hash any printable value.
 
 use std::fmt::{self, Debug, Write};
 
 use crate::event::Event;
 
-/// Hashes events into a number. Different histories give different numbers, except by a chance of 1
-/// in 2^64. The number is the same on every machine, for the same version of this crate.
+/// Hashes events into a number. Two different histories collide with a probability of 1 in 2^64.
+/// For a given version of this crate, the result is the same on every machine.
 ///
-/// FNV-1a over the events' lines, each as [`Event`] renders itself. Text that is written to it is
-/// taken as it is.
+/// The hash is FNV-1a over the lines that [`Event`] renders. Text written to the digest is hashed
+/// unchanged.
 #[derive(Debug, Clone)]
 pub struct Digest(u64);
 
@@ -23,22 +22,22 @@ impl Digest {
     const BASIS: u64 = 0xcbf2_9ce4_8422_2325;
     const PRIME: u64 = 0x0000_0100_0000_01b3;
 
-    /// Of no events.
+    /// Creates an empty digest.
     pub const fn new() -> Self {
         Self(Self::BASIS)
     }
 
-    /// Takes the next event.
+    /// Adds the next event.
     pub fn take(&mut self, event: &Event) {
         writeln!(self, "{event}").expect("a hash takes every text");
     }
 
-    /// Of everything taken so far.
+    /// Returns the hash of everything added so far.
     pub const fn value(&self) -> u64 {
         self.0
     }
 
-    /// Of a whole history.
+    /// Returns the hash of a whole history.
     pub fn of(history: &[Event]) -> u64 {
         let mut digest = Self::new();
         for event in history {
@@ -47,7 +46,7 @@ impl Digest {
         digest.value()
     }
 
-    /// Of how a value prints for people who debug.
+    /// Returns the hash of a value's `Debug` output.
     pub fn of_value(value: &impl Debug) -> u64 {
         let mut digest = Self::new();
         write!(digest, "{value:?}").expect("a hash takes every text");

@@ -1,8 +1,8 @@
-//! The vocabulary of a history: what clients saw, what members of groups saw, and, in a simulation,
-//! what happened inside of brokers.
+//! The events of a history: observations of clients and group members and, in a simulation, events
+//! inside brokers.
 //!
-//! A history is a list of [`Event`]s in the order in which they happened. Clients' events are known
-//! of real clusters too; those of replicas and of metadata only where somebody can look inside. An
+//! A history is a list of [`Event`]s in the order in which they happened. Client events can also be
+//! recorded for real clusters. Replica and metadata events require access to broker internals. An
 //! invariant whose events are missing holds vacuously.
 
 use std::sync::Arc;
@@ -13,85 +13,87 @@ use tidelog_types::{
     ProducerStamp, ProducerState, TopicId, TopicIdPartition,
 };
 
-/// One thing that happened.
+/// One event of a history.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Event {
-    /// When, since the run began.
+    /// Time since the start of the run.
     pub at: Duration,
     pub what: What,
 }
 
-/// The identity of a record as its sender made it: no two records that were sent share one, however
-/// often each is sent.
+/// A record's identity, chosen by its sender. It is unique among all sent records and stays the
+/// same across retries.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Value(pub u64);
 
 impl Value {
-    /// Stands in a batch where compaction took a record out.
+    /// Placeholder for a record that compaction removed from a batch.
     pub const GONE: Self = Self(u64::MAX);
-    /// How many keys the records of a workload have.
+    /// Number of distinct record keys in a workload.
     pub const KEYS: u64 = 12;
 
-    /// The record's key, by which a compacted topic keeps it or not.
+    /// Returns the record's key, which compaction uses.
     pub const fn key(self) -> u64 {
         self.0 % Self::KEYS
     }
 
-    /// Whether the record has no value, and so deletes its key: a quarter of them.
+    /// True if the record is a tombstone, which deletes its key. A quarter of all records are.
     pub const fn deletes_key(self) -> bool {
         self.0 / Self::KEYS % 4 == 3
     }
 
-    /// Whether both are the same record, as far as it is still there.
+    /// True if both are the same record, or if either was removed by compaction.
     pub(crate) fn agrees_with(self, other: Self) -> bool {
         self == other || self == Self::GONE || other == Self::GONE
     }
 }
 
-/// A producer of the workload (not a producer id: that may change while it lives).
+/// Identifies a producer in the workload. This is not its producer id, which may change during its
+/// lifetime.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Sender(pub u32);
 
-/// One send: a batch for one partition, with all of its retries. Numbers rise in the order in which
-/// a sender sends.
+/// Identifies one send: a batch for one partition, including all retries. Ids increase in the order
+/// of a sender's sends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct SendId(pub u64);
 
-/// A reader of the workload. One that starts anew, from wherever, is another reader.
+/// Identifies a reader in the workload. A reader that restarts, at any offset, gets a new id.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Reader(pub u32);
 
-/// A request whose answer is a later event.
+/// Identifies a request whose response is a later event.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Request(pub u64);
 
-/// A group or a member, by name.
+/// The name of a group or member.
 pub type Name = Arc<str>;
 
-/// One life of a broker's process: rises by every start, over all brokers of a run.
+/// Identifies one run of a broker process. It increases with every start, across all brokers of a
+/// run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Life(pub u32);
 
-/// A batch as it stands in a replica's log.
+/// A batch in a replica's log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Entry {
-    /// Its first offset.
+    /// The batch's first offset.
     pub base_offset: Offset,
-    /// The epoch of the leader that appended it.
+    /// Epoch of the leader that appended the batch.
     pub leader_epoch: LeaderEpoch,
-    /// Its records, one an offset; [`Value::GONE`] where compaction took one out.
+    /// One value per offset. [`Value::GONE`] marks a record that compaction removed.
     pub values: Vec<Value>,
-    /// Who produced it, if idempotently.
+    /// The producer stamp, if the producer is idempotent.
     pub producer: Option<ProducerStamp>,
 }
 
 impl Entry {
-    /// The offset after its last record.
+    /// Returns the offset after the last record.
     pub fn end_offset(&self) -> Offset {
         self.base_offset + self.values.len() as u64
     }
 
-    /// Its records with their offsets, without those that compaction took out.
+    /// Returns the records with their offsets, except those that compaction removed.
     pub fn records(&self) -> impl Iterator<Item = ReadRecord> {
         let offsets = (self.base_offset.0..).map(Offset);
         let records = offsets.zip(&self.values);
@@ -102,12 +104,12 @@ impl Entry {
         records.filter(|record| record.value != Value::GONE)
     }
 
-    /// Whether compaction left nothing but a header, which may stand for several batches.
+    /// True if compaction left only a header, which may represent several batches.
     pub fn is_emptied(&self) -> bool {
         self.producer.is_none() && self.records().next().is_none()
     }
 
-    /// Whether both are the same batch, as far as compaction left something of them.
+    /// True if both are the same batch, ignoring what compaction removed.
     pub(crate) fn agrees_with(&self, other: &Self) -> bool {
         if self.is_emptied() || other.is_emptied() {
             return self.leader_epoch == other.leader_epoch;
@@ -121,31 +123,31 @@ impl Entry {
     }
 }
 
-/// A record that a reader was handed.
+/// A record returned to a reader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ReadRecord {
     pub offset: Offset,
     pub value: Value,
 }
 
-/// What a partition owes its clients once the cluster is healed.
+/// The operations that a partition must serve once the cluster is healed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Owed {
     pub partition: TopicIdPartition,
-    /// An ISR or ELR member lives: it must be read.
+    /// True if an ISR or ELR member is alive, so reads must succeed.
     pub reads: bool,
-    /// Enough replicas live: it must be written.
+    /// True if enough replicas are alive, so writes must succeed.
     pub writes: bool,
 }
 
-/// The outcome of a commit, as its sender knows it.
+/// The outcome of a commit, as seen by its sender.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum CommitResult {
-    /// It was acknowledged.
+    /// The commit was acknowledged.
     Acknowledged,
-    /// It was refused, and did not happen.
+    /// The commit was refused and had no effect.
     Refused,
-    /// Nobody knows: it may have happened, or happen yet.
+    /// The outcome is unknown. The commit may have taken effect, or may still do so.
     Unknown,
 }
 
@@ -153,60 +155,60 @@ pub enum CommitResult {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum What {
     // ---- producers
-    /// A sender sends a batch for the first time. Its retries are no events.
+    /// A sender sends a batch for the first time. Retries are not recorded as events.
     SendBegan {
         sender: Sender,
         send: SendId,
         partition: TopicIdPartition,
         /// The records, in order.
         values: Vec<Value>,
-        /// Whether it is stored at most once (C4) and in the order of this sender's sends (C6).
+        /// True if the batch must be stored at most once (C4) and in this sender's send order (C6).
         idempotent: bool,
     },
-    /// The sender learned that it is stored (`acks=all`).
+    /// The sender received an acknowledgement (`acks=all`).
     SendAcknowledged {
         send: SendId,
-        /// Where its first record stands.
+        /// Offset of the batch's first record.
         base_offset: Offset,
-        /// In which epoch the leader answered.
+        /// Epoch of the responding leader.
         leader_epoch: LeaderEpoch,
     },
-    /// The sender learned that no attempt of it was appended, and gave it up.
+    /// The sender gave up on the batch, knowing that no attempt was appended.
     SendRefused { send: SendId },
-    /// The sender gave it up without knowing. It may be stored, or be stored yet.
+    /// The sender gave up on the batch without knowing the outcome. It may be stored, now or later.
     SendUnknown { send: SendId },
 
     // ---- readers
-    /// A reader asks where the log ends for consumers.
+    /// A reader requests the log end that is visible to consumers.
     EndAsked {
         request: Request,
         partition: TopicIdPartition,
-        /// The leader epoch that the reader carries (R6).
+        /// The leader epoch in the reader's request (R6).
         leader_epoch: Option<LeaderEpoch>,
     },
-    /// The answer to [`What::EndAsked`].
+    /// The response to [`EventKind::EndRequested`].
     EndAnswered {
         request: Request,
         /// The high watermark.
         offset: Offset,
-        /// The epoch of the answering leader.
+        /// Epoch of the responding leader.
         leader_epoch: LeaderEpoch,
     },
-    /// A reader was handed the records of a range of offsets.
+    /// A reader received the records in a range of offsets.
     Read {
         reader: Reader,
         partition: TopicIdPartition,
-        /// The first offset asked for.
+        /// The first offset requested.
         from: Offset,
-        /// The offset to read on from: the answer says of everything below it what is there.
+        /// The offset to continue from. The response covers all offsets below it.
         next: Offset,
-        /// What is there.
+        /// The records returned.
         records: Vec<ReadRecord>,
-        /// The log start offset: the answer's, or a higher one that the reader was told before.
-        /// Records below it are gone by right.
+        /// The log start offset from this response, or a higher one that the reader received
+        /// earlier. Records below it may legitimately be missing.
         log_start: Offset,
     },
-    /// After healing, a reader read the partition from its start to its end: this is all of it.
+    /// After healing, a reader read the whole partition from start to end.
     ReadToEnd {
         partition: TopicIdPartition,
         /// The log start offset.
@@ -217,137 +219,138 @@ pub enum What {
         records: Vec<ReadRecord>,
     },
 
-    /// Who asked for old records to be deleted is told that they are.
+    /// A request to delete old records was acknowledged.
     RecordsDeleted {
         partition: TopicIdPartition,
-        /// Everything below is gone.
+        /// All records below this offset are deleted.
         log_start: Offset,
-        /// The epoch of the answering leader.
+        /// Epoch of the responding leader.
         leader_epoch: LeaderEpoch,
     },
 
     // ---- groups
-    /// A commit is sent, or the deletion of a group: each of its partitions is an event. The
-    /// requests of one history rise in the order in which they are sent.
+    /// A commit or a group deletion is sent. There is one event per partition. Request ids within a
+    /// history increase in send order.
     CommitBegan {
         request: Request,
         /// The group that commits, or is deleted.
         group: Name,
         /// The partition whose offset changes.
         partition: TopicIdPartition,
-        /// The offset; `None` if the group is deleted and with it what it committed.
+        /// The committed offset, or `None` if the group is deleted along with its offsets.
         offset: Option<Offset>,
     },
-    /// What the sender of [`What::CommitBegan`] learned.
+    /// The outcome of a [`EventKind::CommitBegan`], as seen by its sender.
     CommitEnded {
         request: Request,
         /// The commit's outcome.
         result: CommitResult,
     },
-    /// A coordinator took a commit (its record is in the log), whatever becomes of it.
+    /// A coordinator accepted a commit and appended its record, regardless of the final outcome.
     CommitTaken {
         group: Name,
-        /// By which member, in which member epoch; `None` for a consumer that is no member.
+        /// The committing member and its member epoch, or `None` for a consumer that is not a
+        /// member.
         member: Option<(Name, u32)>,
-        /// The epoch that the coordinator had given the member; `None` if it had no such member.
+        /// The member's epoch at the coordinator, or `None` if the coordinator had no such member.
         held: Option<u32>,
     },
-    /// Somebody asks for a group's committed offset.
+    /// A client requests a group's committed offset.
     OffsetAsked {
         request: Request,
         group: Name,
         partition: TopicIdPartition,
     },
-    /// The answer to [`What::OffsetAsked`].
+    /// The response to [`EventKind::OffsetRequested`].
     OffsetAnswered {
         request: Request,
-        /// What is committed.
+        /// The committed offset, if any.
         offset: Option<Offset>,
     },
-    /// A member got an assignment and takes its partitions on.
+    /// A member received an assignment and takes ownership of its partitions.
     Assigned {
         group: Name,
         member: Name,
-        /// Its epoch with them, where it is known.
+        /// The member epoch of the assignment, if known.
         epoch: Option<u32>,
-        /// What it did not own before.
+        /// The newly owned partitions.
         partitions: Vec<TopicIdPartition>,
     },
-    /// A member gave partitions up, and is about to say so.
+    /// A member has given up partitions, and is about to report that.
     GaveUp {
         group: Name,
         member: Name,
-        /// What it owns no longer.
+        /// The partitions that the member no longer owns.
         partitions: Vec<TopicIdPartition>,
     },
-    /// A coordinator took a member in, or let it start over owning nothing, and that is replicated.
-    /// Of members of one group, this and [`What::MemberRemoved`] stand in the order of the
-    /// coordinators' log.
+    /// A coordinator admitted a member, or let it start over without partitions, and the change is
+    /// replicated. Within one group, this event and [`EventKind::MemberRemoved`] appear in the
+    /// order of the coordinator log.
     MemberJoined {
         /// The member's group.
         group: Name,
         member: Name,
     },
-    /// A member is no more: it left, its process died, or it learned that it was removed.
+    /// A member has ended: it left, its process died, or it learned that it was removed.
     MemberEnded {
         /// The member's group.
         group: Name,
         member: Name,
     },
-    /// A coordinator removed a member for its silence, or for not saying in time what it gave up,
-    /// and that is replicated. One that left is not removed.
+    /// A coordinator removed a member that stopped responding or did not confirm a revocation in
+    /// time, and the removal is replicated. Not recorded for a member that left.
     MemberRemoved {
         /// The member's group.
         group: Name,
         member: Name,
     },
-    /// A record was handed to a group's member.
+    /// A record was delivered to a group member.
     Delivered {
         group: Name,
         partition: TopicIdPartition,
         offset: Offset,
     },
-    /// After healing and with every member idle: the group owes nothing more.
+    /// After healing, all members are idle. The group must have received all records.
     GroupSettled {
         group: Name,
-        /// What it is subscribed to.
+        /// The subscribed partitions.
         partitions: Vec<TopicIdPartition>,
     },
 
     // ---- inside replicas
-    /// A process of a broker came up with this on its disk.
+    /// A broker process started and recovered this log from its disk.
     Recovered {
         broker: BrokerId,
         partition: TopicIdPartition,
         /// The first readable offset.
         log_start: Offset,
-        /// Everything in its log, oldest first. All of it is on stable storage.
+        /// All batches of the log, oldest first. All are on stable storage.
         log: Vec<Arc<Entry>>,
     },
-    /// A broker's process died. What was not synced may be gone.
+    /// A broker process died. Unsynced data may be lost.
     Crashed { broker: BrokerId },
-    /// A broker's disk is gone, with everything on it.
+    /// A broker's disk was lost with all its data.
     DiskLost {
         broker: BrokerId,
-        /// The Raft node that its directory was.
+        /// The Raft node id of the lost data directory.
         node: u64,
     },
-    /// A replica leads from now on.
+    /// A replica became the leader.
     Leads {
         broker: BrokerId,
         life: Life,
         partition: TopicIdPartition,
         epoch: LeaderEpoch,
     },
-    /// A replica appended a batch to its log: a new one as the leader, or one that its leader sent.
+    /// A replica appended a batch to its log, either as leader or by replicating from the leader.
     Appended {
         broker: BrokerId,
         partition: TopicIdPartition,
         entry: Arc<Entry>,
-        /// Whether it did so as a leader.
+        /// True if the replica is the leader.
         leading: bool,
     },
-    /// A replica's log is on stable storage up to there: the disk's word, not the replica's.
+    /// A replica's log is on stable storage up to `end`. The disk reports this, not the replica.
     Durable {
         broker: BrokerId,
         partition: TopicIdPartition,
@@ -361,52 +364,52 @@ pub enum What {
         /// The new log end.
         to: Offset,
     },
-    /// A replica removed everything from its log, which begins and ends there from now on.
+    /// A replica emptied its log, which now starts and ends at `start`.
     BeganAnew {
         broker: BrokerId,
         partition: TopicIdPartition,
         /// The new log start.
         start: Offset,
     },
-    /// A replica's log begins later from now on. Past its end, the log is empty and goes on there.
+    /// A replica advanced its log start. If the new start is past the log end, the log becomes
+    /// empty and continues there.
     Trimmed {
         broker: BrokerId,
         partition: TopicIdPartition,
         /// The new log start.
         log_start: Offset,
     },
-    /// A replica put what compaction left of a batch in its place.
+    /// A replica replaced a batch with its compacted form.
     Compacted {
         broker: BrokerId,
         partition: TopicIdPartition,
-        /// What is left.
+        /// The compacted batch.
         entry: Arc<Entry>,
     },
-    /// Retention is about to move a log start, for the age of the log's oldest records or for its
-    /// size.
+    /// Retention is about to advance a log start, because of the age of the oldest records or the
+    /// size of the log.
     Expired {
         broker: BrokerId,
         partition: TopicIdPartition,
-        /// Where the log is to begin.
+        /// The new log start.
         log_start: Offset,
-        /// For how long the topic keeps records, if what goes is old; `None` if the log is too
-        /// large.
+        /// The topic's retention time if records expire by age, or `None` if the log is too large.
         kept: Option<Duration>,
         /// Whether the broker leads the partition.
         leading: bool,
     },
-    /// A replica's high watermark moved; or a process read from its disk, right after
-    /// [`What::Recovered`], which one it had noted.
+    /// A replica's high watermark moved. Also recorded right after [`EventKind::Recovered`], with
+    /// the checkpointed high watermark from disk.
     HighWatermark {
         broker: BrokerId,
         partition: TopicIdPartition,
-        /// The epoch that the replica is in.
+        /// The replica's current leader epoch.
         epoch: LeaderEpoch,
         to: Offset,
-        /// Whether it leads.
+        /// True if the replica is the leader.
         leading: bool,
     },
-    /// The members that a leader waits for changed.
+    /// The set of replicas that a leader waits for has changed.
     Counts {
         broker: BrokerId,
         partition: TopicIdPartition,
@@ -414,98 +417,99 @@ pub enum What {
         /// The maximal ISR.
         members: Vec<BrokerId>,
     },
-    /// A leader answers an `acks=all` produce that everything of the batch is stored, a duplicate's
-    /// too.
+    /// A leader acknowledges an `acks=all` produce, meaning that the whole batch is stored. This
+    /// includes duplicates.
     Acknowledges {
         broker: BrokerId,
         partition: TopicIdPartition,
-        /// Where the leader says that the batch's first record stands.
+        /// The base offset in the leader's response.
         base_offset: Offset,
-        /// The records that it was asked to store, as their sender sent them.
+        /// The records of the request, as the sender sent them.
         values: Vec<Value>,
     },
-    /// A leader hands records out to consumers.
+    /// A leader returns records to consumers.
     Serves {
         broker: BrokerId,
         partition: TopicIdPartition,
         /// The offset after the last record.
         until: Offset,
     },
-    /// A leader tells a client an offset: a log start, a high watermark, one by time.
+    /// A leader returns an offset to a client: the log start, the high watermark, or the offset for
+    /// a timestamp.
     TellsOffset {
         broker: BrokerId,
         partition: TopicIdPartition,
         offset: Offset,
     },
-    /// What a replica has derived from its log at this moment.
+    /// The state that a replica has currently derived from its log.
     Derived {
         broker: BrokerId,
         partition: TopicIdPartition,
-        /// Its leader-epoch cache.
+        /// The replica's leader-epoch cache.
         epochs: Vec<EpochEntry>,
-        /// Its idempotent producers, by id.
+        /// The replica's idempotent producers, by id.
         producers: Vec<ProducerState>,
     },
 
     // ---- metadata
-    /// A command was committed that made or changed a partition.
+    /// A command that creates or changes a partition was committed.
     Registered {
         partition: TopicIdPartition,
-        /// As it is from here on.
+        /// The new registration.
         registration: PartitionRegistration,
     },
-    /// An operator set whether a topic would rather have a leader that may lack acknowledged
-    /// records than none. Until then it would not.
+    /// An operator set whether a topic allows unclean elections, which prefer a leader that may
+    /// lack acknowledged records to having none. By default it does not.
     UncleanElection {
         topic: TopicId,
-        /// Whether it would.
+        /// True if unclean elections are allowed.
         allowed: bool,
     },
-    /// A command was committed that registered a broker.
+    /// A command that registers a broker was committed.
     BrokerRegistered {
         broker: BrokerId,
-        /// Its new epoch.
+        /// The new broker epoch.
         epoch: BrokerEpoch,
-        /// Its data directory.
+        /// The broker's data directory.
         directory: DirectoryId,
     },
-    /// A command was committed that changed how a broker stands to the cluster (registered, fenced,
-    /// unfenced, draining), and that another broker than the metadata leader had proposed.
+    /// A command that changes a broker's state (registered, fenced, unfenced, draining) was
+    /// committed. Recorded only if a broker other than the metadata leader proposed it.
     StandingChanged {
         broker: BrokerId,
-        /// Who proposed it.
+        /// The proposing broker.
         by: BrokerId,
     },
     /// A broker applied an entry of the metadata log.
     Applied {
         broker: BrokerId,
-        /// Where in the log.
+        /// Index in the metadata log.
         index: u64,
         /// A digest of the command.
         command: u64,
-        /// A digest of everything that the broker knows after it, however it came to know it: from
-        /// a snapshot, or command by command.
+        /// A digest of the broker's whole metadata state after the command, whether it was built
+        /// from a snapshot or command by command.
         state: u64,
     },
-    /// A proposer was told that its command is committed.
+    /// A proposer received confirmation that its command is committed.
     CommandAcknowledged {
-        /// Where in the log.
+        /// Index in the metadata log.
         index: u64,
         /// A digest of the command.
         command: u64,
     },
-    /// A Raft node answered a vote request with yes.
+    /// A Raft node granted a vote.
     Voted {
         node: u64,
-        /// In which term.
+        /// The term of the vote.
         term: u64,
         candidate: u64,
     },
 
     // ---- the run
-    /// Faults are over: from here on the cluster must live (L31).
+    /// Fault injection has ended. From here on the cluster must make progress (L31).
     Healed {
-        /// What it owes.
+        /// The operations that each partition must serve.
         owed: Vec<Owed>,
     },
     /// The brokers that are up at the end, after everything settled.

@@ -1,13 +1,13 @@
-//! A quick hash with fixed keys: the same history is judged the same way in every process, at a
-//! fraction of SipHash's cost. Histories are not chosen by an attacker.
+//! A fast hash with fixed keys. It makes checking deterministic across processes, at a fraction of
+//! SipHash's cost. Histories are not attacker-controlled.
 
 use std::collections::HashMap;
 use std::hash::{BuildHasherDefault, Hasher};
 
-/// A map that hashes quickly and the same way in every process.
+/// A hash map with a fast, deterministic hasher.
 pub(crate) type Map<K, V> = HashMap<K, V, BuildHasherDefault<Quick>>;
 
-/// Multiplies what it is given into its state.
+/// A multiplicative hasher.
 #[derive(Default)]
 pub(crate) struct Quick(u64);
 
@@ -41,7 +41,7 @@ impl Hasher for Quick {
     }
 
     fn finish(&self) -> u64 {
-        // Tables look at the lowest bits, and a multiplication mixes into the highest.
+        // Hash tables use the lowest bits, but multiplication mixes best into the highest.
         self.0.rotate_left(26)
     }
 }

@@ -4,25 +4,25 @@ use std::fmt;
 
 macro_rules! invariants {
     ($($name:ident: $statement:literal,)*) => {
-        /// One promise. `C` is seen by clients, `G` by groups, `P` in the replicas of partitions,
-        /// `M` in metadata, `L` is liveness.
+        /// An invariant. The letter gives its scope: `C` for clients, `G` for groups, `P` for
+        /// partition replicas, `M` for metadata, `L` for liveness.
         #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
         pub enum Invariant {
             $(#[doc = $statement] $name,)*
         }
 
         impl Invariant {
-            /// Every one of them, by number.
+            /// All invariants, ordered by number.
             pub const ALL: [Self; 36] = [$(Self::$name,)*];
 
-            /// What is promised, in one line.
+            /// Returns a one-line statement of the invariant.
             pub const fn statement(self) -> &'static str {
                 match self {
                     $(Self::$name => $statement,)*
                 }
             }
 
-            /// Its letter and number.
+            /// Returns the letter and number, such as `C1`.
             pub const fn name(self) -> &'static str {
                 match self {
                     $(Self::$name => stringify!($name),)*

@@ -1,4 +1,4 @@
-//! The checks, one file an invariant.
+//! The checks, one file per invariant.
 
 use std::time::Duration;
 
@@ -44,20 +44,20 @@ mod p36_deleted_keys_stay_deleted;
 #[cfg(test)]
 mod tests;
 
-/// Looks at one invariant. It is asked about every event, before and after the event is part of the
-/// world, and may remember what it saw.
+/// Checks one invariant. It is called for every event, before and after the event is applied to the
+/// world, and may keep its own state.
 pub(crate) trait Check: Send {
-    /// Looks at an event and at the world as it was before it.
+    /// Checks an event against the world before the event is applied.
     fn before(&mut self, _moment: &Moment<'_>, _world: &World) -> Verdict {
         Ok(())
     }
 
-    /// Looks at an event and at the world with it.
+    /// Checks an event against the world after the event is applied.
     fn after(&mut self, _moment: &Moment<'_>, _world: &World) -> Verdict {
         Ok(())
     }
 
-    /// Looks back when the history ends, at the time of its last event.
+    /// Makes final checks when the history ends, given the time of its last event.
     fn finish(&mut self, _at: Duration) -> Verdict {
         Ok(())
     }
@@ -65,7 +65,7 @@ pub(crate) trait Check: Send {
 
 macro_rules! checks {
     ($($invariant:ident: $file:ident::$check:ident,)*) => {
-        /// Every check, by number.
+        /// Returns all checks, ordered by number.
         pub(crate) fn all() -> Vec<(Invariant, Box<dyn Check>)> {
             vec![$((Invariant::$invariant, Box::<$file::$check>::default()),)*]
         }

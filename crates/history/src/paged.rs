@@ -1,10 +1,10 @@
-//! A map from numbers that lie close together, such as offsets and values.
+//! A map for dense integer keys, such as offsets and values.
 
 use std::collections::BTreeMap;
 
 const PAGE: u64 = 256;
 
-/// Like a `BTreeMap<u64, T>`, but for dense keys: one page of slots for 256 of them.
+/// Like a `BTreeMap<u64, T>`, but stores dense keys in pages of 256 slots.
 #[derive(Debug, Clone)]
 pub(crate) struct Paged<T> {
     pages: BTreeMap<u64, Vec<Option<T>>>,
@@ -28,12 +28,12 @@ impl<T: Copy> Paged<T> {
         *self.slot(key) = Some(value);
     }
 
-    /// What stands at the key, which is `value` if nothing stood there.
+    /// Returns the value at `key`, inserting `value` first if there is none.
     pub(crate) fn get_or_insert(&mut self, key: u64, value: T) -> T {
         *self.slot(key).get_or_insert(value)
     }
 
-    /// The keys from `from` on, rising.
+    /// Returns the keys from `from` on, in ascending order.
     pub(crate) fn keys_from(&self, from: u64) -> impl Iterator<Item = u64> + '_ {
         self.pages
             .range(from / PAGE..)

@@ -1,5 +1,5 @@
-//! An event as one line for people. Everything that an event says is in its line, so that lines can
-//! stand for events in a digest.
+//! Formats an event as one readable line. The line includes all of the event's data, so a digest
+//! can hash lines instead of events.
 
 use std::fmt::{self, Display, Formatter};
 
@@ -34,7 +34,7 @@ impl Display for What {
     }
 }
 
-/// A list with commas, each item as it writes itself.
+/// Displays a slice in brackets, with spaces between the items.
 struct List<'a, T>(&'a [T]);
 
 impl<T: Display> Display for List<'_, T> {

@@ -1,4 +1,4 @@
-//! Words for writing histories in tests: three brokers, one topic, small numbers.
+//! Helpers for writing test histories with three brokers, one topic and small numbers.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,7 +18,7 @@ pub(crate) fn history(events: impl IntoIterator<Item = What>) -> Vec<Event> {
     times.zip(events).map(|(at, what)| Event { at, what }).collect()
 }
 
-/// A history of events at given seconds.
+/// Builds a history from events with their times in seconds.
 pub(crate) fn timed(events: impl IntoIterator<Item = (u64, What)>) -> Vec<Event> {
     let event = |(seconds, what)| Event {
         at: Duration::from_secs(seconds),
@@ -27,7 +27,7 @@ pub(crate) fn timed(events: impl IntoIterator<Item = (u64, What)>) -> Vec<Event>
     events.into_iter().map(event).collect()
 }
 
-/// Two lists of events in a row.
+/// Concatenates two lists of events.
 pub(crate) fn then(mut first: Vec<What>, second: impl IntoIterator<Item = What>) -> Vec<What> {
     first.extend(second);
     first
@@ -162,7 +162,7 @@ pub(crate) fn commit(request: u64, offset: u64) -> What {
     }
 }
 
-/// The deletion of the group.
+/// Starts a deletion of the group.
 pub(crate) fn delete(request: u64) -> What {
     What::CommitBegan {
         request: Request(request),
@@ -307,7 +307,7 @@ pub(crate) fn trimmed(id: u32, log_start: u64) -> What {
     }
 }
 
-/// Compaction leaves that of a batch.
+/// A replica replaces a batch with its compacted form, `entry`.
 pub(crate) fn compacted(id: u32, entry: Arc<Entry>) -> What {
     What::Compacted {
         broker: broker(id),
@@ -336,7 +336,7 @@ fn high_watermark(id: u32, epoch: u32, to: u64, leading: bool) -> What {
     }
 }
 
-/// A leader answers for a batch that it was asked to store.
+/// A leader acknowledges a produced batch.
 pub(crate) fn acknowledges(id: u32, base: u64, numbers: &[u64]) -> What {
     What::Acknowledges {
         broker: broker(id),
@@ -376,7 +376,7 @@ pub(crate) fn registered(registration: PartitionRegistration) -> What {
     }
 }
 
-/// The topic would rather have a leader that may lack acknowledged records than none, or would not.
+/// Sets whether the topic allows unclean elections.
 pub(crate) fn unclean_election(allowed: bool) -> What {
     What::UncleanElection {
         topic: p0().topic_id,
@@ -384,8 +384,8 @@ pub(crate) fn unclean_election(allowed: bool) -> What {
     }
 }
 
-/// In epoch 1 broker 1 is all that is left of the ISR; in epoch 2 broker 3 is elected, which the
-/// topic allows.
+/// An allowed unclean election. In epoch 1 the ISR is only broker 1, and in epoch 2 broker 3 is
+/// elected.
 pub(crate) fn elected_uncleanly() -> Vec<What> {
     vec![
         unclean_election(true),
@@ -394,8 +394,8 @@ pub(crate) fn elected_uncleanly() -> Vec<What> {
     ]
 }
 
-/// Broker 1 leads 2 and 3 in epoch 1; they all have `entry`, at the log's beginning, on their
-/// disks, and it is committed.
+/// Broker 1 leads brokers 2 and 3 in epoch 1. All three have `entry` on disk as the first batch,
+/// and it is committed.
 pub(crate) fn replicated(entry: &Arc<Entry>) -> Vec<What> {
     let end = entry.end_offset().0;
     let mut events = vec![

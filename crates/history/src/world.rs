@@ -1,4 +1,4 @@
-//! What the events of a history add up to, as far as more than one invariant asks for it.
+//! The state built from a history's events, as far as several invariants share it.
 
 mod committed;
 mod compared;
@@ -17,44 +17,44 @@ pub(crate) use compared::Compared;
 pub(crate) use partition::Partition;
 pub(crate) use replica::{Floor, Replica};
 
-/// An event, and its place in the history.
+/// An event and its position in the history.
 pub(crate) struct Moment<'a> {
-    /// Its number, from 0.
+    /// Index in the history, counted from 0.
     pub(crate) position: usize,
     pub(crate) at: Duration,
     pub(crate) what: &'a What,
 }
 
-/// What is wrong, where, and with which earlier event it collides.
+/// The result of a check. The error describes the violation, its location and the conflicting
+/// earlier event.
 pub(crate) type Verdict = Result<(), String>;
 
-/// Everything known at a moment.
+/// Everything known at one point in the history.
 #[derive(Default)]
 pub(crate) struct World {
     sends: Map<SendId, Send>,
-    /// Which send a value belongs to, and its place in there.
+    /// For each value, its send and its index within that send.
     owners: Paged<(SendId, u32)>,
     partitions: Map<TopicIdPartition, Partition>,
-    /// Whether each topic allows a leader that may lack acknowledged records, where anybody said
-    /// so.
+    /// Whether unclean elections are allowed, for each topic that has the setting.
     unclean_election: Map<TopicId, bool>,
     compared: Compared,
     disks: Map<BrokerId, Disk>,
 }
 
-/// A send, and what its sender knows of it.
+/// A send and its outcome, as seen by the sender.
 #[derive(Debug, Clone)]
 pub(crate) struct Send {
     pub(crate) sender: Sender,
     pub(crate) partition: TopicIdPartition,
     pub(crate) values: Vec<Value>,
     pub(crate) idempotent: bool,
-    /// The number of the event by which it began.
+    /// Index of the event that started the send.
     pub(crate) began: usize,
     pub(crate) outcome: Outcome,
 }
 
-/// What a sender knows of a send.
+/// The outcome of a send, as seen by the sender.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Outcome {
     Pending,
@@ -73,7 +73,7 @@ pub(crate) enum Outcome {
 #[derive(Debug, Clone, Copy, Default)]
 struct Disk {
     directory: Option<DirectoryId>,
-    /// It was lost, and the broker has not registered with another one yet.
+    /// True if the disk was lost and the broker has not yet registered with a new one.
     is_lost: bool,
 }
 
@@ -82,7 +82,7 @@ impl World {
         self.sends.get(&send)
     }
 
-    /// The send that a value belongs to, and the value's place in it.
+    /// Returns the send that a value belongs to, and the value's index within it.
     pub(crate) fn sent(&self, value: Value) -> Option<(SendId, &Send, usize)> {
         let (send, index) = self.owners.get(value.0)?;
         Some((send, self.sends.get(&send)?, index as usize))
@@ -92,31 +92,31 @@ impl World {
         self.partitions.get(&partition)
     }
 
-    /// A partition that is known, unless an unclean election gave up what rests on its committed
-    /// records staying.
+    /// Returns a known partition, unless an unclean election has waived its guarantees about
+    /// committed records.
     pub(crate) fn judged(&self, partition: TopicIdPartition) -> Option<&Partition> {
         self.partition(partition).filter(|known| !known.is_unclean)
     }
 
-    /// Whether compaction took the record at an offset out of some replica.
+    /// True if compaction removed the record at `offset` from any replica.
     pub(crate) fn is_compacted(&self, partition: TopicIdPartition, offset: Offset) -> bool {
         let known = self.partition(partition);
         known.is_some_and(|known| known.compacted.get(offset.0).is_some())
     }
 
-    /// Whether a topic would rather have a leader that may lack acknowledged records than none.
+    /// True if the topic allows unclean elections.
     pub(crate) fn allows_unclean(&self, topic: TopicId) -> bool {
         self.unclean_election.get(&topic).copied().unwrap_or_default()
     }
 
-    /// What the last event showed of its replica and the committed log.
+    /// Returns the last event's comparison of its replica with the committed log.
     pub(crate) fn compared(&self) -> &Compared {
         &self.compared
     }
 
-    /// Shows the values that an event places at offsets of a partition that is judged: those of an
-    /// acknowledgement, of a read, of what a high watermark commits. The event is part of the world
-    /// already.
+    /// Calls `visit` with the offsets and values that an event establishes: those acknowledged,
+    /// read, or committed by a high watermark. Skips partitions that had an unclean election. The
+    /// event must already have been applied.
     pub(crate) fn show_placed(
         &self,
         what: &What,
@@ -157,7 +157,7 @@ impl World {
         self.disks.get(&broker).is_some_and(|disk| disk.is_lost)
     }
 
-    /// Takes an event that the checks have seen.
+    /// Applies an event to the state, after the checks have seen it.
     pub(crate) fn apply(&mut self, moment: &Moment<'_>) {
         self.compared = Compared::default();
         self.apply_to_clients(moment);
@@ -314,8 +314,8 @@ impl World {
                 broker, directory, ..
             } => {
                 let disk = self.disks.entry(*broker).or_default();
-                // Without an earlier registration this one is the first that can name the new
-                // directory.
+                // If the broker had no earlier registration, this is the first one that can name
+                // the new directory.
                 if disk.directory != Some(*directory) {
                     disk.is_lost = false;
                 }
@@ -330,7 +330,7 @@ impl World {
     }
 }
 
-/// Values at consecutive offsets.
+/// Pairs values with consecutive offsets.
 fn in_a_row(base_offset: Offset, values: &[Value]) -> impl Iterator<Item = (Offset, Value)> {
     (base_offset.0..).map(Offset).zip(values.iter().copied())
 }

@@ -1,5 +1,6 @@
-//! G12 against random histories of one register: whatever a correct one does is accepted, also
-//! where requests overlap, and most of what a forgetful one does is not.
+//! Tests G12 with random histories of one register. Every history of a correct register is
+//! accepted, even with overlapping requests. Most histories of a register that loses a commit are
+//! rejected.
 
 use std::time::Duration;
 
@@ -7,7 +8,7 @@ use tidelog_history::event::{CommitResult, Name, Request};
 use tidelog_history::{Event, Invariant, What, check};
 use tidelog_types::{Offset, PartitionIndex, TopicId, TopicIdPartition};
 
-/// Numbers by a linear congruence.
+/// A linear congruential generator.
 struct Random(u64);
 
 impl Random {
@@ -20,7 +21,7 @@ impl Random {
     }
 }
 
-/// One request: it begins, takes effect somewhere between, and ends.
+/// One request, with the times at which it begins, takes effect and ends.
 #[derive(Clone, Copy)]
 struct Operation {
     began: u64,
@@ -33,9 +34,9 @@ struct Operation {
 enum Kind {
     Acknowledged(u64),
     Refused(u64),
-    /// Of unknown fate, and takes effect; perhaps long after its sender gave up.
+    /// A commit with unknown outcome that takes effect, possibly long after its sender gave up.
     Late(u64),
-    /// Of unknown fate, and never takes effect.
+    /// A commit with unknown outcome that never takes effect.
     Lost(u64),
     Asked,
 }
@@ -85,7 +86,8 @@ fn operations(random: &mut Random) -> Vec<Operation> {
         .collect()
 }
 
-/// What the register holds at a moment, if only the commits that `counts` accepts take effect.
+/// Returns the register's value at time `at`, if only the commits that `counts` accepts take
+/// effect.
 fn held(operations: &[Operation], at: u64, counts: impl Fn(usize) -> bool) -> Option<u64> {
     let effective = operations
         .iter()
@@ -100,7 +102,7 @@ fn held(operations: &[Operation], at: u64, counts: impl Fn(usize) -> bool) -> Op
         .map(|(_, _, offset)| offset)
 }
 
-/// The history of those requests, where the register forgets the commit of the number `forgotten`.
+/// Builds the history of these requests. The register loses the commit at index `forgotten`.
 fn history(operations: &[Operation], forgotten: Option<usize>) -> Vec<Event> {
     let group = || Name::from("g");
     let partition = TopicIdPartition {
@@ -135,7 +137,8 @@ fn history(operations: &[Operation], forgotten: Option<usize>) -> Vec<Event> {
         events.push((operation.began, began));
         events.push((operation.ended, end));
     }
-    // At one moment endings come first or not, as they were drawn: both are possible.
+    // Events with the same time keep their generated order, so an end may come before or after a
+    // start.
     events.sort_by_key(|(at, _)| *at);
     let event = |(at, what)| Event {
         at: Duration::from_millis(at),
@@ -166,8 +169,7 @@ fn g12_most_of_what_a_forgetful_register_does_is_rejected() {
         let Some(forgotten) = (0..operations.len()).find(is_commit) else {
             continue;
         };
-        // Only where somebody asks who must be told the forgotten offset, or a later one, is
-        // anything amiss.
+        // The loss is visible only to a read that must return the lost offset or a later one.
         let commit = operations[forgotten];
         let quiet = |other: &Operation| other.ended < commit.began || other.kind == Kind::Asked;
         let others_are_over = operations.iter().enumerate().all(|(index, other)| {

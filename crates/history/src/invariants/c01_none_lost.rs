@@ -1,5 +1,5 @@
-//! C1: what was acknowledged is found by a reader that reads everything, at its offset, with its
-//! values, unless compaction took it out.
+//! C1: a reader that reads everything finds every acknowledged record at its offset and with its
+//! value, unless compaction removed it.
 
 use tidelog_types::Offset;
 

@@ -1,5 +1,5 @@
-//! C2: an offset has one value for ever: in acknowledgements, in what is read, in the committed
-//! log.
+//! C2: the value at an offset never changes. It is the same in acknowledgements, in reads and in
+//! the committed log.
 
 use tidelog_types::TopicIdPartition;
 
@@ -11,7 +11,7 @@ use crate::world::World;
 
 #[derive(Default)]
 pub(super) struct OneValue {
-    /// Of each offset the value, and the event that told it first.
+    /// For each offset, its value and the event that first reported it.
     known: Map<TopicIdPartition, Paged<(Value, usize)>>,
 }
 

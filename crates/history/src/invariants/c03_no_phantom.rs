@@ -1,4 +1,4 @@
-//! C3: what is read was sent before, there, and its send was not refused.
+//! C3: every record read was previously sent to that partition, and its send was not refused.
 
 use tidelog_types::TopicIdPartition;
 
@@ -9,7 +9,7 @@ use crate::world::{Outcome, World};
 
 #[derive(Default)]
 pub(super) struct NoPhantom {
-    /// Sends whose fate was open when they were read, and the event that read them first.
+    /// Sends that were read while their outcome was pending, with the first event that read them.
     read: Map<SendId, usize>,
 }
 

@@ -1,4 +1,4 @@
-//! C4: a record of an idempotent producer stands at one offset only.
+//! C4: a record from an idempotent producer is stored at only one offset.
 
 use tidelog_types::Offset;
 
@@ -8,7 +8,7 @@ use crate::world::World;
 
 #[derive(Default)]
 pub(super) struct AtMostOnce {
-    /// Of each value the offset that it stands at, and the event that told so first.
+    /// For each value, its offset and the event that first reported it.
     places: Paged<(Offset, usize)>,
 }
 

@@ -1,4 +1,4 @@
-//! C5: what is sent after an acknowledgement stands behind what was acknowledged.
+//! C5: a record sent after an acknowledgement gets a higher offset than the acknowledged records.
 
 use tidelog_types::{Offset, TopicIdPartition};
 
@@ -9,9 +9,9 @@ use crate::world::World;
 
 #[derive(Default)]
 pub(super) struct LaterIsHigher {
-    /// Of each partition the highest end that was acknowledged, and the event that did so.
+    /// For each partition, the highest acknowledged end offset and the event that acknowledged it.
     ends: Map<TopicIdPartition, (Offset, usize)>,
-    /// Of each send that end at its beginning.
+    /// For each send, the partition's entry in `ends` when the send began.
     floors: Map<SendId, (Offset, usize)>,
 }
 

@@ -1,4 +1,4 @@
-//! C6: the records of an idempotent producer stand in the order in which it sent them.
+//! C6: the records of an idempotent producer are stored in send order.
 
 use tidelog_types::TopicIdPartition;
 
@@ -7,7 +7,7 @@ use crate::event::{SendId, Sender, Value, What};
 use crate::hash::Map;
 use crate::world::World;
 
-/// Of each sender the last value seen in a log: its send, and its place in there.
+/// For each sender, the last value seen in a log, as its send and its index within that send.
 type Last = Map<Sender, (SendId, usize)>;
 
 #[derive(Default)]

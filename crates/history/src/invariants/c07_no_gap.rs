@@ -1,6 +1,6 @@
-//! C7: a reader is handed offsets that rise, and every one of them: only what lies below the log
-//! start or was compacted may be missing, and a log start that a reader was told is one that a
-//! replica had by then.
+//! C7: a reader receives increasing offsets without gaps. Only offsets below the log start, or
+//! removed by compaction, may be missing. A log start reported to a reader must be one that some
+//! replica has reached.
 
 use tidelog_types::{Offset, TopicIdPartition};
 
@@ -11,7 +11,7 @@ use crate::world::World;
 
 #[derive(Default)]
 pub(super) struct NoGap {
-    /// How far each reader is, and the event that told it so.
+    /// Each reader's next offset, and the event that returned it.
     positions: Map<(Reader, TopicIdPartition), (Offset, usize)>,
 }
 
@@ -30,8 +30,8 @@ impl Check for NoGap {
                 let reached = self.positions.entry((*reader, *partition));
                 let reached = reached.or_insert((*from, moment.position));
                 let (expected, before) = *reached;
-                // A reader may go back and read again; one that goes on further must not have
-                // skipped a record.
+                // A reader may go back and reread, but must not skip a record when it moves
+                // forward.
                 if *from > expected.max(*log_start) {
                     return Err(format!(
                         "reader {} reads {partition} from offset {from}, and was told by #{before} to read on from {expected}",
@@ -61,8 +61,8 @@ impl Check for NoGap {
     }
 }
 
-/// Whether some replica's log began there, or further on. Where the history shows no replicas, as
-/// that of real processes, nobody can tell.
+/// Checks that some replica's log starts at or after `log_start`. Passes if the history has no
+/// replica events, as with real processes.
 fn begun(world: &World, partition: TopicIdPartition, log_start: Offset) -> Verdict {
     let shown = world
         .partition(partition)
@@ -75,7 +75,7 @@ fn begun(world: &World, partition: TopicIdPartition, log_start: Offset) -> Verdi
     }
 }
 
-/// What an answer may leave out.
+/// Determines which offsets a read response may omit.
 struct Answer<'a> {
     world: &'a World,
     partition: TopicIdPartition,
@@ -91,7 +91,7 @@ impl<'a> Answer<'a> {
         }
     }
 
-    /// Whether the records are all that lie between `from` and `next`, in order.
+    /// Checks that `records` are exactly the records between `from` and `next`, in order.
     fn complete(&self, from: Offset, next: Offset, records: &[ReadRecord]) -> Verdict {
         let mut expected = from;
         for record in records {

@@ -1,5 +1,5 @@
-//! C8: the end that a reader is told covers everything that was acknowledged before it asked, in an
-//! epoch that it carries.
+//! C8: the log end returned to a reader covers everything acknowledged before its request, in
+//! epochs up to the one that the request carries.
 
 use std::collections::BTreeMap;
 
@@ -10,14 +10,14 @@ use crate::event::{Request, What};
 use crate::hash::Map;
 use crate::world::World;
 
-/// An end, and the event that acknowledged the record before it.
+/// An end offset, and the event that acknowledged the record before it.
 type End = (Offset, usize);
 
 #[derive(Default)]
 pub(super) struct EndCoversAcknowledged {
-    /// Of each partition and epoch the highest end that was acknowledged.
+    /// The highest acknowledged end offset, per partition and epoch.
     acknowledged: Map<TopicIdPartition, BTreeMap<LeaderEpoch, End>>,
-    /// What the answer to each open question must cover.
+    /// The end offset that the response to each pending request must cover.
     asked: Map<Request, (TopicIdPartition, End)>,
 }
 

@@ -1,8 +1,8 @@
-//! C9: a record that a reader was handed is there for every later one, unless compaction took it
-//! out.
+//! C9: a record that one reader received stays readable for all later readers, unless compaction
+//! removed it.
 //!
-//! Reading to the end is demanded to find what was read before healing: a record that is committed
-//! late may be handed to somebody else while the last answer is on its way.
+//! A read to the end must only find the records that were read before healing. A record that is
+//! committed late may reach another reader while the last response is in flight.
 
 use tidelog_types::{Offset, TopicIdPartition};
 
@@ -14,15 +14,15 @@ use crate::world::World;
 
 #[derive(Default)]
 pub(super) struct StaysReadable {
-    /// Of each offset that was read the event that did so first.
+    /// For each offset that was read, the first event that read it.
     read: Map<TopicIdPartition, Paged<usize>>,
     healed: Option<usize>,
 }
 
-/// What an answer says something of.
+/// The offset range and records of a read response.
 struct Answer<'a> {
     from: Offset,
-    /// Everything below is there or is gone.
+    /// Every offset below this one is either in `records` or gone.
     until: Offset,
     records: &'a [ReadRecord],
 }
@@ -38,7 +38,7 @@ impl Check for StaysReadable {
                 log_start,
                 ..
             } => (*partition, *from, *next, records, *log_start),
-            // An end says that nothing is there behind it.
+            // A read to the end also claims that there are no records after `end`.
             What::ReadToEnd {
                 partition,
                 log_start,
@@ -71,8 +71,8 @@ impl Check for StaysReadable {
     }
 }
 
-/// Whether what was read is among the records; of a log that ends there also what lies behind its
-/// end, if it was read before the event `behind`.
+/// Checks that previously read offsets are among the response's records. For a read to the end,
+/// `behind` is set, and offsets past the end are required too if they were read before that event.
 fn still_there(
     read: &Paged<usize>,
     answer: &Answer<'_>,

@@ -1,5 +1,5 @@
-//! C10: a leader hands consumers nothing above its own high watermark: what it learned in this
-//! life, or had noted on its disk.
+//! C10: a leader returns nothing above its own high watermark to consumers. That is the high
+//! watermark it learned in this incarnation or checkpointed on its disk.
 
 use super::{Check, Moment, Verdict};
 use crate::event::What;

@@ -1,4 +1,4 @@
-//! C11: an offset that a leader tells lies within its log.
+//! C11: every offset that a leader reports lies within its log.
 
 use super::{Check, Moment, Verdict};
 use crate::event::What;

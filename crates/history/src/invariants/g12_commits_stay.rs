@@ -1,14 +1,16 @@
-//! G12: committed offsets behave like one register that is read and written at once.
+//! G12: each committed offset behaves like an atomic register.
 //!
-//! The deletion of a group is a commit of nothing for each of its partitions.
+//! Deleting a group counts as committing "no offset" for each of its partitions.
 //!
-//! Each commit takes effect at some moment after it began: an acknowledged one before its
-//! acknowledgement, one of unknown fate whenever, or never. An answer is wrong if every commit of
-//! its offset was certainly overwritten before the question was asked: some other commit began
-//! after that one had taken effect, and had itself taken effect by then. So of the past two numbers
-//! are enough: the latest beginning among the commits that are in effect for certain, and for each
-//! offset the latest moment at which a commit of it may have taken effect. Two commits of one
-//! offset cannot be told apart, and the check does not try to.
+//! Each commit takes effect at some moment after it began. An acknowledged commit does so before
+//! its acknowledgement. A commit with unknown outcome may do so at any time, or never.
+//!
+//! A response is wrong if every commit of its offset was certainly overwritten before the request.
+//! That is the case if another commit began after that commit took effect, and itself took effect
+//! before the request. Two facts about the past therefore suffice: the latest start among the
+//! commits that have certainly taken effect, and for each offset the latest moment at which a
+//! commit of it may have taken effect. Two commits of the same offset are indistinguishable, and
+//! the check does not try to separate them.
 
 use tidelog_types::{Offset, TopicIdPartition};
 
@@ -24,21 +26,21 @@ pub(super) struct CommitsStay {
     asked: Map<Request, Asked>,
 }
 
-/// What is known of one group's offset of one partition.
+/// The known state of one group's committed offset for one partition.
 #[derive(Default)]
 struct Register {
-    /// The latest beginning of a commit that is in effect for certain.
+    /// The latest start of a commit that has certainly taken effect.
     overwritten_before: Option<usize>,
-    /// By what was committed; `None` is nothing.
+    /// The commits by committed offset. The key `None` means no offset.
     offsets: Map<Option<Offset>, Candidates>,
 }
 
 /// The commits of one offset.
 #[derive(Default)]
 struct Candidates {
-    /// The latest moment by which one of them had taken effect, of those that are known to have.
+    /// The latest event by which one of these commits is known to have taken effect.
     effective_by: Option<usize>,
-    /// Those that may take effect yet.
+    /// Commits that may still take effect.
     open: Vec<Request>,
 }
 
@@ -46,13 +48,14 @@ struct Commit {
     key: (Name, TopicIdPartition),
     offset: Option<Offset>,
     began: usize,
-    /// The answer that proved it.
+    /// The response that proved that this commit took effect.
     proven_by: Option<usize>,
 }
 
 struct Asked {
     key: (Name, TopicIdPartition),
-    /// Commits that had taken effect by then were overwritten before it was asked.
+    /// Commits that took effect before this event were already overwritten when the request was
+    /// sent.
     overwritten_before: Option<usize>,
 }
 
@@ -132,7 +135,7 @@ impl CommitsStay {
         Ok(())
     }
 
-    /// Takes note that a commit had taken effect by that event.
+    /// Records that a commit had taken effect by the event at `position`.
     fn took_effect(&mut self, request: Request, position: usize) {
         let Some(commit) = self.commits.get(&request) else {
             return;
@@ -155,7 +158,7 @@ impl CommitsStay {
                 "group {group} is told {answer} for {partition}, and a later commit (#{by}) was in effect before it asked"
             ))
         };
-        // Nothing is committed in the beginning.
+        // Initially, no offset is committed.
         if offset.is_none() && asked.overwritten_before.is_none() {
             return Ok(());
         }
@@ -177,7 +180,7 @@ impl CommitsStay {
         }
         match candidates.open[..] {
             [] => overwritten(told(offset)),
-            // It can be no other: so it had taken effect by now.
+            // Only this commit can explain the response, so it has taken effect.
             [proven] => {
                 self.took_effect(proven, position);
                 if let Some(commit) = self.commits.get_mut(&proven) {

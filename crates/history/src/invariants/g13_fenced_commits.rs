@@ -1,4 +1,4 @@
-//! G13: a coordinator takes a member's commit only in the epoch that it gave that member.
+//! G13: a coordinator accepts a member's commit only in the epoch that it assigned to that member.
 
 use super::{Check, Moment, Verdict};
 use crate::event::What;

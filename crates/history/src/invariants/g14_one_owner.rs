@@ -1,11 +1,10 @@
-//! G14: a partition goes to a new owner only after the old one gave it up, ended, or was removed.
-//! Each owner has it in a newer epoch than all before: in one epoch it has one owner, and a commit
-//! that was sent in an earlier ownership is told from a new one.
+//! G14: a partition goes to a new owner only after the old owner gave it up, ended, or was removed.
+//! Each owner has a newer epoch than all earlier owners. So there is one owner per epoch, and a
+//! commit from an earlier ownership can be distinguished from a current one.
 //!
-//! A member that was removed for its silence does not know it yet, and may take on what it was
-//! assigned long ago. That binds nobody, and nothing that it does so is committed (G13): from its
-//! removal until it ends or a coordinator takes it in again, its claims are not held against
-//! others.
+//! A member that was removed after a timeout does not know that yet, and may still act on an old
+//! assignment. This is harmless, because its commits are refused (G13). Its claims are ignored from
+//! its removal until it ends or rejoins.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -23,11 +22,11 @@ pub(super) struct OneOwner {
 
 #[derive(Default)]
 struct Group {
-    /// The partitions that are owned, by whom, and the event that gave them.
+    /// For each owned partition, its owner and the event that assigned it.
     owners: BTreeMap<TopicIdPartition, (Name, usize)>,
     /// Members that were removed, have not ended, and have not joined again.
     removed: BTreeSet<Name>,
-    /// The newest epoch in which each partition was taken on.
+    /// The newest epoch in which each partition was assigned.
     epochs: BTreeMap<TopicIdPartition, u32>,
 }
 

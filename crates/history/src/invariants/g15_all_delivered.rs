@@ -1,4 +1,5 @@
-//! G15: once a group has settled, each of its members' records was handed to one of them.
+//! G15: once a group has settled, every record of its partitions has been delivered to one of its
+//! members.
 
 use tidelog_types::{Offset, TopicIdPartition};
 
@@ -11,7 +12,7 @@ use crate::world::World;
 #[derive(Default)]
 pub(super) struct AllDelivered {
     delivered: Map<(Name, TopicIdPartition), Paged<()>>,
-    /// Of each partition what was found when it was last read to its end.
+    /// For each partition, the offsets found by the last read to the end.
     ends: Map<TopicIdPartition, Vec<Offset>>,
 }
 

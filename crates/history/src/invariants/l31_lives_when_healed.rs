@@ -1,9 +1,9 @@
-//! L31: half a minute after healing every partition that can be read has been read, and every one
-//! that can be written was written.
+//! L31: within 30 seconds of healing, every readable partition has been read and every writable
+//! partition has been written.
 //!
-//! A send or a read counts that began after healing. A reader asks for one thing at a time: what it
-//! was answered first after healing it may have asked for before, and what it was answered later it
-//! asked for since. Reading to the end begins after healing by definition.
+//! Only sends and reads that began after healing count. A reader has one request in flight at a
+//! time, so its first response after healing may belong to an earlier request and is ignored. A
+//! read to the end begins after healing by definition.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -14,17 +14,17 @@ use super::{Check, Moment, Verdict};
 use crate::event::{Reader, What};
 use crate::world::World;
 
-/// How long a healed cluster may take to serve.
+/// Maximum time that a healed cluster may take to serve.
 const PATIENCE: Duration = Duration::from_secs(30);
 
 #[derive(Default)]
 pub(super) struct LivesWhenHealed {
     owed: Vec<Debt>,
-    /// Readers that had an answer since healing.
+    /// Readers that have received a response since healing.
     answered: BTreeSet<Reader>,
 }
 
-/// What a partition still owes.
+/// The operations that a partition has not yet served since healing.
 struct Debt {
     partition: TopicIdPartition,
     reads: bool,

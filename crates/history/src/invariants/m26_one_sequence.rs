@@ -1,6 +1,6 @@
-//! M26: at each index of the metadata log every broker applies the same command and comes to the
-//! same state, whether it came there command by command or from a snapshot; and in one life it
-//! applies none twice and goes back to none.
+//! M26: at each index of the metadata log, every broker applies the same command and reaches the
+//! same state, whether command by command or from a snapshot. Within one incarnation, a broker
+//! never applies an index twice or goes back.
 
 use tidelog_types::BrokerId;
 
@@ -11,9 +11,9 @@ use crate::world::World;
 
 #[derive(Default)]
 pub(super) struct OneSequence {
-    /// Of each index the command, the state after it, and the event that told so first.
+    /// For each index: the command, the resulting state, and the event that first reported them.
     applied: Map<u64, (u64, u64, usize)>,
-    /// How far each process is, and the event that told so.
+    /// Each process's last applied index, and the event that reported it.
     reached: Map<BrokerId, (u64, usize)>,
 }
 

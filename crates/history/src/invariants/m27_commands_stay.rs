@@ -1,8 +1,7 @@
-//! M27: a command whose proposer was told that it is committed is what stands at its index, and in
-//! the end every broker has it.
+//! M27: an acknowledged command stays at its index, and every broker eventually applies it.
 //!
-//! Brokers hear of a commit by the next heartbeat, so what was acknowledged in the very last
-//! moments of a run is not demanded.
+//! Brokers learn of a commit with the next heartbeat, so commands acknowledged in the last moments
+//! of a run are exempt.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -14,22 +13,22 @@ use crate::event::What;
 use crate::hash::Map;
 use crate::world::World;
 
-/// How long a broker may take to hear of what is committed, once a run has settled.
+/// Maximum time that a broker may take to learn of a commit, once a run has settled.
 const HEARSAY: Duration = Duration::from_secs(2);
 
 #[derive(Default)]
 pub(super) struct CommandsStay {
-    /// Of each index what was applied there first, and the event.
+    /// For each index, the first command applied there and its event.
     applied: Map<u64, (u64, usize)>,
-    /// Of each index what was acknowledged there, and the event.
+    /// For each index, the command acknowledged there and its event.
     acknowledged: Map<u64, (u64, usize)>,
-    /// The highest index acknowledged longer ago than that.
+    /// The highest index that was acknowledged at least `PROPAGATION_DELAY` ago.
     settled: u64,
-    /// What was acknowledged since, and when.
+    /// More recently acknowledged indexes, with their times.
     recent: VecDeque<(Duration, u64)>,
-    /// How far each broker is, by what it applied on the disk that it has.
+    /// The highest index that each broker has applied on its current disk.
     reached: Map<BrokerId, u64>,
-    /// Somebody told what is applied: without a word of it nothing can be demanded.
+    /// True if the history has any `Applied` event. Without one, the final state cannot be checked.
     is_told: bool,
 }
 
@@ -66,8 +65,8 @@ impl Check for CommandsStay {
                     None => Ok(()),
                 }
             }
-            // The broker may have been the only one that had a command: on its new disk it is to
-            // reach that command again.
+            // The broker may have been the only one with some command. It must reach that index
+            // again on its new disk.
             What::DiskLost { broker, .. } => {
                 self.reached.remove(broker);
                 Ok(())

@@ -1,10 +1,10 @@
-//! M29: a leader is in the ISR, and came from the ISR or ELR before, unless the topic allows an
-//! unclean election. Whether an election was unclean is read off the registrations, not asked of
-//! the code that held it.
+//! M29: a leader is in the ISR, and was in the ISR or ELR before its election, unless the topic
+//! allows unclean elections. Whether an election was unclean is derived from the registrations, not
+//! taken from the election code.
 //!
-//! One command may let a replica join the ISR and move the leadership to it, when the leader is
-//! about to stop. So a replica that the leader of the epoch before already waited for may be
-//! elected, too.
+//! When a leader is about to stop, a single command may add a replica to the ISR and make it the
+//! leader. A replica that the previous epoch's leader already waited for may therefore be elected
+//! too.
 
 use tidelog_types::{BrokerId, LeaderEpoch, TopicIdPartition};
 
@@ -15,7 +15,7 @@ use crate::world::World;
 
 #[derive(Default)]
 pub(super) struct LeaderIsMember {
-    /// Whom the newest leader waits for, and its epoch.
+    /// The newest leader's epoch and maximal ISR.
     counted: Map<TopicIdPartition, (LeaderEpoch, Vec<BrokerId>)>,
 }
 

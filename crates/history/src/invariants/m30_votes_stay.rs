@@ -1,5 +1,5 @@
-//! M30: a node votes for one candidate a term, never in a term before one it voted in, and never
-//! after its disk was lost.
+//! M30: a node votes for at most one candidate per term. It never votes in an earlier term than its
+//! last vote, or after its disk was lost.
 
 use super::{Check, Moment, Verdict};
 use crate::event::What;
@@ -8,9 +8,9 @@ use crate::world::World;
 
 #[derive(Default)]
 pub(super) struct VotesStay {
-    /// Of each node the newest term it voted in, for whom, and the event.
+    /// For each node: the term of its latest vote, the candidate, and the event.
     votes: Map<u64, (u64, u64, usize)>,
-    /// Nodes whose disk was lost, and the event.
+    /// Nodes whose disk was lost, each with the event that recorded the loss.
     lost: Map<u64, usize>,
 }
 

@@ -1,5 +1,5 @@
-//! M32: a broker is registered, fenced, unfenced and drained by its own word or by the metadata
-//! leader's, never by another broker's.
+//! M32: only a broker itself or the metadata leader may register, fence, unfence or drain that
+//! broker.
 
 use super::{Check, Moment, Verdict};
 use crate::event::What;

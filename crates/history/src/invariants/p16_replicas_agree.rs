@@ -1,7 +1,8 @@
-//! P16: below its high watermark a replica has what every other has below its own.
+//! P16: all replicas have identical logs below their high watermarks.
 //!
-//! Each high watermark commits what it covers, and what is committed is compared batch by batch
-//! when the next one covers it. A replica's batches are looked at once in each life.
+//! The first high watermark to cover a batch commits it. When another replica's high watermark
+//! covers it, that replica's batch is compared with the committed one. Each batch of a replica is
+//! compared once per incarnation.
 
 use super::{Check, Moment, Verdict};
 use crate::event::What;

@@ -1,5 +1,5 @@
 //! P17: when a replica becomes leader, its log holds everything that was committed or acknowledged
-//! in the epochs before.
+//! in earlier epochs.
 
 use tidelog_types::{BrokerId, LeaderEpoch, Offset, TopicIdPartition};
 
@@ -39,7 +39,8 @@ impl Check for LeadersAreComplete {
     }
 }
 
-/// What was acknowledged above the committed log, as far as it is known, and is not in this one.
+/// Describes an acknowledged record above the known committed log that the replica lacks, if there
+/// is one.
 fn lacks_acknowledged(
     known: &Partition,
     replica: &Replica,

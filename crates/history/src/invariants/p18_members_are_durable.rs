@@ -1,4 +1,4 @@
-//! P18: every member of ISR and ELR has everything committed on its disk, by the disk's word.
+//! P18: every ISR and ELR member has all committed records on disk, as reported by the disk.
 
 use std::fmt;
 
@@ -50,7 +50,7 @@ fn look(partition: TopicIdPartition, world: &World, why: fmt::Arguments<'_>) -> 
         return Ok(());
     };
     let committed = known.committed.end();
-    // Of a lost disk metadata can know only by the next registration of its broker.
+    // Metadata learns of a lost disk only when its broker registers again.
     let mut members = registration
         .isr
         .iter()

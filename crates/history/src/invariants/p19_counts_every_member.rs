@@ -12,7 +12,7 @@ pub(super) struct CountsEveryMember {
     counts: Map<TopicIdPartition, Counts>,
 }
 
-/// Whom a leader waits for.
+/// A leader's maximal ISR: the replicas that it waits for.
 struct Counts {
     broker: BrokerId,
     epoch: LeaderEpoch,
@@ -30,7 +30,7 @@ impl Check for CountsEveryMember {
                 members,
             } => {
                 let newest = self.counts.get(partition).map(|counts| counts.epoch);
-                // A deposed leader may count on for a while; nobody is bound by it.
+                // A deposed leader may keep reporting its ISR for a while. That has no effect.
                 if newest > Some(*epoch) {
                     return Ok(());
                 }

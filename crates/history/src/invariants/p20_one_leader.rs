@@ -1,4 +1,5 @@
-//! P20: an epoch belongs to one life of one broker, and only that appends in it as a leader.
+//! P20: each epoch belongs to one incarnation of one broker, and only that incarnation appends in
+//! it as leader.
 
 use tidelog_types::{BrokerId, LeaderEpoch, TopicIdPartition};
 
@@ -9,7 +10,7 @@ use crate::world::World;
 
 #[derive(Default)]
 pub(super) struct OneLeader {
-    /// Whose each epoch is, and the event by which it became so.
+    /// The leader of each epoch, and the event that made it leader.
     leaders: Map<(TopicIdPartition, LeaderEpoch), (BrokerId, Life, usize)>,
 }
 

@@ -1,7 +1,7 @@
-//! P21: epochs in a log never fall, and the cache of where each begins equals a scan of the log.
+//! P21: epochs in a log never decrease, and the leader-epoch cache matches a scan of the log.
 //!
-//! What lies below the log start has collapsed into the epoch that held it, which counts from the
-//! log start.
+//! Epochs below the log start are collapsed into the epoch that contains the log start, which then
+//! begins there.
 
 use tidelog_types::{EpochEntry, Offset};
 
@@ -54,7 +54,7 @@ impl Check for EpochsRise {
 }
 
 fn equals_scan(replica: &Replica, cache: &[EpochEntry]) -> Verdict {
-    // Of a log that was recovered without a batch only the cache knows what stood there.
+    // If a log was recovered empty, only the cache knows its last epoch.
     if replica.floor == Floor::Unknown && replica.entries.is_empty() && cache.len() <= 1 {
         return Ok(());
     }
@@ -66,7 +66,7 @@ fn equals_scan(replica: &Replica, cache: &[EpochEntry]) -> Verdict {
     Err(format!("{} and {}", list(&cached), list(&scanned)))
 }
 
-/// The epochs of what stands in the log, and of what stood below its start.
+/// Returns the epochs of the log's batches, including the epoch just below the log start.
 fn scan(replica: &Replica) -> Vec<EpochEntry> {
     let mut epochs = Vec::new();
     if let Floor::Epoch(epoch) = replica.floor {
@@ -86,7 +86,8 @@ fn scan(replica: &Replica) -> Vec<EpochEntry> {
     collapse(&epochs, replica.log_start)
 }
 
-/// Of the epochs that begin at or below the log start the last one counts, from the log start.
+/// Keeps only the last epoch that begins at or below the log start, and moves its start to the log
+/// start.
 fn collapse(epochs: &[EpochEntry], log_start: Offset) -> Vec<EpochEntry> {
     let below = epochs.partition_point(|entry| entry.start_offset <= log_start);
     let mut collapsed = epochs[below.saturating_sub(1)..].to_vec();

@@ -9,7 +9,7 @@ use crate::world::World;
 
 #[derive(Default)]
 pub(super) struct HighWatermarkRises {
-    /// Of each leadership the high watermark, and the event that moved it there.
+    /// For each leadership, the high watermark and the event that set it.
     reached: Map<(TopicIdPartition, BrokerId, LeaderEpoch), (Offset, usize)>,
 }
 

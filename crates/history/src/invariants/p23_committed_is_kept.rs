@@ -1,9 +1,9 @@
-//! P23: a truncation removes nothing that is committed: neither what this replica knew to be, nor
-//! what others do.
+//! P23: a truncation never removes committed records, whether this replica or another one knows
+//! them to be committed.
 //!
-//! What lies below the log start of some replica is gone by right: a follower that was away for
-//! long begins anew from there. And a replica that nobody counts on may still follow a leader that
-//! was deposed, which lacks what its successor has committed since.
+//! There are two exceptions. Records below any replica's log start may be dropped, because a
+//! follower that was down for long restarts its log there. And a replica outside the ISR and ELR
+//! may still follow a deposed leader, which lacks the records that its successor has committed.
 
 use tidelog_types::Offset;
 

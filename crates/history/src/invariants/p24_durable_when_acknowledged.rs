@@ -1,12 +1,14 @@
-//! P24: when a produce is acknowledged, its records have been on min.insync.replicas disks, by the
-//! disks' word: those that the sender asked to store, where the leader says that they stand. Up to
-//! where a duplicate is stored is not for the leader to say.
+//! P24: when a produce is acknowledged, its records have reached min.insync.replicas disks, as
+//! reported by the disks. The check uses the records that the sender sent, at the base offset that
+//! the leader reports. It does not trust the leader about where a duplicate ends.
 //!
-//! A disk counts that held them and was lost since: the leader cannot know of it. The minimum is
-//! the lowest that was registered from the epoch in which the batch was appended to the one in
-//! which its leader answers: a leader acts upon a registration only when it has heard of it, and a
-//! duplicate of what was committed by a lower minimum is answered at once. Of a batch that was
-//! trimmed since, the epoch is not known: any up to the leader's may be it.
+//! A disk that held the records and was lost since still counts, because the leader cannot know of
+//! the loss.
+//!
+//! The required minimum is the lowest one registered between the epoch of the append and the epoch
+//! of the acknowledgement. A leader acts on a registration only once it has received it, and it
+//! immediately acknowledges a duplicate of a batch committed under a lower minimum. If the batch
+//! has been trimmed, its epoch is unknown, so all epochs up to the leader's count.
 
 use std::collections::BTreeSet;
 
@@ -77,7 +79,8 @@ fn minimum(known: &Partition, leader: BrokerId, base_offset: Offset) -> Option<u
     in_epochs.or_else(|| Some(newest()?.effective_min_insync_replicas()))
 }
 
-/// Whether these values stand in a log from an offset on, as far as it still has them.
+/// True if the log holds these values from `base_offset` on, ignoring records that it has trimmed
+/// or compacted.
 fn holds(replica: &Replica, base_offset: Offset, values: &[Value]) -> bool {
     let gone = replica.log_start.distance_from(base_offset) as usize;
     let mut left = values.get(gone..).unwrap_or_default();
@@ -98,8 +101,8 @@ fn holds(replica: &Replica, base_offset: Offset, values: &[Value]) -> bool {
     left.is_empty()
 }
 
-/// Whether the two logs have the same records of the same epochs there, as far as both still have
-/// them.
+/// True if both logs have the same records and epochs in this range, ignoring records that either
+/// has trimmed or compacted.
 fn same(leader: &Replica, other: &Replica, from: Offset, until: Offset) -> bool {
     let from = from.max(leader.log_start).max(other.log_start);
     let mut there = slots(other, from, until);
@@ -110,7 +113,7 @@ fn same(leader: &Replica, other: &Replica, from: Offset, until: Offset) -> bool 
     }) && there.next().is_none()
 }
 
-/// What a log has at each offset.
+/// Returns the epoch and value at each offset of the range.
 fn slots(replica: &Replica, from: Offset, until: Offset) -> impl Iterator<Item = (LeaderEpoch, Value)> {
     let batches = replica
         .entries_from(from)

@@ -1,8 +1,8 @@
-//! P25: what a replica remembers of idempotent producers equals a replay of its log.
+//! P25: a replica's producer state equals a replay of its log.
 //!
-//! Of each producer the newest epoch counts, and of that its last batches. A replica may remember
-//! batches that were trimmed since, so only batches that begin at or above the log start are
-//! compared. Times are not part of a history.
+//! For each producer, only the last batches of its newest epoch count. A replica may remember
+//! trimmed batches, so only batches that start at or above the log start are compared. Timestamps
+//! are not part of a history.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -15,7 +15,7 @@ use crate::world::{Replica, World};
 #[derive(Default)]
 pub(super) struct ProducersReplayed;
 
-/// A producer's epoch, and of each batch the first sequence, the first and the last offset.
+/// A producer's epoch, and each batch's base sequence, first offset and last offset.
 type Remembered = (ProducerEpoch, VecDeque<(Sequence, Offset, Offset)>);
 
 impl Check for ProducersReplayed {
@@ -46,7 +46,7 @@ impl Check for ProducersReplayed {
     }
 }
 
-/// What is remembered, without batches that are no longer in the log.
+/// Returns the replica's producer state, without batches that are no longer in the log.
 fn in_log(producers: &[ProducerState], replica: &Replica) -> BTreeMap<ProducerId, Remembered> {
     producers
         .iter()

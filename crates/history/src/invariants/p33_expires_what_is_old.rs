@@ -1,6 +1,6 @@
-//! P33: retention deletes on leaders alone, and nothing but what is committed and was appended
-//! longer ago than its topic keeps it. That all of it goes in a healed cluster is for the one to
-//! say who drives the cluster: no event shows what did not happen.
+//! P33: retention runs only on leaders, and deletes only committed records that are older than the
+//! topic's retention time. The driver of the cluster must check that a healed cluster deletes all
+//! such records, because no event shows a missing deletion.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -12,12 +12,12 @@ use crate::event::{Entry, What};
 use crate::hash::Map;
 use crate::world::World;
 
-/// How far the clocks of two brokers may be apart, the one that appended and the one that deletes.
+/// Maximum clock skew between the broker that appended a batch and the one that deletes it.
 const CLOCKS_APART: Duration = Duration::from_millis(500);
 
 #[derive(Default)]
 pub(super) struct ExpiresWhatIsOld {
-    /// When a leader appended a batch in its epoch.
+    /// The time at which a leader appended each batch, by base offset and epoch.
     appended: Map<TopicIdPartition, BTreeMap<(Offset, LeaderEpoch), Duration>>,
 }
 

@@ -1,5 +1,5 @@
-//! P34: once somebody was told that the records below an offset are deleted, no log begins below it
-//! that a later leader serves, and nobody reads them after healing.
+//! P34: once the deletion of the records below an offset is acknowledged, no later leader's log
+//! starts below that offset, and no reader sees those records after healing.
 
 use tidelog_types::{LeaderEpoch, Offset, TopicIdPartition};
 
@@ -10,7 +10,8 @@ use crate::world::World;
 
 #[derive(Default)]
 pub(super) struct DeletedStaysDeleted {
-    /// Up to where records were deleted, and the lowest epoch in which that much was told.
+    /// The offset up to which records were deleted, and the lowest epoch in which that was
+    /// acknowledged.
     deleted: Map<TopicIdPartition, (Offset, LeaderEpoch)>,
 }
 
@@ -38,7 +39,8 @@ impl Check for DeletedStaysDeleted {
                     .judged(*partition)
                     .and_then(|known| known.replicas.get(broker));
                 let log_start = replica.map_or(Offset::MAX, |replica| replica.log_start);
-                // Who hears late that it led, in an epoch that is over, serves nobody.
+                // A broker that learns of its leadership after the epoch has ended serves no
+                // clients.
                 match self.deleted.get(partition) {
                     Some((deleted, told)) if log_start < *deleted && told < epoch => Err(format!(
                         "broker {broker} leads {partition} from {log_start} on, and everything below {deleted} was deleted"

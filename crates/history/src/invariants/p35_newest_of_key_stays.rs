@@ -1,6 +1,7 @@
-//! P35: compaction takes a record out of a replica only where that replica has committed a newer
-//! one of the same key, or where it deletes its key (P36). Of what stays it changes nothing:
-//! offsets, epochs, producers, values. One header may stand for batches of which nothing stays.
+//! P35: compaction removes a record from a replica only if that replica has committed a newer
+//! record with the same key, or if the record is a tombstone (P36). Offsets, epochs, producers and
+//! values of the remaining records do not change. One header may replace several batches that have
+//! no records left.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -59,7 +60,7 @@ impl Check for NewestOfKeyStays {
     }
 }
 
-/// The batches in whose place this one is put, if it covers just them.
+/// Returns the batches that `entry` replaces, if it covers exactly those batches.
 fn replaced<'a>(
     known: &'a Partition,
     broker: BrokerId,

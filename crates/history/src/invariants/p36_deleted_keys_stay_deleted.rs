@@ -1,5 +1,5 @@
-//! P36: compaction takes a record that deletes its key only when no replica has an older one of
-//! that key and not the deletion. Such a replica may lead one day, and the key would be back.
+//! P36: compaction removes a tombstone only if no replica has an older record of that key without
+//! the tombstone. Such a replica could become leader, and the key would reappear.
 
 use std::collections::BTreeMap;
 
@@ -15,7 +15,7 @@ pub(super) struct DeletedKeysStayDeleted;
 impl Check for DeletedKeysStayDeleted {
     fn after(&mut self, moment: &Moment<'_>, world: &World) -> Verdict {
         match moment.what {
-            // A crash may bring back what compaction had removed.
+            // A crash may bring back records that compaction had removed.
             What::Compacted { partition, .. } | What::Recovered { partition, .. } => check(world, *partition),
             _ => Ok(()),
         }
@@ -48,7 +48,7 @@ fn check(world: &World, partition: TopicIdPartition) -> Verdict {
     Ok(())
 }
 
-/// The keys whose newest committed record deletes them, and is gone from some replica.
+/// Returns the keys whose newest committed record is a tombstone that some replica has removed.
 fn deleted_keys(known: &Partition) -> BTreeMap<u64, ReadRecord> {
     let committed = known.committed.entries_from(known.log_start).iter();
     let mut newest = by_key(committed.flat_map(|entry| entry.records()));

@@ -1,4 +1,4 @@
-//! Every invariant is shown histories that it must reject, and as like as possible ones that it
+//! Tests every invariant with histories that it must reject, and with very similar ones that it
 //! must accept.
 
 mod c01_none_lost;
@@ -42,11 +42,11 @@ use crate::checker::check;
 use crate::event::Event;
 use crate::invariant::Invariant;
 
-/// Histories by what they show.
+/// Named test histories for one invariant.
 pub(crate) struct Cases {
-    /// What no correct cluster does: rejected, and by this invariant.
+    /// Histories that no correct cluster produces. This invariant must reject them.
     pub(crate) bad: Vec<(&'static str, Vec<Event>)>,
-    /// What a correct cluster may do: accepted by every invariant.
+    /// Histories that a correct cluster may produce. Every invariant must accept them.
     pub(crate) good: Vec<(&'static str, Vec<Event>)>,
 }
 

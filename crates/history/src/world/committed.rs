@@ -1,4 +1,4 @@
-//! The committed log of a partition: what any replica's high watermark has covered.
+//! The committed log of a partition: all batches that any replica's high watermark has covered.
 
 use std::sync::Arc;
 
@@ -6,8 +6,8 @@ use tidelog_types::Offset;
 
 use crate::event::Entry;
 
-/// Everything that was ever below some replica's high watermark, oldest first. Nothing leaves it:
-/// retention is no reason to be read otherwise.
+/// All batches that were ever below some replica's high watermark, oldest first. Nothing is ever
+/// removed, because retention does not allow an offset to be read with a different value.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Committed {
     entries: Vec<Arc<Entry>>,
@@ -19,13 +19,13 @@ impl Committed {
         self.entries.last().map_or(Offset::ZERO, |last| last.end_offset())
     }
 
-    /// What is committed from an offset on, the batch that holds it included.
+    /// Returns the committed batches, starting with the one that contains `offset`.
     pub(crate) fn entries_from(&self, offset: Offset) -> &[Arc<Entry>] {
         let first = self.entries.partition_point(|entry| entry.end_offset() <= offset);
         &self.entries[first..]
     }
 
-    /// Whether this very batch is committed, whatever compaction left of it.
+    /// True if this batch is committed, ignoring records that compaction removed.
     pub(crate) fn has(&self, entry: &Entry) -> bool {
         self.entries_from(entry.base_offset)
             .first()
@@ -36,8 +36,8 @@ impl Committed {
         self.entries.push(Arc::clone(entry));
     }
 
-    /// How a batch of a replica differs from what is committed there; `None` if it does not, or if
-    /// nothing is committed there.
+    /// Describes how a replica's batch differs from the committed log. Returns `None` if it
+    /// matches, or if nothing is committed at its offsets.
     pub(super) fn difference(&self, entry: &Arc<Entry>, log_start: Offset) -> Option<String> {
         let over = self.entries_from(entry.base_offset);
         let first = over.first()?;
@@ -50,7 +50,7 @@ impl Committed {
     }
 }
 
-/// Compares what two batches have in common, offset by offset: a log may begin in the midst of a
+/// Compares the overlap of two batches offset by offset, because a log may start in the middle of a
 /// batch.
 fn unlike(entry: &Entry, committed: &Entry, log_start: Offset) -> Option<String> {
     let from = entry.base_offset.max(committed.base_offset).max(log_start);

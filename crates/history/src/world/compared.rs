@@ -1,14 +1,15 @@
-//! What one event showed of a replica and the committed log.
+//! The comparison of a replica with the committed log at one event.
 
 use std::sync::Arc;
 
 use crate::event::Entry;
 
-/// What followed from one move of a high watermark, or from one new leadership.
+/// The result of comparing a replica with the committed log, after its high watermark moved or it
+/// became leader.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Compared {
-    /// What it committed.
+    /// The newly committed batches.
     pub(crate) committed: Vec<Arc<Entry>>,
-    /// How its replica and the committed log differ.
+    /// Description of the difference between the replica and the committed log, if any.
     pub(crate) difference: Option<String>,
 }

@@ -1,4 +1,4 @@
-//! One partition: its replicas, what is committed, how metadata registers it.
+//! One partition: its replicas, its committed log and its registration.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,25 +11,25 @@ use super::replica::Replica;
 use crate::event::{Entry, SendId};
 use crate::paged::Paged;
 
-/// What is known of one partition.
+/// The known state of one partition.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Partition {
     pub(crate) replicas: BTreeMap<BrokerId, Replica>,
-    /// What stood on disks that are lost, as it was then.
+    /// The replicas on lost disks, as they were at the time of the loss.
     pub(crate) lost: Vec<(BrokerId, Replica)>,
     pub(crate) committed: Committed,
-    /// Up to where each leader epoch committed it.
+    /// The end of the committed log reached in each leader epoch.
     committed_in: BTreeMap<LeaderEpoch, Offset>,
-    /// The highest log start that anybody knows: what lies below is gone by right.
+    /// The highest log start reported so far. Records below it may legitimately be missing.
     pub(crate) log_start: Offset,
-    /// What compaction took out of some replica: it is gone by right, too.
+    /// Offsets that compaction removed from some replica. These may legitimately be missing too.
     pub(crate) compacted: Paged<()>,
     /// Acknowledged sends by their first offset.
     pub(crate) acknowledged: BTreeMap<Offset, SendId>,
     pub(crate) registration: Option<PartitionRegistration>,
     /// The lowest effective min.insync.replicas that metadata registered in each leader epoch.
     pub(crate) minimums: BTreeMap<LeaderEpoch, usize>,
-    /// It had a leader that may lack committed records, which its topic had allowed.
+    /// True if an allowed unclean election chose a leader that may lack committed records.
     pub(super) is_unclean: bool,
 }
 
@@ -52,25 +52,25 @@ impl Partition {
         }
     }
 
-    /// Takes a leadership: what it must have is compared with what is committed.
+    /// Records a new leader, and compares its log with the records committed in earlier epochs.
     pub(super) fn lead(&mut self, broker: BrokerId, epoch: LeaderEpoch) -> Compared {
         self.replica(broker).leads = Some(epoch);
         let end = self.committed_before(epoch);
         self.compare(broker, end)
     }
 
-    /// Up to where earlier epochs than this one committed the log. A broker may hear of an epoch
-    /// when it is over: what later epochs committed meanwhile is not demanded of it.
+    /// Returns the end of the log committed in earlier epochs. A broker may learn of its epoch
+    /// after that epoch has ended, so it need not have the records that later epochs committed.
     pub(crate) fn committed_before(&self, epoch: LeaderEpoch) -> Offset {
         let ends = self.committed_in.range(..epoch).map(|(_, end)| *end);
         ends.max().unwrap_or_default()
     }
 
-    /// Takes a high watermark: what it covers is compared with what is committed already, and the
-    /// rest is committed by it.
+    /// Records a high watermark. Batches below it are compared with the committed log, and those
+    /// past its end become committed.
     ///
-    /// In which epoch that was committed only its leader says: who follows, or has just read its
-    /// disk, may be in an older one.
+    /// Only the leader's event determines the epoch of the commit. A follower, or a replica that
+    /// has just recovered, may be in an older epoch.
     pub(super) fn commit(
         &mut self,
         broker: BrokerId,
@@ -87,8 +87,8 @@ impl Partition {
         compared
     }
 
-    /// Looks at what the replica has between where it was last found equal and `to`. Each batch is
-    /// looked at once.
+    /// Compares the replica with the committed log, from the last verified offset up to `to`. Each
+    /// batch is compared once.
     fn compare(&mut self, broker: BrokerId, to: Offset) -> Compared {
         let mut compared = Compared::default();
         let replica = self.replicas.entry(broker).or_default();
@@ -121,14 +121,15 @@ impl Partition {
         }
     }
 
-    /// Whether a leader may be made of this replica as it is, as far as anything is registered.
+    /// True if the replica is in the ISR or ELR, and so can be elected. Also true if there is no
+    /// registration yet.
     pub(crate) fn counts_on(&self, broker: BrokerId) -> bool {
         let known = self.registration.as_ref();
         known.is_none_or(|known| known.isr.contains(&broker) || known.elr.contains(&broker))
     }
 
-    /// The leader that a registration elects although it was no member before, as far as anything
-    /// is registered.
+    /// Returns the leader that a registration elects from outside the previous ISR and ELR. Returns
+    /// `None` if there is no earlier registration.
     pub(crate) fn elects_outsider(&self, registration: &PartitionRegistration) -> Option<BrokerId> {
         let before = self.registration.as_ref()?;
         if before.leader_epoch == registration.leader_epoch {
@@ -137,8 +138,7 @@ impl Partition {
         registration.leader.filter(|leader| !self.counts_on(*leader))
     }
 
-    /// Takes a registration. `may_be_unclean`: the topic allows a leader that may lack acknowledged
-    /// records.
+    /// Applies a registration. `may_be_unclean` is true if the topic allows unclean elections.
     pub(super) fn register(&mut self, registration: &PartitionRegistration, may_be_unclean: bool) {
         self.is_unclean |= may_be_unclean && self.elects_outsider(registration).is_some();
         let minimum = registration.effective_min_insync_replicas();

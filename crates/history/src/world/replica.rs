@@ -1,4 +1,4 @@
-//! One replica's log, as its broker's events tell of it.
+//! One replica's log, reconstructed from its broker's events.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -8,14 +8,14 @@ use tidelog_types::{LeaderEpoch, Offset};
 
 use crate::event::Entry;
 
-/// The epoch of what stood below the log start.
+/// The epoch of the records just below the log start.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Floor {
-    /// Nothing did, or it was truncated.
+    /// There were no such records, or they were truncated.
     Nothing,
-    /// It was trimmed.
+    /// Records of this epoch were trimmed.
     Epoch(LeaderEpoch),
-    /// An empty log was recovered: what its cache remembers cannot be told from it.
+    /// An empty log was recovered, so the epoch in its cache cannot be derived from the log.
     Unknown,
 }
 
@@ -25,18 +25,18 @@ pub(crate) struct Replica {
     pub(crate) log_start: Offset,
     /// The log end offset.
     pub(crate) end: Offset,
-    /// What is in the log, oldest first. The first batch may begin below the log start.
+    /// The log's batches, oldest first. The first batch may begin below the log start.
     pub(crate) entries: VecDeque<Arc<Entry>>,
-    /// Up to where the disk keeps it.
+    /// End of the durable part of the log.
     pub(crate) durable_end: Offset,
-    /// Its high watermark in this life. A former life's counts as far as it was noted on the disk,
-    /// which the replica says: a recovered log may hold what a truncation that did not reach the
-    /// disk had removed.
+    /// The high watermark in this incarnation. An earlier incarnation's counts only as far as the
+    /// replica reports it as checkpointed, because a recovered log may contain records whose
+    /// truncation never reached the disk.
     pub(crate) high_watermark: Offset,
-    /// Up to where it was compared with the committed log and found equal.
+    /// Offset up to which the log was verified against the committed log.
     pub(crate) agreed: Offset,
     pub(crate) floor: Floor,
-    /// The last epoch in which this life of it led.
+    /// The last epoch in which this incarnation was the leader.
     pub(crate) leads: Option<LeaderEpoch>,
 }
 
@@ -56,7 +56,7 @@ impl Default for Replica {
 }
 
 impl Replica {
-    /// What stands at or after an offset, the batch that holds it included.
+    /// Returns the batches, starting with the one that contains `offset`.
     pub(crate) fn entries_from(&self, offset: Offset) -> impl Iterator<Item = &Arc<Entry>> {
         let first = self.entries.partition_point(|entry| entry.end_offset() <= offset);
         self.entries.range(first..)
@@ -90,12 +90,12 @@ impl Replica {
         self.entries.push_back(Arc::clone(entry));
     }
 
-    /// The batches between two offsets, where each begins.
+    /// Returns the batches whose base offset lies in the range.
     pub(crate) fn entries_in(&self, offsets: Range<Offset>) -> impl Iterator<Item = &Arc<Entry>> {
         self.entries.range(self.places(offsets))
     }
 
-    /// Puts what is left of batches in their place; gives what stood there.
+    /// Replaces batches with their compacted form, and returns the replaced batches.
     pub(super) fn replace(&mut self, left: &Arc<Entry>) -> Vec<Arc<Entry>> {
         let places = self.places(left.base_offset..left.end_offset());
         let first = places.start;
@@ -122,8 +122,8 @@ impl Replica {
             .is_some()
         {}
         if to <= self.log_start {
-            // Nothing readable is left, and nothing is remembered of a batch that held the log
-            // start.
+            // No readable record is left, and the batch that contained the log start is forgotten
+            // too.
             self.entries.clear();
             self.floor = Floor::Nothing;
         }
@@ -133,7 +133,8 @@ impl Replica {
         self.agreed = self.agreed.min(to);
     }
 
-    /// Its leader has nothing that goes on from what was here.
+    /// Empties the log and restarts it at `start`, because the leader has nothing that continues
+    /// it.
     pub(super) fn begin_anew(&mut self, start: Offset) {
         self.entries.clear();
         self.floor = Floor::Nothing;

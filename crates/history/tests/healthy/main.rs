@@ -1,5 +1,5 @@
-//! A long run of a healthy cluster is accepted, and the same run with one event spoiled is
-//! rejected: so the checks do look at it.
+//! Checks that a long healthy run is accepted, and that the same run with one corrupted event is
+//! rejected. This shows that the checks really examine the run.
 
 mod run;
 
@@ -39,7 +39,7 @@ fn a_run_is_the_same_whenever_it_is_made() {
     assert_ne!(Digest::of(&events(300)), Digest::of(&events(301)));
 }
 
-/// Changes the event and says so, or leaves it.
+/// Corrupts the event and returns true, or leaves it unchanged and returns false.
 type Spoil = fn(&mut What) -> bool;
 
 #[test]
@@ -64,7 +64,7 @@ fn a_healthy_run_with_one_event_spoiled_is_rejected() {
     let history = events(1_500);
     for (invariant, spoil) in spoils {
         let mut spoiled = history.clone();
-        // In the second half, so that there is a past to contradict.
+        // Pick an event in the second half, so that there are earlier events to contradict.
         let half = spoiled.len() / 2;
         let at = spoiled[half..]
             .iter_mut()

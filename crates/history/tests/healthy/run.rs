@@ -1,5 +1,5 @@
-//! Makes the history of a healthy cluster: three brokers that replicate a few partitions, and now
-//! and then elect, restart, trim and rebalance.
+//! Generates the history of a healthy cluster. Three brokers replicate a few partitions, with
+//! occasional elections, restarts, trims and rebalances.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -30,7 +30,7 @@ fn all() -> Vec<BrokerId> {
     (0..3).map(broker).collect()
 }
 
-/// A run so far.
+/// The state of a generated run.
 pub(crate) struct Run {
     pub(crate) events: Vec<Event>,
     partitions: Vec<Partition>,
@@ -43,7 +43,7 @@ pub(crate) struct Run {
     metadata_index: u64,
 }
 
-/// One partition, as its leader has it. Followers have the same between two steps.
+/// The leader's state of one partition. Between steps, the followers are identical.
 struct Partition {
     id: TopicIdPartition,
     log: VecDeque<Arc<Entry>>,
@@ -59,7 +59,7 @@ struct Partition {
 }
 
 impl Run {
-    /// A cluster with `partitions` partitions, whose course follows from the seed.
+    /// Creates a cluster with `partitions` partitions. `seed` determines the run.
     pub(crate) fn new(partitions: u32, seed: u64) -> Self {
         let new = |index| Partition {
             id: partition(index),
@@ -95,7 +95,7 @@ impl Run {
         run
     }
 
-    /// Does one random thing to one random partition.
+    /// Performs one random action on one random partition.
     pub(crate) fn step(&mut self) {
         let at = self.draw(self.partitions.len() as u64) as usize;
         match self.draw(100) {
@@ -147,7 +147,7 @@ impl Run {
         self.events.push(Event { at, what });
     }
 
-    /// A number below `bound`, by a linear congruence.
+    /// Returns a number below `bound`, from a linear congruential generator.
     fn draw(&mut self, bound: u64) -> u64 {
         self.random = self
             .random
@@ -227,7 +227,7 @@ impl Run {
         self.command();
     }
 
-    /// A send begins. Returns it and its batch, as the leader would append it.
+    /// Starts a send. Returns its id and its batch as the leader would append it.
     fn begin(&mut self, at: usize) -> (SendId, Arc<Entry>) {
         let send = SendId(self.next_send);
         self.next_send += 1;
@@ -312,7 +312,7 @@ impl Run {
         }
     }
 
-    /// A leader dies with a batch that it alone has, which its sender sends again to the next one.
+    /// The leader dies with an unreplicated batch, and the sender retries it with the next leader.
     fn fail_over(&mut self, at: usize) {
         let (send, entry) = self.begin(at);
         let Partition { id, leader, end, .. } = self.partitions[at];
@@ -460,7 +460,7 @@ impl Run {
             group: group(),
             partition: id,
         };
-        // A question that overlaps the commit may be answered by what was there before.
+        // A request that overlaps the commit may return the previous offset.
         let answer = if question_first { committed } else { Some(end) };
         let (first, second) = if question_first {
             (asked, ended)

@@ -12,7 +12,8 @@ pub(super) fn cases() -> Cases {
         log_start: Offset(log_start),
         leader_epoch: LeaderEpoch(epoch),
     };
-    // Two batches on all three replicas, and the first is deleted at the leader.
+    // One batch of two records is on all three replicas, and the leader has deleted the first
+    // record.
     let log = |rest: Vec<What>| {
         let trimmed_at_leader = then(replicated(&entry(0, 1, &[10, 11])), [trimmed(1, 1)]);
         history(then(trimmed_at_leader, rest))

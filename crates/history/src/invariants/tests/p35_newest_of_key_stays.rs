@@ -4,11 +4,11 @@ use super::Cases;
 use crate::event::{Value, What};
 use crate::script::*;
 
-/// Where a record was.
+/// Marks a record removed by compaction.
 const GONE: u64 = Value::GONE.0;
 
 pub(super) fn cases() -> Cases {
-    // Values 10 and 22 have one key, 11 another; the last batch is not committed.
+    // Values 10 and 22 share a key, and 11 has another. The last batch is not committed.
     let log = |rest: Vec<What>| {
         let mut begun = replicated(&entry(0, 1, &[10, 11, 22]));
         begun.push(appends(1, entry(3, 1, &[23])));

@@ -4,11 +4,12 @@ use super::Cases;
 use crate::event::{Value, What};
 use crate::script::*;
 
-/// Where a record was.
+/// Marks a record removed by compaction.
 const GONE: u64 = Value::GONE.0;
 
 pub(super) fn cases() -> Cases {
-    // Values 10 and 46 have one key, and 46 deletes it. Broker 3 has not heard of that.
+    // Values 10 and 46 share a key, and 46 is its tombstone. Broker 3 has not received the
+    // tombstone.
     let later = || entry(1, 1, &[46, 11]);
     let log = |rest: Vec<What>| {
         let committed = [
