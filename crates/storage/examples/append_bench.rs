@@ -1,6 +1,6 @@
-//! How fast a data directory takes batches: throughput with everything shared, and the latency of
-//! one small append alone. What a log costs that was trimmed many times, and how fast small batches
-//! are read from the disk. All of it for format 1, and then for format 2.
+//! Benchmarks a data directory: append throughput under load, the latency of a single small append,
+//! the cost of a log that was trimmed many times, and cold reads of small batches. Runs everything
+//! for format 1, then for format 2.
 //!
 //! ```text
 //! cargo run --release -p tidelog-storage --example append_bench -- [DIR] [GIB] [MEMORY_MIB]
@@ -25,18 +25,18 @@ use uuid::Uuid;
 
 const PARTITIONS: u32 = 6;
 const BATCH_BYTES: usize = 64 * 1024;
-/// Not yet durable, at most, bytes: what producers would have in flight.
+/// Maximum number of bytes that are not durable yet. Models what producers have in flight.
 const MAX_IN_FLIGHT_BYTES: u64 = 16 * 1024 * 1024;
-/// Cold reads: the size of a batch, the numbers of partitions, and the bytes of one call.
+/// Parameters of the cold reads: the batch size, the partition counts, and the bytes per call.
 const COLD_BATCH_BYTES: usize = 4 * 1024;
 const COLD_PARTITIONS: [u32; 3] = [6, 64, 1000];
 const READ_BYTES: usize = 1024 * 1024;
 const SMALL_BYTES: usize = 1024;
 const SMALL_APPENDS: usize = 2000;
-/// How often a log is trimmed, one batch at a time.
+/// Number of times a log is trimmed, by one batch each time.
 const TRIMS: u64 = 10_000;
 
-/// Knows what is durable, and when each large batch was appended.
+/// Tracks durable offsets, and the append time of each large batch.
 #[derive(Default)]
 struct Watch {
     state: Mutex<State>,
@@ -139,11 +139,11 @@ fn appends(dir: &Path, store: &RocksStore, watch: &Watch, total_bytes: u64) -> a
     Ok(())
 }
 
-/// Reads one partition after the other, with nothing of the directory in the page cache.
+/// Reads the partitions one after another, with the directory evicted from the page cache.
 fn read_cold(dir: &Path, store: &RocksStore, locals: &[LocalPartition]) -> anyhow::Result<()> {
     let files = ["db", "batches"].map(|folder| std::fs::read_dir(dir.join(folder)));
     for file in files.into_iter().flatten().flatten() {
-        // A compaction may have deleted it meanwhile.
+        // A compaction may have deleted the file meanwhile.
         if let Ok(file) = File::open(file?.path()) {
             rustix::fs::fadvise(file, 0, None, rustix::fs::Advice::DontNeed)?;
         }
@@ -186,8 +186,8 @@ fn flood(
 ) -> anyhow::Result<()> {
     let batches = total_bytes / batch_bytes as u64;
     let in_flight = MAX_IN_FLIGHT_BYTES / batch_bytes as u64;
-    // Built ahead: the header's offset is not under the checksum, so only that is patched in the
-    // loop.
+    // Build the batch once. The base offset is not covered by the checksum, so the loop only
+    // patches that field.
     let template = BatchSpec {
         payload_bytes: batch_bytes - 61,
         ..BatchSpec::at(Offset::ZERO)
@@ -237,8 +237,8 @@ fn flood(
     )
 }
 
-/// Appends one small batch after the other, each alone; before that the same bytes to a plain file,
-/// synced one by one, to tell what of the latency is the disk's and the machine's.
+/// Appends small batches one at a time. As a baseline for the disk's and the machine's latency,
+/// first writes and syncs the same bytes to a plain file.
 fn small(
     dir: &Path,
     store: &RocksStore,
@@ -297,15 +297,14 @@ fn fill(store: &RocksStore, watch: &Watch, partition: LocalPartition) {
     watch.wait_total(target);
 }
 
-/// Trims a log on the disk batch by batch, with nothing flushed in between, and reads it from its
-/// beginning.
+/// Trims a stored log batch by batch, without a flush in between, and then reads it from its start.
 fn trim(store: &RocksStore, partition: LocalPartition) -> anyhow::Result<()> {
     println!("before the trims: {}", resident());
     let begun = Instant::now();
     for offset in 1..=TRIMS {
         store.trim(partition, Offset(offset));
     }
-    // Answered once they are written.
+    // Returns once the trims are written.
     store.intervals(partition, 0)?;
     println!(
         "{TRIMS} trims in {:.2} s; {}",
@@ -338,7 +337,7 @@ fn report(what: &str, latencies: &[Duration]) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Resident memory of this process, as the kernel tells it.
+/// Returns the resident memory of this process, as reported by the kernel.
 fn resident() -> String {
     let status = std::fs::read_to_string("/proc/self/smaps_rollup").unwrap_or_default();
     let line = status.lines().find(|line| line.starts_with("Pss:"));
@@ -348,7 +347,7 @@ fn resident() -> String {
     )
 }
 
-/// User and system time of this process, seconds.
+/// Returns the user and system time of this process, in seconds.
 fn cpu_seconds() -> f64 {
     const TICKS_PER_SECOND: f64 = 100.0;
     let stat = std::fs::read_to_string("/proc/self/stat").unwrap_or_default();

@@ -1,16 +1,16 @@
-//! The few header fields of a stored RecordBatch v2 that the storage itself looks at.
+//! The few header fields of a stored RecordBatch v2 that the storage engine reads.
 
 use tidelog_types::{LeaderEpoch, Offset};
 
-/// A batch without any record, bytes.
+/// Size of a batch without records, in bytes.
 const HEADER_BYTES: usize = 61;
-/// What the length field does not count: base offset and the field itself, bytes.
+/// Bytes that the length field does not count: the base offset and the field itself.
 const LENGTH_EXCLUDES_BYTES: usize = 12;
 const CRC_AT: usize = 17;
-/// Where the part begins that the checksum covers.
+/// Position of the first byte that the checksum covers.
 pub(crate) const CHECKED_FROM: usize = 21;
 
-/// What the storage reads of a batch.
+/// The header fields that the storage engine needs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct BatchHeader {
     pub(crate) base_offset: Offset,
@@ -20,8 +20,8 @@ pub(crate) struct BatchHeader {
 }
 
 impl BatchHeader {
-    /// Reads and verifies a whole stored batch: length, base offset as its key has it, and the
-    /// checksum over everything from the attributes on. The error says what does not fit.
+    /// Parses a stored batch and verifies its length, its base offset against the key, and its
+    /// checksum, which covers everything from the attributes on. The error describes the mismatch.
     pub(crate) fn verify(bytes: &[u8], base_offset: Offset) -> Result<Self, String> {
         if bytes.len() < HEADER_BYTES {
             return Err(format!("{} bytes are too few for a batch", bytes.len()));
@@ -59,7 +59,7 @@ impl BatchHeader {
         })
     }
 
-    /// The offset after its last one.
+    /// Returns the offset after the batch's last record.
     pub(crate) const fn end_offset(&self) -> Offset {
         self.last_offset.next()
     }

@@ -1,4 +1,4 @@
-//! Recent batches in memory: what tailing consumers and followers read.
+//! In-memory cache of recent batches, for tailing consumers and followers.
 
 use std::collections::{HashMap, VecDeque};
 
@@ -7,13 +7,13 @@ use parking_lot::Mutex;
 use tidelog_log::{BatchToAppend, ReadBatches};
 use tidelog_types::{LocalPartition, Offset};
 
-/// What an entry takes beside its bytes, roughly, bytes.
+/// Approximate memory overhead of an entry, in bytes.
 const ENTRY_OVERHEAD_BYTES: usize = 96;
 
-/// The newest batches of all partitions, within one budget: for room, the oldest of them all goes
-/// first.
+/// The newest batches of all partitions, within one shared budget. The oldest batch overall is
+/// evicted first.
 ///
-/// Of each partition it holds an unbroken run that ends at what was last inserted.
+/// For each partition, the cache holds a contiguous run that ends at the last inserted batch.
 pub(crate) struct TailCache {
     budget_bytes: usize,
     inner: Mutex<Inner>,
@@ -22,7 +22,7 @@ pub(crate) struct TailCache {
 #[derive(Default)]
 struct Inner {
     partitions: HashMap<LocalPartition, VecDeque<Entry>>,
-    /// Insertions, oldest first. One whose entry is gone by truncation is passed over.
+    /// Insertion marks, oldest first. A mark is skipped if its entry was truncated.
     order: VecDeque<(LocalPartition, u64)>,
     next_number: u64,
     entries: usize,
@@ -51,8 +51,8 @@ impl TailCache {
         }
     }
 
-    /// Adds a written batch at the end of its partition's run; one that does not continue it begins
-    /// another. `append_ms` is the time of its append.
+    /// Adds a written batch to the end of its partition's run. A batch that does not continue the
+    /// run starts a new run. `append_ms` is the time of its append.
     pub(crate) fn insert(&self, local: LocalPartition, batch: BatchToAppend, append_ms: i64) {
         let mut inner = self.inner.lock();
         let continues = inner
@@ -69,7 +69,7 @@ impl TailCache {
         }
     }
 
-    /// Forgets what begins at or after `end`.
+    /// Removes the batches that begin at or after `end`.
     pub(crate) fn truncate(&self, local: LocalPartition, end: Offset) {
         let mut guard = self.inner.lock();
         let inner = &mut *guard;
@@ -86,7 +86,7 @@ impl TailCache {
         inner.shed_marks();
     }
 
-    /// Forgets what begins below `until`: it was replaced.
+    /// Removes the batches that begin below `until`, after they were replaced.
     pub(crate) fn forget_below(&self, local: LocalPartition, until: Offset) {
         let mut guard = self.inner.lock();
         let inner = &mut *guard;
@@ -103,15 +103,15 @@ impl TailCache {
         inner.shed_marks();
     }
 
-    /// Forgets a partition.
+    /// Removes all batches of a partition.
     pub(crate) fn remove(&self, local: LocalPartition) {
         let mut inner = self.inner.lock();
         inner.remove(local);
         inner.shed_marks();
     }
 
-    /// The batches from the one that holds `from` up to the first that begins at `until`; `None` if
-    /// the first is not here.
+    /// Returns the batches from the one that contains `from`, up to but excluding `until`. Returns
+    /// `None` if the first batch is not cached.
     pub(crate) fn read(
         &self,
         local: LocalPartition,
@@ -191,7 +191,7 @@ impl Inner {
         }
     }
 
-    /// Drops marks of entries that are gone, once they are most of the marks.
+    /// Drops the marks of removed entries, once they are the majority.
     fn shed_marks(&mut self) {
         const SLACK: usize = 1024;
         if self.order.len() <= 2 * self.entries + SLACK {

@@ -1,4 +1,4 @@
-//! Partition logs on one disk: the RocksDB engine that keeps the contract
+//! Partition logs on one disk: the RocksDB engine that implements
 //! [`LogStore`](tidelog_log::LogStore).
 
 mod batch_header;
@@ -11,5 +11,5 @@ pub use rocks::{
     DirectoryMeta, OpenError, ReadOnlyStore, RocksOptions, RocksStore, Space, create_dir_durably,
 };
 
-// Links what its build script compiled.
+// Links the library that this dependency's build script compiled.
 use tidelog_rocksdb_build as _;

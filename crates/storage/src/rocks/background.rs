@@ -1,23 +1,24 @@
-//! What RocksDB does not tell by a failed write: how its background work goes.
+//! Detects failures of RocksDB's background work, which no failed write reports.
 
 use std::time::{Duration, Instant};
 
 use rocksdb::DB;
 use rocksdb::properties::{BACKGROUND_ERRORS, IS_WRITE_STOPPED};
 
-/// How long RocksDB may refuse writes (it does while flushes or compactions are behind) before that
-/// counts as failed.
+/// Maximum time for which RocksDB may stop writes before that counts as a failure. It stops them
+/// while flushes or compactions lag.
 const MAX_WRITE_STOP: Duration = Duration::from_mins(1);
 
-/// Looks for errors of a database's background work. Both databases of a broker are watched, and an
-/// error is fatal to both.
+/// Checks a database for background errors. Both of a broker's databases are watched, and an error
+/// is fatal in either.
 #[derive(Debug, Default)]
 pub struct BackgroundWatch {
     write_stopped_since: Option<Instant>,
 }
 
 impl BackgroundWatch {
-    /// Looks now; an error says what is wrong. Cheap enough for every second, or every write.
+    /// Returns an error if background work has failed. Cheap enough to call every second, or on
+    /// every write.
     pub fn look(&mut self, db: &DB) -> Result<(), String> {
         let property = |name| db.property_int_value(name).ok().flatten().unwrap_or(0);
         let errors = property(BACKGROUND_ERRORS);

@@ -1,12 +1,12 @@
-//! Room for the next start.
+//! Disk space reserved for the next start.
 //!
-//! A database that was not closed in order writes all that its WALs hold into new files when it is
-//! opened, and deletes them afterwards. On a disk that another program has filled to the last byte
-//! that cannot be done, and so nothing could be deleted there either.
+//! After an unclean shutdown, opening the database writes the content of its WALs to new files, and
+//! only then deletes the WALs. That fails if another program has filled the disk completely, and
+//! then no data could be deleted to make space either.
 //!
-//! Therefore a file takes up the most that a start needs. A start that finds too little free
-//! deletes the file. The reclaim thread makes it again when there is room. The same holds for the
-//! number of files that a filesystem can hold (inodes): a folder has as many as a start makes.
+//! So a ballast file reserves the most space that a start needs. A start that finds too little free
+//! space deletes the file. The reclaim thread recreates it when there is enough space. Inodes are
+//! reserved in the same way, by a folder with as many empty files as a start creates.
 
 use std::fs::OpenOptions;
 use std::io;
@@ -17,19 +17,19 @@ use rustix::fs::{FallocateFlags, fallocate};
 
 const FILE: &str = "ballast";
 const FOLDER: &str = "ballast-files";
-/// As many files as the two databases make when they are opened, and some more.
+/// Number of reserved inodes: the files that both databases create when opened, plus a margin.
 const FILES: u64 = 64;
 
 #[derive(Debug)]
 pub(crate) struct Ballast {
     path: PathBuf,
-    /// Of empty files.
+    /// Folder of empty files that reserve inodes.
     folder: PathBuf,
     size_bytes: u64,
 }
 
 impl Ballast {
-    /// Of a data directory whose start needs so much room at most.
+    /// Creates the ballast for a data directory whose start needs at most `size_bytes`.
     pub(crate) fn new(dir: &Path, size_bytes: u64) -> Self {
         Self {
             path: dir.join(FILE),
@@ -38,7 +38,7 @@ impl Ballast {
         }
     }
 
-    /// Deletes the file if this start needs more than what is free.
+    /// Deletes the ballast file if this start needs more space than is free.
     pub(crate) fn give_way(&self, free_bytes: u64, needed_bytes: u64) {
         if free_bytes >= needed_bytes {
             return;
@@ -55,7 +55,7 @@ impl Ballast {
         }
     }
 
-    /// Deletes the empty files if the filesystem can hold fewer more than a start makes.
+    /// Deletes the empty files if there are fewer free inodes than a start needs.
     pub(crate) fn give_way_to_files(&self, free_files: Option<u64>) {
         let Some(free_files) = free_files.filter(|free| *free < FILES) else {
             return;
@@ -71,7 +71,7 @@ impl Ballast {
         }
     }
 
-    /// Makes the empty files, unless they are there, or others would lack them.
+    /// Creates the empty files, unless they exist or inodes are scarce.
     pub(crate) fn keep_files(&self, free_files: Option<u64>) -> io::Result<()> {
         if self.folder.exists() || free_files.is_none_or(|free| free < 8 * FILES) {
             return Ok(());
@@ -84,19 +84,20 @@ impl Ballast {
         })
     }
 
-    /// Makes the file, unless it is there in its size, or so much cannot be spared.
+    /// Creates the ballast file, unless it exists with the right size or the space cannot be
+    /// spared.
     pub(crate) fn keep(&self, spare_bytes: u64) -> io::Result<()> {
         let held_bytes = std::fs::metadata(&self.path).map_or(0, |file| file.len());
         if held_bytes == self.size_bytes || spare_bytes < self.size_bytes {
             return Ok(());
         }
         self.make().inspect_err(|_| {
-            // Part of it may be there.
+            // Remove a partly allocated file.
             let _ = std::fs::remove_file(&self.path);
         })
     }
 
-    /// Nothing is written: the filesystem only sets the room aside.
+    /// Allocates the file's space without writing data.
     fn make(&self) -> io::Result<()> {
         let mut options = OpenOptions::new();
         options.write(true).create(true).truncate(true).mode(0o600);

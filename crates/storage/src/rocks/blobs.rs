@@ -1,14 +1,14 @@
-//! Garbage in blob files.
+//! Garbage collection of blob files.
 //!
-//! A blob file goes when all in it is garbage, which is the rule where topics keep their records
-//! equally long. RocksDB's own collection for the other case moves every live blob of the oldest
-//! files in *every* compaction, garbage there or none: on a log that is a rewrite of a quarter of
-//! all data for every few flushes. So it is off, and switched on here for one compaction at a time
-//! once there is much garbage.
+//! A blob file is deleted once all its content is garbage, which is the normal case if all topics
+//! have the same retention. For the other case, RocksDB's own collection moves every live blob of
+//! the oldest files in *every* compaction, whether or not they contain garbage. For a log, that
+//! rewrites a quarter of all data every few flushes. So it is disabled, and this module enables it
+//! for one compaction at a time once there is a lot of garbage.
 //!
-//! Each compaction takes the oldest files, as many as it may rewrite: RocksDB compacts nothing else
-//! meanwhile, and holds writes up when it is behind with that. On a disk that is nearly full there
-//! is no room for more either; there each pass frees what the next one needs.
+//! Each compaction takes only a limited number of the oldest files, because RocksDB compacts
+//! nothing else meanwhile, and stalls writes when it falls behind. A nearly full disk has no space
+//! for more files either, so there each pass frees the space for the next.
 
 use std::time::{Duration, Instant};
 
@@ -21,25 +21,25 @@ use super::keys;
 use super::reclaim::compact;
 use super::shared::Shared;
 
-/// What one compaction rewrites at most, in memtables, unless keys are much of it: about as many
-/// are filled and flushed meanwhile. RocksDB slows writes down when it is 20 behind.
+/// Maximum size that one compaction rewrites, in memtables, unless the keys are large. About as
+/// many memtables are flushed meanwhile, and RocksDB slows writes down when it is 20 behind.
 const MEMTABLES_A_PASS: u64 = 8;
-/// Every compaction rewrites all keys as well. Where they are large, it may rewrite this many times
-/// as much of blobs, so that there are fewer compactions.
+/// Every compaction also rewrites all keys. If the keys are large, it may rewrite this many times
+/// their size in blobs, so that fewer compactions are needed.
 const BLOBS_PER_KEYS: u64 = 4;
-/// How long a collection goes on before other space is reclaimed again.
+/// Time for which a collection runs before it yields to other reclaim work.
 const TURN: Duration = Duration::from_secs(10);
 
-/// A collection of garbage: it goes through the files once, the oldest first, while there is too
-/// much.
+/// A garbage collection of blob files. It passes over the files once, oldest first, while the
+/// garbage is above the limit.
 pub(crate) struct Collection {
     pass_bytes: u64,
-    /// How many files it has not gone through; 0 if none is under way.
+    /// Number of files still to process. 0 if no collection is in progress.
     left: u64,
 }
 
 impl Collection {
-    /// None yet, in a database with memtables of this size.
+    /// Creates an idle collector for a database with memtables of this size.
     pub(crate) fn new(memtable_bytes: u64) -> Self {
         Self {
             pass_bytes: MEMTABLES_A_PASS * memtable_bytes,
@@ -51,7 +51,7 @@ impl Collection {
         self.left > 0
     }
 
-    /// Goes on for its turn, or begins one if there is too much garbage.
+    /// Continues the collection for one time slice, or starts one if there is too much garbage.
     pub(crate) fn go_on(&mut self, shared: &Shared) -> Result<(), rocksdb::Error> {
         let db = &shared.engine.db.inner;
         let records = shared.engine.db.family(Family::Records);
@@ -60,7 +60,7 @@ impl Collection {
             0 => BlobFiles::look(db, &records)?.count,
             left => left,
         };
-        // An error ends it.
+        // An error ends the collection.
         self.left = 0;
         while left > 0 {
             let blobs = BlobFiles::look(db, &records)?;
@@ -95,7 +95,7 @@ impl Collection {
     }
 }
 
-/// Rewrites what lives in this part of the blob files, the oldest.
+/// Rewrites the live blobs of the oldest blob files. `part` is their fraction of all files.
 fn collect(shared: &Shared, part: f64) -> Result<(), rocksdb::Error> {
     let records = shared.engine.db.family(Family::Records);
     let part = part.to_string();
@@ -106,7 +106,7 @@ fn collect(shared: &Shared, part: f64) -> Result<(), rocksdb::Error> {
         ];
         shared.engine.db.inner.set_options_cf(&records, &options)
     };
-    // It may be on after an error, too.
+    // The option may be enabled even if setting it fails, so always disable it afterwards.
     let is_on = switch("true");
     if is_on.is_ok() {
         let (first, last) = (LocalPartition(0), LocalPartition(u32::MAX));
@@ -119,13 +119,13 @@ fn collect(shared: &Shared, part: f64) -> Result<(), rocksdb::Error> {
     switch("false").and(is_on)
 }
 
-/// What the blob files hold.
+/// Statistics of the blob files.
 #[derive(Debug, Clone, Copy)]
 struct BlobFiles {
     count: u64,
     total_bytes: u64,
     garbage_bytes: u64,
-    /// What the keys take, in files of their own.
+    /// Size of the SST files that hold the keys.
     key_bytes: u64,
 }
 
@@ -142,9 +142,9 @@ impl BlobFiles {
         })
     }
 
-    /// How many files, the oldest, are collected at once while this much space is free. Only three
-    /// quarters of the space are counted on, and each file as if all of it lived: others write
-    /// meanwhile, and a compaction without room would end the store.
+    /// Returns the number of oldest files to collect in one pass, given the free space. Uses only
+    /// three quarters of that space, and assumes that each file is fully live. Other writes
+    /// continue meanwhile, and a compaction that runs out of space would fail the store.
     fn files_for_a_pass(&self, free_bytes: u64, pass_bytes: u64) -> Option<u64> {
         let file_bytes = (self.total_bytes / self.count.max(1)).max(1);
         let most = pass_bytes.max(BLOBS_PER_KEYS * self.key_bytes).max(file_bytes);
@@ -156,12 +156,12 @@ impl BlobFiles {
         (files > 0).then_some(files)
     }
 
-    /// Which part of all files these are.
+    /// Returns `files` as a fraction of all blob files.
     fn part(&self, files: u64) -> f64 {
         if files == self.count {
             return 1.0;
         }
-        // Half a file is added, so that no rounding takes one away: RocksDB rounds down.
+        // Add half a file, because RocksDB rounds down.
         (files as f64 + 0.5) / self.count as f64
     }
 }

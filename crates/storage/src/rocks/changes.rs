@@ -1,7 +1,7 @@
-//! One atomic change of the index: built by the writer, stored in a frame, applied to RocksDB.
+//! An atomic set of index changes: built by the writer, stored in a frame, and applied to RocksDB.
 //!
-//! In a frame, each change is a byte for its kind, one for its family, and two strings. A string is
-//! a big-endian u32 and as many bytes.
+//! In a frame, each change is encoded as a kind byte, a family byte and two strings. A string is a
+//! big-endian u32 length followed by that many bytes.
 
 use bytes::{Buf as _, Bytes};
 use rocksdb::WriteBatch;
@@ -13,9 +13,9 @@ use super::keys;
 use super::log_files::Position;
 use super::reference::Reference;
 
-/// The batches of one partition in one frame are a run. A run of this size is stored by reference.
-/// A shorter one is also copied into the index, which sorts it next to its partition's other
-/// batches: reading it from the log would cost a request to the disk for very little.
+/// Minimum size of a run that is stored by reference. A run is the batches of one partition in one
+/// frame. A shorter run is also copied into the index, next to its partition's other batches,
+/// because reading it from the log would cost a disk request for very little data.
 pub(crate) const LONG_RUN_BYTES: usize = 8 * 1024;
 
 const PUT: u8 = 1;
@@ -40,18 +40,18 @@ struct Change {
 enum Action {
     Put(Bytes),
     Delete,
-    /// Up to this key, exclusive.
+    /// Deletes up to this key, exclusive.
     DeleteRange(Bytes),
-    /// Puts a batch that has no place in a frame yet.
+    /// Puts a batch that has no position in a frame yet.
     Append {
         batch: Bytes,
         last_delta: u32,
     },
-    /// Puts a batch of a short run. The frame has its bytes among the batches.
+    /// Puts a batch of a short run. The frame stores its bytes with the other batches.
     Copy(Bytes, Reference),
 }
 
-/// A long run: batches that only the log holds.
+/// A long run, whose batches are stored only in the log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Run {
     pub(crate) local: LocalPartition,
@@ -82,7 +82,7 @@ impl Changes {
         self.push(Family::Records, &key, action);
     }
 
-    /// Puts a batch into the index itself, however large it is.
+    /// Stores a batch in the index itself, regardless of its size.
     pub(crate) fn put_batch(&mut self, local: LocalPartition, base: Offset, batch: Bytes) {
         self.push(
             Family::Records,
@@ -95,7 +95,7 @@ impl Changes {
         self.list.is_empty()
     }
 
-    /// Whether a key of a family in `from..until` changes.
+    /// True if any key of `family` in `from..until` changes.
     pub(crate) fn touches(&self, family: Family, from: &[u8], until: &[u8]) -> bool {
         let of_family = self.list.iter().filter(|change| change.family == family);
         of_family
@@ -106,7 +106,7 @@ impl Changes {
             })
     }
 
-    /// Gives each appended batch its place in the frame at this position, partition by partition.
+    /// Assigns each appended batch its position in the frame at `frame`, grouped by partition.
     /// Returns the batches in that order, and the long runs.
     pub(crate) fn place(&mut self, frame: Position) -> (Vec<Bytes>, Vec<Run>) {
         let mut appends: Vec<_> = self.list.iter_mut().filter_map(Append::of).collect();
@@ -144,7 +144,7 @@ impl Changes {
         (batches, runs)
     }
 
-    /// The changes as a frame stores them, after [`Changes::place`].
+    /// Encodes the changes for a frame. Call [`Changes::place`] first.
     pub(crate) fn encode(&self) -> Vec<u8> {
         let mut bytes = Vec::with_capacity(64 * self.list.len());
         for Change { family, key, action } in &self.list {
@@ -164,8 +164,8 @@ impl Changes {
         bytes
     }
 
-    /// Reads the changes of a frame; `None` if they are none. `copy` gives the value to put for a
-    /// batch of a short run.
+    /// Decodes the changes of a frame, or returns `None` if they are malformed. `copy` returns the
+    /// value to put for a batch of a short run.
     pub(crate) fn decode(mut bytes: Bytes, mut copy: impl FnMut(Reference) -> Bytes) -> Option<Self> {
         let mut changes = Self::default();
         while !bytes.is_empty() {
@@ -188,7 +188,7 @@ impl Changes {
         Some(changes)
     }
 
-    /// Adds the changes to a write of RocksDB.
+    /// Adds the changes to a RocksDB write batch.
     fn add_to(&self, db: &Db, write: &mut WriteBatch) {
         let families = Family::ALL.map(|family| db.family(family));
         for Change { family, key, action } in &self.list {
@@ -216,7 +216,7 @@ pub(crate) fn write_logged(db: &Db, changes: &Changes) -> Result<(), rocksdb::Er
     db.inner.write(write)
 }
 
-/// Writes to the memtables alone, all of it at once.
+/// Writes all changes atomically to the memtables, bypassing the WAL.
 pub(crate) fn write_unlogged<'a>(
     db: &Db,
     all: impl IntoIterator<Item = &'a Changes>,
@@ -228,7 +228,7 @@ pub(crate) fn write_unlogged<'a>(
     db.inner.write_without_wal(write)
 }
 
-/// An appended batch, and the action that its place turns into another.
+/// An appended batch, and its action, which is replaced once the batch has a position.
 struct Append<'a> {
     local: LocalPartition,
     base: Offset,

@@ -1,11 +1,11 @@
-//! The cleaner thread: it flushes the index and deletes log files.
+//! The cleaner thread, which flushes the index and deletes log files.
 //!
-//! A round begins when much was written, or when the reclaim thread has deleted keys.
+//! A round starts when enough has been written, or when the reclaim thread has deleted keys.
 //!
-//! 1. It chooses every file in which nothing lives (`spans.rs`). While much of all log files is
-//!    garbage (`room.rs`), it chooses the emptiest ones as well.
-//! 2. It moves the batches that live in them into the index. RocksDB sorts those into blob files.
-//! 3. It flushes the index. Only then is no reference to the files left on the disk, and no replay
+//! 1. The cleaner chooses every file without live batches (`spans.rs`). While the garbage in all
+//!    log files is above the limit (`disk_space.rs`), it also chooses the emptiest files.
+//! 2. It moves their live batches into the index. RocksDB sorts those into blob files.
+//! 3. It flushes the index. Only then does the disk hold no reference to the files, and no replay
 //!    needs their frames.
 //! 4. It waits for readers that hold older references, and deletes the files.
 
@@ -29,15 +29,15 @@ use super::room::GarbageLimit;
 use super::shared::Shared;
 use super::{keys, log_files, spans};
 
-/// After choosing, the thread rests this many times as long: with many files and partitions,
-/// choosing would otherwise take a whole core.
+/// After a round, the thread sleeps this many times as long as choosing the files took. With many
+/// files and partitions, choosing would otherwise use a whole core.
 const REST_PER_CHOICE: u32 = 10;
-/// How often it looks whether earlier readers are done.
+/// Interval between checks of whether earlier readers are done.
 const READER_POLL: Duration = Duration::from_millis(2);
 
-/// What asks for a round.
+/// Triggers the cleaner's rounds, and stops the thread.
 pub(crate) struct Cleaning {
-    /// So much is written from one round to the next, bytes. It bounds what a start replays.
+    /// Bytes written between two rounds. This bounds the replay at startup.
     round_bytes: u64,
     state: Mutex<State>,
     changed: Condvar,
@@ -46,20 +46,20 @@ pub(crate) struct Cleaning {
 #[derive(Default)]
 struct State {
     written_bytes: u64,
-    /// Each is dropped when the next round is done.
+    /// Senders that are dropped when the next round is done.
     requests: Vec<mpsc::SyncSender<()>>,
     stopped: bool,
 }
 
-/// What the cleaner thread works with.
+/// State of the cleaner thread.
 pub(crate) struct Cleaner {
-    /// So much is moved from one flush to the next, bytes: less than a memtable.
+    /// Bytes moved between two flushes. Less than a memtable.
     pass_bytes: u64,
-    /// Files with a live batch that cannot be read. They stay until nothing lives in them.
+    /// Files with an unreadable live batch. They are kept until they have no live batches.
     damaged: HashSet<u32>,
 }
 
-/// One log file.
+/// Total and live size of one log file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Usage {
     file: u32,
@@ -84,7 +84,7 @@ impl Cleaning {
         }
     }
 
-    /// Asks for a round; the channel closes when it is done.
+    /// Requests a round. The returned channel closes when the round is done.
     pub(crate) fn request(&self) -> mpsc::Receiver<()> {
         let (done, finished) = mpsc::sync_channel(1);
         let mut state = self.state.lock();
@@ -95,7 +95,7 @@ impl Cleaning {
         finished
     }
 
-    /// Ends the thread.
+    /// Stops the cleaner thread.
     pub(crate) fn stop(&self) {
         let mut state = self.state.lock();
         state.stopped = true;
@@ -107,8 +107,8 @@ impl Cleaning {
         self.state.lock().stopped
     }
 
-    /// Waits for the next round. Gives whether much was written, and who asked; `None` once it is
-    /// stopped.
+    /// Waits for the next round. Returns whether `round_bytes` were written, and the pending
+    /// requests. Returns `None` once stopped.
     fn next(&self) -> Option<(bool, Vec<mpsc::SyncSender<()>>)> {
         let mut state = self.state.lock();
         loop {
@@ -135,7 +135,7 @@ impl Cleaner {
         }
     }
 
-    /// Runs until it is stopped.
+    /// Runs until stopped.
     pub(crate) fn run(mut self, shared: &Shared) {
         while let Some((is_flush_due, requests)) = shared.cleaning.next() {
             let Some(journal) = shared.engine.journal() else {
@@ -154,7 +154,7 @@ impl Cleaner {
         }
     }
 
-    /// Returns how long the choice took.
+    /// Runs one round, and returns the time that choosing the files took.
     fn round(
         &mut self,
         shared: &Shared,
@@ -178,7 +178,7 @@ impl Cleaner {
         let (mut emptied, mut moved_bytes) = (Vec::new(), 0);
         let mut is_flush_due = is_flush_due;
         for usage in chosen {
-            // Each pass frees what the next one needs.
+            // Each pass frees the space that the next pass needs.
             if moved_bytes >= self.pass_bytes || (!emptied.is_empty() && !has_room_to_move(shared, usage)) {
                 delete(shared, journal, &std::mem::take(&mut emptied))?;
                 (moved_bytes, is_flush_due) = (0, false);
@@ -244,7 +244,7 @@ impl Cleaner {
         Ok(usages)
     }
 
-    /// Moves every batch that the index refers to in a file into the index. Returns their bytes.
+    /// Moves every referenced batch of `file` into the index. Returns the number of bytes moved.
     fn empty(&self, shared: &Shared, journal: &Journal, file: u32) -> Result<u64, StoreError> {
         let db = &shared.engine.db;
         let (mut moved_bytes, mut unflushed_bytes) = (0, 0);
@@ -260,7 +260,7 @@ impl Cleaner {
                 }
                 moved_bytes += bytes;
                 unflushed_bytes += bytes;
-                // RocksDB would hold the writer up as well if moves filled its memtables.
+                // If moved batches filled the memtables, RocksDB would stall the writer too.
                 if unflushed_bytes >= self.pass_bytes {
                     shared.engine.flush()?;
                     unflushed_bytes = 0;
@@ -271,15 +271,15 @@ impl Cleaner {
     }
 }
 
-/// Whether the disk can take what lives in a file, beside the memtables. A flush without room would
-/// end the store, and others write meanwhile.
+/// True if the disk has space for the file's live batches and the memtables. A flush without space
+/// would fail the store, and other writes continue meanwhile.
 fn has_room_to_move(shared: &Shared, usage: Usage) -> bool {
     let room = shared.room.disk().map_or(0, |disk| disk.free_bytes / 4 * 3);
     usage.live_bytes == 0 || usage.live_bytes + shared.engine.db.memtable_bytes() <= room
 }
 
-/// Moves the next batches that lie in a file, about as many as one write takes. Returns their
-/// bytes: 0 once there are no more.
+/// Moves the next batches of `file` into the index, about one write's worth. Returns their size in
+/// bytes, or 0 if none are left.
 fn move_some(
     shared: &Shared,
     journal: &Journal,
@@ -309,7 +309,7 @@ fn move_some(
         for ((base, reference), batch) in places.into_iter().zip(batches) {
             let now = db.get(Family::Records, &keys::record_key(local, base));
             let now = now.map_err(|error| failed("reading the index", &error))?;
-            // Else it was deleted or replaced meanwhile.
+            // Skip a batch that was deleted or replaced meanwhile.
             if now.as_deref() == Some(&reference.encode()) {
                 changes.put_batch(local, base, batch.bytes);
             }
@@ -320,7 +320,7 @@ fn move_some(
     Ok(bytes as u64)
 }
 
-/// Flushes the index, and deletes files into which nothing refers any more.
+/// Flushes the index, and deletes `files`, which must no longer be referenced.
 fn delete(shared: &Shared, journal: &Journal, files: &[u32]) -> Result<(), StoreError> {
     let db = &shared.engine.db;
     let applied = journal::applied_position(db)?;
@@ -355,8 +355,8 @@ fn delete(shared: &Shared, journal: &Journal, files: &[u32]) -> Result<(), Store
     Ok(())
 }
 
-/// The files to delete, the emptiest first. The one that is being written is chosen only for much
-/// garbage, since it must be rolled for that.
+/// Returns the files to delete, emptiest first. The open file must be rolled first, so it is chosen
+/// only if its own garbage is above the limit.
 fn choose(mut usages: Vec<Usage>, open_file: u32, limit: GarbageLimit) -> Vec<Usage> {
     let live_part =
         |usage: &Usage| (u128::from(usage.live_bytes) << 32) / u128::from(usage.size_bytes.max(1));
@@ -383,7 +383,7 @@ fn choose(mut usages: Vec<Usage>, open_file: u32, limit: GarbageLimit) -> Vec<Us
 mod tests {
     use super::*;
 
-    /// Each file is its size and its live part in MiB; the last one is being written.
+    /// Each file is given as its size and its live size in MiB. The last file is the open file.
     fn chosen(files: &[(u64, u64)]) -> Vec<u32> {
         let usages = files.iter().zip(0..).map(|(&(size, live), file)| Usage {
             file,

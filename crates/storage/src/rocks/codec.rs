@@ -12,7 +12,7 @@ use super::log_files::Position;
 /// The version that is written, and the newest that is read.
 const VERSION: u8 = 1;
 
-/// Why a stored value cannot be read.
+/// Error from decoding a stored value.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum DecodeError {
     #[error("a {what} is empty")]
@@ -100,11 +100,12 @@ pub(crate) fn decode_producer(id: ProducerId, value: &[u8]) -> Result<ProducerSt
     })
 }
 
-/// What an entry of the timestamp index says of its interval.
+/// The interval that an entry of the timestamp index describes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct TimeEntry {
     pub(crate) interval_bytes: u64,
-    /// When its last batch was appended, milliseconds since 1970. Earlier versions did not say.
+    /// Append time of the interval's last batch, in milliseconds since 1970. Earlier versions did
+    /// not store it.
     pub(crate) append_ms: Option<i64>,
 }
 
@@ -123,7 +124,7 @@ pub(crate) fn decode_time_entry(value: &[u8]) -> Result<TimeEntry, DecodeError> 
     })
 }
 
-/// Whose directory it is, as it stands on disk.
+/// The stored identity of a data directory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct DirectoryIdentity {
     pub(crate) directory: DirectoryId,

@@ -1,4 +1,4 @@
-//! The database handle: families by name, and errors in our words.
+//! The database handle and its column families.
 
 use std::sync::Arc;
 
@@ -7,7 +7,7 @@ use rocksdb::{BoundColumnFamily, DB, DBRawIterator, ReadOptions};
 
 use super::log_files::FileReader;
 
-/// The column families. The numbers stand in log files: never change one.
+/// The column families. Their numbers are stored in log files and must never change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[repr(u8)]
 pub(crate) enum Family {
@@ -30,7 +30,7 @@ impl Family {
     }
 }
 
-/// An open database, and the log files that its references name.
+/// An open database, and the log files that its references point to.
 pub(crate) struct Db {
     pub(crate) inner: DB,
     pub(crate) files: FileReader,
@@ -47,7 +47,7 @@ impl Db {
         self.inner.get_cf(&self.family(family), key)
     }
 
-    /// What memtables hold that is in no key or blob file yet, bytes, roughly and rather too much.
+    /// Returns the size of the unflushed memtables, in bytes. The estimate errs on the high side.
     pub(crate) fn memtable_bytes(&self) -> u64 {
         let held = |family| {
             let size = self
@@ -58,7 +58,8 @@ impl Db {
         Family::ALL.into_iter().map(held).sum()
     }
 
-    /// An iterator over `lower..upper`, a moment's view of the database. Not positioned yet.
+    /// Returns an unpositioned iterator over `lower..upper`, with a consistent view of the
+    /// database.
     pub(crate) fn range(&self, family: Family, lower: &[u8], upper: &[u8]) -> DBRawIterator<'_> {
         let mut options = ReadOptions::default();
         options.set_iterate_lower_bound(lower);

@@ -1,13 +1,13 @@
-//! A data directory: whose it is, and why it may not be opened.
+//! A data directory: its layout, its owner, and the errors from opening it.
 //!
 //! ```text
 //! <dir>/lock      held by the process that has the directory open
 //! <dir>/mark      the sync mark of RocksDB's WAL
 //! <dir>/db/       RocksDB
 //! <dir>/batches/  log files and their sync mark, in format 2
-//! <dir>/deleted/  files that were deleted, and second names of the others
-//! <dir>/ballast   room for the next start
-//! <dir>/look-*    second names of the database's files, for who looks into it
+//! <dir>/deleted/  files that were deleted, and hard links to the others
+//! <dir>/ballast   space reserved for the next start
+//! <dir>/look-*    hard links to the database's files, for read-only access
 //! ```
 
 use std::fs::{DirEntry, File, OpenOptions};
@@ -24,27 +24,27 @@ use super::engine::cause;
 use super::keys::{self, FORMAT_LOG_FILES, FORMAT_WAL, MetaKind};
 use super::options::RocksOptions;
 
-/// Whose data directory it is.
+/// Identity and state of a data directory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct DirectoryMeta {
-    /// The layout of keys and values.
+    /// Version of the layout of keys and values.
     pub format_version: u32,
-    /// The id of this directory's life.
+    /// Id assigned when the directory was initialized.
     pub directory: DirectoryId,
-    /// The broker it belongs to.
+    /// The broker that owns the directory.
     pub broker: BrokerId,
-    /// The cluster it belongs to, once that has formed.
+    /// The cluster that the directory belongs to, once that has formed.
     pub cluster: Option<ClusterId>,
-    /// Whether it was closed in order before this opening. A fresh directory was.
+    /// True if the directory was closed cleanly before this opening, or is fresh.
     pub was_clean: bool,
 }
 
-/// What every remedy for a damaged directory comes down to.
+/// The remedy that error messages suggest for a damaged directory.
 const REMEDY: &str = "move the directory aside and start with an empty one: the broker then takes its old place under a new \
                       directory id and copies its partitions from the other replicas";
 
-/// What to do when RocksDB cannot open its files. Only a file that was read and found damaged is a
-/// reason to give the directory up.
+/// Returns the advice for a RocksDB open error. Only detected corruption is a reason to give up the
+/// directory.
 fn database_remedy(detail: &str) -> String {
     if is_corruption(detail) {
         format!("check the disk and {REMEDY}")
@@ -60,49 +60,49 @@ fn is_corruption(detail: &str) -> bool {
     detail.contains("Corruption: ")
 }
 
-/// Why a data directory cannot be opened. No stored batch was changed.
+/// Error from opening a data directory. No stored batch was changed.
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
-    /// Another process has it open.
+    /// Another process has the directory open.
     #[error("{dir} is in use by another process; stop it, or give this broker a data directory of its own")]
     Locked { dir: PathBuf },
-    /// It was written by another version of the program.
+    /// The directory was written by another version of the program.
     #[error(
         "{dir} has format {found}, this program knows up to {FORMAT_LOG_FILES}; run the version that wrote it"
     )]
     Format {
         dir: PathBuf,
-        /// Its format version.
+        /// The directory's format version.
         found: u32,
     },
-    /// It is another broker's.
+    /// The directory belongs to another broker.
     #[error("{dir} belongs to broker {found}, not {expected}; correct broker.id or broker.data_dir")]
     ForeignBroker {
         dir: PathBuf,
-        /// Whose it is.
+        /// The actual owner.
         found: BrokerId,
-        /// Whose it should be.
+        /// The expected owner.
         expected: BrokerId,
     },
-    /// It is another cluster's.
+    /// The directory belongs to another cluster.
     #[error(
         "{dir} belongs to cluster {found}, not {expected}; correct broker.data_dir or the list of voters"
     )]
     ForeignCluster {
         dir: PathBuf,
-        /// Whose it is.
+        /// The directory's actual cluster.
         found: ClusterId,
-        /// Whose it should be.
+        /// The expected cluster.
         expected: ClusterId,
     },
-    /// It holds no data directory (only when it is opened to be read).
+    /// The path is not a data directory. Returned only for read-only access.
     #[error("{dir} is no data directory of a broker")]
     Missing { dir: PathBuf },
-    /// Files of it are gone.
+    /// Some of the directory's files are missing.
     #[error("{dir} is incomplete: {what}; restore the missing files, or {REMEDY}")]
     Incomplete {
         dir: PathBuf,
-        /// What is missing.
+        /// Description of what is missing.
         what: String,
     },
     /// The disk lost writes that it had reported to be on stable storage.
@@ -111,16 +111,16 @@ pub enum OpenError {
     )]
     LostWrites {
         dir: PathBuf,
-        /// RocksDB's sequence number there.
+        /// The sequence number that RocksDB reaches.
         found: u64,
-        /// The one that was marked as synced.
+        /// The sequence number that was marked as synced.
         marked: u64,
     },
     /// Frames that were synced are missing from the log files, or damaged.
     #[error("{dir} lost synced writes: {what}; check the disk and {REMEDY}")]
     LostFrames {
         dir: PathBuf,
-        /// Where the log stops.
+        /// Description of where the log ends.
         what: String,
     },
     /// A partition's log has a hole or a damaged batch at its end, or its state cannot be read.
@@ -130,37 +130,37 @@ pub enum OpenError {
     Damaged {
         dir: PathBuf,
         partition: TopicIdPartition,
-        /// Its number in the directory.
+        /// The partition's local number in the directory.
         local: LocalPartition,
         /// The base offset of the batch that is damaged or missing.
         offset: Offset,
-        /// What does not fit.
+        /// Description of the damage.
         what: String,
     },
     /// RocksDB cannot open its files.
     #[error("RocksDB cannot open {dir}: {detail}; {}", database_remedy(detail))]
     Database {
         dir: PathBuf,
-        /// What it says.
+        /// RocksDB's error message.
         detail: String,
     },
-    /// The operating system refused.
+    /// An operating system call failed.
     #[error("{what} failed in {dir}: {source}")]
     Io {
         dir: PathBuf,
-        /// What was tried.
+        /// The failed operation.
         what: &'static str,
         source: io::Error,
     },
 }
 
 impl OpenError {
-    /// Whether it fails again at each start until somebody changes the directory, the configuration
-    /// or the program.
+    /// True if the error recurs on every start until the directory, the configuration or the
+    /// program is changed.
     pub fn is_lasting(&self) -> bool {
         match self {
             Self::Locked { .. } | Self::Missing { .. } => false,
-            // What was read is damaged.
+            // `InvalidData` means that a file's content is damaged.
             Self::Io { source, .. } => source.kind() == io::ErrorKind::InvalidData,
             Self::Database { detail, .. } => is_corruption(detail),
             Self::Format { .. }
@@ -174,8 +174,8 @@ impl OpenError {
     }
 }
 
-/// Makes a folder and those above it that are missing, their names on stable storage: a name lasts
-/// no longer than the sync of the folder it stands in, whatever is synced below it.
+/// Creates a folder and its missing parents, and makes their names durable. A name is durable only
+/// after its parent folder is synced, no matter what is synced below it.
 pub fn create_dir_durably(path: &Path) -> io::Result<()> {
     let sync_name = |folder: &Path| {
         let parent = folder.parent().filter(|parent| !parent.as_os_str().is_empty());
@@ -186,8 +186,8 @@ pub fn create_dir_durably(path: &Path) -> io::Result<()> {
         .take_while(|folder| !folder.as_os_str().is_empty() && !folder.exists())
         .collect();
     if missing.is_empty() {
-        // An earlier start may have made it and died before the sync. A folder whose parent this
-        // process may not open was made by others, who looked after that.
+        // An earlier start may have created the folder and died before the sync. If this process
+        // may not open the parent, then it did not create the folder, and need not sync it.
         return sync_name(path).or_else(|error| match error.kind() {
             io::ErrorKind::PermissionDenied => Ok(()),
             _ => Err(error),
@@ -197,7 +197,7 @@ pub fn create_dir_durably(path: &Path) -> io::Result<()> {
     missing.into_iter().try_for_each(sync_name)
 }
 
-/// The paths of a directory, and its errors.
+/// The paths within a data directory, and constructors for its errors.
 #[derive(Debug, Clone)]
 pub(crate) struct Layout {
     pub(crate) dir: PathBuf,
@@ -225,13 +225,14 @@ impl Layout {
         self.dir.join("batches")
     }
 
-    /// The sync mark of the log files: it holds a frame number. Programs that know only format 1
-    /// compare `mark` with RocksDB's sequence number before they look at the format.
+    /// Path of the log files' sync mark, which holds a frame number. It is a separate file because
+    /// format 1 programs compare `mark` with RocksDB's sequence number before they check the
+    /// format.
     pub(crate) fn log_mark(&self) -> PathBuf {
         self.log_files().join("mark")
     }
 
-    /// What the WALs hold, bytes.
+    /// Returns the total size of the WALs, in bytes.
     pub(crate) fn wal_bytes(&self) -> u64 {
         let Ok(files) = std::fs::read_dir(self.database()) else {
             return 0;
@@ -243,12 +244,12 @@ impl Layout {
             .sum()
     }
 
-    /// Whether there is a database.
+    /// True if the directory contains a database.
     pub(crate) fn has_database(&self) -> bool {
         self.database().join("CURRENT").exists()
     }
 
-    /// Whether there are files of a database, complete or not.
+    /// True if any database files exist, even if the database is incomplete.
     pub(crate) fn has_database_files(&self) -> bool {
         std::fs::read_dir(self.database()).is_ok_and(|files| {
             files.filter_map(Result::ok).any(|file| {
@@ -260,7 +261,7 @@ impl Layout {
         })
     }
 
-    /// Takes the directory for this process, until the file is dropped or the process ends.
+    /// Locks the directory until the returned file is dropped or the process ends.
     pub(crate) fn lock(&self) -> Result<File, OpenError> {
         create_dir_durably(&self.dir).map_err(|error| self.io("creating the directory", error))?;
         let file = OpenOptions::new()
@@ -278,7 +279,7 @@ impl Layout {
         }
     }
 
-    /// Whether a process has the directory open, or nobody can tell.
+    /// True if a process has the directory open, or if that cannot be determined.
     pub(crate) fn is_in_use(&self) -> bool {
         match File::open(self.dir.join("lock")) {
             Ok(file) => flock(&file, FlockOperation::NonBlockingLockShared).is_err(),
@@ -286,7 +287,7 @@ impl Layout {
         }
     }
 
-    /// Makes the database's folder.
+    /// Creates the database's folder.
     pub(crate) fn make_database_folder(&self) -> Result<(), OpenError> {
         create_dir_durably(&self.database()).map_err(|error| self.io("making the database's folder", error))
     }
@@ -337,7 +338,8 @@ impl Layout {
         }
     }
 
-    /// Reads whose directory it is; `None` if its creation was never completed.
+    /// Reads the directory's identity and its next local partition number. Returns `None` if its
+    /// creation was never completed.
     pub(crate) fn read_meta(&self, db: &Db) -> Result<Option<(DirectoryMeta, u32)>, OpenError> {
         let get = |kind| {
             db.get(Family::Meta, &keys::meta_key(kind))
@@ -380,7 +382,7 @@ impl Layout {
         )))
     }
 
-    /// Checks that a directory is the one it should be.
+    /// Checks that the directory belongs to the expected broker and cluster.
     pub(crate) fn check_owner(&self, meta: &DirectoryMeta, options: &RocksOptions) -> Result<(), OpenError> {
         if meta.broker != options.broker {
             let (found, expected) = (meta.broker, options.broker);

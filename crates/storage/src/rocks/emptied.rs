@@ -1,9 +1,10 @@
-//! Keys that were deleted and are still in key files: those below log starts, those that compaction
-//! left out, and those of deleted partitions.
+//! Tracks deleted keys that are still in SST files: keys below log starts, keys removed by log
+//! compaction, and keys of deleted partitions.
 //!
-//! They leave with a compaction, which rewrites what lives in the same files too. One after every
-//! trim would write many times what was ever produced; so it waits until much would go with it.
-//! Large batches lie in log files and blob files: there, few keys hold much.
+//! Only a RocksDB compaction removes them, and it also rewrites the live keys in the same files.
+//! Compacting after every trim would write many times the produced data, so the compaction waits
+//! until it can free a lot. Large batches are stored in log files and blob files, so a few keys may
+//! hold a lot of data.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -16,37 +17,38 @@ use tidelog_types::{LocalPartition, Offset};
 use super::db::{Db, Family};
 use super::{keys, log_files};
 
-/// A compaction is worth its writes once this part of all keys goes with it.
+/// A compaction is worthwhile once it removes one in this many bytes of keys.
 const PART_OF_KEYS: u64 = 4;
-/// It is also worth them once this part of all batches goes,
+/// A compaction is worthwhile once it frees one in this many bytes of batches.
 const PART_OF_BATCHES: u64 = 4;
-/// or once the batches that go are this many times as large as all keys, which it writes anew.
+/// A compaction is worthwhile once it frees this many times the size of all keys, which it
+/// rewrites.
 const BATCHES_PER_KEYS: u64 = 16;
-/// Fewer bytes of batches than that are not much, whatever else there is.
+/// Lower bound of the threshold on freed batch bytes.
 const MIN_MUCH_BYTES: u64 = 16 * 1024 * 1024;
-/// However little it is, it goes after this long.
+/// Maximum time until deleted keys are compacted, however few they are.
 const LONGEST_WAIT: Duration = Duration::from_hours(6);
 
-/// What was deleted since the last compaction.
+/// The key ranges deleted since the last compaction.
 #[derive(Debug, Default)]
 pub(crate) struct Emptied {
     offsets: BTreeMap<LocalPartition, Range<Offset>>,
     since: Option<Instant>,
-    /// What the batches of these keys took, as the logs' sizes tell it.
+    /// Size of the deleted batches, computed from the log sizes.
     pub(crate) gone_bytes: u64,
 }
 
 impl Emptied {
-    /// Most keys of a partition between these offsets, or all of them, are gone.
+    /// Records that most or all of a partition's keys in `offsets` were deleted.
     pub(crate) fn add(&mut self, local: LocalPartition, offsets: Range<Offset>) {
         let known = self.offsets.entry(local).or_insert_with(|| offsets.clone());
         *known = offsets.start.min(known.start)..offsets.end.max(known.end);
         self.since.get_or_insert_with(Instant::now);
     }
 
-    /// From the first to the last partition of them, if there is one. They are compacted together:
-    /// partitions share key files, and one after the other would rewrite the same files again and
-    /// again.
+    /// Returns the first and the last partition with deleted keys, and resets the state. They are
+    /// compacted together: partitions share SST files, so separate compactions would rewrite the
+    /// same files repeatedly.
     pub(crate) fn take(&mut self) -> Option<(LocalPartition, LocalPartition)> {
         let first = *self.offsets.first_key_value()?.0;
         let last = *self.offsets.last_key_value()?.0;
@@ -54,7 +56,7 @@ impl Emptied {
         Some((first, last))
     }
 
-    /// Whether a compaction is worth its writes now.
+    /// True if a compaction is worth its writes now.
     pub(crate) fn is_worth_it(&self, db: &Db) -> bool {
         let Some(since) = self.since else {
             return false;
@@ -74,7 +76,7 @@ impl Emptied {
     }
 }
 
-/// How many bytes of batches must go for a compaction to be worth its writes.
+/// Returns the number of deleted batch bytes at which a compaction is worth its writes.
 pub(crate) fn much_bytes(db: &Db) -> u64 {
     let blob_bytes = of_records(db, "rocksdb.live-blob-file-size");
     much(

@@ -15,18 +15,18 @@ use super::journal::Journal;
 use super::keys;
 use super::waits::DiskWaits;
 
-/// Writes and syncs, and turns either's failure into the store's.
+/// Performs writes and syncs, and converts their failures into store errors.
 pub(crate) struct Engine {
     pub(crate) db: Db,
-    /// Set in format 2, with the sequence number at which RocksDB's WAL ends for good.
+    /// Set in format 2, along with the final sequence number of RocksDB's WAL.
     journal: OnceLock<(Journal, u64)>,
-    /// What waits for the disk.
+    /// Tracks pending disk operations.
     pub(crate) waits: Arc<DiskWaits>,
     #[cfg(test)]
     pub(crate) faults: Faults,
 }
 
-/// Failures on demand, for tests.
+/// Fault injection for tests.
 #[cfg(test)]
 #[derive(Default)]
 pub(crate) struct Faults {
@@ -38,22 +38,22 @@ pub(crate) struct Faults {
 
 #[cfg(test)]
 impl Faults {
-    /// Fails every write from now on, or none.
+    /// Makes all later writes fail, or succeed again.
     pub(crate) fn fail_writes(&self, fail: bool) {
         self.writes_fail.store(fail, Ordering::SeqCst);
     }
 
-    /// Fails every sync from now on, or none.
+    /// Makes all later syncs fail, or succeed again.
     pub(crate) fn fail_syncs(&self, fail: bool) {
         self.syncs_fail.store(fail, Ordering::SeqCst);
     }
 
-    /// Compactions begin and do nothing until the store closes.
+    /// Makes compactions block until the store closes.
     pub(crate) fn hold_compactions(&self) {
         self.compactions_wait.store(true, Ordering::SeqCst);
     }
 
-    /// The cleaner's estimate says from now on that nothing lives in any log file.
+    /// Makes the cleaner estimate every log file as having no live batches.
     pub(crate) fn move_all_batches(&self) {
         self.all_batches_move.store(true, Ordering::SeqCst);
     }
@@ -62,7 +62,7 @@ impl Faults {
         self.all_batches_move.load(Ordering::SeqCst)
     }
 
-    /// Whether compactions are held.
+    /// True if compactions are blocked.
     pub(crate) fn holds_compactions(&self) -> bool {
         self.compactions_wait.load(Ordering::SeqCst)
     }
@@ -91,15 +91,15 @@ impl Engine {
         );
     }
 
-    /// Writes to the log. With `sync`, everything up to here is on stable storage and in the index
-    /// when it returns.
+    /// Writes to the log. With `sync`, everything written so far is durable and in the index on
+    /// return.
     pub(crate) fn write(&self, changes: Changes, sync: bool) -> Result<(), StoreError> {
         #[cfg(test)]
         if self.faults.writes_fail.load(Ordering::SeqCst) {
             return Err(StoreError::Failed("a write failed: injected".to_owned()));
         }
-        // Synced apart: RocksDB holds writes up when it compacts too slowly, on any disk. Only what
-        // waits for the disk itself shows that it hangs.
+        // Sync separately from the write. RocksDB stalls writes on any disk when compaction lags,
+        // so only time spent waiting for the disk itself indicates a hang.
         match self.journal() {
             Some(journal) => journal.write(changes)?,
             None => write_logged(&self.db, &changes).map_err(|error| failed("a write", &error))?,
@@ -107,7 +107,7 @@ impl Engine {
         if sync { self.settle() } else { Ok(()) }
     }
 
-    /// Brings everything written so far to stable storage.
+    /// Makes everything written so far durable.
     pub(crate) fn sync(&self) -> Result<(), StoreError> {
         #[cfg(test)]
         if self.faults.syncs_fail.load(Ordering::SeqCst) {
@@ -127,26 +127,26 @@ impl Engine {
             .map_err(|error| failed("a sync", &error))
     }
 
-    /// Brings everything written so far to stable storage and into the index.
+    /// Makes everything written so far durable, and applies it to the index.
     pub(crate) fn settle(&self) -> Result<(), StoreError> {
         self.sync()?;
         self.catch_up(|_| true).map(drop)
     }
 
-    /// Brings the written changes that a reader needs into the index; may wait for a sync. Returns
-    /// whether the index lacked any.
+    /// Applies the pending changes that a reader needs to the index, which may wait for a sync.
+    /// Returns true if the index lacked any.
     pub(crate) fn catch_up(&self, is_needed: impl Fn(&Changes) -> bool) -> Result<bool, StoreError> {
         self.journal()
             .map_or(Ok(false), |journal| journal.catch_up(&self.db, is_needed))
     }
 
-    /// The same for all of a partition's keys in one family.
+    /// Runs `catch_up` for all of a partition's keys in one family.
     pub(crate) fn catch_up_on(&self, family: Family, local: LocalPartition) -> Result<bool, StoreError> {
         let (from, until) = (keys::partition_start(local), keys::partition_end(local));
         self.catch_up(|changes| changes.touches(family, &from, &until))
     }
 
-    /// Writes the memtables of all families to files, as one atomic step, and waits for that.
+    /// Atomically flushes the memtables of all families, and waits for the flush.
     pub(crate) fn flush(&self) -> Result<(), StoreError> {
         let families = Family::ALL.map(|family| self.db.family(family));
         self.db
@@ -166,7 +166,7 @@ pub(crate) fn failed(what: &str, error: &rocksdb::Error) -> StoreError {
     StoreError::Failed(format!("{what} failed: {error}"))
 }
 
-/// What went wrong, without the advice to stop the broker.
+/// Returns the error's message without the advice to stop the broker.
 pub(crate) fn cause(error: StoreError) -> String {
     match error {
         StoreError::Failed(what) => what,

@@ -1,4 +1,4 @@
-//! A partition's entries in `records`, and the batches that they stand for.
+//! A partition's entries in `records`, and loading of their batches.
 
 use std::io::{self, ErrorKind};
 
@@ -13,26 +13,26 @@ use super::log_files::{self, Pin};
 use super::reference::Reference;
 use crate::batch_header::BatchHeader;
 
-/// The entries of one partition that begin in a range, in offset order. An item is an error where
-/// one is damaged, and those behind it follow as far as RocksDB can find them.
+/// Iterates in offset order over a partition's entries that begin in a range. A damaged entry
+/// yields an error, and iteration continues as far as RocksDB can find later entries.
 pub(crate) struct Entries<'a> {
     db: &'a Db,
     local: LocalPartition,
     iterator: DBRawIterator<'a>,
     state: State,
-    /// Where the next batch is looked for: what RocksDB cannot read has no key to go by.
+    /// Expected offset of the next batch. Used to locate an entry whose key RocksDB cannot read.
     expected: Offset,
-    /// Keeps the log files that the iterator's references name.
+    /// Keeps the log files that the iterator's references point to from being deleted.
     _pin: Pin,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum State {
-    /// The iterator stands at the item to come.
+    /// The iterator is positioned at the next item.
     Placed,
-    /// It stands at the item before that.
+    /// The iterator is positioned at the item that was returned last.
     Passed,
-    /// RocksDB could not read, and lost its place.
+    /// RocksDB failed to read, and lost its position.
     Lost,
     Ended,
 }
@@ -48,7 +48,7 @@ pub(crate) enum Value {
     Reference(Reference),
 }
 
-/// A batch as it was stored, verified.
+/// A stored batch that has been verified.
 pub(crate) struct StoredBatch {
     pub(crate) header: BatchHeader,
     pub(crate) bytes: Bytes,
@@ -73,14 +73,14 @@ impl Entry {
 }
 
 impl<'a> Entries<'a> {
-    /// From the batch that holds `from`, or the first after it, up to the first that begins at
-    /// `until`.
+    /// Iterates from the batch that contains `from`, or the first batch after it, up to but
+    /// excluding `until`.
     pub(crate) fn new(db: &'a Db, local: LocalPartition, from: Offset, until: Offset) -> Self {
         let mut entries = Self::below(db, local, until, from);
         let target = keys::record_key(local, from);
         entries.iterator.seek_for_prev(target);
         let is_exact = entries.iterator.key() == Some(&target[..]);
-        // What cannot be read counts as holding it: the caller is to meet the damage.
+        // Treat an unreadable entry as containing `from`, so that the caller sees the damage.
         let holds = |entry: Result<Entry, _>| entry.map_or(true, |entry| entry.end_offset() > from);
         if !is_exact && !entries.current().is_some_and(holds) {
             entries.iterator.seek(target);
@@ -88,14 +88,14 @@ impl<'a> Entries<'a> {
         entries
     }
 
-    /// The last entry that begins below an offset, and no other.
+    /// Yields only the last entry that begins below `below`.
     pub(crate) fn last_below(db: &'a Db, local: LocalPartition, below: Offset) -> Self {
         let mut entries = Self::below(db, local, below, below);
         entries.iterator.seek_to_last();
         entries
     }
 
-    /// The batches themselves, read one by one.
+    /// Yields the batches of the entries, reading them one by one.
     pub(crate) fn batches(mut self) -> impl Iterator<Item = Result<StoredBatch, StoreError>> + 'a {
         std::iter::from_fn(move || self.next_batch())
     }
@@ -105,7 +105,7 @@ impl<'a> Entries<'a> {
         Some(entry.and_then(|entry| self.load(vec![entry]).remove(0)))
     }
 
-    /// The batches of entries that this iterator gave, read together.
+    /// Loads the batches of `entries` together. The entries must come from this iterator.
     pub(crate) fn load(&self, entries: Vec<Entry>) -> Vec<Result<StoredBatch, StoreError>> {
         let extents = entries.iter().filter_map(|entry| match &entry.value {
             Value::Batch(_) => None,
@@ -199,7 +199,7 @@ impl Iterator for Entries<'_> {
         match was {
             State::Placed => {}
             State::Passed => self.iterator.next(),
-            // Most likely the batch that was expected: what comes behind it.
+            // The unreadable entry is most likely the expected batch, so seek past it.
             State::Lost => self
                 .iterator
                 .seek(keys::record_key(self.local, self.expected.next())),

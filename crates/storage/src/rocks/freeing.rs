@@ -1,13 +1,13 @@
-//! Deleted files give their room back in small steps.
+//! Frees the space of deleted files in small steps.
 //!
-//! A filesystem frees all blocks of a deleted file at once, and syncs wait for that: one
-//! millisecond for each MiB where it tells the disk of them (ext4 with `discard`). Data files
-//! have 64 MiB and more, and a trim may end many of them. So each of them has a second name,
-//! in a folder beside the database. A file that is left with only that one was deleted, and is cut
-//! shorter step by step.
+//! A filesystem frees all blocks of a deleted file at once, and syncs wait for that. If it discards
+//! the blocks (ext4 with `discard`), this takes one millisecond per MiB. Data files have 64 MiB or
+//! more, and one trim may delete many of them. So every data file gets a hard link in a folder next
+//! to the database. A file with only that link left has been deleted, and is truncated step by
+//! step.
 //!
-//! Where there is little room no second names are kept: files go at once there. Who looks into the
-//! directory without a broker may have deleted files open: meanwhile no file is cut.
+//! When space is low, no links are kept, and files are freed immediately. A read-only store may
+//! have deleted files open, so no file is truncated while one is open.
 
 use std::collections::{BTreeMap, HashMap, HashSet, VecDeque};
 use std::ffi::OsString;
@@ -22,43 +22,45 @@ use rustix::fs::{FlockOperation, flock};
 use super::room::filesystem;
 use super::upkeep::Upkeep;
 
-/// How much is freed at once, bytes: what a sync may have to wait for. The second is the most,
-/// where steps take long and so cannot be many.
+/// Bytes freed in one step, which a sync may have to wait for. The upper bound applies if steps are
+/// slow and therefore few.
 const STEP_BYTES: std::ops::RangeInclusive<u64> = 2 * MIB..=16 * MIB;
-/// A second frees this part of what there is,
+/// Each second frees the backlog divided by this value.
 const PART: u64 = 4;
-/// but of data files no more than that, bytes: many may go at once,
+/// Usual limit on the data file bytes freed per second, since many files may be deleted at once.
 const MAX_PACE_BYTES: u64 = 56 * MIB;
-/// unless they are deleted faster, over this long,
+/// Window over which the deletion rate is measured. Freeing exceeds its usual limit to keep up with
+/// that rate.
 const MEMORY: Duration = Duration::from_mins(1);
-/// or would take longer than that, seconds,
+/// Freeing also exceeds its usual limit if the backlog would take longer than this, in seconds.
 const MOST_SECONDS: u64 = 300;
-/// and never more than that, bytes.
+/// Hard limit on the bytes freed per second.
 const MOST_BYTES: u64 = 400 * MIB;
-/// How often deleted files are looked for, and how long after an error.
+/// Interval between scans for deleted files, and the delay after an error.
 const TICK: Duration = Duration::from_secs(1);
 const RETRY: Duration = Duration::from_mins(1);
-/// Files are freed at once where less than this is free, bytes.
+/// Free space below which files are freed immediately, in bytes.
 const MIN_ROOM_BYTES: u64 = 4 * 1024 * MIB;
 const MIB: u64 = 1024 * 1024;
 
-/// The second names of a database's files. Each is the file's inode, so that a copy of the folder
-/// takes none for another.
+/// Manages the hard links to a database's files. Each link is named after the file's inode, so that
+/// files are not confused in a copy of the folder.
 pub(crate) struct Freeing {
     database: PathBuf,
     log_files: PathBuf,
     names: PathBuf,
     min_room_bytes: u64,
-    /// When either folder last changed, if all was seen that there was then.
+    /// Modification time of the two folders at the last scan, if that scan saw every change up to
+    /// then.
     seen: Option<SystemTime>,
-    /// Files without another name, and how large they are.
+    /// Files that only their link keeps alive, with their sizes.
     deleted: BTreeMap<OsString, u64>,
-    /// When data files were deleted, and how large they were: the last minute's.
+    /// Deletion times and sizes of the data files deleted in the last minute.
     flow: VecDeque<(Instant, u64)>,
 }
 
 impl Freeing {
-    /// Makes the folder of second names. An earlier process may have left some.
+    /// Creates the folder of links. It may contain links from an earlier process.
     pub(crate) fn new(database: PathBuf, log_files: PathBuf, names: PathBuf) -> Self {
         if let Err(error) = std::fs::create_dir_all(&names) {
             tracing::warn!(%error, "deleted files are freed at once");
@@ -74,8 +76,8 @@ impl Freeing {
         }
     }
 
-    /// Where there is little room, removes all second names: of living files first, and then
-    /// deleted ones, until there is enough. Returns whether there was too little.
+    /// If space is low, removes the links of live files, and then those of deleted files until
+    /// there is enough space. Returns true if space was low.
     pub(crate) fn make_room(&mut self) -> bool {
         let is_short = || {
             let disk = filesystem(&self.database);
@@ -90,9 +92,9 @@ impl Freeing {
         true
     }
 
-    /// Runs until it is stopped.
+    /// Runs until stopped.
     pub(crate) fn run(mut self, upkeep: &Upkeep) {
-        // While there is something to free, that takes its time.
+        // No pause is needed while there is a backlog, because freeing paces itself.
         let mut pause = TICK;
         while !upkeep.wait(pause) {
             if self.make_room() {
@@ -110,11 +112,11 @@ impl Freeing {
                 }
             };
         }
-        // What was deleted stays for the next start, so that this end takes no time.
+        // Leave the deleted files to the next start, so that the shutdown is fast.
         self.remove(|file| file.nlink() > 1);
     }
 
-    /// Gives new files a second name, and looks which were deleted.
+    /// Links new files, and detects deleted files.
     fn look(&mut self) -> io::Result<()> {
         let mut changed = std::fs::metadata(&self.database)?.modified()?;
         let has_log_files = self.log_files.exists();
@@ -128,7 +130,7 @@ impl Freeing {
             .map(|(inode, name)| (second_name(inode, &name), self.database.join(name)))
             .collect();
         if has_log_files {
-            // Their own ending is that of WALs, which go at another pace.
+            // Log files share the `.log` extension with WALs, which are freed at a different rate.
             let second = |inode| OsString::from(format!("{inode}.data"));
             let log_files = files(&self.log_files)?;
             living.extend(log_files.map(|(inode, name)| (second(inode), self.log_files.join(name))));
@@ -136,7 +138,7 @@ impl Freeing {
         let named: HashSet<_> = files(&self.names)?.map(|(_, name)| name).collect();
         for (second, path) in living.iter().filter(|(second, _)| !named.contains(*second)) {
             match std::fs::hard_link(path, self.names.join(second)) {
-                // It was deleted just now.
+                // The file was deleted just now.
                 Err(error) if error.kind() == ErrorKind::NotFound => {}
                 linked => linked?,
             }
@@ -150,13 +152,13 @@ impl Freeing {
                 self.deleted.insert(name, bytes);
             }
         }
-        // Clocks of filesystems are coarse: more may happen within the same tick.
+        // Filesystem timestamps are coarse, so more changes may happen within the same tick.
         let is_old = changed.elapsed().is_ok_and(|age| age >= TICK);
         self.seen = is_old.then_some(changed);
         Ok(())
     }
 
-    /// Frees part of what was deleted, for about a second.
+    /// Frees part of the backlog, for about a second.
     fn free(&mut self, upkeep: &Upkeep) -> io::Result<()> {
         while self.flow.front().is_some_and(|(at, _)| at.elapsed() > MEMORY) {
             self.flow.pop_front();
@@ -173,7 +175,7 @@ impl Freeing {
             let step = Instant::now();
             let freed = self.step(bytes)?;
             let took = step.elapsed();
-            // The disk is others' for half of the time at least.
+            // Leave the disk to other work for at least half of the time.
             let rest = Duration::from_secs_f64(freed as f64 / pace).saturating_sub(took);
             if upkeep.wait(rest.max(took)) {
                 break;
@@ -184,8 +186,8 @@ impl Freeing {
         Ok(())
     }
 
-    /// Cuts one file shorter by about so much, or removes what is left of it. How much that freed,
-    /// bytes.
+    /// Truncates one file by about `bytes`, or removes its remainder. Returns the number of bytes
+    /// freed.
     fn step(&mut self, bytes: u64) -> io::Result<u64> {
         let Some(mut file) = self.deleted.first_entry() else {
             return Ok(0);
@@ -194,12 +196,13 @@ impl Freeing {
         let folder = File::open(&self.names)?;
         let is_read = flock(&folder, FlockOperation::NonBlockingLockExclusive).is_err();
         let open = OpenOptions::new().write(true).open(&path)?;
-        // Somebody else's name is one more reason: a copy of the folder by links keeps all files.
+        // Never truncate a file that has another link. A hard-linked copy of the folder must keep
+        // its files intact.
         if is_read || *file.get() <= bytes || open.metadata()?.nlink() > 1 {
             std::fs::remove_file(path)?;
             return Ok(file.remove());
         }
-        // Whole blocks: part of one would have to be written anew.
+        // Truncate at a block boundary. A partial block would have to be rewritten.
         let left = (*file.get() - bytes) / MIB * MIB;
         open.set_len(left)?;
         Ok(file.insert(left) - left)
@@ -210,7 +213,8 @@ impl Freeing {
         self.deleted.clear();
     }
 
-    /// Removes the second names of some files. One without another name is freed at once.
+    /// Removes the links of the files that match `which`. A file without another link is freed
+    /// immediately.
     fn remove(&self, which: impl Fn(&std::fs::Metadata) -> bool) {
         for (_, name) in files(&self.names).into_iter().flatten() {
             let path = self.names.join(name);
@@ -225,15 +229,16 @@ impl Freeing {
     }
 }
 
-/// Keeps deleted files whole until it is dropped, for who has them open.
+/// Keeps deleted files from being truncated until the returned file is dropped. For readers that
+/// have them open.
 pub(crate) fn hold(names: &Path) -> Option<File> {
-    // Without the folder there is nobody who would cut them.
+    // If the folder does not exist, no process truncates files.
     let folder = File::open(names).ok()?;
     flock(&folder, FlockOperation::LockShared).ok()?;
     Some(folder)
 }
 
-/// The files of a folder that may be large, with their inodes.
+/// Lists the potentially large files of a folder, with their inodes.
 fn files(folder: &Path) -> io::Result<impl Iterator<Item = (u64, OsString)>> {
     let entries: Vec<_> = std::fs::read_dir(folder)?.collect::<io::Result<_>>()?;
     let files = entries.into_iter().map(|entry| (entry.ino(), entry.file_name()));
@@ -258,11 +263,11 @@ fn is_wal(name: &OsString) -> bool {
     Path::new(name).extension() == Some("log".as_ref())
 }
 
-/// How much is freed within a second, bytes, while so much is left of WALs and of data files, and
-/// so much of the latter was deleted within the last minute.
+/// Returns the bytes to free per second. `wal_bytes` and `data_bytes` are the backlog, and
+/// `flow_bytes` is the size of the data files deleted in the last minute.
 fn pace(wal_bytes: u64, data_bytes: u64, flow_bytes: u64) -> u64 {
     let usual = (data_bytes / PART).min(MAX_PACE_BYTES);
-    // A quarter more, so that less and less is left.
+    // Exceed the deletion rate by a quarter, so that the backlog shrinks.
     let keeps_up = flow_bytes * 5 / 4 / MEMORY.as_secs();
     let data = usual.max(keeps_up).max(data_bytes / MOST_SECONDS);
     (wal_bytes / PART + data).clamp(MIB, MOST_BYTES)
@@ -272,7 +277,7 @@ fn pace(wal_bytes: u64, data_bytes: u64, flow_bytes: u64) -> u64 {
 mod tests {
     use super::*;
 
-    /// A database's folder with two files of 5 MiB, which have their second names.
+    /// Creates a database folder with two linked files of 5 MiB.
     fn two_files() -> (tempfile::TempDir, Freeing) {
         let dir = tempfile::tempdir().unwrap();
         let database = dir.path().join("db");
@@ -287,7 +292,7 @@ mod tests {
         (dir, freeing)
     }
 
-    /// However little room there is where tests run.
+    /// Creates a deleter that works however little free space the test machine has.
     fn of(dir: &tempfile::TempDir) -> Freeing {
         Freeing {
             min_room_bytes: 0,
@@ -300,7 +305,7 @@ mod tests {
     }
 
     impl Freeing {
-        /// What the second names end with.
+        /// Returns the extensions of the links.
         fn ends(&self) -> Vec<String> {
             let names = files(&self.names).unwrap().map(|(_, name)| name);
             let end = |name: OsString| name.to_string_lossy().rsplit('.').next().unwrap().to_owned();
@@ -309,7 +314,7 @@ mod tests {
             ends
         }
 
-        /// Deletes a file as RocksDB does. Where its blocks are now.
+        /// Deletes a file as RocksDB does, and returns the path of its remaining link.
         fn delete(&mut self, name: &str) -> PathBuf {
             let path = self.database.join(name);
             let inode = std::fs::metadata(&path).unwrap().ino();

@@ -1,7 +1,7 @@
-//! Everything that reads keys, values and batches of the record database, and its sync mark, over
-//! bytes that may be anything: the fuzz target of this crate.
+//! The crate's fuzz target. It feeds arbitrary bytes to everything that decodes the record
+//! database's keys, values, batches and sync mark.
 //!
-//! It also runs in the crate's tests, over the committed values of released versions and damaged
+//! The crate's tests also run it on the committed fixtures of released versions, and on damaged
 //! variants of them.
 
 use bytes::Bytes;
@@ -12,7 +12,7 @@ use super::reference::Reference;
 use super::{codec, keys, log_files, sync_mark};
 use crate::batch_header::BatchHeader;
 
-/// Reads the bytes as every kind of key and value there is.
+/// Decodes `data` as every kind of key and value.
 pub fn target(data: &[u8]) {
     let _ = codec::decode_partition(data).map(codec::encode_partition);
     let _ = codec::decode_offset("value", data).map(codec::encode_offset);
@@ -35,7 +35,7 @@ pub fn target(data: &[u8]) {
     batch(data);
 }
 
-/// With the checksum and length as they are, and made right.
+/// Verifies `data` as a batch, first as given and then with a correct length and checksum.
 fn batch(data: &[u8]) {
     let Some(base) = data.first_chunk().map(|first| Offset(u64::from_be_bytes(*first))) else {
         return;
@@ -94,7 +94,7 @@ mod tests {
         mutate::run(&seeds(), 1_000_000, target);
     }
 
-    /// Found by the above: the sum of two fields overflowed.
+    /// The sum of base offset and last offset delta must not overflow.
     #[test]
     fn a_batch_whose_offsets_overflow_is_refused() {
         for base in [u64::MAX, Offset::MAX.0] {

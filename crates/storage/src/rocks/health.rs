@@ -1,15 +1,15 @@
-//! The store's one failure: the first is kept, told once, and ends everything.
+//! The store's failure state. The first failure is kept, is reported once, and stops the store.
 
 use std::sync::{Arc, OnceLock};
 
 use parking_lot::Mutex;
 use tidelog_log::{Progress, StoreError, StoreListener};
 
-/// Reports to the listener, so that nothing is reported durable after a failure.
+/// Forwards reports to the listener, and ensures that nothing is reported durable after a failure.
 pub(crate) struct Health {
     listener: Arc<dyn StoreListener>,
     failure: OnceLock<StoreError>,
-    /// Held while a listener is told of durability or of failure: neither overtakes the other.
+    /// Held while durability or a failure is reported, so that the two cannot be reordered.
     reporting: Mutex<()>,
 }
 
@@ -27,7 +27,7 @@ impl Health {
         self.failure.get().map_or(Ok(()), |error| Err(error.clone()))
     }
 
-    /// Poisons the store, and tells so if it is the first time.
+    /// Poisons the store, and notifies the listener if this is the first failure.
     pub(crate) fn poison(&self, error: StoreError) {
         if self.failure.set(error.clone()).is_ok() {
             tracing::error!(%error, "the store is poisoned");
@@ -36,9 +36,9 @@ impl Health {
         }
     }
 
-    /// Ends the store in order: later calls fail, nobody is told.
+    /// Marks the store as closed. Later calls fail, but the listener is not notified.
     pub(crate) fn retire(&self) {
-        // Poisoned already: that reason stands.
+        // If the store is already poisoned, keep that error.
         let _ = self
             .failure
             .set(StoreError::Failed("the store was closed".to_owned()));
@@ -78,7 +78,7 @@ mod tests {
         let first = StoreError::Failed("the first".to_owned());
         health.poison(first.clone());
         health.poison(StoreError::Failed("the second".to_owned()));
-        // A sync that was under way when a write failed comes back.
+        // A sync that was in progress during the failed write completes.
         health.durable(&[step]);
         health.written(&[step]);
         assert_eq!(health.check(), Err(first.clone()));

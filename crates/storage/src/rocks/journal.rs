@@ -1,14 +1,15 @@
-//! Writes of format 2: first to the log files, and to the index once they are durable there.
+//! The write path of format 2. Changes go to the log files first, and to the index once they are
+//! durable there.
 //!
 //! ```text
 //!  write ──▶ frame ──▶ pending ──sync──▶ applied to RocksDB, without its WAL
 //! ```
 //!
-//! RocksDB flushes when it likes: when a memtable is full, before a compaction, when it closes. It
-//! never holds a change that the log could lose, so each of these flushes is safe. They are atomic
-//! over all families and contain the position of the last frame, from which recovery replays.
+//! RocksDB may flush at any time: when a memtable is full, before a compaction, or on close. It
+//! never holds a change that the log could lose, so every flush is safe. Flushes are atomic across
+//! all families, and include the position of the last frame, from which recovery replays.
 //!
-//! The index therefore lags. A reader that needs the newest state asks for it:
+//! The index therefore lags behind the log. A reader that needs the newest state calls
 //! [`Journal::catch_up`].
 
 use std::collections::VecDeque;
@@ -30,15 +31,15 @@ use super::spans::OpenSpans;
 use super::sync_mark::SyncMark;
 use super::waits::DiskWaits;
 
-/// The writer waits for a sync while frames of more than this are pending, bytes. Every append
-/// waits for the sync of these, so more would slow quiet partitions beside a busy one.
+/// Size of the pending frames above which the writer waits for a sync, in bytes. Every append waits
+/// for these frames to sync, so a higher limit would let a busy partition slow down quiet ones.
 const MAX_PENDING_BYTES: u64 = 12 * 1024 * 1024;
 
 pub(crate) struct Journal {
     tail: Mutex<Tail>,
     pub(crate) syncer: Arc<Syncer>,
     pending: Mutex<Pending>,
-    /// Held by each write to the index.
+    /// Held during every write to the index.
     applying: Mutex<()>,
     mark: Mutex<SyncMark>,
 }
@@ -48,7 +49,7 @@ struct Tail {
     spans: OpenSpans,
 }
 
-/// Frames that the index lacks, the oldest first. Each stays until it is applied.
+/// Frames that are not applied to the index yet, oldest first.
 #[derive(Default)]
 struct Pending {
     frames: VecDeque<Arc<PendingFrame>>,
@@ -94,7 +95,7 @@ impl Journal {
         Ok(())
     }
 
-    /// Lets the next frame begin a new file.
+    /// Makes the next frame start a new file.
     pub(crate) fn roll(&self) -> Result<(), StoreError> {
         let rolled = self.tail.lock().appender.roll();
         rolled.map_err(|error| io_failed("beginning a log file", &error))
@@ -104,8 +105,8 @@ impl Journal {
         self.syncer.sync().map_err(|error| io_failed("a sync", &error))
     }
 
-    /// Applies the frames that are durable by now, unless another thread writes to the index. Waits
-    /// only if too much is pending.
+    /// Applies the durable frames, unless another thread is writing to the index. Blocks only if
+    /// too much is pending.
     pub(crate) fn keep_up(&self, db: &Db) -> Result<(), StoreError> {
         if let Some(applying) = self.applying.try_lock() {
             self.apply_durable(db, &applying)?;
@@ -121,8 +122,8 @@ impl Journal {
         }
     }
 
-    /// Applies all pending frames up to the last one that is needed, and waits for their sync if it
-    /// must. Returns whether any was needed.
+    /// Applies all pending frames up to the last needed frame, waiting for their sync if necessary.
+    /// Returns true if any frame was needed.
     pub(crate) fn catch_up(&self, db: &Db, is_needed: impl Fn(&Changes) -> bool) -> Result<bool, StoreError> {
         let frames = self.pending.lock().frames.clone();
         let Some(needed) = frames.iter().rfind(|frame| is_needed(&frame.changes)) else {
@@ -131,8 +132,8 @@ impl Journal {
         self.apply_up_to(db, needed.at.frame).map(|()| true)
     }
 
-    /// Changes the index without a frame; a crash before the next flush undoes that. No frame is
-    /// applied between what `decide` reads and this write.
+    /// Changes the index without a frame, so a crash before the next flush undoes the change. No
+    /// frame is applied between the reads of `decide` and this write.
     pub(crate) fn change_index(
         &self,
         db: &Db,
@@ -142,7 +143,7 @@ impl Journal {
         write_unlogged(db, [&decide()?]).map_err(|error| failed("a write", &error))
     }
 
-    /// Brings the sync mark up to the last durable frame.
+    /// Advances the sync mark to the last durable frame.
     pub(crate) fn keep_mark(&self, waits: &DiskWaits) -> io::Result<()> {
         let mut mark = self.mark.lock();
         let synced = self.syncer.synced();
@@ -153,7 +154,7 @@ impl Journal {
         Ok(())
     }
 
-    /// What the pending frames take, bytes.
+    /// Returns the size of the pending frames, in bytes.
     pub(crate) fn pending_bytes(&self) -> u64 {
         self.pending.lock().bytes
     }
@@ -192,7 +193,8 @@ impl Journal {
     }
 }
 
-/// Notes in the index that it contains the frame at this position, and all before it.
+/// Returns the change that marks the frame at `at`, and all earlier frames, as applied to the
+/// index.
 pub(crate) fn applied(at: Position) -> Changes {
     let mut changes = Changes::default();
     let key = keys::meta_key(MetaKind::LogPosition);

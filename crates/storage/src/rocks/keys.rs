@@ -1,4 +1,4 @@
-//! Every key of the data directory's RocksDB. Another layout needs another format number and a
+//! Every key of the data directory's RocksDB. A change of layout needs a new format number and a
 //! migration.
 //!
 //! ```text
@@ -8,8 +8,8 @@
 //! meta      kind u8 [‖ log file u32 ‖ local u32]           → version byte ‖ protobuf (the format version: u32)
 //! ```
 //!
-//! All numbers are big-endian, timestamps with the sign bit turned, so that bytes sort as numbers
-//! do. Every kind of key has one length, so none is another's prefix.
+//! All numbers are big-endian, and timestamps have their sign bit flipped, so that keys sort
+//! numerically. Every kind of key has a fixed length, so no key is a prefix of another.
 
 use tidelog_types::{LeaderEpoch, LocalPartition, Offset, ProducerId};
 
@@ -31,7 +31,7 @@ const _: () = assert!(size_of::<StateKey>() == size_of::<LocalPartition>() + siz
 const _: () = assert!(size_of::<EpochKey>() == size_of::<StateKey>() + size_of::<LeaderEpoch>());
 const _: () = assert!(size_of::<ProducerKey>() == size_of::<StateKey>() + size_of::<ProducerId>());
 
-/// What a `state` entry holds. The numbers are on disk: never reuse one.
+/// Kind of a `state` entry. The numbers are stored on disk and must never be reused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 #[repr(u8)]
 pub(crate) enum StateKind {
@@ -42,24 +42,24 @@ pub(crate) enum StateKind {
     Producer = 5,
 }
 
-/// What a `meta` entry holds. The numbers are on disk: never reuse one.
+/// Kind of a `meta` entry. The numbers are stored on disk and must never be reused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 #[repr(u8)]
 pub(crate) enum MetaKind {
-    /// Readable by every version, so a plain big-endian u32.
+    /// Stored as a plain big-endian u32, so that every version can read it.
     FormatVersion = 1,
     Directory = 2,
     NextLocalPartition = 3,
     CleanShutdown = 4,
     /// The last frame that the index contains.
     LogPosition = 5,
-    /// Of a log file and a partition; see `spans.rs`.
+    /// The span of a partition in a log file. See `spans.rs`.
     Span = 6,
-    /// Of a log file and a partition: the bytes that compaction replaced.
+    /// Bytes of a partition in a log file that compaction replaced.
     Replaced = 7,
 }
 
-/// A `state` key, read.
+/// A parsed `state` key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum StateId {
     Partition,
@@ -147,7 +147,7 @@ pub(crate) fn meta_key(kind: MetaKind) -> [u8; 1] {
     [kind as u8]
 }
 
-/// The key of what is known of a partition in a log file.
+/// Returns the key of a partition's entry for a log file.
 pub(crate) fn file_key(kind: MetaKind, file: u32, local: LocalPartition) -> [u8; 9] {
     let mut key = [0; 9];
     key[..5].copy_from_slice(&file_start(kind, file));
@@ -155,7 +155,7 @@ pub(crate) fn file_key(kind: MetaKind, file: u32, local: LocalPartition) -> [u8;
     key
 }
 
-/// Where a log file's keys of one kind begin.
+/// Returns the start of a log file's keys of one kind.
 pub(crate) fn file_start(kind: MetaKind, file: u32) -> [u8; 5] {
     let mut key = [kind as u8; 5];
     key[1..].copy_from_slice(&file.to_be_bytes());
@@ -170,13 +170,13 @@ pub(crate) fn parse_file_key(key: &[u8]) -> Option<(u32, LocalPartition)> {
     ))
 }
 
-/// Where a partition's keys begin, in every family but `meta`.
+/// Returns the start of a partition's keys, in every family except `meta`.
 pub(crate) fn partition_start(local: LocalPartition) -> [u8; 4] {
     local.0.to_be_bytes()
 }
 
-/// Where they end (exclusive). The last number is never given to a partition, so there is always a
-/// next one.
+/// Returns the exclusive end of a partition's keys. The largest number is never assigned to a
+/// partition, so the next number always exists.
 pub(crate) fn partition_end(local: LocalPartition) -> [u8; 4] {
     assert!(
         local.0 < u32::MAX,

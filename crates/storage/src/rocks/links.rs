@@ -1,17 +1,17 @@
-//! A database's files under names of their own, to be read while a broker changes the database.
+//! A hard-linked snapshot of a database's files, for reading while a broker changes the database.
 //!
-//! RocksDB does not allow that a second process opens a folder in which the first one writes: files
-//! vanish between the moment at which it reads their names and that at which it opens them. So each
-//! look gets a folder with a second name for every file. RocksDB never changes a data file; the
-//! list of them, its manifest, grows, and is copied.
+//! RocksDB does not let a second process open a folder that another process is writing to: files
+//! can vanish between being listed and being opened. So each reader gets its own folder with a hard
+//! link to every file. RocksDB never modifies a data file. The manifest, which lists the files,
+//! does grow, so it is copied.
 //!
 //! ```text
-//!   copy the manifest ─▶ link every file ─▶ did the manifest change meanwhile? ─yes─▶ begin anew
+//!   copy the manifest ─▶ link every file ─▶ did the manifest change meanwhile? ─yes─▶ start again
 //! ```
 //!
-//! While it stays the same, no data file and no write-ahead log has come to belong to the database
-//! or left it: the links are the database of that moment. No log file that it needs was deleted
-//! either, since that takes a flush.
+//! While the manifest is unchanged, no data file or write-ahead log has been added or removed, so
+//! the links form a consistent database. No log file that it needs was deleted either, since that
+//! requires a flush.
 
 use std::fs::{DirBuilder, File};
 use std::io::{self, ErrorKind};
@@ -24,11 +24,11 @@ use rustix::fs::{FlockOperation, flock};
 use super::log_files;
 
 const PREFIX: &str = "look-";
-/// How often a look begins anew. A broker under load changes its manifest every few seconds, and
-/// linking takes milliseconds.
+/// Maximum number of attempts to link the files. A broker under load changes its manifest every few
+/// seconds, and linking takes milliseconds.
 const MAX_ATTEMPTS: u32 = 200;
 
-/// The folder of a look. It goes when this is dropped.
+/// A reader's folder of links. It is removed on drop.
 pub(crate) struct Links {
     folder: PathBuf,
     /// Locked for as long as the folder is in use.
@@ -36,14 +36,14 @@ pub(crate) struct Links {
 }
 
 impl Links {
-    /// Gives every file of a directory's database a second name, and its log files if it has any.
+    /// Hard-links every file of a directory's database, and its log files if it has any.
     pub(crate) fn of(dir: &Path, database: &Path, log_files: Option<&Path>) -> io::Result<Self> {
         for _ in 0..MAX_ATTEMPTS {
             let links = Self::make(dir)?;
             match links.fill(database, log_files) {
                 Ok(true) => return Ok(links),
                 Ok(false) => {}
-                // A file was deleted between the look at its name and the link.
+                // A file was deleted between being listed and being linked.
                 Err(error) if error.kind() == ErrorKind::NotFound => {}
                 Err(error) => return Err(error),
             }
@@ -57,13 +57,14 @@ impl Links {
         &self.folder
     }
 
-    /// Where the log files have their second names.
+    /// Returns the folder with the links to the log files.
     pub(crate) fn log_files(&self) -> PathBuf {
         self.folder.join("batches")
     }
 
-    /// A folder within `parent` in which RocksDB may open a database for writing without changing
-    /// it: it has symbolic links to the data files, and copies of the rest.
+    /// Creates a folder in `parent` in which RocksDB can open the database for writing without
+    /// changing the original. It has symbolic links to the data files, and copies of the other
+    /// files.
     pub(crate) fn scratch(parent: &Path, database: &Path) -> io::Result<Self> {
         let links = Self::make(parent)?;
         for entry in std::fs::read_dir(std::path::absolute(database)?)? {
@@ -100,7 +101,7 @@ impl Links {
         }
     }
 
-    /// Whether the links are the database of one moment.
+    /// Links the files. Returns true if they form a consistent database.
     fn fill(&self, database: &Path, log_files: Option<&Path>) -> io::Result<bool> {
         let current = std::fs::read(database.join("CURRENT"))?;
         let manifest = String::from_utf8_lossy(&current).trim().to_owned();
@@ -134,12 +135,12 @@ impl Links {
 
 impl Drop for Links {
     fn drop(&mut self) {
-        // What stays is removed by the broker's next start.
+        // The broker's next start removes any leftovers.
         let _ = std::fs::remove_dir_all(&self.folder);
     }
 }
 
-/// Removes the folders of looks that were killed: their names keep deleted files on the disk.
+/// Removes the folders of killed readers, whose links keep deleted files on the disk.
 pub(crate) fn remove_abandoned(dir: &Path) {
     let Ok(entries) = std::fs::read_dir(dir) else {
         return;

@@ -1,8 +1,8 @@
-//! From format 1 to format 2, while the store runs. Stored batches stay where they are.
+//! Online migration from format 1 to format 2. Stored batches are not moved.
 //!
-//! 1. The folder of log files is made, with its mark and a first, empty frame.
-//! 2. One synced write to RocksDB's WAL names the new format and that frame. A crash before it
-//!    leaves format 1, and the next attempt removes those two files.
+//! 1. The log file folder is created, with its sync mark and a first, empty frame.
+//! 2. One synced write to RocksDB's WAL records the new format and that frame. A crash before this
+//!    write leaves format 1, and the next attempt removes those two files.
 
 use std::io;
 use std::sync::Arc;
@@ -20,7 +20,7 @@ use super::sync_mark::SyncMark;
 
 const FIRST_FRAME: Position = Position::first_in(1, 1);
 
-/// Runs on the write thread. An inner error left the directory in format 1, and whole.
+/// Runs on the write thread. After an inner error, the directory is intact and still in format 1.
 pub(crate) fn to_log_files(shared: &Shared) -> Result<io::Result<()>, StoreError> {
     let engine = &shared.engine;
     if engine.journal().is_some() {

@@ -1,4 +1,4 @@
-//! The RocksDB engine of [`LogStore`].
+//! The RocksDB implementation of [`LogStore`].
 //!
 //! ```text
 //!  callers ──▶ Queue ──▶ writer thread ──ticket──▶ sync thread ──▶ StoreListener::durable
@@ -7,12 +7,12 @@
 //!     └─reads──▶ TailCache, RocksDB, log files ◀── upkeep (errors, marks), reclaim, cleaner (space)
 //! ```
 //!
-//! A write goes to the log and is readable at once; one sync makes durable whatever was written
-//! since the last, of all partitions. The next write goes on while a sync runs.
+//! A write goes to the log and is readable immediately. One sync makes everything durable that was
+//! written since the previous sync, across all partitions. Writes continue while a sync runs.
 //!
 //! In format 1 the log is RocksDB's WAL, and each batch is written again when its memtable is
-//! flushed. In format 2 the log is a series of our own files (`journal.rs`), in which most batches
-//! stay: RocksDB holds references to them.
+//! flushed. In format 2 the log is a series of our own files (`journal.rs`). Most batches stay in
+//! those files, and RocksDB holds references to them.
 
 mod background;
 mod ballast;
@@ -104,19 +104,19 @@ use self::upkeep::Upkeep;
 use self::writer::Writer;
 use crate::cache::TailCache;
 
-/// How often a read is begun anew because a truncation or a trim crossed it. Those of one partition
-/// are seconds apart.
+/// Maximum number of attempts of a read that races with a truncation or a trim. On one partition,
+/// those are seconds apart.
 const MAX_READ_ATTEMPTS: usize = 8;
 
 /// All partitions of one data directory, on RocksDB.
 ///
-/// Dropping it writes and syncs what is queued, but leaves the directory marked as not closed in
-/// order; see [`RocksStore::close`].
+/// Dropping the store writes and syncs the queued commands, but does not mark the directory as
+/// cleanly closed. See [`RocksStore::close`].
 pub struct RocksStore {
     shared: Arc<Shared>,
     meta: DirectoryMeta,
     threads: Mutex<Option<Threads>>,
-    /// Keeps others out of the directory. Dropped after the database.
+    /// Keeps other processes out of the directory. Dropped after the database.
     _lock: File,
 }
 
@@ -129,8 +129,8 @@ struct Threads {
     freeing: JoinHandle<()>,
 }
 
-/// Ends the reclaim thread when the database has nothing more to do: what it compacts just then is
-/// given up.
+/// Stops the reclaim thread on drop, aborting any running compaction. Drop it only when the
+/// database has no more work to do.
 struct Reclaiming<'a> {
     shared: &'a Shared,
     thread: Option<JoinHandle<()>>,
@@ -138,7 +138,7 @@ struct Reclaiming<'a> {
 
 impl Drop for Reclaiming<'_> {
     fn drop(&mut self) {
-        // RocksDB takes no flush after this, and begins no background work.
+        // After this, RocksDB accepts no flush and starts no background work.
         self.shared.engine.db.inner.cancel_all_background_work(false);
         if let Some(thread) = self.thread.take() {
             join(&self.shared.health, thread);
@@ -147,11 +147,10 @@ impl Drop for Reclaiming<'_> {
 }
 
 impl RocksStore {
-    /// Opens a data directory, or makes a fresh one of it; blocks for seconds if much has to be
-    /// recovered.
+    /// Opens or creates a data directory. May block for seconds if there is a lot to recover.
     ///
-    /// Everything found is on stable storage when it returns. A directory that lost synced writes,
-    /// or whose logs have holes at their ends, is refused and left as it is.
+    /// All recovered data is durable on return. A directory that lost synced writes, or whose logs
+    /// have holes at their ends, is refused and left untouched.
     pub fn open(
         dir: &Path,
         options: RocksOptions,
@@ -220,7 +219,7 @@ impl RocksStore {
         });
         for (&local, log) in &logs {
             if reader::holds_batches_below(&shared.engine.db, local, log.start) {
-                // How much was trimmed is not known after a restart.
+                // The trimmed size is not known after a restart.
                 shared.to_reclaim.trimmed(local, log.start, 0);
             }
         }
@@ -236,13 +235,12 @@ impl RocksStore {
         }))
     }
 
-    /// Opens a data directory to look into it, while no broker has it open or even while one does;
-    /// changes nothing in it.
+    /// Opens a data directory read-only, even while a broker has it open.
     pub fn open_read_only(dir: &Path) -> Result<ReadOnlyStore, OpenError> {
         ReadOnlyStore::open(dir)
     }
 
-    /// Whose directory it is. The cluster is the one adopted meanwhile, if it was.
+    /// Returns the directory's identity, including a cluster adopted since the opening.
     pub fn directory(&self) -> DirectoryMeta {
         let journal = self.shared.engine.journal();
         DirectoryMeta {
@@ -252,9 +250,9 @@ impl RocksStore {
         }
     }
 
-    /// Notes the cluster that the broker has become part of, durably; blocks for a sync. A
-    /// directory never changes its cluster: for one that has another the answer is an error, and
-    /// nothing changes.
+    /// Durably records the cluster that the broker has joined. Blocks for a sync. A directory never
+    /// changes its cluster: if it has a different cluster, this returns an error and changes
+    /// nothing.
     pub fn adopt_cluster(&self, cluster: ClusterId) -> Result<(), OpenError> {
         match self.shared.identity.lock().cluster {
             Some(found) if found == cluster => return Ok(()),
@@ -273,15 +271,15 @@ impl RocksStore {
             .map_err(|error| self.shared.layout.store_error(error))
     }
 
-    /// Whether the directory has format 2.
+    /// True if the directory is in format 2.
     pub fn uses_log_files(&self) -> bool {
         self.shared.engine.journal().is_some()
     }
 
-    /// Changes the directory to format 2, for good; blocks for a few syncs. From then on most
-    /// batches are written once, and programs below feature level 3 refuse the directory.
+    /// Permanently converts the directory to format 2. Blocks for a few syncs. From then on most
+    /// batches are written only once, and programs below feature level 3 refuse the directory.
     ///
-    /// After [`OpenError::Io`] the store goes on in format 1, and this may be called again.
+    /// After [`OpenError::Io`] the store continues in format 1, and this may be called again.
     pub fn use_log_files(&self) -> Result<(), OpenError> {
         let layout = &self.shared.layout;
         let begun = self.shared.ask(Command::UseLogFiles);
@@ -290,12 +288,12 @@ impl RocksStore {
             .map_err(|error| layout.io("beginning the log files", error))
     }
 
-    /// How large and how full the directory's filesystem is. May block for long on a remote
-    /// filesystem.
+    /// Returns the size and usage of the directory's filesystem. May block for a long time on a
+    /// remote filesystem.
     pub fn space(&self) -> std::io::Result<Space> {
         let db = &self.shared.engine.db;
-        // What is queued is counted first: what is written meanwhile counts twice rather than not
-        // at all.
+        // Count the queue first, so that data written meanwhile is counted twice rather than
+        // missed.
         let queued = self.shared.queue.bytes() as u64;
         let pending = self.shared.engine.journal().map_or(0, Journal::pending_bytes);
         let memtables = db.memtable_bytes();
@@ -306,23 +304,23 @@ impl RocksStore {
         })
     }
 
-    /// What this database waits for the disk for.
+    /// Returns the tracker of this database's pending disk operations.
     pub fn waits(&self) -> Arc<DiskWaits> {
         Arc::clone(&self.shared.engine.waits)
     }
 
-    /// Deletes what was trimmed before this call and compacts, without waiting for the reclaim
-    /// interval; blocks until done.
+    /// Deletes the data trimmed before this call and compacts, without waiting for the reclaim
+    /// interval. Blocks until done.
     pub fn reclaim(&self) -> Result<(), StoreError> {
         self.shared.ask(Command::Barrier)?;
-        // Ends when the reclaim thread drops the sender: it is done, or stopped.
+        // Returns when the reclaim thread drops the sender, because it is done or stopped.
         let _ = self.shared.to_reclaim.reclaim_now().recv();
         self.shared.health.check()
     }
 
-    /// Ends in order: writes and syncs what is queued, flushes memtables, marks the directory
-    /// clean. A compaction that frees space is given up. Later calls fail. Calling it again does
-    /// nothing.
+    /// Closes the store cleanly: writes and syncs the queued commands, flushes the memtables, and
+    /// marks the directory as clean. A running compaction is aborted. Later calls to other methods
+    /// fail, and a second `close` does nothing.
     pub fn close(&self) -> Result<(), StoreError> {
         let Some((mark, _reclaiming)) = self.stop() else {
             return Ok(());
@@ -344,9 +342,9 @@ impl RocksStore {
         marked.map_err(|error| io_failed("writing the sync mark", &error))
     }
 
-    /// Ends the threads once everything queued is written and synced; gives the mark for the last
-    /// word, and the reclaim thread, which may be in the middle of a compaction: that ends when it
-    /// is dropped.
+    /// Stops the threads once all queued commands are written and synced. Returns the sync mark for
+    /// its final update, and a guard for the reclaim thread. That thread may still be compacting,
+    /// and stops when the guard is dropped.
     fn stop(&self) -> Option<(Option<SyncMark>, Reclaiming<'_>)> {
         let threads = self.threads.lock().take()?;
         let health = &self.shared.health;
@@ -366,8 +364,8 @@ impl RocksStore {
         Some((mark, reclaiming))
     }
 
-    /// Reads from the disk. The index may lack the newest batches: it is brought up to date only if
-    /// the read gets that far.
+    /// Reads from the disk. The index may lack the newest batches, and is brought up to date only
+    /// if the read reaches them.
     fn read_stored(
         &self,
         partition: LocalPartition,
@@ -390,12 +388,12 @@ impl RocksStore {
         if found.is_full || found.read.next >= until {
             return Ok(found);
         }
-        // Another thread may have applied the rest meanwhile, so it is read again in any case.
+        // Another thread may have applied the remaining frames meanwhile, so always read again.
         self.catch_up_below(partition, until)?;
         read()
     }
 
-    /// Brings a partition's batches that begin below an offset into the index.
+    /// Applies a partition's pending batches that begin below `below` to the index.
     fn catch_up_below(&self, partition: LocalPartition, below: Offset) -> Result<bool, StoreError> {
         let (from, until) = (
             keys::partition_start(partition),
@@ -405,14 +403,15 @@ impl RocksStore {
         self.shared.engine.catch_up(is_needed)
     }
 
-    /// Says of batches that come from the disk when the last of them was appended.
+    /// Adds the append time of the last batch to a result read from the disk.
     fn dated(
         &self,
         partition: LocalPartition,
         reader::Found { mut read, last, .. }: reader::Found,
     ) -> Result<ReadBatches, StoreError> {
         if let Some(last) = last {
-            // Before the index is read: what is not in it yet is no newer than that.
+            // Read this before the index. A batch that is not indexed yet is no newer than this
+            // time.
             let newest_ms = self.shared.tails.get(partition)?.index().tail.append_ms;
             let db = &self.shared.engine.db;
             let indexed = times::append_ms(db, partition, &last)?;
@@ -422,7 +421,8 @@ impl RocksStore {
     }
 
     fn push(&self, command: Command) {
-        // The listener was told of a failure; nobody waits for what comes after it.
+        // After a failure the command is dropped. The listener has been notified, so no caller
+        // waits for it.
         if self.shared.health.check().is_ok() {
             self.shared.queue.push(command);
         }
@@ -435,8 +435,8 @@ impl Drop for RocksStore {
     }
 }
 
-/// Waits for a thread, unless it is this one: the last handle may be dropped by a listener, on a
-/// thread of the store, which ends by itself after that.
+/// Joins a thread, unless it is the current thread. A listener may drop the last handle on one of
+/// the store's threads, which then exits by itself.
 fn join<T>(health: &Health, thread: JoinHandle<T>) -> Option<T> {
     if thread.thread().id() == std::thread::current().id() {
         return None;
@@ -452,8 +452,8 @@ fn panicked() -> StoreError {
     StoreError::Failed("a thread of the store panicked".to_owned())
 }
 
-/// Stands at the top of every thread of the store. One that panics fails the store, as a failed
-/// write does: the others stop, every caller that waits gets an answer, and the listener is told.
+/// Held by every thread of the store. A panic poisons the store like a failed write: the other
+/// threads stop, every waiting caller gets an error, and the listener is notified.
 struct PanicGuard(Arc<Shared>);
 
 impl Drop for PanicGuard {
@@ -554,7 +554,7 @@ impl LogStore for RocksStore {
 
     fn sync(&self) -> Result<(), StoreError> {
         self.shared.ask(Command::Barrier)?;
-        // Here and not on the write thread, which others wait for.
+        // Sync on the caller's thread, so that the write thread is not blocked.
         let synced = self.shared.engine.settle();
         if let Err(error) = &synced {
             self.shared.health.poison(error.clone());
@@ -604,7 +604,7 @@ impl LogStore for RocksStore {
             let bounds = tail.bounds();
             let read = self.read_stored(partition, bounds, (from, until), max_bytes);
             let now = self.shared.tails.get(partition)?.bounds();
-            // What was trimmed meanwhile may be gone, and is not missing.
+            // If the log was trimmed meanwhile, absent data is not an error, so retry.
             let is_missing = read.is_err() && now.start == bounds.start;
             if now.generation == bounds.generation && (read.is_ok() || is_missing) {
                 return self.dated(partition, read?);

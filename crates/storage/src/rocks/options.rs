@@ -1,4 +1,4 @@
-//! How RocksDB is set up: what safety asks for, and what the budget allows.
+//! RocksDB options: the settings that safety requires, and the split of the memory budget.
 
 use std::fs::OpenOptions;
 use std::io::Write as _;
@@ -17,60 +17,65 @@ use super::db::Family;
 const KIB: usize = 1024;
 const MIB: usize = 1024 * KIB;
 
-/// Smallest memory budget that is taken; a smaller one is raised to it, bytes.
+/// Minimum memory budget, in bytes. A smaller budget is raised to it.
 pub const MIN_MEMORY_BUDGET_BYTES: usize = 32 * MIB;
-/// Values from this size on go to blob files, where compaction does not rewrite them, bytes.
+/// Minimum size of a value that is stored in a blob file, where compaction does not rewrite it, in
+/// bytes.
 const MIN_BLOB_BYTES: u64 = KIB as u64;
-/// Memtable of a family that holds little: state, times, meta, bytes.
+/// Memtable size of the small families (state, times and meta), in bytes.
 const SMALL_MEMTABLE_BYTES: usize = 4 * MIB;
-/// More than a start ever replays, bytes. A memtable takes only what it holds.
+/// Memtable size of a scratch database, in bytes. It exceeds any replay, and memory is allocated
+/// only as needed.
 const SCRATCH_MEMTABLE_BYTES: usize = 4096 * MIB;
-/// Memtables of `records` are between these, bytes.
+/// Bounds on the memtable size of `records`, in bytes.
 const RECORDS_MEMTABLE_BYTES: std::ops::RangeInclusive<usize> = 4 * MIB..=128 * MIB;
-/// How much of a blob file is read at once where blobs are moved, bytes.
+/// Readahead when blobs are moved out of a blob file, in bytes.
 const BLOB_READAHEAD_BYTES: u64 = 2 * 1024 * 1024;
-/// WALs together take at most this part of the filesystem, so that a small one is not filled by
-/// what is on its way.
+/// All WALs together use at most the filesystem's size divided by this value, so that unflushed
+/// data cannot fill a small disk.
 const WAL_PART_OF_DISK: u64 = 16;
-/// A blob file or log file is at most this part of the filesystem, within these bounds: collecting
-/// garbage from one needs room for a copy of what lives in it, also on a disk that is nearly full.
+/// A blob file or log file uses at most the filesystem's size divided by this value, within the
+/// bounds below. Collecting its garbage needs space for a copy of its live data, even on a nearly
+/// full disk.
 const DATA_FILE_PART_OF_DISK: u64 = 256;
 const DATA_FILE_BYTES: std::ops::RangeInclusive<u64> = MIB as u64..=256 * MIB as u64;
-/// RocksDB's own log, bytes a file and files kept.
+/// File size and file count of RocksDB's info log.
 const INFO_LOG_BYTES: usize = 8 * MIB;
 const INFO_LOG_FILES: usize = 4;
-/// Most files that a database keeps open, unless its owner has fewer to give.
+/// Default limit on the files that a database keeps open. Its owner may set a lower limit.
 pub const MAX_OPEN_FILES: u32 = 512;
 
-/// What a [`super::RocksStore`] is opened with.
+/// Options for opening a [`super::RocksStore`].
 #[derive(Debug, Clone)]
 pub struct RocksOptions {
-    /// Whose directory it must be, or becomes.
+    /// The broker that must own the directory. A fresh directory is assigned to it.
     pub broker: BrokerId,
-    /// The cluster it must belong to, if that is known yet.
+    /// The cluster that the directory must belong to, if already known.
     pub cluster: Option<ClusterId>,
     /// The directory id that a fresh directory gets.
     pub fresh_directory: DirectoryId,
-    /// Roughly what memtables, block cache and the cache of recent batches may take together under
-    /// load, bytes. Nothing is taken before it is needed.
+    /// Approximate limit on memtables, block cache and tail cache together under load, in bytes.
+    /// Memory is allocated only when needed.
     pub memory_budget: usize,
-    /// How many files RocksDB keeps open; it opens others when it needs them. What it works on at
-    /// the moment (a log, the files of a compaction) may come on top, some ten.
+    /// Number of files that RocksDB keeps open. It opens other files on demand. Files in active use
+    /// (a log, a compaction's files) may add about ten more.
     pub max_open_files: u32,
-    /// How often the space below log starts is given back: trimming is rare and in bulk.
+    /// Interval at which the space below log starts is reclaimed. Trimming is rare and done in
+    /// bulk.
     pub reclaim_interval: Duration,
-    /// Whether some room is kept for a start on a full disk: about 330 MiB with the usual memory
-    /// budget, at most an eighth of the disk.
+    /// True to reserve space for a start on a full disk: about 330 MiB with the default memory
+    /// budget, and at most an eighth of the disk.
     pub keeps_ballast: bool,
-    /// The owner refuses writes below so much free space, bytes. Near it, garbage is collected
-    /// sooner and no ballast is made.
+    /// Free space below which the owner refuses writes, in bytes. Near this limit, garbage is
+    /// collected sooner and no ballast is created.
     pub reserve_bytes: u64,
-    /// A log file or blob file ends once it has this size, bytes; on a small disk sooner.
+    /// Size at which a log file or blob file is rolled, in bytes. On a small disk, files are rolled
+    /// sooner.
     pub max_data_file_bytes: u64,
 }
 
 impl RocksOptions {
-    /// 512 MiB, 512 files, space reclaimed once a minute.
+    /// Returns the defaults: 512 MiB of memory, 512 open files, and space reclaimed once a minute.
     pub fn new(broker: BrokerId, cluster: Option<ClusterId>, fresh_directory: DirectoryId) -> Self {
         Self {
             broker,
@@ -86,18 +91,18 @@ impl RocksOptions {
     }
 }
 
-/// How a memory budget is divided.
+/// The split of a memory budget, and the related disk limits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Budget {
-    /// One memtable of `records`; at most three live at a time, bytes.
+    /// Size of one memtable of `records`, in bytes. At most three exist at a time.
     pub(crate) records_memtable: usize,
-    /// Index and key blocks, bytes.
+    /// Cache for index and key blocks, in bytes.
     pub(crate) block_cache: usize,
-    /// Recent batches, bytes.
+    /// Cache for recent batches, in bytes.
     pub(crate) tail_cache: usize,
-    /// All WALs, or what is written to log files between two flushes of the index, bytes.
+    /// Total size of the WALs, or of the log file writes between two index flushes, in bytes.
     pub(crate) wals: u64,
-    /// One blob file or log file, bytes.
+    /// Size of one blob file or log file, in bytes.
     pub(crate) data_file: u64,
 }
 
@@ -115,19 +120,18 @@ impl Budget {
         }
     }
 
-    /// What RocksDB allocates ahead of a new WAL, bytes: it takes that of the disk at once, and
-    /// writes into it later.
+    /// Returns the space that RocksDB preallocates for a new WAL, in bytes.
     pub(crate) fn wal_ahead(&self) -> u64 {
         (self.records_memtable as u64 / 10 * 11).min(self.wals)
     }
 
-    /// What a start may take of the disk before it can delete anything, bytes, at most but for
-    /// moments: all that the WALs hold, and a new WAL.
+    /// Returns the disk space that a start may need before it can delete anything, in bytes: the
+    /// content of all WALs, plus a new WAL. A start exceeds it only briefly.
     pub(crate) fn start(&self) -> u64 {
         self.wals + self.wal_ahead()
     }
 
-    /// This budget, with what is on its way on the disk bounded by the disk's size.
+    /// Returns this budget with the WAL and data file sizes limited by the disk's size.
     pub(crate) fn on_disk(self, total_bytes: u64) -> Self {
         let smallest = SMALL_MEMTABLE_BYTES as u64;
         Self {
@@ -139,15 +143,16 @@ impl Budget {
     }
 }
 
-/// Database options that make a write survive, and a lost one be noticed. Both databases of a
-/// broker are opened with them; memory and families are the caller's.
+/// Returns database options under which writes survive, and lost writes are detected. Both of a
+/// broker's databases use them. The caller configures memory and column families.
 ///
-/// - The WAL is on, written out by every write, synced only when asked, never recycled.
-/// - Recovery stops at the first damaged WAL record, so what is there is a prefix of what was
-///   written; whether it is long enough is for [`super::SyncMark`] to say.
-/// - Closed WALs are noted in the manifest and missed if they are gone.
-/// - Two background jobs, so that flush and compaction leave a small machine its cores.
-/// - RocksDB's own log is bounded, its periodic statistics are off.
+/// - The WAL is enabled, written out on every write, synced only on request, and never recycled.
+/// - Recovery stops at the first damaged WAL record, so the result is a prefix of what was written.
+///   [`super::SyncMark`] decides whether that prefix is long enough.
+/// - Closed WALs are tracked in the manifest, so a missing WAL is detected.
+/// - There are two background jobs, so that flushes and compactions do not take all cores of a
+///   small machine.
+/// - RocksDB's info log is bounded, and its periodic statistics are off.
 pub fn safe_options() -> Options {
     let mut options = Options::default();
     options.create_if_missing(true);
@@ -170,8 +175,8 @@ pub fn safe_options() -> Options {
     options
 }
 
-/// Opens a database to be looked into, without changing anything in it, not even RocksDB's own log.
-/// It shows what there was when it was opened, as recovery would find it.
+/// Opens a database read-only, without even writing to RocksDB's info log. It shows the state at
+/// the time of opening, as recovery would find it.
 pub fn open_unchanged(path: &Path, families: Vec<ColumnFamilyDescriptor>) -> Result<DB, rocksdb::Error> {
     let mut options = safe_options();
     options.create_if_missing(false);
@@ -180,8 +185,8 @@ pub fn open_unchanged(path: &Path, families: Vec<ColumnFamilyDescriptor>) -> Res
     DB::open_cf_descriptors_read_only(&options, path, families, false)
 }
 
-/// Whether files in a directory can be written past the page cache. Tried out, since it depends on
-/// the filesystem: tmpfs and some overlays cannot.
+/// True if files in `dir` can be written with direct I/O. This is probed, because tmpfs and some
+/// overlay filesystems do not support it.
 pub fn direct_io_works(dir: &Path) -> bool {
     const BLOCK: usize = 4096;
     let path = dir.join(".direct-io-probe");
@@ -198,19 +203,19 @@ pub fn direct_io_works(dir: &Path) -> bool {
         file.write_all(&buffer[skip..skip + BLOCK])
     };
     let works = tried().is_ok();
-    // Not there if opening it failed; if it cannot be removed, an empty file is left, which hurts
-    // nobody.
+    // The file does not exist if opening it failed. If it cannot be removed, the leftover is
+    // harmless.
     let _ = std::fs::remove_file(&path);
     works
 }
 
-/// How many of the store's open files are log files that are being read.
+/// Returns the share of the open file limit that is used for reading log files.
 pub(crate) fn open_log_files(max_open_files: u32) -> u32 {
     (max_open_files / 8).max(1)
 }
 
-/// Opens a database for a look that has frames to replay: they go to memtables, and no data file is
-/// written. `path` must be a folder of the look's own.
+/// Opens a database for a read-only store that must replay frames. The frames go to memtables, and
+/// no data file is written. `path` must be a private scratch folder.
 pub(crate) fn open_scratch(path: &Path) -> Result<DB, rocksdb::Error> {
     let unflushed = "avoid_flush_during_recovery=true;avoid_flush_during_shutdown=true";
     let options = safe_options().get_options_from_string(unflushed)?;
@@ -228,13 +233,13 @@ pub(crate) fn open_scratch(path: &Path) -> Result<DB, rocksdb::Error> {
 /// The options of the store's database.
 pub(crate) fn store_options(budget: &Budget, max_open_files: u32, direct_io: bool) -> Options {
     let mut options = safe_options();
-    // Without the WAL, the families fit each other only if they are flushed together.
+    // Without the WAL, the families are consistent only if they are flushed together.
     options.set_atomic_flush(true);
-    // Logs are read in sequence: the kernel may read ahead in blob files.
+    // Logs are read sequentially, so let the kernel read ahead in blob files.
     options.set_advise_random_on_open(false);
     options.set_max_open_files((max_open_files - open_log_files(max_open_files)).cast_signed());
     options.set_use_direct_io_for_flush_and_compaction(direct_io);
-    // Families that are hardly written would pin WALs for ever without it.
+    // Without this limit, rarely written families would pin WALs forever.
     options.set_max_total_wal_size(budget.wals);
     options
 }
@@ -247,7 +252,7 @@ pub(crate) fn families(budget: &Budget) -> Vec<ColumnFamilyDescriptor> {
         .map(|family| {
             let options = match family {
                 Family::Records => records_options(budget, &cache),
-                // Each append of an idempotent producer writes to it, and a full memtable
+                // Every append of an idempotent producer writes to this family, and a full memtable
                 // flushes all families.
                 Family::State => small_options(budget.records_memtable / 4, &cache),
                 Family::Times | Family::Meta => small_options(0, &cache),
@@ -255,7 +260,7 @@ pub(crate) fn families(budget: &Budget) -> Vec<ColumnFamilyDescriptor> {
             ColumnFamilyDescriptor::new(family.name(), options)
         })
         .collect();
-    // RocksDB always has it; nothing is kept there.
+    // The default family always exists, but is unused.
     families.push(ColumnFamilyDescriptor::new(
         rocksdb::DEFAULT_COLUMN_FAMILY_NAME,
         small_options(0, &cache),
@@ -271,9 +276,9 @@ fn records_options(budget: &Budget, cache: &Cache) -> Options {
     options.set_min_blob_size(MIN_BLOB_BYTES);
     options.set_blob_file_size(budget.data_file);
     options.set_blob_compression_type(DBCompressionType::None);
-    // Without it, each blob that is moved is read by itself.
+    // Without readahead, each moved blob is read separately.
     options.set_blob_compaction_readahead_size(BLOB_READAHEAD_BYTES);
-    // Switched on by the reclaim thread when it pays, and then for the oldest files.
+    // The reclaim thread enables this for the oldest files when it is worthwhile.
     options.set_enable_blob_gc(false);
     options.set_blob_gc_age_cutoff(1.0);
     options
@@ -282,7 +287,7 @@ fn records_options(budget: &Budget, cache: &Cache) -> Options {
 fn small_options(memtable_bytes: usize, cache: &Cache) -> Options {
     let mut options = family_options(cache);
     options.set_write_buffer_size(memtable_bytes.max(SMALL_MEMTABLE_BYTES));
-    // As many as `records` has, since all are switched together.
+    // Use as many memtables as `records`, since all families switch memtables together.
     options.set_max_write_buffer_number(3);
     options
 }

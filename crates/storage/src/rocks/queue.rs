@@ -8,17 +8,17 @@ use parking_lot::{Condvar, Mutex};
 use tidelog_log::{Append, BeginAnew, Replace, StoreError, Truncate};
 use tidelog_types::{ClusterId, LocalPartition, Offset, TopicIdPartition};
 
-/// Most bytes of appends that one write takes together, unless one append alone is larger.
+/// Maximum size of the appends in one write, in bytes, unless a single append is larger.
 pub(crate) const MAX_GROUP_BYTES: usize = 4 * 1024 * 1024;
-/// Most commands that one write takes together.
+/// Maximum number of commands in one write.
 const MAX_GROUP_COMMANDS: usize = 4096;
-/// What a command takes beside its payload, roughly, bytes.
+/// Approximate overhead of a command, in bytes.
 const COMMAND_OVERHEAD_BYTES: usize = 128;
 
-/// Where the answer of a command goes.
+/// Channel for the result of a command.
 pub(crate) type Reply<T> = SyncSender<Result<T, StoreError>>;
 
-/// What the writer thread does.
+/// A command for the writer thread.
 pub(crate) enum Command {
     Append(Append),
     Checkpoint(LocalPartition, Offset),
@@ -28,14 +28,14 @@ pub(crate) enum Command {
     Replace(Replace),
     Create(TopicIdPartition, Reply<LocalPartition>),
     Delete(LocalPartition, Reply<()>),
-    /// Frees what lies below log starts.
+    /// Deletes the data below the given log starts.
     Reclaim(Vec<(LocalPartition, Offset)>, Reply<()>),
-    /// Answers once everything before it is written.
+    /// Replies once all earlier commands are written.
     Barrier(Reply<()>),
     AdoptCluster(ClusterId, Reply<()>),
-    /// Changes to format 2. An inner error left the directory in format 1, and whole.
+    /// Converts to format 2. After an inner error, the directory is intact and still in format 1.
     UseLogFiles(Reply<std::io::Result<()>>),
-    /// Ends the log file that is being written.
+    /// Starts a new log file.
     Roll(Reply<()>),
 }
 
@@ -53,13 +53,13 @@ impl Command {
     }
 }
 
-/// Commands in the order of the calls. What is in it is bounded by its callers, who look at
+/// Commands in call order. The queue itself is unbounded: callers limit it by checking
 /// [`Queue::bytes`].
 #[derive(Default)]
 pub(crate) struct Queue {
     state: Mutex<State>,
     arrived: Condvar,
-    /// Of commands that are queued or being written.
+    /// Size of the commands that are queued or being written.
     bytes: AtomicUsize,
 }
 
@@ -70,15 +70,15 @@ struct State {
     closed: bool,
 }
 
-/// Commands to be written together, and what they weigh.
+/// Commands to be written together, and their total size.
 pub(crate) struct Group {
     pub(crate) commands: Vec<Command>,
     pub(crate) bytes: usize,
 }
 
 impl Queue {
-    /// Enqueues, unless the queue is closed: then the command is dropped with its [`Reply`], if it
-    /// has one, and a caller that waits for the answer finds that none will come.
+    /// Enqueues a command. If the queue is closed, the command is dropped along with any [`Reply`],
+    /// so a waiting caller sees a closed channel.
     pub(crate) fn push(&self, command: Command) {
         let mut state = self.state.lock();
         if state.closed {
@@ -93,7 +93,8 @@ impl Queue {
         }
     }
 
-    /// The next commands, as many as may go together; waits for one. `None` once closed and empty.
+    /// Waits for commands, and returns as many as fit into one write. Returns `None` once the queue
+    /// is closed and empty.
     pub(crate) fn next_group(&self) -> Option<Group> {
         let mut state = self.state.lock();
         while state.commands.is_empty() {
@@ -119,7 +120,7 @@ impl Queue {
         Some(group)
     }
 
-    /// Notes that a group is written.
+    /// Records that a group was written.
     pub(crate) fn written(&self, bytes: usize) {
         self.bytes.fetch_sub(bytes, Ordering::Relaxed);
     }
@@ -129,13 +130,14 @@ impl Queue {
         self.bytes.load(Ordering::Relaxed)
     }
 
-    /// Takes nothing more; what is queued can still be taken out.
+    /// Refuses new commands. Queued commands can still be taken.
     pub(crate) fn close(&self) {
         self.state.lock().closed = true;
         self.arrived.notify_all();
     }
 
-    /// Drops what is queued and takes nothing more; waiting callers see their reply dropped.
+    /// Drops the queued commands and refuses new ones. Waiting callers see their reply channel
+    /// close.
     pub(crate) fn abandon(&self) {
         let mut state = self.state.lock();
         state.closed = true;

@@ -1,4 +1,4 @@
-//! Looking into a data directory, whether or not a broker has it open.
+//! Read-only access to a data directory, whether or not a broker has it open.
 
 use std::fs::File;
 use std::path::Path;
@@ -19,23 +19,22 @@ use super::sync_mark::SyncMark;
 use super::tails::{Bounds, Tails};
 use super::{reader, recovery, replay};
 
-/// A data directory, opened to be looked into: nothing in it is changed. It shows what was there at
-/// the opening.
+/// A data directory opened read-only. It shows the state at the time of opening.
 pub struct ReadOnlyStore {
     db: Db,
     meta: DirectoryMeta,
     tails: Tails,
     damage: Option<String>,
-    /// Where the database was opened to replay frames. Dropped after the database.
+    /// Folder in which the database was opened to replay frames. Dropped after the database.
     _scratch: Option<Links>,
-    /// Where the database's files lie for this look. Dropped after the database.
+    /// Folder of links to the database's files. Dropped after the database.
     _links: Option<Links>,
-    /// Keeps the files that a broker deletes meanwhile whole.
+    /// Keeps files that a broker deletes meanwhile from being truncated.
     _held: Option<File>,
 }
 
-/// Calls `read` with a folder in which another database of the data directory `dir` stands still,
-/// even while a broker writes to it.
+/// Calls `read` with a frozen snapshot of `database`, another database in the data directory `dir`.
+/// Works even while a broker writes to it.
 pub fn with_frozen<T>(dir: &Path, database: &Path, read: impl FnOnce(&Path) -> T) -> Result<T, OpenError> {
     let links = link_files(&Layout::new(dir), database, None)?;
     Ok(read(links.as_ref().map_or(database, Links::folder)))
@@ -48,7 +47,8 @@ fn link_files(
 ) -> Result<Option<Links>, OpenError> {
     match Links::of(&layout.dir, database, log_files) {
         Ok(links) => Ok(Some(links)),
-        // Such as a copy on a disk that cannot be written. No broker changes it.
+        // Linking can fail, for example on a read-only disk. No broker is running, so read the
+        // files in place.
         Err(_) if !layout.is_in_use() => Ok(None),
         Err(error) => Err(layout.io("giving the files a second name, beside the broker,", error)),
     }
@@ -62,7 +62,8 @@ impl ReadOnlyStore {
             return Err(missing());
         }
         let held = freeing::hold(&layout.deleted());
-        // Before the files are linked, so that they have every frame that it names.
+        // Read the mark before linking, so that the linked files contain every frame that it
+        // covers.
         let marked = SyncMark::peek(&layout.log_mark());
         let is_still = !layout.is_in_use();
         let links = link_files(&layout, &layout.database(), Some(&layout.log_files()))?;
@@ -79,7 +80,7 @@ impl ReadOnlyStore {
             let unread = |error| layout.store_error(error);
             let marked_frame = *marked.as_ref().unwrap_or(&0);
             let scan = replay::scan(&db, meta.directory, marked_frame).map_err(unread)?;
-            // Beside a broker the log grows while it is scanned, which may look like damage.
+            // While a broker runs, the log grows during the scan, which may look like damage.
             let in_log = scan.damage().filter(|_| is_still || scan.lacks(marked_frame));
             let gone = replay::missing_file(&db).map_err(unread)?;
             let unmarked = marked.err().filter(|_| is_still);
@@ -107,30 +108,30 @@ impl ReadOnlyStore {
         })
     }
 
-    /// Whose directory it is.
+    /// Returns the directory's identity.
     pub fn directory(&self) -> DirectoryMeta {
         self.meta
     }
 
-    /// What is wrong with the log files as a whole, if anything is. A broker refuses such a
-    /// directory, and this look may lack its newest batches.
+    /// Describes any damage to the log files as a whole. A broker refuses such a directory, and
+    /// this store may lack its newest batches.
     pub fn damage(&self) -> Option<&str> {
         self.damage.as_deref()
     }
 
-    /// Every partition in it.
+    /// Returns all partitions in the directory.
     pub fn partitions(&self) -> Vec<StoredPartition> {
         self.tails.list()
     }
 
-    /// What a partition's log remembers.
+    /// Returns the stored state of a partition's log.
     pub fn load(&self, partition: LocalPartition) -> Result<PartitionLog, StoreError> {
         reader::load(&self.db, partition, self.bounds(partition)?)
     }
 
-    /// The stored batches from the one that holds `from` on, or the first after it; those not
-    /// reclaimed yet below the log start, too. An item is an error where a batch is damaged; the
-    /// batches after it follow.
+    /// Iterates over the stored batches from the one that contains `from`, or the first after it.
+    /// Includes batches below the log start that are not reclaimed yet. A damaged batch yields an
+    /// error, and iteration continues after it.
     pub fn batches(&self, partition: LocalPartition, from: Offset) -> Result<BatchIter<'_>, StoreError> {
         self.bounds(partition)?;
         let entries = Entries::new(&self.db, partition, from, Offset::MAX);
@@ -142,7 +143,7 @@ impl ReadOnlyStore {
     }
 }
 
-/// Opens the database anew in a scratch folder, and applies the frames that it lacks.
+/// Reopens the database in a scratch folder, and applies the frames that it lacks.
 fn replay_in(layout: &Layout, db: &mut Db, scratch: &Links, scan: &Scan) -> Result<(), OpenError> {
     db.inner = options::open_scratch(scratch.folder()).map_err(|error| layout.database_error(&error))?;
     replay::apply(db, scan).map_err(|error| layout.store_error(error))

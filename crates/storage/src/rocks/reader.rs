@@ -1,4 +1,4 @@
-//! Reading batches, state and timestamps out of an open database, for writing or not.
+//! Reads batches, state and timestamps from an open database, writable or read-only.
 
 use std::ops::Range;
 
@@ -13,17 +13,17 @@ use super::keys::{self, StateId, StateKind};
 use super::tails::Bounds;
 use crate::batch_header::BatchHeader;
 
-/// What a read found on the disk.
+/// The result of a read from the disk.
 pub(crate) struct Found {
     pub(crate) read: ReadBatches,
     /// The header of the last batch.
     pub(crate) last: Option<BatchHeader>,
-    /// Whether it ended for its limit of bytes.
+    /// True if the read stopped at its byte limit.
     pub(crate) is_full: bool,
 }
 
-/// Reads what lies within the bounds. What stands before a damaged or missing batch is handed over;
-/// the read that begins there fails, and none goes past it.
+/// Reads the batches within the bounds. A read stops before a damaged or missing batch, and a read
+/// that starts at such a batch fails. No read skips it.
 pub(crate) fn read(
     db: &Db,
     local: LocalPartition,
@@ -56,8 +56,8 @@ pub(crate) fn read(
         if bytes <= max_bytes || wanted.is_empty() {
             wanted.push(entry);
         }
-        // Batches of a partition are much alike, and one that is read in vain costs as much as one
-        // that is answered.
+        // Stop if another batch of this size would not fit. A partition's batches have similar
+        // sizes, and reading one in vain costs as much as returning it.
         found.is_full = bytes + size_bytes > max_bytes;
     }
     for batch in entries.load(wanted).into_iter().chain(unreadable.map(Err)) {
@@ -72,14 +72,14 @@ pub(crate) fn read(
         found.last = Some(batch.header);
     }
     if found.last.is_none() {
-        // The bounds say that there is something.
+        // According to the bounds, there must be data here.
         let what = format!("nothing is stored from there to {until}");
         return Err(corrupt_at(local, from, what));
     }
     Ok(found)
 }
 
-/// Checks that a batch is the next one of a read: what is missing is not passed over.
+/// Checks that a batch directly continues a read, so that a gap is never skipped.
 fn continues(local: LocalPartition, read: &ReadBatches, header: BatchHeader) -> Result<(), StoreError> {
     let is_next = if read.batches.is_empty() {
         header.base_offset <= read.next
@@ -101,7 +101,7 @@ fn corrupt_at(partition: LocalPartition, offset: Offset, what: String) -> StoreE
     }
 }
 
-/// The offsets of the last batch that begins below `below`. No log file is read for it.
+/// Returns the offsets of the last batch that begins below `below`. Reads no log file.
 pub(crate) fn last_batch(
     db: &Db,
     local: LocalPartition,
@@ -114,14 +114,14 @@ pub(crate) fn last_batch(
     Ok(last.map(|entry| entry.base..entry.end_offset()))
 }
 
-/// Whether batches that end below a log start are still stored.
+/// True if batches that end below the log start are still stored.
 pub(crate) fn holds_batches_below(db: &Db, local: LocalPartition, start: Offset) -> bool {
     let first = Entries::new(db, local, Offset::ZERO, start).next();
-    // A damaged one below the log start may go as well.
+    // A damaged batch below the log start may be deleted too.
     first.is_some_and(|entry| entry.map_or(true, |entry| entry.end_offset() <= start))
 }
 
-/// What a partition remembers beside its batches.
+/// Loads a partition's stored state, without its batches.
 pub(crate) fn load(db: &Db, local: LocalPartition, bounds: Bounds) -> Result<PartitionLog, StoreError> {
     let mut log = PartitionLog {
         log_start: bounds.start,
@@ -165,7 +165,7 @@ pub(crate) fn load(db: &Db, local: LocalPartition, bounds: Bounds) -> Result<Par
     Ok(log)
 }
 
-/// The leader-epoch cache as it is stored.
+/// Loads the stored leader epoch cache.
 pub(crate) fn epochs(db: &Db, local: LocalPartition) -> Result<Vec<EpochEntry>, StoreError> {
     let (from, until) = (
         keys::state_key(local, StateKind::Epoch),
@@ -189,7 +189,7 @@ pub(crate) fn epochs(db: &Db, local: LocalPartition) -> Result<Vec<EpochEntry>, 
     Ok(epochs)
 }
 
-/// A stored log start or high watermark; 0 if none was stored yet.
+/// Returns the stored log start or high watermark, or 0 if none was stored yet.
 pub(crate) fn offset_of(db: &Db, local: LocalPartition, kind: StateKind) -> Result<Offset, StoreError> {
     let value = db
         .get(Family::State, &keys::state_key(local, kind))
@@ -205,7 +205,7 @@ pub(crate) fn offset_of(db: &Db, local: LocalPartition, kind: StateKind) -> Resu
     codec::decode_offset(what, &value).map_err(|error| corrupt_state(local, error.to_string()))
 }
 
-/// Damage in what is remembered beside the batches.
+/// Returns the error for damage in a partition's stored state.
 pub(crate) fn corrupt_state(local: LocalPartition, what: String) -> StoreError {
     corrupt_at(local, Offset::ZERO, what)
 }
@@ -223,11 +223,12 @@ pub(crate) fn offset_for_timestamp(
         &keys::partition_start(local),
         &keys::partition_end(local),
     );
-    // An entry is the largest timestamp up to and with its batch: after the last one that is
-    // smaller, the search begins.
+    // An entry holds the largest timestamp up to and including its batch. So the search starts at
+    // the last entry with a smaller timestamp.
     iterator.seek_for_prev(keys::time_key(local, timestamp_ms, Offset::ZERO));
     if let Some((smaller, base)) = iterator.key().and_then(keys::parse_time_key) {
-        // The key sought has offset 0, and a batch at 0 may have just that timestamp.
+        // The seek key has offset 0, so it may match a batch at offset 0 with exactly this
+        // timestamp.
         if smaller < timestamp_ms {
             from = from.max(base);
         }

@@ -1,10 +1,10 @@
-//! The reclaim thread: once a reclaim interval, or sooner when much was trimmed, it has what was
-//! trimmed deleted, in one write for all partitions. When that is much (`emptied.rs`), it compacts
-//! the keys there, so that disk use really falls. Then it looks after the blob files (`blobs.rs`).
-//! Log files are the cleaner's (`cleaner.rs`).
+//! The reclaim thread. Once per reclaim interval, or sooner after a large trim, it has the trimmed
+//! data of all partitions deleted in one write. If enough was deleted (`deleted_ranges.rs`), it
+//! compacts those keys, so that disk usage actually falls. It then collects garbage in the blob
+//! files (`blobs.rs`). Log files are handled by the cleaner (`cleaner.rs`).
 //!
-//! A compaction may take minutes; nothing waits for this thread. When the store ends, it is given
-//! up; that space comes back by RocksDB's own compactions after the next start.
+//! A compaction may take minutes, but nothing waits for this thread. A running compaction is
+//! aborted when the store closes. RocksDB's own compactions free that space after the next start.
 
 use std::collections::HashMap;
 use std::ops::Range;
@@ -23,45 +23,45 @@ use super::keys;
 use super::queue::Command;
 use super::shared::Shared;
 
-/// How soon the space of deleted partitions is freed: an operator who deletes a topic may need it
-/// now. So is that of much that was trimmed. Long enough for all partitions of a topic to come
-/// together.
+/// Delay before the space of deleted partitions or of a large trim is freed. An operator who
+/// deletes a topic may need the space now. The delay is long enough to handle all partitions of a
+/// topic together.
 const SOON: Duration = Duration::from_secs(2);
 
-/// What is waiting to be done.
+/// Pending work for the reclaim thread.
 #[derive(Default)]
 pub(crate) struct ToReclaim {
     state: Mutex<State>,
     changed: Condvar,
 }
 
-/// Dropped when it is done.
+/// A sender that is dropped when the round is done.
 type Waiting = mpsc::SyncSender<()>;
 
 #[derive(Default)]
 struct State {
     work: Work,
-    /// So many bytes of batches are much.
+    /// Deleted batch bytes at which a round is run early.
     much_bytes: u64,
-    /// Callers of [`ToReclaim::reclaim_now`].
+    /// Callers of [`ReclaimQueue::reclaim_now`].
     waiting: Vec<Waiting>,
     stopped: bool,
 }
 
-/// Partitions whose keys are to go, or have gone.
+/// Partitions whose keys must be deleted, or have been deleted.
 #[derive(Default)]
 struct Work {
-    /// Their log starts: what lies below is to be deleted.
+    /// New log starts. The data below them must be deleted.
     trimmed: HashMap<LocalPartition, Offset>,
-    /// Between which offsets others took the place of their batches.
+    /// Offset ranges whose batches were replaced.
     replaced: HashMap<LocalPartition, Range<Offset>>,
-    /// What of these logs is gone, as their sizes tell it, bytes.
+    /// Bytes removed from these logs, computed from their sizes.
     gone_bytes: u64,
     deleted: Vec<LocalPartition>,
 }
 
 impl State {
-    /// How long to wait after the last round.
+    /// Returns the time to wait after the last round.
     fn interval(&self, usual: Duration) -> Duration {
         if self.work.deleted.is_empty() && self.work.gone_bytes < self.much_bytes {
             usual
@@ -72,7 +72,7 @@ impl State {
 }
 
 impl ToReclaim {
-    /// A log start advanced, by so much: what lies below it is to be deleted.
+    /// Records that a log start advanced by `gone_bytes`, so that the data below it gets deleted.
     pub(crate) fn trimmed(&self, local: LocalPartition, log_start: Offset, gone_bytes: u64) {
         let mut state = self.state.lock();
         state.work.trimmed.insert(local, log_start);
@@ -86,7 +86,8 @@ impl ToReclaim {
         }
     }
 
-    /// Smaller batches took the place of some between these offsets: what is gone is to be freed.
+    /// Records that smaller batches replaced the batches in `offsets`, so that their space gets
+    /// freed.
     pub(crate) fn replaced(&self, local: LocalPartition, offsets: Range<Offset>, gone_bytes: u64) {
         let mut state = self.state.lock();
         let known = state
@@ -98,7 +99,7 @@ impl ToReclaim {
         self.gone(&mut state, gone_bytes);
     }
 
-    /// A partition's keys were deleted: its space is to be freed.
+    /// Records that a partition's keys were deleted, so that its space gets freed.
     pub(crate) fn deleted(&self, local: LocalPartition) {
         let mut state = self.state.lock();
         state.work.trimmed.remove(&local);
@@ -106,7 +107,7 @@ impl ToReclaim {
         self.changed.notify_all();
     }
 
-    /// Reclaims without waiting for the interval; the answer comes when it is done.
+    /// Requests an immediate round. The returned channel closes when the round is done.
     pub(crate) fn reclaim_now(&self) -> mpsc::Receiver<()> {
         let (done, finished) = mpsc::sync_channel(1);
         let mut state = self.state.lock();
@@ -117,7 +118,7 @@ impl ToReclaim {
         finished
     }
 
-    /// Ends the thread.
+    /// Stops the reclaim thread.
     pub(crate) fn stop(&self) {
         let mut state = self.state.lock();
         state.stopped = true;
@@ -125,8 +126,8 @@ impl ToReclaim {
         self.changed.notify_all();
     }
 
-    /// Waits until the next round is due: some time after the last one, or soon after that if so
-    /// much is gone meanwhile. What it has to do, and who waits for it. `None` once it is stopped.
+    /// Waits until the next round is due: `usual` after `last`, or sooner once `threshold_bytes`
+    /// were removed. Returns the work and its waiters, or `None` once stopped.
     fn next(&self, last: Instant, usual: Duration, much_bytes: u64) -> Option<(Work, Vec<Waiting>)> {
         let mut state = self.state.lock();
         state.much_bytes = much_bytes;
@@ -148,17 +149,17 @@ impl ToReclaim {
     }
 }
 
-/// What the reclaim thread works with.
+/// State of the reclaim thread.
 pub(crate) struct Reclaimer {
     pub(crate) interval: Duration,
-    /// `None`: no room is kept for the next start.
+    /// `None` if no space is reserved for the next start.
     pub(crate) ballast: Option<Ballast>,
     pub(crate) collection: Collection,
     pub(crate) emptied: Emptied,
 }
 
 impl Reclaimer {
-    /// Runs until it is stopped.
+    /// Runs until stopped.
     pub(crate) fn run(mut self, shared: &Shared) {
         let db = &shared.engine.db;
         let mut last = Instant::now();
@@ -184,11 +185,12 @@ impl Reclaimer {
         if !work.trimmed.is_empty() {
             delete(shared, work.trimmed, &mut self.emptied);
         }
-        // Compactions and the cleaner go by the index. A failure is the writer's to meet.
+        // Compactions and the cleaner rely on the index. A failure here is left for the writer to
+        // detect.
         let _ = shared.engine.catch_up(|_| true);
         let cleaned = shared.cleaning.request();
         if is_asked_for {
-            // Ends when the cleaner drops the sender.
+            // Returns when the cleaner drops the sender.
             let _ = cleaned.recv();
         }
         self.emptied.gone_bytes += work.gone_bytes;
@@ -202,7 +204,7 @@ impl Reclaimer {
         if is_urgent || shared.room.is_short() || self.emptied.is_worth_it(db) {
             compact_emptied(shared, &mut self.emptied);
         }
-        // Also without new work: what had no room before may have it now.
+        // Run this even without new work. A collection that lacked space earlier may have it now.
         let mut collected = self.collection.go_on(shared);
         while collected.is_ok() && is_asked_for && self.collection.is_under_way() {
             collected = self.collection.go_on(shared);
@@ -223,11 +225,11 @@ impl Reclaimer {
     }
 }
 
-/// Deletes what lies below log starts.
+/// Deletes the data below the log starts.
 fn delete(shared: &Shared, trimmed: HashMap<LocalPartition, Offset>, emptied: &mut Emptied) {
     let trimmed: Vec<_> = trimmed.into_iter().collect();
-    // An error: the store failed or is being closed. What was not deleted is again below the log
-    // start after the next start.
+    // An error means that the store failed or is closing. The next start finds the remaining data
+    // below the log start again.
     if shared
         .ask(|reply| Command::Reclaim(trimmed.clone(), reply))
         .is_ok()
@@ -244,7 +246,7 @@ fn compact_emptied(shared: &Shared, emptied: &mut Emptied) {
     }
 }
 
-/// Compacts the keys of batches in a range, unless the store ends.
+/// Compacts a key range of `records`, unless the store is closing.
 pub(crate) fn compact(shared: &Shared, from: &[u8], until: &[u8]) {
     #[cfg(test)]
     while shared.engine.faults.holds_compactions() && !shared.to_reclaim.is_stopped() {

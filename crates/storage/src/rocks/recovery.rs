@@ -1,5 +1,4 @@
-//! Opening a directory: every check that comes before the first write, and what is read back into
-//! memory.
+//! Opening a directory: all checks before the first write, and recovery of the in-memory state.
 
 use std::collections::HashMap;
 use std::path::{Path, PathBuf};
@@ -24,12 +23,12 @@ use super::times::TimeCursor;
 use super::writer::LogTail;
 use super::{codec, reader, replay};
 
-/// Opens a directory's database without changing anything in it, not even RocksDB's own log.
+/// Opens a directory's database read-only, without even writing to RocksDB's info log.
 pub(crate) fn open_read_only(layout: &Layout, budget: &Budget) -> Result<Db, OpenError> {
     open_files_read_only(layout, &layout.database(), layout.log_files(), budget)
 }
 
-/// The same with the files under other names, as [`super::links`] makes them.
+/// Like `open_read_only`, but with the files at other paths, as [`super::links`] creates them.
 pub(crate) fn open_files_read_only(
     layout: &Layout,
     database: &Path,
@@ -42,15 +41,15 @@ pub(crate) fn open_files_read_only(
     Ok(Db { inner, files })
 }
 
-/// What the checks before the opening found.
+/// Result of the checks before opening.
 pub(crate) enum Checked {
     /// Format 1, or a fresh directory.
     Wal(Found),
-    /// Format 2: its partitions are known only after the replay.
+    /// Format 2. Its partitions are known only after the replay.
     LogFiles(Box<Replay>),
 }
 
-/// A whole log, of which the index may lack the last frames.
+/// An intact log whose last frames may be missing from the index.
 pub(crate) struct Replay {
     scan: Scan,
     directory: DirectoryId,
@@ -58,7 +57,7 @@ pub(crate) struct Replay {
 }
 
 impl Checked {
-    /// What the log holds beyond the index, bytes.
+    /// Returns the size of the frames that the index lacks, in bytes.
     pub(crate) fn replay_bytes(&self) -> u64 {
         match self {
             Self::Wal(_) => 0,
@@ -66,8 +65,8 @@ impl Checked {
         }
     }
 
-    /// Brings the opened database up to date with the log, and gives what is in it. `wal_sequence`
-    /// is what the WAL's mark says.
+    /// Replays the log into the opened database, and returns its partitions. `wal_sequence` is the
+    /// value of the WAL's sync mark.
     pub(crate) fn finish(
         self,
         layout: &Layout,
@@ -83,7 +82,7 @@ impl Checked {
             Self::Wal(found) => return Ok(found),
             Self::LogFiles(replay) => *replay,
         };
-        // First, since the index must not get ahead of what is durable.
+        // Repair first, because the index must not get ahead of the durable log.
         let next = scan
             .repair()
             .map_err(|error| layout.io("syncing the log", error))?;
@@ -97,18 +96,18 @@ impl Checked {
     }
 }
 
-/// Every partition of a directory, and where its log begins and ends.
+/// All partitions of a directory, with the bounds of their logs.
 #[derive(Default)]
 pub(crate) struct Found {
     pub(crate) tails: Tails,
     pub(crate) logs: HashMap<LocalPartition, LogTail>,
 }
 
-/// Checks, before anything is written, that a directory is whole, has all that was ever synced, is
-/// the right one, and that its logs have no holes at their ends; gives what is in it.
+/// Checks, before any write, that a directory is complete, contains everything that was synced, has
+/// the right owner, and has no holes at its log ends. Returns what the checks found.
 ///
-/// All of it on a read-only opening: the one that follows replays the WAL for good and removes what
-/// it has replayed, and with it what could tell how a damaged log came about.
+/// The checks open the database read-only. The later writable opening replays the WAL and deletes
+/// it, which destroys the evidence of how a log was damaged.
 pub(crate) fn check_before_opening(
     layout: &Layout,
     mark: &SyncMark,
@@ -122,7 +121,7 @@ pub(crate) fn check_before_opening(
         .transpose()
         .map_err(|error| layout.io("reading the sync mark of the log files", error))?;
     let marked_frame = log_mark.as_ref().map_or(0, SyncMark::sequence);
-    // Without a sync, creating the directory was cut short.
+    // If nothing was synced, the directory's creation was interrupted.
     let was_synced = mark.sequence() > 0 || marked_frame > 0;
     let incomplete = |what: &str| OpenError::Incomplete {
         dir: layout.dir.clone(),
@@ -185,15 +184,15 @@ pub(crate) fn check_before_opening(
     }
 }
 
-/// Reads whose directory it is, or makes it this broker's if it is fresh. Gives also the next local
-/// partition number.
+/// Reads the directory's identity, or assigns a fresh directory to this broker. Also returns the
+/// next local partition number.
 pub(crate) fn take_over(
     layout: &Layout,
     engine: &Engine,
     options: &RocksOptions,
 ) -> Result<(DirectoryMeta, u32), OpenError> {
     if let Some((meta, next)) = layout.read_meta(&engine.db)? {
-        // The replay may have named its cluster.
+        // The replay may have set the directory's cluster.
         layout.check_owner(&meta, options)?;
         let mut changes = Changes::default();
         changes.delete(Family::Meta, &keys::meta_key(MetaKind::CleanShutdown));
@@ -232,7 +231,7 @@ pub(crate) fn take_over(
     ))
 }
 
-/// Finds every partition and where its log begins and ends, and checks the end of each.
+/// Finds every partition and the bounds of its log, and checks the end of each log.
 fn find_partitions(layout: &Layout, db: &Db) -> Result<Found, OpenError> {
     let Found { tails, mut logs } = Found::default();
     for (local, partition) in registered(layout, db)? {
@@ -250,7 +249,7 @@ pub(crate) fn list_partitions(layout: &Layout, db: &Db) -> Result<Tails, OpenErr
     for (local, partition) in registered(layout, db)? {
         let start = reader::offset_of(db, local, StateKind::LogStart)
             .map_err(|error| layout.store_error_in(partition, error))?;
-        // A damaged last batch ends where it begins: the rest of the log can still be looked at.
+        // If the last batch is damaged, end the log before it, so that the rest stays readable.
         let end = match reader::last_batch(db, local, Offset::MAX) {
             Ok(last) => last.map_or(start, |batch| batch.end),
             Err(StoreError::Corrupt { offset, .. }) => offset,
@@ -306,7 +305,7 @@ fn recover_log(db: &Db, local: LocalPartition) -> Result<LogTail, StoreError> {
     Ok(LogTail::new(start, end, times))
 }
 
-/// Checks that the batches from the one that holds `from` on continue each other up to `end`.
+/// Checks that the batches are contiguous from the one that contains `from` up to `end`.
 fn check_contiguity(db: &Db, local: LocalPartition, from: Offset, end: Offset) -> Result<(), StoreError> {
     if from >= end {
         return Ok(());

@@ -1,10 +1,10 @@
-//! The value that stands in `records` for a batch that lies in a log file.
+//! The value stored in `records` for a batch that is in a log file.
 //!
 //! ```text
 //! version u8 ‖ file u32 ‖ offset u32 ‖ length u32 ‖ last offset delta u32 ‖ CRC of the head u32
 //! ```
 //!
-//! A batch has at least 61 bytes, so the length of a value tells which of the two it is.
+//! A batch has at least 61 bytes, so a value's length distinguishes a reference from a batch.
 
 use super::log_files::Extent;
 use crate::batch_header::CHECKED_FROM;
@@ -15,14 +15,14 @@ pub(crate) const REFERENCE_BYTES: usize = 21;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Reference {
     pub(crate) extent: Extent,
-    /// The batch's last offset less its base offset.
+    /// The batch's last offset minus its base offset.
     pub(crate) last_delta: u32,
-    /// Covers what the batch's own checksum leaves out, such as its leader epoch.
+    /// Checksum of the fields that the batch's own checksum omits, such as its leader epoch.
     head_crc: u32,
 }
 
 impl Reference {
-    /// Of a batch that is written to a file at this offset.
+    /// Creates a reference to a batch written to `file` at `offset`.
     pub(crate) fn new(file: u32, offset: u32, batch: &[u8], last_delta: u32) -> Self {
         let bytes = batch.len() as u32;
         Self {
@@ -32,7 +32,7 @@ impl Reference {
         }
     }
 
-    /// Whether bytes that were read begin as the batch did.
+    /// True if the head of `batch` matches the stored checksum.
     pub(crate) fn matches(&self, batch: &[u8]) -> bool {
         head_crc(batch) == self.head_crc
     }
@@ -47,7 +47,7 @@ impl Reference {
         value
     }
 
-    /// `None` if the value is no reference.
+    /// Decodes a reference, or returns `None` if the value is not a reference.
     pub(crate) fn decode(value: &[u8]) -> Option<Self> {
         let [VERSION, fields @ ..] = <&[u8; REFERENCE_BYTES]>::try_from(value).ok()? else {
             return None;

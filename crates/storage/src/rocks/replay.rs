@@ -1,4 +1,4 @@
-//! Opening a directory of format 2: the frames that the index lacks are applied again.
+//! Replays the frames that the index lacks, when a format 2 directory is opened.
 
 use bytes::Bytes;
 use tidelog_log::StoreError;
@@ -12,13 +12,13 @@ use super::log_files::{self, Scan};
 use super::reference::Reference;
 use super::spans;
 
-/// Scans the log from the index's last frame on. `marked` is the frame that the sync mark names.
+/// Scans the log from the index's last frame on. `marked` is the frame number in the sync mark.
 pub(crate) fn scan(db: &Db, directory: DirectoryId, marked: u64) -> Result<Scan, StoreError> {
     let from = journal::applied_position(db)?;
     Scan::of(db.files.folder(), directory, from, marked).map_err(|error| io_failed("reading the log", &error))
 }
 
-/// The name of a log file that the index refers to and that is not there.
+/// Returns the name of a missing log file that the index refers to, if any.
 pub(crate) fn missing_file(db: &Db) -> Result<Option<String>, StoreError> {
     let present = log_files::list(db.files.folder()).map_err(|error| io_failed("reading the log", &error))?;
     let mut needed = spans::files(db)?.into_iter();
@@ -26,14 +26,14 @@ pub(crate) fn missing_file(db: &Db) -> Result<Option<String>, StoreError> {
     Ok(missing.map(log_files::file_name))
 }
 
-/// Applies the frames behind the index's last one.
+/// Applies the frames after the index's last frame.
 pub(crate) fn apply(db: &Db, scan: &Scan) -> Result<(), StoreError> {
     for (at, extent) in scan.later_frames() {
         let unread = |error| io_failed("reading the log", &error);
         let mut failure = None;
         let copy = |reference: Reference| match db.files.read(reference.extent) {
             Ok(batch) if reference.matches(&batch) => batch,
-            // A copy would hide the damage from the batch's reader.
+            // Store the reference instead. A copy would hide the damage from the batch's reader.
             read => {
                 failure = failure.take().or(read.err());
                 Bytes::copy_from_slice(&reference.encode())

@@ -1,35 +1,35 @@
-//! How full the filesystem is, and how much garbage it can therefore bear.
+//! Filesystem usage, and the garbage limit that follows from it.
 
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// Room is short when less is free than a tenth of the filesystem, or than 2 GiB if that is
-/// smaller. A configured reserve may raise that mark.
+/// Space is low when the free space is below a tenth of the filesystem or 2 GiB, whichever is
+/// smaller. A configured reserve may raise this threshold.
 const SHORT_PART_OF_DISK: u64 = 10;
 const MOST_SHORT_BYTES: u64 = 2 * 1024 * 1024 * 1024;
-/// Garbage below this is left alone, bytes.
+/// Minimum amount of garbage worth collecting, in bytes.
 const MIN_GARBAGE_BYTES: u64 = 8 * 1024 * 1024;
-/// Garbage is collected once it is this part of what files hold, per cent. So they take at most 1.7
-/// times what lives, and at most one and a half times what is freed is rewritten.
+/// Percentage of garbage at which files are collected. Files then take at most 1.7 times their live
+/// data, and a collection rewrites at most 1.5 times what it frees.
 const GARBAGE_PERCENT: u64 = 40;
-/// The same while room is short: then space counts for more than writes.
+/// Garbage percentage used while space is low, when space matters more than writes.
 const SHORT_GARBAGE_PERCENT: u64 = 10;
 
-/// A filesystem's size, and what is left of it.
+/// Size and usage of a filesystem.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Space {
-    /// What an unprivileged process may still fill, bytes.
+    /// Space available to an unprivileged process, in bytes.
     pub free_bytes: u64,
-    /// What files take, bytes. With `free_bytes` it is less than the whole where the filesystem
-    /// keeps room for the administrator.
+    /// Space used by files, in bytes. Together with `free_bytes` it is less than the total if the
+    /// filesystem reserves blocks for the administrator.
     pub used_bytes: u64,
-    /// How many files an unprivileged process may still create; `None` where there is no such
+    /// Number of files that an unprivileged process may still create, or `None` if there is no
     /// limit.
     pub free_files: Option<u64>,
-    /// What the store may yet take of it for what it has accepted, bytes: memtables are still to be
-    /// flushed, what is queued may be written twice, and the log is allocated ahead.
+    /// Space that the store may still need for data it has accepted, in bytes. Memtables must be
+    /// flushed, queued data may be written twice, and the log is preallocated.
     pub owed_bytes: u64,
-    /// All of it, bytes.
+    /// Total size, in bytes.
     pub total_bytes: u64,
 }
 
@@ -40,7 +40,7 @@ pub(crate) struct Room {
     pub(crate) reserve_bytes: u64,
 }
 
-/// From which part of garbage on files are rewritten.
+/// The share of garbage at which files are rewritten.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct GarbageLimit {
     percent: u64,
@@ -51,12 +51,12 @@ impl Room {
         filesystem(&self.dir)
     }
 
-    /// Whether the filesystem is so full that what can be freed is freed at once.
+    /// True if the filesystem is so full that space must be reclaimed immediately.
     pub(crate) fn is_short(&self) -> bool {
         self.disk().is_ok_and(|disk| self.spare_bytes(disk) == 0)
     }
 
-    /// How much may be taken before room is short.
+    /// Returns the bytes that can be used before space is low.
     pub(crate) fn spare_bytes(&self, disk: Space) -> u64 {
         let usual = (disk.total_bytes / SHORT_PART_OF_DISK).min(MOST_SHORT_BYTES);
         let near_reserve = self.reserve_bytes.saturating_add(self.reserve_bytes / 4);
@@ -85,7 +85,7 @@ impl GarbageLimit {
     }
 }
 
-/// A filesystem as the operating system has it: nothing is owed.
+/// Returns a filesystem's usage as the operating system reports it, with `owed_bytes` set to 0.
 pub(crate) fn filesystem(path: &Path) -> io::Result<Space> {
     Ok(space_of(&rustix::fs::statvfs(path)?))
 }

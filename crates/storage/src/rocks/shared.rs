@@ -1,4 +1,4 @@
-//! What the store's handle and its threads share.
+//! State shared by the store's handle and its threads.
 
 use std::sync::{Arc, mpsc};
 
@@ -36,7 +36,7 @@ pub(crate) struct Shared {
 }
 
 impl Shared {
-    /// Gives the writer a command and waits for its answer.
+    /// Sends a command to the writer and waits for its result.
     pub(crate) fn ask<T>(&self, command: impl FnOnce(Reply<T>) -> Command) -> Result<T, StoreError> {
         self.health.check()?;
         let (reply, answer) = mpsc::sync_channel(1);

@@ -1,12 +1,12 @@
-//! How much of each log file is alive.
+//! Estimates the live bytes of each log file.
 //!
-//! For each file and each partition with references into it, `meta` has a span: between which
-//! offsets those batches lie, and their bytes. Trims and deletions leave spans alone, so they cost
-//! the same however much goes. What lives is estimated from each partition's first stored offset,
-//! less the bytes that compaction replaced.
+//! For each file and each partition with references into it, `meta` has a span: the offset range
+//! and the size of those batches. Trims and deletions do not update spans, so their cost does not
+//! depend on how much they remove. The live bytes are estimated from each partition's first stored
+//! offset, minus the bytes that compaction replaced.
 //!
-//! The estimate only chooses files. Safety rests on the offsets: the cleaner looks at every key in
-//! them before it deletes a file.
+//! The estimate is used only to choose files. Safety depends on the offsets: the cleaner checks
+//! every key in those ranges before it deletes a file.
 
 use std::collections::{BTreeMap, HashMap};
 use std::ops::Range;
@@ -29,7 +29,8 @@ pub(crate) struct OpenSpans {
 }
 
 impl OpenSpans {
-    /// Adds the long runs of a frame in this file, and the spans that grow to its changes.
+    /// Extends the spans by the long runs of a frame in `file`, and adds the updated spans to the
+    /// frame's `changes`.
     pub(crate) fn extend(&mut self, file: u32, runs: &[Run], changes: &mut Changes) {
         if std::mem::replace(&mut self.file, file) != file {
             self.spans.clear();
@@ -49,7 +50,8 @@ impl OpenSpans {
 }
 
 impl Span {
-    /// What is left if the partition's batches begin at `first`, as if all were of one size.
+    /// Estimates the live bytes if the partition's batches begin at `first`, assuming equally sized
+    /// batches.
     fn live_bytes(&self, first: Offset, replaced_bytes: u64) -> u64 {
         let Range { start, end } = self.offsets;
         let left = end.0.saturating_sub(first.max(start).0);
@@ -59,8 +61,8 @@ impl Span {
     }
 }
 
-/// Counts the referenced batches that are about to be replaced as garbage. The index must be up to
-/// date with them, and with earlier counts.
+/// Counts the referenced batches that are about to be replaced as garbage. The index must already
+/// contain these batches and all earlier counts.
 pub(crate) fn count_replaced(db: &Db, changes: &mut Changes, replace: &Replace) -> Result<(), StoreError> {
     let local = replace.partition;
     let mut by_file = BTreeMap::<u32, u64>::new();
@@ -88,8 +90,8 @@ pub(crate) fn of_file(db: &Db, file: u32) -> Result<Vec<(LocalPartition, Span)>,
     entries(db, MetaKind::Span, file, codec::decode_span)
 }
 
-/// Estimates what lives in a file, bytes. `firsts` keeps the partitions' first stored offsets from
-/// one call to the next.
+/// Estimates the live bytes of a file. `firsts` caches the partitions' first stored offsets across
+/// calls.
 pub(crate) fn live_bytes(
     db: &Db,
     file: u32,
@@ -100,7 +102,7 @@ pub(crate) fn live_bytes(
     let live = of_file(db, file)?.into_iter().map(|(local, span)| {
         let first = *firsts.entry(local).or_insert_with(|| {
             let first = Entries::new(db, local, Offset::ZERO, Offset::MAX).next();
-            // Behind what cannot be read, everything counts as alive.
+            // If the first entry is unreadable, count everything as live.
             first.map_or(Offset::MAX, |first| {
                 first.map_or(Offset::ZERO, |entry| entry.base)
             })
@@ -110,7 +112,7 @@ pub(crate) fn live_bytes(
     Ok(live.sum())
 }
 
-/// Deletes what is known of a file into which nothing refers any more.
+/// Deletes the spans and counts of a file that is no longer referenced.
 pub(crate) fn forget(changes: &mut Changes, file: u32) {
     for kind in [MetaKind::Span, MetaKind::Replaced] {
         changes.delete_range(

@@ -1,14 +1,15 @@
-//! How far a database was synced, written beside it: what tells a lost WAL tail from none.
+//! The sync mark, a file that records how far a database was synced, so that a lost WAL tail is
+//! detected.
 //!
-//! RocksDB drops silently what follows the first damaged record of its WAL. So the last synced
-//! sequence number stands in a small file of its own, in two slots written in turn, each with a
-//! checksum: a torn write leaves the other one. The file is preallocated; a note of it is one block
-//! write and one fdatasync.
+//! RocksDB silently drops everything after the first damaged record of its WAL. So the last synced
+//! sequence number is stored in a small separate file. It has two checksummed slots that are
+//! written alternately, so a torn write leaves the other slot intact. The file is preallocated, and
+//! an update is one block write and one fdatasync.
 //!
-//! 1. The mark is made before the database, at sequence 0.
-//! 2. While it runs, the mark follows the syncs, at most about a second behind; after an orderly
+//! 1. The mark is created before the database, at sequence 0.
+//! 2. While the database runs, the mark lags the syncs by at most about a second. After a clean
 //!    stop it is exact.
-//! 3. Before it is opened again, it is opened read-only: what it has must reach the mark.
+//! 3. Before the database is reopened, a read-only opening checks that it reaches the mark.
 
 use std::fs::{File, OpenOptions};
 use std::io;
@@ -17,11 +18,11 @@ use std::path::Path;
 
 use tidelog_types::crash::point;
 
-/// Slots lie in blocks of their own, bytes.
+/// Distance between the slots, in bytes. Each slot has its own block.
 const SLOT_SPACING: u64 = 4096;
 const SLOT_BYTES: usize = 32;
 const SLOT_COUNT: u64 = 2;
-/// Names the format and its version.
+/// Identifies the format and its version.
 const MAGIC: [u8; 8] = *b"tidemrk1";
 
 /// An open mark file.
@@ -33,9 +34,9 @@ pub struct SyncMark {
 }
 
 impl SyncMark {
-    /// Opens the mark at a path, or creates it at sequence 0, durably.
+    /// Opens the mark at `path`, or durably creates it at sequence 0.
     ///
-    /// A file in which no slot is intact is [`io::ErrorKind::InvalidData`].
+    /// Fails with [`io::ErrorKind::InvalidData`] if no slot is intact.
     pub fn open(path: &Path) -> io::Result<Self> {
         match OpenOptions::new().read(true).write(true).open(path) {
             Ok(file) => Self::read(file),
@@ -49,7 +50,7 @@ impl SyncMark {
         Ok(Self::read(File::open(path)?)?.sequence)
     }
 
-    /// The last sequence recorded; 0 if none ever was.
+    /// Returns the last recorded sequence, or 0 if there is none.
     pub fn sequence(&self) -> u64 {
         self.sequence
     }
@@ -73,7 +74,7 @@ impl SyncMark {
     }
 
     fn create(path: &Path) -> io::Result<Self> {
-        // Made aside and renamed, so that a crash in between leaves no half-made file.
+        // Write a temporary file and rename it, so that a crash leaves no partial mark.
         let aside = path.with_extension("new");
         let file = OpenOptions::new()
             .read(true)
@@ -137,7 +138,7 @@ fn decode(bytes: &[u8; SLOT_BYTES]) -> Option<(u64, u64)> {
     intact.then(|| (number(8), number(16)))
 }
 
-/// A slot that may be anything; for the crate's fuzz target.
+/// Decodes arbitrary bytes as a slot, for the crate's fuzz target.
 #[cfg(any(test, feature = "fuzzing"))]
 pub(super) fn fuzz(data: &[u8]) {
     if let Some(slot) = data.first_chunk()
@@ -163,7 +164,7 @@ mod tests {
         let mark = SyncMark::open(&path).unwrap();
         assert_eq!((mark.counter, mark.sequence()), (2, 25));
 
-        // Torn while it was written: the one before it is what there is.
+        // If the newest slot is torn, the previous slot is used.
         mark.file.write_all_at(&[0xff; 9], 16).unwrap();
         assert_eq!(SyncMark::open(&path).unwrap().sequence(), 10);
         mark.file.write_all_at(&[0xff; 9], SLOT_SPACING).unwrap();

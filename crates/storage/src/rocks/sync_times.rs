@@ -1,17 +1,17 @@
-//! The median of recent syncs, in bounded memory: a counter for each second and each quarter of a
-//! power of two of microseconds.
+//! The median duration of recent syncs, in bounded memory. It keeps one histogram per second, with
+//! four buckets per power of two of microseconds.
 
 use std::time::Duration;
 
-/// How many seconds count.
+/// Length of the window, in seconds.
 const SECONDS: usize = 30;
-/// Quarters of powers of two, from 1 µs to 2²⁴ µs (17 s).
+/// Number of buckets: four per power of two, from 1 µs to 2²⁴ µs (17 s).
 const CLASSES: usize = 24 * 4;
 
 /// Counts syncs by when they ended and how long they took.
 #[derive(Debug, Default)]
 pub(crate) struct SyncTimes {
-    /// By second, modulo their number.
+    /// Ring of histograms, indexed by the second modulo the window length.
     seconds: Vec<Second>,
 }
 
@@ -22,7 +22,7 @@ struct Second {
 }
 
 impl SyncTimes {
-    /// A sync ended at `now` and took `elapsed`.
+    /// Records a sync that ended at `now` and took `elapsed`.
     pub(crate) fn note(&mut self, elapsed: Duration, now: Duration) {
         let number = now.as_secs();
         let fresh = Second {
@@ -39,7 +39,8 @@ impl SyncTimes {
         second.counts[class(elapsed)] += 1;
     }
 
-    /// The median of the last half minute, within an eighth; `None` without any sync.
+    /// Returns the median of the last half minute, accurate to an eighth. Returns `None` if there
+    /// was no sync.
     pub(crate) fn median(&self, now: Duration) -> Option<Duration> {
         let oldest = (now.as_secs() + 1).saturating_sub(SECONDS as u64);
         let recent = self.seconds.iter().filter(|second| second.number >= oldest);
@@ -64,7 +65,7 @@ fn class(elapsed: Duration) -> usize {
     ((4.0 * us.log2()) as usize).min(CLASSES - 1)
 }
 
-/// The middle of a class.
+/// Returns the midpoint of a bucket.
 fn middle(class: usize) -> Duration {
     let us = ((class as f64 + 0.5) / 4.0).exp2();
     Duration::from_nanos((us * 1000.0) as u64)
@@ -105,7 +106,7 @@ mod tests {
         assert!(is_about(times.median(34 * SECOND), 300 * MS));
         assert!(is_about(times.median(35 * SECOND), MS));
         assert_eq!(times.median(60 * SECOND), None);
-        // The same place of the ring, half a minute later.
+        // This reuses a slot of the ring from an earlier window.
         times.note(MS, 65 * SECOND);
         assert!(is_about(times.median(65 * SECOND), MS));
     }

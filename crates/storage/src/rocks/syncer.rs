@@ -1,10 +1,10 @@
-//! The sync thread: makes durable what the writer wrote, while the writer writes on.
+//! The sync thread. It makes writes durable while the writer keeps writing.
 //!
-//! 1. The writer publishes a ticket after its `write` returned, then tells the listener, then says
-//!    so here.
+//! 1. After its `write` returns, the writer publishes a ticket, notifies the listener, and then
+//!    announces the ticket here.
 //! 2. The syncer takes the newest ticket *before* it syncs the WAL, so that the sync covers
-//!    everything up to it.
-//! 3. After the sync it reports that ticket's progress durable: never a position that it read
+//!    everything up to that ticket.
+//! 3. After the sync it reports that ticket's progress as durable, never a position that it read
 //!    afterwards.
 
 use std::sync::Arc;
@@ -17,12 +17,12 @@ use tidelog_types::crash::point;
 use super::engine::Engine;
 use super::health::Health;
 
-/// What writer and syncer share.
+/// State shared by the writer and the syncer.
 #[derive(Default)]
 pub(crate) struct Tickets {
     state: Mutex<State>,
     changed: Condvar,
-    /// RocksDB's sequence number that the last sync covered; read by the one who keeps the mark.
+    /// RocksDB's sequence number that the last sync covered. Read to update the sync mark.
     synced_sequence: AtomicU64,
 }
 
@@ -30,11 +30,11 @@ pub(crate) struct Tickets {
 struct State {
     /// The newest write that returned.
     written: u64,
-    /// The newest write that the listener was told of.
+    /// The newest write that was reported to the listener.
     announced: u64,
-    /// RocksDB's sequence number after it.
+    /// RocksDB's sequence number after the newest write.
     sequence: u64,
-    /// Of the writes that no sync has taken yet.
+    /// Progress of the writes that no sync has taken yet.
     progress: Vec<Progress>,
     /// The newest write that a sync covered.
     synced: u64,
@@ -42,7 +42,7 @@ struct State {
 }
 
 impl Tickets {
-    /// A write returned; what it brought is due to be synced.
+    /// Publishes a completed write, so that it gets synced.
     pub(crate) fn publish(&self, progress: &[Progress], sequence: u64) {
         let mut state = self.state.lock();
         state.written += 1;
@@ -51,14 +51,14 @@ impl Tickets {
         self.changed.notify_all();
     }
 
-    /// The listener was told of everything published.
+    /// Records that all published writes were reported to the listener.
     pub(crate) fn announce(&self) {
         let mut state = self.state.lock();
         state.announced = state.written;
         self.changed.notify_all();
     }
 
-    /// No write will follow.
+    /// Signals that no more writes will follow.
     pub(crate) fn close(&self) {
         self.state.lock().closed = true;
         self.changed.notify_all();
@@ -88,7 +88,7 @@ pub(crate) fn run(tickets: &Arc<Tickets>, engine: &Engine, health: &Health) {
         };
         point("crash:storage/sync/begun");
         if let Err(error) = engine.sync() {
-            // Never tried again: after a failed fsync the kernel may have dropped the very pages.
+            // Never retry: after a failed fsync, the kernel may have dropped the dirty pages.
             health.poison(error);
             return;
         }

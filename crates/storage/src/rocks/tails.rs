@@ -1,4 +1,4 @@
-//! What is known in memory of every partition: who it is, and between which offsets it can be read.
+//! In-memory state of every partition: its identity and its readable offset range.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -13,36 +13,37 @@ pub(crate) struct Tails {
     by_local: RwLock<HashMap<LocalPartition, Arc<Tail>>>,
 }
 
-/// What is known of a partition without reading its log.
+/// The state of a partition that is known without reading its log.
 pub(crate) struct Tail {
     pub(crate) partition: TopicIdPartition,
     bounds: Mutex<Bounds>,
     index: Mutex<IndexEnd>,
 }
 
-/// What is known of a partition's size and age without reading its index.
+/// A partition's size and age, as known without reading its index.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct IndexEnd {
     /// See [`tidelog_log::LogStore::size_bytes`].
     pub(crate) size_bytes: u64,
-    /// Entries of batches below it were trimmed.
+    /// Entries of batches below this offset were trimmed.
     pub(crate) counted_from: Offset,
-    /// What lies behind the last entry.
+    /// Summary of the batches after the last entry.
     pub(crate) tail: LogTail,
 }
 
-/// What of a partition is written, and so readable.
+/// The written, and therefore readable, range of a partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Bounds {
     pub(crate) start: Offset,
     pub(crate) end: Offset,
-    /// Rises with every removal of a tail: a reader that sees it change in between may have mixed
+    /// Incremented on every truncation. A reader that sees it change during a read may have mixed
     /// two histories.
     pub(crate) generation: u64,
 }
 
 impl Bounds {
-    /// What of `from..until` can be read; nothing if the first is not below the second.
+    /// Returns the readable part of `from..until`. It is empty if the first offset is not below the
+    /// second.
     pub(crate) fn clamp(&self, from: Offset, until: Offset) -> (Offset, Offset) {
         (from.max(self.start), until.min(self.end))
     }
@@ -65,7 +66,7 @@ impl Tail {
         *self.bounds.lock()
     }
 
-    /// How large the log is, and how old its end.
+    /// Returns the log's size, and the age of its end.
     pub(crate) fn index(&self) -> IndexEnd {
         *self.index.lock()
     }
@@ -74,25 +75,26 @@ impl Tail {
         *self.index.lock() = index;
     }
 
-    /// Makes what was written readable.
+    /// Makes the log readable up to `end`.
     pub(crate) fn extend(&self, end: Offset) {
         self.bounds.lock().end = end;
     }
 
-    /// Makes what lies below unreadable.
+    /// Makes the offsets below `start` unreadable.
     pub(crate) fn raise_start(&self, start: Offset) {
         let mut bounds = self.bounds.lock();
         bounds.start = bounds.start.max(start);
     }
 
-    /// Makes everything unreadable, before it is removed: the log begins and ends there.
+    /// Makes the whole log unreadable before it is removed. The log then starts and ends at
+    /// `start`.
     pub(crate) fn begin_anew(&self, start: Offset) {
         let mut bounds = self.bounds.lock();
         (bounds.start, bounds.end) = (start, start);
         bounds.generation += 1;
     }
 
-    /// Makes a tail unreadable, before it is removed.
+    /// Makes the offsets from `end` on unreadable, before they are removed.
     pub(crate) fn cut(&self, end: Offset) {
         let mut bounds = self.bounds.lock();
         bounds.end = end;
@@ -118,7 +120,7 @@ impl Tails {
         self.by_local.write().remove(&local);
     }
 
-    /// The partition's number here, if it has one.
+    /// Returns the partition's local number, if it has one.
     pub(crate) fn find(&self, partition: TopicIdPartition) -> Option<LocalPartition> {
         let tails = self.by_local.read();
         tails
@@ -127,7 +129,7 @@ impl Tails {
             .map(|(&local, _)| local)
     }
 
-    /// All of them, by number.
+    /// Returns all partitions, sorted by local number.
     pub(crate) fn list(&self) -> Vec<StoredPartition> {
         let mut all: Vec<_> = self
             .by_local

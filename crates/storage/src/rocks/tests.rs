@@ -1,4 +1,4 @@
-//! The engine on a real disk.
+//! Tests of the engine on a real disk.
 
 mod conformance;
 mod damage;
@@ -34,7 +34,7 @@ fn options() -> RocksOptions {
     }
 }
 
-/// What a directory has at least.
+/// The minimum format of a test directory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Format {
     Wal,
@@ -89,7 +89,7 @@ fn append(partition: LocalPartition, batches: Vec<BatchToAppend>) -> Append {
     }
 }
 
-/// A log that begins anew, and remembers nobody.
+/// Returns a command that resets a log to `start`, without producer state.
 fn empty_from(partition: LocalPartition, start: u64) -> BeginAnew {
     BeginAnew {
         partition,
@@ -115,7 +115,7 @@ fn fill(
             ..BatchSpec::at(Offset(base))
         };
         store.append(append(local, vec![spec.build()]));
-        // What is written at once comes into one memtable, however large that becomes.
+        // Wait now and then. A single write goes into one memtable, however large that makes it.
         let at_once = (1024 * KIB / payload_bytes.max(1)).max(1) as u64;
         if ((base - from) / 10).is_multiple_of(at_once) {
             recorder.wait_durable(local, Offset(base + 10));
@@ -132,7 +132,7 @@ fn read_bases(store: &RocksStore, local: LocalPartition, from: u64) -> Vec<u64> 
         .collect()
 }
 
-/// What key files, blob files and log files take.
+/// Returns the total size of the SST files, blob files and log files.
 fn data_bytes(dir: &Path) -> u64 {
     let files = std::fs::read_dir(dir.join("db"))
         .unwrap()
@@ -142,12 +142,12 @@ fn data_bytes(dir: &Path) -> u64 {
             .iter()
             .any(|end| file.file_name().to_string_lossy().ends_with(end))
     });
-    // One may go while others are counted.
+    // A file may be deleted during the count.
     let sizes = blobs.filter_map(|file| file.metadata().ok());
     sizes.map(|file| file.len()).sum::<u64>() + super::log_files::total_bytes(&dir.join("batches"))
 }
 
-/// Waits for as long as a slow disk may need.
+/// Waits for a condition, with a timeout long enough for a slow disk.
 fn wait_until(what: &str, is_so: impl Fn() -> bool) {
     let deadline = std::time::Instant::now() + std::time::Duration::from_mins(5);
     while !is_so() {
@@ -159,7 +159,7 @@ fn wait_until(what: &str, is_so: impl Fn() -> bool) {
     }
 }
 
-/// Waits until the files hold so many bytes of batches, but for the last memtable: records are
+/// Waits until the files hold `written` bytes of batches, except for the last memtable. Records are
 /// durable in the write-ahead log before that.
 fn wait_flushed(dir: &Path, written: u64) {
     const MEMTABLE_BYTES: u64 = 6 * 1024 * 1024;
@@ -168,7 +168,7 @@ fn wait_flushed(dir: &Path, written: u64) {
     });
 }
 
-/// Every file of a directory and its bytes, but for locks and the ballast.
+/// Returns the content of every file in a directory, except for the locks and the ballast.
 fn contents(dir: &Path) -> std::collections::BTreeMap<std::path::PathBuf, Vec<u8>> {
     let mut found = std::collections::BTreeMap::new();
     for folder in [dir.to_owned(), dir.join("db"), dir.join("batches")] {
@@ -179,7 +179,7 @@ fn contents(dir: &Path) -> std::collections::BTreeMap<std::path::PathBuf, Vec<u8
                     .iter()
                     .any(|name| path.ends_with(name))
             {
-                // An open store may delete it meanwhile.
+                // An open store may delete the file meanwhile.
                 found.extend(std::fs::read(&path).ok().map(|bytes| (path, bytes)));
             }
         }
@@ -187,7 +187,7 @@ fn contents(dir: &Path) -> std::collections::BTreeMap<std::path::PathBuf, Vec<u8
     found
 }
 
-/// A copy of a directory as it is at one moment, whatever RocksDB does in the background.
+/// Returns a consistent copy of a directory, despite RocksDB's background work.
 fn copy_of(dir: &Path) -> tempfile::TempDir {
     let copy = tempfile::tempdir().unwrap();
     let mut readings = (0..100).map(|_| (contents(dir), contents(dir)));

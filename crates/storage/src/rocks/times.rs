@@ -1,16 +1,17 @@
-//! The sparse timestamp index, which also counts a partition's bytes.
+//! The sparse timestamp index, which also tracks a partition's size.
 //!
-//! Every [`INTERVAL_BYTES`] of a partition's batches leave one entry: the largest timestamp from
-//! the log's beginning up to and with a batch, and that batch's base offset. Both rise from entry
-//! to entry, so the entries sort alike by either, and a search by timestamp scans the batches of
-//! one interval. A batch that is appended [`INTERVAL_MS`] after the last entry's leaves one, too.
+//! There is one entry per [`INTERVAL_BYTES`] of a partition's batches. Its key holds the largest
+//! timestamp from the log's start up to and including a batch, and that batch's base offset. Both
+//! increase from entry to entry, so the entries sort the same way by either, and a search by
+//! timestamp scans only one interval. A batch appended [`INTERVAL_MS`] after the last entry's batch
+//! also creates an entry.
 //!
-//! The value of an entry is its interval: the bytes of the batches behind the entry before it, up
-//! to and with its own batch, and when that was appended. A log's size is the sum of its entries
-//! and of the few batches behind the last one, so no other batch is read for it. Earlier versions
-//! wrote empty values: each counts as [`INTERVAL_BYTES`], the least that an interval had. Where no
-//! time of append was written, and behind the last entry when the store is opened, nobody knows
-//! when the batches were appended.
+//! An entry's value describes its interval: the size of the batches after the previous entry, up to
+//! and including its own batch, and that batch's append time. A log's size is the sum of its
+//! entries plus the few batches after the last entry, so no other batch must be read. Earlier
+//! versions wrote empty values. Each counts as [`INTERVAL_BYTES`], the minimum size that an
+//! interval had. The append time is unknown for entries without it, and for the batches after the
+//! last entry when the store is opened.
 
 use std::collections::HashSet;
 
@@ -28,28 +29,29 @@ use super::reader;
 use super::tails::IndexEnd;
 use crate::batch_header::BatchHeader;
 
-/// How much of a partition lies between two entries at most, bytes.
+/// Size of the appended batches after which an entry is created, in bytes.
 pub(crate) const INTERVAL_BYTES: u64 = 256 * 1024;
-/// How long after an entry's batch the next one is appended that leaves an entry however little
-/// lies between them, milliseconds.
+/// Time after an entry's batch from which the next append creates an entry regardless of size, in
+/// milliseconds.
 pub(crate) const INTERVAL_MS: u64 = 10 * 60 * 1000;
 
-/// How many timestamps are passed one by one on the way to a batch's entry.
+/// Number of timestamps that a seek skips one by one before it switches to binary search.
 const MAX_PASSED: usize = 8;
 
-/// Where a partition's index stands at its log end.
+/// The state of a partition's timestamp index at its log end.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct TimeCursor {
     largest_ms: i64,
-    /// Of the batches behind the last entry's.
+    /// Size of the batches after the last entry's batch.
     bytes_since_entry: u64,
-    /// When the newest batch was appended, or later.
+    /// Upper bound on the append time of the newest batch.
     append_ms: i64,
-    /// When the last entry's batch was appended, or the first one if there is no entry.
+    /// Append time of the last entry's batch, or of the first batch if there is no entry.
     since_ms: Option<i64>,
-    /// The bytes of all intervals whose entries lie at `counted_from` or above.
+    /// Total size of the intervals whose entries are at or above `counted_from`.
     indexed_bytes: u64,
-    /// Entries of batches below it were trimmed; they are stored until space is reclaimed.
+    /// Entries of batches below this offset were trimmed. They stay stored until space is
+    /// reclaimed.
     counted_from: Offset,
 }
 
@@ -63,8 +65,8 @@ impl TimeCursor {
         counted_from: Offset::ZERO,
     };
 
-    /// Reads the cursor of a log, as it is when the store is opened: its entries, and the batches
-    /// behind the last one.
+    /// Rebuilds a log's cursor when the store is opened, from its entries and the batches after the
+    /// last entry.
     pub(crate) fn recover(
         db: &Db,
         local: LocalPartition,
@@ -85,8 +87,8 @@ impl TimeCursor {
         Ok(cursor)
     }
 
-    /// Reads the last entry and the batches behind it: what a truncation changes beside the entries
-    /// that it removes.
+    /// Reloads the state that depends on the last entry and the batches after it. Also needed after
+    /// a truncation.
     pub(crate) fn recover_end(
         &mut self,
         db: &Db,
@@ -106,8 +108,8 @@ impl TimeCursor {
         }
         for batch in Entries::new(db, local, from, end).batches() {
             let batch = match batch {
-                // Below the checkpoint, as what is above was verified: for the one who reads it to
-                // find out.
+                // The damage is below the checkpoint, since everything above it was verified. It is
+                // reported when that batch is read.
                 Err(StoreError::Corrupt { .. }) => continue,
                 other => other?,
             };
@@ -122,8 +124,9 @@ impl TimeCursor {
         Ok(())
     }
 
-    /// What is told of the log without reading its entries. After a trim its size may be too large
-    /// by less than one interval: the first one begins below the log start and is counted whole.
+    /// Returns the log's size and age without reading its entries. After a trim, the size may be
+    /// too large by less than one interval, because the first interval begins below the log start
+    /// and is counted in full.
     pub(crate) fn end(&self) -> IndexEnd {
         IndexEnd {
             size_bytes: self.indexed_bytes.saturating_add(self.bytes_since_entry),
@@ -136,7 +139,7 @@ impl TimeCursor {
         }
     }
 
-    /// Goes past a batch, and writes an entry for it if one is due.
+    /// Advances past a batch, and writes an entry for it if one is due.
     pub(crate) fn advance(
         &mut self,
         changes: &mut Changes,
@@ -148,7 +151,8 @@ impl TimeCursor {
         self.bytes_since_entry += batch.bytes.len() as u64;
         self.append_ms = append_ms;
         let since_ms = *self.since_ms.get_or_insert(append_ms);
-        // A clock that was set back far is a reason, too: or there would be no entry for as long.
+        // Also write an entry if the clock jumped far back. Otherwise no entry would be due until
+        // it caught up.
         if self.bytes_since_entry >= INTERVAL_BYTES || append_ms.abs_diff(since_ms) >= INTERVAL_MS {
             let entry = TimeEntry {
                 interval_bytes: self.bytes_since_entry,
@@ -162,8 +166,8 @@ impl TimeCursor {
         }
     }
 
-    /// Takes what lies below a log start off the size: the entries of all batches that end there or
-    /// before, or everything if the log ends there.
+    /// Subtracts the data below the log start from the size: the entries of all batches that end at
+    /// or before `start`, or everything if the log ends there.
     pub(crate) fn trim(
         &mut self,
         db: &Db,
@@ -200,8 +204,8 @@ impl TimeCursor {
         Ok(())
     }
 
-    /// Takes note of batches that take the place of others: entries of those that go become entries
-    /// of the batch that stands for them, and the size is that of the new ones.
+    /// Updates the index for replaced batches. Their entries move to the replacing batch, and the
+    /// size reflects the new batches.
     pub(crate) fn replace(
         &mut self,
         db: &Db,
@@ -223,7 +227,8 @@ impl TimeCursor {
         )?;
         while let Some(entry) = Entry::at(&iterator, local)? {
             found.push(entry);
-            // The interval that ends behind the last batch may begin with some that go.
+            // Include the first entry after the range, because its interval may begin with replaced
+            // batches.
             if entry.base_offset >= until {
                 break;
             }
@@ -243,9 +248,8 @@ impl TimeCursor {
         Ok(())
     }
 
-    /// Removes the entries of batches that begin at or after `end`. After that is written, the
-    /// caller reads what lies behind the entry that is now the last one:
-    /// [`TimeCursor::recover_end`].
+    /// Removes the entries of batches that begin at or after `end`. Once that is written, the
+    /// caller must call [`TimeCursor::recover_end`].
     pub(crate) fn truncate(
         &mut self,
         db: &Db,
@@ -266,7 +270,7 @@ impl TimeCursor {
     }
 }
 
-/// An entry, read.
+/// A decoded index entry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 struct Entry {
     largest_ms: i64,
@@ -287,7 +291,7 @@ impl Entry {
         })
     }
 
-    /// The entry at which an iterator stands; `None` past the last one.
+    /// Returns the entry at the iterator's position, or `None` past the last entry.
     fn at(iterator: &DBRawIterator<'_>, local: LocalPartition) -> Result<Option<Self>, StoreError> {
         let Some((key, value)) = iterator.item() else {
             return iterator
@@ -317,8 +321,8 @@ impl Entry {
     }
 }
 
-/// The oldest `most` intervals of a log whose index ended so before its entries are read: what is
-/// appended meanwhile may be told twice, and never not at all. See
+/// Returns the oldest `max` intervals of a log. `end` must be taken before the entries are read, so
+/// that concurrent appends may be counted twice but are never missed. See
 /// [`tidelog_log::LogStore::intervals`].
 pub(crate) fn intervals(
     db: &Db,
@@ -351,7 +355,8 @@ pub(crate) fn intervals(
     Ok(told)
 }
 
-/// When a batch was appended, or later: as the interval says that holds it. `None` if none does.
+/// Returns an upper bound on a batch's append time, from the interval that contains it. Returns
+/// `None` if no interval does.
 pub(crate) fn append_ms(
     db: &Db,
     local: LocalPartition,
@@ -363,11 +368,11 @@ pub(crate) fn append_ms(
     Ok(entry.map(|entry| entry.append_ms.unwrap_or(UNKNOWN_APPEND_MS)))
 }
 
-/// Goes to the first entry of this batch or of a later one.
+/// Seeks to the first entry of this batch or of a later batch.
 ///
-/// Mostly that is the first one with at least the batch's timestamp. Where earlier records have
-/// later timestamps, the entries behind those have them too: they are passed timestamp by
-/// timestamp, and where that is many, the place is found by halves.
+/// Usually that is the first entry with at least the batch's timestamp. But if earlier records have
+/// later timestamps, the entries after them inherit those timestamps. The seek then skips one
+/// timestamp at a time, and switches to binary search if there are many.
 fn seek_from(
     iterator: &mut DBRawIterator<'_>,
     local: LocalPartition,
@@ -393,22 +398,22 @@ fn seek_from(
     }
 }
 
-/// The entries of some intervals once batches in them are replaced.
+/// The entries of some intervals after batches in them are replaced.
 #[derive(Debug, PartialEq, Eq)]
 struct Moved {
     entries: Vec<Entry>,
-    /// By how much the batches behind the last entry become larger, bytes.
+    /// Change in the size of the batches after the last entry, in bytes.
     tail_bytes: i64,
 }
 
-/// Moves entries as the batches ask that replace others. `found` are the entries from the first
-/// replaced batch on, up to the first behind the last one.
+/// Computes the entries after `batches` have replaced older batches. `found` holds the entries from
+/// the first replaced batch up to the first entry after the last replaced batch.
 ///
-/// Of several that become one the first entry tells the time: it also tells that of the records
-/// before them, which would never grow old beside keys that are written all the time.
+/// A merged entry keeps the append time of the first merged entry. That time also applies to the
+/// records before it, which would otherwise never age next to constantly updated keys.
 fn moved(found: &[Entry], batches: &[Replacement]) -> Moved {
     let mut entries: Vec<Entry> = Vec::new();
-    // By how much the interval becomes larger that ends with the next entry.
+    // Change in the size of the interval that ends with the next entry.
     let mut more_bytes = 0_i64;
     let mut rest = found.iter().copied().peekable();
     let mut pass = |entry: Entry, more_bytes: &mut i64| {
@@ -459,14 +464,14 @@ fn moved(found: &[Entry], batches: &[Replacement]) -> Moved {
     }
 }
 
-/// All entries of a partition, not positioned yet.
+/// Returns an unpositioned iterator over all entries of a partition.
 fn entries(db: &Db, local: LocalPartition) -> DBRawIterator<'_> {
     let (from, until) = (keys::partition_start(local), keys::partition_end(local));
     db.range(Family::Times, &from, &until)
 }
 
-/// Whether the batch that begins at `base` ends behind `start`. A damaged one may do so, and counts
-/// as doing so.
+/// True if the batch that begins at `base` extends beyond `start`. A damaged batch is assumed to do
+/// so.
 fn spans(db: &Db, local: LocalPartition, base: Offset, start: Offset) -> Result<bool, StoreError> {
     match reader::last_batch(db, local, base.next()) {
         Ok(batch) => Ok(batch.is_some_and(|batch| batch.start == base && batch.end > start)),
@@ -479,7 +484,7 @@ fn spans(db: &Db, local: LocalPartition, base: Offset, start: Offset) -> Result<
 pub(crate) fn trim(db: &Db, changes: &mut Changes, local: LocalPartition, below: Offset) {
     let mut iterator = entries(db, local);
     iterator.seek_to_first();
-    // From the first entry that is left: ranges that were deleted before are not deleted again.
+    // Start at the first remaining entry, so that earlier ranges are not deleted again.
     let Some(from) = iterator.key().map(<[u8]>::to_vec) else {
         return;
     };

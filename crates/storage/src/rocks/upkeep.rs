@@ -1,8 +1,8 @@
-//! The upkeep thread: once a second it looks for background errors of RocksDB and brings the sync
-//! mark up to date.
+//! The upkeep thread. Once a second it checks for RocksDB background errors and updates the sync
+//! mark.
 //!
-//! It does nothing that takes long, so that the mark is never much older than that, whatever is
-//! being compacted meanwhile (`reclaim.rs`).
+//! It does no slow work, so the mark stays about that fresh even during a long compaction
+//! (`reclaim.rs`).
 
 use std::time::Duration;
 
@@ -14,10 +14,10 @@ use super::journal::io_failed;
 use super::shared::Shared;
 use super::sync_mark::SyncMark;
 
-/// How often errors are looked for and the mark is written.
+/// Interval between error checks and mark updates.
 const TICK: Duration = Duration::from_secs(1);
 
-/// Ends the threads that look after the directory.
+/// Stop signal for the directory's maintenance threads.
 #[derive(Default)]
 pub(crate) struct Upkeep {
     stopped: Mutex<bool>,
@@ -30,7 +30,7 @@ impl Upkeep {
         self.changed.notify_all();
     }
 
-    /// Lets some time pass; whether the thread is to end.
+    /// Sleeps for `time` or until stopped. Returns true if the thread must stop.
     pub(crate) fn wait(&self, time: Duration) -> bool {
         let mut stopped = self.stopped.lock();
         if !*stopped {
@@ -40,7 +40,7 @@ impl Upkeep {
     }
 }
 
-/// Runs until it is stopped. Gives the mark back for the last word.
+/// Runs until stopped. Returns the mark for its final update.
 pub(crate) fn run(shared: &Shared, mut mark: SyncMark) -> SyncMark {
     let mut background = BackgroundWatch::default();
     while !shared.upkeep.wait(TICK) {

@@ -1,7 +1,7 @@
-//! What a database waits for the disk for, and how long its syncs take.
+//! Tracks a database's pending disk operations, and the duration of its syncs.
 //!
-//! A disk that hangs returns no error: a write or a sync of it never ends. Who must notice asks
-//! here, and never the thread that waits.
+//! A hanging disk returns no error: a write or a sync just never finishes. A monitor detects that
+//! here, without involving the blocked thread.
 
 use std::time::{Duration, Instant};
 
@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 
 use super::sync_times::SyncTimes;
 
-/// The waits of one database. Each of its threads has one at a time.
+/// The pending disk operations of one database. Each of its threads has at most one.
 #[derive(Debug)]
 pub struct DiskWaits {
     origin: Instant,
@@ -23,16 +23,16 @@ struct State {
     syncs: SyncTimes,
 }
 
-/// Something that the disk was asked to do, and has not done.
+/// A disk operation that has not finished yet.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Wait {
     /// "a write" or "a sync".
     pub what: &'static str,
-    /// When it was asked.
+    /// Start time of the operation.
     pub since: Instant,
 }
 
-/// Ends a wait when it is dropped.
+/// Marks a disk operation as finished when dropped.
 #[must_use = "the wait lasts as long as this"]
 pub struct Waiting<'a> {
     waits: &'a DiskWaits,
@@ -50,24 +50,25 @@ impl Default for DiskWaits {
 }
 
 impl DiskWaits {
-    /// Notes that a write begins.
+    /// Records the start of a write.
     pub fn write(&self) -> Waiting<'_> {
         self.begin("a write", false)
     }
 
-    /// Notes that a sync begins, or a write that is synced.
+    /// Records the start of a sync, or of a synced write.
     pub fn sync(&self) -> Waiting<'_> {
         self.begin("a sync", true)
     }
 
-    /// What has been under way for the longest time.
+    /// Returns the oldest pending operation.
     pub fn longest(&self) -> Option<Wait> {
         let state = self.state.lock();
         let waits = state.under_way.iter().map(|(_, wait)| *wait);
         waits.min_by_key(|wait| wait.since)
     }
 
-    /// The median of the syncs that ended within the last half minute; `None` if none did.
+    /// Returns the median duration of the syncs that ended in the last half minute, or `None` if
+    /// there were none.
     pub fn median_sync(&self) -> Option<Duration> {
         self.state.lock().syncs.median(self.origin.elapsed())
     }

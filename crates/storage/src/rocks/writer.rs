@@ -1,10 +1,10 @@
-//! The write thread: the only one that changes what logs hold.
+//! The write thread, the only thread that changes the content of logs.
 //!
-//! 1. It takes from the queue as many commands as may go together.
-//! 2. Appends, trims and checkpoints are staged into one write; any other command first sees that
-//!    write done, then runs alone.
-//! 3. After the write returned, what it brought becomes readable; then its ticket goes to the
-//!    syncer, then the listener is told.
+//! 1. It takes as many commands from the queue as fit into one write.
+//! 2. Appends, trims and checkpoints are staged into one write. Any other command first commits
+//!    that write, and then runs alone.
+//! 3. After the write returns, its data becomes readable. Then its ticket goes to the syncer, and
+//!    then the listener is notified.
 
 use std::collections::HashMap;
 use std::ops::Range;
@@ -26,13 +26,13 @@ use super::spans;
 use super::tails::Tail;
 use super::times::{self, TimeCursor};
 
-/// The writer's own view of a log: what it will be once everything staged is written.
+/// The writer's own view of a log, including all staged changes.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct LogTail {
     pub(crate) start: Offset,
     pub(crate) end: Offset,
     pub(crate) times: TimeCursor,
-    /// Since this process began, everything below was deleted.
+    /// This process has already deleted everything below this offset.
     reclaimed: Offset,
 }
 
@@ -56,9 +56,9 @@ impl LogTail {
         self.reclaimed = next;
     }
 
-    /// What is to be deleted so that nothing is left below an offset: where the last deletion
-    /// ended, and no less. RocksDB keeps each range that it deletes until a compaction, and ranges
-    /// that overlap cost every read their number squared.
+    /// Returns the range to delete so that nothing is left below `below`. It starts where the
+    /// previous deletion ended. RocksDB keeps every range tombstone until a compaction, and the
+    /// cost of a read grows quadratically with overlapping tombstones.
     fn reclaim(&mut self, below: Offset) -> Option<Range<Offset>> {
         let range = self.reclaimed..below.max(self.reclaimed);
         self.reclaimed = range.end;
@@ -81,18 +81,18 @@ struct Stage {
     progress: Vec<Progress>,
 }
 
-/// What becomes true for readers once a stage is written.
+/// An update for readers, applied once a stage is written.
 enum Effect {
-    /// With the time of its append.
+    /// Caches a batch, with the time of its append.
     Cache(LocalPartition, BatchToAppend, i64),
     Log(LocalPartition, LogEffect),
 }
 
-/// What becomes true of one log.
+/// An update to the bounds of one log.
 enum LogEffect {
-    /// It ends there.
+    /// The log now ends at this offset.
     Extended(Offset),
-    /// What lies below is no part of it any more.
+    /// The log now starts at this offset.
     Trimmed(Offset),
 }
 
@@ -118,7 +118,7 @@ impl Writer {
     }
 
     fn perform(&mut self, group: Group) -> Result<(), StoreError> {
-        // The syncer may have failed while this thread slept: nothing is written after that.
+        // The syncer may have failed while this thread slept. Nothing may be written after that.
         self.shared.health.check()?;
         let mut stage = Stage::default();
         for command in group.commands {
@@ -135,7 +135,7 @@ impl Writer {
         self.commit(stage, false)?;
         self.shared.queue.written(group.bytes);
         self.shared.cleaning.written(group.bytes as u64);
-        // After the reports, so that no acknowledgement waits for the index.
+        // Apply to the index after the reports, so that no acknowledgement waits for it.
         let engine = &self.shared.engine;
         engine
             .journal()
@@ -264,7 +264,7 @@ impl Writer {
             }
             Effect::Log(local, effect) => (local, effect),
         };
-        // Only this thread deletes partitions, and it stages nothing beside a deletion.
+        // Only this thread deletes partitions, and a deletion is never staged with other changes.
         let (Some(log), Ok(tail)) = (self.logs.get_mut(&local), shared.tails.get(local)) else {
             return Ok(());
         };
@@ -273,7 +273,8 @@ impl Writer {
             LogEffect::Trimmed(below) => {
                 tail.raise_start(below);
                 let size_bytes = log.times.end().size_bytes;
-                // Here and not when it was staged: its entries may have been written just now.
+                // Do this now and not at staging time, because the trimmed entries may be part of
+                // this very write.
                 shared.engine.catch_up_on(Family::Times, local)?;
                 log.times.trim(&shared.engine.db, local, below, log.end)?;
                 let gone_bytes = size_bytes.saturating_sub(log.times.end().size_bytes);
@@ -389,7 +390,8 @@ impl Writer {
             for gone in &new.replaced[1..] {
                 changes.delete(Family::Records, &keys::record_key(local, gone.base_offset));
             }
-            // What survived a compaction tends to live long: in a log file it would be moved later.
+            // Store the batch in the index. Data that survives a compaction tends to live long, so
+            // it would have to be moved out of a log file later.
             changes.put_batch(local, new.batch.info.base_offset, new.batch.bytes.clone());
         }
         let size_bytes = log.times.end().size_bytes;
@@ -453,8 +455,7 @@ impl Writer {
         Ok(())
     }
 
-    /// Deletes what lies below log starts, all of them in one write, after their advance is on
-    /// stable storage.
+    /// Deletes the data below the log starts in one write, after the new starts are durable.
     fn reclaim(&mut self, trimmed: &[(LocalPartition, Offset)]) -> Result<(), StoreError> {
         self.shared.engine.settle()?;
         let db = &self.shared.engine.db;
@@ -464,10 +465,10 @@ impl Writer {
                 continue;
             };
             if log_start > log.start {
-                // It began anew since, and nothing is left of what was trimmed.
+                // The log was reset since, so none of the trimmed data is left.
                 continue;
             }
-            // A batch that spans the log start stays whole.
+            // A batch that spans the log start is kept whole.
             let below = match reader::last_batch(db, local, log_start)? {
                 Some(batch) if batch.end > log_start => batch.start,
                 _ => log_start,
@@ -518,7 +519,7 @@ impl Writer {
     }
 }
 
-/// Where a log begins and ends, as it is reported.
+/// Returns a log's bounds as a progress report.
 fn progress(partition: LocalPartition, log: &LogTail) -> Progress {
     Progress {
         partition,
@@ -527,10 +528,11 @@ fn progress(partition: LocalPartition, log: &LogTail) -> Progress {
     }
 }
 
-/// Checks that batches take the place of others within their log, and says between which offsets.
+/// Checks that the replacements are valid and lie within the log. Returns the offset range that
+/// they cover.
 fn check_replacements(replace: &Replace, log: &LogTail) -> Result<Range<Offset>, StoreError> {
     let local = replace.partition;
-    // The first batch may hold the log start.
+    // The first batch may contain the log start.
     let first = replace.batches.first().and_then(|new| new.replaced.first());
     let first = first.filter(|old| old.end_offset() > log.start);
     let mut from = first.map_or(log.start, |old| old.base_offset.min(log.start));
@@ -551,18 +553,20 @@ fn check_replacements(replace: &Replace, log: &LogTail) -> Result<Range<Offset>,
     Ok(first.map_or(from, |new| new.batch.info.base_offset)..from)
 }
 
-/// Answers a caller. Only a failure of the store itself ends the writer.
+/// Sends a result to the caller. Returns an error, which stops the writer, only if the store itself
+/// failed.
 fn answer<T>(reply: &super::queue::Reply<T>, result: Result<T, StoreError>) -> Result<(), StoreError> {
     let failed = match &result {
         Err(error @ (StoreError::Failed(_) | StoreError::Corrupt { .. })) => Err(error.clone()),
         _ => Ok(()),
     };
-    // A caller that gave up has no use for the answer.
+    // The caller may have dropped its receiver.
     let _ = reply.send(result);
     failed
 }
 
-/// Where a log ends when what begins at or after `to` is gone, and what spans it too.
+/// Returns the log end after removing the batches that begin at or after `to`, and any batch that
+/// spans `to`.
 fn truncated_end(db: &Db, local: LocalPartition, log: LogTail, to: Offset) -> Result<Offset, StoreError> {
     if to >= log.end {
         return Ok(log.end);
@@ -574,7 +578,7 @@ fn truncated_end(db: &Db, local: LocalPartition, log: LogTail, to: Offset) -> Re
     })
 }
 
-/// Removes everything that a log holds from `end` on.
+/// Stages the removal of all of a log's data from `end` on.
 fn stage_cut(
     db: &Db,
     changes: &mut Changes,
@@ -583,7 +587,7 @@ fn stage_cut(
     end: Offset,
 ) -> Result<(), StoreError> {
     log.end = end;
-    // A batch that spans the log start, cut there, begins below the new end.
+    // If the log is cut at its start, a batch that spans the start begins below the new end.
     let first = match reader::last_batch(db, local, end)? {
         Some(batch) if batch.end > end => batch.start,
         _ => end,

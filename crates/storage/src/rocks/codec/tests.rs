@@ -1,5 +1,5 @@
-//! The bytes of released values. They never change: another version gets other fixtures, beside
-//! these.
+//! Tests against the encoded values of released versions. These fixtures never change: a new
+//! version adds its own.
 
 use std::collections::VecDeque;
 
@@ -48,7 +48,8 @@ fn unhex(text: &str) -> Vec<u8> {
     (0..text.len()).step_by(2).map(digit).collect()
 }
 
-/// A value of every kind, by name, as version 1 writes it. Lines of `name hex` in the fixture file.
+/// Returns a named value of every kind, as version 1 encodes it. The fixture file has lines of
+/// `name hex`.
 fn values() -> Vec<(&'static str, Vec<u8>)> {
     let uuid = Uuid::from_u128(UUID);
     let identity = DirectoryIdentity {

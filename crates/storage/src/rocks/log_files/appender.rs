@@ -1,4 +1,4 @@
-//! The end of the log: one thread appends frames, any thread syncs them.
+//! The write end of the log. One thread appends frames, and any thread may sync them.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, IoSlice, Write as _};
@@ -17,14 +17,14 @@ use super::Position;
 use super::headers::{ALIGNMENT, FileHeader, FrameHeader, Section};
 use super::zeroing::Zeroing;
 
-/// A file grows by as much as it holds, within these bounds: a sync is quicker when the length
-/// stays, and recovery reads all that was allocated ahead.
+/// Bounds on the preallocation step, which otherwise doubles the file. A sync is faster if the
+/// length is unchanged, but recovery reads all preallocated space.
 const GROWTH_BYTES: std::ops::RangeInclusive<u64> = 256 * 1024..=32 * 1024 * 1024;
 
 /// Appends frames. After an error it must not be used again: nothing may follow a torn frame.
 pub(crate) struct Appender {
     folder: PathBuf,
-    /// A file that is this long takes no more frames, bytes.
+    /// Length at which a file takes no more frames, in bytes.
     file_bytes: u64,
     header: FileHeader,
     file: Arc<File>,
@@ -36,18 +36,19 @@ pub(crate) struct Appender {
 
 /// Makes appended frames durable.
 pub(crate) struct Syncer {
-    /// The last file, and the end of its last whole frame.
+    /// The last file, and the end of its last complete frame.
     written: Mutex<(Arc<File>, Position)>,
-    /// The end of what is durable.
+    /// The end of the durable frames.
     synced: Mutex<Position>,
-    /// Held during a sync, because the kernel tells a failure to only one of two callers. Keeps
-    /// that failure: the kernel may have dropped the pages, so a sync is never tried again.
+    /// Held during a sync, because the kernel reports a failure to only one of two concurrent
+    /// callers. Stores that failure: the kernel may have dropped the pages, so a sync is never
+    /// retried.
     failure: Mutex<Option<String>>,
     waits: Arc<DiskWaits>,
 }
 
 impl Appender {
-    /// Creates the file of `next`, durably. All frames before it must be durable.
+    /// Durably creates the file for `next`. All earlier frames must be durable.
     pub(crate) fn create(
         folder: &Path,
         directory: DirectoryId,
@@ -78,7 +79,7 @@ impl Appender {
         Arc::clone(&self.syncer)
     }
 
-    /// Where the next frame will begin. Rolls if the file is full.
+    /// Returns the position of the next frame. Rolls to a new file if the current file is full.
     pub(crate) fn prepare(&mut self) -> io::Result<Position> {
         if u64::from(self.next.offset) >= self.file_bytes {
             self.roll()?;
@@ -86,7 +87,7 @@ impl Appender {
         Ok(self.next)
     }
 
-    /// Syncs the file and goes on in a new one.
+    /// Syncs the current file and continues in a new file.
     pub(crate) fn roll(&mut self) -> io::Result<()> {
         self.syncer.sync_to(self.next.frame - 1)?;
         let _waiting = self.syncer.waits.write();
@@ -97,7 +98,8 @@ impl Appender {
         Ok(())
     }
 
-    /// Writes a frame where [`Appender::prepare`] said. Returns its length, bytes.
+    /// Writes a frame at the position returned by [`Appender::prepare`]. Returns its length in
+    /// bytes.
     pub(crate) fn append(&mut self, batches: &[Bytes], changes: &[u8]) -> io::Result<u32> {
         let too_long = || io::Error::other("a frame is longer than a log file can be");
         let batches = || batches.iter().map(|batch| &batch[..]);
@@ -146,14 +148,14 @@ impl Appender {
         let growth = needed_bytes.clamp(*GROWTH_BYTES.start(), *GROWTH_BYTES.end());
         let length = (needed_bytes + growth).min(self.file_bytes).max(needed_bytes);
         let from = self.allocated_bytes;
-        // Not every filesystem can do it. If the disk is full, the write says so.
+        // Not every filesystem supports `fallocate`. If the disk is full, the write fails anyway.
         let _ = fallocate(&*self.file, FallocateFlags::empty(), from, length - from);
         self.allocated_bytes = length;
     }
 }
 
 impl Syncer {
-    /// The end of the last whole frame.
+    /// Returns the end of the last complete frame.
     pub(crate) fn end(&self) -> Position {
         self.written.lock().1
     }
@@ -168,18 +170,19 @@ impl Syncer {
         self.durable_end().frame - 1
     }
 
-    /// No sync ends while this is held.
+    /// Blocks all syncs while the returned guard is held.
     #[cfg(all(test, feature = "failpoints"))]
     pub(crate) fn freeze(&self) -> impl Sized {
         self.failure.lock()
     }
 
-    /// Makes all frames durable that were appended.
+    /// Makes all appended frames durable.
     pub(crate) fn sync(&self) -> io::Result<()> {
         self.sync_to(self.end().frame - 1)
     }
 
-    /// Returns when a frame that was appended is durable, by this caller's sync or by another's.
+    /// Returns once the appended frame `frame` is durable, through this call's sync or another
+    /// caller's.
     pub(crate) fn sync_to(&self, frame: u64) -> io::Result<()> {
         if self.synced() >= frame {
             return Ok(());
@@ -191,7 +194,7 @@ impl Syncer {
         if let Some(failure) = &*failure {
             return Err(io::Error::other(failure.clone()));
         }
-        // Read before the sync, which covers no frame that is written meanwhile.
+        // Read the end before the sync, which does not cover frames written meanwhile.
         let (file, end) = self.written.lock().clone();
         let _waiting = self.waits.sync();
         file.sync_data()
@@ -201,8 +204,8 @@ impl Syncer {
     }
 }
 
-/// Header and name are durable before the first frame is written. So frames behind a damaged header
-/// prove damage.
+/// Creates a log file. Its header and name are durable before the first frame is written, so frames
+/// after a damaged header prove corruption.
 fn create_file(folder: &Path, directory: DirectoryId, at: Position) -> io::Result<(Arc<File>, FileHeader)> {
     let header = FileHeader {
         file: at.file,
@@ -221,7 +224,7 @@ fn create_file(folder: &Path, directory: DirectoryId, at: Position) -> io::Resul
 }
 
 fn write_all(mut file: &File, mut parts: &mut [IoSlice<'_>]) -> io::Result<()> {
-    // Passes over empty parts at the beginning.
+    // Skip leading empty parts.
     IoSlice::advance_slices(&mut parts, 0);
     while !parts.is_empty() {
         match file.write_vectored(parts) {

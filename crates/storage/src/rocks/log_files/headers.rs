@@ -5,8 +5,9 @@
 //! frame   magic 4 ‖ CRC u32 ‖ number u64 ‖ synced u64 ‖ batches: length, CRC ‖ changes: length, CRC
 //! ```
 //!
-//! Recovery searches for frame headers behind a damaged one. A frame's CRC-32C therefore starts
-//! from the file's random salt and the frame's offset: a record that looks like a header is none.
+//! Recovery searches for frame headers after a damaged header. A frame's CRC-32C is therefore
+//! seeded with the file's random salt and the frame's offset, so that a record cannot pass for a
+//! header.
 
 use tidelog_types::DirectoryId;
 
@@ -14,9 +15,9 @@ use super::Position;
 
 pub(super) const FILE_HEADER_BYTES: usize = 48;
 pub(super) const FRAME_HEADER_BYTES: usize = 40;
-/// Frames begin at multiples of this, bytes.
+/// Alignment of frames, in bytes.
 pub(super) const ALIGNMENT: usize = 8;
-/// Names the format and its version.
+/// Identifies the format and its version.
 const FILE_MAGIC: [u8; 8] = *b"tidelog1";
 const FRAME_MAGIC: [u8; 4] = *b"tfrm";
 
@@ -101,12 +102,12 @@ impl FrameHeader {
         })
     }
 
-    /// The frame's length without the zeros at its end, bytes.
+    /// Returns the frame's length without its padding, in bytes.
     pub(super) fn used_bytes(&self) -> u64 {
         FRAME_HEADER_BYTES as u64 + u64::from(self.batches.bytes) + u64::from(self.changes.bytes)
     }
 
-    /// Where the frame after this one begins; `None` if that is beyond what a file can hold.
+    /// Returns the position of the next frame, or `None` if it exceeds the maximum file size.
     pub(super) fn next(&self, at: Position) -> Option<Position> {
         let end = u64::from(at.offset) + self.used_bytes().next_multiple_of(ALIGNMENT as u64);
         Some(Position {
@@ -118,7 +119,7 @@ impl FrameHeader {
 }
 
 impl Section {
-    /// Of parts that stand behind each other; `None` if they are too long for a frame.
+    /// Describes the concatenation of `parts`. Returns `None` if it is too long for a frame.
     pub(super) fn of<'a>(parts: impl IntoIterator<Item = &'a [u8]>) -> Option<Self> {
         let (mut bytes, mut crc) = (0, 0);
         for part in parts {
@@ -138,7 +139,7 @@ fn u64_at(bytes: &[u8], at: usize) -> u64 {
     u64::from_be_bytes(bytes[at..at + 8].try_into().expect("eight bytes"))
 }
 
-/// Headers that may be anything; for the crate's fuzz target.
+/// Decodes arbitrary bytes as headers, for the crate's fuzz target.
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) fn fuzz(data: &[u8]) {
     let _ = data.first_chunk().and_then(FileHeader::decode);

@@ -1,12 +1,13 @@
-//! Append-only files of frames: the store's write-ahead log, and the home of most batches.
+//! Append-only files of frames. They are the store's write-ahead log, and the permanent storage of
+//! most batches.
 //!
 //! ```text
 //! batches/00000042.log   file header ‖ frame ‖ frame ‖ … ‖ zeros that were allocated ahead
 //! frame              header ‖ record batches ‖ changes of the index ‖ zeros to a multiple of 8
 //! ```
 //!
-//! Frames are numbered over all files. A file is synced before the next one is created, so only the
-//! last file can have a torn end. This module knows neither batches nor the index: both are bytes.
+//! Frames are numbered across all files. A file is synced before the next is created, so only the
+//! last file can have a torn end. This module treats batches and index changes as opaque bytes.
 
 mod appender;
 mod headers;
@@ -25,18 +26,18 @@ pub(crate) use self::headers::fuzz;
 pub(crate) use self::reader::{Extent, FileReader, Pin};
 pub(crate) use self::scan::Scan;
 
-/// Where a frame begins, or will begin.
+/// The start position of an existing or future frame.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Position {
-    /// The frame's number; the first one has 1.
+    /// The frame's number, starting at 1.
     pub(crate) frame: u64,
     pub(crate) file: u32,
-    /// From the beginning of the file, bytes.
+    /// Offset within the file, in bytes.
     pub(crate) offset: u32,
 }
 
 impl Position {
-    /// Where the first frame of a file begins.
+    /// Returns the position of a file's first frame.
     pub(crate) const fn first_in(file: u32, frame: u64) -> Self {
         Self {
             frame,
@@ -45,7 +46,7 @@ impl Position {
         }
     }
 
-    /// Where the frame's batches begin in its file.
+    /// Returns the file offset of the frame's batches.
     pub(crate) const fn batches_offset(self) -> u32 {
         self.offset + headers::FRAME_HEADER_BYTES as u32
     }
@@ -59,7 +60,7 @@ pub(crate) fn path(folder: &Path, file: u32) -> PathBuf {
     folder.join(file_name(file))
 }
 
-/// The numbers of a folder's log files, ascending. A folder that does not exist has none.
+/// Returns the numbers of a folder's log files, ascending. A missing folder counts as empty.
 pub(crate) fn list(folder: &Path) -> io::Result<Vec<u32>> {
     let entries = match std::fs::read_dir(folder) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
@@ -75,7 +76,8 @@ pub(crate) fn list(folder: &Path) -> io::Result<Vec<u32>> {
     Ok(files)
 }
 
-/// What a folder's log files take together, bytes. A file that cannot be asked counts as empty.
+/// Returns the total size of a folder's log files, in bytes. A file whose size cannot be read
+/// counts as empty.
 pub(crate) fn total_bytes(folder: &Path) -> u64 {
     let files = list(folder).unwrap_or_default().into_iter();
     let sizes = files.filter_map(|file| std::fs::metadata(path(folder, file)).ok());

@@ -1,4 +1,4 @@
-//! Reading stretches of log files, from any thread.
+//! Reads byte ranges of log files, from any thread.
 
 use std::collections::VecDeque;
 use std::fs::File;
@@ -12,11 +12,11 @@ use parking_lot::Mutex;
 use rustix::buffer::spare_capacity;
 use rustix::fs::{Advice, fadvise};
 
-/// Extents with no more between them are read as one, bytes: the end of a frame and the next
-/// header.
+/// Maximum gap between two extents that are read together, in bytes. It covers the end of a frame
+/// and the next header.
 const MAX_GAP_BYTES: u32 = 1024;
 
-/// A stretch of one log file.
+/// A byte range of one log file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Extent {
     pub(crate) file: u32,
@@ -24,17 +24,17 @@ pub(crate) struct Extent {
     pub(crate) bytes: u32,
 }
 
-/// The log files of a folder, of which a few stay open.
+/// Reads the log files of a folder, and keeps a few of them open.
 pub(crate) struct FileReader {
     folder: PathBuf,
     max_open: usize,
-    /// The one that was used last comes first.
+    /// Open files, most recently used first.
     open: Mutex<VecDeque<(u32, Arc<File>)>>,
     pin: Mutex<Pin>,
 }
 
-/// Held by a reader from before it looks into the index until it has read what the index named. No
-/// file that it may need is deleted meanwhile.
+/// Keeps log files from being deleted. A reader holds it from before its index lookup until it has
+/// read the referenced batches.
 #[derive(Clone, Default)]
 pub(crate) struct Pin(Arc<()>);
 
@@ -43,7 +43,7 @@ impl Extent {
         u64::from(self.offset) + u64::from(self.bytes)
     }
 
-    /// One extent over this and the next, if that follows closely.
+    /// Returns an extent that covers this extent and `next`, if `next` follows closely.
     fn joined(self, next: Self) -> Option<Self> {
         let gap = u64::from(next.offset).checked_sub(self.end())?;
         let bytes = u32::try_from(next.end() - u64::from(self.offset)).ok()?;
@@ -52,7 +52,7 @@ impl Extent {
 }
 
 impl Pin {
-    /// Whether this is the last of its copies.
+    /// True if no other clone of this pin exists.
     pub(crate) fn is_last(&self) -> bool {
         Arc::strong_count(&self.0) == 1
     }
@@ -76,13 +76,13 @@ impl FileReader {
         self.pin.lock().clone()
     }
 
-    /// Later readers get another pin. The one returned is the last once all earlier readers are
-    /// done.
+    /// Gives later readers a new pin, and returns the old pin. It becomes the last clone once all
+    /// earlier readers are done.
     pub(crate) fn renew_pin(&self) -> Pin {
         std::mem::take(&mut self.pin.lock())
     }
 
-    /// A file that is gone or too short gives [`ErrorKind::NotFound`] or
+    /// Reads an extent. A missing file gives [`ErrorKind::NotFound`], and a short file
     /// [`ErrorKind::UnexpectedEof`].
     pub(crate) fn read(&self, extent: Extent) -> io::Result<Bytes> {
         let file = self.file(extent.file)?;
@@ -100,7 +100,8 @@ impl FileReader {
         Ok(bytes.into())
     }
 
-    /// Reads neighbours together, and asks the disk for all of them before it waits for the first.
+    /// Reads adjacent extents together, and starts readahead for all ranges before it waits for the
+    /// first.
     pub(crate) fn read_all(&self, extents: &[Extent]) -> Vec<io::Result<Bytes>> {
         let mut stretches: Vec<(Extent, usize)> = Vec::new();
         for &extent in extents {
@@ -125,7 +126,7 @@ impl FileReader {
                     let from = (part.offset - stretch.offset) as usize;
                     Ok(bytes.slice(from..from + part.bytes as usize))
                 })),
-                // Some of them may be there.
+                // Some of the extents may still be readable.
                 Err(_) => read.extend(parts.map(|part| self.read(*part))),
             }
         }
@@ -139,7 +140,7 @@ impl FileReader {
     }
 
     fn will_need(&self, extent: Extent) {
-        // A hint: the read tells what is wrong.
+        // This is only a hint. The read itself reports any error.
         if let Ok(file) = self.file(extent.file) {
             let length = NonZeroU64::new(extent.bytes.into());
             let _ = fadvise(&*file, extent.offset.into(), length, Advice::WillNeed);

@@ -1,11 +1,13 @@
-//! Recovery: which frames are whole, and whether the log ends in a torn write or in damage.
+//! Recovery scan: finds the intact frames, and decides whether the log ends in a torn write or in
+//! corruption.
 //!
-//! 1. Headers and changes are checked from the index's last frame on, up to the first that is not
-//!    whole.
-//! 2. A frame was durable if the sync mark, a later frame or a later file says so. If the log stops
-//!    at such a frame, it is damaged.
-//! 3. Of the frames that nothing proves durable, the batches are checked too. The log ends before
-//!    the first that fails. A damaged batch of a durable frame is left for its reader to meet.
+//! 1. Headers and changes are checked from the index's last frame on, up to the first frame that is
+//!    not intact.
+//! 2. A frame was durable if the sync mark, a later frame or a later file proves it. If the log
+//!    stops at such a frame, it is damaged.
+//! 3. For frames that are not proven durable, the batches are checked too. The log ends before the
+//!    first frame that fails. A damaged batch in a durable frame is detected later, when it is
+//!    read.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, ErrorKind};
@@ -18,16 +20,16 @@ use tidelog_types::mutant::{self, Mutant};
 use super::headers::{ALIGNMENT, FILE_HEADER_BYTES, FRAME_HEADER_BYTES, FileHeader, FrameHeader, Section};
 use super::{Extent, Position, file_name};
 
-/// How much is read at once where a stretch of a file is gone through, bytes.
+/// Chunk size for reading through a range of a file, in bytes.
 const CHUNK_BYTES: usize = 1024 * 1024;
 
-/// What a log holds from one frame on. Finding it out changes nothing.
+/// The result of scanning a log from a given frame. Scanning modifies nothing.
 #[derive(Debug)]
 pub(crate) struct Scan {
     folder: PathBuf,
-    /// Begins with the frame that was asked for, unless the log is damaged there.
+    /// The intact frames. Starts with the requested frame, unless the log is damaged there.
     frames: Vec<Frame>,
-    /// Behind the last whole frame.
+    /// The end of the last intact frame.
     end: Position,
     /// The newest frame that is known to have been durable.
     durable: u64,
@@ -46,16 +48,16 @@ struct LogFile {
     header: FileHeader,
 }
 
-/// What stands under a file's name.
+/// Result of opening a log file.
 enum Found {
     File(LogFile),
-    /// No file, or one whose creation was cut short.
+    /// The file does not exist, or its creation was interrupted.
     Nothing,
     Damage(String),
 }
 
 impl Scan {
-    /// Scans from a frame that was durable. `marked` is the frame that the sync mark names.
+    /// Scans from a frame that was durable. `marked` is the frame number in the sync mark.
     pub(crate) fn of(folder: &Path, directory: DirectoryId, from: Position, marked: u64) -> io::Result<Self> {
         let mut scan = Self {
             folder: folder.to_owned(),
@@ -72,17 +74,17 @@ impl Scan {
         Ok(scan)
     }
 
-    /// Why durable frames are missing behind those that were found, if any are.
+    /// Describes the damage, if durable frames are missing after the intact frames.
     pub(crate) fn damage(&self) -> Option<&str> {
         self.damage.as_deref()
     }
 
-    /// Whether the log stops before the end of this frame.
+    /// True if the log stops before the end of `frame`.
     pub(crate) fn lacks(&self, frame: u64) -> bool {
         self.end.frame <= frame
     }
 
-    /// The frames behind the first one, each with the place of its changes.
+    /// Returns the frames after the first, each with the extent of its changes.
     pub(crate) fn later_frames(&self) -> impl Iterator<Item = (Position, Extent)> {
         self.frames
             .iter()
@@ -90,20 +92,20 @@ impl Scan {
             .map(|frame| (frame.at, frame.changes()))
     }
 
-    /// What those frames take, bytes.
+    /// Returns the size of the frames after the first, in bytes.
     pub(crate) fn later_bytes(&self) -> u64 {
         let later = self.frames.iter().skip(1);
         later.map(|frame| frame.header.used_bytes()).sum()
     }
 
-    /// Cuts a torn end off, and makes all frames that were found durable. Returns where the log
-    /// goes on: in a file that does not exist yet.
+    /// Truncates a torn end, and makes all intact frames durable. Returns the position at which the
+    /// log continues, in a file that does not exist yet.
     pub(crate) fn repair(&self) -> io::Result<Position> {
         assert!(self.damage.is_none(), "a damaged log is left as it is");
         let path = super::path(&self.folder, self.end.file);
         let file = OpenOptions::new().read(true).write(true).open(path)?;
-        // After a failed sync the kernel keeps pages that it will never write, unless they are
-        // written to again.
+        // Rewrite the unproven frames. After a failed sync, the kernel never writes their cached
+        // pages unless they are dirtied again.
         if let Some(unproven) = self.frames.iter().find(|frame| frame.at.frame > self.durable) {
             let stretch = u64::from(unproven.at.offset)..self.end.offset.into();
             for_chunks(&file, stretch, 0, |at, chunk| file.write_all_at(chunk, at))?;
@@ -119,7 +121,7 @@ impl Scan {
         }
     }
 
-    /// Goes through the files from this one on; gives the damage, if there is any.
+    /// Scans `file` and all later files. Returns a description of the damage, if any.
     fn walk(&mut self, mut file: LogFile) -> io::Result<Option<String>> {
         loop {
             while let Some((frame, next)) = file.frame(self.end)? {
@@ -203,7 +205,7 @@ impl LogFile {
         })
     }
 
-    /// The frame at a position and the position behind it, if its header and changes are whole.
+    /// Returns the frame at `at` and the position after it, if its header and changes are intact.
     fn frame(&self, at: Position) -> io::Result<Option<(Frame, Position)>> {
         let header = read_array(&self.file, at.offset.into())?
             .and_then(|bytes| FrameHeader::decode(&bytes, self.header.salt, at.offset))
@@ -229,12 +231,13 @@ impl LogFile {
         Ok(crc == section.crc)
     }
 
-    /// The newest frame that any header from an offset on calls durable; 0 if there is none.
+    /// Returns the newest frame that any header from `offset` on records as durable, or 0 if there
+    /// is none.
     fn synced_behind(&self, offset: u32) -> io::Result<u64> {
         let mut synced = 0;
         let stretch = u64::from(offset)..self.length.min(u32::MAX.into());
         for_chunks(&self.file, stretch, FRAME_HEADER_BYTES, |at, chunk| {
-            // Most of it was allocated ahead, and comparing is quick.
+            // Fast path for preallocated zeros, which are most of this range.
             if chunk[0] == 0 && chunk[1..] == chunk[..chunk.len() - 1] {
                 return Ok(());
             }
@@ -251,7 +254,7 @@ impl LogFile {
     }
 }
 
-/// `None` if the file ends before.
+/// Reads `N` bytes at `at`. Returns `None` if the file is too short.
 fn read_array<const N: usize>(file: &File, at: u64) -> io::Result<Option<[u8; N]>> {
     let mut bytes = [0; N];
     match file.read_exact_at(&mut bytes, at) {
@@ -260,7 +263,7 @@ fn read_array<const N: usize>(file: &File, at: u64) -> io::Result<Option<[u8; N]
     }
 }
 
-/// Reads a stretch of a file chunk by chunk. Each chunk reaches `overlap` bytes into the next one.
+/// Reads a range of a file chunk by chunk. Each chunk extends `overlap` bytes into the next.
 fn for_chunks(
     file: &File,
     stretch: std::ops::Range<u64>,

@@ -1,4 +1,4 @@
-//! Logs that are cut and damaged in every way give a prefix or a refusal.
+//! Tests that a truncated or damaged log always yields either a prefix or a refusal.
 
 use std::sync::Arc;
 
@@ -14,7 +14,7 @@ const FIRST: Position = Position::first_in(1, 1);
 const FRAMES: u64 = 7;
 /// Frames 1 to 3 fill the first file.
 const FILE_BYTES: u64 = 200;
-/// The appender syncs after this frame, so the two behind it prove that it was durable.
+/// The appender syncs after this frame, so the two later frames prove that it was durable.
 const PROVEN: u64 = 5;
 
 fn batch(frame: u64) -> Bytes {
@@ -29,7 +29,7 @@ fn appender(folder: &Path, next: Position, file_bytes: u64) -> Appender {
     Appender::create(folder, DIRECTORY, next, file_bytes, Arc::default()).unwrap()
 }
 
-/// Two files, and where each frame begins; the last position is the end.
+/// A log of two files, with the position of each frame. The last position is the end.
 struct Log {
     folder: tempfile::TempDir,
     positions: Vec<Position>,
@@ -62,7 +62,8 @@ impl Log {
         Scan::of(self.folder.path(), DIRECTORY, FIRST, marked).unwrap()
     }
 
-    /// The last frame that a scan finds; `None` if it refuses. Checks that they are a prefix.
+    /// Returns the last frame that a scan finds, or `None` if it reports damage. Checks that the
+    /// frames are a prefix.
     fn last_frame(&self, marked: u64) -> Option<u64> {
         let scan = self.scan(marked);
         let reader = FileReader::new(self.folder.path().to_owned(), 2);
@@ -75,8 +76,8 @@ impl Log {
         scan.damage().is_none().then_some(last)
     }
 
-    /// The frame that a byte belongs to, and how far into it the byte lies; `None` in a file
-    /// header.
+    /// Returns the frame that contains a byte, and the byte's offset within it. Returns `None` in a
+    /// file header.
     fn frame_at(&self, file: u32, offset: u32) -> Option<(u64, usize)> {
         let frames = self.positions[..FRAMES as usize].iter();
         let at = frames.rev().find(|at| at.file == file && at.offset <= offset)?;
@@ -88,7 +89,7 @@ impl Log {
     }
 
     fn put(&self, file: u32, bytes: &[u8]) {
-        // In place: a filesystem may sync a file that is emptied and written again.
+        // Overwrite in place, because a filesystem may sync a file that is truncated and rewritten.
         let open = std::fs::File::options()
             .write(true)
             .open(path(self.folder.path(), file));
@@ -98,7 +99,7 @@ impl Log {
     }
 }
 
-/// Where a frame's batch ends within it, and where its changes do.
+/// Returns the ends of a frame's batch and of its changes, relative to the frame.
 fn ends(frame: u64) -> (usize, usize) {
     let batch_end = headers::FRAME_HEADER_BYTES + batch(frame).len();
     (batch_end, batch_end + changes(frame).len())
@@ -110,7 +111,7 @@ fn a_log_cut_at_any_byte_gives_a_prefix_or_a_refusal() {
     for file in [1, 2] {
         let whole = log.bytes(file);
         for length in 0..whole.len() {
-            // A power loss leaves zeros where the file was allocated ahead, else a shorter file.
+            // A power loss leaves zeros if the file was preallocated, else a shorter file.
             for zeros in [0, whole.len() - length] {
                 log.put(file, &[&whole[..length], &vec![0; zeros]].concat());
                 let last = match log.frame_at(file, length as u32) {
@@ -149,7 +150,7 @@ fn any_flipped_bit_gives_a_prefix_or_a_refusal() {
                     let is_batch = (headers::FRAME_HEADER_BYTES..batch_end).contains(&within);
                     match (frame <= durable, is_batch) {
                         _ if within >= changes_end => Some(FRAMES),
-                        // The reader of the batch meets the damage.
+                        // The damage is detected when the batch is read.
                         (true, true) => Some(FRAMES),
                         (true, false) => None,
                         (false, _) => Some(frame - 1),

@@ -1,19 +1,20 @@
-//! When to write zeros ahead of the log's end.
+//! Decides when to write zeros ahead of the log's end.
 //!
 //! The first write to an allocated block changes the filesystem's metadata, which the next sync
-//! must store too. That is a third to a half of the time of a small sync. Zeros written ahead pay
-//! it once for many frames. Large frames get none: their bytes would be written twice.
+//! must also store. That costs a third to a half of a small sync's time. Writing zeros ahead pays
+//! this cost once for many frames. It is skipped for large frames, whose bytes would be written
+//! twice.
 
 use std::ops::Range;
 
-/// Largest frame that counts as small, bytes.
+/// Maximum size of a small frame, in bytes.
 const SMALL_FRAME_BYTES: u32 = 8 * 1024;
 /// Zeroing begins after this many small frames in a row.
 const SMALL_FRAMES: u32 = 32;
-/// Length of one write of zeros, bytes.
+/// Length of one write of zeros, in bytes.
 const ZERO_BYTES: u64 = 256 * 1024;
 
-/// The state of one log file.
+/// Zeroing state of one log file.
 #[derive(Debug, Default)]
 pub(super) struct Zeroing {
     small_frames: u32,
@@ -46,7 +47,7 @@ impl Zeroing {
 mod tests {
     use super::*;
 
-    /// Returns the zeroed ranges, each checked to lie behind the frames.
+    /// Returns the zeroed ranges, and checks that none overlaps a frame.
     fn zeroed(frames: impl Iterator<Item = u32>, allocated_bytes: u64) -> Vec<Range<u64>> {
         let (mut zeroing, mut end) = (Zeroing::default(), 0);
         let ranges = frames.filter_map(|bytes| {

@@ -1,10 +1,10 @@
-//! The suite of the contract.
+//! Runs the `LogStore` conformance suite.
 
 use tidelog_log::conformance::{Subject, check};
 
 use super::*;
 
-/// A directory that has format 2 from its opening with this number on; the first one has 0.
+/// A store that uses format 2 from opening number `LOG_FILES_FROM` on, counted from 0.
 struct OnRocks<const LOG_FILES_FROM: u32> {
     store: Arc<RocksStore>,
     dir: tempfile::TempDir,

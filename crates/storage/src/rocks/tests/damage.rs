@@ -1,15 +1,15 @@
-//! Bits of a stopped broker's files are flipped: it is noticed at the start or by the read, and
-//! nothing else is ever served (C2).
+//! Flips bits in a stopped broker's files. The damage must be detected at startup or by a read, and
+//! wrong data is never served (C2).
 //!
-//! Fifty cases for each format, each drawn by its seed: a kind of file, a file, a place in it, and
-//! how much is flipped. What may happen:
+//! There are fifty cases per format. Each seed picks a kind of file, a file, a position, and the
+//! extent of the damage. The allowed outcomes are:
 //!
-//! - the store does not open, and says what to do;
-//! - it opens, and every read gives the very bytes that were appended or an error;
-//! - the damage lies in a part of the log that was written after the sync mark was brought up to
-//!   date, at most a second before the stop: then the end of a log may be missing, a prefix is
-//!   there. This is the residue that `docs/guarantees.md` states. Its cases are told apart by the
-//!   mark that they begin with, and what they lose is printed.
+//! - The store refuses to open, and the error suggests a remedy.
+//! - The store opens, and every read returns either the exact appended bytes or an error.
+//! - The damage is in a part of the log written after the last update of the sync mark, at most a
+//!   second before the stop. The end of a log may then be missing, but a prefix remains.
+//!   `docs/guarantees.md` states this residual risk. These cases start with an older mark, and
+//!   their losses are printed.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -20,16 +20,17 @@ use super::*;
 
 const CASES: u64 = 50;
 const PARTITIONS: u32 = 3;
-/// Payloads of the partitions: one lies in blob files, one in key files, one in both.
+/// Payload size per partition. The first is stored in blob files, the second in SST files, and the
+/// third in both.
 const PAYLOAD_BYTES: [usize; 3] = [24 * KIB, 150, 1000];
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Kind {
     KeyFile,
     BlobFile,
-    /// All of it marked as synced.
+    /// A log that is fully marked as synced.
     Log,
-    /// Its end not marked yet.
+    /// A log whose end is not marked as synced yet.
     YoungLog,
 }
 
@@ -39,12 +40,12 @@ struct Content {
     log: PartitionLog,
 }
 
-/// A stopped broker's directory, and what is in it.
+/// A stopped broker's directory, and its expected contents.
 struct Template {
     format: Format,
     dir: tempfile::TempDir,
     contents: BTreeMap<LocalPartition, Content>,
-    /// The mark as it was before the last appends, and where the logs ended then.
+    /// The sync mark from before the last appends, and the log ends at that time.
     young_mark: Vec<u8>,
     marked_ends: BTreeMap<LocalPartition, Offset>,
 }
@@ -57,7 +58,7 @@ struct Outcomes {
     lost_batches: Vec<usize>,
 }
 
-/// Numbers from a seed, the same on every machine.
+/// A seeded random generator that gives the same numbers on every machine.
 struct Draw(u64);
 
 impl Draw {
@@ -87,8 +88,8 @@ impl Template {
         drop(store);
 
         let (store, recorder) = open_as(dir.path(), format);
-        // More than a memtable of records: it is flushed, and the WAL stays for what the other
-        // families have in it.
+        // Write more than a memtable of records, so that it is flushed. The WAL is kept for the
+        // other families' data.
         grow(&store, &recorder, &mut ends, 200);
         wait_flushed(&store);
         grow(&store, &recorder, &mut ends, 40);
@@ -107,12 +108,12 @@ impl Template {
             .map(|(local, content)| (local, content.expect("nothing is damaged yet")));
         let contents = contents.collect();
         let last = synced_now();
-        // As a kill leaves it.
+        // Copy the files in the state that a kill would leave.
         let dir = copy_of(dir.path());
         drop(store);
         let mark_path = mark_of(dir.path(), format);
-        // Both marks are as a broker may leave them: it writes one once a second, here it is
-        // written when the test says so.
+        // A broker could leave either mark. It writes the mark once a second, while here the test
+        // decides when.
         let at = |sequence| {
             std::fs::remove_file(&mark_path).unwrap();
             let mut mark = SyncMark::open(&mark_path).unwrap();
@@ -130,7 +131,7 @@ impl Template {
         }
     }
 
-    /// A copy with one file damaged; which, for messages.
+    /// Returns a copy with one damaged file, and a description of the damage.
     fn damaged(&self, kind: Kind, draw: &mut Draw) -> (tempfile::TempDir, String) {
         let copy = copy_of(self.dir.path());
         if kind == Kind::YoungLog {
@@ -138,20 +139,20 @@ impl Template {
         }
         let files = files_of(copy.path(), kind, self.format);
         let path = match kind {
-            // Where what is not marked yet stands.
+            // The unmarked data is in the last file.
             Kind::YoungLog => files.last().unwrap(),
             _ => &files[draw.below(files.len() as u64) as usize],
         };
         let mut bytes = std::fs::read(path).unwrap();
-        // Without the zeros that were allocated ahead.
+        // Exclude the preallocated zeros.
         let length = bytes.iter().rposition(|byte| *byte != 0).unwrap() as u64 + 1;
         let at = match kind {
-            // Each frame proves the one before it durable: only the last is in doubt.
+            // Each frame proves the previous frame durable, so only the last frame is in doubt.
             Kind::YoungLog if self.format == Format::LogFiles => length - 1 - draw.below(2 * KIB as u64),
             Kind::YoungLog => length - 1 - draw.below(length / 8),
             _ => draw.below(length),
         } as usize;
-        // A single bit, or a few bytes on end.
+        // Damage a single bit, or a few consecutive bytes.
         let run = if draw.below(2) == 0 {
             1
         } else {
@@ -165,7 +166,7 @@ impl Template {
         (copy, format!("{run} bytes at {at} of {length} in {name}"))
     }
 
-    /// What a broker makes of a damaged copy. Panics at what must never be.
+    /// Opens a damaged copy and records the outcome. Panics on a forbidden outcome.
     fn judge(&self, dir: &Path, kind: Kind, outcomes: &mut Outcomes) {
         self.look_into(dir);
         let store = match RocksStore::open(dir, options(), Arc::new(Recorder::default())) {
@@ -213,7 +214,7 @@ impl Template {
 }
 
 impl Template {
-    /// Looking into a damaged directory comes to an end, and shows no other bytes either.
+    /// Checks that read-only access to a damaged directory terminates and returns no wrong bytes.
     fn look_into(&self, dir: &Path) {
         let Ok(inside) = RocksStore::open_read_only(dir) else {
             return;
@@ -238,8 +239,8 @@ fn locals() -> impl Iterator<Item = LocalPartition> {
     (0..PARTITIONS).map(LocalPartition)
 }
 
-/// Appends to every partition in turn, each append alone, so that files come out the same every
-/// time.
+/// Appends to every partition in turn, one append at a time, so that the files are the same in
+/// every run.
 fn grow(store: &RocksStore, recorder: &Recorder, ends: &mut [u64], rounds: u64) {
     for _ in 0..rounds {
         for (local, (end, payload_bytes)) in locals().zip(ends.iter_mut().zip(PAYLOAD_BYTES)) {
@@ -263,7 +264,7 @@ fn grow(store: &RocksStore, recorder: &Recorder, ends: &mut [u64], rounds: u64) 
     }
 }
 
-/// Until RocksDB changes no file any more.
+/// Waits until RocksDB's flushes and compactions are done.
 fn wait_flushed(store: &RocksStore) {
     let mut flushed_and_compacted = rocksdb::WaitForCompactOptions::default();
     flushed_and_compacted.set_flush(false);
@@ -277,7 +278,7 @@ fn contents_of(store: &RocksStore) -> BTreeMap<LocalPartition, Result<Content, S
         let log = store.load(local)?;
         let (mut batches, mut next) = (Vec::new(), log.log_start);
         while next < log.log_end {
-            // From the disk: what is in memory is not what this is about.
+            // Read from the disk, bypassing the cache.
             let bounds = store.shared.tails.get(local)?.bounds();
             let reader::Found { read, .. } = reader::read(
                 &store.shared.engine.db,
@@ -357,7 +358,7 @@ fn flip_bits(template: &Template) -> BTreeMap<String, Outcomes> {
     for (kind, outcomes) in &by_kind {
         eprintln!("{kind}: {outcomes:?}");
     }
-    // The damage bites: hardly a place in these files means nothing.
+    // Most damage must have an effect, since almost every byte of these files matters.
     let harmless: usize = by_kind.values().map(|outcomes| outcomes.harmless).sum();
     assert!(harmless < CASES as usize / 4, "{by_kind:?}");
     assert!(

@@ -1,4 +1,4 @@
-//! How old logs are told to be.
+//! Tests of the reported age of logs.
 
 use tidelog_log::Replace;
 use tidelog_types::{LogInterval, UNKNOWN_APPEND_MS};
@@ -7,10 +7,10 @@ use super::replaced::merged;
 use super::*;
 use crate::rocks::times::INTERVAL_MS;
 
-/// Any time, milliseconds since 1970.
+/// An arbitrary time, in milliseconds since 1970.
 const BEGAN_MS: i64 = 1_700_000_000_000;
 
-/// Appends one batch of ten records at that time.
+/// Appends one batch of ten records at `append_ms`.
 fn append_at(store: &RocksStore, local: LocalPartition, base: u64, append_ms: i64, timestamp_ms: i64) {
     let spec = BatchSpec {
         count: 10,
@@ -58,7 +58,7 @@ fn a_slow_log_grows_old_by_parts() {
     );
 }
 
-/// Compaction makes one batch of many beside a key that nobody writes any more.
+/// Compaction merges many batches into one, next to a key that is no longer written.
 #[test]
 fn what_stands_before_batches_that_become_one_grows_no_younger() {
     let dir = tempfile::tempdir().unwrap();
@@ -79,13 +79,14 @@ fn what_stands_before_batches_that_become_one_grows_no_younger() {
     assert_eq!(ends(&told.intervals), [(10, late), (50, 5 * late)]);
 }
 
-/// What a replica that copies a log needs: its own copy is as old as the log.
+/// A replica needs the append times, so that its copy has the same age as the original log.
 #[test]
 fn batches_from_the_disk_say_when_they_were_appended() {
     let dir = tempfile::tempdir().unwrap();
     let (store, _recorder) = open(dir.path());
     let local = store.create(partition(0)).unwrap();
-    // Each leaves an entry. The third has a timestamp far ahead, which the entries behind it keep.
+    // Each append creates an entry. The third has a timestamp far in the future, which later
+    // entries inherit.
     let late = INTERVAL_MS as i64;
     for at in 0..8 {
         let timestamp_ms = if at == 2 { i64::MAX } else { at * 5 };
@@ -97,14 +98,14 @@ fn batches_from_the_disk_say_when_they_were_appended() {
         let read = store.read(local, Offset(base), Offset(base + 10), 1).unwrap();
         read.append_ms.unwrap() - BEGAN_MS
     };
-    // The first one leaves none: it belongs to the interval that the second one ends.
+    // The first batch creates no entry. It belongs to the interval that the second batch ends.
     assert_eq!(told(0), late);
     for at in 1..8 {
         assert_eq!(told(at as u64 * 10), at * late, "batch {at}");
     }
 }
 
-/// Earlier versions wrote no times of append.
+/// Earlier versions stored no append times.
 #[test]
 fn a_log_of_earlier_versions_has_no_known_age() {
     let dir = tempfile::tempdir().unwrap();

@@ -1,9 +1,9 @@
-//! A process that appends is killed at any moment; what it had reported durable is there, and what
-//! is there is a prefix.
+//! Kills an appending process at an arbitrary moment. Everything reported as durable must survive,
+//! and the surviving data must be a prefix.
 //!
-//! SIGKILL takes the process and leaves the kernel's page cache: this proves order, atomicity and
-//! recovery, not that the disk kept its word. At crash points, what no sync covered of the log
-//! files is lost as well (`kill/points.rs`).
+//! SIGKILL leaves the kernel's page cache intact, so this tests ordering, atomicity and recovery,
+//! but not the disk's durability. The crash point tests also discard the unsynced parts of the log
+//! files (`kill/points.rs`).
 
 #[cfg(feature = "failpoints")]
 mod points;
@@ -22,16 +22,16 @@ const DIR: &str = "TIDELOG_KILL_TEST_DIR";
 const FIRST: &str = "TIDELOG_KILL_TEST_FIRST_STEP";
 const FORMAT: &str = "TIDELOG_KILL_TEST_FORMAT";
 const PARTITIONS: u32 = 3;
-/// What the child lets pile up in the queue, bytes.
+/// Maximum size of the child's queue, in bytes.
 const MAX_QUEUED_BYTES: usize = 512 * KIB;
-/// After how many steps the child has the cleaner empty its log files again.
+/// Number of steps between the child's requests for a cleaner round.
 const CLEAN_EVERY: u64 = 100;
 
-/// How far apart two prefixes of the history lie that are the same, at the most: one truncation
-/// undoes few appends.
+/// Maximum distance between two prefixes of the history that give the same state. One truncation
+/// undoes only a few appends.
 const SAME_WITHIN: usize = 20;
 
-/// The history that every child lives through a part of: the same for all.
+/// A deterministic sequence of steps. Every child runs a part of the same sequence.
 #[derive(Clone)]
 struct History {
     state: Reference,
@@ -55,7 +55,7 @@ impl History {
         (self.noise >> 33) % below
     }
 
-    /// The next step, and what there should be after it.
+    /// Generates the next step, and applies it to the expected state.
     fn advance(&mut self) -> Step {
         let local = LocalPartition(self.random(PARTITIONS.into()) as u32);
         let log = &self.state.logs[&local];
@@ -96,7 +96,7 @@ impl History {
     }
 }
 
-/// Tells the parent what is durable, one line a step.
+/// Prints durable progress to the parent, one line per report.
 struct Teller;
 
 impl StoreListener for Teller {
@@ -119,7 +119,7 @@ impl StoreListener for Teller {
     }
 }
 
-/// Goes on with the history from a step on until it is killed, by others or at a point of its own.
+/// Continues the history from step `first` until the parent or a crash point kills the process.
 fn live(dir: &Path, first: usize, format: Format) -> ! {
     #[cfg(all(feature = "failpoints", feature = "mutants"))]
     points::break_rule();
@@ -156,14 +156,14 @@ fn live(dir: &Path, first: usize, format: Format) -> ! {
             other => unreachable!("{other:?} is not in this history"),
         }
         if store.queued_bytes() > MAX_QUEUED_BYTES {
-            // Waits for the queue: a barrier.
+            // Wait for the queue to drain.
             store.shared.ask(Command::Barrier).unwrap();
         }
     }
     unreachable!("it is killed before")
 }
 
-/// A child that goes on with the history.
+/// Returns the command for a child that continues the history.
 fn child(dir: &Path, first: usize, format: Format) -> Process {
     let mut child = Process::new(std::env::current_exe().unwrap());
     child
@@ -175,10 +175,10 @@ fn child(dir: &Path, first: usize, format: Format) -> Process {
     child
 }
 
-/// What a child told last of each partition: where its log begins and ends.
+/// The last log start and end that a child reported as durable, per partition.
 type Told = BTreeMap<LocalPartition, (Offset, Offset)>;
 
-/// Takes note of one line; whether it said anything.
+/// Parses one line of the child's output. Returns true if it was a progress report.
 fn note(told: &mut Told, line: &str) -> bool {
     let Some(said) = line.strip_prefix("@durable ") else {
         return false;
@@ -190,8 +190,7 @@ fn note(told: &mut Told, line: &str) -> bool {
     true
 }
 
-/// Lets a child live until it has told `lines` lines, and kills it. Gives what it told last of each
-/// partition.
+/// Kills a child after it has printed `lines` reports. Returns its last report for each partition.
 fn kill_after(dir: &Path, first: usize, format: Format, lines: usize) -> Told {
     let mut child = child(dir, first, format).spawn().unwrap();
     let mut told = Told::new();
@@ -205,8 +204,7 @@ fn kill_after(dir: &Path, first: usize, format: Format, lines: usize) -> Told {
         heard += usize::from(note(&mut told, &line));
     }
     child.kill().unwrap();
-    // What it wrote before it died counts too; its last line may be cut short, and then says too
-    // little or nothing.
+    // Output written before the kill counts too. Skip the last line, which may be truncated.
     let rest: Vec<_> = output.map_while(Result::ok).collect();
     for line in rest.iter().rev().skip(1).rev() {
         note(&mut told, line);
@@ -232,8 +230,8 @@ fn what_was_reported_durable_survives_a_kill() {
     }
 }
 
-/// Opens what a child left that went on from `first`, and holds it against what it told. Says how
-/// far the history is.
+/// Opens the directory of a child that started at step `first`, and checks it against the child's
+/// reports. Returns the number of surviving steps.
 fn recovered(dir: &Path, first: usize, told: &Told) -> usize {
     let (store, _) = open_as(dir, Format::Wal);
     let (steps, history) = surviving_prefix(&store);
@@ -252,8 +250,8 @@ fn recovered(dir: &Path, first: usize, told: &Told) -> usize {
     steps
 }
 
-/// The first step, from `first` on, after which a partition begins and ends there. Truncation moves
-/// ends back, so an end alone says nothing.
+/// Returns the first step from `first` on after which a partition has these `bounds`. Truncation
+/// moves the end back, so the end alone is ambiguous.
 fn reached_at(first: usize, local: LocalPartition, bounds: (Offset, Offset)) -> usize {
     let mut history = History::new();
     for step in 0..1_000_000 {
@@ -266,9 +264,8 @@ fn reached_at(first: usize, local: LocalPartition, bounds: (Offset, Offset)) -> 
     panic!("{local} never lies within {bounds:?}");
 }
 
-/// How many steps of the history are in the store: all of some prefix and nothing else, batch by
-/// batch. Where a truncation undid what came before it, several prefixes are the same, and the
-/// longest is meant.
+/// Returns the number of history steps in the store, which must equal a prefix batch by batch. If a
+/// truncation makes several prefixes equal, the longest is returned.
 fn surviving_prefix(store: &RocksStore) -> (usize, History) {
     let loaded: BTreeMap<_, _> = store
         .partitions()

@@ -1,4 +1,4 @@
-//! Opening, closing, failing: what the store does as a whole.
+//! Tests of opening, closing and failing the store.
 
 use super::*;
 
@@ -57,7 +57,7 @@ fn nothing_is_durable_after_a_failed_sync() {
         store.shared.engine.faults.fail_syncs(true);
         store.append(append(local, vec![BatchSpec::at(Offset(10)).build()]));
         recorder.wait_until("failure", |heard| !heard.failures.is_empty());
-        // Healed, so that only the poison can keep it from reporting.
+        // Clear the fault, so that only the poisoning can prevent a durable report.
         store.shared.engine.faults.fail_syncs(false);
         store.append(append(local, vec![BatchSpec::at(Offset(11)).build()]));
         assert!(store.close().is_err());
@@ -125,7 +125,7 @@ fn the_mark_is_kept_and_the_store_closes_while_a_compaction_runs() {
     assert_eq!(read_bases(&store, local, 0), [0, 10, 20, 30, 40]);
 }
 
-/// Panics once it is told of what it is to break at.
+/// A listener that panics on a `written` or a `durable` report.
 struct Breaking {
     recorder: Recorder,
     at_written: bool,

@@ -1,4 +1,4 @@
-//! Format 2: what is written once, what comes of damage, and how space comes back.
+//! Tests of format 2: single writes, damage handling and space reclamation.
 
 use std::collections::BTreeMap;
 use std::os::unix::fs::FileExt as _;
@@ -14,7 +14,7 @@ use super::*;
 const LARGE: usize = 50 * KIB;
 const FILE_BYTES: u64 = 1024 * 1024;
 
-/// With log files of 1 MiB.
+/// Opens a store with log files of 1 MiB.
 fn open_small(dir: &Path) -> (Arc<RocksStore>, Arc<Recorder>) {
     let options = RocksOptions {
         max_data_file_bytes: FILE_BYTES,
@@ -23,7 +23,7 @@ fn open_small(dir: &Path) -> (Arc<RocksStore>, Arc<Recorder>) {
     open_with(dir, Format::LogFiles, options)
 }
 
-/// Where the referenced batches of a partition lie, by base offset.
+/// Returns the extents of a partition's referenced batches, by base offset.
 fn extents(store: &RocksStore, local: LocalPartition) -> BTreeMap<u64, Extent> {
     store.sync().unwrap();
     let entries = Entries::new(&store.shared.engine.db, local, Offset::ZERO, Offset::MAX);
@@ -48,7 +48,8 @@ fn flip(dir: &Path, file: u32, offset: u32) {
     open.write_all_at(&[byte[0] ^ 1], offset.into()).unwrap();
 }
 
-/// What a kill would leave of an idle store, with its sync mark up to date.
+/// Returns a copy of the files that a kill would leave of an idle store, with an up-to-date sync
+/// mark.
 fn killed(store: &RocksStore, dir: &Path) -> tempfile::TempDir {
     store.sync().unwrap();
     let engine = &store.shared.engine;
@@ -107,7 +108,7 @@ fn a_directory_changes_its_format_and_keeps_its_batches() {
 
 #[test]
 fn a_flipped_bit_in_a_batch_costs_that_batch_alone() {
-    // The leader epoch, which the batch's own checksum leaves out, and a record.
+    // Damage the leader epoch, which the batch's own checksum omits, or a record.
     for (payload_bytes, within) in [(LARGE, 13), (LARGE, 100), (KIB, 13), (KIB, 100)] {
         let dir = tempfile::tempdir().unwrap();
         let (store, recorder) = open(dir.path());
@@ -187,7 +188,7 @@ fn missing_files_are_refused_by_name() {
         let inside = RocksStore::open_read_only(copy.path()).unwrap();
         assert!(inside.damage().is_some_and(|what| what.contains(name)));
     }
-    // Log files alone are no fresh directory.
+    // A directory with only log files does not count as fresh.
     let copy = copy_of(dir.path());
     std::fs::remove_dir_all(copy.path().join("db")).unwrap();
     std::fs::remove_file(copy.path().join("mark")).unwrap();
@@ -245,7 +246,7 @@ fn files_of_short_runs_go_once_the_index_has_them() {
     assert_eq!(read_bases(&open(copy.path()).0, local, 0).len(), 300);
 }
 
-/// One partition that stays, between batches of one that is deleted.
+/// Interleaves the batches of two partitions and deletes one of them. Returns the other.
 fn mixed(store: &RocksStore, recorder: &Recorder) -> LocalPartition {
     let [gone, kept] = [0, 1].map(|index| store.create(partition(index)).unwrap());
     for round in 0..30 {
@@ -260,7 +261,7 @@ fn mixed(store: &RocksStore, recorder: &Recorder) -> LocalPartition {
 fn a_reader_keeps_its_files_while_its_batches_are_moved() {
     let dir = tempfile::tempdir().unwrap();
     let (store, recorder) = open_small(dir.path());
-    // Pins the files from the start, whenever the cleaner comes.
+    // Pin the files from the start, whenever the cleaner runs.
     let early = store.shared.engine.db.files.pin();
     let kept = mixed(&store, &recorder);
     let reading = Entries::new(&store.shared.engine.db, kept, Offset::ZERO, Offset::MAX);
@@ -313,7 +314,7 @@ fn a_written_batch_is_read_though_the_cache_lost_it() {
     let (store, recorder) = open(dir.path());
     let local = store.create(partition(0)).unwrap();
     for base in [0, 10, 20] {
-        // The newest frame waits for the next write before it goes to the index.
+        // The newest frame is not applied to the index until the next write.
         fill(&store, &recorder, local, base, 1, LARGE);
         store.shared.cache.remove(local);
         assert_eq!(read_bases(&store, local, 0).last(), Some(&base));
@@ -338,7 +339,7 @@ fn an_unreadable_file_keeps_no_other_one() {
     let (store, recorder) = open_small(dir.path());
     let local = store.create(partition(0)).unwrap();
     fill(&store, &recorder, local, 0, 100, LARGE);
-    // Reading a folder fails, as reading a bad sector does.
+    // Reading a folder fails, like reading a bad sector.
     std::fs::remove_file(log_file(dir.path(), 1)).unwrap();
     std::fs::create_dir(log_file(dir.path(), 1)).unwrap();
     store.shared.engine.faults.move_all_batches();

@@ -1,4 +1,4 @@
-//! What is read back, from memory and from disk.
+//! Tests of reads from memory and from disk.
 
 use super::*;
 
@@ -161,7 +161,7 @@ fn a_look_beside_a_broker_shows_one_moment_whatever_the_broker_deletes() {
         let local = store.create(partition(0)).unwrap();
         fill(&store, &recorder, local, 0, 100, 100 * KIB);
         let before = RocksStore::open_read_only(dir.path()).unwrap();
-        // The files that the look knows are deleted now, and new ones take their place.
+        // The files that the read-only store uses are now deleted and replaced by new files.
         store.trim(local, Offset(1000));
         fill(&store, &recorder, local, 1000, 300, 100 * KIB);
         store.reclaim().unwrap();
@@ -231,7 +231,7 @@ fn timestamps_are_found_through_the_sparse_index() {
     let dir = tempfile::tempdir().unwrap();
     let (store, recorder) = open(dir.path());
     let local = store.create(partition(0)).unwrap();
-    // Rising by 10 a batch, but for one far ahead of its time at offset 500.
+    // Timestamps rise by 10 per batch, except for one far in the future at offset 500.
     for base in (0..1000).step_by(10) {
         let timestamp_ms = if base == 500 { 100_000 } else { base };
         let spec = BatchSpec {
@@ -276,8 +276,8 @@ fn timestamps_are_found_through_the_sparse_index() {
         None,
         "the batch ahead of its time is gone"
     );
-    // What is appended in its place is found, too: no entry is left of the old tail that would lead
-    // past it.
+    // A batch appended in its place is found too. No entry of the old tail is left that would skip
+    // it.
     let late = BatchSpec {
         count: 10,
         timestamp_ms: 200_000,

@@ -1,4 +1,4 @@
-//! Directories that are refused, and stay as they are.
+//! Tests of directories that are refused and left untouched.
 
 use super::*;
 
@@ -141,7 +141,7 @@ fn a_hole_or_damage_past_the_checkpoint_is_refused_by_name() {
     };
     assert_eq!((*named, *offset), (partition(3), Offset(40)));
 
-    // Damaged instead of missing: the read says so too.
+    // A damaged batch is reported in the same way as a missing batch.
     let families = options::families(&Budget::of(0));
     let db = DB::open_cf_descriptors(&safe_options(), dir.path().join("db"), families).unwrap();
     let mut damaged = removed;

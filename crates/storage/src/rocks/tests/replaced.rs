@@ -1,11 +1,11 @@
-//! Batches that take the place of others.
+//! Tests of replacing batches.
 
 use tidelog_log::{Replace, Replacement};
 use tidelog_types::BatchInfo;
 
 use super::*;
 
-/// What lies in a log between two offsets.
+/// Returns the headers of the stored batches in `from..until`.
 fn stored(store: &RocksStore, local: LocalPartition, from: u64, until: u64) -> Vec<BatchInfo> {
     let read = store
         .read(local, Offset(from), Offset(until), usize::MAX)
@@ -25,7 +25,7 @@ fn stored(store: &RocksStore, local: LocalPartition, from: u64, until: u64) -> V
     headers.collect()
 }
 
-/// One batch without payload in the place of all between two offsets.
+/// Returns one batch without payload that replaces all batches in `from..until`.
 pub(super) fn merged(store: &RocksStore, local: LocalPartition, from: u64, until: u64) -> Replacement {
     let replaced = stored(store, local, from, until);
     let spec = BatchSpec {
@@ -120,7 +120,7 @@ fn what_does_not_cover_what_it_replaces_fails_the_store_and_is_not_written() {
     fails(|batch| drop(batch.replaced.drain(..1)), "does not cover");
     fails(|batch| batch.replaced.swap(0, 1), "does not cover");
     fails(|batch| batch.replaced.clear(), "replaces nothing");
-    // Its header is not looked at here.
+    // The header in the batch's bytes is not checked here.
     let beyond = |batch: &mut Replacement| batch.batch.info.last_offset = Offset(100);
     fails(beyond, "lie between 0 and 100");
 }

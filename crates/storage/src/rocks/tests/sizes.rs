@@ -1,12 +1,12 @@
-//! How large logs are told to be.
+//! Tests of the reported size of logs.
 
 use super::*;
 use crate::rocks::times::INTERVAL_BYTES;
 
-/// What a batch of [`fill`] takes beside its payload, bytes.
+/// Size of a batch of [`fill`] without its payload, in bytes.
 const HEADER_BYTES: u64 = 61;
 
-/// Bytes of `batches` batches of [`fill`].
+/// Returns the size of `batches` batches of [`fill`].
 fn of(batches: u64, payload_bytes: usize) -> u64 {
     batches * (HEADER_BYTES + payload_bytes as u64)
 }
@@ -20,13 +20,14 @@ fn truncate(store: &RocksStore, partition: LocalPartition, to: u64) {
     });
 }
 
-/// The size after everything that was enqueued.
+/// Returns the log's size after all queued commands are written.
 fn size(store: &RocksStore, local: LocalPartition) -> u64 {
     store.load(local).unwrap();
     store.size_bytes(local).unwrap()
 }
 
-/// Makes the index what earlier versions wrote: entries without a value. How many there are.
+/// Empties the values of all index entries, as earlier versions wrote them. Returns the number of
+/// entries.
 pub(crate) fn empty_index(store: &RocksStore) -> u64 {
     let db = &store.shared.engine.db;
     let times = db.family(Family::Times);
@@ -65,7 +66,7 @@ fn the_size_is_that_of_the_batches() {
     let (store, recorder) = open(dir.path());
     assert_eq!(store.size_bytes(local), Ok(all), "as before the restart");
     assert_eq!(store.size_bytes(other), Ok(of(10, 100 * KIB)));
-    // 415 lies within a batch, which goes as a whole.
+    // Offset 415 is inside a batch, which is removed as a whole.
     truncate(&store, local, 415);
     let left = of(3, KIB) + of(38, 50 * KIB);
     assert_eq!(size(&store, local), left);
@@ -123,8 +124,8 @@ fn what_is_trimmed_counts_no_more() {
     assert_eq!(store.size_bytes(local), Ok(of(8, 50 * KIB)));
 }
 
-/// Batches as large as intervals have an entry each, so the one that spans the log start has one
-/// too.
+/// Batches as large as an interval each have an entry, including the batch that spans the log
+/// start.
 #[test]
 fn the_entry_of_a_batch_that_spans_the_log_start_counts() {
     let dir = tempfile::tempdir().unwrap();
@@ -151,7 +152,7 @@ fn an_index_of_earlier_versions_counts_what_its_intervals_have_at_least() {
     let local = store.create(partition(0)).unwrap();
     fill(&store, &recorder, local, 0, 50, 50 * KIB);
     let entries = empty_index(&store);
-    // Six batches are one interval, and two are left.
+    // Six batches make one interval, and two batches are left over.
     assert_eq!(entries, 8);
     drop(store);
 

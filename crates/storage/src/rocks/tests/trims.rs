@@ -1,4 +1,4 @@
-//! Logs that begin later than they did.
+//! Tests of advancing the log start.
 
 use std::time::Duration;
 
@@ -62,7 +62,7 @@ fn much_that_is_trimmed_is_freed_soon() {
     }
 }
 
-/// What retention leaves of an idle partition.
+/// Retention leaves an idle partition in this state.
 #[test]
 fn an_emptied_log_goes_on_where_it_ended() {
     let dir = tempfile::tempdir().unwrap();
@@ -94,7 +94,7 @@ fn a_trim_is_told_once_a_sync_covers_it_and_is_there_after_a_crash() {
     store.trim(local, Offset(5));
     recorder.wait_durable_start(local, Offset(5));
     assert_eq!(recorder.heard().durable_ends()[&local], Offset(10));
-    // A wish that lies below what is gone is answered as well: somebody may wait for it.
+    // A trim below the log start is reported too, since a caller may be waiting for it.
     recorder.forget();
     store.trim(local, Offset(3));
     recorder.wait_durable_start(local, Offset(5));
@@ -109,7 +109,7 @@ fn a_log_begins_anew_before_or_behind_where_it_began() {
     let (store, recorder) = open(dir.path());
     let local = store.create(partition(0)).unwrap();
     fill(&store, &recorder, local, 0, 10, KIB);
-    // Its space is to be freed up to there, and then the log begins below.
+    // Schedule reclamation up to offset 60, then reset the log to a lower offset.
     store.trim(local, Offset(60));
     store.begin_anew(empty_from(local, 40));
     recorder.wait_durable(local, Offset(40));

@@ -1,7 +1,7 @@
-//! Deaths at the crash points of the write path (`tidelog_types::crash`).
+//! Kills a process at the crash points of the write path (`tidelog_types::crash`).
 //!
-//! In format 2 the power is lost too: pages of the log files that no sync covered are zeros
-//! afterwards. Before every other death RocksDB flushes, as it may at any moment.
+//! In format 2 a power loss is simulated too: unsynced pages of the log files are zeroed. Before
+//! every second kill RocksDB flushes, as it may at any time.
 
 use std::os::unix::fs::FileExt as _;
 use std::os::unix::process::ExitStatusExt as _;
@@ -15,10 +15,10 @@ const MUTANT: &str = "TIDELOG_KILL_TEST_MUTANT";
 const SIGABRT: i32 = 6;
 const PAGE_BYTES: u64 = 4096;
 
-/// Points, and at which passings a process dies there.
+/// Crash points, each with the hit counts at which a process dies there.
 type Points = &'static [(&'static str, &'static [u64])];
 
-/// Those of both formats. The mark is written once a second.
+/// Crash points of both formats. The mark is written only once a second.
 const POINTS: Points = &[
     ("crash:storage/write/begun", &[1, 2, 30, 200]),
     ("crash:storage/write/written", &[1, 2, 30, 200]),
@@ -44,7 +44,7 @@ const POINTS_OF_LOG_FILES: Points = &[
     ("crash:storage/migration/done", &[1]),
 ];
 
-/// Breaks the rule that this process's environment names.
+/// Enables the mutant named in this process's environment.
 #[cfg(feature = "mutants")]
 pub(super) fn break_rule() {
     if let Ok(name) = std::env::var(MUTANT)
@@ -54,7 +54,7 @@ pub(super) fn break_rule() {
     }
 }
 
-/// Makes this process die at the crash point that its environment names, at the n-th passing.
+/// Makes this process abort at the n-th hit of the crash point named in its environment.
 pub(super) fn arm(store: Arc<RocksStore>) {
     let (Ok(point), Ok(passing)) = (std::env::var(POINT), std::env::var(PASSING)) else {
         return;
@@ -80,7 +80,7 @@ pub(super) fn arm(store: Arc<RocksStore>) {
     });
 }
 
-/// Zeroes about a third of the pages behind what a child said was synced.
+/// Zeroes about a third of the pages after the position that the child reported as synced.
 fn lose_power(dir: &Path, synced: &str, noise: &mut History) {
     let (file, offset) = synced.split_once(' ').unwrap();
     let (synced_file, offset): (u32, u64) = (file.parse().unwrap(), offset.parse().unwrap());
@@ -104,8 +104,8 @@ fn lose_power(dir: &Path, synced: &str, noise: &mut History) {
     }
 }
 
-/// Lets one child after the other die at a point, and judges what each leaves. Each recovers what
-/// the one before it left; it is a copy that is judged. Returns how far the history got.
+/// Kills one child after another at `point`, and checks a copy of each child's files. Each child
+/// recovers the files of its predecessor. Returns the number of surviving steps.
 fn die_at(point: &str, passings: &[u64], format: Format, mutant: &str) -> Result<usize, String> {
     let dir = tempfile::tempdir().unwrap();
     let (mut first, mut noise) = (0, History::new());
@@ -124,7 +124,7 @@ fn die_at(point: &str, passings: &[u64], format: Format, mutant: &str) -> Result
         );
         let mut told = Told::new();
         let said = String::from_utf8_lossy(&dying.stdout).into_owned();
-        // The last line may be cut short.
+        // The last line may be truncated.
         let whole = said.rfind('\n').map_or("", |end| &said[..end]);
         for line in whole.lines() {
             note(&mut told, line);
@@ -166,7 +166,7 @@ fn format_2_survives_a_power_loss_at_its_own_crash_points() {
 #[test]
 fn each_broken_rule_of_log_files_is_caught_at_a_crash_point() {
     use tidelog_types::Mutant;
-    // Which frames are unsynced at a death is up to the threads: so there are several attempts.
+    // Thread timing decides which frames are unsynced at the kill, so try several times.
     const ATTEMPTS: usize = 10;
     let cases: [(Mutant, &str, &[u64]); 4] = [
         (Mutant::ReportUnsyncedFrames, "sync/told", &[1, 3, 5, 7]),
