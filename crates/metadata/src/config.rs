@@ -1,4 +1,4 @@
-//! What a metadata node is started with.
+//! Configuration of a metadata node.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -9,33 +9,33 @@ use tidelog_types::{BrokerId, ClusterId, DirectoryId};
 use crate::node_id::RaftNodeId;
 use crate::store::Owner;
 
-/// How to run this broker's part of the metadata group.
+/// Configuration of this broker's node in the metadata Raft group.
 #[derive(Debug, Clone)]
 pub struct MetadataConfig {
     pub broker: BrokerId,
-    /// Its data directory's id.
+    /// Id of the broker's data directory.
     pub directory: DirectoryId,
-    /// The cluster that the data directory was part of before this start. With one, a metadata
-    /// folder without votes and log has lost them, and is refused.
+    /// The cluster that the data directory belonged to before this start. If set, a metadata folder
+    /// without vote and log has lost them, and is refused.
     pub cluster: Option<ClusterId>,
-    /// A folder of the data directory that is the metadata's alone; made if absent.
+    /// Folder for the metadata, inside the data directory. Created if absent.
     pub path: PathBuf,
-    /// The brokers that vote, and where other brokers reach them ("host:port"). The same on every
-    /// broker. One that is not among them joins as a learner.
+    /// The voting brokers and their peer addresses ("host:port"). Must be the same on every broker.
+    /// A broker that is not listed joins as a learner.
     pub voters: BTreeMap<BrokerId, String>,
-    /// Where other brokers reach this one, "host:port".
+    /// This broker's peer address, as "host:port".
     pub peer_address: String,
-    /// Timings and sizes.
+    /// Raft timings and sizes.
     pub raft: RaftConfig,
 }
 
 impl MetadataConfig {
-    /// This broker's node in the group.
+    /// Returns this broker's Raft node id.
     pub fn node_id(&self) -> RaftNodeId {
         RaftNodeId::new(self.broker, self.directory)
     }
 
-    /// Whose the metadata folder must be.
+    /// Returns the expected owner of the metadata folder.
     pub(crate) fn owner(&self) -> Owner {
         Owner {
             broker: self.broker,
@@ -48,22 +48,22 @@ impl MetadataConfig {
 /// Timings and sizes of Raft, with their defaults.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RaftConfig {
-    /// How often a leader assures its followers.
+    /// Interval between a leader's heartbeats.
     pub heartbeat: Duration,
-    /// Shortest time without a leader after which a node calls an election.
+    /// Minimum time without a leader before a node calls an election.
     pub election_min: Duration,
-    /// Longest; also how long a leader's lease is.
+    /// Maximum election timeout, and also the length of a leader's lease.
     pub election_max: Duration,
-    /// How many log entries after the last snapshot the next one is taken.
+    /// Number of log entries between two snapshots.
     pub snapshot_after: u64,
-    /// How many entries that a snapshot covers are kept for followers a little behind.
+    /// Number of entries covered by a snapshot that are kept for slightly lagging followers.
     pub keep_after_snapshot: u64,
-    /// How long one segment of a snapshot may take.
+    /// Timeout for sending one snapshot segment.
     pub snapshot_timeout: Duration,
 }
 
-/// For how long after a leader's call openraft refuses every vote, even if that leader is dead. It
-/// is the shortest election timeout that openraft accepts as its maximum with this heartbeat.
+/// Time after a leader's call during which openraft refuses every vote, even if that leader is
+/// dead. It is the smallest maximum election timeout that openraft accepts with this heartbeat.
 pub(crate) fn openraft_lease(heartbeat: Duration) -> Duration {
     heartbeat + Duration::from_millis(2)
 }

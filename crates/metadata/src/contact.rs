@@ -1,4 +1,4 @@
-//! When a follower last heard of its leader.
+//! Tracks a follower's last contact with its leader.
 
 use std::time::{Duration, Instant};
 
@@ -6,36 +6,38 @@ use parking_lot::Mutex;
 use tidelog_types::BrokerId;
 use tokio::sync::Notify;
 
-/// When this node last accepted a call of a leader, and whether that one is there still.
+/// The time of the last accepted call from a leader, and whether that leader still seems alive.
 #[derive(Debug)]
 pub(crate) struct LastContact {
     known: Mutex<Known>,
-    /// Somebody lost the leader.
+    /// Notified when the connection to the leader breaks.
     lost: Notify,
-    /// Held while this node votes, and while it decides to stand. A vote is noted only once it is
-    /// synced, and a node that stood meanwhile would unseat the leader that it has just elected.
+    /// Held while this node votes, and while it decides to campaign. A vote is recorded only once
+    /// it is synced, and campaigning before that would depose the leader that the node has just
+    /// elected.
     pub(crate) ballot: tokio::sync::Mutex<()>,
-    /// How long this node took to sync its last vote.
+    /// Time that this node took to sync its last vote.
     pub(crate) vote_took: Mutex<Duration>,
 }
 
 #[derive(Debug, Clone, Copy)]
 struct Known {
-    /// When it heard a leader or a candidate; at first, when it started.
+    /// Time of the last contact with a leader or a candidate. Initially the start time.
     at: Instant,
-    /// When it heard a leader.
+    /// Time of the last call from a leader.
     leader_at: Option<Instant>,
-    /// Whether the leader's host has refused a connection since.
+    /// True if the leader's host has refused a connection since that call.
     refuses: bool,
-    /// Whose connection to this node broke since, and when.
+    /// The leader whose connection broke since its last call, and the time of the break.
     lost: Option<(BrokerId, Instant)>,
-    /// Whether it was part of a cluster when it started, and has neither heard a leader since nor
-    /// stood for election.
+    /// True if the node was a cluster member at its start, and has neither been called by a leader
+    /// nor campaigned since.
     is_new: bool,
 }
 
 impl LastContact {
-    /// Of a node that starts. `is_member` says that it was part of a cluster before.
+    /// Creates the state of a starting node. `is_member` is true if it already belongs to a
+    /// cluster.
     pub(crate) fn new(is_member: bool) -> Self {
         Self {
             known: Mutex::new(Known {
@@ -51,19 +53,19 @@ impl LastContact {
         }
     }
 
-    /// A candidate has its turn, or had it.
+    /// Records contact with a candidate, which restarts the election timer.
     pub(crate) fn note(&self) {
         self.known.lock().at = Instant::now();
     }
 
-    /// This node stood for election, or leads: whatever comes of it, its start is over.
+    /// Records that this node campaigned or led. It no longer counts as newly started.
     pub(crate) fn note_candidacy(&self) {
         let mut known = self.known.lock();
         known.at = Instant::now();
         known.is_new = false;
     }
 
-    /// A leader called.
+    /// Records a call from a leader.
     pub(crate) fn note_leader(&self) {
         let now = Instant::now();
         *self.known.lock() = Known {
@@ -75,7 +77,7 @@ impl LastContact {
         };
     }
 
-    /// The leader's host refused a connection.
+    /// Records that the leader's host refused a connection.
     pub(crate) fn note_refusal(&self) {
         self.known.lock().refuses = true;
     }
@@ -88,7 +90,8 @@ impl LastContact {
         self.at().elapsed()
     }
 
-    /// How long ago a leader called; `None` if none has since the start.
+    /// Returns the time since the last call from a leader, or `None` if there was none since the
+    /// start.
     pub(crate) fn since_leader(&self) -> Option<Duration> {
         self.known.lock().leader_at.map(|at| at.elapsed())
     }
@@ -97,24 +100,25 @@ impl LastContact {
         self.known.lock().refuses
     }
 
-    /// Whether this node was part of a cluster before it started, and nothing has come of that yet.
+    /// True if this node restarted as a cluster member, and has neither seen a leader nor
+    /// campaigned yet.
     pub(crate) fn is_new(&self) -> bool {
         self.known.lock().is_new
     }
 
-    /// The leader's connection broke: whether it lives is to be looked at now.
+    /// Records that the connection to the leader broke, and triggers an immediate liveness check.
     pub(crate) fn lose_leader(&self, leader: BrokerId) {
         self.known.lock().lost = Some((leader, Instant::now()));
         self.lost.notify_one();
     }
 
-    /// Waits for that.
+    /// Waits until the connection to the leader breaks.
     pub(crate) async fn is_lost(&self) {
         self.lost.notified().await;
     }
 
-    /// The last leader, if its connection broke and no leader was heard since, and how long ago
-    /// that was.
+    /// Returns the last leader and the time since its connection broke, unless a leader has called
+    /// since.
     pub(crate) fn lost_leader(&self) -> Option<(BrokerId, Duration)> {
         let lost = self.known.lock().lost;
         lost.map(|(leader, at)| (leader, at.elapsed()))

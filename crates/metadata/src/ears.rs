@@ -1,4 +1,5 @@
-//! Whether this node still hears the others while it leads the metadata, and what follows if not.
+//! Makes the metadata leader step down if it loses its majority or the other voters cannot reach
+//! it.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -14,7 +15,7 @@ use crate::node_id::RaftNodeId;
 use crate::office::Office;
 use crate::opinion::Opinions;
 
-/// Whom this node heard, and when.
+/// Tracks the last inbound call from each broker.
 #[derive(Debug)]
 pub(crate) struct Ears {
     origin: Instant,
@@ -29,14 +30,14 @@ impl Ears {
         }
     }
 
-    /// A broker called this one.
+    /// Records an inbound call from `broker`.
     pub(crate) fn heard(&self, broker: BrokerId) {
         self.hearing.lock().heard(broker, self.origin.elapsed());
     }
 }
 
-/// Gives the office up when nobody can reach this node, until it is stopped. Sleeps while another
-/// node leads.
+/// Makes this node step down if it loses its majority or is unreachable. Runs until stopped, and
+/// sleeps while another node leads.
 pub(crate) async fn listen(
     ears: Arc<Ears>,
     opinions: Opinions,
@@ -66,8 +67,8 @@ pub(crate) async fn listen(
     stop.run_until_cancelled(listening).await;
 }
 
-/// Whether this node has led without a majority for too long. `office_of` is the term in which it
-/// leads, and since when.
+/// True if this node has led without a majority for too long. `leader_since` holds the term and
+/// start time of its leadership.
 fn is_answered_by_too_few(
     opinions: &Opinions,
     lease: Duration,

@@ -1,21 +1,21 @@
-//! Elections: when this node stands, and that it asks first.
+//! Decides when this node campaigns, always with a pre-vote first.
 //!
-//! openraft's own elections are off. It would raise the term on its own, again and again on a node
-//! that cannot hear, and unseat a healthy leader when that node is heard again. Here a node asks
-//! the other voters for their opinion ([`tidelog_cluster::voting`]) and calls an election only if a
-//! majority is for it. Asking costs nobody anything, so it asks until it hears of a leader:
+//! openraft's own elections are disabled. On a node that receives no calls, openraft would raise
+//! the term again and again, and depose a healthy leader once the node is reconnected. Here a node
+//! runs a pre-vote ([`tidelog_cluster::voting`]) and calls an election only if a majority supports
+//! it. A pre-vote is harmless, so the node repeats it until a leader calls:
 //!
-//! 1. A follower that has heard nothing for a heartbeat and a half, or whose connection to its
-//!    leader broke, dials it. If that is refused, nothing listens there: it asks after a short
-//!    random time, so that two followers seldom meet, and others who find the same are for it. Any
-//!    other failure is silence: it waits until the leader's lease has run out, and an election
-//!    timeout more, unless that leader closed its connection before.
-//! 2. A node that was started anew, and may vote, asks at once. Where somebody leads it hears no.
-//! 3. A node that knows of no leader, because an election came to nothing, waits for an election
-//!    timeout from then on, and longer on a slow disk.
+//! 1. A follower dials its leader after one and a half heartbeats of silence, or when its
+//!    connection to the leader breaks. If the dial is refused, the leader is dead, and other voters
+//!    that find the same will support a candidate. The follower starts the pre-vote after a short
+//!    random delay, so that two followers seldom collide. Any other failure counts as silence: the
+//!    follower waits for the leader's lease to expire, plus an election timeout unless the leader
+//!    closed its connection.
+//! 2. A restarted voter starts a pre-vote immediately. If there is a leader, the pre-vote fails.
+//! 3. A node that knows no leader because an election failed waits for an election timeout, and
+//!    longer on a slow disk.
 //!
-//! The first election of a cluster is part of making it (`forming.rs`); if that comes to nothing,
-//! it is the third case.
+//! A cluster's first election is part of forming it (`forming.rs`). If it fails, case 3 applies.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
@@ -36,9 +36,9 @@ use crate::opinion::Opinions;
 use crate::runtime::SYNC_TIMEOUT;
 
 const DIAL_TIMEOUT: Duration = Duration::from_millis(200);
-/// Longest random wait before the others are asked, again and again.
+/// Maximum random delay before a pre-vote round, and initially between rounds.
 const SPREAD: Duration = Duration::from_millis(140);
-/// How many syncs in a row may lie between a vote and the first word of its winner.
+/// Maximum number of sequential syncs between a vote and the winner's first call.
 const SYNCS_TO_LEAD: u32 = 4;
 
 pub(crate) struct Elections {
@@ -48,7 +48,7 @@ pub(crate) struct Elections {
     pub(crate) timings: RaftConfig,
 }
 
-/// What a node that may stand for election knows of a leader.
+/// The leader that a potential candidate currently follows, if any.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Follows {
     Leader(BrokerId),
@@ -60,7 +60,8 @@ impl Elections {
         while stop.run_until_cancelled(self.watch()).await.is_some() {}
     }
 
-    /// Waits for one suspicion, and follows it up. A leader has none.
+    /// Waits until the leader is suspected to have failed, and handles that once. Only waits while
+    /// this node leads.
     async fn watch(&self) {
         let mut server = self.opinions.raft.server_metrics();
         if server.borrow_and_update().state == ServerState::Leader {
@@ -101,8 +102,8 @@ impl Elections {
         self.stand(follows, last, patience.since).await;
     }
 
-    /// Dials the leader; twice if its connection has just broken, because a dying process may lose
-    /// its connections a moment before its listener.
+    /// Dials the leader. If its connection has just broken and the dial is inconclusive, dials
+    /// again, because a dying process may lose its connections just before its listener.
     async fn dial(&self, leader: BrokerId, is_lost: bool) -> Dial {
         let dial = self.opinions.peers.dial(leader, DIAL_TIMEOUT).await;
         if !is_lost || dial != Dial::Unclear {
@@ -111,12 +112,12 @@ impl Elections {
         self.opinions.peers.dial(leader, DIAL_TIMEOUT).await
     }
 
-    /// Silence for so long is suspicious.
+    /// Returns the length of silence after which the leader is suspected.
     fn quiet(&self) -> Duration {
         self.timings.heartbeat * 3 / 2
     }
 
-    /// Waits until the leader may be gone. Says whether a connection to it broke.
+    /// Waits until the leader may have failed. Returns true if a connection to it broke.
     async fn grows_suspicious(&self) -> bool {
         let quiet = if self.contact.is_new() {
             Duration::ZERO
@@ -129,7 +130,7 @@ impl Elections {
         lost.is_ok()
     }
 
-    /// Asks the others until a leader is heard, and calls an election when it is this node's turn.
+    /// Repeats the pre-vote until a leader calls, or calls an election once this node may campaign.
     async fn stand(&self, follows: Follows, last: Instant, since: &str) {
         let is_so_still = || self.contact.at() == last && self.may_stand() == Some(follows);
         let for_it = Mutex::new(None::<Instant>);
@@ -150,12 +151,12 @@ impl Elections {
                 }
                 tracing::info!(?follows, "{since}: calling an election");
                 self.call_election(is_new).await;
-                // The next attempt, if this one fails, is a whole round later.
+                // If this election fails, the next attempt waits for a full timeout.
                 self.contact.note_candidacy();
                 return;
             }
             tokio::time::sleep(within(pause)).await;
-            // Voters that are starting are there soon, or not for long.
+            // Starting voters come up either soon or much later, so back off.
             if last.elapsed() > FIRST_TURN {
                 pause = (2 * pause).min(self.timings.election_max);
             }
@@ -172,13 +173,15 @@ impl Elections {
         if let Err(error) = self.opinions.raft.trigger().elect().await {
             tracing::warn!(%error, "raft stopped");
         }
-        // This waits behind the sync of its own vote: only then are the others asked.
+        // This call queues behind the sync of the node's own vote. Vote requests are sent only
+        // after that sync.
         let begun = Instant::now();
         let _ = self.opinions.raft.with_raft_state(|_| ()).await;
         *self.contact.vote_took.lock() = begun.elapsed();
     }
 
-    /// Whom this node follows, if it may vote and leaves the office to nobody.
+    /// Returns the followed leader if this node may campaign: it is a voter, does not lead, and has
+    /// not stepped down recently.
     fn may_stand(&self) -> Option<Follows> {
         let metrics = self.opinions.raft.metrics();
         let metrics = metrics.borrow();
@@ -195,13 +198,13 @@ impl Elections {
     }
 }
 
-/// How long after the last word of a leader, or of a candidate, the others are asked.
+/// Delay from the last contact with a leader or a candidate until the pre-vote.
 #[derive(Debug, PartialEq, Eq)]
 struct Patience {
     at_least: Duration,
-    /// A random wait on top, from now on if that is over.
+    /// Maximum additional random delay. It counts from now if `at_least` has already passed.
     and_up_to: Duration,
-    /// Why, as the beginning of a sentence.
+    /// Reason for the election, used as the start of a log message.
     since: &'static str,
 }
 
@@ -212,8 +215,8 @@ impl Patience {
         since: "this broker was started, and nobody leads the metadata",
     };
 
-    /// By what came of dialling the leader, and whether its connection broke before. While it may
-    /// live, nobody grants a vote before its lease is over.
+    /// Chooses the delay from the outcome of dialling the leader, and from whether its connection
+    /// broke. If the leader may be alive, no voter grants a vote before its lease expires.
     fn with(dial: Dial, is_lost: bool, timings: &RaftConfig) -> Self {
         let lease = timings.election_max;
         match dial {

@@ -7,8 +7,8 @@ use tokio::time::timeout_at;
 use crate::Metadata;
 
 impl Metadata {
-    /// Waits until every broker to which this one lost a connection is fenced or answers again, but
-    /// no longer than `limit` from that loss. Until then the image may name a dead leader.
+    /// Waits until every broker to which a connection was lost is fenced or responds again, but at
+    /// most until `limit` after the loss. Until then the image may name a dead leader.
     pub async fn wait_for_failovers(&self, limit: Duration) {
         for (broker, since) in self.peers().missed_within(limit) {
             let mut images = self.subscribe();

@@ -1,42 +1,43 @@
-//! How a node finds its cluster, or makes one.
+//! How a node finds its cluster or forms a new one.
 //!
-//! Every node asks the configured voters who they are. One that was part of a cluster before goes
-//! on when one of them answers as part of the same (alone it could do nothing anyway). It refuses
-//! when most of them belong to another cluster: its data directory, or its configuration, comes
-//! from elsewhere; and when most of them know its broker on a newer directory: its place was taken
-//! while it was away, and it never votes again. For a pristine node:
+//! Every node sends a hello to the configured voters. A node that was already a member proceeds
+//! once one voter of the same cluster responds, since it could do nothing alone anyway. It refuses
+//! to start in two cases. Either most voters belong to another cluster, so its data directory or
+//! its configuration is from elsewhere. Or most voters know its broker on a newer directory, so it
+//! was replaced while it was down and must never vote again.
 //!
-//! 1. Somebody knows the group, and this node is in it: wait, the leader will send the log.
-//! 2. Somebody knows the group, and no node of this broker votes in it: join as a learner. Others
-//!    that are to join, too, are no part of any cluster yet, and are not asked about this one.
-//! 3. Somebody knows *another* node of this broker as a voter: its disk was emptied. It never votes
-//!    as the node it was (M30); it asks the leader to be taken in that node's place
-//!    (`taking_in.rs`). Without a majority of the voters on the directories that the cluster knows,
-//!    nothing may be decided, and it waits and says so: what only the lost directories held must
-//!    not be forgotten silently.
-//! 4. Every configured voter answers that it is pristine too: the one with the lowest id makes the
-//!    cluster, the others wait.
-//! 5. Anything else, such as a voter that does not answer: ask again.
+//! For a pristine node:
 //!
-//! A node that is part of the cluster while the cluster still knows its broker on another
-//! directory, too, keeps asking until that is over: the leader that took it in may have died in the
-//! middle.
+//! 1. A voter knows the group, and this node is a member: wait for the leader to send the log.
+//! 2. A voter knows the group, and no node of this broker votes in it: join as a learner. Other
+//!    joining nodes are not part of any cluster yet, so their responses are ignored.
+//! 3. A voter knows *another* node of this broker as a voter, so the disk was wiped. The node never
+//!    votes under its old id (M30). It asks the leader to replace the old node
+//!    (`membership_change.rs`). That needs a majority of the voters on the directories that the
+//!    cluster knows. Without it the node waits and logs the reason, because data that only the lost
+//!    directories held must not be dropped silently.
+//! 4. Every configured voter is pristine too: the voter with the lowest id forms the cluster, and
+//!    the others wait.
+//! 5. In any other case, such as a voter that does not respond: retry.
+//!
+//! If the cluster knows a member's broker on another directory as well, the member keeps sending
+//! join requests until the old node is removed. The leader that admitted it may have died halfway.
 //!
 //! # A member without a log
 //!
-//! The first case covers two nodes that look alike from here. One is being formed right now: the
-//! node that made the cluster lists every voter in the log's first entry, and the others learn of
-//! it with the first call of the leader; a node that never voted is safe to wait. The other was a
-//! member and lost its metadata database: it might vote a second time in a term, and it
-//! acknowledged entries that it no longer has. So the second is refused before it gets here, when
-//! the folder is opened (`store/identity.rs`): a database that is blank in a data directory that
-//! adopted a cluster is lost.
+//! Case 1 covers two kinds of node that look alike from here. The first is in a cluster that is
+//! just forming. The forming node lists every voter in the first log entry, and the others learn of
+//! it with the leader's first call. Such a node never voted, so it can safely wait. The second was
+//! a member and lost its metadata database. It could vote twice in a term, and it acknowledged
+//! entries that it no longer has. It is refused earlier, when the folder is opened
+//! (`store/identity.rs`): a blank database in a data directory that has adopted a cluster counts as
+//! lost.
 //!
-//! What remains is the time between a node's first vote and the adoption, which the broker does as
-//! soon as the first command, the cluster's name, is applied: about a second in the life of a
-//! directory. A directory whose metadata database alone is lost within it comes back as the voter
-//! that it was. It cannot be shorter: the name that is adopted is agreed upon by the votes. A sync
-//! mark or a snapshot that outlived the database gives it away even then.
+//! One window remains, between a node's first vote and the adoption. The broker adopts the cluster
+//! as soon as it applies the first command, which assigns the cluster id, so the window is about
+//! one second in the life of a directory. If only the metadata database is lost within it, the node
+//! comes back as the same voter. The window cannot be closed, because the votes are what agrees on
+//! the id. Even then, a surviving sync mark or snapshot reveals the loss.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -60,10 +61,10 @@ const ASK_AGAIN: Duration = Duration::from_millis(100);
 const ASK_TIMEOUT: Duration = Duration::from_secs(1);
 const JOIN_TIMEOUT: Duration = Duration::from_secs(12);
 
-/// Why a node takes no part in its cluster.
+/// Reason why a node cannot join its cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum FormError {
-    /// Another directory took this one's place.
+    /// Another data directory has replaced this one.
     #[error(
         "broker {broker} starts on a data directory (node {found}) whose place another one has taken (node {known}). Start it on that \
          one; or move this one aside and start on an empty one, which takes the place in turn"
@@ -71,7 +72,7 @@ pub enum FormError {
     Replaced {
         broker: BrokerId,
         found: RaftNodeId,
-        /// The node that the group's members know.
+        /// The broker's node according to the group's members.
         known: RaftNodeId,
     },
     /// Most voters are part of another cluster.
@@ -81,21 +82,21 @@ pub enum FormError {
     )]
     OtherCluster {
         broker: BrokerId,
-        /// What a voter said.
+        /// The error message from a voter.
         refusal: String,
     },
     #[error("the metadata of this broker stopped: {0}")]
     Stopped(String),
 }
 
-/// How far a node is.
+/// A node's progress in finding its cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Formation {
-    /// Still looking; says what for.
+    /// Still searching. The text describes what the node is waiting for.
     Waiting(String),
-    /// Part of a cluster.
+    /// The node is part of a cluster.
     Formed,
-    /// Never will be.
+    /// The node can never join.
     Refused(FormError),
 }
 
@@ -106,11 +107,11 @@ pub(crate) struct Forming {
     pub(crate) progress: watch::Sender<Formation>,
 }
 
-/// What a voter said when it was asked who it is.
+/// Result of a hello request to a voter.
 #[derive(Debug, Clone)]
 enum Heard {
     Hello(pb::HelloResponse),
-    /// It belongs to another cluster, and refused.
+    /// The voter belongs to another cluster and refused the request.
     OtherCluster(String),
     Nothing,
 }
@@ -126,14 +127,14 @@ impl Heard {
 
 type Answers = BTreeMap<BrokerId, Heard>;
 
-/// What those say who know the group. One that is not part of a cluster yet knows no members, and
-/// its answer says nothing about who they are, however it compares to others.
+/// Returns the responses of voters that know the group. A node that is not in a cluster yet knows
+/// no members, so its response must not be compared with the others.
 fn members(answers: &Answers) -> impl Iterator<Item = &pb::HelloResponse> {
     let hellos = answers.values().filter_map(Heard::hello);
     hellos.filter(|answer| !answer.member_node_ids.is_empty())
 }
 
-/// What to do after one round of questions.
+/// The action to take after one round of hello requests.
 #[derive(Debug, PartialEq, Eq)]
 enum Step {
     GoOn,
@@ -165,7 +166,7 @@ impl Forming {
         }
     }
 
-    /// One round; whether there need be no other.
+    /// Runs one round. Returns true if no further round is needed.
     async fn round(&self, initialized: bool) -> bool {
         if *self.progress.borrow() == Formation::Formed {
             return self.is_alone().await;
@@ -218,22 +219,22 @@ impl Forming {
         });
     }
 
-    /// The log index of the membership that this node knows; 0 if it knows none.
+    /// Returns the log index of this node's membership config, or 0 if it has none.
     fn membership_index(&self) -> u64 {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow();
         metrics.membership_config.log_id().map_or(0, |id| id.index)
     }
 
-    /// Whether the group knows this broker on this directory and no other. While it knows another,
-    /// the leader is asked to go on with the replacement.
+    /// True if the group knows this broker on this directory only. If it also knows another
+    /// directory, asks the leader to finish the replacement.
     async fn is_alone(&self) -> bool {
         let (member, others, leader) = {
             let metrics = self.raft.metrics();
             let metrics = metrics.borrow();
             let membership = metrics.membership_config.membership();
             let node = self.config.node_id();
-            // A new directory that was sent nothing but the leader's vote yet knows nobody.
+            // A new directory that has received only the leader's vote knows no members yet.
             let member = membership.get_node(&node.0).is_some();
             (member, other_nodes(membership, node), metrics.current_leader)
         };
@@ -246,7 +247,7 @@ impl Forming {
         member && others.is_empty()
     }
 
-    /// Asks the leader to be taken in. An error says why not yet.
+    /// Sends a join request to the leader. The error explains why the node was not admitted yet.
     async fn join(&self, leader: BrokerId) -> Result<(), String> {
         let node = self.config.node_id();
         let channel = self.peers.channel(leader, Lane::Control);
@@ -265,7 +266,7 @@ impl Forming {
     }
 }
 
-/// Asks every other configured voter who it is.
+/// Sends a hello to every other configured voter.
 async fn ask_all(config: &MetadataConfig, peers: &PeerPool) -> Answers {
     let others = config.voters.keys().filter(|id| **id != config.broker);
     let mut asked = tokio::task::JoinSet::new();
@@ -297,7 +298,7 @@ async fn ask_all(config: &MetadataConfig, peers: &PeerPool) -> Answers {
     asked.join_all().await.into_iter().collect()
 }
 
-/// Which other broker leads, as the voters say.
+/// Asks the voters for the current leader, ignoring this broker.
 pub(crate) async fn who_leads(config: &MetadataConfig, peers: &PeerPool) -> Option<MetadataLeader> {
     let answers = ask_all(config, peers).await;
     let leaders = answers.values().filter_map(Heard::hello).filter_map(|answer| {
@@ -309,7 +310,7 @@ pub(crate) async fn who_leads(config: &MetadataConfig, peers: &PeerPool) -> Opti
     others.max_by_key(|leader| leader.term)
 }
 
-/// For a node that was part of a cluster before, and knows a membership of a log index.
+/// Decides the step for an existing member, whose membership config is at `membership_index`.
 fn go_on(config: &MetadataConfig, membership_index: u64, answers: &Answers) -> Step {
     if let Some(step) = replaced(config, membership_index, answers) {
         return step;
@@ -325,7 +326,7 @@ fn go_on(config: &MetadataConfig, membership_index: u64, answers: &Answers) -> S
         return Step::GoOn;
     }
     match strangers.first() {
-        // One stranger alone may be the one that is wrong here.
+        // A single voter of another cluster may itself be the misconfigured one.
         Some(refusal) if strangers.len() * 2 > config.voters.len() => Step::Refuse(FormError::OtherCluster {
             broker: config.broker,
             refusal: (*refusal).clone(),
@@ -335,11 +336,11 @@ fn go_on(config: &MetadataConfig, membership_index: u64, answers: &Answers) -> S
     }
 }
 
-/// Whether another directory took this one's place, by what the voters know that is newer than what
-/// this node knows. One alone may know of a change that never came about.
+/// Checks whether another directory has replaced this one, using memberships newer than this
+/// node's. One voter is not proof, because its membership change may never have committed.
 fn replaced(config: &MetadataConfig, membership_index: u64, answers: &Answers) -> Option<Step> {
     let me = config.node_id();
-    // A voter that lags behind may not have heard yet that this node was taken in.
+    // A lagging voter may not know yet that this node was admitted.
     let newest = members(answers).max_by_key(|answer| answer.membership_index)?;
     if newest.member_node_ids.contains(&me.0) {
         return None;
@@ -371,8 +372,8 @@ fn replaced(config: &MetadataConfig, membership_index: u64, answers: &Answers) -
     })
 }
 
-/// What a cluster that cannot decide anything waits for. `None` if a majority of its voters is
-/// there, on the data directories that it knows.
+/// Describes what the cluster is waiting for if it lacks a majority. Returns `None` if a majority
+/// of the voters is up on the data directories that the cluster knows.
 fn lost_majority(config: &MetadataConfig, voters: &[u64], answers: &Answers) -> Option<String> {
     let broker_of = |node: &u64| RaftNodeId(*node).broker();
     let brokers: BTreeSet<BrokerId> = voters.iter().filter_map(broker_of).collect();
@@ -403,7 +404,7 @@ fn lost_majority(config: &MetadataConfig, voters: &[u64], answers: &Answers) -> 
     ))
 }
 
-/// For a pristine node.
+/// Decides the step for a pristine node.
 fn decide(config: &MetadataConfig, answers: &Answers) -> Step {
     let me = config.node_id();
     let known: Vec<u64> = members(answers)
@@ -462,7 +463,7 @@ fn decide(config: &MetadataConfig, answers: &Answers) -> Step {
     )
 }
 
-/// Whether a voter says that it is pristine, and is who it should be.
+/// True if the responding node is pristine and belongs to broker `id`.
 fn fits(id: BrokerId, answer: &pb::HelloResponse) -> bool {
     answer.pristine && RaftNodeId(answer.node_id).broker() == Some(id)
 }

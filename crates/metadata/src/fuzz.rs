@@ -1,7 +1,7 @@
-//! Everything that reads metadata from a disk or from a peer, over bytes that may be anything: the
-//! fuzz target of this crate.
+//! The crate's fuzz target. It feeds arbitrary bytes to everything that decodes metadata from a
+//! disk or a peer.
 //!
-//! It also runs in the crate's tests, over the committed bytes of released versions and damaged
+//! The crate's tests also run it on the committed fixtures of released versions, and on damaged
 //! variants of them.
 
 use prost::Message;
@@ -10,7 +10,7 @@ use tidelog_proto::internal::v1 as peer;
 use crate::codec::{self, Value, command, outcome, raft, record, rpc};
 use crate::store::snapshot::SnapshotState;
 
-/// Reads the bytes as every kind of value and message there is.
+/// Decodes `data` as every kind of value and message.
 pub fn target(data: &[u8]) {
     stored(data);
     let _ = command::from_bytes(data).map(|command| command::to_bytes(&command));
@@ -43,12 +43,13 @@ fn stored(data: &[u8]) {
     }
 }
 
-/// As it is, and with a right checksum: what a peer sends may be wrong and well sealed.
+/// Decodes a snapshot as given, and again with a correct checksum. A peer may send invalid content
+/// with a valid checksum.
 fn snapshot(data: &[u8]) {
     let _ = SnapshotState::from_bytes(data);
     let mut sealed = SnapshotState::MAGIC.to_vec();
     sealed.extend_from_slice(data.strip_prefix(SnapshotState::MAGIC).unwrap_or(data));
-    // The last four bytes of a whole one are its old checksum.
+    // The last four bytes of a complete snapshot are its old checksum.
     if let Some((body, _)) = sealed.split_last_chunk::<4>() {
         let bytes = [body, &crc32c::crc32c(body).to_le_bytes()].concat();
         if let Ok((_, state)) = SnapshotState::from_bytes(&bytes) {
@@ -97,7 +98,7 @@ mod tests {
             .collect()
     }
 
-    /// A cluster of one broker, a topic, one that can be restored and one that was purged.
+    /// Returns a cluster with one broker, a live topic, a restorable topic and a purged topic.
     fn state() -> SnapshotState {
         let broker = BrokerId::new(1).unwrap();
         let commands = [
@@ -176,7 +177,7 @@ mod tests {
         mutate::run(&seeds(), 500_000, target);
     }
 
-    /// Found by the above: it panicked where the image is put together.
+    /// Inconsistent records must be refused before replay, which would panic on them.
     #[test]
     fn a_snapshot_whose_records_contradict_each_other_is_refused() {
         let state = state();

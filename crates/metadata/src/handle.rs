@@ -1,4 +1,4 @@
-//! The handle that the rest of the broker holds.
+//! The broker's handle to its metadata node.
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -36,35 +36,35 @@ use crate::raft_types::{Raft, TypeConfig};
 use crate::store::agreement::Agreement;
 use crate::store::{self, DbError};
 
-/// Threads of Raft's own runtime.
+/// Number of threads in Raft's own runtime.
 const RAFT_THREADS: usize = 2;
-/// How long the naming of a new cluster may take before it is tried again.
+/// Timeout for assigning a new cluster its id, after which the command is retried.
 const NAMING_TIMEOUT: Duration = Duration::from_secs(5);
-/// Largest segment of a snapshot on the wire, bytes.
+/// Maximum size of a snapshot segment on the wire, in bytes.
 const SNAPSHOT_SEGMENT_BYTES: u64 = 1024 * 1024;
-/// Most log entries in one call: with the largest commands they still fit a message.
+/// Maximum number of log entries per call. Even the largest commands then fit into one message.
 const MAX_ENTRIES_PER_CALL: u64 = 256;
-/// How long a shutdown waits for the last users of the database.
+/// Time for which a shutdown waits for the last users of the database.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Why the metadata of this broker does not start.
+/// Error from starting the metadata node.
 #[derive(Debug, Error)]
 pub enum StartError {
-    /// Its database cannot be opened.
+    /// The database cannot be opened.
     #[error(transparent)]
     Database(#[from] DbError),
-    /// The timings contradict each other.
+    /// The configured timings are inconsistent.
     #[error(
         "raft timings: {0}; the heartbeat must be below the shortest election timeout, and that below the longest"
     )]
     Timings(String),
-    /// The runtime or Raft did not come up.
+    /// The runtime or Raft failed to start.
     #[error("raft did not start: {0}")]
     Raft(String),
 }
 
-/// This broker's part of the metadata group. Cheap to clone; [`Metadata::shutdown`] ends it for all
-/// clones.
+/// This broker's node in the metadata Raft group. Cheap to clone. [`Metadata::shutdown`] stops it
+/// for all clones.
 #[derive(Clone)]
 pub struct Metadata {
     inner: Arc<Inner>,
@@ -83,7 +83,7 @@ struct Inner {
     ears: Arc<Ears>,
     office: Arc<Office>,
     agreement: Agreement,
-    /// What this node found in the cluster's log that contradicts its own.
+    /// Describes the conflict if the leader's log contradicts an entry that this node applied.
     contradiction: OnceLock<String>,
     spoken: Mutex<Spoken>,
     waits: Arc<DiskWaits>,
@@ -97,7 +97,8 @@ struct Inner {
 impl Drop for Inner {
     fn drop(&mut self) {
         self.stop.cancel();
-        // Blocking until its threads have ended is not allowed on a thread of another runtime.
+        // Joining the runtime's threads would block, which is not allowed on another runtime's
+        // thread.
         if let Some(runtime) = self.runtime.lock().take() {
             runtime.shutdown_background();
         }
@@ -105,9 +106,9 @@ impl Drop for Inner {
 }
 
 impl Metadata {
-    /// Opens the metadata folder and starts Raft on a runtime of its own. The node then looks for
-    /// its cluster by itself; for that the peer listener must serve [`Metadata::raft_service`]
-    /// soon. [`Metadata::formed`] tells how it went.
+    /// Opens the metadata folder and starts Raft on its own runtime. The node then finds its
+    /// cluster in the background, so the peer listener must serve [`Metadata::raft_service`] soon.
+    /// [`Metadata::formed`] returns the result.
     pub async fn start(config: MetadataConfig, peers: PeerPool) -> Result<Self, StartError> {
         let runtime = tokio::runtime::Builder::new_multi_thread()
             .worker_threads(RAFT_THREADS)
@@ -138,8 +139,8 @@ impl Metadata {
         Arc::clone(&self.inner.images.borrow())
     }
 
-    /// The images as they follow each other. A slow reader misses some, never the last: what
-    /// changed is [`ClusterImage::delta_since`] the one it saw before.
+    /// Subscribes to new images. A slow reader skips some images, but always sees the latest. Use
+    /// [`ClusterImage::delta_since`] with the previous image to find the changes.
     pub fn subscribe(&self) -> watch::Receiver<Arc<ClusterImage>> {
         self.inner.images.clone()
     }
@@ -149,8 +150,8 @@ impl Metadata {
         *self.inner.applied.borrow()
     }
 
-    /// Waits until this broker has applied a log index; its image then shows what that brought.
-    /// `false` if it stopped before.
+    /// Waits until this broker has applied `index` and its image reflects that. Returns `false` if
+    /// the node stops first.
     pub async fn wait_for_index(&self, index: MetadataIndex) -> bool {
         self.inner
             .applied
@@ -160,55 +161,56 @@ impl Metadata {
             .is_ok()
     }
 
-    /// Who leads the metadata, if this broker knows.
+    /// Returns the metadata leader, if this broker knows it.
     pub fn leader(&self) -> Option<MetadataLeader> {
         *self.inner.leader.borrow()
     }
 
-    /// The leaders as they follow each other.
+    /// Subscribes to leader changes.
     pub fn leader_watch(&self) -> watch::Receiver<Option<MetadataLeader>> {
         self.inner.leader.clone()
     }
 
-    /// Whether this broker leads the metadata.
+    /// True if this broker is the metadata leader.
     pub fn is_leader(&self) -> bool {
         self.leader().is_some_and(|leader| leader.broker == self.broker())
     }
 
-    /// How long ago a quorum of the voters answered this broker, while it leads the metadata.
+    /// Returns the time since a quorum of the voters last acknowledged this broker, if it is the
+    /// leader.
     pub fn since_quorum_ack(&self) -> Option<Duration> {
         self.inner.quorum_ack.since()
     }
 
-    /// The longest election timeout of this node.
+    /// Returns this node's maximum election timeout.
     pub fn election_max(&self) -> Duration {
         self.inner.config.raft.election_max
     }
 
-    /// How often a metadata leader assures the others.
+    /// Returns the interval between the metadata leader's heartbeats.
     pub(crate) fn heartbeat(&self) -> Duration {
         self.inner.config.raft.heartbeat
     }
 
-    /// The connection to the metadata leader broke: whether it lives is looked at now, and not when
-    /// it has been silent for a while.
+    /// Reports that the connection to the metadata leader broke. Its liveness is then checked
+    /// immediately, instead of after a period of silence.
     pub fn lose_leader(&self, leader: BrokerId) {
         self.inner.contact.lose_leader(leader);
     }
 
-    /// The last metadata leader, if its connection to this broker broke and no leader was heard
-    /// since, and how long ago that was.
+    /// Returns the last metadata leader and the time since its connection broke, unless a leader
+    /// has called since.
     pub fn lost_leader(&self) -> Option<(BrokerId, Duration)> {
         self.inner.contact.lost_leader()
     }
 
-    /// Gives up leading the metadata, if this broker does, and stands for no election for ten of
-    /// the longest election timeouts; then it takes part again. Another voter leads two to three
-    /// seconds later. `why` completes "this broker gives up leading the metadata: …".
+    /// Steps down if this broker is the metadata leader, and does not campaign for ten maximum
+    /// election timeouts. Another voter takes over after two to three seconds. `why` completes
+    /// "this broker gives up leading the metadata: …".
     ///
-    /// Returns at once, on any thread, and needs no disk: from then on this broker proposes
-    /// nothing to itself, sends no heartbeats of a leader, and tells nobody that it leads. The only
-    /// voter of a cluster leads on, since nobody else could.
+    /// Returns immediately, works on any thread and needs no disk. From then on this broker appends
+    /// no proposals locally, sends no leader heartbeats, and does not report itself as leader. A
+    /// cluster's only voter keeps leading, because no other node could.
     pub fn abdicate(&self, why: &str) {
         if self.voters().len() < 2 {
             return;
@@ -219,14 +221,14 @@ impl Metadata {
         }
     }
 
-    /// Notes that a broker called this one, for whatever it was. A metadata leader that hears too
-    /// few voters asks whether they can reach it, and else gives its office up.
+    /// Records an inbound call of any kind from `broker`. If too few voters call a metadata leader,
+    /// it asks whether they can reach it, and steps down if they cannot.
     pub fn heard(&self, broker: BrokerId) {
         self.inner.ears.heard(broker);
     }
 
-    /// Notes which feature level a broker says to speak, 0 for the first. A metadata leader that
-    /// does not know that of every registered broker refuses to raise the cluster's.
+    /// Records the feature level that a broker reports to support. 0 means the first level. The
+    /// leader refuses to raise the cluster's level until every registered broker has reported.
     pub fn speaks(&self, broker: BrokerId, level: u32) {
         self.inner
             .spoken
@@ -234,13 +236,13 @@ impl Metadata {
             .insert(broker, codec::command::spoken(level));
     }
 
-    /// What brokers said to speak counts no more: a leadership begins, and they may have been
-    /// started with other versions since.
+    /// Forgets the reported feature levels. Called when a leadership begins, because brokers may
+    /// have restarted with other versions since they reported.
     pub fn forget_spoken(&self) {
         self.inner.spoken.lock().clear();
     }
 
-    /// Which feature levels brokers speak, as they said last.
+    /// Returns the feature level that each broker last reported.
     pub fn spoken(&self) -> Spoken {
         self.inner.spoken.lock().clone()
     }
@@ -258,7 +260,7 @@ impl Metadata {
         }
     }
 
-    /// How far this node is in finding its cluster.
+    /// Returns this node's progress in finding its cluster.
     pub fn formation(&self) -> Formation {
         self.inner.formation.borrow().clone()
     }
@@ -289,7 +291,7 @@ impl Metadata {
         self.inner.config.node_id()
     }
 
-    /// What the metadata database waits for the disk for.
+    /// Returns the tracker of the metadata database's pending disk operations.
     pub fn disk_waits(&self) -> Arc<DiskWaits> {
         Arc::clone(&self.inner.waits)
     }
@@ -299,7 +301,7 @@ impl Metadata {
         &self.inner.peers
     }
 
-    /// What stopped Raft, if anything did: the broker must stop too.
+    /// Returns the error that stopped Raft, if any. The broker must then stop too.
     pub fn failure(&self) -> Option<String> {
         let metrics = self.inner.raft.metrics();
         let metrics = metrics.borrow();
@@ -307,10 +309,11 @@ impl Metadata {
         self.inner.contradiction.get().cloned().or(stopped)
     }
 
-    /// Checks that the entries of a leader are those that this node applied. If not, Raft stops,
-    /// and the broker with it: it would tell clients of other metadata than the rest.
+    /// Checks that a leader's entries match those that this node applied. If they differ, stops
+    /// Raft and with it the broker, which would otherwise serve different metadata than the rest of
+    /// the cluster.
     pub(crate) fn check_agreement(&self, request: &AppendEntriesRequest<TypeConfig>) -> Result<(), Status> {
-        // One whose time is over may hold what never was committed; Raft refuses it.
+        // A deposed leader may hold uncommitted entries. Raft rejects its request anyway.
         if request.vote < self.inner.raft.metrics().borrow().vote {
             return Ok(());
         }
@@ -330,19 +333,20 @@ impl Metadata {
 
     /// Waits until Raft fails or is shut down; the broker must stop then.
     pub async fn failed(&self) -> String {
-        // These metrics seldom change, so that nobody is woken in vain, and end with Raft.
+        // Server metrics seldom change, so there are few wakeups, and their channel closes when
+        // Raft stops.
         let mut server = self.inner.raft.server_metrics();
         while server.changed().await.is_ok() {}
         self.failure().unwrap_or_else(|| "raft is gone".to_owned())
     }
 
-    /// Sends no heartbeats of a metadata leader any more: the voters stop together, and the last of
-    /// them would say that the others do not answer.
+    /// Stops sending leader heartbeats. When all voters shut down together, the last one would
+    /// otherwise log that the others do not respond.
     pub fn fall_silent(&self) {
         self.inner.raft.runtime_config().heartbeat(false);
     }
 
-    /// Stops Raft and closes the database. Nothing that was answered is lost.
+    /// Stops Raft and closes the database. No acknowledged write is lost.
     pub async fn shutdown(&self) {
         self.inner.stop.cancel();
         if let Err(error) = self.inner.raft.shutdown().await {
@@ -356,7 +360,8 @@ impl Metadata {
         }
     }
 
-    /// Notes where a broker says that it is. What the configuration says of a voter wins.
+    /// Records the address that a broker reports. For voters, the configured address takes
+    /// precedence.
     pub(crate) fn note_place(&self, broker: BrokerId, address: &str) {
         if !self.inner.config.voters.contains_key(&broker) {
             self.peers().set_address(broker, address);
@@ -379,7 +384,7 @@ impl Metadata {
 async fn open(config: MetadataConfig, peers: PeerPool) -> Result<Inner, StartError> {
     let stores = store::open(&config.path, &config.owner()).await?;
     let published = stores.state.published().clone();
-    // Before the first call to another broker, so that each carries it.
+    // Set the cluster id before the first call to another broker, so that every call carries it.
     if let Some(id) = published.images.borrow().cluster_id {
         peers.set_cluster_id(id);
     }
@@ -484,7 +489,7 @@ fn raft_config(raft: &RaftConfig) -> Result<Config, StartError> {
         heartbeat_interval: ms(raft.heartbeat),
         election_timeout_min: ms(raft.election_min),
         election_timeout_max: ms(raft.election_max),
-        // `elect.rs` calls them.
+        // Elections are triggered by `elect.rs`.
         enable_elect: false,
         install_snapshot_timeout: ms(raft.snapshot_timeout),
         send_snapshot_timeout: ms(raft.snapshot_timeout),
@@ -499,15 +504,15 @@ fn raft_config(raft: &RaftConfig) -> Result<Config, StartError> {
     };
     let timings = |error: openraft::ConfigError| StartError::Timings(error.to_string());
     config = config.validate().map_err(timings)?;
-    // Its lease is as long as its longest election timeout, also for a leader that is known to be
-    // dead. Ours stands in `service.rs`, so this one is made as short as it may be.
+    // openraft's lease equals its maximum election timeout, even if the leader is known to be dead.
+    // `service.rs` implements our own lease, so make openraft's as short as allowed.
     config.election_timeout_min = config.heartbeat_interval + 1;
     config.election_timeout_max = ms(crate::config::openraft_lease(raft.heartbeat));
     config.validate().map_err(timings)
 }
 
-/// Tells the peer pool what the image says: the cluster's id, who registered anew, and where
-/// brokers are that no configuration names.
+/// Updates the peer pool from each image: the cluster id, new registrations, and the addresses of
+/// brokers that are not in the configuration.
 async fn follow_image(
     mut images: watch::Receiver<Arc<ClusterImage>>,
     peers: PeerPool,
@@ -532,7 +537,7 @@ async fn follow_image(
     }
 }
 
-/// Gives the cluster its id, if this node leads it while it has none.
+/// Assigns the cluster its id, if this node leads while the cluster has none.
 async fn name_cluster(raft: Raft, mut images: watch::Receiver<Arc<ClusterImage>>, stop: CancellationToken) {
     let mut metrics = raft.metrics();
     loop {

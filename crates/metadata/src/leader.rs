@@ -1,9 +1,9 @@
-//! Who leads the metadata, as this node knows.
+//! Tracks which broker is the metadata leader.
 //!
-//! A follower hears it from the leader's own calls. One whom no call reaches hears of no election:
-//! others cannot connect to it, or look for it where it was before. It could not tell the new
-//! leader where it is now, nor be told what is wrong with it. So a node that heard of no leader for
-//! a lease asks the voters who leads, and speaks to that one.
+//! A follower learns the leader from the leader's own calls. An unreachable node learns of no
+//! election, because others cannot connect to it or use its old address. It could neither send its
+//! new address to the new leader, nor learn from it what is wrong. So a node that has had no call
+//! from a leader for a whole lease asks the voters for the leader, and contacts that broker.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,10 +21,10 @@ use crate::office::Office;
 use crate::peer::PeerPool;
 use crate::raft_types::Raft;
 
-/// How often the voters are asked.
+/// Interval between queries to the voters.
 const ASK_INTERVAL: Duration = Duration::from_millis(500);
 
-/// What tells who leads.
+/// Determines the current leader from Raft's state and from other voters.
 #[derive(Clone)]
 pub(crate) struct Leaders {
     pub(crate) config: MetadataConfig,
@@ -35,8 +35,8 @@ pub(crate) struct Leaders {
 }
 
 impl Leaders {
-    /// Publishes who leads until it is stopped. A node that gave its office up does not, whatever
-    /// its Raft says.
+    /// Publishes the current leader until stopped. A node that is stepping down does not count as
+    /// leader, whatever its Raft state is.
     pub(crate) async fn follow(self, leader: watch::Sender<Option<MetadataLeader>>, stop: CancellationToken) {
         let mut server = self.raft.server_metrics();
         let mut resignations = self.office.resignations();
@@ -50,8 +50,8 @@ impl Leaders {
                 let is_given_up = resigns && server.current_leader == Some(server.id);
                 let broker = server.current_leader.and_then(|node| RaftNodeId(node).broker());
                 let term = server.vote.leader_id().term;
-                // A node that was elected but is not known to lead yet has a vote that is not
-                // committed; and the vote may be older than the leader while a snapshot arrives.
+                // A node that was elected but is not confirmed as leader yet has an uncommitted
+                // vote. While a snapshot arrives, the vote may also be older than the leader.
                 let is_of_leader = server.vote.leader_id().voted_for() == server.current_leader;
                 let heard = broker
                     .filter(|_| server.vote.is_committed() && is_of_leader && !is_given_up)
@@ -72,7 +72,7 @@ impl Leaders {
         }
     }
 
-    /// Asks the voters while this node hears nobody, until it is stopped.
+    /// Queries the voters for the leader while no leader calls this node. Runs until stopped.
     async fn ask(self, told: watch::Sender<Option<MetadataLeader>>, stop: CancellationToken) {
         let asking = async {
             loop {

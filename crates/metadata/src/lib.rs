@@ -1,8 +1,7 @@
 //! Cluster metadata, replicated by Raft.
 //!
-//! openraft carries the commands of [`tidelog_cluster`]; this crate is what stands around it: the
-//! log and the state on a RocksDB of their own, the calls between nodes, and how a node finds its
-//! cluster.
+//! openraft replicates the commands of [`tidelog_cluster`]. This crate provides everything around
+//! it: the log and the state in a separate RocksDB, the calls between nodes, and cluster formation.
 //!
 //! ```no_run
 //! # async fn start(config: tidelog_metadata::MetadataConfig) -> Result<(), Box<dyn std::error::Error>> {
@@ -22,20 +21,20 @@
 //! # }
 //! ```
 //!
-//! - [`handle`]: [`Metadata`], which the rest of the broker holds
-//! - [`mod@propose`]: commands handed to the leader, wherever it is
+//! - [`handle`]: [`Metadata`], the handle that the rest of the broker holds
+//! - [`mod@propose`]: proposing commands to the local or remote leader
 //! - [`peer`]: channels between brokers, with an identity on every call
-//! - [`forming`]: the first start of a cluster, emptied disks, learners; `taking_in`: the leader's
-//!   side of it
-//! - [`service`]: what the peer listener serves
+//! - [`forming`]: a cluster's first start, wiped disks and learners; `membership_change`: the
+//!   leader's side of joining
+//! - [`service`]: the services of the peer listener
 //! - `store`: log, vote, state and snapshots on disk
 //! - `codec`: protobuf, on disk and between brokers
-//! - `network`, `reach`, `contact`: Raft's calls, which brokers answer them, and when a leader made
-//!   one
-//! - `elect`, `opinion`: when this node stands for election, and what voters think of it
-//! - `leader`: who leads, also for a node that no call reaches
-//! - `office`, `ears`: a leader that gives its office up, and one that hears nobody
-//! - `quorum`, `sleep`: how long ago a leader was answered by a quorum, also if its machine slept
+//! - `network`, `reach`, `contact`: Raft's calls, which brokers respond to them, and the leader's
+//!   last call
+//! - `elect`, `pre_vote`: when this node campaigns, and the pre-vote before it
+//! - `leader`: the current leader, even on a node that receives no calls
+//! - `step_down`, `quorum_check`: stepping down, and detecting that the leader is cut off
+//! - `quorum`, `sleep`: time since the last quorum acknowledgement, including system suspend
 
 mod codec;
 mod config;

@@ -1,11 +1,11 @@
-//! What the membership of the Raft group says of a broker's nodes.
+//! Queries on the membership of the Raft group.
 
 use std::collections::BTreeSet;
 
 use crate::node_id::RaftNodeId;
 use crate::raft_types::Membership;
 
-/// The nodes of `node`'s broker on other directories, in a membership.
+/// Returns the members that belong to the same broker as `node`, but to other directories.
 pub(crate) fn other_nodes(membership: &Membership, node: RaftNodeId) -> BTreeSet<u64> {
     membership
         .nodes()

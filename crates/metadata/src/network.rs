@@ -22,18 +22,18 @@ use crate::raft_types::TypeConfig;
 use crate::reach::Reach;
 use crate::runtime::SYNC_TIMEOUT;
 
-/// How long to leave a node alone that could not be reached.
+/// Delay before an unreachable node is called again.
 const BACKOFF: Duration = Duration::from_millis(100);
 
 type Failure<E = openraft::error::Infallible> = RPCError<u64, BasicNode, RaftError<u64, E>>;
 
-/// Makes [`Connection`]s.
+/// Creates a [`Connection`] for each Raft peer.
 pub(crate) struct Network {
     pub(crate) peers: PeerPool,
     pub(crate) reach: Arc<Reach>,
 }
 
-/// Calls to one node.
+/// Raft client for one node.
 pub(crate) struct Connection {
     peers: PeerPool,
     target: RaftNodeId,
@@ -45,7 +45,7 @@ impl RaftNetworkFactory<TypeConfig> for Network {
 
     async fn new_client(&mut self, target: u64, node: &BasicNode) -> Connection {
         let target = RaftNodeId(target);
-        // The configured address wins over the one of the day the node joined.
+        // The configured address takes precedence over the address that the node joined with.
         if let Some(broker) = target.broker()
             && self.peers.address(broker).is_none()
         {
@@ -87,7 +87,8 @@ fn undecodable<E: std::error::Error>(error: DecodeError) -> Failure<E> {
     RPCError::Network(NetworkError::new(&error))
 }
 
-/// Waits for an answer. Whatever goes wrong, the node is left alone for a moment.
+/// Awaits a response for at most `limit`. Every failure is reported as unreachable, so that Raft
+/// backs off.
 async fn within<T, E: std::error::Error>(
     limit: Duration,
     call: impl Future<Output = Result<Response<T>, Status>>,

@@ -1,9 +1,9 @@
-//! A metadata leader that gives its office up.
+//! Stepping down as metadata leader.
 //!
-//! openraft cannot hand a leadership over, and a leader of it that hears nobody leads for ever. But
-//! one that votes for a later leader is none any more, and to vote is always safe. So it votes for
-//! nobody's node in the next term: every candidate of that term is greater, and no election is lost
-//! by it. The other voters call one when the lease of this leader has run out.
+//! openraft cannot transfer leadership, and an isolated openraft leader leads forever. But a leader
+//! that votes in a later term stops leading, and voting is always safe. So the leader votes for a
+//! nonexistent node in the next term. Every real candidate of that term has a greater id, so this
+//! vote blocks no election. The other voters call an election once the leader's lease has expired.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,18 +18,18 @@ use tokio_util::sync::CancellationToken;
 
 use crate::raft_types::{LogId, Raft, Vote};
 
-/// No broker's node: broker ids begin at 1.
+/// A node id that belongs to no broker, since broker ids begin at 1.
 const NOBODY: u64 = 0;
-/// How soon the vote is tried again. A leader within the lease of its own election grants none.
+/// Delay before the vote is retried. A leader grants no vote within the lease of its own election.
 const AGAIN: Duration = Duration::from_millis(100);
 
-/// Whether this node may lead.
+/// Tracks whether this node is stepping down, and whether it may campaign.
 #[derive(Debug)]
 pub(crate) struct Office {
     longest_election: Duration,
-    /// It stands for no election before then.
+    /// The node does not campaign before this time.
     aside_until: Mutex<Option<Instant>>,
-    /// It gave its office up, and its Raft may not know yet.
+    /// True from the decision to step down until Raft has done so.
     is_resigning: watch::Sender<bool>,
 }
 
@@ -42,37 +42,37 @@ impl Office {
         }
     }
 
-    /// Leaves elections to others for a while.
+    /// Stops this node from campaigning for a while.
     pub(crate) fn stand_aside(&self) {
         *self.aside_until.lock() = Some(Instant::now() + ELECTIONS_ASIDE * self.longest_election);
     }
 
-    /// Gives the office up that this node holds.
+    /// Starts to step down as leader.
     pub(crate) fn resign(&self, why: &str) {
         if !self.is_resigning.send_replace(true) {
             tracing::warn!("this broker gives up leading the metadata: {why}");
         }
     }
 
-    /// Whether it does so now.
+    /// True while this node must not campaign.
     pub(crate) fn stands_aside(&self) -> bool {
         self.aside_until
             .lock()
             .is_some_and(|until| Instant::now() < until)
     }
 
-    /// Whether it gave its office up a moment ago.
+    /// True while this node is stepping down.
     pub(crate) fn is_resigning(&self) -> bool {
         *self.is_resigning.borrow()
     }
 
-    /// Tells when that changes.
+    /// Subscribes to changes of `is_resigning`.
     pub(crate) fn resignations(&self) -> watch::Receiver<bool> {
         self.is_resigning.subscribe()
     }
 }
 
-/// Makes Raft follow what the office says, until it is stopped.
+/// Makes Raft step down whenever that is requested. Runs until stopped.
 pub(crate) async fn run(office: Arc<Office>, raft: Raft, stop: CancellationToken) {
     let mut resignations = office.resignations();
     let resigned = async {
@@ -95,10 +95,11 @@ async fn step_down(raft: &Raft) {
     }
 }
 
-/// Has this node vote for nobody, in a later term than its last one. `false` if its Raft stopped.
+/// Makes this node vote for a nonexistent node in a later term. Returns `false` if Raft has
+/// stopped.
 pub(crate) async fn vote_for_nobody(raft: &Raft, later: impl FnOnce(u64) -> u64) -> bool {
     let next = later(raft.metrics().borrow().current_term);
-    // A candidate's log must hold all that this node's does.
+    // The vote is granted only if the candidate's log is at least as up to date as this node's.
     let last = LogId::new(CommittedLeaderId::new(next, NOBODY), u64::MAX);
     let request = VoteRequest::new(Vote::new(next, NOBODY), Some(last));
     let voted = raft.vote(request).await;

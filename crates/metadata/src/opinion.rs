@@ -1,6 +1,5 @@
-//! What the other voters think of this node as the metadata leader: asked before an election, and
-//! by a leader that hears nobody. The rules stand in [`tidelog_cluster::voting`]; `service.rs`
-//! answers.
+//! The client side of pre-vote. It runs before an election, and on a leader that receives no calls.
+//! The rules are in [`tidelog_cluster::voting`], and `service.rs` serves the requests.
 
 use std::time::Duration;
 
@@ -15,10 +14,10 @@ use crate::node_id::RaftNodeId;
 use crate::peer::{Lane, PeerPool};
 use crate::raft_types::{LogId, Raft};
 
-/// How often it is looked at what the answers come to while some are missing.
+/// Interval at which the condition is checked again while responses are pending.
 const LOOK_AGAIN: Duration = Duration::from_millis(20);
 
-/// Asks voters for their opinion of this node.
+/// Sends pre-vote requests to the other voters.
 #[derive(Clone)]
 pub(crate) struct Opinions {
     pub(crate) raft: Raft,
@@ -26,9 +25,9 @@ pub(crate) struct Opinions {
 }
 
 impl Opinions {
-    /// Asks every other voter, and says whether what they answer comes to this. It is the answer as
-    /// soon as it is so, and "no" when nobody is left who might change it. What it comes to may
-    /// depend on time: it is looked at again and again.
+    /// Sends a pre-vote request to every other voter. Returns true as soon as `condition` holds, or
+    /// false once no response is pending. The condition may depend on time, so it is checked
+    /// periodically.
     pub(crate) async fn come_to(&self, this: impl Fn(&Poll, &[Vec<u64>]) -> bool) -> bool {
         let (me, voters) = {
             let metrics = self.raft.metrics();
@@ -62,7 +61,7 @@ impl Opinions {
     }
 }
 
-/// The opinion of one voter, if it answers.
+/// Requests the pre-vote of one voter. Returns `None` if the request fails.
 async fn ask(peers: &PeerPool, node: RaftNodeId, last: Option<LogId>) -> Option<Opinion> {
     let channel = peers.channel(node.broker()?, Lane::Control).ok()?;
     let question = pb::PreVoteRequest {

@@ -1,4 +1,4 @@
-//! Proposals: handed to Raft here if this broker leads, else forwarded to the one that does.
+//! Proposing commands: to the local Raft if this broker leads, else forwarded to the leader.
 
 use std::time::Duration;
 
@@ -19,22 +19,23 @@ use crate::node_id::RaftNodeId;
 use crate::peer::{Lane, is_refused};
 use crate::raft_types::EncodedCommand;
 
-/// Longest a proposal may wait.
+/// Maximum timeout of a proposal.
 pub const MAX_PROPOSE_TIMEOUT: Duration = Duration::from_mins(1);
-/// Largest encoded command that is written to the log, bytes. The largest that anybody has a use
-/// for, a topic with its configs or a registration with its listeners, is far below it; what is
-/// refused here costs no sync and no replication.
+/// Maximum size of an encoded command, in bytes. The largest useful commands, a topic with its
+/// configs or a registration with its listeners, are far smaller. A command refused for its size
+/// costs no sync and no replication.
 pub const MAX_COMMAND_BYTES: usize = 256 * 1024;
-/// How long to wait before a leader that did not take the proposal is asked again, unless another
-/// one is known sooner.
+/// Delay before a proposal that the leader did not accept is retried, unless the leader changes
+/// first.
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
-/// How long one of several brokers that may lead is waited for.
+/// Timeout of each attempt when several possible leaders are tried in turn.
 const ONE_ANSWER: Duration = Duration::from_secs(1);
 
-/// Why a proposal has no outcome. Every one of them may be tried again: commands compare and set.
+/// Error for a proposal without an outcome. Retrying is always safe, because commands compare and
+/// set.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum ProposeError {
-    /// Nobody took the command in time; it is not in the log.
+    /// No leader accepted the command in time. It is not in the log.
     #[error("no metadata leader took the command within {0:?}; nothing was changed; try again")]
     NoLeader(Duration),
     /// The command may be in the log, and may be applied later.
@@ -46,13 +47,13 @@ pub enum ProposeError {
 }
 
 impl ProposeError {
-    /// Whether proposing the same again may succeed, here.
+    /// True if a retry on this broker may succeed.
     pub const fn is_retriable(&self) -> bool {
         !matches!(self, Self::Stopped(_))
     }
 }
 
-/// What came of a proposal at one broker.
+/// Result of a proposal attempt at one broker.
 pub(crate) enum LocalProposal {
     Applied(Outcome),
     NotLeader,
@@ -61,10 +62,10 @@ pub(crate) enum LocalProposal {
 }
 
 impl Metadata {
-    /// Proposes a command and waits until it was applied by the metadata leader. This broker's own
-    /// image may follow a moment later: [`Metadata::wait_for_index`].
+    /// Proposes a command and waits until the metadata leader has applied it. This broker's own
+    /// image may follow a moment later. Use [`Metadata::wait_for_index`] to wait for it.
     ///
-    /// Dropping the future does not take the command back.
+    /// Dropping the future does not cancel the command.
     pub async fn propose<A>(
         &self,
         proposal: impl Into<Proposal<A>>,
@@ -78,9 +79,8 @@ impl Metadata {
         })
     }
 
-    /// Has a command decided by whichever of the other voters leads, and asks them all until one
-    /// does. For a broker that does not learn who leads, since its own disk hangs: it needs no disk
-    /// here.
+    /// Forwards a command to each other voter in turn, until the leader decides it. Needs no local
+    /// disk, so it works on a broker that cannot learn the leader because its disk hangs.
     pub async fn propose_elsewhere(
         &self,
         command: &Command,
@@ -131,7 +131,7 @@ impl Metadata {
         }
     }
 
-    /// The refusal of a command that the log does not take.
+    /// Returns a refusal if a command of this size is too large for the log.
     fn refuse_too_large(&self, bytes: usize) -> Option<Outcome> {
         (bytes > MAX_COMMAND_BYTES).then(|| Outcome {
             index: self.applied_index(),
@@ -142,8 +142,8 @@ impl Metadata {
         })
     }
 
-    /// The refusal of a registration from a directory that is not its broker's any more, if this
-    /// broker leads and knows.
+    /// Returns a refusal if this broker leads and `command` registers a data directory that has
+    /// been replaced.
     fn refuse_replaced(&self, command: &Command) -> Option<Outcome> {
         let Command::RegisterBroker(register) = command else {
             return None;
@@ -169,7 +169,7 @@ impl Metadata {
         })
     }
 
-    /// The refusal of what not every broker understands.
+    /// Returns a refusal if not every broker understands `command`.
     fn refuse_level(&self, command: &Command) -> Option<Outcome> {
         let checked = level::check_proposal(&self.image(), &self.spoken(), command);
         checked.err().map(|refusal| Outcome {
@@ -178,7 +178,7 @@ impl Metadata {
         })
     }
 
-    /// The refusal of a command that the metadata leader could not read.
+    /// Returns the refusal for a command that the metadata leader could not decode.
     fn refused_by_old_leader(&self, leader: BrokerId) -> Outcome {
         let text = format!(
             "broker {leader} leads the metadata and runs an older version, which does not know \
@@ -190,10 +190,10 @@ impl Metadata {
         }
     }
 
-    /// Proposes to the Raft of this broker, if it leads.
+    /// Proposes to the local Raft, if this broker leads.
     pub(crate) async fn propose_here(&self, command: &Command, timeout: Duration) -> LocalProposal {
         let bytes = EncodedCommand(command::to_bytes(command));
-        // Also what others forward, whatever they looked at.
+        // Check forwarded commands too, whatever their sender checked.
         if let Some(refused) = self.refuse_too_large(bytes.0.len()) {
             return LocalProposal::Applied(refused);
         }
@@ -236,7 +236,7 @@ impl Metadata {
                     "broker {to} gave no answer within {timeout:?}"
                 ));
             }
-            // Nothing listens there, or it refused before it looked: nothing was done.
+            // The connection or the request was refused before processing, so nothing was done.
             Ok(Err(status)) if is_refused(&status) || status.code() == tonic::Code::FailedPrecondition => {
                 return LocalProposal::NotLeader;
             }

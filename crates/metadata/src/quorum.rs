@@ -1,4 +1,4 @@
-//! How long ago a quorum of the voters answered this node, while it leads the metadata.
+//! Time since a quorum of the voters last acknowledged this node as leader.
 
 use std::time::{Duration, Instant};
 
@@ -8,14 +8,15 @@ use tokio::sync::watch;
 
 use crate::sleep::{Sleep, since_boot};
 
-/// What openraft tells of it. It does so at every turn, several times a second; but while its log
-/// waits for a sync there is no turn, and the time since the last one counts, too. So does the time
-/// that the machine slept: others have elected a new leader meanwhile.
+/// Reads the time since the last quorum acknowledgement from openraft's metrics. openraft updates
+/// them several times a second, but not while its log waits for a sync, so the time since the last
+/// update is added. Time spent in system suspend is added too, because the others have elected a
+/// new leader meanwhile.
 pub(crate) struct QuorumAck(Mutex<Told>);
 
 struct Told {
     metrics: watch::Receiver<RaftMetrics<u64, BasicNode>>,
-    /// When this was first found in the metrics.
+    /// Time when the current metrics value was first seen.
     found: Instant,
     sleep: Sleep,
 }
@@ -29,8 +30,8 @@ impl QuorumAck {
         }))
     }
 
-    /// `None` if it does not lead, or nobody has answered yet. Wrong by the time since it was last
-    /// asked for, at the most: heartbeats of brokers ask twice a second.
+    /// Returns `None` if this node does not lead or has no acknowledgement yet. The error is at
+    /// most the time since the previous call, and broker heartbeats call this twice a second.
     pub(crate) fn since(&self) -> Option<Duration> {
         let mut told = self.0.lock();
         if told.metrics.has_changed().unwrap_or(false) {

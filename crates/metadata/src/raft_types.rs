@@ -1,21 +1,21 @@
-//! openraft's types, with ours filled in.
+//! Aliases of openraft's types for this crate's type config.
 
 use std::io::Cursor;
 
 use openraft::BasicNode;
 use serde::{Deserialize, Serialize};
 
-/// A command as it stands in the log: protobuf, decoded where it is applied.
+/// A command as stored in the log: protobuf bytes, decoded when applied.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct EncodedCommand(pub Vec<u8>);
 
-/// An outcome as the state machine hands it to the proposer: protobuf; empty for entries of Raft's
-/// own.
+/// An outcome as the state machine returns it to the proposer: protobuf bytes, empty for Raft's
+/// internal entries.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub(crate) struct EncodedOutcome(pub Vec<u8>);
 
 openraft::declare_raft_types!(
-    /// What the metadata group's Raft is made of.
+    /// The openraft type config of the metadata group.
     pub(crate) TypeConfig:
         D = EncodedCommand,
         R = EncodedOutcome,

@@ -1,4 +1,5 @@
-//! Which brokers answer Raft's calls: the log tells when that changes, and not at each call.
+//! Logs when a broker stops or resumes responding to Raft's calls, instead of logging every
+//! failure.
 
 use std::collections::BTreeSet;
 use std::fmt::Display;
@@ -6,14 +7,15 @@ use std::fmt::Display;
 use parking_lot::Mutex;
 use tidelog_types::BrokerId;
 
-/// The brokers that do not answer, as the newest call to each went.
+/// The set of brokers whose most recent call failed.
 #[derive(Debug, Default)]
 pub(crate) struct Reach {
     silent: Mutex<BTreeSet<BrokerId>>,
 }
 
 impl Reach {
-    /// Notes how a call to a broker went. Answers whether it went otherwise than the one before.
+    /// Records the outcome of a call to `broker`. Returns true if it differs from the previous
+    /// outcome.
     pub(crate) fn note<E: Display>(&self, broker: BrokerId, outcome: Result<(), &E>) -> bool {
         let mut silent = self.silent.lock();
         match outcome {

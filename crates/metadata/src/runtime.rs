@@ -1,13 +1,14 @@
-//! openraft's runtime: Tokio, except that `network.rs` decides how long a call may take.
+//! openraft's runtime: Tokio, except that `network.rs` decides the timeouts of calls.
 //!
 //! openraft waits one heartbeat for an append, and as long for a vote
-//! ([`crate::config::openraft_lease`]). Voters that need longer to sync would keep no leader.
+//! ([`crate::config::openraft_lease`]). Voters that need longer to sync could never keep a leader.
 
 use std::time::Duration;
 
 use openraft::{AsyncRuntime, OptionalSend as Sendable, TokioRuntime as Tokio};
 
-/// How long a voter may take to sync and answer. None of openraft's own timeouts is shorter.
+/// Time that a voter may take to sync and respond. openraft's own timeouts are raised to at least
+/// this.
 pub(crate) const SYNC_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Debug, Default, PartialEq, Eq)]

@@ -1,4 +1,4 @@
-//! The peer listener's side: Raft's calls, and proposals forwarded by other brokers.
+//! Services of the peer listener: Raft's calls, and proposals forwarded by other brokers.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -32,7 +32,7 @@ use crate::propose::{LocalProposal, MAX_PROPOSE_TIMEOUT};
 use crate::raft_types::{LogId, Raft, Vote};
 use crate::taking_in::take_in;
 
-/// Longest that taking a node in may take.
+/// Timeout for admitting a node to the group.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Raft's service, as the peer listener serves it.
@@ -40,7 +40,7 @@ pub type RaftService = InterceptedService<RaftServer<RaftCalls>, IdentityCheck>;
 /// The service for forwarded proposals, as the peer listener serves it.
 pub type ProposeService = InterceptedService<MetadataServer<ProposeCalls>, IdentityCheck>;
 
-/// Answers the calls of the metadata group's other nodes.
+/// Serves the calls of the other metadata nodes.
 pub struct RaftCalls {
     pub(crate) raft: Raft,
     pub(crate) node: RaftNodeId,
@@ -48,7 +48,7 @@ pub struct RaftCalls {
     pub(crate) metadata: Metadata,
 }
 
-/// Answers proposals that other brokers forward.
+/// Serves proposals that other brokers forward.
 pub struct ProposeCalls {
     pub(crate) metadata: Metadata,
 }
@@ -85,7 +85,7 @@ fn stopped(error: &impl std::fmt::Display) -> Status {
     Status::unavailable(format!("the metadata of this broker stopped: {error}"))
 }
 
-/// Refuses a vote that somebody else than its node sends.
+/// Refuses a vote for a node that does not belong to the sending broker.
 fn check_caller(from: BrokerId, vote: &Vote) -> Result<(), Status> {
     let node = RaftNodeId(vote.leader_id.node_id);
     if node.broker() == Some(from) {
@@ -97,7 +97,7 @@ fn check_caller(from: BrokerId, vote: &Vote) -> Result<(), Status> {
 }
 
 impl RaftCalls {
-    /// Refuses what is meant for a disk that is gone (M30).
+    /// Refuses a call addressed to a node on a former data directory (M30).
     fn check_target(&self, to_node: u64) -> Result<(), Status> {
         if to_node == self.node.0 {
             return Ok(());
@@ -125,22 +125,23 @@ impl RaftCalls {
         metrics.membership_config.voter_ids().collect()
     }
 
-    /// The log index of the membership that this node knows; 0 if it knows none.
+    /// Returns the log index of this node's membership config, or 0 if it has none.
     fn membership_index(&self) -> u64 {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow();
         metrics.membership_config.log_id().map_or(0, |id| id.index)
     }
 
-    /// Whether this node leads, and refuses every vote.
+    /// True if this node leads and refuses every vote.
     fn keeps_office(&self) -> bool {
         let metadata = &self.metadata;
         !metadata.office().is_resigning()
             && keeps_office(metadata.since_quorum_ack(), metadata.election_max())
     }
 
-    /// The refusal of a vote for a broker while another one leads. openraft would grant one: it has
-    /// no lease to speak of here (`handle.rs`), and a leader hears no leader.
+    /// Returns a vote rejection if a leader other than `candidate` is active. openraft would grant
+    /// the vote, because its lease is minimal here (`handle.rs`) and a leader receives no leader
+    /// calls.
     fn refuse_while_led(&self, candidate: BrokerId) -> Option<VoteResponse<u64>> {
         if !self.has_leader(candidate) {
             return None;
@@ -157,21 +158,21 @@ impl RaftCalls {
         RaftNodeId(leader?).broker()
     }
 
-    /// Whether a leader is in office, as far as this node knows. The asker is none: it would not
-    /// ask.
+    /// True if this node knows of an active leader. `candidate` does not count, because an active
+    /// leader would not campaign.
     fn has_leader(&self, asker: BrokerId) -> bool {
         if self.raft.metrics().borrow().state == ServerState::Leader {
             return self.keeps_office();
         }
         let (contact, lease) = (&self.contact, self.metadata.election_max());
         let since = contact.since_leader();
-        // A vote that is promised and then refused costs a whole election timeout.
+        // Wait out openraft's lease too. Promising a vote and then rejecting it costs a whole
+        // election timeout.
         let is_gone = contact.leader_refuses() && since > Some(openraft_lease(self.metadata.heartbeat()));
         self.followed().is_some_and(|leader| leader != asker) && is_in_office(since, is_gone, lease)
     }
 
-    /// Dials a leader that is late, so that one whose process is gone is not taken for one in
-    /// office.
+    /// Dials the leader if its heartbeat is late, so that a dead leader is not considered active.
     async fn look_for_leader(&self, asker: BrokerId) {
         let is_late = self.contact.age() > self.metadata.heartbeat() * 5 / 4;
         let Some(leader) = self.followed().filter(|_| is_late && self.has_leader(asker)) else {
@@ -191,7 +192,7 @@ impl RaftCalls {
         is_indispensable(&voters, &Some(broker))
     }
 
-    /// What this node thinks of a broker that asks, the log of whose node ends there.
+    /// Computes this node's pre-vote for `broker`, whose log ends at `last`.
     async fn opinion_of(&self, broker: BrokerId, last: Option<LogId>) -> Opinion {
         let peers = self.metadata.peers();
         let (dial, ()) = tokio::join!(
@@ -206,7 +207,8 @@ impl RaftCalls {
         })
     }
 
-    /// Why the log does not get to a node that waits for it, if this one leads and cannot reach it.
+    /// Explains why `node` receives no log, if this node leads and cannot reach it. Otherwise
+    /// returns an empty string.
     async fn unreached(&self, node: u64, broker: BrokerId) -> String {
         let waits = {
             let metrics = self.raft.metrics();
@@ -341,7 +343,7 @@ impl raft_server::Raft for RaftCalls {
         let answer = self.raft.vote(request).await.map_err(|error| stopped(&error))?;
         if answer.vote_granted {
             *self.contact.vote_took.lock() = begun.elapsed();
-            // The candidate has its turn before this node stands.
+            // Give the candidate time to win before this node campaigns.
             self.contact.note();
         }
         Ok(Response::new(rpc::voted_to(&answer)))

@@ -1,28 +1,28 @@
-//! Time that goes on while the machine sleeps.
+//! Elapsed time that includes system suspend.
 //!
-//! `Instant` stands still while a machine is suspended, or a virtual one is stopped and moved. What
-//! others decide by the time that passes, such as who has a session, must not be judged by it.
+//! `Instant` stands still while a machine is suspended, or while a virtual machine is paused and
+//! migrated. It must not be used for timeouts that other brokers also count, such as sessions.
 
 use std::time::{Duration, Instant};
 
 use rustix::time::{ClockId, clock_gettime};
 
-/// Two readings of clocks are this far apart at the most.
+/// Maximum difference between the two clocks that is attributed to reading them at different times.
 const JITTER: Duration = Duration::from_millis(10);
 
-/// How long ago this machine was started, the time that it slept included.
+/// Returns the time since boot, including time spent suspended.
 pub fn since_boot() -> Duration {
     let now = clock_gettime(ClockId::Boottime);
     Duration::new(now.tv_sec.unsigned_abs(), now.tv_nsec as u32)
 }
 
-/// Notices that the machine slept.
+/// Detects system suspend.
 #[derive(Debug)]
 pub(crate) struct Sleep {
     origin: Instant,
-    /// How far the time since the boot was ahead of that since `origin`, when last looked at.
+    /// Lead of the time since boot over the time since `origin`, at the last check.
     ahead: Duration,
-    /// When the last sleep was noticed, and how long it was.
+    /// Time when the last suspend was detected, and its length.
     last: Option<(Instant, Duration)>,
 }
 
@@ -35,8 +35,8 @@ impl Sleep {
         }
     }
 
-    /// How long ago a moment was, given what an `Instant` says of it. What came just before a sleep
-    /// was noticed may have come before the sleep, and counts as that.
+    /// Returns the true age of an event whose age by `Instant` is `awake`. An event from before a
+    /// suspend was detected may predate the suspend, so the suspend's length is added.
     pub(crate) fn since(&mut self, awake: Duration, now: Instant, since_boot: Duration) -> Duration {
         let ahead = since_boot.saturating_sub(now.saturating_duration_since(self.origin));
         if ahead > self.ahead + JITTER {
@@ -60,7 +60,7 @@ mod tests {
         let ms = Duration::from_millis;
         let mut sleep = Sleep::new(begun, hour);
         assert_eq!(sleep.since(ms(200), begun + ms(500), hour + ms(500)), ms(200));
-        // It sleeps for an hour, of which `Instant` knows nothing.
+        // The machine is suspended for an hour, which `Instant` does not count.
         let woken = 2 * hour + ms(700);
         assert_eq!(sleep.since(ms(200), begun + ms(700), woken), hour + ms(200));
         assert_eq!(

@@ -1,20 +1,20 @@
-//! Taking a node in: a learner, or the new directory of a broker whose old one is gone.
+//! Admits a node to the group: a learner, or the new directory of a broker that lost its old one.
 //!
-//! The leader does it, when the node asks (`forming.rs`); the node keeps asking until it is done,
-//! so a leader that dies in the middle leaves nothing that the next one does not finish:
+//! The leader does this on the node's request (`forming.rs`). The node retries until it is done, so
+//! if a leader dies halfway, the next leader finishes the change:
 //!
-//! 1. Is the old node gone? Not while it is this one, while its directory has a session with the
-//!    cluster, or while anything but the new node answers where the group reaches that broker.
-//! 2. The new node becomes a learner, and has caught up with the log: it has all that there was
-//!    when that was asked. Else a commit could wait for it while it copies, or for ever.
-//! 3. A membership change puts it in the old one's place. That takes a majority of the old voters
-//!    *and* of the new ones (joint consensus), so what was committed with the old node's help is
-//!    known to a majority that does not need it.
-//! 4. Nodes of the same broker that do not vote are forgotten.
+//! 1. The leader checks that the old node is gone. It is not gone if it is the leader itself, if
+//!    its directory has a session, or if any node but the new one responds at the broker's address.
+//! 2. The new node becomes a learner and catches up to the log end as of the request. Otherwise a
+//!    commit could wait for it while it copies the log, or forever.
+//! 3. A membership change replaces the old node with the new one. This needs a majority of the old
+//!    voters *and* of the new voters (joint consensus). So entries committed with the old node's
+//!    help are known to a majority without it.
+//! 4. The broker's other non-voting nodes are removed.
 //!
-//! The first step is there so that two processes that were given one broker id do not take the
-//! place from each other: the living one keeps it. What keeps the log safe is the third, with a
-//! node id of its own for every directory (M30).
+//! Step 1 keeps two processes with the same broker id from replacing each other: the live member
+//! keeps its place. The log's safety comes from step 3, together with a distinct node id for every
+//! directory (M30).
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -32,10 +32,10 @@ use crate::node_id::RaftNodeId;
 use crate::peer::Lane;
 use crate::raft_types::Membership;
 
-/// How long a broker may take to say which node it is.
+/// Timeout for a broker to report its node id.
 const HELLO_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Takes a node in. An error says why not yet, and what to do.
+/// Admits a node to the group. An error explains why that is not possible yet, and what to do.
 pub(crate) async fn take_in(metadata: &Metadata, node: RaftNodeId, address: &str) -> Result<(), Status> {
     let broker = node
         .broker()
@@ -44,7 +44,8 @@ pub(crate) async fn take_in(metadata: &Metadata, node: RaftNodeId, address: &str
     let others = other_nodes(&before, node);
     if others.is_empty() {
         if before.get_node(&node.0).is_none() {
-            // No log would get to it, and nobody would tell its operator why.
+            // Check reachability first. An unreachable learner would get no log, and its operator
+            // no explanation.
             metadata.note_place(broker, address);
             let reached = metadata.peers().reaches(broker).await;
             reached.map_err(Status::failed_precondition)?;
@@ -53,7 +54,7 @@ pub(crate) async fn take_in(metadata: &Metadata, node: RaftNodeId, address: &str
         return Ok(());
     }
     others_are_gone(metadata, broker, node, &others).await?;
-    // Of a change that was begun and not finished, what it was to lead to.
+    // If a change is unfinished, use its target voters.
     let voters = before.get_joint_config().last().cloned().unwrap_or_default();
     let voted = before.voter_ids().any(|voter| others.contains(&voter));
     if voted || voters.contains(&node.0) {
@@ -102,15 +103,15 @@ async fn add_learner(metadata: &Metadata, node: RaftNodeId, address: &str) -> Re
     added.map(|_| ()).map_err(|error| not_taken(node, &error))
 }
 
-/// Waits until a node has the log up to there. openraft's own word for it is that the node need not
-/// be sent a snapshot, and so may be thousands of entries behind.
+/// Waits until `node` has the log up to `last`. For openraft, caught up only means that the node
+/// needs no snapshot, so it may be thousands of entries behind.
 async fn has_caught_up(
     mut metrics: watch::Receiver<RaftMetrics<u64, BasicNode>>,
     node: RaftNodeId,
     last: Option<u64>,
 ) -> Result<(), Status> {
     let has_it = |metrics: &RaftMetrics<u64, BasicNode>| {
-        // Only a leader knows.
+        // Only a leader has replication metrics.
         let Some(known) = &metrics.replication else {
             return true;
         };
@@ -132,13 +133,14 @@ async fn change(
     node: RaftNodeId,
     change: ChangeMembers<u64, BasicNode>,
 ) -> Result<(), Status> {
-    // A voter that is replaced does not stay as a learner; of a change of learners the rest stays.
+    // A replaced voter is not retained as a learner. When learners are removed, the other nodes are
+    // retained.
     let retain = matches!(change, ChangeMembers::RemoveNodes(_));
     let changed = metadata.raft().change_membership(change, retain).await;
     changed.map(|_| ()).map_err(|error| not_taken(node, &error))
 }
 
-/// Refuses unless the broker's other nodes are gone, as far as the cluster can know.
+/// Fails unless the broker's other nodes are gone, as far as the cluster can know.
 async fn others_are_gone(
     metadata: &Metadata,
     broker: BrokerId,
@@ -175,7 +177,7 @@ async fn others_are_gone(
     }
 }
 
-/// Which node answers where the group reaches a broker.
+/// Returns the node that responds at the address of `broker`.
 async fn who_is_at(metadata: &Metadata, broker: BrokerId) -> Result<RaftNodeId, String> {
     let channel = metadata
         .peers()

@@ -1,4 +1,4 @@
-//! Whole groups in one process, over real loopback connections.
+//! Tests of whole Raft groups in one process, over real loopback connections.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -67,8 +67,7 @@ struct Disk {
 
 struct Node {
     metadata: Metadata,
-    /// Serves the peer listener. Ended at once, it takes its connections with it, as a dying
-    /// process does.
+    /// Runs the peer listener. Shutting it down drops all its connections, like a dying process.
     server: Option<tokio::runtime::Runtime>,
 }
 
@@ -183,13 +182,13 @@ impl Group {
             .unwrap()
     }
 
-    /// Registers a broker that does not run, as the metadata leader alone may, and waits until a
-    /// node knows of it.
+    /// Registers a broker that is not running, which only the metadata leader may do. Waits until
+    /// node `known_to` has applied the registration.
     async fn register(&self, known_to: u32, broker: u32) -> Accepted {
         let outcome = loop {
             match self.propose_registration(self.leader().await, broker).await {
                 Ok(outcome) => break outcome,
-                // Another one leads by now.
+                // The leader has changed.
                 Err(ProposeError::Indeterminate(why)) if why.contains("may not propose") => {}
                 Err(error) => panic!("{error}"),
             }
@@ -197,7 +196,7 @@ impl Group {
         self.knows(known_to, outcome).await
     }
 
-    /// A broker registers itself.
+    /// Makes `broker` register itself.
     async fn register_itself(&self, broker: u32) -> Accepted {
         let outcome = self.propose_registration(broker, broker).await.unwrap();
         self.knows(broker, outcome).await
@@ -223,7 +222,7 @@ impl Group {
         outcome.result.unwrap()
     }
 
-    /// Waits until a node's image is that of another.
+    /// Waits until `node` has the same image as `with`.
     async fn agrees(&self, node: u32, with: u32) {
         let index = self.node(with).applied_index();
         let reached = tokio::time::timeout(DEADLINE, self.node(node).wait_for_index(index)).await;
@@ -276,7 +275,7 @@ async fn three_nodes_form_survive_their_leader_and_take_it_back_with_a_snapshot(
     let next = group.leader().await;
     assert_ne!(next, leader);
     let survivor = group.follower_of(next);
-    // More commands than the log keeps: the third can only come back with a snapshot.
+    // More commands than the log keeps, so the stopped node needs a snapshot to catch up.
     for broker in 11..=70 {
         group.register(survivor, broker).await;
     }
@@ -350,7 +349,7 @@ async fn m30_a_directory_that_lost_its_metadata_alone_never_votes_as_the_node_it
         ..group.config(victim)
     };
 
-    // The other half is gone: the record database is a new one, with another directory id.
+    // The record database is lost instead: it is new and has another directory id.
     let other_half = MetadataConfig {
         directory: DirectoryId(Uuid::new_v4()),
         cluster: None,
@@ -360,7 +359,7 @@ async fn m30_a_directory_that_lost_its_metadata_alone_never_votes_as_the_node_it
     assert!(matches!(error, DbError::Foreign { .. }), "{error}");
     assert!(error.to_string().contains("on an empty one"), "{error}");
 
-    // The database alone, and then the whole folder.
+    // First lose only the database, then the whole folder.
     std::fs::remove_dir_all(part_of_it.path.join("db")).unwrap();
     for _ in 0..2 {
         let error = refusal(part_of_it.clone()).await;
@@ -437,7 +436,8 @@ async fn a_command_that_is_too_large_is_refused_before_it_is_in_the_log() {
     };
     let last = |broker| group.node(broker).raft().metrics().borrow().last_log_index;
     let before = last(1);
-    // By the leader, by a broker that would forward it, and by the leader if it was forwarded.
+    // The command is refused by the leader, by a forwarding broker, and by the leader after
+    // forwarding.
     for broker in 1..=2 {
         let outcome = group
             .node(broker)

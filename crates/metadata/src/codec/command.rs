@@ -1,4 +1,4 @@
-//! Commands of the metadata log.
+//! Encoding of metadata commands.
 
 use prost::Message;
 use tidelog_cluster::command::{
@@ -14,12 +14,12 @@ use tidelog_types::{BrokerEpoch, LeaderEpoch, PartitionEpoch, PartitionIndex, To
 
 use super::{DecodeError, broker_id, uuid};
 
-/// The bytes that stand in a log entry.
+/// Encodes a command as the payload of a log entry.
 pub(crate) fn to_bytes(command: &Command) -> Vec<u8> {
     to_message(command).encode_to_vec()
 }
 
-/// The command of a log entry.
+/// Decodes the payload of a log entry.
 pub(crate) fn from_bytes(bytes: &[u8]) -> Result<Command, DecodeError> {
     from_message(pb::ClusterCommand::decode(bytes)?)
 }
@@ -175,7 +175,7 @@ pub(crate) fn from_message(message: pb::ClusterCommand) -> Result<Command, Decod
     })
 }
 
-/// A feature level as it is written down; programs of the first say nothing.
+/// Decodes a stored feature level. Brokers of the first level leave the field at 0.
 pub(crate) fn spoken(level: u32) -> FeatureLevel {
     FeatureLevel(level).max(FeatureLevel::FIRST)
 }

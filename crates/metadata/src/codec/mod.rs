@@ -1,8 +1,8 @@
-//! Between domain types and the protobuf that is kept on disk and sent between brokers: one file a
-//! message family.
+//! Conversions between domain types and the protobuf messages that are stored on disk and sent
+//! between brokers. There is one file per message family.
 //!
-//! Everything on disk is a [`pb::Versioned`], so that what a later version writes is recognised and
-//! refused.
+//! Every value on disk is a [`pb::Versioned`], so that data written by a later version is
+//! recognised and refused.
 
 pub(crate) mod command;
 pub(crate) mod outcome;
@@ -19,32 +19,32 @@ use tidelog_proto::storage::v1 as pb;
 use tidelog_proto::storage::v1::cluster_record::Record;
 use tidelog_types::BrokerId;
 
-/// The version of most values.
+/// Format version of most values.
 const VERSION: u32 = 1;
-/// The newest version that is read, and that of the cluster's feature level: who does not know it
-/// may not know what else stands beside it.
+/// Newest readable format version. The feature level record is written with it, because a broker
+/// that does not know that record may not know the other records either.
 const NEWEST_VERSION: u32 = 2;
 
-/// Bytes that are not what they should be.
+/// Error for bytes that cannot be decoded.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum DecodeError {
     #[error("damaged metadata value: {0}")]
     Damaged(#[from] prost::DecodeError),
-    /// Written by a later version.
+    /// The value was written by a later version.
     #[error(
         "metadata value of format version {0}, but this build reads up to {NEWEST_VERSION}: start \
          the newer version"
     )]
     Version(u32),
-    /// Protobuf, but something is missing or out of range.
+    /// Valid protobuf, but a field is missing or out of range.
     #[error("metadata value without a valid {0}")]
     Field(&'static str),
 }
 
-/// What a stored value holds.
+/// The payload of a stored value.
 pub(crate) use tidelog_proto::storage::v1::versioned::Value;
 
-/// A stored value's bytes.
+/// Encodes a value with its format version.
 pub(crate) fn encode(value: Value) -> Vec<u8> {
     let version = match &value {
         Value::Record(pb::ClusterRecord {
@@ -59,7 +59,7 @@ pub(crate) fn encode(value: Value) -> Vec<u8> {
     .encode_to_vec()
 }
 
-/// A stored value.
+/// Decodes a stored value and checks its format version.
 pub(crate) fn decode(bytes: &[u8]) -> Result<Value, DecodeError> {
     let versioned = pb::Versioned::decode(bytes)?;
     if !(VERSION..=NEWEST_VERSION).contains(&versioned.version) {
@@ -76,7 +76,7 @@ fn broker_ids(ids: Vec<u32>) -> Result<Vec<BrokerId>, DecodeError> {
     ids.into_iter().map(broker_id).collect()
 }
 
-/// 0 stands for none.
+/// Encodes `None` as 0.
 fn optional_broker(id: Option<BrokerId>) -> u32 {
     id.map_or(0, BrokerId::get)
 }

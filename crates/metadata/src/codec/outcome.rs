@@ -1,5 +1,5 @@
-//! Outcomes: what Raft hands from the state machine to the proposer, and what a forwarded proposal
-//! is answered with.
+//! Encoding of outcomes, which Raft returns from the state machine to the proposer. They are also
+//! the response to a forwarded proposal.
 
 use prost::Message;
 use tidelog_cluster::image::MetadataIndex;
@@ -51,7 +51,7 @@ pub(crate) fn to_message(outcome: Outcome) -> pb::CommandOutcome {
         Ok(Accepted::PartitionsAdded { partitions }) => Kind::PartitionsAdded(partitions),
         Ok(Accepted::TopicConfigsAltered) => Kind::TopicConfigsAltered(Done {}),
         Ok(Accepted::PartitionAltered { registration }) => {
-            // The proposer knows which partition it asked for.
+            // The proposer knows the partition, so the id is a placeholder.
             let anonymous = TopicIdPartition {
                 topic_id: TopicId(Uuid::nil()),
                 partition: PartitionIndex(0),

@@ -1,4 +1,4 @@
-//! Raft's own types: log ids, votes, entries, memberships.
+//! Encoding of Raft's own types: log ids, votes, entries and memberships.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -38,7 +38,7 @@ pub(crate) fn vote_from(vote: &pb::RaftVote) -> Vote {
     }
 }
 
-/// The vote of a message, which must carry one.
+/// Decodes a vote field that must be present.
 pub(crate) fn required_vote(vote: Option<&pb::RaftVote>) -> Result<Vote, DecodeError> {
     vote.map(vote_from).ok_or(DecodeError::Field("vote"))
 }

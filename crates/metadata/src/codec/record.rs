@@ -1,4 +1,4 @@
-//! Changes of the image: what the database and snapshots hold.
+//! Encoding of image changes, the records that the database and snapshots hold.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -16,10 +16,10 @@ use tidelog_types::{
 use super::command::{bytes, disk_from, disk_to, listeners_from, listeners_to, spoken};
 use super::{DecodeError, broker_id, broker_ids, optional_broker, uuid};
 
-/// What a stored record says.
+/// A decoded stored record.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Stored {
-    /// A change that helps to build the image.
+    /// One of the changes that build the image.
     Change(Change),
     /// The last log index that changed the image.
     ImageIndex(MetadataIndex),
@@ -54,9 +54,9 @@ pub(crate) fn to_message(change: &Change) -> pb::ClusterRecord {
             topic_id: bytes(topic_id.as_bytes()),
             at: at.0,
         }),
-        // They take records away and are none themselves.
+        // These changes only delete records, so they have no record of their own.
         Change::TopicGone(_) | Change::PurgedForgotten { .. } => return pb::ClusterRecord { record: None },
-        // Whether an election was unclean is news, not state.
+        // The `unclean` flag describes an event and is not stored.
         Change::Partition {
             partition,
             registration,
@@ -67,8 +67,8 @@ pub(crate) fn to_message(change: &Change) -> pb::ClusterRecord {
     pb::ClusterRecord { record: Some(record) }
 }
 
-/// Whether changes build an image from an empty one: what is read from a disk or a peer may
-/// contradict itself, and an image takes only what follows from what it holds.
+/// Checks that `changes` can be replayed onto an empty image. Data from a disk or a peer may be
+/// inconsistent, and replay requires consistent changes.
 pub(crate) fn check(changes: &[Change]) -> Result<(), DecodeError> {
     let (mut partitions, mut names, mut purged) = (BTreeMap::new(), BTreeSet::new(), BTreeSet::new());
     for change in changes {

@@ -1,4 +1,4 @@
-//! Messages between the nodes of the metadata group.
+//! Encoding of Raft messages between the metadata nodes.
 
 use openraft::SnapshotSegmentId;
 use openraft::error::SnapshotMismatch;

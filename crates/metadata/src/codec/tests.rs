@@ -1,5 +1,5 @@
-//! Every command, outcome and record survives its round trip; committed bytes of version 1 are
-//! still read.
+//! Round-trip tests of commands, outcomes and records, and decoding of the committed version 1
+//! fixtures.
 
 use tidelog_cluster::command::{
     AddPartitions, AlterPartition, AlterTopicConfigs, CreateTopic, DeleteTopic, InitCluster, MarkBroker,
@@ -84,7 +84,7 @@ fn commands() -> Vec<Command> {
     ]
 }
 
-/// What is younger than the fixture of version 1.
+/// Returns commands that were added after the version 1 fixture.
 fn later_commands() -> Vec<Command> {
     let mark = |disk| {
         Command::MarkBroker(MarkBroker {
@@ -203,8 +203,8 @@ fn outcomes_survive_the_way_to_the_proposer() {
     }
 }
 
-/// The commands above as version 1 wrote them, one a line, hexadecimal. Never rewritten: a change
-/// that breaks them breaks clusters.
+/// The commands of `commands()` as version 1 encoded them, in hexadecimal, one per line. Never
+/// regenerate this file: a change that breaks it breaks existing clusters.
 const FIXTURE_V1: &str = include_str!("../../fixtures/commands-v1.hex");
 
 fn from_hex(line: &str) -> Vec<u8> {

@@ -1,4 +1,4 @@
-//! Who the configured voters say they are, and what follows.
+//! Tests of the decisions that follow from the voters' hello responses.
 
 use tidelog_types::DirectoryId;
 
@@ -69,7 +69,7 @@ fn m30_a_cluster_is_made_only_when_every_voter_is_pristine_and_by_the_lowest_id(
         decide(&config(1), &[pristine(2), (id(3), Heard::Nothing)].into()),
         Step::Wait(_)
     ));
-    // It voted, but knows no members yet: it is part of something.
+    // This node has voted but knows no members yet, so it is not pristine.
     let voted = (
         id(3),
         Heard::Hello(pb::HelloResponse {
@@ -81,7 +81,7 @@ fn m30_a_cluster_is_made_only_when_every_voter_is_pristine_and_by_the_lowest_id(
         decide(&config(1), &[pristine(2), voted].into()),
         Step::Wait(_)
     ));
-    // A voter's address leads to another broker.
+    // A voter's address points to a different broker.
     let stranger = (id(3), pristine(2).1);
     assert!(matches!(
         decide(&config(1), &[pristine(2), stranger].into()),
@@ -94,10 +94,11 @@ fn m30_an_emptied_voter_asks_to_be_taken_in_while_a_majority_is_there() {
     let members = [node(1, 77), node(2, 2), node(3, 3)];
     let whole = [formed(2, &members, 3), formed(3, &members, 3)].into();
     assert_eq!(decide(&config(1), &whole), Step::Join { leader: id(3) });
-    // It led: the others may still say so.
+    // The wiped broker was the leader, and the others may still report it as such.
     let led = [formed(2, &members, 1), formed(3, &members, 1)].into();
     assert!(matches!(decide(&config(1), &led), Step::Wait(_)));
-    // A change that was begun: two nodes of one broker vote, and two of three brokers are enough.
+    // During an unfinished change, two nodes of one broker vote. Two of three brokers are still
+    // enough.
     let joint = [node(1, 76), node(1, 77), node(2, 2), node(3, 3)];
     let joint = [formed(2, &joint, 3), formed(3, &joint, 3)].into();
     assert_eq!(decide(&config(1), &joint), Step::Join { leader: id(3) });
@@ -148,7 +149,7 @@ fn m30_a_directory_whose_place_was_taken_never_goes_on() {
         panic!("another directory took its place")
     };
     assert!(error.to_string().contains("another one has taken"), "{error}");
-    // One alone may know what never came about, and what is older than what this node knows says
+    // One voter alone may know an uncommitted change. A membership older than this node's proves
     // nothing.
     assert!(matches!(
         go_on(&config(1), 5, &[knows(2, 9), (id(3), Heard::Nothing)].into()),

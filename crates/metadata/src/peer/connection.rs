@@ -1,7 +1,7 @@
-//! Connections that this side may give up, with every stream on them.
+//! Connections that this side can abort, along with all their streams.
 //!
-//! A channel that nobody uses closes its connection; one with a stream on it does not, and to a
-//! host that is gone that stream would hang until keep-alive ends it: a whole session.
+//! An unused channel closes its connection, but a channel with an open stream does not. If the host
+//! is gone, that stream would hang until keep-alive ends it, which takes a whole session timeout.
 
 use std::io;
 use std::pin::Pin;
@@ -16,16 +16,16 @@ use tokio_util::sync::CancellationToken;
 use tonic::codegen::Service;
 use tonic::codegen::http::Uri;
 
-/// How long what is under way may still take on a connection that is given up: one that works
-/// answers well before.
+/// Time left for requests in flight on an aborted connection. A working peer responds well within
+/// it.
 const GRACE: Duration = Duration::from_millis(200);
 
 type Connecting<T> = Pin<Box<dyn Future<Output = io::Result<T>> + Send>>;
 
-/// Dials one broker. A name is resolved anew each time.
+/// Opens connections to one broker. The host name is resolved on every dial.
 pub(super) struct Connector {
     http: HttpConnector,
-    /// Ends every connection that was made here.
+    /// Aborts every connection that this connector opened.
     given_up: CancellationToken,
 }
 
@@ -68,7 +68,7 @@ impl Service<Uri> for Connector {
     }
 }
 
-/// Why a connection did not come about, as the system said it.
+/// Returns the kind of the I/O error behind a failed connection attempt.
 fn refusal(error: &(dyn std::error::Error + 'static)) -> Option<io::ErrorKind> {
     let mut source = Some(error);
     while let Some(error) = source {
@@ -80,15 +80,16 @@ fn refusal(error: &(dyn std::error::Error + 'static)) -> Option<io::ErrorKind> {
     None
 }
 
-/// A TCP connection that breaks when it is given up.
+/// A TCP connection that fails after it is aborted.
 pub(super) struct Connection {
     stream: TcpStream,
-    /// Until it was given up, and the time of grace is over.
+    /// Completes when the connection is aborted and the grace period has passed. `None` afterwards.
     ends: Option<Pin<Box<dyn Future<Output = ()> + Send>>>,
 }
 
 impl Connection {
-    /// An error once it is given up; else the task is woken when it is.
+    /// Returns an error if the connection is aborted. Otherwise registers the task to be woken by
+    /// the abort.
     fn check(&mut self, context: &mut Context<'_>) -> io::Result<()> {
         if let Some(ends) = &mut self.ends
             && ends.as_mut().poll(context).is_ready()
@@ -111,7 +112,7 @@ impl AsyncRead for Connection {
         context: &mut Context<'_>,
         into: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        // HTTP/2 always waits for something to read, so that this alone notices the end.
+        // HTTP/2 always has a read pending, so checking here is enough to notice the abort.
         self.check(context)?;
         Pin::new(&mut self.stream).poll_read(context, into)
     }

@@ -1,5 +1,5 @@
-//! Brokers that this one calls in vain ([`tidelog_cluster::reaching::Doubts`]): they are dialled
-//! until they answer, and heartbeats name those that do not.
+//! Probes brokers to which calls failed ([`tidelog_cluster::reachability::FailedCalls`]). They are
+//! dialled until they respond, and heartbeats list those that do not.
 
 use std::time::{Duration, Instant};
 
@@ -12,7 +12,7 @@ use tokio_util::sync::CancellationToken;
 use super::PeerPool;
 
 impl PeerPool {
-    /// Notes that a call to a broker came to nothing, or to an end that nobody wanted.
+    /// Records that a call to `broker` failed or ended unexpectedly.
     pub fn missed(&self, broker: BrokerId) {
         if let Some(peer) = self.inner.peers.lock().get_mut(&broker) {
             peer.missed.get_or_insert_with(Instant::now);
@@ -21,19 +21,20 @@ impl PeerPool {
         self.inner.doubted.notify_one();
     }
 
-    /// The brokers that have been in doubt for less than `limit`, and since when.
+    /// Returns the brokers whose calls began to fail less than `limit` ago, each with the time of
+    /// the first failure.
     pub(crate) fn missed_within(&self, limit: Duration) -> Vec<(BrokerId, Instant)> {
         let peers = self.inner.peers.lock();
         let missed = peers.iter().filter_map(|(id, peer)| Some((*id, peer.missed?)));
         missed.filter(|(_, since)| since.elapsed() < limit).collect()
     }
 
-    /// The brokers that this one calls and cannot reach.
+    /// Returns the brokers that this broker calls but cannot reach.
     pub fn unreachable(&self) -> Vec<BrokerId> {
         self.inner.doubts.lock().unreachable()
     }
 
-    /// Dials the brokers in doubt, until it is stopped. Sleeps while there are none.
+    /// Dials the brokers with failed calls until stopped. Sleeps while there are none.
     pub(crate) async fn resolve_doubts(self, stop: CancellationToken) {
         let resolving = async {
             loop {
@@ -41,7 +42,8 @@ impl PeerPool {
                 if is_sure {
                     self.inner.doubted.notified().await;
                 }
-                // One that registers anew is there again, and is not to be named any longer.
+                // Wake early if a broker registers again. It is back and must no longer be listed
+                // as unreachable.
                 let _ = tokio::time::timeout(DOUBT_INTERVAL, self.inner.returned.notified()).await;
                 self.look().await;
             }
@@ -49,7 +51,7 @@ impl PeerPool {
         stop.run_until_cancelled(resolving).await;
     }
 
-    /// Dials each of them once, all at the same time.
+    /// Dials every broker with a failed call once, concurrently.
     pub(super) async fn look(&self) {
         let brokers = self.inner.doubts.lock().to_dial();
         let mut dials = JoinSet::new();
@@ -58,7 +60,7 @@ impl PeerPool {
             dials.spawn(async move { (broker, pool.dial(broker, DIAL_TIMEOUT).await) });
         }
         while let Some(dialled) = dials.join_next().await {
-            // One that connects has ended the doubt by itself.
+            // A successful dial has already cleared the broker's entry.
             if let Ok((broker, Dial::Refused | Dial::Unclear)) = dialled {
                 self.inner.doubts.lock().not_reached(broker);
             }

@@ -1,4 +1,4 @@
-//! Who calls whom, as metadata of every call between brokers.
+//! Caller and callee identity, sent as gRPC metadata on every call between brokers.
 
 use std::sync::{Arc, OnceLock};
 
@@ -12,12 +12,12 @@ use uuid::Uuid;
 const FROM: &str = "tidelog-from";
 const TO: &str = "tidelog-to";
 
-/// Whether a call was refused because the called broker belongs to another cluster.
+/// True if a call was refused because the called broker belongs to another cluster.
 pub(crate) fn is_of_other_cluster(status: &Status) -> bool {
     status.metadata().contains_key(OTHER_CLUSTER)
 }
 
-/// Puts this broker's identity on calls to one other.
+/// Adds this broker's identity to its calls to one peer.
 #[derive(Debug, Clone)]
 pub struct Identity {
     pub(super) cluster_id: Arc<OnceLock<ClusterId>>,
@@ -42,7 +42,7 @@ impl Interceptor for Identity {
     }
 }
 
-/// Who is calling, as the check found it: an extension of every request that passed.
+/// The caller's identity. The check adds it as an extension to every request that passes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct PeerRequest {
     /// The calling broker.
@@ -50,7 +50,7 @@ pub struct PeerRequest {
 }
 
 impl PeerRequest {
-    /// The caller of a request that passed the check.
+    /// Returns the caller of a request that passed the check.
     pub fn of<T>(request: &Request<T>) -> Result<Self, Status> {
         let known = request.extensions().get::<Self>().copied();
         known
@@ -63,8 +63,8 @@ impl PeerRequest {
 pub struct IdentityCheck {
     pub(super) cluster_id: Arc<OnceLock<ClusterId>>,
     pub(super) me: BrokerId,
-    /// Whether the caller must know the cluster's id if this broker does. A broker that is looking
-    /// for its cluster, or takes part in the election that names it, does not know it yet.
+    /// True if the caller must send the cluster id whenever this broker knows it. A broker does not
+    /// know the id yet while it searches for its cluster, or takes part in the first election.
     pub(super) for_members: bool,
 }
 
@@ -104,7 +104,7 @@ impl Interceptor for IdentityCheck {
     }
 }
 
-/// Whether a call says that a broker makes it; a client's does not.
+/// True if the call claims to come from a broker. Client calls do not.
 pub fn is_from_broker<T>(request: &Request<T>) -> bool {
     request.metadata().contains_key(FROM)
 }

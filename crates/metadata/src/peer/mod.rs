@@ -1,13 +1,13 @@
 //! Connections between brokers.
 //!
-//! A [`PeerPool`] holds lazy channels to the other brokers and puts this broker's identity on every
-//! call: cluster id, from whom, to whom. The server's side of it, [`IdentityCheck`], refuses what
-//! is meant for another broker or another cluster, so that a mistaken address or a recycled host
-//! never mixes two clusters.
+//! A [`PeerPool`] holds lazy channels to the other brokers, and adds the cluster id, the sender and
+//! the receiver to every call. On the server side, [`IdentityCheck`] refuses calls that are meant
+//! for another broker or another cluster. So a wrong address or a recycled host never mixes two
+//! clusters.
 //!
-//! Nothing here keeps an address for longer than a connection lasts: a name is resolved at each
-//! dial. A broker that registers anew may have come back on another host behind the same name, so
-//! the connections to where it was are given up ([`PeerPool::registered`]).
+//! A resolved address is kept only as long as its connection: host names are resolved on every
+//! dial. A broker that registers again may be on a new host under the same name, so the existing
+//! connections to it are closed ([`PeerPool::registered`]).
 
 mod connection;
 mod doubts;
@@ -35,46 +35,46 @@ use connection::Connector;
 pub(crate) use identity::is_of_other_cluster;
 pub use identity::{Identity, IdentityCheck, PeerRequest, is_from_broker};
 
-/// A channel to another broker, with this one's identity on every call.
+/// A channel to another broker that adds this broker's identity to every call.
 pub type PeerChannel = InterceptedService<Channel, Identity>;
 
-/// HTTP/2 window of one stream, bytes: several large batches under way. For servers of the peer
-/// listener too.
+/// HTTP/2 window of one stream, in bytes. Allows several large batches in flight. The peer
+/// listener's servers use it too.
 pub const STREAM_WINDOW_BYTES: u32 = 8 * 1024 * 1024;
-/// HTTP/2 window of one connection, bytes.
+/// HTTP/2 window of one connection, in bytes.
 pub const CONNECTION_WINDOW_BYTES: u32 = 16 * 1024 * 1024;
-/// Largest HTTP/2 frame, bytes.
+/// Maximum HTTP/2 frame size, in bytes.
 pub const MAX_FRAME_BYTES: u32 = 1024 * 1024;
-/// How long a connection may take to come about.
+/// Timeout for opening a connection.
 pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
-/// How often a connection is probed, and how long the answer may take.
+/// Interval and timeout of keep-alive pings.
 pub const KEEP_ALIVE: Duration = Duration::from_secs(3);
 
-/// Which connection a call takes: bulk data does not hold up votes and heartbeats.
+/// Selects the connection for a call, so that bulk data does not delay votes and heartbeats.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Lane {
-    /// Raft, sessions, proposals.
+    /// Raft, sessions and proposals.
     Control,
     /// Replication of records.
     Bulk,
 }
 
-/// Why there is no channel.
+/// Error from creating a channel.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum PeerError {
-    /// Nobody said where it is.
+    /// The broker's address is unknown.
     #[error("no address is known for broker {0}; it is neither in the configured cluster nor registered")]
     UnknownBroker(BrokerId),
-    /// What was said is no address.
+    /// The broker's address is malformed.
     #[error("broker {broker} has the address {address:?}, which is not HOST:PORT")]
     BadAddress {
         broker: BrokerId,
-        /// As it was given.
+        /// The address as it was given.
         address: String,
     },
 }
 
-/// The channels of one broker to the others. Cheap to clone; all clones are one pool.
+/// One broker's channels to the other brokers. Cheap to clone, and all clones share the pool.
 #[derive(Debug, Clone)]
 pub struct PeerPool {
     inner: Arc<Inner>,
@@ -86,23 +86,23 @@ struct Inner {
     cluster_id: Arc<OnceLock<ClusterId>>,
     peers: Mutex<BTreeMap<BrokerId, Peer>>,
     doubts: Mutex<Doubts>,
-    /// There may be a new one.
+    /// Notified when a call fails.
     doubted: Notify,
-    /// One that was in doubt may be back.
+    /// Notified on a new registration, because a broker with failed calls may be back.
     returned: Notify,
 }
 
 #[derive(Debug)]
 struct Peer {
     address: String,
-    /// Its newest registration that is known.
+    /// The broker's newest known epoch.
     epoch: Option<BrokerEpoch>,
     channels: BTreeMap<Lane, Channel>,
-    /// Ends the connections of these channels.
+    /// Aborts the connections of `channels`.
     given_up: CancellationToken,
-    /// When it last answered a call of this broker, or a dial.
+    /// Time of the broker's last response to a call or a dial.
     reached: Option<Instant>,
-    /// When a call to it first failed after that.
+    /// Time of the first failed call since the last response.
     missed: Option<Instant>,
 }
 
@@ -118,7 +118,7 @@ impl Peer {
         }
     }
 
-    /// Ends every connection; who has something to say dials again.
+    /// Closes all connections to the peer. The next call opens a new one.
     fn give_up(&mut self) {
         self.channels.clear();
         self.reached = None;
@@ -142,18 +142,18 @@ impl PeerPool {
         }
     }
 
-    /// The broker that calls from here.
+    /// Returns the id of the local broker.
     pub fn me(&self) -> BrokerId {
         self.inner.me
     }
 
-    /// The cluster that this broker belongs to, once it knows.
+    /// Returns this broker's cluster id, once it is known.
     pub fn cluster_id(&self) -> Option<ClusterId> {
         self.inner.cluster_id.get().copied()
     }
 
-    /// Notes the cluster's id: from now on it is on every call, and calls from another cluster are
-    /// refused. The first one stays.
+    /// Sets the cluster id. From now on every call carries it, and calls from another cluster are
+    /// refused. Only the first id is kept.
     pub fn set_cluster_id(&self, id: ClusterId) {
         let known = self.inner.cluster_id.get_or_init(|| id);
         if *known != id {
@@ -161,7 +161,7 @@ impl PeerPool {
         }
     }
 
-    /// Notes where a broker is. Connections to another address are given up.
+    /// Sets a broker's address. If it changed, the existing connections are closed.
     pub fn set_address(&self, broker: BrokerId, address: &str) {
         let mut peers = self.inner.peers.lock();
         let peer = peers
@@ -173,9 +173,9 @@ impl PeerPool {
         }
     }
 
-    /// Notes a registration of a broker whose address is known. After a newer one than before the
-    /// broker's name may stand for another host: connections to it are given up, and dialled anew
-    /// by who needs them. An address without a name cannot have moved, and nothing happens.
+    /// Records a registration of a broker whose address is known. After a newer registration the
+    /// host name may resolve to another host, so the existing connections are closed and reopened
+    /// on demand. An IP address cannot have moved, so its connections stay.
     pub fn registered(&self, broker: BrokerId, epoch: BrokerEpoch) {
         let mut peers = self.inner.peers.lock();
         let Some(peer) = peers.get_mut(&broker) else {
@@ -192,7 +192,7 @@ impl PeerPool {
         }
     }
 
-    /// Notes that a broker answered a call of this one: it can be reached.
+    /// Records that `broker` responded to a call, and so is reachable.
     pub fn reached(&self, broker: BrokerId) {
         if let Some(peer) = self.inner.peers.lock().get_mut(&broker) {
             peer.reached = Some(Instant::now());
@@ -201,14 +201,15 @@ impl PeerPool {
         self.inner.doubts.lock().reached(broker);
     }
 
-    /// How long ago a broker was reached; `None` if it never was where it is now.
+    /// Returns the time since `broker` last responded, or `None` if it never did at its current
+    /// address.
     pub fn since_reached(&self, broker: BrokerId) -> Option<Duration> {
         let peers = self.inner.peers.lock();
         peers.get(&broker)?.reached.map(|at| at.elapsed())
     }
 
-    /// Whether a broker was reached a moment ago, or can be dialled now. An error says to its
-    /// operator what is wrong.
+    /// Succeeds if `broker` responded recently or can be dialled now. The error is a message for
+    /// that broker's operator.
     pub async fn reaches(&self, broker: BrokerId) -> Result<(), String> {
         if broker == self.me() || is_reached(self.since_reached(broker)) {
             return Ok(());
@@ -221,7 +222,8 @@ impl PeerPool {
         Err(self.what_to_check(broker, &format!("broker {}", self.me()), why))
     }
 
-    /// What the operator of a broker is told whom these do not reach, though this one may.
+    /// Returns a message for the operator of `broker`, which `others` cannot reach even if this
+    /// broker can.
     pub fn cannot_be_dialled_by(&self, others: &[BrokerId], broker: BrokerId) -> String {
         let others: Vec<_> = others.iter().map(|id| format!("broker {id}")).collect();
         self.what_to_check(broker, &others.join(" and "), "as they say")
@@ -234,7 +236,7 @@ impl PeerPool {
         )
     }
 
-    /// Where a broker is, "host:port".
+    /// Returns a broker's address as "host:port".
     pub fn address(&self, broker: BrokerId) -> Option<String> {
         self.inner
             .peers
@@ -258,7 +260,7 @@ impl PeerPool {
         Ok(InterceptedService::new(channel, self.identity(to)))
     }
 
-    /// The check of calls that come in, for the services of the peer listener.
+    /// Returns the identity check for incoming calls to the peer listener's services.
     pub fn check(&self) -> IdentityCheck {
         IdentityCheck {
             for_members: true,
@@ -266,7 +268,8 @@ impl PeerPool {
         }
     }
 
-    /// The same for Raft's calls, which bring a broker into its cluster: it need not know it yet.
+    /// Returns the identity check for Raft's calls. They bring a broker into its cluster, so the
+    /// caller need not know the cluster id yet.
     pub(crate) fn check_of_raft(&self) -> IdentityCheck {
         IdentityCheck {
             cluster_id: Arc::clone(&self.inner.cluster_id),
@@ -275,9 +278,9 @@ impl PeerPool {
         }
     }
 
-    /// Calls a broker on a connection of its own and hangs up, to learn whether it can be reached
-    /// now. Who takes the connection and answers nothing, as a proxy before a dead host may, is
-    /// not.
+    /// Pings a broker on a new, temporary connection to check whether it is reachable now. A peer
+    /// that accepts the connection but does not respond, such as a proxy in front of a dead host,
+    /// is not reachable.
     pub async fn dial(&self, broker: BrokerId, timeout: Duration) -> Dial {
         let dialled = {
             let peers = self.inner.peers.lock();
@@ -298,9 +301,8 @@ impl PeerPool {
         }
     }
 
-    /// Whether a broker answers now, on the connection that there is or on one of its own. The
-    /// first is there at once, and may hang; the second takes longer where hosts are far apart or
-    /// busy.
+    /// Pings a broker on both the existing connection and a new one. The existing connection is
+    /// fast but may hang. The new one takes longer if the hosts are distant or busy.
     pub async fn call_back(&self, broker: BrokerId, timeout: Duration) -> Dial {
         tokio::select! {
             () = self.answers(broker) => Dial::Connected,
@@ -327,7 +329,7 @@ impl PeerPool {
     }
 }
 
-/// Asks a broker for a sign of life. One that does not know the question gives one, too.
+/// Pings a broker. An `Unimplemented` status also counts as a response.
 async fn ping(channel: PeerChannel) -> Result<(), tonic::Status> {
     match RaftClient::new(channel).ping(PingRequest {}).await {
         Err(status) if status.code() != Code::Unimplemented => Err(status),
@@ -351,7 +353,7 @@ fn connect(broker: BrokerId, address: &str, given_up: CancellationToken) -> Resu
         .connect_with_connector_lazy(Connector::new(given_up)))
 }
 
-/// Whether a call failed because nothing listens at the other end: then it was not carried out.
+/// True if a call failed because the connection was refused. The call was then not executed.
 pub fn is_refused(status: &tonic::Status) -> bool {
     let mut source = std::error::Error::source(status);
     while let Some(error) = source {

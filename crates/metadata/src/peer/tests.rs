@@ -10,8 +10,8 @@ fn two() -> BrokerId {
     BrokerId::new(2).unwrap()
 }
 
-/// A host that takes connections and then says nothing, as one that is gone; and a pool that knows
-/// broker 2 there.
+/// Returns a host that accepts connections but never responds, like a dead host, and a pool that
+/// has broker 2 at its address.
 async fn silent_host(name: &str) -> (TcpListener, PeerPool) {
     let host = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = format!("{name}:{}", host.local_addr().unwrap().port());
@@ -20,7 +20,7 @@ async fn silent_host(name: &str) -> (TcpListener, PeerPool) {
     (host, pool)
 }
 
-/// A call to broker 2; it ends only when its connection does.
+/// Starts a call to broker 2 that ends only when its connection does.
 fn call(pool: &PeerPool) -> tokio::task::JoinHandle<()> {
     let channel = pool.channel(two(), Lane::Control).unwrap();
     tokio::spawn(async move {

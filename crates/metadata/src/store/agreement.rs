@@ -1,9 +1,9 @@
-//! Whether a leader's log agrees with what this node has applied.
+//! Checks that a leader's log agrees with the entries that this node has applied.
 //!
-//! Raft promises that it always does, and openraft takes it for granted: an entry at an index that
-//! is applied here is skipped unread. The promise rests on disks that keep what they synced. Where
-//! a majority came back on older copies, the log may have gone another way since, and this node
-//! would hold other metadata than the rest under the same index, for ever. So it looks.
+//! Raft guarantees this, and openraft relies on it: it skips entries at applied indexes without
+//! reading them. But the guarantee depends on disks keeping what they synced. If a majority
+//! restarted from older backups, the log may have diverged, and this node would forever hold
+//! different metadata under the same index. This module detects that.
 
 use std::sync::{Arc, Weak};
 
@@ -15,12 +15,12 @@ use super::db::{Db, DbError};
 use super::log::entry_id;
 use crate::raft_types::LogId;
 
-/// Compares log ids. Keeps no database open.
+/// Compares log ids. Does not keep the database open.
 #[derive(Debug, Clone)]
 pub(crate) struct Agreement {
     db: Weak<Db>,
     applied: watch::Receiver<MetadataIndex>,
-    /// The last one that was found to be the same: heartbeats repeat it.
+    /// The last log id that matched. Cached because heartbeats repeat it.
     known: Arc<Mutex<Option<LogId>>>,
 }
 
@@ -33,8 +33,8 @@ impl Agreement {
         }
     }
 
-    /// Checks the entries that a leader in office names. What this node has not applied may differ,
-    /// and what it has cut off cannot be compared.
+    /// Checks the log ids sent by the current leader. Skips unapplied entries, which may differ,
+    /// and purged entries, which cannot be compared.
     pub(crate) fn check(&self, named: impl IntoIterator<Item = LogId>) -> Result<(), DbError> {
         let applied = self.applied.borrow().0;
         for id in named {

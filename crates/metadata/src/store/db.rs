@@ -1,12 +1,12 @@
-//! The metadata database and the one thread that writes to it.
+//! The metadata database and its single writer thread.
 //!
-//! Everything is written in the order it was queued, by a thread of its own, so that the threads of
-//! Raft never wait inside RocksDB for a disk. What waits together is synced together. The first
-//! failure poisons the queue: nothing is written or reported written after it.
+//! A dedicated thread performs all writes in queue order, so that Raft's threads never block on the
+//! disk inside RocksDB. Writes that are queued together share one sync. The first failure poisons
+//! the queue: nothing is written or reported as written after it.
 //!
-//! It is guarded as the record database is: the same options, its background errors looked for
-//! before every write, and beside it the sequence number that was last synced, which it must reach
-//! when it is opened again.
+//! The database has the same safeguards as the record database: the same options, a check for
+//! background errors before every write, and a sync mark. The mark holds the last synced sequence
+//! number, which the database must reach when it is reopened.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -27,38 +27,39 @@ use crate::codec::DecodeError;
 
 pub(super) const DATABASE: &str = "db";
 const MARK: &str = "mark";
-/// How old the mark may become while writes follow each other closely; when there is nothing to do
-/// it is exact.
+/// Maximum age of the sync mark under continuous writes. When the writer is idle, the mark is
+/// exact.
 const MAX_MARK_AGE: Duration = Duration::from_secs(1);
-/// Most writes that may be queued.
+/// Maximum number of queued writes.
 const QUEUE_LENGTH: usize = 256;
-/// Size of a memtable, bytes: the metadata is small, and what its log has cut off is to go from the
+/// Size of a memtable, in bytes. The metadata is small, and purged log entries should leave the
 /// disk soon.
 const WRITE_BUFFER_BYTES: usize = 1024 * 1024;
-/// WAL size that flushes families that are quiet, bytes.
+/// WAL size at which idle column families are flushed, in bytes.
 const MAX_WAL_BYTES: u64 = 4 * 1024 * 1024;
-/// Most files that RocksDB keeps open: it has a few, and a broker needs the others.
+/// Maximum number of files that RocksDB keeps open. It has only a few, and the broker needs the
+/// other descriptors.
 const MAX_OPEN_FILES: i32 = 64;
 
-/// What every remedy for a metadata folder that cannot be used comes down to.
+/// The remedy that error messages suggest for an unusable metadata folder.
 const REMEDY: &str = "move the whole data directory aside and start this broker on an empty one: the cluster takes the new \
                       directory in the old one's place, as long as a majority of the voters is there";
 
-/// Why the metadata database cannot be used.
+/// Error from the metadata database.
 #[derive(Debug, Error)]
 pub enum DbError {
-    /// RocksDB refused, now or before.
+    /// RocksDB returned an error, now or earlier.
     #[error("metadata database: {0}")]
     Rocks(#[from] rocksdb::Error),
     /// A value that this build cannot read.
     #[error("metadata database: {0}")]
     Decode(#[from] DecodeError),
-    /// The file system refused.
+    /// A file system operation failed.
     #[error("metadata database: {what}: {source}")]
     Io {
-        /// What was tried.
+        /// The failed operation.
         what: &'static str,
-        /// Why it failed.
+        /// The underlying error.
         source: std::io::Error,
     },
     /// An earlier write failed.
@@ -66,7 +67,7 @@ pub enum DbError {
         "metadata database: an earlier write failed ({0}); the broker must stop, and starts again when the disk is healthy"
     )]
     Poisoned(String),
-    /// It is not the one that belongs to the record database beside it.
+    /// The database does not belong to the record database in the same directory.
     #[error(
         "metadata database {path}: it {found}, and this is broker {broker} on directory {directory}: one half of the data directory \
          was exchanged or lost; put back what belongs together, or {REMEDY}"
@@ -74,13 +75,13 @@ pub enum DbError {
     Foreign {
         /// The metadata folder.
         path: PathBuf,
-        /// What it does: "belongs to …" another, or "does not say whose it is".
+        /// Message fragment: either "belongs to …" or "does not say whose it is".
         found: String,
         broker: BrokerId,
         /// The data directory's id, from the record database.
         directory: DirectoryId,
     },
-    /// It is empty, and must have held this node's votes and log.
+    /// The database is empty, but must have held this node's vote and log.
     #[error(
         "metadata database {path}: it is empty, but {why}: its votes and its log are lost, and without them this broker could vote \
          twice; put the folder back, or {REMEDY}"
@@ -88,7 +89,7 @@ pub enum DbError {
     Lost {
         /// The metadata folder.
         path: PathBuf,
-        /// Why it must have held them.
+        /// The evidence that it held them.
         why: String,
     },
     /// The disk lost writes that it had reported to be on stable storage.
@@ -99,16 +100,16 @@ pub enum DbError {
     LostWrites {
         /// The metadata folder.
         path: PathBuf,
-        /// RocksDB's sequence number there.
+        /// The sequence number that RocksDB reaches.
         found: u64,
-        /// The one that was marked as synced.
+        /// The sequence number that was marked as synced.
         marked: u64,
     },
-    /// Its sync mark is gone.
+    /// The sync mark file is missing.
     #[error("metadata database {0}: the file `mark` beside it is gone; restore it, or {REMEDY}")]
     NoMark(PathBuf),
-    /// Entries of Raft's log are gone, and later ones, or the word that they were committed, are
-    /// there.
+    /// Raft log entries are missing, although later entries exist or they are recorded as
+    /// committed.
     #[error(
         "metadata database {path}: entries {from} to {to} of its log are missing, though later writes are there: the disk lost them; \
          check it and {REMEDY}"
@@ -116,12 +117,12 @@ pub enum DbError {
     Gap {
         /// The metadata folder.
         path: PathBuf,
-        /// The first that is missing.
+        /// First missing index.
         from: u64,
-        /// The last that is missing.
+        /// Last missing index.
         to: u64,
     },
-    /// The cluster's log has something else where this node applied an entry.
+    /// The cluster's log has a different entry at an index that this node has applied.
     #[error(
         "metadata log: the cluster has another entry at index {index} (of term {other}) than this broker applied there (of term \
          {own}): a majority of the voters was started on older copies of their disks, and went on without what this one knows. Put \
@@ -129,9 +130,9 @@ pub enum DbError {
     )]
     Contradicted {
         index: u64,
-        /// The term of the entry here.
+        /// Term of the local entry.
         own: u64,
-        /// The term of the leader's.
+        /// Term of the leader's entry.
         other: u64,
     },
     /// The snapshot is damaged.
@@ -140,7 +141,7 @@ pub enum DbError {
 }
 
 impl DbError {
-    /// Whether it fails again at each start until somebody changes the directory or the program.
+    /// True if the error recurs on every start until the directory or the program is changed.
     pub fn is_lasting(&self) -> bool {
         match self {
             Self::Rocks(error) => error.kind() == rocksdb::ErrorKind::Corruption,
@@ -164,8 +165,8 @@ pub(crate) struct Db {
     queue: mpsc::Sender<Job>,
     writer: Mutex<Option<JoinHandle<()>>>,
     waits: Arc<DiskWaits>,
-    /// Fields are dropped in order: when this one goes, RocksDB has closed and its folder may be
-    /// opened again.
+    /// Fields are dropped in order, so when this guard drops, RocksDB has closed and its folder may
+    /// be reopened.
     _closed: DropGuard,
 }
 
@@ -176,13 +177,13 @@ struct Job {
 }
 
 impl Db {
-    /// Whether there is a database in a metadata folder.
+    /// True if the metadata folder contains a database.
     pub(super) fn is_in(folder: &Path) -> bool {
         folder.join(DATABASE).join("CURRENT").exists()
     }
 
-    /// Opens the database in a metadata folder, or makes it. One that lost synced writes is refused
-    /// and left as it is. `closed` is cancelled when it has closed again.
+    /// Opens or creates the database in a metadata folder. A database that lost synced writes is
+    /// refused and left untouched. `closed` is cancelled when the database has closed.
     pub(crate) fn open(folder: &Path, closed: CancellationToken) -> Result<Self, DbError> {
         let io = |what| move |source| DbError::Io { what, source };
         let path = folder.join(DATABASE);
@@ -223,7 +224,7 @@ impl Db {
         &self.rocks
     }
 
-    /// What it waits for the disk for.
+    /// Returns the tracker of pending disk operations.
     pub(crate) fn waits(&self) -> Arc<DiskWaits> {
         Arc::clone(&self.waits)
     }
@@ -234,8 +235,8 @@ impl Db {
             .expect("both families are made when the database is opened")
     }
 
-    /// Writes a batch after everything queued before, and returns when it is readable; with `sync`,
-    /// when it is durable.
+    /// Writes a batch after all earlier queued writes. Returns when it is readable or, with `sync`,
+    /// durable.
     pub(crate) async fn write(&self, batch: WriteBatch, sync: bool) -> Result<(), DbError> {
         let (done, written) = oneshot::channel();
         let gone = || DbError::Poisoned("its writer is gone".to_owned());
@@ -249,7 +250,8 @@ impl Db {
 
 impl Drop for Db {
     fn drop(&mut self) {
-        // The queue closes with its last sender; the next open of the folder finds the lock free.
+        // Dropping the last sender closes the queue. Join the writer so that the next open finds
+        // the lock free.
         let (closed, _) = mpsc::channel(1);
         self.queue = closed;
         if let Some(writer) = self.writer.lock().take() {
@@ -258,12 +260,12 @@ impl Drop for Db {
     }
 }
 
-/// Who writes, and keeps the mark.
+/// State of the writer thread, which also maintains the sync mark.
 struct Writer {
     rocks: Arc<DB>,
     background: BackgroundWatch,
     mark: SyncMark,
-    /// When the mark was last written.
+    /// Time when the mark was last written.
     marked_at: Instant,
     /// The sequence number that the last sync covered.
     synced: u64,
@@ -282,11 +284,11 @@ impl Writer {
             };
             poison(&mut poisoned, &result);
             for job in group.drain(..) {
-                // The caller may have given up waiting.
+                // The caller may have dropped its receiver.
                 let _ = job.done.send(result.clone().map_err(DbError::Poisoned));
             }
-            // After the answers, so that nobody waits for the mark; not between writes that follow
-            // each other closely.
+            // Write the mark after the responses, so that no caller waits for it. Skip it between
+            // back-to-back writes.
             if poisoned.is_none() && (jobs.is_empty() || self.marked_at.elapsed() >= MAX_MARK_AGE) {
                 poison(&mut poisoned, &self.keep_mark());
             }
@@ -347,9 +349,9 @@ fn poison(poisoned: &mut Option<String>, result: &Result<(), String>) {
     }
 }
 
-/// Checks, before anything is written, that a database has all that was ever synced.
+/// Checks, before any write, that the database contains everything that was ever synced.
 fn check_before_opening(folder: &Path, mark: &SyncMark) -> Result<(), DbError> {
-    // Nothing was ever synced: it is new, or its creation was cut short.
+    // Nothing was ever synced: the database is new, or its creation was interrupted.
     if mark.sequence() == 0 {
         return Ok(());
     }

@@ -1,14 +1,14 @@
-//! Whose metadata database it is, and whether it is still the one that gave the node's votes.
+//! Checks that the metadata database belongs to this node and still holds its votes.
 //!
-//! A node's id comes from the record database, its votes and its log stand here: one without the
-//! other must never run (M30).
+//! A node's id comes from the record database, while its vote and log are stored here. Neither may
+//! run without the other (M30).
 //!
-//! 1. A database that is made notes broker and data directory before Raft writes to it.
-//! 2. One that names another broker or directory is refused: `db/` or `metadata/` was exchanged, or
-//!    `db/` was lost.
-//! 3. One that holds nothing, in a data directory that has been part of a cluster or beside a
-//!    snapshot, is refused: `metadata/` was lost. What it holds is looked at, not whether it was
-//!    made just now: a start after a refused one finds a database, too.
+//! 1. A new database records the broker and the data directory before Raft writes to it.
+//! 2. A database that names another broker or directory is refused: `db/` or `metadata/` was
+//!    swapped, or `db/` was lost.
+//! 3. An empty database is refused if the data directory has been part of a cluster, or if a
+//!    snapshot exists: `metadata/` was lost. The check uses the content, not whether the database
+//!    was just created, because a start after a refused start also finds a database.
 
 use std::path::Path;
 
@@ -20,17 +20,17 @@ use super::db::{Db, DbError};
 use super::keys::{RAFT, RaftKey, STATE};
 use crate::codec::{self, DecodeError, Value};
 
-/// Whose metadata folder it must be, or becomes.
+/// The expected owner of a metadata folder. A new folder is assigned to it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Owner {
     pub(crate) broker: BrokerId,
     pub(crate) directory: DirectoryId,
-    /// The cluster that the data directory adopted in an earlier life.
+    /// The cluster that the data directory adopted in an earlier run.
     pub(crate) cluster: Option<ClusterId>,
 }
 
 impl Owner {
-    /// Refuses a folder that has no votes and no log, if it must have had some.
+    /// Refuses a folder without vote and log, if it must have had them.
     pub(super) fn refuse_lost(&self, folder: &Path, has_snapshot: bool) -> Result<(), DbError> {
         let why = match self.cluster {
             Some(cluster) => format!("this data directory is part of cluster {cluster}"),
@@ -44,8 +44,8 @@ impl Owner {
     }
 }
 
-/// Checks that the database is its owner's and holds what it must, or makes it its owner's if it is
-/// new.
+/// Checks that the database belongs to `owner` and has not lost its content. Assigns a new database
+/// to `owner`.
 pub(super) async fn claim(db: &Db, folder: &Path, owner: &Owner, has_snapshot: bool) -> Result<(), DbError> {
     let known = read(db)?;
     let foreign = |found: String| DbError::Foreign {
@@ -90,7 +90,7 @@ fn read(db: &Db) -> Result<Option<(BrokerId, DirectoryId)>, DbError> {
     Ok(Some((broker, directory)))
 }
 
-/// Whether Raft never wrote anything: no vote, no log, no state.
+/// True if Raft never wrote anything: no vote, no log and no state.
 fn is_blank(db: &Db) -> Result<bool, DbError> {
     for name in [RAFT, STATE] {
         for item in db.rocks().iterator_cf(&db.family(name), IteratorMode::Start) {

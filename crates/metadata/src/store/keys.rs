@@ -1,6 +1,6 @@
-//! Keys of the metadata database, format version 1. Two column families: `raft` holds whose the
-//! database is, vote, pointers and log, `state` the cluster image and what was applied. Numbers are
-//! big-endian, so that keys sort as they count.
+//! Keys of the metadata database, format version 1. There are two column families. `raft` holds the
+//! owner, the vote, pointers and the log. `state` holds the cluster image and the applied position.
+//! Numbers are big-endian, so that keys sort numerically.
 
 use tidelog_cluster::{Change, MetadataIndex};
 use tidelog_types::{TopicId, TopicIdPartition};
@@ -8,7 +8,7 @@ use tidelog_types::{TopicId, TopicIdPartition};
 pub(super) const RAFT: &str = "raft";
 pub(super) const STATE: &str = "state";
 
-/// A place in the `raft` family.
+/// A key in the `raft` family.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum RaftKey {
     Vote,
@@ -31,7 +31,7 @@ impl RaftKey {
         }
     }
 
-    /// The index of an entry, by its key.
+    /// Returns the index of the log entry with this key.
     pub(super) fn log_index(key: &[u8]) -> Option<u64> {
         let (kind, index) = key.split_first()?;
         let index = index.try_into().ok().map(u64::from_be_bytes);
@@ -44,8 +44,8 @@ impl RaftKey {
     }
 }
 
-/// A place in the `state` family. Topics sort before partitions, and the partitions of one topic by
-/// number, so that reading the family in order yields changes that can be replayed.
+/// A key in the `state` family. Topics sort before partitions, and a topic's partitions sort by
+/// number, so reading the family in order yields changes that can be replayed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum StateKey {
     Applied,
@@ -56,7 +56,7 @@ pub(super) enum StateKey {
     Broker(u32),
     Topic(TopicId),
     Partition(TopicIdPartition),
-    /// By the log index that did it, so that the oldest are one range.
+    /// Keyed by the log index of the purge, so that the oldest entries form one range.
     Purged(MetadataIndex, TopicId),
 }
 
@@ -83,7 +83,7 @@ impl StateKey {
         }
     }
 
-    /// Where a change is kept; what is gone or forgotten is kept nowhere.
+    /// Returns the key under which a change is stored, or `None` if the change only deletes keys.
     pub(super) fn of(change: &Change) -> Option<Self> {
         Some(match change {
             Change::ClusterNamed(_) => Self::ClusterId,
@@ -97,14 +97,13 @@ impl StateKey {
         })
     }
 
-    /// The range of the topics that were purged up to a log index: from the first key, up to but
-    /// without the second.
+    /// Returns the half-open key range of the topics purged up to `index`.
     pub(super) fn purged_through(index: MetadataIndex) -> (Vec<u8>, Vec<u8>) {
         let end = [&[Self::PURGED][..], &index.0.saturating_add(1).to_be_bytes()].concat();
         (vec![Self::PURGED], end)
     }
 
-    /// The range of a topic's partitions: from the first key, up to but without the second.
+    /// Returns the half-open key range of a topic's partitions.
     pub(super) fn partitions_of(topic: TopicId) -> (Vec<u8>, Vec<u8>) {
         let first = [&[Self::PARTITION][..], topic.as_bytes(), &[0; 4]].concat();
         // No partition number comes near the largest u32 (limits::MAX_PARTITIONS_PER_TOPIC).

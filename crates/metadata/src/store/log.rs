@@ -20,18 +20,19 @@ use crate::codec::raft::{entry_from, entry_to, log_id_from, log_id_to, vote_from
 use crate::codec::{DecodeError, Value, decode, encode};
 use crate::raft_types::{Entry, LogId, StorageError, TypeConfig, Vote};
 
-/// Most bytes of entries that replication reads at a time; always at least one entry.
+/// Maximum size of the entries that replication reads at a time, in bytes. At least one entry is
+/// always read.
 const MAX_READ_BYTES: usize = 4 * 1024 * 1024;
-/// How long a purge waits for the snapshot that covers it: by far longer than the largest image
-/// takes to be written.
+/// Time for which a purge waits for the snapshot that covers it. Far longer than writing the
+/// largest image takes.
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_mins(1);
 
-/// The log store. A vote and a log entry are durable when they are answered; both go through one
-/// queue, in order. A purge waits for the snapshot that covers it.
+/// The log store. Votes and log entries are durable before they are acknowledged, and both go
+/// through one ordered queue. A purge waits for the snapshot that covers it.
 #[derive(Clone)]
 pub(crate) struct LogStore {
     db: Arc<Db>,
-    /// How far a snapshot on stable storage reaches.
+    /// The part of the log that a durable snapshot covers.
     snapshot: watch::Receiver<Durable>,
 }
 
@@ -43,7 +44,7 @@ impl LogStore {
         }
     }
 
-    /// One whose purges wait for nothing: openraft's suite purges without snapshots.
+    /// Returns a store whose purges do not wait. openraft's test suite purges without snapshots.
     #[cfg(test)]
     pub(super) fn unguarded(self) -> Self {
         let (_, snapshot) = watch::channel(Durable::Upto(Some(u64::MAX)));
@@ -52,9 +53,10 @@ impl LogStore {
 
     /// Waits until a snapshot that covers the log up to `index` is on stable storage.
     ///
-    /// openraft orders the purge after a snapshot that it *built*. One that is *installed* it hands
-    /// to the state machine's task, and has the log purged meanwhile: a crash in between would
-    /// leave a node that claims the log up to there and has neither entries nor state (M27).
+    /// openraft orders a purge after a snapshot that it *built*. But it hands an *installed*
+    /// snapshot to the state machine's task and purges the log concurrently. A crash in between
+    /// would leave a node that claims the log up to `index` and has neither the entries nor the
+    /// state (M27).
     async fn wait_for_snapshot(&self, index: u64) -> Result<(), DbError> {
         let mut snapshot = self.snapshot.clone();
         let covers = snapshot.wait_for(|durable| match durable {
@@ -76,9 +78,9 @@ impl LogStore {
         }
     }
 
-    /// Checks that nothing is missing between what was cut off and the end of the log, nor between
-    /// that and what was `applied`. openraft would not notice a gap before it replicates or applies
-    /// it.
+    /// Checks that the log has no gap after its purged prefix, and that it contains every committed
+    /// entry beyond `applied`. openraft would notice a gap only when it replicates or applies those
+    /// entries.
     pub(super) fn check_gaps(&self, path: &Path, applied: Option<u64>) -> Result<(), DbError> {
         let missing = |from: u64, before: u64| DbError::Gap {
             path: path.to_owned(),
@@ -162,7 +164,7 @@ impl LogStore {
     }
 }
 
-/// The id of the entry at an index, unless it was cut off.
+/// Returns the id of the entry at `index`, unless it was purged.
 pub(super) fn entry_id(db: &Db, index: u64) -> Result<Option<LogId>, DbError> {
     let bytes = db.rocks().get_cf(&db.family(RAFT), RaftKey::Log(index).bytes())?;
     let entry = bytes.as_deref().map(decode_entry).transpose()?;
@@ -176,12 +178,13 @@ fn decode_entry(bytes: &[u8]) -> Result<Entry, DecodeError> {
     }
 }
 
-/// What a node that starts keeps of its vote: whom it voted for, and not that this one was elected.
+/// Clears the committed flag of a vote read at startup. The node remembers whom it voted for, but
+/// not that the candidate won.
 ///
-/// openraft has a node whose own election is on its disk lead on at its start, in the same term and
-/// without asking anybody. But that disk may have gone back to before entries that the others hold,
-/// and then two different ones get one log id. It also has a voter wait for a leader that it never
-/// heard in this life.
+/// With a committed vote for itself on disk, openraft resumes leading in the same term without an
+/// election. But the disk may have been rolled back to before entries that the others hold, and two
+/// different entries would then share a log id. openraft would also make a voter wait for a leader
+/// that has not called it since its start.
 fn as_promised(vote: Vote) -> Vote {
     if mutant::is_on(Mutant::LeadOnAfterRestart) {
         return vote;
@@ -262,8 +265,8 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     }
 
     async fn save_committed(&mut self, committed: Option<LogId>) -> Result<(), StorageError> {
-        // Unsynced: an older pointer after a crash only means that less is applied before the
-        // leader says more.
+        // Not synced. After a crash, an older pointer only means that fewer entries are applied
+        // until the leader sends its commit index.
         let Some(id) = committed else { return Ok(()) };
         self.put(RaftKey::Committed, Value::LogId(log_id_to(&id)), false)
             .await

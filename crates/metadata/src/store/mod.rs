@@ -1,5 +1,5 @@
-//! What the metadata group keeps on disk: one RocksDB for log and state, one file for the snapshot,
-//! one for the sync mark.
+//! On-disk storage of the metadata group: one RocksDB for log and state, one snapshot file, and one
+//! sync mark file.
 
 pub(crate) mod agreement;
 pub(crate) mod db;
@@ -37,8 +37,8 @@ pub(crate) struct Stores {
     pub(crate) waits: Arc<DiskWaits>,
 }
 
-/// Reads the image in the metadata folder `path` of `data_dir` and changes nothing; a broker may
-/// run there. `None` if the folder has no database.
+/// Reads the image from the metadata folder `path` of `data_dir` without modifying it. A broker may
+/// be running there. Returns `None` if the folder has no database.
 pub fn read_image(data_dir: &Path, path: &Path) -> Result<Option<Arc<ClusterImage>>, DbError> {
     if !Db::is_in(path) {
         return Ok(None);
@@ -51,14 +51,14 @@ pub fn read_image(data_dir: &Path, path: &Path) -> Result<Option<Arc<ClusterImag
     Ok(Some(state.image))
 }
 
-/// Opens, or makes, the metadata folder at `path`. One that is another's, or that lost what its
-/// owner must have written, is refused.
+/// Opens or creates the metadata folder at `path`. Refuses a folder that belongs to another owner,
+/// or that lost data which its owner must have written.
 pub(crate) async fn open(path: &Path, owner: &Owner) -> Result<Stores, DbError> {
     let closed = CancellationToken::new();
     let snapshot_folder = path.join("snapshots");
     let has_snapshot = SnapshotFile::is_in(&snapshot_folder);
     if !Db::is_in(path) {
-        // Before anything is made.
+        // Check before anything is created.
         owner.refuse_lost(path, has_snapshot)?;
     }
     let db = Arc::new(Db::open(path, closed.clone())?);

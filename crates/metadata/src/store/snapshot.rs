@@ -4,8 +4,8 @@
 //! magic (8) | header | record … | CRC-32C of all before (4, LE)       header and records: length (varint) ‖ Versioned
 //! ```
 //!
-//! A new one is written aside, synced, renamed over the old one, and the folder synced, before Raft
-//! purges what it covers.
+//! A new snapshot is written to a temporary file, synced, and renamed over the old one. The folder
+//! is then synced, before Raft purges the entries that the snapshot covers.
 
 use std::fs::File;
 use std::io::Write;
@@ -28,7 +28,7 @@ const CRC_BYTES: usize = 4;
 pub(super) const CURRENT: &str = "current.snapshot";
 pub(super) const ASIDE: &str = "next.snapshot";
 
-/// What a snapshot holds.
+/// The content of a snapshot.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct SnapshotState {
     pub(crate) last_applied: Option<LogId>,
@@ -37,10 +37,10 @@ pub(crate) struct SnapshotState {
 }
 
 impl SnapshotState {
-    /// What every snapshot begins with.
+    /// First bytes of every snapshot.
     pub(crate) const MAGIC: &[u8; 8] = b"TDLGMET1";
 
-    /// The name of a snapshot of this state.
+    /// Returns the snapshot id for this state.
     pub(crate) fn id(&self) -> String {
         self.last_applied.as_ref().map_or_else(
             || "empty".to_owned(),
@@ -77,7 +77,7 @@ impl SnapshotState {
         bytes
     }
 
-    /// The state, and the snapshot's id.
+    /// Decodes a snapshot into its id and its state.
     pub(crate) fn from_bytes(bytes: &[u8]) -> Result<(String, Self), DbError> {
         let damaged = |what: &str| DbError::Snapshot(format!("is damaged: {what}"));
         let (body, crc) = bytes
@@ -133,26 +133,26 @@ fn pull(rest: &mut &[u8]) -> Result<Value, DbError> {
     Ok(codec::decode(value)?)
 }
 
-/// How far the log is covered by a snapshot on stable storage.
+/// The part of the log that a snapshot on stable storage covers.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Durable {
-    /// Up to this index.
+    /// The log is covered up to this index.
     Upto(Option<u64>),
-    /// A snapshot that Raft counts on will not come, and why.
+    /// A snapshot that Raft expects has failed, for this reason.
     Never(String),
 }
 
-/// Where the current snapshot lies.
+/// The file that holds the current snapshot.
 #[derive(Debug)]
 pub(crate) struct SnapshotFile {
     folder: PathBuf,
-    /// Held while a file is written, so that two never mix.
+    /// Held while a snapshot is written, so that two writes never interleave.
     writing: Mutex<()>,
     durable: watch::Sender<Durable>,
 }
 
 impl SnapshotFile {
-    /// Whether a snapshot lies in a folder.
+    /// True if `folder` contains a snapshot.
     pub(super) fn is_in(folder: &Path) -> bool {
         folder.join(CURRENT).exists()
     }
@@ -169,17 +169,17 @@ impl SnapshotFile {
         })
     }
 
-    /// How far the log is covered, as it grows.
+    /// Subscribes to the part of the log that a durable snapshot covers.
     pub(super) fn durable(&self) -> watch::Receiver<Durable> {
         self.durable.subscribe()
     }
 
-    /// Notes what the snapshot that was found covers.
+    /// Records the last index covered by the snapshot found at startup.
     pub(super) fn found(&self, last_applied: Option<u64>) {
         self.durable.send_replace(Durable::Upto(last_applied));
     }
 
-    /// Tells the purges that wait for a snapshot that it will not come.
+    /// Fails the purges that are waiting for a snapshot.
     pub(super) fn give_up(&self, why: String) {
         self.durable.send_replace(Durable::Never(why));
     }
@@ -188,7 +188,7 @@ impl SnapshotFile {
         self.folder.join(CURRENT)
     }
 
-    /// The current snapshot's bytes; blocks.
+    /// Reads the current snapshot's bytes. Blocking.
     pub(crate) fn read(&self) -> Result<Option<Vec<u8>>, DbError> {
         match std::fs::read(self.path()) {
             Ok(bytes) => Ok(Some(bytes)),
@@ -200,7 +200,7 @@ impl SnapshotFile {
         }
     }
 
-    /// Makes `bytes` the current snapshot, durably, unless a newer one is there; blocks.
+    /// Durably replaces the current snapshot with `bytes`, unless it is newer. Blocking.
     pub(crate) fn replace(&self, last_applied: Option<u64>, bytes: &[u8]) -> Result<(), DbError> {
         let _writing = self.writing.lock();
         if matches!(&*self.durable.borrow(), Durable::Upto(latest) if *latest > last_applied) {

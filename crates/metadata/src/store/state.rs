@@ -1,8 +1,9 @@
-//! The state machine: commands decided and replayed in log order, the image published to readers.
+//! The state machine. It decides and replays commands in log order, and publishes the image to
+//! readers.
 //!
-//! The changes of the image, the last applied log id and the membership are one write, so the state
-//! on disk is always that of one log index. The write is not synced: the log is, and entries are
-//! applied again after a crash.
+//! The image changes, the last applied log id and the membership are one write, so the state on
+//! disk always matches a single log index. The write is not synced. The log is synced, and its
+//! entries are applied again after a crash.
 
 use std::io::Cursor;
 use std::sync::Arc;
@@ -25,10 +26,10 @@ use crate::raft_types::{
     EncodedOutcome, Entry, LogId, Snapshot, SnapshotMeta, StorageError, StoredMembership, TypeConfig,
 };
 
-/// What readers see of the state machine.
+/// The channels through which readers watch the state machine.
 #[derive(Debug, Clone)]
 pub(crate) struct Published {
-    /// The image; replaced when it changes.
+    /// The current image, replaced on every change.
     pub(crate) images: watch::Sender<Arc<ClusterImage>>,
     /// The last log index that was applied, whether or not it changed the image.
     pub(crate) applied: watch::Sender<MetadataIndex>,
@@ -83,8 +84,8 @@ impl StateMachine {
         Ok(())
     }
 
-    /// Refuses a snapshot of a newer term that ends earlier than what was applied: the cluster went
-    /// another way since.
+    /// Refuses a snapshot from a newer term that ends before the last applied entry. It means that
+    /// the cluster's log has diverged.
     fn refuse_going_back(&self, snapshot: &SnapshotState) -> Result<(), DbError> {
         match (self.state.last_applied, snapshot.last_applied) {
             (Some(own), Some(other)) if other.index < own.index => Err(DbError::Contradicted {
@@ -96,7 +97,7 @@ impl StateMachine {
         }
     }
 
-    /// Catches up with a snapshot that was put in place just before a crash.
+    /// Catches up with a snapshot that was installed just before a crash.
     pub(crate) async fn recover(&mut self) -> Result<(), DbError> {
         let Some(bytes) = self.snapshots.read()? else {
             return Ok(());
@@ -112,7 +113,7 @@ impl StateMachine {
     }
 
     fn publish(&self) {
-        // The image first: a caller that waits for an index finds what it brought.
+        // Publish the image first, so that a caller that waits for an index sees its changes.
         self.published.images.send_if_modified(|image| {
             let changed = !Arc::ptr_eq(image, &self.state.image);
             image.clone_from(&self.state.image);
@@ -167,7 +168,7 @@ fn applied_index(state: &SnapshotState) -> MetadataIndex {
     MetadataIndex(state.last_applied.map_or(0, |id| id.index))
 }
 
-/// An unclean election is said aloud, on every broker.
+/// Logs unclean elections, on every broker.
 fn report(changes: &[Change], index: MetadataIndex) {
     for change in changes {
         if let Change::Partition {
@@ -241,7 +242,7 @@ fn failed(subject: ErrorSubject<u64>, verb: ErrorVerb, error: &DbError) -> Stora
     StorageIOError::new(subject, verb, AnyError::error(error)).into()
 }
 
-/// Runs what blocks on a thread that may.
+/// Runs `work` on the blocking pool.
 async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, DbError> + Send + 'static,
 ) -> Result<T, DbError> {
@@ -326,7 +327,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     }
 }
 
-/// Writes a snapshot of the state as it was when the builder was made.
+/// Writes a snapshot of the state as it was when the builder was created.
 pub(crate) struct SnapshotBuilder {
     state: SnapshotState,
     snapshots: Arc<SnapshotFile>,

@@ -1,4 +1,5 @@
-//! openraft's own storage suite, and what it does not ask: durability across a reopening.
+//! openraft's storage test suite, plus tests of durability across a reopening, which the suite does
+//! not cover.
 
 #[cfg(feature = "failpoints")]
 mod crash;
@@ -111,10 +112,10 @@ async fn a_snapshot_ahead_of_the_state_is_taken_up_when_the_folder_is_opened() {
             .await
             .unwrap();
         let mut stores = open(behind.path()).await.unwrap();
-        // A snapshot is taken from a leader, whose vote is saved before.
+        // A snapshot comes from a leader, whose vote is saved first.
         stores.log.save_vote(&Vote::new(1, 7)).await.unwrap();
     }
-    // As after a crash between the renaming and the write of the state.
+    // Simulate a crash between the snapshot's rename and the write of the state.
     std::fs::copy(
         ahead.path().join("snapshots/current.snapshot"),
         behind.path().join("snapshots/current.snapshot"),
@@ -162,12 +163,12 @@ async fn m30_a_folder_whose_database_lost_its_vote_is_refused() {
             .unwrap_err();
         assert!(matches!(refused, DbError::Lost { .. }), "{refused}");
     }
-    // A snapshot alone says as much.
+    // A snapshot alone also proves the loss.
     std::fs::write(folder.path().join("snapshots/current.snapshot"), b"any").unwrap();
     let refused = open(folder.path()).await.map(|_| ()).unwrap_err();
     assert!(matches!(refused, DbError::Lost { .. }), "{refused}");
     std::fs::remove_file(folder.path().join("snapshots/current.snapshot")).unwrap();
-    // So does a mark.
+    // A sync mark alone also proves the loss.
     std::fs::remove_dir_all(folder.path().join("db")).unwrap();
     let refused = open(folder.path()).await.map(|_| ()).unwrap_err();
     assert!(matches!(refused, DbError::Lost { .. }), "{refused}");
@@ -194,7 +195,7 @@ async fn a_database_of_another_broker_or_directory_is_refused() {
     drop(open(folder.path()).await.unwrap());
 }
 
-/// What was synced is marked, and a database that falls short of the mark is not opened.
+/// Syncs are recorded in the mark, and a database that ends before the mark is refused.
 #[tokio::test]
 async fn lost_synced_writes_are_refused() {
     let folder = tempfile::tempdir().unwrap();
@@ -247,7 +248,7 @@ async fn a_log_with_a_gap_is_refused() {
     }
 }
 
-/// A node that led is restarted: its disk may have gone back, and it leads nothing because of it.
+/// A restarted leader's disk may have been rolled back, so it must not resume leading.
 #[tokio::test]
 async fn m27_a_vote_is_kept_and_an_election_is_not() {
     let folder = tempfile::tempdir().unwrap();
@@ -297,8 +298,7 @@ async fn the_mark_is_exact_after_an_orderly_close() {
     assert_eq!(mark.sequence(), 21, "whose it is, and twenty votes");
 }
 
-/// A snapshot that is installed is written by the state machine's task while Raft already has the
-/// log purged.
+/// The state machine's task writes an installed snapshot while Raft is already purging the log.
 #[tokio::test]
 async fn m27_a_purge_waits_until_the_snapshot_that_covers_it_is_durable() {
     let folder = tempfile::tempdir().unwrap();
@@ -323,7 +323,7 @@ async fn m27_a_purge_waits_until_the_snapshot_that_covers_it_is_durable() {
     purge.await.unwrap();
     assert_eq!(stores.log.try_get_log_entries(1..6).await.unwrap().len(), 2);
 
-    // A snapshot that cannot be installed ends the wait of the purge that counts on it.
+    // A failed snapshot installation ends the wait of the purge that depends on it.
     let mut log = stores.log.clone();
     let mut purge = Box::pin(log.purge(log_id(5)));
     assert!(futures_pending(&mut purge).await);
@@ -337,7 +337,7 @@ async fn m27_a_purge_waits_until_the_snapshot_that_covers_it_is_durable() {
     assert_eq!(stores.log.try_get_log_entries(4..6).await.unwrap().len(), 2);
 }
 
-/// Whether a future waits for something, after everything that is ready has run.
+/// True if `future` is still pending after all ready work has run.
 async fn futures_pending<T>(future: &mut (impl Future<Output = T> + Unpin)) -> bool {
     tokio::time::timeout(std::time::Duration::from_millis(100), future)
         .await

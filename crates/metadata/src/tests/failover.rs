@@ -1,4 +1,4 @@
-//! Who waits for a failover, and for how long.
+//! Tests of waiting for a failover.
 
 use tidelog_cluster::ids::BrokerIncarnation;
 use tidelog_cluster::proposal;
@@ -33,7 +33,7 @@ async fn a_missed_broker_is_waited_for_until_it_answers_or_is_fenced_or_the_limi
 
     group.stop(2).await;
     let is_held = async {
-        // Its last answers may still arrive, and end the doubt.
+        // Late responses from the broker may still arrive and clear its failed call.
         while timeout(A_MOMENT, wait(FOR_EVER)).await.is_ok() {
             node.peers().missed(broker);
             tokio::task::yield_now().await;

@@ -1,4 +1,5 @@
-//! Disks that went back: restored from copies of different moments, or short of their last writes.
+//! Tests of disks that were rolled back: restored from backups of different ages, or missing their
+//! last writes.
 
 use super::*;
 
@@ -19,7 +20,7 @@ fn copy(from: &Path, to: &Path) {
 }
 
 impl Group {
-    /// Stops everybody and copies every folder.
+    /// Stops all brokers and copies their folders.
     async fn stop_and_copy(&mut self) -> Copies {
         let mut copies = BTreeMap::new();
         for broker in 1..=3 {
@@ -31,7 +32,7 @@ impl Group {
         Copies(copies)
     }
 
-    /// Puts the copy of a broker's folder in its place.
+    /// Replaces a broker's folder with its copy.
     fn go_back(&mut self, broker: u32, copies: &mut Copies) {
         let folder = copies.0.remove(&id(broker)).unwrap();
         self.disks.get_mut(&id(broker)).unwrap().folder = folder;
@@ -46,7 +47,7 @@ impl Group {
 
 async fn led() -> (Group, u32) {
     let mut group = Group::new(3, 3).await;
-    // A snapshot would take the place of everything that a node knows.
+    // Avoid snapshots, which would overwrite a node's whole state.
     group.raft = RaftConfig::default();
     group.start_all().await;
     group.register(1, 10).await;
@@ -76,8 +77,8 @@ async fn m27_a_leader_whose_disk_went_back_is_succeeded_by_a_voter_that_knows_mo
     group.shutdown().await;
 }
 
-/// A majority that forgot goes on after a while. Who comes later and knows more must not live on
-/// with other metadata than the rest.
+/// A majority that lost entries continues after a while. A node that returns later with those
+/// entries must not keep running with different metadata.
 #[tokio::test(flavor = "multi_thread")]
 async fn m26_a_node_that_knows_what_the_others_forgot_stops_and_says_so() {
     let (mut group, leader) = led().await;

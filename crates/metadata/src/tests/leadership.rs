@@ -1,4 +1,4 @@
-//! Who leads, who does not, and who no longer wants to.
+//! Tests of elections and of stepping down.
 
 use openraft::raft::VoteRequest;
 use openraft::{CommittedLeaderId, Vote};
@@ -11,7 +11,7 @@ use crate::codec::rpc;
 use crate::peer::Lane;
 use crate::raft_types::LogId;
 
-/// Three nodes, one of which leads: its broker, and its term.
+/// Starts three nodes. Returns the group, its leader and the leader's term.
 async fn led() -> (Group, u32, u64) {
     let mut group = Group::new(3, 3).await;
     for broker in 1..=3 {
@@ -29,7 +29,7 @@ async fn a_leader_that_a_majority_answers_grants_nobody_a_vote() {
     let candidate = group.node(group.follower_of(leader));
     let lease = group.raft.election_max;
     let mut metrics = group.node(leader).raft().metrics();
-    // Its own vote is as old as its election. After that, openraft would grant one.
+    // Wait out the lease of the leader's own election. After that, openraft would grant a vote.
     tokio::time::sleep(lease).await;
     let answered = metrics.wait_for(|metrics| metrics.millis_since_quorum_ack.is_some_and(|ms| ms < 500));
     tokio::time::timeout(DEADLINE, answered).await.unwrap().unwrap();
@@ -56,7 +56,7 @@ async fn a_leader_that_gives_its_office_up_is_succeeded_and_follows() {
         .unwrap()
         .unwrap();
     assert!(next.term > term);
-    // It takes part in everything else.
+    // The former leader still takes part as a follower.
     group.register(leader, 11).await;
     group.agrees(leader, next.broker.get()).await;
     assert!(!group.node(leader).is_leader());

@@ -1,4 +1,5 @@
-//! Voters that come back on an empty directory (M30), and processes that share a broker's id.
+//! Tests of voters that return on an empty directory (M30), and of processes that share a broker
+//! id.
 
 use std::collections::BTreeSet;
 
@@ -20,13 +21,12 @@ impl Group {
         group
     }
 
-    /// Takes a stopped broker's disk away and gives it an empty one.
+    /// Replaces a stopped broker's disk with an empty disk, and returns the old one.
     fn empty(&mut self, broker: u32) -> Disk {
         self.disks.insert(id(broker), Disk::new()).unwrap()
     }
 
-    /// Waits until the group is the three nodes that run, each of them a voter, as one of them
-    /// knows it.
+    /// Waits until node `via` sees exactly the three running nodes as the group, all as voters.
     async fn is_whole(&self, via: u32) {
         let expected: BTreeSet<u64> = (1..=3).map(|broker| self.config(broker).node_id().0).collect();
         let mut metrics = self.node(via).raft().metrics();
@@ -41,7 +41,7 @@ impl Group {
             .unwrap();
     }
 
-    /// Waits until a node says that it waits for something.
+    /// Waits until a node reports that it is waiting for `what`.
     async fn waits_for(&self, broker: u32, what: &str) {
         let mut last = Formation::Formed;
         let waits = async {
@@ -75,7 +75,7 @@ impl Group {
     }
 }
 
-/// Empties one broker, has it take its place, and has the other two restarted.
+/// Wipes one broker, lets it replace its old node, and restarts the other two.
 async fn replace(mut group: Group, victim: u32) {
     let cluster = group.node(victim).image().cluster_id;
     let others: Vec<u32> = (1..=3).filter(|broker| *broker != victim).collect();
@@ -86,7 +86,7 @@ async fn replace(mut group: Group, victim: u32) {
     group.is_whole(victim).await;
     group.holds(victim, 10..=40).await;
 
-    // The new directory votes: with one of the two others it is a majority.
+    // The new directory votes, so it forms a majority with one other broker.
     group.register(victim, 41).await;
     for other in &others {
         group.stop(*other).await;
@@ -100,7 +100,7 @@ async fn replace(mut group: Group, victim: u32) {
         assert_eq!(group.node(broker).image().cluster_id, cluster);
     }
 
-    // The old directory never votes again, neither registers.
+    // The old directory can never vote or register again.
     let old_node = crate::RaftNodeId::new(id(victim), old.directory);
     let registered = group
         .node(group.leader().await)
@@ -135,7 +135,7 @@ async fn replace(mut group: Group, victim: u32) {
 
 async fn with_registrations() -> (Group, u32) {
     let group = Group::of_three().await;
-    // More than the log keeps: an empty directory is sent a snapshot.
+    // More entries than the log keeps, so an empty directory needs a snapshot.
     for broker in 10..=40 {
         group.register(1, broker).await;
     }
@@ -179,8 +179,7 @@ async fn m30_two_emptied_voters_form_no_cluster_and_forget_nothing() {
         "one of three leads nobody: {alone:?}"
     );
 
-    // With one of the lost directories put back there is a majority, and the other one's place is
-    // taken.
+    // Restoring one lost directory gives a majority, and the other lost directory is then replaced.
     group.stop(2).await;
     drop(group.disks.insert(id(2), second));
     group.start(2).await;
@@ -193,7 +192,7 @@ async fn m30_two_emptied_voters_form_no_cluster_and_forget_nothing() {
     group.shutdown().await;
 }
 
-/// A second process for a broker that runs, on a directory and at an address of its own.
+/// Starts a second process for a running broker, with its own directory and address.
 async fn second_process(group: &Group, broker: u32) -> Group {
     let mut second = Group::new(1, 1).await;
     let disk = second.disks.remove(&id(1)).unwrap();
@@ -236,7 +235,7 @@ async fn m30_of_two_processes_with_one_broker_id_the_one_that_was_there_keeps_it
         group.is_whole(follower).await;
         second.shutdown().await;
     }
-    // It is gone, but the second process is not where the group looks for the broker.
+    // The first process is gone, but the second is not at the broker's configured address.
     group.stop(follower).await;
     let second = second_process(&group, follower).await;
     second.waits_for(follower, "does not answer there").await;
@@ -286,8 +285,8 @@ async fn m30_a_directory_with_a_session_keeps_its_place_until_the_session_is_ove
     group.shutdown().await;
 }
 
-/// As after a leader that died in the middle: the new directory is a learner, and the old one still
-/// votes.
+/// Simulates a leader that died halfway: the new directory is a learner, and the old directory
+/// still votes.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_replacement_that_was_begun_is_finished() {
     let (mut group, leader) = with_registrations().await;

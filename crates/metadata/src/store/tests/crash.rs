@@ -1,16 +1,16 @@
-//! A node that dies between any two writes, with and without what was not synced.
+//! Crash tests: a node is killed between any two writes, with and without loss of unsynced data.
 //!
-//! A child process is a follower that lives through a script of votes, appends, a conflict,
-//! snapshots built and installed, and purges; the test is its leader. It is killed at the n-th
-//! passing of each crash point, for every n (`types/src/crash.rs` says how). What is left is then
-//! taken as it is, with everything unsynced lost, and with the unsynced torn; opened; held against
-//! what the child was answered; and the script goes on to its end:
+//! A child process acts as a follower and runs a script of votes, appends, a conflict, built and
+//! installed snapshots, and purges. The test acts as its leader. The child is killed at the n-th
+//! hit of each crash point, for every n (see `types/src/crash.rs`). Its files are then tested in
+//! three variants: unchanged, with all unsynced data lost, and with unsynced data torn. Each
+//! variant is opened and checked against the acknowledged steps, and the script runs to its end:
 //!
-//! 1. A vote that was answered is there (M30), and so is every entry that was acknowledged, unless
-//!    its leader's successor replaced it (M27).
-//! 2. The snapshot is whole, and the log is not purged ahead of it.
-//! 3. The state is that of one log index, and that index was committed.
-//! 4. The node goes on from there and ends where one ends that was never killed.
+//! 1. Every acknowledged vote is present (M30). So is every acknowledged entry, unless a later
+//!    leader replaced it (M27).
+//! 2. The snapshot is intact, and the log is not purged beyond it.
+//! 3. The state matches a single log index, and that index was committed.
+//! 4. The node continues from there, and ends in the same state as a node that was never killed.
 
 use std::fmt::Write as _;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -32,13 +32,13 @@ macro_rules! ensure {
     };
 }
 
-// They stand behind the macro that they use.
+// Declared after the macro that they use.
 mod child;
 mod left;
 mod node;
 mod script;
 
-/// Every point that the script must pass; a new one belongs here.
+/// Every crash point that the script must hit. Add new points here.
 const POINTS: [&str; 18] = [
     "crash:metadata/committed/saved",
     "crash:metadata/log/appended",
@@ -60,13 +60,13 @@ const POINTS: [&str; 18] = [
     "crash:storage/mark/written",
 ];
 
-/// More passings of one point than the script has.
+/// Upper bound on the hits of one crash point in the script.
 const MAX_PASSINGS: u64 = 1000;
-/// Cases that run side by side.
+/// Number of cases that run in parallel.
 const WORKERS: usize = 3;
 
-/// Kills a child at one passing and checks every way in which it may have ended. Whether there was
-/// that passing.
+/// Kills a child at one hit of a crash point, and checks every variant of data loss. Returns false
+/// if the script never reaches that hit.
 fn run_case(root: &Path, kill_at: &(String, u64), mutant: Option<&str>) -> Checked<bool> {
     let died = Case {
         root: root.join(format!("{}-{}", kill_at.0.replace(['/', ':'], "-"), kill_at.1)),
@@ -100,7 +100,7 @@ fn run_case(root: &Path, kill_at: &(String, u64), mutant: Option<&str>) -> Check
     Ok(true)
 }
 
-/// Runs every case; gives how many there were, and the first violations.
+/// Runs every case. Returns the number of cases and the first violations.
 fn run_all(mutant: Option<&str>) -> (usize, Vec<String>) {
     let folder = tempfile::tempdir().unwrap();
     let whole = Case {

@@ -1,4 +1,4 @@
-//! The process that is killed, and what it notes of its disk on the way.
+//! The child process that gets killed, and its notes on the state of its disk.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write as _;
@@ -19,7 +19,7 @@ const KILL_AT: &str = "TIDELOG_CRASH_TEST_KILL_AT";
 #[cfg(feature = "mutants")]
 const MUTANT: &str = "TIDELOG_CRASH_TEST_MUTANT";
 
-/// A folder, and what its child noted beside it.
+/// The folder of one test case, with the metadata and the child's notes.
 pub(super) struct Case {
     pub(super) root: PathBuf,
 }
@@ -33,7 +33,7 @@ impl Case {
         self.metadata().join("snapshots").join(name)
     }
 
-    /// Bytes that a child keeps of a snapshot whose place, or whose content, is durable.
+    /// Returns the path of the child's copy of a snapshot whose name or content is durable.
     pub(super) fn kept(&self, name: &str) -> PathBuf {
         self.root.join(name)
     }
@@ -53,7 +53,7 @@ pub(super) fn length(path: &Path) -> u64 {
     path.metadata().map_or(0, |metadata| metadata.len())
 }
 
-/// What a hook knows of the disk.
+/// State of the crash point hook, which records what is durable.
 struct Witness {
     case: Case,
     notes: std::fs::File,
@@ -92,12 +92,12 @@ impl Witness {
     }
 }
 
-/// One write a line, so that threads do not mix them.
+/// Writes a line with a single call, so that lines from different threads do not interleave.
 fn note(notes: &mut std::fs::File, line: &str) {
     notes.write_all(format!("{line}\n").as_bytes()).unwrap();
 }
 
-/// The child: lives through the script until it is killed.
+/// Entry point of the child. Runs the script until it is killed.
 pub(super) fn live(root: PathBuf) {
     #[cfg(feature = "mutants")]
     if let Ok(name) = std::env::var(MUTANT) {
@@ -138,11 +138,11 @@ pub(super) fn runtime() -> tokio::runtime::Runtime {
         .unwrap()
 }
 
-/// What a child noted before it died.
+/// The notes that a child wrote before it died.
 #[derive(Debug, Default)]
 pub(super) struct Notes {
     pub(super) passed: BTreeSet<String>,
-    /// Whether it lived to the end.
+    /// True if the child finished the script.
     pub(super) completed: bool,
     pub(super) answered: usize,
     pub(super) synced: BTreeMap<String, u64>,

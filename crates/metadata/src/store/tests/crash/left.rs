@@ -1,4 +1,5 @@
-//! What is left of a node that was killed: made worse, opened, and held against what it answered.
+//! Simulates data loss in the files of a killed node, reopens them, and checks them against the
+//! acknowledged steps.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -9,18 +10,18 @@ use super::script::*;
 use super::*;
 use crate::store::snapshot::{CURRENT, SnapshotState};
 
-/// What becomes of what was not synced.
+/// The amount of unsynced data that is lost.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Loss {
-    /// It reached the disk all the same, as after the death of the process alone.
+    /// All data reached the disk, as when only the process dies.
     Nothing,
-    /// All of it is gone: names are as they were when the folder was last synced.
+    /// All unsynced data is lost. File names are as of the last folder sync.
     Everything,
-    /// Half of it is: names are new, and contents cut short.
+    /// Half of the unsynced data is lost. File names are new, but contents are truncated.
     Half,
 }
 
-/// Takes away what was not synced. Whether there was any.
+/// Discards unsynced data. Returns true if there was any.
 pub(super) fn lose(case: &Case, notes: &Notes, loss: Loss) -> bool {
     let mut lost = false;
     for wal in case.wals() {
@@ -55,7 +56,7 @@ pub(super) fn lose(case: &Case, notes: &Notes, loss: Loss) -> bool {
     lost
 }
 
-/// Opens what is left and holds it against what was answered; then goes on to the end.
+/// Opens the folder, checks it against the acknowledged steps, and runs the rest of the script.
 pub(super) async fn check(folder: &Path, answered: usize) -> Checked {
     let before = Model::after(answered);
     let next = Model::after((answered + 1).min(SCRIPT.len()));
@@ -78,8 +79,8 @@ pub(super) async fn check(folder: &Path, answered: usize) -> Checked {
     check_state(folder, &mut stores, &last).await
 }
 
-/// Votes and entries. A step that was begun and not answered may have left its traces. Of a vote
-/// stays whom it was for, and not that this one was elected.
+/// Checks the vote and the entries. An unacknowledged step may be partly visible. A stored vote
+/// keeps its candidate, but not its committed flag.
 async fn check_log(stores: &mut Stores, before: &Model, next: &Model) -> Checked {
     let vote = stores.log.read_vote().await.unwrap().unwrap_or_default();
     ensure!(
@@ -120,7 +121,7 @@ async fn check_log(stores: &mut Stores, before: &Model, next: &Model) -> Checked
     Ok(())
 }
 
-/// Snapshot, state and pointers.
+/// Checks the snapshot, the state and the pointers.
 async fn check_state(folder: &Path, stores: &mut Stores, next: &Model) -> Checked {
     let purged = stores.log.get_log_state().await.unwrap().last_purged_log_id;
     let mut covered = None;

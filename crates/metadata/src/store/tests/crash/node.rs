@@ -1,4 +1,4 @@
-//! The node under test, and the script performed on it.
+//! Starts the node under test and runs the script on it.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use crate::network::Network;
 use crate::peer::PeerPool;
 use crate::raft_types::{Raft, SnapshotMeta};
 
-/// The longest that one step may take.
+/// Timeout of one step.
 const STEP_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Starts the node on a folder.
@@ -35,13 +35,13 @@ async fn start(folder: &Path) -> Checked<Raft> {
     raft.map_err(|error| format!("starting: {error}"))
 }
 
-/// Does one step, and waits for all that follows from it.
+/// Performs one step and waits for all its effects.
 async fn perform(raft: &Raft, step: Step) -> Checked {
     let failed = |error: &dyn std::fmt::Display| format!("{step:?}: {error}");
     match step {
         Step::Vote((term, node), last) => {
             let last_log_id = last.map(|index| committed_entry(index).log_id);
-            // The lease of the leader before has to run out.
+            // Retry until the previous leader's lease has expired.
             loop {
                 let request = VoteRequest::new(Vote::new(term, node), last_log_id);
                 let answer = raft.vote(request).await.map_err(|error| failed(&error))?;
@@ -74,14 +74,14 @@ async fn perform(raft: &Raft, step: Step) -> Checked {
             .await
         }
         Step::Build(last) => {
-            // After a restart the leader says again what is committed.
+            // After a restart, the leader sends its commit index again.
             Box::pin(perform(raft, Step::Append(SECOND, Some(last), 0, last))).await?;
             raft.trigger().snapshot().await.map_err(|error| failed(&error))?;
             settled(raft, |metrics| {
                 metrics.snapshot.is_some_and(|id| id.index >= last)
             })
             .await?;
-            // Raft does so by itself, unless the snapshot was there before it started.
+            // Raft purges automatically, unless the snapshot already existed when it started.
             let purge = raft.trigger().purge_log(last - KEEP).await;
             purge.map_err(|error| failed(&error))?;
             settled(raft, |metrics| {
@@ -117,7 +117,8 @@ async fn settled(raft: &Raft, mut is: impl FnMut(&openraft::RaftMetrics<u64, Bas
         .map_err(|error| format!("raft stopped: {error}"))
 }
 
-/// Goes on with the script, and calls `answered` with how many steps are done.
+/// Runs the script from step `first`. After each step, calls `answered` with the number of
+/// completed steps.
 pub(super) async fn play(folder: &Path, first: usize, mut answered: impl FnMut(usize)) -> Checked {
     let raft = start(folder).await?;
     for (index, step) in SCRIPT.iter().enumerate().skip(first) {

@@ -1,4 +1,4 @@
-//! What the node lives through, and what it must hold after each step of it.
+//! The test script, and a model of the node's expected state after each step.
 
 use std::collections::BTreeMap;
 
@@ -10,21 +10,21 @@ use super::*;
 use crate::raft_types::{Membership, StoredMembership};
 use crate::store::snapshot::SnapshotState;
 
-/// This node, and the two that lead it.
+/// Ids of this node and of its two leaders.
 pub(super) const ME: u64 = 9;
 pub(super) const FIRST: (u64, u64) = (1, 7);
 pub(super) const SECOND: (u64, u64) = (2, 8);
 /// Index of the last entry of the history.
 pub(super) const LAST: u64 = 14;
-/// How many entries that a snapshot covers stay in the log.
+/// Number of entries covered by a snapshot that stay in the log.
 pub(super) const KEEP: u64 = 1;
 
 pub(super) fn id_of(leader: (u64, u64), index: u64) -> LogId {
     LogId::new(CommittedLeaderId::new(leader.0, leader.1), index)
 }
 
-/// The entry of the committed history at an index: the first leader's up to 3, the second one's
-/// after it.
+/// Returns the committed entry at `index`. Entries up to 3 are from the first leader, and later
+/// entries from the second.
 pub(super) fn committed_entry(index: u64) -> Entry {
     entry_of(if index <= 3 { FIRST } else { SECOND }, index)
 }
@@ -80,12 +80,12 @@ pub(super) fn state_at(index: Option<u64>) -> SnapshotState {
     state
 }
 
-/// What the node is asked, in order.
+/// A request that the script sends to the node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Step {
-    /// For whom, and how long the candidate's log is.
+    /// The candidate, and the last index of its log.
     Vote((u64, u64), Option<u64>),
-    /// By whom, after which entry, how many of its own entries, committed up to where.
+    /// The leader, the previous index, the number of new entries, and the commit index.
     Append((u64, u64), Option<u64>, u64, u64),
     Build(u64),
     Install(u64),
@@ -94,9 +94,9 @@ pub(super) enum Step {
 pub(super) const SCRIPT: [Step; 11] = [
     Step::Vote(FIRST, None),
     Step::Append(FIRST, None, 4, 1),
-    // 4 and 5 never get a majority,
+    // Entries 4 and 5 never reach a majority.
     Step::Append(FIRST, Some(3), 2, 3),
-    // and are replaced.
+    // The second leader replaces entries 4 and 5.
     Step::Append(SECOND, Some(3), 3, 3),
     Step::Append(SECOND, Some(6), 0, 6),
     Step::Build(6),
@@ -107,7 +107,7 @@ pub(super) const SCRIPT: [Step; 11] = [
     Step::Vote((3, 7), Some(LAST)),
 ];
 
-/// What a node must hold after the first `answered` steps.
+/// The expected state of a node after the first `answered` steps.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Model {
     pub(super) vote: Vote,
