@@ -1,5 +1,4 @@
-//! This machine's wall clock, held against the time of the cluster: see
-//! [`tidelog_cluster::clocks`].
+//! This machine's wall clock, checked against the cluster time: see [`tidelog_cluster::clocks`].
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -9,20 +8,21 @@ use parking_lot::Mutex;
 use tidelog_cluster::clocks::{ClusterClock, ClusterTime, MAX_SKEW_MS};
 use tidelog_metadata::since_boot;
 
-/// A broker's wall clock. Clones are the same clock.
+/// A broker's wall clock. Clones share the same state.
 #[derive(Debug, Clone, Default)]
 pub struct WallClock(Arc<Shared>);
 
-/// The cluster's time goes on with that since the boot, also while the machine sleeps.
+/// The cluster time advances with the time since boot, which keeps running while the machine is
+/// suspended.
 #[derive(Debug, Default)]
 struct Shared {
     cluster: Mutex<ClusterClock>,
-    /// Whether the log says that the clock is far off.
+    /// True if the clock skew has already been logged as an error.
     is_off: AtomicBool,
 }
 
 impl WallClock {
-    /// A clock that agrees with its cluster.
+    /// Creates a clock that agrees with the cluster time.
     #[cfg(test)]
     pub(crate) fn agreeing() -> Self {
         let clock = Self::default();
@@ -34,36 +34,36 @@ impl WallClock {
         clock
     }
 
-    /// The time with which something is stamped that is kept for so long, milliseconds since 1970.
+    /// Returns the timestamp for data that expires by age, in milliseconds since the Unix epoch.
     pub(crate) fn stamp_ms(&self) -> i64 {
         let now = since_boot();
         self.0.cluster.lock().stamp_ms(machine_ms(), now)
     }
 
-    /// The time of an append, milliseconds since 1970; far ahead before the cluster's time is
-    /// known.
+    /// Returns the timestamp for an append, in milliseconds since the Unix epoch. Until the cluster
+    /// time is known, the timestamp lies far in the future.
     pub(crate) fn append_ms(&self) -> i64 {
         let now = since_boot();
         self.0.cluster.lock().append_ms(machine_ms(), now)
     }
 
-    /// The time by which something is old enough to be deleted, milliseconds since 1970. `None`
-    /// before the cluster's time is known: nothing is deleted for its age then.
+    /// Returns the current time for expiry decisions, in milliseconds since the Unix epoch. Returns
+    /// `None` until the cluster time is known; nothing is deleted by age until then.
     pub(crate) fn expiry_ms(&self) -> Option<i64> {
         let now = since_boot();
         self.0.cluster.lock().expiry_ms(machine_ms(), now)
     }
 
-    /// How far the machine's clock is ahead of the cluster's time, milliseconds; negative if it is
-    /// behind, 0 if the cluster's is not known.
+    /// Returns how far the machine's clock is ahead of the cluster time, in milliseconds. Negative
+    /// if it is behind, 0 if the cluster time is unknown.
     pub(crate) fn skew_ms(&self) -> i64 {
         let now = since_boot();
         let skew = self.0.cluster.lock().skew_ms(machine_ms(), now);
         skew.unwrap_or_default()
     }
 
-    /// The metadata leader told the time of the cluster, with the answer to a heartbeat that was
-    /// sent then, as the time since the machine's boot.
+    /// Records the cluster time from a heartbeat response of the metadata leader. `sent` is when
+    /// the heartbeat was sent, as time since boot.
     pub(crate) fn told(&self, time: ClusterTime, sent: Duration) {
         let now = since_boot();
         self.0.cluster.lock().told(time, sent, now);
@@ -76,19 +76,21 @@ impl WallClock {
                  synchronized; until then records grow old by the time of the others"
             );
         }
-        // Well below the limit, so that a clock near it does not fill the log.
+        // Reset the flag only well below the limit, so that a skew near the limit does not flood
+        // the log.
         if skew_ms.unsigned_abs() < MAX_SKEW_MS.unsigned_abs() / 2 {
             self.0.is_off.store(false, Ordering::Relaxed);
         }
     }
 }
 
-/// What the machine's clock tells, milliseconds since 1970: for other brokers to compare.
+/// Returns the machine's uncorrected time, in milliseconds since the Unix epoch, for comparison
+/// with other brokers.
 pub(crate) fn machine_ms() -> i64 {
     since_1970().as_millis() as i64
 }
 
-/// What the machine's clock tells, as the time since 1970.
+/// Returns the machine's uncorrected time since the Unix epoch.
 pub(crate) fn since_1970() -> Duration {
     SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default()
 }

@@ -1,8 +1,8 @@
-//! Everything in the broker that turns bytes of a client, a peer or a disk into domain types, over
-//! bytes that may be anything: the fuzz target of this crate.
+//! This crate's fuzz target. It feeds arbitrary bytes to every decoder of client, peer or disk data
+//! in the broker.
 //!
-//! It also runs in the crate's tests, over the committed bytes of released versions and damaged
-//! variants of them.
+//! The crate's tests also run it, on the committed fixtures of released versions and on mutations
+//! of them.
 
 use prost::Message as _;
 use tidelog_proto::internal::v1 as peer;
@@ -11,7 +11,7 @@ use tidelog_types::{BrokerEpoch, BrokerId, Refusal};
 
 use crate::replication::wire;
 
-/// Reads the bytes as every kind of record and message there is.
+/// Decodes `data` as every kind of record and message.
 pub fn target(data: &[u8]) {
     crate::group::codec::fuzz::target(data);
     crate::grpc::groups::convert::fuzz::target(data);
@@ -54,7 +54,7 @@ mod tests {
         (0..text.len()).step_by(2).map(digit).collect()
     }
 
-    /// A key and a value as the group's target reads them: the key's length first.
+    /// Encodes a fixture line as input for the group fuzz target: key length, key, value.
     fn group_record(line: &str) -> Vec<u8> {
         let fields: Vec<&str> = line.split(' ').collect();
         let key = unhex(fields[1]);

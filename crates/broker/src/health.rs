@@ -1,18 +1,19 @@
-//! What the broker says of its own health, over HTTP and gRPC.
+//! The broker's health, as reported over HTTP and gRPC.
 
 use std::time::Duration;
 
-/// Whether the broker may be used.
+/// Reports whether the broker is ready to serve.
 pub trait Health: Send + Sync + 'static {
-    /// Why the broker is not ready to serve; empty if it is.
+    /// Returns the reasons why the broker is not ready. Empty if it is ready.
     fn unready_reasons(&self) -> Vec<String>;
 
-    /// What clients are refused although the broker is ready, and why; empty if nothing is.
+    /// Describes the requests that the broker refuses although it is ready, and why. Empty if there
+    /// are none.
     fn troubles(&self) -> Vec<String> {
         Vec::new()
     }
 
-    /// How long ago it last had contact with the metadata leader; `None` if it never had. For the
-    /// leader itself, contact is that of a quorum of the voters.
+    /// Returns the time since the last contact with the metadata leader, or `None` if there was
+    /// none. On the leader itself, this is the last contact with a quorum of voters.
     fn since_contact(&self) -> Option<Duration>;
 }

@@ -1,5 +1,5 @@
-//! The Tidelog broker: what clients are served with over gRPC and Kafka's protocol, and the drivers
-//! that run the pure crates on tokio, disk and network.
+//! The Tidelog broker: the gRPC and Kafka protocol services, and the drivers that run the pure
+//! crates on tokio, disk and network.
 
 pub mod clock;
 pub mod config;

@@ -1,8 +1,8 @@
-//! How the files that a process may hold open are divided: connections never take those that the
+//! Divides the process's open file limit so that connections never take the files that the
 //! databases need.
 //!
-//! A file that RocksDB cannot open is an error in the background, after which the broker must stop.
-//! So the databases have a share of their own, and every kind of listener too.
+//! If RocksDB cannot open a file, it reports a background error and the broker must stop. So the
+//! databases have their own share, and so does each kind of listener.
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tidelog_storage::rocks::MAX_OPEN_FILES;
@@ -10,17 +10,17 @@ use tidelog_storage::rocks::MAX_OPEN_FILES;
 use crate::config::{Config, ConnectionLimits};
 use crate::net::admission::Caps;
 
-/// The fewest open files that a broker works with.
+/// Minimum open file limit per broker.
 const LEAST: u64 = 320;
-/// Most connections of clients, unless the configuration says otherwise.
+/// Default maximum number of client connections.
 const MAX_CLIENTS: u64 = 10_000;
-/// What an idle connection costs, bytes; a quarter of the memory budget may go to them.
+/// Memory cost of an idle connection, in bytes. Connections may use a quarter of the memory budget.
 const CONNECTION_BYTES: u64 = 16 * 1024;
 
-/// Raises the number of files that this process may hold open as far as it is allowed to.
+/// Raises this process's open file limit to the hard limit.
 ///
-/// A program calls this before it starts brokers. The lower limit that a shell or a service manager
-/// sets is there for programs that use `select`.
+/// Call this before starting brokers. The lower soft limit that shells and service managers set
+/// exists only for programs that use `select`.
 pub fn raise_limit() {
     let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
     if current == maximum {
@@ -35,7 +35,7 @@ pub fn raise_limit() {
     }
 }
 
-/// Too few files may be open.
+/// The open file limit is too low.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error(
     "this process may hold {has} files open, and needs at least {needs}: raise the limit, to 65536 if you can \
@@ -47,10 +47,10 @@ pub struct TooFewOpenFiles {
     needs: u64,
 }
 
-/// What one broker may hold open.
+/// One broker's shares of the open file limit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct OpenFiles {
-    /// The database of records.
+    /// Share of the record database.
     pub(crate) store: u32,
     pub(crate) clients: Caps,
     pub(crate) peers: Caps,
@@ -58,7 +58,8 @@ pub(crate) struct OpenFiles {
 }
 
 impl OpenFiles {
-    /// Divides what the process has among its brokers, for the one of this configuration.
+    /// Divides the process's limit among its brokers, and returns the shares for the broker with
+    /// this configuration.
     pub(crate) fn of_this_process(config: &Config) -> Result<Self, TooFewOpenFiles> {
         let has = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
         let brokers = u64::from(config.brokers_in_process);
@@ -73,11 +74,11 @@ impl OpenFiles {
     fn divide(files: u64, limits: ConnectionLimits, memory_budget_bytes: u64) -> Self {
         let part = |of: u64, least: u64, most: u64| (files / of).clamp(least, most);
         let store = part(4, 64, MAX_OPEN_FILES.into());
-        // Two for each other broker of the largest cluster, and some.
+        // Two for each other broker of the largest cluster, plus a margin.
         let peers = part(16, 16, 2_048);
         let http = part(16, 16, 512);
-        // The metadata's database, logs, listening sockets, connections to other brokers, and what
-        // the databases open beyond their shares for a moment.
+        // For the metadata database, log files, listening sockets, outgoing peer connections, and
+        // brief overshoots of the databases.
         let rest = part(5, 160, 1024);
         let left = files - store - peers - http - rest;
         let wanted = limits.all.map_or_else(

@@ -1,5 +1,5 @@
-//! Looks that fall together: an idle broker wakes up once for everything that it looks at now and
-//! then, and not once for each.
+//! Aligned timers, so that an idle broker wakes once for all its periodic checks instead of once
+//! for each.
 
 use std::time::Duration;
 
@@ -7,15 +7,16 @@ use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at};
 
 use crate::clock::since_1970;
 
-/// Ticks after each `period`, the first within one. Those of periods that divide each other fall
-/// together, so what is done at a tick must not take long. Missed ones are left out.
+/// Returns an interval that ticks every `period`, starting within one period. Ticks coincide with
+/// those of any period that divides this one, so work done at a tick must be short. Missed ticks
+/// are skipped.
 pub(crate) fn every(period: Duration) -> Interval {
     let mut ticks = interval_at(Instant::now() + until_whole(period, since_1970()), period);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
     ticks
 }
 
-/// How long it is from a moment to the next whole multiple of a period, both since 1970.
+/// Returns the time from `now` to the next multiple of `period`, both measured from the Unix epoch.
 fn until_whole(period: Duration, now: Duration) -> Duration {
     let period_ns = period.as_nanos().max(1);
     Duration::from_nanos((period_ns - now.as_nanos() % period_ns) as u64)

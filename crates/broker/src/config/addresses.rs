@@ -1,9 +1,9 @@
-//! Addresses as flags and files write them.
+//! Parsing and validation of the addresses in flags and configuration files.
 
 use serde::Serialize;
 use tidelog_types::{BrokerId, HostPort, InvalidHostPort};
 
-/// What is wrong with an address.
+/// Error from parsing or validating an address.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidAddress {
     #[error(transparent)]
@@ -12,69 +12,69 @@ pub enum InvalidAddress {
     NotVoter(String),
     #[error("{0:?} is no host: write a name without scheme and port, e.g. tidelog.example.org")]
     NotHost(String),
-    /// A name that cannot be one.
+    /// The listener name is invalid.
     #[error("{0:?} is no listener name: use 1 to 64 of a-z, A-Z, 0-9, '_' and '-'")]
     BadName(String),
 }
 
-/// A broker that votes on metadata.
+/// A voter of the metadata quorum.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Voter {
     pub id: BrokerId,
-    /// Its peer listener, "host:port".
+    /// Address of the voter's peer listener, "host:port".
     pub address: String,
 }
 
-/// A named listener for clients: of ours, or of Kafka's.
+/// A named listener for native or Kafka clients.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct ClientListener {
-    /// Its name; a broker's clients are given the addresses of the listener with the name they came
-    /// in by.
+    /// Listener name. A client is given the addresses of the listeners that have the same name as
+    /// the one it connected to.
     pub name: String,
-    /// Where it binds, "host:port"; port 0 for any.
+    /// Bind address, "host:port". Port 0 picks any free port.
     pub bind: String,
-    /// What clients are told, "host:port"; what was bound if unset.
+    /// Address advertised to clients, "host:port". Defaults to the bound address.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub advertise: Option<String>,
 }
 
 impl ClientListener {
-    /// The name of a listener that was given none.
+    /// Default name of a native listener.
     pub const DEFAULT_NAME: &'static str = "default";
-    /// The same of one for Kafka's clients.
+    /// Default name of a Kafka listener.
     pub const KAFKA_NAME: &'static str = "kafka";
 }
 
-/// Checks an address to bind, of which port 0 means any.
+/// Validates a bind address and returns its port. Port 0 means any free port.
 pub(super) fn check_bind(text: &str) -> Result<u16, InvalidAddress> {
     Ok(HostPort::parse_bind(text)?.port())
 }
 
-/// Checks an address that others are told to connect to.
+/// Validates an advertised address.
 pub(super) fn check_advertised(text: &str) -> Result<(), InvalidAddress> {
     text.parse::<HostPort>()?;
     Ok(())
 }
 
-/// Checks a host without a port.
+/// Validates a host name that has no port.
 pub(super) fn check_host(text: &str) -> Result<(), InvalidAddress> {
     let host = HostPort::parse_bind(&format!("{text}:0"));
     host.map(|_| ())
         .map_err(|_| InvalidAddress::NotHost(text.to_owned()))
 }
 
-/// Whether an address means every interface of a host, such as 0.0.0.0: good to bind, but nobody
-/// can connect to it from elsewhere.
+/// True for a wildcard address such as 0.0.0.0. It can be bound, but other hosts cannot connect to
+/// it.
 pub(super) fn is_unspecified(host_port: &str) -> bool {
     HostPort::parse_bind(host_port).is_ok_and(|address| address.is_unspecified())
 }
 
-/// Whether only this host can connect to an address.
+/// True if only this host can connect to the address.
 pub(super) fn is_loopback(host_port: &str) -> bool {
     HostPort::parse_bind(host_port).is_ok_and(|address| address.is_loopback())
 }
 
-/// Reads `[NAME=]BIND[@ADVERTISED]`, with the name that a listener has which is given none.
+/// Parses `[NAME=]BIND[@ADVERTISED]`. `unnamed` is the name to use if the text has none.
 pub fn parse_client_listener(text: &str, unnamed: &str) -> Result<ClientListener, InvalidAddress> {
     let (name, rest) = text.split_once('=').unwrap_or((unnamed, text));
     let allowed = |c: char| c.is_ascii_alphanumeric() || matches!(c, '_' | '-');
@@ -96,7 +96,7 @@ pub fn parse_client_listener(text: &str, unnamed: &str) -> Result<ClientListener
     })
 }
 
-/// Reads `1=host:port` of each voter.
+/// Parses voters, each written as `1=host:port`.
 pub fn parse_voters<S: AsRef<str>>(texts: &[S]) -> Result<Vec<Voter>, InvalidAddress> {
     texts.iter().map(|text| parse_voter(text.as_ref())).collect()
 }

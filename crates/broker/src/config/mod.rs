@@ -1,8 +1,8 @@
-//! A broker's configuration: one TOML file, over it `TIDELOG__SECTION__KEY` from the environment,
-//! over that the flags.
+//! Broker configuration. It is read from one TOML file. Environment variables
+//! `TIDELOG__SECTION__KEY` override the file, and flags override both.
 //!
-//! - [`raw`]: the keys as they are written, with their defaults
-//! - [`Config`]: the same after every check, in domain types
+//! - [`raw`]: the keys as written, with their defaults
+//! - [`Config`]: the validated configuration, in domain types
 //!
 //! An unknown key is an error, and so is a value that the broker would not honour.
 
@@ -23,116 +23,117 @@ use tidelog_types::BrokerId;
 pub use addresses::{ClientListener, InvalidAddress, Voter, parse_client_listener, parse_voters};
 use raw::RawConfig;
 
-/// Why a configuration was refused.
+/// Error from loading a configuration.
 #[derive(Debug, thiserror::Error)]
 pub enum ConfigError {
     /// The file could not be read.
     #[error("cannot read the configuration {path}: {source}; check --config")]
     Unreadable { path: PathBuf, source: std::io::Error },
-    /// A key that does not exist, or a value of the wrong kind.
+    /// A key is unknown, or a value has the wrong type.
     #[error("configuration: {0}")]
     Malformed(String),
-    /// A value that cannot be.
+    /// A value failed validation.
     #[error("configuration: {key}: {problem}")]
     Invalid {
         /// The key, "section.key".
         key: &'static str,
-        /// What is wrong, and what would be right.
+        /// Description of the problem and of how to fix it.
         problem: String,
     },
 }
 
-/// Where the values come from.
+/// The sources of configuration values.
 #[derive(Debug, Clone, Default)]
 pub struct Sources {
     /// The TOML file, if there is one.
     pub file: Option<PathBuf>,
-    /// Flags, as (section.key, value); the last of a key wins.
+    /// Flags as (section.key, value). If a key is repeated, the last value wins.
     pub flags: Vec<(String, toml::Value)>,
-    /// Whether `TIDELOG__…` in the environment counts.
+    /// True if `TIDELOG__…` environment variables are read.
     pub environment: bool,
 }
 
-/// A checked configuration.
+/// A validated broker configuration.
 #[derive(Debug, Clone)]
 pub struct Config {
     /// This broker's id.
     pub broker_id: BrokerId,
-    /// Its data directory.
+    /// Path of the data directory.
     pub data_dir: PathBuf,
-    /// How much memory caches, memtables and unwritten data may take together, bytes.
+    /// Memory limit for caches, memtables and unwritten data together, in bytes.
     pub memory_budget_bytes: u64,
-    /// How much disk stays free: below it produces are refused; bytes. `None` for 5 % of the disk
-    /// or 2 GiB, the smaller.
+    /// Disk space to keep free, in bytes. With less free space, produce requests are refused.
+    /// `None` means the smaller of 2 GiB and 5 % of the disk.
     pub reserve_bytes: Option<u64>,
-    /// How long a write or a sync may take before the disk counts as hanging.
+    /// Maximum duration of a write or sync before the disk counts as stalled.
     pub stall_limit: Duration,
-    /// The brokers that vote on metadata, with their peer addresses; this broker usually among
+    /// Voters of the metadata quorum, with their peer addresses. This broker is usually one of
     /// them.
     pub voters: Vec<Voter>,
-    /// Whether this broker, as the metadata leader, raises the cluster to a new feature level.
+    /// True if this broker, as metadata leader, raises the cluster's feature level automatically.
     pub auto_finalize: bool,
-    /// Client listeners; at least one.
+    /// Listeners for native clients; at least one.
     pub client_listeners: Vec<ClientListener>,
-    /// Listeners for Kafka's clients.
+    /// Listeners for Kafka clients.
     pub kafka_listeners: Vec<ClientListener>,
-    /// What these clients are served with.
+    /// Settings for Kafka clients.
     pub kafka: KafkaSettings,
-    /// Where other brokers connect: bound address, "host:port".
+    /// Bind address of the peer listener, "host:port".
     pub peer_bind: String,
-    /// How other brokers name this one's peer listener, "host:port".
+    /// Address of the peer listener that is advertised to other brokers, "host:port".
     pub peer_advertise: String,
-    /// Metrics and health, "host:port".
+    /// Bind address of the HTTP listener for metrics and health, "host:port".
     pub http_bind: String,
-    /// Names by which the HTTP listener may be asked for, besides those that stand elsewhere in the
+    /// Host names that the HTTP listener accepts, in addition to those elsewhere in the
     /// configuration.
     pub http_allowed_hosts: Vec<String>,
-    /// Whether other hosts reach a listener, although nobody has to say who they are.
+    /// True if a listener is reachable from other hosts, although callers are not authenticated.
     pub open_network: bool,
-    /// How many connections clients may have.
+    /// Limits on the number of client connections.
     pub connection_limits: ConnectionLimits,
-    /// How long connections may do nothing.
+    /// Timeouts for idle and slow connections.
     pub connection_times: ConnectionTimes,
-    /// How many brokers run in this process, and share the files that it may hold open.
+    /// Number of brokers that run in this process and share its open file limit.
     pub brokers_in_process: u32,
-    /// Whether some room is kept for a start on a full disk.
+    /// True if some disk space is set aside so that the broker can start on a full disk.
     pub keeps_ballast: bool,
-    /// What a new topic gets.
+    /// Defaults for new topics.
     pub topic_defaults: TopicDefaults,
     /// Timings of replication and sessions.
     pub replication: ReplicationTimes,
-    /// Timings of groups.
+    /// Timings of consumer groups.
     pub groups: GroupTimes,
     /// Timings of the metadata log.
     pub raft: RaftTimes,
-    /// What is logged: a tracing filter such as "info,tidelog_broker=debug".
+    /// Log filter in tracing syntax, such as "info,tidelog_broker=debug".
     pub log_filter: String,
-    /// What the broker says that it is: its release, unless the program that runs it knows more.
+    /// Version that the broker reports. Defaults to the release; the embedding program may set a
+    /// more detailed one.
     pub version: String,
 }
 
-/// How many connections clients may have.
+/// Limits on the number of client connections.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct ConnectionLimits {
-    /// At all client listeners together; `None` for as many as a quarter of the memory budget pays
-    /// for, at most 10,000. Never more than the process may open files for.
+    /// Limit for all client listeners together. `None` means as many as fit in a quarter of the
+    /// memory budget, at most 10,000. Always capped by the process's open file limit.
     pub all: Option<u32>,
-    /// From one address; `None` for half of them, at most 1,000.
+    /// Limit per client address. `None` means half of the total limit, at most 1,000.
     pub per_address: Option<u32>,
 }
 
-/// How long a connection may do nothing. No key changes these; tests do.
+/// Timeouts for idle and slow connections. They have no configuration keys; only tests change them.
 #[derive(Debug, Clone, Copy)]
 pub struct ConnectionTimes {
-    /// From its beginning to its first request.
+    /// Time allowed between connecting and the first request.
     pub first_request: Duration,
-    /// A client's, without any request that is being answered.
+    /// Time that a client connection may stay open with no request in flight.
     pub idle: Duration,
-    /// The same at the HTTP listener, up to the end of the next request's headers.
+    /// Idle timeout at the HTTP listener. It runs until the next request's headers are complete.
     pub http_idle: Duration,
-    /// From a request at the HTTP listener until its answer has been taken.
+    /// Time allowed between an HTTP request and the client having read its response.
     pub http_answer: Duration,
-    /// For the rest of a message of which a part has come, at any listener.
+    /// Time allowed for the rest of a partially received message, at any listener.
     pub message: Duration,
 }
 
@@ -148,52 +149,55 @@ impl Default for ConnectionTimes {
     }
 }
 
-/// What Kafka's clients are served with.
+/// Settings for Kafka clients.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct KafkaSettings {
-    /// Whether a topic is made when a client asks for it that there is not.
+    /// True if a missing topic is created when a client requests it.
     pub auto_create_topics: bool,
 }
 
-/// What a new topic gets where its creator did not say.
+/// Defaults for the settings that a request to create a topic leaves out.
 #[derive(Debug, Clone, Copy)]
 pub struct TopicDefaults {
     /// Kafka's `num.partitions`.
     pub partitions: u32,
-    /// default.replication.factor; never more than there are brokers.
+    /// Kafka's `default.replication.factor`, capped at the number of brokers.
     pub replication_factor: u32,
 }
 
 /// Timings of replication and broker sessions.
 #[derive(Debug, Clone, Copy)]
 pub struct ReplicationTimes {
-    /// replica.lag.time.max.ms: a replica that has not caught up for this long leaves the ISR.
+    /// Kafka's `replica.lag.time.max.ms`. A replica that has not caught up for this long leaves the
+    /// ISR.
     pub lag_time_max: Duration,
-    /// Silence after which a broker is fenced, and fences itself.
+    /// Session timeout. A broker without a heartbeat for this long is fenced, and also fences
+    /// itself.
     pub session: Duration,
-    /// How often a broker speaks to the metadata leader.
+    /// Interval between a broker's heartbeats to the metadata leader.
     pub heartbeat: Duration,
-    /// How a broker is marked whose disk holds the others up: whether it leaves ISRs.
+    /// Mark given to a broker whose slow disk delays the others. It decides whether the broker
+    /// leaves ISRs.
     pub slow_disk: DiskPace,
 }
 
 /// Timings of consumer groups.
 #[derive(Debug, Clone, Copy)]
 pub struct GroupTimes {
-    /// Silence after which a member is removed.
+    /// Session timeout. A member without a heartbeat for this long is removed.
     pub session: Duration,
-    /// How often a member heartbeats.
+    /// Interval between a member's heartbeats.
     pub heartbeat: Duration,
-    /// How long an empty group's offsets are kept.
+    /// Retention time of an empty group's offsets.
     pub offsets_retention: Duration,
-    /// How long the first members of a group of Kafka's clients wait for others.
+    /// Time that the first members of a Kafka client group wait for more members to join.
     pub initial_rebalance_delay: Duration,
 }
 
 /// Timings of the metadata log.
 #[derive(Debug, Clone, Copy)]
 pub struct RaftTimes {
-    /// How often the leader heartbeats.
+    /// Interval between the leader's heartbeats.
     pub heartbeat: Duration,
     /// Shortest election timeout.
     pub election_min: Duration,
@@ -201,18 +205,18 @@ pub struct RaftTimes {
     pub election_max: Duration,
 }
 
-/// A configuration and where each value came from, for people.
+/// A loaded configuration, with the origin of each value for display.
 #[derive(Debug)]
 pub struct Loaded {
     pub config: Config,
-    /// As TOML, every key with its effective value.
+    /// Every key with its effective value, as TOML.
     pub effective: String,
-    /// (section.key, value, where it came from), in the order of keys.
+    /// Tuples of (section.key, value, origin), sorted by key.
     pub origins: Vec<(String, String, String)>,
 }
 
 impl Config {
-    /// Reads and checks the configuration.
+    /// Reads and validates the configuration.
     pub fn load(sources: &Sources) -> Result<Loaded, ConfigError> {
         let figment = figment(sources)?;
         let raw: RawConfig = figment
@@ -228,13 +232,13 @@ impl Config {
         })
     }
 
-    /// The port for clients of the first broker of `tidelog dev`, unless another is named.
+    /// Default client port of the first broker of `tidelog dev`.
     pub const DEV_PORT: u16 = 7171;
 
-    /// A broker of a cluster on this machine alone, as `tidelog dev` starts it. The first one's
-    /// ports for clients, peers, HTTP and Kafka's clients are `base_port` and the three after it;
-    /// beside [`Self::DEV_PORT`] Kafka's clients have the port at which they look first. Each
-    /// further broker's are 100 above those of the one before.
+    /// Returns the configuration of one broker in a local `tidelog dev` cluster. The first broker
+    /// uses `base_port` and the next three ports for native clients, peers, HTTP and Kafka clients.
+    /// If `base_port` is [`Self::DEV_PORT`], Kafka clients get Kafka's default port instead. Each
+    /// further broker's ports are 100 higher.
     pub fn for_dev(index: u32, brokers: u32, base_port: u16, data_dir: &Path) -> Result<Self, ConfigError> {
         const KAFKA_PORT: u32 = 9092;
         let port = |which: u32, index: u32| u32::from(base_port) + which + 100 * index;
@@ -274,7 +278,8 @@ impl Config {
                 "listeners.http.bind".to_owned(),
                 text(format!("127.0.0.1:{}", port(2, index))),
             ),
-            // Who tries something out waits for nobody else, and has made no topics yet.
+            // For trying things out: groups do not wait for more members, and topics are created on
+            // demand.
             (
                 "groups.initial_rebalance_delay_ms".to_owned(),
                 toml::Value::Integer(0),
@@ -287,7 +292,7 @@ impl Config {
         })?;
         Ok(Self {
             brokers_in_process: brokers,
-            // Often in memory, and soon gone.
+            // The data directory is short-lived and often in memory.
             keeps_ballast: false,
             ..loaded.config
         })
@@ -312,7 +317,7 @@ fn figment(sources: &Sources) -> Result<Figment, ConfigError> {
     Ok(figment)
 }
 
-/// Environment variables. Where a key takes text, what looks like a number is text, too: a
+/// Provider for environment variables. If a key takes a string, a numeric value stays a string: a
 /// directory may be named 2026.
 struct Environment(Env);
 

@@ -5,7 +5,7 @@ use serde::{Deserialize, Deserializer, Serialize};
 
 use super::addresses::{ClientListener, parse_client_listener};
 
-/// The whole file.
+/// The whole configuration file.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct RawConfig {
@@ -33,17 +33,17 @@ pub struct RawConfig {
     pub log: Log,
 }
 
-/// `[broker]`: this broker.
+/// `[broker]`: settings of this broker.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Broker {
-    /// At least 1; 0 stands for "not set", which is refused.
+    /// Broker id, at least 1. The default 0 means "not set" and is refused.
     pub id: u32,
-    /// Where everything is kept.
+    /// Path of the data directory.
     pub data_dir: String,
-    /// For caches, memtables and unwritten data together: "512MiB".
+    /// Memory limit for caches, memtables and unwritten data together, such as "512MiB".
     pub memory_budget: ByteSize,
-    /// Disk kept free; unset for 5 % or 2 GiB, the smaller.
+    /// Disk space to keep free. Defaults to the smaller of 2 GiB and 5 % of the disk.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub reserve: Option<ByteSize>,
 }
@@ -59,14 +59,14 @@ impl Default for Broker {
     }
 }
 
-/// `[cluster]`: who votes on metadata, and how an upgrade ends.
+/// `[cluster]`: the metadata voters, and finalization of upgrades.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Cluster {
-    /// `["1=host:7172", …]`, or the same as one text with commas.
+    /// Either a list such as `["1=host:7172", …]` or one comma-separated string.
     #[serde(deserialize_with = "text_or_list")]
     pub voters: Vec<String>,
-    /// Whether the cluster rises to a new feature level by itself.
+    /// True if the cluster moves to a new feature level automatically.
     pub auto_finalize: bool,
 }
 
@@ -79,24 +79,28 @@ impl Default for Cluster {
     }
 }
 
-/// `[listeners]`: where the broker listens.
+/// `[listeners]`: listen addresses and connection limits.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Listeners {
-    /// `[[listeners.client]]`, or text: `[NAME=]BIND[@ADVERTISED]`, with commas between several.
+    /// Either `[[listeners.client]]` tables or a comma-separated string of
+    /// `[NAME=]BIND[@ADVERTISED]`.
     #[serde(deserialize_with = "client_listeners")]
     pub client: Vec<ClientListener>,
-    /// `[[listeners.kafka]]`, or text likewise: for Kafka's clients. None unless they are named.
+    /// Listeners for Kafka clients: `[[listeners.kafka]]` tables, or a string in the format of
+    /// `client`. None by default.
     #[serde(deserialize_with = "kafka_listeners")]
     pub kafka: Vec<ClientListener>,
     /// `[listeners.peer]`
     pub peer: Peer,
     /// `[listeners.http]`
     pub http: Http,
-    /// Most connections of clients; unset for what memory and open files allow.
+    /// Maximum number of client connections. By default derived from the memory budget and the open
+    /// file limit.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub max_connections: Option<u32>,
-    /// Most of them from one address; unset for half of them, at most 1,000.
+    /// Maximum number of client connections from one address. Defaults to half of the total, at
+    /// most 1,000.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub max_connections_per_address: Option<u32>,
 }
@@ -119,13 +123,14 @@ impl Default for Listeners {
     }
 }
 
-/// `[listeners.peer]`: for other brokers.
+/// `[listeners.peer]`: the listener for other brokers.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Peer {
-    /// "host:port"; port 0 is refused, since other brokers' configurations name it.
+    /// Bind address, "host:port". Port 0 is refused, because other brokers have the port in their
+    /// configuration.
     pub bind: String,
-    /// What other brokers are told; unset for the address in `cluster.voters`.
+    /// Address advertised to other brokers. Defaults to the address in `cluster.voters`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub advertise: Option<String>,
 }
@@ -143,10 +148,10 @@ impl Default for Peer {
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Http {
-    /// "host:port".
+    /// Bind address, "host:port".
     pub bind: String,
-    /// Names in `Host` that are answered besides addresses, `localhost` and the hosts of the other
-    /// keys.
+    /// Accepted names in the `Host` header, in addition to IP addresses, `localhost` and the hosts
+    /// in other keys.
     #[serde(deserialize_with = "text_or_list")]
     pub allowed_hosts: Vec<String>,
 }
@@ -160,12 +165,12 @@ impl Default for Http {
     }
 }
 
-/// `[defaults]`: what a new topic gets.
+/// `[defaults]`: defaults for new topics.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Defaults {
     pub partitions: u32,
-    /// Replicas; or the number of registered brokers, if fewer.
+    /// Number of replicas, capped at the number of registered brokers.
     pub replication_factor: u32,
 }
 
@@ -178,11 +183,11 @@ impl Default for Defaults {
     }
 }
 
-/// `[storage]`: what is expected of the disk.
+/// `[storage]`: limits on disk latency.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Storage {
-    /// How long a write or a sync may take before the broker steps aside, milliseconds.
+    /// Maximum duration of a write or sync before the broker stops serving, in milliseconds.
     pub stall_ms: u64,
 }
 
@@ -192,17 +197,17 @@ impl Default for Storage {
     }
 }
 
-/// `[replication]`: timings, milliseconds.
+/// `[replication]`: timings, in milliseconds.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Replication {
     /// Kafka's `replica.lag.time.max.ms`.
     pub lag_time_max_ms: u64,
-    /// A broker's session with the metadata leader.
+    /// Timeout of a broker's session with the metadata leader.
     pub session_ms: u64,
-    /// A broker's heartbeat.
+    /// Interval between a broker's heartbeats.
     pub heartbeat_ms: u64,
-    /// "stay" or "leave": what a replica on a disk that is far slower than the others' does in ISRs
+    /// "stay" or "leave": whether a replica on a disk much slower than the others leaves the ISRs
     /// that are large enough without it.
     pub slow_replica: String,
 }
@@ -218,15 +223,15 @@ impl Default for Replication {
     }
 }
 
-/// `[groups]`: timings, milliseconds.
+/// `[groups]`: timings, in milliseconds.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Groups {
-    /// A member's session.
+    /// Timeout of a member's session.
     pub session_ms: u64,
-    /// A member's heartbeat.
+    /// Interval between a member's heartbeats.
     pub heartbeat_ms: u64,
-    /// How long an empty group's offsets are kept.
+    /// Retention time of an empty group's offsets.
     pub offsets_retention_ms: u64,
     /// Kafka's `group.initial.rebalance.delay.ms`.
     pub initial_rebalance_delay_ms: u64,
@@ -243,7 +248,7 @@ impl Default for Groups {
     }
 }
 
-/// `[raft]`: timings of the metadata log, milliseconds.
+/// `[raft]`: timings of the metadata log, in milliseconds.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Raft {
@@ -264,15 +269,15 @@ impl Default for Raft {
     }
 }
 
-/// `[security]`: who may come in.
+/// `[security]`: network access control.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Security {
-    /// Whether other hosts may connect although nobody has to say who they are.
+    /// True if other hosts may connect, although callers are not authenticated.
     pub allow_open_network: bool,
 }
 
-/// `[kafka]`: what Kafka's clients are served with.
+/// `[kafka]`: settings for Kafka clients.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Kafka {
@@ -280,7 +285,7 @@ pub struct Kafka {
     pub auto_create_topics: bool,
 }
 
-/// `[log]`: what the broker says of itself.
+/// `[log]`: the broker's diagnostic logging.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Log {
@@ -315,7 +320,7 @@ fn text_or_list<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<String
     })
 }
 
-/// A listener in a table of its own.
+/// A listener written as a TOML table.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct WrittenListener {

@@ -14,7 +14,7 @@ fn minimal() -> Sources {
     }
 }
 
-/// In a network that lets in only those who may do everything.
+/// Loads the minimal configuration plus `more`, with `security.allow_open_network` set.
 fn with(more: impl IntoIterator<Item = (String, toml::Value)>) -> Result<Loaded, ConfigError> {
     let mut sources = minimal();
     let open = toml::Value::Boolean(true);
@@ -141,7 +141,8 @@ fn what_is_advertised_can_be_connected_to() {
     .unwrap();
 }
 
-/// It may be bound, but clients and brokers elsewhere would connect to themselves.
+/// A wildcard address can be bound, but remote clients and brokers that dialled it would connect to
+/// themselves.
 #[test]
 fn an_address_of_every_interface_is_not_advertised() {
     for unspecified in ["0.0.0.0:7171", "[::]:7171", "h:1@0.0.0.0:7171"] {

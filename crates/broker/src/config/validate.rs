@@ -1,4 +1,4 @@
-//! From keys to a configuration that holds together.
+//! Validates the raw keys and turns them into a consistent configuration.
 
 use std::collections::HashSet;
 use std::time::Duration;
@@ -13,16 +13,15 @@ use super::{
     RaftTimes, ReplicationTimes, TopicDefaults, Voter,
 };
 
-/// The least memory a broker works with, bytes.
+/// Minimum memory budget, in bytes.
 const MIN_MEMORY_BUDGET_BYTES: u64 = 32 * 1024 * 1024;
-/// The shortest time after which a disk may count as hanging: healthy ones take that long now and
-/// then.
+/// Minimum stall limit. Even a healthy disk occasionally takes this long.
 const MIN_STALL_LIMIT: Duration = Duration::from_secs(1);
-/// Most client listeners of one broker.
+/// Maximum number of client listeners per broker.
 const MAX_CLIENT_LISTENERS: usize = 16;
-/// The lowest limit of connections: a client has one to each broker.
+/// Lowest allowed connection limit. A client has one connection to each broker.
 const MIN_CONNECTIONS: u32 = 16;
-/// Most voters: more make elections slower and nothing safer.
+/// Maximum number of voters. More would slow down elections without adding safety.
 const MAX_VOTERS: usize = 9;
 
 fn invalid(key: &'static str, problem: impl ToString) -> ConfigError {
@@ -116,7 +115,7 @@ fn voters(raw: &RawConfig, broker_id: BrokerId) -> Result<Vec<Voter>, ConfigErro
     const KEY: &str = "cluster.voters";
     let mut voters = parse_voters(&raw.cluster.voters).map_err(|error| invalid(KEY, error))?;
     if voters.is_empty() {
-        // A broker that names nobody is a cluster of one.
+        // Without configured voters, the broker is a single-node cluster.
         voters.push(Voter {
             id: broker_id,
             address: raw.listeners.peer.bind.clone(),
@@ -142,7 +141,7 @@ fn voters(raw: &RawConfig, broker_id: BrokerId) -> Result<Vec<Voter>, ConfigErro
     Ok(voters)
 }
 
-/// The listeners for clients of ours, and those for Kafka's.
+/// Validates and returns the native listeners and the Kafka listeners.
 fn client_listeners(raw: &RawConfig) -> Result<(Vec<ClientListener>, Vec<ClientListener>), ConfigError> {
     const KEY: &str = "listeners.client";
     const KAFKA_KEY: &str = "listeners.kafka";
@@ -184,7 +183,7 @@ fn client_listeners(raw: &RawConfig) -> Result<(Vec<ClientListener>, Vec<ClientL
     Ok((raw.listeners.client.clone(), raw.listeners.kafka.clone()))
 }
 
-/// Every address that is bound, with its key.
+/// Returns every bind address with its configuration key.
 fn binds(raw: &RawConfig) -> impl Iterator<Item = (&'static str, &str)> {
     let clients = raw.listeners.client.iter();
     let clients = clients.map(|listener| ("listeners.client", listener.bind.as_str()));
@@ -197,7 +196,7 @@ fn binds(raw: &RawConfig) -> impl Iterator<Item = (&'static str, &str)> {
     clients.chain(kafka).chain(others)
 }
 
-/// Refuses two listeners at one port. Port 0 stands for any that is free.
+/// Refuses two listeners on the same port. Port 0 (any free port) never conflicts.
 fn check_apart(raw: &RawConfig) -> Result<(), ConfigError> {
     let mut bound: Vec<(&str, &str)> = Vec::new();
     for (key, address) in binds(raw) {
@@ -217,8 +216,8 @@ fn check_apart(raw: &RawConfig) -> Result<(), ConfigError> {
     Ok(())
 }
 
-/// Whether other hosts reach a listener. That is refused unless it was asked for: no caller has to
-/// say who they are, and every caller may do everything.
+/// Returns true if a listener is reachable from other hosts. This is an error unless explicitly
+/// allowed, because callers are not authenticated and every caller has full access.
 fn check_open_network(raw: &RawConfig) -> Result<bool, ConfigError> {
     let open = binds(raw).find(|(_, address)| !is_loopback(address));
     match open {

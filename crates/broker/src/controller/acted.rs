@@ -1,17 +1,19 @@
-//! How far each broker is with removing what was purged, as their heartbeats tell it.
+//! Each broker's progress in removing purged data, as reported in its heartbeats.
 
 use parking_lot::Mutex;
 use tidelog_cluster::MetadataIndex;
 use tidelog_cluster::upkeep::Acted;
 use tidelog_types::BrokerId;
 
-/// What brokers told this one while it led the metadata, and before. A word stays true for as long
-/// as a broker has its directory, and it holds nothing if it comes back with another.
+/// Purge progress that brokers reported during this broker's current and earlier terms as metadata
+/// leader. A report stays valid while the broker keeps its data directory. A broker that returns
+/// with a new directory holds no data.
 #[derive(Debug, Default)]
 pub(super) struct Told(Mutex<Acted>);
 
 impl Told {
-    /// A heartbeat told an index; 0 before the broker has applied any metadata.
+    /// Records the index from a heartbeat. The index is 0 until the broker has applied any
+    /// metadata.
     pub(super) fn heard(&self, broker: BrokerId, acted: u64) {
         self.0.lock().insert(broker, MetadataIndex(acted));
     }

@@ -1,5 +1,5 @@
-//! Drives the metadata leader's judgement of disks ([`tidelog_cluster::slow`]): brokers tell how
-//! long their syncs take, one whose disk holds the others up is marked, and a marked one leads no
+//! Drives the metadata leader's slow disk detection ([`tidelog_cluster::slow`]). Brokers report
+//! their sync latency. A broker whose disk delays the others is marked slow and does not lead the
 //! metadata.
 
 use std::time::{Duration, Instant};
@@ -15,7 +15,7 @@ use tidelog_types::BrokerId;
 use super::PROPOSE_TIMEOUT;
 use crate::ticks;
 
-/// What brokers told this one of their disks while it led the metadata.
+/// Sync latencies that brokers reported while this broker was the metadata leader.
 #[derive(Debug)]
 pub(super) struct Disks {
     origin: Instant,
@@ -30,7 +30,7 @@ impl Disks {
         }
     }
 
-    /// A heartbeat told the median of a broker's syncs; 0 if there were none.
+    /// Records the median sync latency from a heartbeat. 0 means that there were no syncs.
     pub(super) fn told(&self, broker: BrokerId, median_us: u64) {
         if median_us > 0 {
             let median = Duration::from_micros(median_us);
@@ -38,8 +38,8 @@ impl Disks {
         }
     }
 
-    /// Judges the disks whenever this broker leads the metadata, until it is dropped. A slow one
-    /// gets the mark `slow`.
+    /// Checks for slow disks whenever this broker is the metadata leader, until the future is
+    /// dropped. A broker with a slow disk is marked as `slow`.
     pub(super) async fn judge(&self, metadata: Metadata, slow: DiskPace) {
         let mut looks = ticks::every(LOOK_INTERVAL);
         let mut office: Option<MetadataLeader> = None;
@@ -57,7 +57,7 @@ impl Disks {
             let is_slow = image
                 .broker(metadata.broker())
                 .is_some_and(|me| me.disk.is_slow());
-            // The only voter leads on, and judges others.
+            // A sole voter stays leader even if its disk is slow, and keeps checking the others.
             if is_slow && metadata.voters().len() > 1 {
                 metadata.abdicate("its disk is slower than the others'");
                 continue;

@@ -1,4 +1,4 @@
-//! One metadata leadership: sessions judged, brokers fenced, from the election to its end.
+//! One term as metadata leader: tracks broker sessions and fences brokers.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,10 +21,10 @@ use super::upkeep;
 use super::{ControllerConfig, PROPOSE_TIMEOUT};
 use crate::clock::WallClock;
 
-/// With nobody to fence, when to look again.
+/// Sleep time when no broker is due to be fenced.
 const IDLE: Duration = Duration::from_hours(1);
 
-/// Runs the duties whenever this broker leads the metadata.
+/// Runs the controller's work whenever this broker is the metadata leader.
 pub(super) async fn run(
     metadata: Metadata,
     (config, told, clock): (ControllerConfig, Arc<Told>, WallClock),
@@ -52,7 +52,7 @@ pub(super) async fn run(
                 () = stop.cancelled() => return,
                 () = leadership.lead(&mut events) => return,
                 changed = leaders.changed() => {
-                    // What this leadership still had under way is the next one's business.
+                    // Unfinished work of this term is left to the next leader.
                     ended.cancel();
                     if changed.is_err() { return }
                 }
@@ -61,8 +61,7 @@ pub(super) async fn run(
             tokio::select! {
                 () = stop.cancelled() => return,
                 changed = leaders.changed() => if changed.is_err() { return },
-                // What comes in between leaderships is about sessions that this broker does not
-                // keep.
+                // While not the leader, this broker tracks no sessions, so events are discarded.
                 event = events.recv() => if event.is_none() { return },
             }
         }
@@ -76,18 +75,19 @@ pub(super) struct Leadership {
     clock: WallClock,
     started: Instant,
     tasks: TaskTracker,
-    /// Ends the tasks of this leadership.
+    /// Cancels the tasks of this term.
     ended: CancellationToken,
 }
 
-/// A duty that is done.
+/// A completed action of the failure detector.
 enum Done {
     Dialled(DialOf, Dial),
     Fenced(BrokerIncarnation, Ground),
 }
 
 impl Leadership {
-    /// Does what [`Duties`] asks for until it is dropped, or nobody can report to it any more.
+    /// Performs the actions that [`Duties`] returns, until the future is dropped or an input
+    /// channel closes.
     async fn lead(&self, events: &mut mpsc::Receiver<SessionEvent>) {
         let mut images = self.metadata.subscribe();
         let image = Arc::clone(&images.borrow_and_update());
@@ -166,7 +166,7 @@ async fn propose_fencing(metadata: &Metadata, broker: BrokerIncarnation, ground:
         .propose(Command::FenceBroker(broker), PROPOSE_TIMEOUT)
         .await
     {
-        // Refused: it was registered anew meanwhile, and lives.
+        // A refusal means that the broker has registered again in the meantime and is alive.
         Ok(outcome) => tracing::debug!(?outcome, "fenced"),
         Err(error) => tracing::warn!(%error, broker = %broker.broker, "fencing failed"),
     }

@@ -1,13 +1,14 @@
-//! Who is alive, and what follows from it.
+//! Broker liveness: registration, sessions and fencing.
 //!
 //! Every broker runs both services of this module:
 //!
 //! - [`Registration`]: this broker's own session. It registers with the metadata leader, sends
-//!   heartbeats, serves once it has caught up with the metadata, registers anew when it lost its
-//!   session, and fences *itself* when nobody answered for a session's length.
-//! - [`Controller`]: the duties of the metadata leader, idle on every other broker. It keeps the
-//!   session table, fences brokers for silence and for refused connections, makes the internal
-//!   topic, and puts leaderships back in balance.
+//!   heartbeats, and serves once it has caught up with the metadata. It registers again after
+//!   losing its session, and fences *itself* if no heartbeat is answered within the session
+//!   timeout.
+//! - [`Controller`]: the work of the metadata leader, idle on every other broker. It keeps the
+//!   session table, fences brokers that time out or refuse connections, creates the internal topic,
+//!   and rebalances partition leadership.
 //!
 //! Start-up and shutdown, in order:
 //!
@@ -27,10 +28,10 @@
 //! controller.shutdown(); metadata.shutdown(); the peer listener closes last
 //! ```
 //!
-//! - `leadership`: one metadata leadership, from election to its end
-//! - `upkeep`: the internal topic, purged topics, the feature level, the balance of leaderships
-//! - `acted`: how far each broker is with removing what was purged
-//! - `disks`: the broker whose disk holds the others up
+//! - `leadership`: one term as metadata leader
+//! - `upkeep`: the internal topic, purged topics, the feature level, leader balancing
+//! - `purge_reports`: each broker's progress in removing purged data
+//! - `disks`: slow disk detection
 //! - `service`: the metadata leader's end of the session streams
 //! - `registration`, `session`, `status`: the broker's end
 
@@ -66,23 +67,24 @@ use acted::Told;
 use disks::Disks;
 use service::SessionEvent;
 
-/// Most session events that may wait for the metadata leader's task.
+/// Maximum number of session events queued for the metadata leader's task.
 const EVENT_QUEUE: usize = 1024;
-/// How long a proposal of the controller may take; what it wanted is looked at again then.
+/// Timeout of a controller proposal. After it, the controller decides again whether the change is
+/// needed.
 const PROPOSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Timings of sessions and upkeep.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ControllerConfig {
-    /// How long a broker may be silent. The same on every broker.
+    /// Maximum time without a heartbeat from a broker. Must be equal on all brokers.
     pub session_timeout: Duration,
-    /// How often a broker sends a heartbeat.
+    /// Interval between a broker's heartbeats.
     pub heartbeat_interval: Duration,
-    /// How often leaderships are put back in balance.
+    /// Interval at which partition leadership is rebalanced.
     pub balance_interval: Duration,
-    /// How the metadata leader marks a broker whose disk holds the others up.
+    /// Mark that the metadata leader gives to a broker whose slow disk delays the others.
     pub slow_disk: DiskPace,
-    /// Whether it raises the cluster's feature level when all brokers speak a newer one.
+    /// True if the metadata leader raises the feature level once all brokers support a newer one.
     pub auto_finalize: bool,
 }
 
@@ -98,7 +100,7 @@ impl Default for ControllerConfig {
     }
 }
 
-/// The metadata leader's duties: idle while another broker leads. Cheap to clone.
+/// Does the metadata leader's work, and is idle while another broker leads. Cheap to clone.
 #[derive(Clone)]
 pub struct Controller {
     metadata: Metadata,
@@ -106,12 +108,13 @@ pub struct Controller {
     disks: Arc<Disks>,
     told: Arc<Told>,
     tasks: TaskTracker,
-    /// Ends the duties, and every session stream.
+    /// Stops the controller's tasks and all session streams.
     stop: CancellationToken,
 }
 
 impl Controller {
-    /// Starts to watch for leadership. Must be called on a tokio runtime.
+    /// Starts the controller, which waits for this broker to become leader. Must be called within a
+    /// tokio runtime.
     pub fn start(metadata: Metadata, config: ControllerConfig, clock: WallClock) -> Self {
         let (events, received) = mpsc::channel(EVENT_QUEUE);
         let (tasks, stop) = (TaskTracker::new(), CancellationToken::new());
@@ -141,7 +144,7 @@ impl Controller {
         }
     }
 
-    /// The service of session streams, for the peer listener.
+    /// Returns the session stream service for the peer listener.
     pub fn service(&self) -> ControllerService {
         let (disks, told) = (Arc::clone(&self.disks), Arc::clone(&self.told));
         service::service(
@@ -152,7 +155,7 @@ impl Controller {
         )
     }
 
-    /// Ends the duties and every session stream.
+    /// Stops the controller's tasks and all session streams.
     pub async fn shutdown(&self) {
         self.stop.cancel();
         self.tasks.close();

@@ -1,6 +1,6 @@
-//! Drives this broker's own session with the metadata leader: [`tidelog_cluster::session`] decides,
-//! this proposes, keeps a stream of heartbeats to the metadata leader, to the next one after an
-//! election, and tells how the broker stands. *Drain* and *leave* end it (R11).
+//! Drives this broker's own session with the metadata leader. [`tidelog_cluster::session`] makes
+//! the decisions. This module submits the proposals, keeps a heartbeat stream open to the current
+//! metadata leader, and publishes the broker's status. *Drain* and *leave* end the session (R11).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,45 +25,46 @@ use super::status::{BrokerStatus, SelfFence, Unreached};
 use crate::clock::WallClock;
 use crate::partition::ActedIndex;
 
-/// What a broker registers with.
+/// Settings for a broker's registration and heartbeats.
 #[derive(Debug, Clone)]
 pub struct RegistrationConfig {
-    /// Where other brokers reach it, "host:port".
+    /// Advertised address of the peer listener, "host:port".
     pub peer_address: String,
-    /// Where clients reach it, as advertised.
+    /// The advertised client listeners.
     pub listeners: Vec<Listener>,
     pub timings: ControllerConfig,
-    /// The record database's disk: heartbeats tell how long its syncs take.
+    /// Latency statistics of the record database's disk. Heartbeats report its sync latency.
     pub disk: Arc<DiskWaits>,
-    /// How far the broker is with removing what was purged: heartbeats tell that, too.
+    /// Progress in removing purged data, reported in heartbeats.
     pub acted: ActedIndex,
-    /// Heartbeats compare it with the others'.
+    /// The broker's clock, which heartbeats compare with the other brokers' clocks.
     pub clock: WallClock,
 }
 
-/// Why an orderly departure did not go through. The broker may stop all the same: it is fenced for
-/// its silence then.
+/// Error from a controlled shutdown. The broker may stop anyway; it is then fenced when its session
+/// times out.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum LeaveError {
-    /// It is not registered at this moment.
+    /// The broker is not currently registered.
     #[error("the broker is not registered at this moment")]
     NotRegistered,
-    /// The metadata leader could not be asked in time.
+    /// The metadata leader could not be reached in time.
     #[error(transparent)]
     Propose(#[from] ProposeError),
-    /// The registration is over.
+    /// The registration is no longer valid.
     #[error(transparent)]
     Refused(#[from] Refusal),
 }
 
-/// The session. Cheap to clone; [`Registration::leave`] ends it for all clones.
+/// Handle to this broker's session. Cheap to clone; [`Registration::leave`] ends the session for
+/// all clones.
 #[derive(Clone)]
 pub struct Registration {
     metadata: Metadata,
     status: Arc<watch::Sender<BrokerStatus>>,
     unreached: Arc<Unreached>,
     fence: SelfFence,
-    /// The disk hangs: the session task does nothing until it works again.
+    /// True while the disk is stalled. The session task pauses until the disk recovers.
     suspended: Arc<watch::Sender<bool>>,
     tasks: TaskTracker,
     /// Ends the session task.
@@ -71,8 +72,8 @@ pub struct Registration {
 }
 
 impl Registration {
-    /// Begins to register. Must be called on a tokio runtime, when what the broker holds is loaded:
-    /// it serves as soon as it is registered and has caught up.
+    /// Starts registering. Must be called within a tokio runtime, and after the broker's replicas
+    /// are loaded: the broker serves as soon as it is registered and has caught up.
     pub fn start(metadata: Metadata, config: RegistrationConfig) -> Self {
         let registration = Self {
             status: Arc::new(watch::Sender::new(BrokerStatus::FENCED)),
@@ -92,24 +93,26 @@ impl Registration {
         registration
     }
 
-    /// How this broker stands; the partitions and readiness follow it.
+    /// Subscribes to this broker's status, which drives the partitions and readiness.
     pub fn status(&self) -> watch::Receiver<BrokerStatus> {
         self.status.subscribe()
     }
 
-    /// Why other brokers cannot reach this one, if the metadata leader says so: it does not serve,
-    /// or not for long.
+    /// Returns the reason why other brokers cannot reach this one, if the metadata leader reported
+    /// any. Such a broker does not serve, or soon stops serving.
     pub fn unreached(&self) -> Option<String> {
         self.unreached.why()
     }
 
-    /// The time this broker may serve, for those who must notice at once.
+    /// Returns the deadline until which this broker may serve, for callers that must notice its
+    /// expiry immediately.
     pub fn self_fence(&self) -> SelfFence {
         self.fence.clone()
     }
 
-    /// The broker's disk hangs: it serves nothing, sends no heartbeats and does not register, until
-    /// [`resume`](Self::resume). Returns the registration that is to be fenced.
+    /// Suspends the session because the disk is stalled. Until [`resume`](Self::resume), the broker
+    /// serves nothing, sends no heartbeats and does not register. Returns the registration to
+    /// fence.
     pub fn suspend(&self) -> Option<BrokerIncarnation> {
         let incarnation = self.incarnation().ok();
         self.suspended.send_replace(true);
@@ -117,13 +120,14 @@ impl Registration {
         incarnation
     }
 
-    /// The disk works again: the broker registers anew.
+    /// Makes the broker register again after the disk has recovered.
     pub fn resume(&self) {
         self.suspended.send_replace(false);
     }
 
-    /// Moves every leadership away that another broker can take, and waits until this broker's own
-    /// image shows it (R11). Answers how many partitions it still leads because nobody else can.
+    /// Moves away every leadership that another broker can take, and waits until this broker's
+    /// image shows the change (R11). Returns the number of partitions that it still leads because
+    /// no other broker can.
     pub async fn drain(&self, timeout: Duration) -> Result<u32, LeaveError> {
         self.status.send_modify(|status| status.draining = true);
         let drain = proposal::drain_broker(self.incarnation()?);
@@ -133,8 +137,8 @@ impl Registration {
         Ok(still_leading)
     }
 
-    /// Ends the session and has this broker fenced, so that nobody waits for it. Call it when
-    /// nothing is served any more.
+    /// Ends the session and has this broker fenced, so that other brokers do not wait for it. Call
+    /// this after the broker has stopped serving.
     pub async fn leave(&self, timeout: Duration) -> Result<(), LeaveError> {
         let incarnation = self.incarnation();
         self.stop.cancel();
@@ -168,17 +172,18 @@ struct SessionTask {
     fence: SelfFence,
     suspended: watch::Receiver<bool>,
     config: RegistrationConfig,
-    /// Since the machine's boot: the session goes on while it sleeps.
+    /// Start of the task, as time since boot, so that session time keeps running while the machine
+    /// is suspended.
     started: Duration,
     session: BrokerSession,
-    /// What was proposed and is not answered: one at a time.
+    /// The proposal in flight. There is at most one.
     proposed: Option<BoxFuture<'static, Proposed>>,
     stream: Option<SessionStream>,
-    /// No stream is opened before then.
+    /// Earliest time at which a new stream may be opened.
     open_at: Option<Instant>,
 }
 
-/// What was proposed, and its outcome.
+/// A finished proposal and its outcome.
 enum Proposed {
     Registration(Result<Outcome<BrokerEpoch>, ProposeError>),
     Unfencing(BrokerIncarnation, Result<Outcome<()>, ProposeError>),
@@ -202,7 +207,7 @@ impl SessionTask {
         }
     }
 
-    /// Runs until the session is lost while the broker is being stopped, or the metadata stop.
+    /// Runs until the metadata service stops, or the session is lost during shutdown.
     async fn run(mut self) {
         let mut images = self.metadata.subscribe();
         let mut leaders = self.metadata.leader_watch();
@@ -258,7 +263,7 @@ impl SessionTask {
         }
     }
 
-    /// The time of the session.
+    /// Returns the session's current time, measured from the start of the task.
     fn now(&self) -> Duration {
         since_boot().saturating_sub(self.started)
     }
@@ -303,7 +308,7 @@ impl SessionTask {
         }));
     }
 
-    /// A proposal was answered, or will not be.
+    /// Handles the outcome or failure of a proposal.
     fn fated(&mut self, proposed: Proposed) -> Option<Step> {
         let now = self.now();
         match proposed {
@@ -364,7 +369,8 @@ impl SessionTask {
         }
     }
 
-    /// Tells how the broker stands. It serves only with an answered heartbeat of this registration.
+    /// Publishes the broker's status. The broker serves only after a heartbeat of the current
+    /// registration has been answered.
     fn tell(&self) {
         let epoch = self.session.epoch();
         let fenced = !(self.session.is_unfenced() && self.fence.serves());
@@ -375,8 +381,8 @@ impl SessionTask {
         });
     }
 
-    /// Without metadata there is nothing to keep up with: every further registration would be lost
-    /// at once.
+    /// Ends the session after the metadata service has stopped. The broker can no longer keep up
+    /// with the metadata, so any new registration would be lost immediately.
     fn metadata_stopped(&self) {
         tracing::info!(epoch = ?self.session.epoch(), "the session ends: the metadata stopped");
         self.fence.end();
@@ -389,14 +395,14 @@ impl SessionTask {
     }
 }
 
-/// Whether the task goes on.
+/// Indicates whether the session task continues.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Goes {
     On,
     Ends,
 }
 
-/// Waits for the outcome of the proposal that is under way; for ever, if there is none.
+/// Waits for the outcome of the proposal in flight. Never completes if there is none.
 async fn answered(proposed: &mut Option<BoxFuture<'static, Proposed>>) -> Proposed {
     match proposed {
         Some(future) => {
@@ -415,8 +421,8 @@ async fn sleep(time: Option<Duration>) {
     }
 }
 
-/// Opens a stream to the metadata leader, not before `at`. `None`, after a pause, if no leader is
-/// known or it does not answer.
+/// Opens a stream to the metadata leader, no earlier than `at`. Returns `None` after a pause if the
+/// leader is unknown or does not respond.
 async fn open(
     metadata: &Metadata,
     config: &RegistrationConfig,
@@ -443,7 +449,7 @@ async fn open(
     opened
 }
 
-/// News of a stream; never, if there is none.
+/// Waits for the next event on the stream. Never completes if there is no stream.
 async fn next(
     stream: &mut Option<SessionStream>,
     epoch: Option<BrokerEpoch>,

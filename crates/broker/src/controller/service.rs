@@ -24,17 +24,17 @@ use tonic::{Request, Response, Status, Streaming};
 use super::acted::Told;
 use super::disks::Disks;
 
-/// Answers that may wait for a broker to take them.
+/// Maximum number of responses queued for one broker.
 const ANSWER_QUEUE: usize = 8;
 
-/// The service of session streams, as the peer listener serves it.
+/// The session stream service, as served by the peer listener.
 pub type ControllerService = InterceptedService<ControllerServer<Sessions>, IdentityCheck>;
 
-/// What the streams report to the leader's task.
+/// Event that a session stream sends to the metadata leader's task.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum SessionEvent {
     Heard(BrokerIncarnation),
-    /// The stream ended, in whatever way.
+    /// The stream ended, for any reason.
     Broken(BrokerIncarnation),
 }
 
@@ -48,10 +48,10 @@ pub struct Sessions {
     stop: CancellationToken,
 }
 
-/// What the brokers say on all streams.
+/// Reports from the brokers, shared by all streams.
 struct Reported {
     origin: Instant,
-    /// Whom they cannot reach.
+    /// Peers that each broker cannot reach.
     reports: Mutex<Reports>,
     clocks: Mutex<Clocks>,
 }
@@ -110,7 +110,7 @@ impl Controller for Sessions {
     }
 }
 
-/// One broker's stream.
+/// One broker's session stream.
 struct Session {
     metadata: Metadata,
     events: mpsc::Sender<SessionEvent>,
@@ -131,7 +131,8 @@ impl Session {
                 break;
             }
         }
-        // The broker may be dead; or it only changed its mind. The metadata leader finds out which.
+        // The broker may be dead, or may just have closed the stream. The metadata leader's task
+        // finds out which.
         if let Some(incarnation) = self.last {
             let _ = self.events.send(SessionEvent::Broken(incarnation)).await;
         }
@@ -184,8 +185,8 @@ impl Session {
         })
     }
 
-    /// Takes note of this broker's clock, and answers with the time on which a majority agrees. The
-    /// majority is that of the unfenced brokers, or of the voters if there are more of these.
+    /// Records the sending broker's clock and returns the time on which a majority agrees. The
+    /// majority is counted over the unfenced brokers or the voters, whichever are more.
     fn time(&self, wall_ms: Option<i64>, unfenced: usize) -> Option<ClusterTime> {
         let now = self.reported.origin.elapsed();
         let mut clocks = self.reported.clocks.lock();
@@ -195,7 +196,8 @@ impl Session {
         clocks.time(unfenced.max(self.metadata.voters().len()), now)
     }
 
-    /// Takes note of whom this broker cannot reach. Answers why nobody reaches it, if that is so.
+    /// Records the peers that the sending broker cannot reach. If that broker is itself
+    /// unreachable, returns the reason.
     async fn unreached(&self, unreachable: &[u32]) -> Option<String> {
         let others = {
             let (image, now) = (self.metadata.image(), self.reported.origin.elapsed());

@@ -21,44 +21,45 @@ use tonic::Streaming;
 use crate::clock::{WallClock, machine_ms};
 use crate::partition::ActedIndex;
 
-/// Heartbeats that may wait to be sent.
+/// Maximum number of heartbeats queued for sending.
 const HEARTBEAT_QUEUE: usize = 4;
-/// How long a stream may take to come about.
+/// Timeout for opening a stream.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Heartbeats under way to one metadata leader.
+/// A heartbeat stream to one metadata leader.
 pub(super) struct SessionStream {
     leader: BrokerId,
     requests: mpsc::Sender<pb::SessionRequest>,
     answers: Streaming<pb::SessionResponse>,
-    /// Since the machine's boot, as every moment here: it may sleep while a heartbeat is under way.
+    /// Time at which the stream was opened. All times here are measured since boot, because the
+    /// machine may be suspended while a heartbeat is in flight.
     opened: Duration,
     heartbeats: Heartbeats,
     told: Told,
 }
 
-/// What heartbeats tell of the broker.
+/// Sources of the values that heartbeats report.
 pub(super) struct Told {
-    /// How its disk does.
+    /// Latency statistics of the broker's disk.
     pub(super) disk: Arc<DiskWaits>,
-    /// How far it is with removing what was purged.
+    /// Progress in removing purged data.
     pub(super) acted: ActedIndex,
     pub(super) clock: WallClock,
 }
 
-/// What happened on the stream.
+/// An event on the session stream.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum SessionNews {
     /// A heartbeat was answered.
     Answered {
-        /// When it had been sent, as the time since the machine's boot.
+        /// Send time of the heartbeat, as time since boot.
         sent: Duration,
-        /// What the leader knows of the registration.
+        /// The leader's view of the registration.
         answer: HeartbeatAnswer,
-        /// Why this broker cannot be reached, if that is so.
+        /// Reason why this broker is unreachable, if it is.
         unreached: Option<String>,
     },
-    /// The stream broke, or its leader leads no more.
+    /// The stream broke, or the broker at its other end is no longer the leader.
     Broken(BrokerId),
 }
 
@@ -92,7 +93,7 @@ impl SessionStream {
         })
     }
 
-    /// Sends heartbeats until there is news. Safe to drop and call again.
+    /// Sends heartbeats until an event occurs. Cancel-safe.
     pub(super) async fn news(&mut self, epoch: BrokerEpoch, metadata: &Metadata) -> SessionNews {
         loop {
             let wake = self.heartbeats.next_wake();

@@ -1,4 +1,4 @@
-//! Whether this broker may serve, as it knows itself.
+//! This broker's own view of whether it may serve.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -8,15 +8,16 @@ use parking_lot::Mutex;
 use tidelog_metadata::since_boot;
 use tidelog_types::BrokerEpoch;
 
-/// This broker's standing in its cluster.
+/// This broker's status in the cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct BrokerStatus {
-    /// Its newest registration; `None` before the first, and from the loss of one to the next.
+    /// Epoch of the current registration. `None` before the first registration, and between losing
+    /// one and getting the next.
     pub epoch: Option<BrokerEpoch>,
-    /// Whether it must neither acknowledge nor serve reads: not registered yet, not caught up yet,
-    /// fenced by the metadata leader, or by itself.
+    /// True if the broker must neither acknowledge writes nor serve reads. It is not yet
+    /// registered, has not caught up, or was fenced by the metadata leader or by itself.
     pub fenced: bool,
-    /// Whether it is being drained to stop.
+    /// True if the broker is being drained for shutdown.
     pub draining: bool,
 }
 
@@ -28,14 +29,14 @@ impl BrokerStatus {
     };
 }
 
-/// Why other brokers cannot reach this one, as the metadata leader last said.
+/// Reason why other brokers cannot reach this one, as last reported by the metadata leader.
 #[derive(Debug, Default)]
 pub(super) struct Unreached(Mutex<Reason>);
 
 #[derive(Debug, Default)]
 struct Reason {
     why: Option<String>,
-    /// Whether the log says so.
+    /// True if a warning has been logged.
     is_logged: bool,
 }
 
@@ -44,9 +45,9 @@ impl Unreached {
         self.0.lock().why.clone()
     }
 
-    /// Takes note, and tells the log when it changes. What is said once may be about the time
-    /// before this broker was started: others dial it anew when it registers, and say so with their
-    /// next heartbeats.
+    /// Records the reason and logs changes. A single report is not logged, because it may date from
+    /// before this broker started. The other brokers dial it again when it registers, and report
+    /// the result in their next heartbeats.
     pub(super) fn note(&self, why: Option<String>) {
         let mut known = self.0.lock();
         match &why {
@@ -67,21 +68,21 @@ impl Unreached {
     }
 }
 
-/// How long this broker may serve without hearing from the metadata leader
-/// ([`serves_until`](tidelog_cluster::session::BrokerSession::serves_until)). Read before every
-/// acknowledgement, so that a process that was stopped for a while, or whose machine slept, notices
-/// before its timers do. Cheap to clone. Moments are told as the time since the machine's boot.
+/// Deadline until which this broker may serve without a response from the metadata leader
+/// ([`serves_until`](tidelog_cluster::session::BrokerSession::serves_until)). It is checked before
+/// every acknowledgement, so that a paused process or suspended machine notices the expiry before
+/// its timers fire. All times are measured since boot. Cheap to clone.
 #[derive(Debug, Clone, Default)]
 pub struct SelfFence {
-    /// Milliseconds since the boot; 0 means fenced.
+    /// The deadline, in milliseconds since boot. 0 means fenced.
     until_ms: Arc<AtomicU64>,
-    /// When the last answered heartbeat was sent, milliseconds since the boot, plus one; 0 before
-    /// the first.
+    /// Send time of the last answered heartbeat, in milliseconds since boot, plus one. 0 before the
+    /// first response.
     heard_ms: Arc<AtomicU64>,
 }
 
 impl SelfFence {
-    /// Whether the broker may serve at this moment.
+    /// True if the broker may serve right now.
     pub fn serves(&self) -> bool {
         self.serves_at(since_boot())
     }
@@ -90,14 +91,15 @@ impl SelfFence {
         (now.as_millis() as u64) < self.until_ms.load(Ordering::Acquire)
     }
 
-    /// How long ago the newest heartbeat that the metadata leader answered was sent; `None` before
-    /// the first.
+    /// Returns the time since the last answered heartbeat was sent, or `None` before the first
+    /// response.
     pub fn since_heard(&self) -> Option<Duration> {
         let heard_ms = self.heard_ms.load(Ordering::Acquire).checked_sub(1)?;
         Some(since_boot().saturating_sub(Duration::from_millis(heard_ms)))
     }
 
-    /// The heartbeat that was sent then is answered: the broker may serve until then.
+    /// Records that the heartbeat sent at `sent` was answered, which lets the broker serve until
+    /// `until`.
     pub(super) fn extend(&self, sent: Duration, until: Duration) {
         let until = until.as_millis() as u64;
         self.until_ms.fetch_max(until, Ordering::AcqRel);
@@ -141,7 +143,7 @@ mod tests {
             heard < Duration::from_mins(1),
             "what was heard stays heard: {heard:?}"
         );
-        // An answer that comes a session late was sent too long ago to count.
+        // A response that arrives a whole session late does not extend the deadline.
         fence.extend(Duration::ZERO, Duration::ZERO);
         assert!(!fence.serves());
     }

@@ -34,7 +34,7 @@ async fn soon<T>(what: &str, condition: impl Future<Output = T>) -> T {
     value
 }
 
-/// The brokers of a cluster, without what they would store.
+/// A cluster of brokers that store no records.
 struct Cluster {
     voters: BTreeMap<BrokerId, String>,
     timings: ControllerConfig,
@@ -45,8 +45,8 @@ struct Broker {
     metadata: Metadata,
     controller: Controller,
     registration: Registration,
-    /// Serves the peer listener. Ended at once, it takes its connections with it, as a dying
-    /// process does.
+    /// Runtime of the peer listener. Shutting it down drops all its connections, as a dying process
+    /// does.
     server: Option<Runtime>,
     _folder: TempDir,
 }
@@ -182,7 +182,7 @@ impl Cluster {
         soon(what, images.wait_for(condition)).await.unwrap();
     }
 
-    /// As `kill -9` does.
+    /// Stops a broker abruptly, like `kill -9`.
     async fn kill(&mut self, broker: u32) {
         let mut dead = self.brokers.remove(&id(broker)).unwrap();
         if let Some(server) = dead.server.take() {
@@ -264,7 +264,7 @@ async fn a_silent_broker_that_still_listens_is_fenced_by_time() {
     let cluster = Cluster::start(3, session).await;
     let leader = cluster.leader().await;
     let silent = cluster.others(leader)[0];
-    // What the broker knows of itself, the leader's image knows a moment later.
+    // The leader's image lags slightly behind the broker's own status.
     cluster
         .image(leader, "the broker serves", |image| image.is_unfenced(id(silent)))
         .await;
@@ -290,7 +290,7 @@ async fn a_broker_that_cannot_be_dialled_loses_its_session_and_is_told_why() {
     cluster
         .image(leader, "the broker serves", |image| image.is_unfenced(id(deaf)))
         .await;
-    // It goes on to call the others, and to send heartbeats.
+    // The broker still calls the others and sends heartbeats.
     let server = cluster.brokers.get_mut(&id(deaf)).unwrap().server.take();
     server.unwrap().shutdown_background();
     cluster

@@ -1,5 +1,4 @@
-//! Drives the metadata leader's [`Upkeep`]: the internal topics, purged ones, the balance of
-//! leaderships.
+//! Drives the metadata leader's [`Upkeep`]: internal topics, purged topics and leader balancing.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,10 +14,10 @@ use super::acted::Told;
 use super::{ControllerConfig, PROPOSE_TIMEOUT};
 use crate::clock::WallClock;
 
-/// With a command under way, when to look again.
+/// Sleep time when `Upkeep` has no wake-up scheduled.
 const IDLE: Duration = Duration::from_hours(1);
 
-/// Runs until it is dropped, or the metadata stops.
+/// Runs until the future is dropped or the metadata service stops.
 pub(super) async fn run(metadata: Metadata, (told, clock): (Arc<Told>, WallClock), config: ControllerConfig) {
     let started = Instant::now();
     let mut images = metadata.subscribe();
@@ -52,7 +51,7 @@ pub(super) async fn run(metadata: Metadata, (told, clock): (Arc<Told>, WallClock
     }
 }
 
-/// Whether the command was accepted, and is applied here; a refusal is logged.
+/// Returns true if the command was accepted and has been applied locally. Logs a refusal.
 async fn propose(metadata: &Metadata, command: Command) -> bool {
     match metadata.propose(command, PROPOSE_TIMEOUT).await {
         Ok(outcome) => {

@@ -1,4 +1,4 @@
-//! What differs between kinds of coordinators.
+//! Traits that each kind of coordinator implements.
 
 use std::fmt::Display;
 use std::sync::Arc;
@@ -7,56 +7,61 @@ use bytes::Bytes;
 use tidelog_coordinator::Machine;
 use tidelog_types::{Refusal, TopicName};
 
-/// A kind of coordinators: its machine, the topic that keeps its state, its records as bytes, and
-/// who is told its effects.
+/// A kind of coordinator. It defines the state machine, the state topic, the record encoding, and
+/// how effects are delivered.
 pub trait Kind: Send + Sync + 'static {
-    /// The machine of one partition.
+    /// The state machine for one partition.
     type Machine: Machine<Command: Send, Record: Send + Sync, Decision: Send + Sync, Effect: Send, Key: Send + Sync>
         + Send
         + Sync;
-    /// What of the cluster its machines follow.
+    /// The part of the cluster metadata that the machines depend on.
     type View: Send + Sync + 'static;
-    /// Who asks a machine and is told its effects.
+    /// Tracks a machine's pending requests and delivers its effects.
     type Audience: Audience<Self::Machine>;
 
-    /// The topic that keeps the state.
+    /// Returns the name of the topic that stores the state.
     fn state_topic() -> TopicName;
 
-    /// An empty machine. The view is at least as new as the leadership it is for.
+    /// Creates an empty machine. `view` is at least as new as the leadership that the machine
+    /// serves.
     fn machine(&self, view: Arc<Self::View>) -> Self::Machine;
 
-    /// Shows a machine a changed view.
+    /// Passes an updated view to a machine.
     fn follow(machine: &mut Self::Machine, view: Arc<Self::View>);
 
-    /// How many things a loaded machine coordinates. The broker logs it once the machine serves.
+    /// Returns the number of entities, such as groups, in a loaded machine. The broker logs it once
+    /// the machine serves.
     fn coordinated_count(machine: &Self::Machine) -> usize;
 
-    /// A record's key and value.
+    /// Encodes a record as key and value.
     fn encode(record: &<Self::Machine as Machine>::Record) -> (Bytes, Option<Bytes>);
 
-    /// The record of a key and a value; `None` for a kind of record that only newer brokers know.
+    /// Decodes a record from its key and value. Returns `None` for a record type that only newer
+    /// brokers know.
     fn decode(
         key: &[u8],
         value: Option<&[u8]>,
     ) -> Result<Option<<Self::Machine as Machine>::Record>, impl Display>;
 }
 
-/// Who asks one machine, and who is told its effects. Dropping it tells nobody anything.
+/// Tracks the pending requests of one machine and delivers its effects. Dropping it sends no
+/// replies.
 pub trait Audience<M: Machine>: Default + Send + 'static {
-    /// What is asked.
+    /// Type of the incoming requests.
     type Request: Send + 'static;
 
-    /// Takes a request in. Returns its command; `None` if the machine's state answered it.
+    /// Accepts a request and returns its command. Returns `None` if the request was answered
+    /// directly from the machine's state.
     fn admit(&mut self, request: Self::Request, machine: &M) -> Option<M::Command>;
 
-    /// Tells an effect. Returns it if its addressee does not read what it is told; the addressee is
-    /// dropped then.
+    /// Delivers an effect. If the recipient is not reading its messages, drops the recipient and
+    /// returns the effect.
     fn tell(&mut self, effect: M::Effect) -> Result<(), M::Effect>;
 
-    /// Answers a request that is not admitted any more.
+    /// Refuses a request that can no longer be admitted.
     fn refuse(&mut self, request: Self::Request, why: &Refusal);
 
-    /// Tells everybody who waits that the machine serves no more: what they asked for may be done
-    /// or not.
+    /// Notifies all waiting callers that the machine has stopped serving. Their requests may or may
+    /// not have taken effect.
     fn end(self, why: &Refusal);
 }

@@ -1,4 +1,4 @@
-//! Replaying a partition into a machine.
+//! Replays a partition into a state machine.
 
 use tidelog_coordinator::{LoadStep, Loading, Machine};
 use tidelog_record::{Batch, DEFAULT_OPENED_BYTES};
@@ -7,11 +7,12 @@ use tidelog_types::{ErrorCode, LeaderEpoch, Offset, PartitionIndex, Refusal};
 use super::kind::Kind;
 use super::log::StateLog;
 
-/// How much is read at a time, bytes.
+/// Maximum size of one read, in bytes.
 const READ_BYTES: usize = 1024 * 1024;
 
-/// Replays what belongs to the state, and waits until the high watermark covers it. Returns how
-/// much that was, by [`Machine::size_bytes`]; `None` if only newer brokers know all of it.
+/// Replays the records that make up the state, and waits until the high watermark covers them.
+/// Returns their total size by [`Machine::size_bytes`], or `None` if a record that only newer
+/// brokers know was skipped.
 pub(super) async fn load<K: Kind, L: StateLog>(
     log: &L,
     partition: PartitionIndex,
@@ -56,7 +57,7 @@ fn replay<K: Kind>(
     let records = batch.open(DEFAULT_OPENED_BYTES).map_err(damaged)?;
     for record in &records {
         let record = record.map_err(damaged)?;
-        // A batch may begin before where the read began.
+        // A batch may begin before the requested offset.
         if record.offset < from {
             continue;
         }
@@ -76,8 +77,8 @@ fn replay<K: Kind>(
     Ok(replayed_bytes)
 }
 
-/// Damage is never skipped: a coordinator without a record that was acknowledged would answer
-/// wrongly, and nothing would show it.
+/// Builds the error for a corrupt log. Corrupt records are never skipped: a coordinator that lacks
+/// an acknowledged record would silently give wrong responses.
 fn damaged(what: impl std::fmt::Display) -> Refusal {
     Refusal::new(ErrorCode::CorruptMessage, format!("{what}"))
 }

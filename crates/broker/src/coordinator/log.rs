@@ -1,4 +1,4 @@
-//! What a coordinator needs of its replicated log.
+//! The interface between a coordinator and its replicated log.
 
 use std::future::Future;
 
@@ -8,21 +8,21 @@ use tidelog_types::{LeaderEpoch, Offset, PartitionIndex, Refusal};
 
 /// The partitions of a state topic that this broker leads.
 ///
-/// Every call names the leader epoch it is for: once that leadership is over, each of them fails,
-/// with NOT_LEADER_OR_FOLLOWER or FENCED_LEADER_EPOCH. So a shard that has not heard yet that it
-/// was deposed appends nothing and reads nothing.
+/// Every call passes a leader epoch. Once that leadership has ended, the call fails with
+/// NOT_LEADER_OR_FOLLOWER or FENCED_LEADER_EPOCH. So a shard that does not yet know that it was
+/// deposed can neither append nor read.
 pub trait StateLog: Send + Sync + 'static {
-    /// Whether this broker still serves as the leader of this epoch, as far as it knows. Cheap:
-    /// asked for every request, so that one that was deposed or cut off does not answer the past as
-    /// the present.
+    /// Checks that this broker, as far as it knows, is still the leader in `epoch`. The check is
+    /// cheap. It runs for every request, so that a deposed or isolated broker does not serve stale
+    /// state.
     fn check(&self, partition: PartitionIndex, epoch: LeaderEpoch) -> Result<(), Refusal>;
 
-    /// The time with which what is kept for so long is stamped, milliseconds since 1970.
+    /// Returns the timestamp for data that expires by age, in milliseconds since the Unix epoch.
     fn stamp_ms(&self) -> i64;
 
-    /// Appends a batch, all of it or nothing; answers the log end after it. Batches stand in the
-    /// order of the calls, so a caller awaits one before it makes the next. It does not wait for
-    /// replication, only for room.
+    /// Appends a batch atomically and returns the new log end offset. Batches are stored in call
+    /// order, so the caller must await one call before making the next. Waits only for buffer
+    /// space, not for replication.
     ///
     /// An error means that nothing was appended.
     fn append(
@@ -32,8 +32,8 @@ pub trait StateLog: Send + Sync + 'static {
         batch: Batch,
     ) -> impl Future<Output = Result<Offset, Refusal>> + Send;
 
-    /// Whole batches from `from` up to the high watermark, about `max_bytes` of them. Empty if
-    /// there are none yet. A `from` below the log's start means its start.
+    /// Reads about `max_bytes` of whole batches from `from` up to the high watermark. The result is
+    /// empty if there are none yet. If `from` is below the log start, reads from the log start.
     fn read(
         &self,
         partition: PartitionIndex,
@@ -42,7 +42,7 @@ pub trait StateLog: Send + Sync + 'static {
         max_bytes: usize,
     ) -> impl Future<Output = Result<ReadRecords, Refusal>> + Send;
 
-    /// Waits until the high watermark is above `seen`, and answers it. Cancel-safe.
+    /// Waits until the high watermark is above `seen`, and returns it. Cancel-safe.
     fn high_watermark_above(
         &self,
         partition: PartitionIndex,
@@ -50,17 +50,17 @@ pub trait StateLog: Send + Sync + 'static {
         seen: Offset,
     ) -> impl Future<Output = Result<Offset, Refusal>> + Send;
 
-    /// Lets the log begin at `log_start`, where a batch begins: what lies below is not read again,
-    /// by this coordinator or any later one, and its space is freed.
+    /// Moves the log start to `log_start`, which must be a batch boundary. No coordinator reads
+    /// below it again, and the space is freed.
     fn trim(&self, partition: PartitionIndex, epoch: LeaderEpoch, log_start: Offset) -> Result<(), Refusal>;
 }
 
-/// What a read found.
+/// Result of a read from the state log.
 #[derive(Debug, Clone, Default)]
 pub struct ReadRecords {
-    /// Whole batches; the first may begin before where the read began.
+    /// Whole batches. The first may begin before the requested offset.
     pub batches: Vec<Bytes>,
-    /// Where to read next.
+    /// Offset for the next read.
     pub next: Offset,
     /// The high watermark.
     pub high_watermark: Offset,

@@ -1,5 +1,5 @@
-//! A [`StateLog`] in memory for tests: replication can be held back, appends refused, leadership
-//! taken away.
+//! An in-memory [`StateLog`] for tests. It can delay replication, refuse appends and revoke
+//! leadership.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -27,9 +27,9 @@ struct Log {
     held: bool,
     refusal: Option<ErrorCode>,
     fenced: bool,
-    /// The next append finds that the broker may not serve any more.
+    /// True if the next append fences the broker and fails.
     fenced_by_append: bool,
-    /// Errors of the next reads, the last one first. After them reads succeed.
+    /// Errors for the next reads, popped from the end. Once it is empty, reads succeed.
     failing_reads: Vec<ErrorCode>,
 }
 
@@ -38,7 +38,7 @@ impl MemoryLog {
         Arc::default()
     }
 
-    /// A new leadership; answers where the log ends.
+    /// Starts a new leader epoch and returns the log end offset.
     pub(crate) fn elect(&self, partition: PartitionIndex, epoch: u32) -> Offset {
         self.change(partition, |log| {
             log.epoch = LeaderEpoch(epoch);
@@ -46,12 +46,12 @@ impl MemoryLog {
         })
     }
 
-    /// What is appended from now on is not replicated.
+    /// Stops replication of later appends.
     pub(crate) fn hold(&self, partition: PartitionIndex) {
         self.change(partition, |log| log.held = true);
     }
 
-    /// Everything is replicated, and what follows is at once.
+    /// Replicates all pending records. Later appends are replicated immediately.
     pub(crate) fn release(&self, partition: PartitionIndex) {
         self.change(partition, |log| {
             log.held = false;
@@ -59,7 +59,7 @@ impl MemoryLog {
         });
     }
 
-    /// What was not replicated is lost.
+    /// Discards the unreplicated records.
     pub(crate) fn truncate(&self, partition: PartitionIndex) {
         self.change(partition, |log| {
             log.batches
@@ -69,22 +69,22 @@ impl MemoryLog {
         });
     }
 
-    /// Appends are refused with this, or not any more.
+    /// Makes appends fail with `refusal`, or succeed again if it is `None`.
     pub(crate) fn refuse(&self, partition: PartitionIndex, refusal: Option<ErrorCode>) {
         self.change(partition, |log| log.refusal = refusal);
     }
 
-    /// The broker may not serve for now, or again, though its epoch stands.
+    /// Fences or unfences the broker without changing the leader epoch.
     pub(crate) fn fence(&self, partition: PartitionIndex, fenced: bool) {
         self.change(partition, |log| log.fenced = fenced);
     }
 
-    /// The next append finds that the broker may not serve any more.
+    /// Makes the next append fence the broker and fail.
     pub(crate) fn fence_by_append(&self, partition: PartitionIndex) {
         self.change(partition, |log| log.fenced_by_append = true);
     }
 
-    /// The next reads fail with these, the last of them first.
+    /// Makes the next reads fail with `errors`, last element first.
     pub(crate) fn fail_reads(&self, partition: PartitionIndex, errors: Vec<ErrorCode>) {
         self.change(partition, |log| log.failing_reads = errors);
     }
@@ -93,7 +93,7 @@ impl MemoryLog {
         self.change(partition, |log| log.end)
     }
 
-    /// Everything that was appended.
+    /// Returns all appended batches.
     pub(crate) fn batches(&self, partition: PartitionIndex) -> Vec<Batch> {
         self.change(partition, |log| log.batches.clone())
     }
@@ -173,7 +173,7 @@ impl StateLog for MemoryLog {
                 let end = batch.info().end_offset();
                 end > from && end <= log.high_watermark
             });
-            // A few batches at a time, so that a load takes several reads.
+            // Return only a few batches at a time, so that a load takes several reads.
             let batches: Vec<Batch> = wanted.take(3).cloned().collect();
             let next = batches.last().map_or(from, |batch| batch.info().end_offset());
             let batches = batches.into_iter().map(Batch::into_bytes).collect();

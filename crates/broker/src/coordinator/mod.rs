@@ -1,20 +1,21 @@
-//! Coordinators on the partitions of a state topic that this broker leads.
+//! Runs coordinators on the state topic partitions that this broker leads.
 //!
-//! One *shard* a led partition: a task with a bounded queue that owns a pure machine
+//! Each led partition has one *shard*: a task with a bounded queue that owns a pure state machine
 //! ([`tidelog_coordinator`]).
 //!
-//! 1. [`Runtime::lead`] starts a shard. It replays the partition to where it ended when the
-//!    leadership began, and serves once the high watermark is there.
-//! 2. Each command is decided, its records are appended as one batch (of removals as several), and
-//!    the next command is taken at once: appends are pipelined. When the high watermark covers
-//!    them, effects are told, in order.
-//! 3. [`Runtime::resign`] drops the shard with all its state; everybody who waits is told.
+//! 1. [`Runtime::lead`] starts a shard. It replays the partition up to the log end at the start of
+//!    the leadership, and serves once the high watermark has reached that offset.
+//! 2. The shard decides each command and appends its records as one batch (removals may take
+//!    several). It takes the next command immediately, so appends are pipelined. Once the high
+//!    watermark covers the records, their effects are delivered in order.
+//! 3. [`Runtime::resign`] drops the shard with all its state, and fails all pending requests.
 //!
-//! - `kind`: what differs between kinds of coordinators; groups (`crate::group`) are the first
-//! - `runtime`: the shards of this broker, as others hold them
-//! - `shard`, `load`: the task
-//! - `log`: what a shard needs of the replicated log; `replica_log`: that, of this broker's
-//!   replicas
+//! - `kind`: the traits that each kind of coordinator implements; groups (`crate::group`) are the
+//!   first kind
+//! - `runtime`: this broker's shards and the handles to them
+//! - `shard`, `load`: the shard task
+//! - `log`: a shard's interface to the replicated log; `replica_log`: its implementation on this
+//!   broker's replicas
 
 mod kind;
 mod load;

@@ -13,11 +13,11 @@ use crate::partition::{
     Acks, DiskUse, FetchRequest, OffsetQuery, Partition, PartitionFetch, Produce, ReplicaManager,
 };
 
-/// The newest cluster image.
+/// Returns the latest cluster image.
 pub(crate) type Images = Arc<dyn Fn() -> Arc<ClusterImage> + Send + Sync>;
 
-/// The replicas of a state topic on this broker. It does not keep them: they are told of changed
-/// roles by way of the coordinators that hold this.
+/// The replicas of a state topic on this broker. Holds the replica manager weakly, because the
+/// manager reports role changes to the coordinators, which own this log.
 pub struct ReplicaLog {
     replicas: Weak<ReplicaManager>,
     images: Images,
@@ -25,7 +25,7 @@ pub struct ReplicaLog {
 }
 
 impl ReplicaLog {
-    /// Over these replicas. The topic's id is looked up in the newest image.
+    /// Creates a log over `replicas`. The topic id is looked up in the latest image.
     pub fn new(replicas: &Arc<ReplicaManager>, images: Images, topic: TopicName) -> Self {
         Self {
             replicas: Arc::downgrade(replicas),
@@ -60,7 +60,7 @@ impl StateLog for ReplicaLog {
     }
 
     fn stamp_ms(&self) -> i64 {
-        // Without replicas nothing is appended any more.
+        // Once the replicas are gone nothing is appended, so the value is unused.
         self.replicas().map_or(0, |replicas| replicas.clock().stamp_ms())
     }
 
@@ -80,7 +80,7 @@ impl StateLog for ReplicaLog {
             purpose: DiskUse::Groups,
             permit,
         };
-        // The acknowledgement is not waited for here: the high watermark is.
+        // The shard waits for the high watermark instead of for the acknowledgement.
         let appended = self.partition(partition)?.append(produce)?.produced();
         Ok(appended.base_offset + info.offset_count())
     }

@@ -1,4 +1,4 @@
-//! The shards of the partitions that are led here, as others hold them.
+//! The shards of the partitions that this broker leads, and the handles to them.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,7 +17,7 @@ use super::log::StateLog;
 use super::shard::{Phase, Shard, SharedPhase};
 use crate::partition::{Role, RoleChange};
 
-/// Most requests that wait for one shard.
+/// Maximum number of requests queued for one shard.
 const MAX_WAITING_REQUESTS: usize = 1024;
 
 type Request<K> = <<K as Kind>::Audience as Audience<<K as Kind>::Machine>>::Request;
@@ -42,16 +42,16 @@ struct Inner<K: Kind, L> {
     shards: RwLock<BTreeMap<PartitionIndex, ShardHandle<K>>>,
     runtime: Handle,
     tasks: TaskTracker,
-    /// The broker stops: every shard ends.
+    /// Cancelled on broker shutdown, which ends every shard.
     cancel: CancellationToken,
 }
 
-/// One shard, to ask. Cheap to clone.
+/// Handle for sending requests to one shard. Cheap to clone.
 pub struct ShardHandle<K: Kind> {
     epoch: LeaderEpoch,
     phase: Arc<SharedPhase>,
     requests: mpsc::Sender<Request<K>>,
-    /// This leadership is over.
+    /// Cancelled when this leadership ends.
     cancel: CancellationToken,
 }
 
@@ -67,8 +67,8 @@ impl<K: Kind> Clone for ShardHandle<K> {
 }
 
 impl<K: Kind, L: StateLog> Runtime<K, L> {
-    /// Without any shard yet. Must be called within a tokio runtime. The view must be at least as
-    /// new as every leadership that [`Self::lead`] is told of.
+    /// Creates a runtime without shards. Must be called within a tokio runtime. The view must be at
+    /// least as new as every leadership passed to [`Self::lead`].
     pub fn new(
         kind: K,
         log: Arc<L>,
@@ -90,18 +90,18 @@ impl<K: Kind, L: StateLog> Runtime<K, L> {
         }
     }
 
-    /// What the coordinators are of.
+    /// Returns the coordinator kind.
     pub fn kind(&self) -> &K {
         &self.inner.kind
     }
 
-    /// The view that the machines follow.
+    /// Returns the current view for the machines.
     pub fn view(&self) -> Arc<K::View> {
         Arc::clone(&self.inner.view.borrow())
     }
 
-    /// Starts and ends shards as this broker's replicas of the state topic change their roles.
-    /// Quick, never blocks.
+    /// Starts or stops a shard when one of this broker's replicas of the state topic changes role.
+    /// Fast and non-blocking.
     pub fn follow_role(&self, image: &ClusterImage, change: RoleChange) {
         let state_topic = image.topic_by_name(&K::state_topic());
         if state_topic.is_none_or(|topic| topic.id != change.partition.topic_id) {
@@ -114,8 +114,9 @@ impl<K: Kind, L: StateLog> Runtime<K, L> {
         }
     }
 
-    /// This broker leads a partition of the state topic since its log ended at `start_offset`.
-    /// Quick, never blocks; an older epoch than the one known is ignored.
+    /// Starts a shard for a partition that this broker now leads. `start_offset` is the log end
+    /// offset at the start of the leadership. Ignores an epoch older than the known one. Fast and
+    /// non-blocking.
     pub fn lead(&self, partition: PartitionIndex, epoch: LeaderEpoch, start_offset: Offset) {
         let mut shards = self.inner.shards.write();
         if shards.get(&partition).is_some_and(|shard| shard.epoch >= epoch) {
@@ -146,14 +147,14 @@ impl<K: Kind, L: StateLog> Runtime<K, L> {
         shards.insert(partition, handle);
     }
 
-    /// This broker does not lead a partition any more. Quick, never blocks.
+    /// Stops the shard of a partition that this broker no longer leads. Fast and non-blocking.
     pub fn resign(&self, partition: PartitionIndex) {
         if let Some(shard) = self.inner.shards.write().remove(&partition) {
             shard.cancel.cancel();
         }
     }
 
-    /// The shard of a partition, once it serves.
+    /// Returns the shard of a partition, or an error unless it is serving.
     pub fn shard(&self, partition: PartitionIndex) -> Result<ShardHandle<K>, Refusal> {
         let shard = self.inner.shards.read().get(&partition).cloned();
         let shard = shard.ok_or_else(|| K::Machine::refusal(NotServed::NotHere))?;
@@ -161,14 +162,14 @@ impl<K: Kind, L: StateLog> Runtime<K, L> {
         Ok(shard)
     }
 
-    /// Every shard, by partition; some may be loading.
+    /// Returns all shards by partition, including those still loading.
     pub fn shards(&self) -> BTreeMap<PartitionIndex, ShardHandle<K>> {
         self.inner.shards.read().clone()
     }
 }
 
 impl<K: Kind> ShardHandle<K> {
-    /// Whether it serves; else why not.
+    /// Returns an error unless the shard is serving.
     pub fn check(&self) -> Result<(), Refusal> {
         match self.phase.get() {
             Phase::Serving => Ok(()),
@@ -177,8 +178,8 @@ impl<K: Kind> ShardHandle<K> {
         }
     }
 
-    /// Queues a request, waiting for room. An error means that the shard has ended and the request
-    /// is dropped.
+    /// Queues a request, waiting for space in the queue. An error means that the shard has ended
+    /// and the request was dropped.
     pub async fn ask(&self, request: Request<K>) -> Result<(), Refusal> {
         let sent = self.requests.send(request).await;
         sent.map_err(|_| K::Machine::refusal(NotServed::NotHere))

@@ -1,4 +1,4 @@
-//! One coordinator at work: the task that owns it.
+//! The task that owns and runs one coordinator.
 
 use std::fmt::Display;
 use std::sync::Arc;
@@ -17,14 +17,14 @@ use super::kind::{Audience, Kind};
 use super::load::load;
 use super::log::StateLog;
 
-/// Most requests taken before the high watermark and the timer are looked at again.
+/// Maximum number of requests handled before the high watermark and the timer are checked again.
 const REQUESTS_AT_ONCE: usize = 256;
-/// From when on loading took so long that the log tells of it.
+/// A load that takes at least this long is logged at info level.
 const LONG_LOAD: Duration = Duration::from_secs(1);
-/// Most that goes into one batch of records, bytes.
+/// Maximum size of one record batch, in bytes.
 const BATCH_BYTES: usize = 8 * 1024 * 1024;
 
-/// How far a shard is.
+/// Lifecycle phase of a shard.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[repr(u8)]
 pub(super) enum Phase {
@@ -33,7 +33,7 @@ pub(super) enum Phase {
     Ended,
 }
 
-/// A shard's phase, to ask for before a request is queued.
+/// A shard's phase, shared with its handles so that they can check it before queueing a request.
 #[derive(Debug, Default)]
 pub(super) struct SharedPhase(AtomicU8);
 
@@ -51,7 +51,7 @@ impl SharedPhase {
     }
 }
 
-/// What a shard's task is made of.
+/// State of a shard's task.
 pub(super) struct Shard<K: Kind, L> {
     pub(super) kind: Arc<K>,
     pub(super) log: Arc<L>,
@@ -61,15 +61,15 @@ pub(super) struct Shard<K: Kind, L> {
     pub(super) requests: mpsc::Receiver<<K::Audience as Audience<K::Machine>>::Request>,
     pub(super) view: watch::Receiver<Arc<K::View>>,
     pub(super) phase: Arc<SharedPhase>,
-    /// The leadership is over, or the broker stops.
+    /// Cancelled when the leadership ends or the broker stops.
     pub(super) cancel: CancellationToken,
 }
 
 impl<K: Kind, L: StateLog> Shard<K, L> {
-    /// Loads, serves, and ends with the leadership.
+    /// Loads the state and serves until the leadership ends.
     ///
-    /// A failure that may pass leads back to loading and ends nothing: a broker that was just
-    /// elected may not serve yet, or not for a moment, and it is not told of the same epoch twice.
+    /// After a transient failure the shard loads again instead of ending. A newly elected broker
+    /// may briefly be unable to serve, and it is not notified of the same epoch twice.
     pub(super) async fn run(mut self) {
         let cancel = self.cancel.clone();
         loop {
@@ -96,8 +96,8 @@ impl<K: Kind, L: StateLog> Shard<K, L> {
         self.phase.set(Phase::Ended);
     }
 
-    /// A machine with everything that is committed, and how many bytes of records that was. Tried
-    /// until it succeeds or fails for good.
+    /// Loads all committed records into a new machine. Returns the machine and the number of bytes
+    /// replayed. Retries until it succeeds or fails permanently.
     async fn load(&mut self) -> Result<(K::Machine, Option<usize>), Refusal> {
         loop {
             let view = Arc::clone(&self.view.borrow_and_update());
@@ -181,22 +181,22 @@ impl<K: Kind, L: StateLog> Shard<K, L> {
     }
 }
 
-/// What a shard does when it served.
+/// The next step of a shard that has stopped serving.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Next {
     Load,
     End,
 }
 
-/// Why a shard serves no more.
+/// Reason why a shard stopped serving.
 enum Ended {
-    /// The leadership is over, or the broker stops.
+    /// The leadership ended, or the broker is stopping.
     Resigned,
-    /// The log refused.
+    /// The log returned an error.
     Refused(Refusal),
 }
 
-/// Whether more requests may be waiting.
+/// Indicates whether more requests may be queued.
 #[derive(Clone, Copy)]
 enum More {
     Waits,
@@ -213,7 +213,7 @@ struct Worker<'a, K: Kind, L> {
 }
 
 impl<K: Kind, L: StateLog> Worker<'_, K, L> {
-    /// Until the leadership is over, or the log refuses; answers which.
+    /// Serves until the leadership ends or the log returns an error, and returns which happened.
     async fn serve(
         &mut self,
         requests: &mut mpsc::Receiver<<K::Audience as Audience<K::Machine>>::Request>,
@@ -241,7 +241,8 @@ impl<K: Kind, L: StateLog> Worker<'_, K, L> {
                     }
                     for _ in 0..REQUESTS_AT_ONCE {
                         let Some(request) = next.take().or_else(|| requests.try_recv().ok()) else { break };
-                        // Each: the one before may have waited long for room in the log.
+                        // Check before every request: the previous one may have waited a long time
+                        // for space in the log.
                         if let Err(error) = self.log.check(partition, epoch) {
                             self.audience.refuse(request, &K::Machine::refusal(NotServed::Log(error.clone())));
                             return Ended::Refused(error);
@@ -265,8 +266,8 @@ impl<K: Kind, L: StateLog> Worker<'_, K, L> {
         }
     }
 
-    /// Performs what there is to do, until something has to come first. What is due waits for the
-    /// requests that may be there already.
+    /// Runs the executor's steps until none is ready. If more requests may be queued, timer-driven
+    /// commands are deferred.
     async fn work(&mut self, more: More) {
         loop {
             let now = self.clock.now(self.log);
@@ -317,7 +318,8 @@ impl<K: Kind, L: StateLog> Worker<'_, K, L> {
         }
     }
 
-    /// A command that somebody gave is refused to them; of one that was due only the log tells.
+    /// Logs a failed append. A client's command gets an error response, but the failure of a
+    /// timer-driven command is only visible in the log, so it is a warning.
     fn note_refusal(&self, why: &dyn Display) {
         let (partition, epoch, topic) = (self.partition, self.epoch, K::state_topic());
         if self.turn.is_due() {
@@ -334,7 +336,8 @@ impl<K: Kind, L: StateLog> Worker<'_, K, L> {
     }
 }
 
-/// The first of these records, as many as fit a batch; all of them, where they belong together.
+/// Builds a batch from as many leading records as fit. If `as_one` is set, fails unless all of them
+/// fit.
 fn batch<K: Kind>(
     records: &[<K::Machine as Machine>::Record],
     as_one: bool,
@@ -358,7 +361,8 @@ fn batch<K: Kind>(
     builder.build(None).map_err(|error| error.to_string())
 }
 
-/// The clocks of a coordinator: its own, and its log's for what is kept.
+/// A coordinator's clocks: its own monotonic clock, and the log's wall clock for persisted
+/// timestamps.
 #[derive(Clone, Copy)]
 struct Clock {
     started: Instant,
@@ -385,7 +389,7 @@ mod tests {
     use super::*;
     use crate::group::GroupKind;
 
-    /// Records of offsets that take up more than one batch.
+    /// Returns enough offset records to fill more than one batch.
     fn many() -> Vec<Record> {
         let record = |index| Record::Offset {
             group: "g".repeat(200).parse().unwrap(),

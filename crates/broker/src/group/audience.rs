@@ -26,7 +26,7 @@ pub enum Receiver {
     Reply(RequestId, ReplySender),
 }
 
-/// The streams of one coordinator's members, and the requests that wait for a reply.
+/// The member streams and pending requests of one coordinator.
 #[derive(Default)]
 pub struct GroupAudience {
     streams: HashMap<StreamId, mpsc::Sender<Effect>>,
@@ -91,7 +91,7 @@ impl Audience<Coordinator> for GroupAudience {
         };
         match events.try_send(effect) {
             // The owner of a closed stream reports how it ended. That report decides how long the
-            // member is waited for, so the stream must still be attached when it comes.
+            // coordinator waits for the member, so the stream must stay attached until then.
             Ok(()) | Err(TrySendError::Closed(_)) => Ok(()),
             Err(TrySendError::Full(effect)) => {
                 tracing::warn!(%stream, "a member's stream does not read its events and is cut off");

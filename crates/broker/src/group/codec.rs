@@ -1,4 +1,5 @@
-//! Records of `__consumer_offsets` as bytes: protobuf of `storage/v1`. It stops here.
+//! Encodes and decodes `__consumer_offsets` records as `storage/v1` protobuf. The protobuf types do
+//! not leave this module.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -22,21 +23,21 @@ pub(crate) mod fuzz;
 #[cfg(test)]
 mod tests;
 
-/// The version that every value is written with.
+/// Format version written into every value.
 const VERSION: u32 = 1;
 
-/// Bytes that are no record of this topic.
+/// Error from decoding a `__consumer_offsets` record.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub(super) enum CodecError {
-    /// Not what the schema says.
+    /// The bytes do not match the schema.
     #[error("a record of __consumer_offsets is damaged: {0}")]
     Damaged(String),
-    /// Written by a newer broker that wants it understood.
+    /// The value was written by a newer broker, in a version that must not be skipped.
     #[error("a record of __consumer_offsets has version {0}, this broker reads up to {VERSION}: upgrade it")]
     Newer(u32),
 }
 
-/// A record's key and value.
+/// Encodes a record as key and value.
 pub(super) fn encode(record: &Record) -> (Bytes, Option<Bytes>) {
     let member_key = |member: &MemberId| stored::OffsetsMemberKey {
         member_id: member.to_string(),
@@ -84,7 +85,8 @@ pub(super) fn encode(record: &Record) -> (Bytes, Option<Bytes>) {
     )
 }
 
-/// The record of a key and a value; `None` for a kind that only newer brokers know.
+/// Decodes a record from its key and value. Returns `None` for a record type that only newer
+/// brokers know.
 pub(super) fn decode(key: &[u8], value: Option<&[u8]>) -> Result<Option<Record>, CodecError> {
     let key = stored::OffsetsKey::decode(key).map_err(damaged)?;
     let group: GroupId = key.group_id.parse().map_err(damaged)?;

@@ -19,7 +19,7 @@ use super::kind::GroupKind;
 use crate::coordinator::{Runtime, ShardHandle, StateLog};
 use crate::metrics::{GroupFigures, GroupProgress};
 
-/// Most events that wait for one member's stream.
+/// Maximum number of events queued for one member's stream.
 const MAX_WAITING_EVENTS: usize = 64;
 
 /// The groups that this broker coordinates. Cheap to clone.
@@ -38,8 +38,8 @@ impl<L> Clone for Groups<L> {
 }
 
 impl<L: StateLog> Groups<L> {
-    /// Without any group yet. Must be called within a tokio runtime. `topics` must be at least as
-    /// new as every leadership that [`Self::runtime`] is told of.
+    /// Creates a handle without any groups. Must be called within a tokio runtime. `topics` must be
+    /// at least as new as every leadership passed to [`Self::runtime`].
     pub fn new(
         log: Arc<L>,
         config: GroupConfig,
@@ -53,17 +53,17 @@ impl<L: StateLog> Groups<L> {
         }
     }
 
-    /// The coordinators, to tell of this broker's leaderships.
+    /// Returns the coordinator runtime, which must be notified of this broker's leadership changes.
     pub fn runtime(&self) -> &Runtime<GroupKind, L> {
         &self.runtime
     }
 
-    /// Settings of every group.
+    /// Returns the settings shared by all groups.
     pub fn config(&self) -> &GroupConfig {
         &self.runtime.kind().config
     }
 
-    /// The topics that groups are assigned.
+    /// Returns the topics that can be assigned to groups.
     pub fn topics(&self) -> Arc<Topics> {
         self.runtime.view()
     }
@@ -126,9 +126,9 @@ impl<L: StateLog> Groups<L> {
         read(&shard, move |coordinator| query(coordinator, &group)).await?
     }
 
-    /// At most `max` groups of this broker whose ids follow `after`, by id.
-    /// COORDINATOR_LOAD_IN_PROGRESS while any shard loads: a list that silently lacks some would be
-    /// taken for complete.
+    /// Lists up to `max` of this broker's groups with ids after `after`, sorted by id. Fails with
+    /// COORDINATOR_LOAD_IN_PROGRESS while any shard is loading, because a partial list would look
+    /// complete.
     pub async fn list(&self, after: Option<GroupId>, max: usize) -> Result<Vec<GroupSummary>, Refusal> {
         let mut groups = Vec::new();
         for (partition, shard) in self.runtime.shards() {
@@ -144,8 +144,8 @@ impl<L: StateLog> Groups<L> {
         Ok(groups)
     }
 
-    /// How far the groups of this broker are. Of partitions that are not loaded yet nothing is
-    /// told.
+    /// Collects the progress of this broker's groups for metrics. Skips partitions that are not
+    /// loaded yet.
     pub async fn figures(&self) -> GroupFigures {
         let mut figures = GroupFigures::default();
         for shard in self.runtime.shards().into_values() {
@@ -164,8 +164,8 @@ impl<L: StateLog> Groups<L> {
     }
 }
 
-/// A coordinator's groups, taken into figures. It serves nobody meanwhile, so that it looks only at
-/// what there is room for.
+/// Adds a coordinator's groups to `stats`. The coordinator is blocked meanwhile, so only the groups
+/// that still fit are read.
 fn progress(mut figures: GroupFigures, coordinator: &Coordinator) -> GroupFigures {
     let state = coordinator.committed();
     for (id, group) in state.groups() {
@@ -187,7 +187,8 @@ fn progress(mut figures: GroupFigures, coordinator: &Coordinator) -> GroupFigure
     figures
 }
 
-/// Nobody asked for one group, so the sentence cannot be about one.
+/// Rewords a shard's error for a list request, where a message about a single group would make no
+/// sense.
 fn list_lacks(partition: PartitionIndex, error: &Refusal) -> Refusal {
     let why = match error.code {
         ErrorCode::CoordinatorLoadInProgress => "this broker is still reading",
@@ -247,8 +248,8 @@ pub struct MemberStream {
 }
 
 impl MemberStream {
-    /// What the coordinator tells the member. To be taken once; the last event is an `End`, unless
-    /// the stream breaks.
+    /// Takes the receiver of the coordinator's events for this member. Returns `None` after the
+    /// first call. The last event is `End`, unless the stream breaks.
     pub fn take_events(&mut self) -> Option<mpsc::Receiver<Effect>> {
         self.events.take()
     }

@@ -1,4 +1,4 @@
-//! Groups as a kind of coordinators.
+//! The `Kind` implementation for group coordinators.
 
 use std::fmt::Display;
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use super::audience::GroupAudience;
 use super::codec;
 use crate::coordinator::Kind;
 
-/// Coordinators of groups on `__consumer_offsets`, with the settings of every group.
+/// Group coordinators on `__consumer_offsets`, with the settings shared by all groups.
 pub struct GroupKind {
     pub(super) config: GroupConfig,
 }

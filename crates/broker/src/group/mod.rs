@@ -1,12 +1,12 @@
-//! Consumer groups on led partitions of `__consumer_offsets`.
+//! Consumer groups on the partitions of `__consumer_offsets` that this broker leads.
 //!
-//! Each led partition has a coordinator (`crate::coordinator`) whose machine is that of
+//! Each led partition has a coordinator (`crate::coordinator`) that runs the state machine of
 //! `tidelog_group`.
 //!
-//! - `handle`: [`Groups`], what the rest of the broker asks
-//! - `kind`, `audience`: groups as a kind of coordinators, and who is told
-//! - `codec`: records as bytes; protobuf stops there
-//! - `topics`: cluster metadata, as far as groups care
+//! - `handle`: [`Groups`], the interface for the rest of the broker
+//! - `kind`, `replies`: the coordinator traits for groups, and the delivery of effects
+//! - `codec`: record encoding; the protobuf types stay there
+//! - `topics`: the cluster metadata that groups need
 
 mod audience;
 pub(crate) mod codec;

@@ -1,4 +1,5 @@
-//! Shards over a log in memory whose replication, refusals and leadership the test decides.
+//! Tests of shards over an in-memory log whose replication, errors and leadership the test
+//! controls.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -186,7 +187,8 @@ async fn who_leads_nothing_coordinates_nothing() {
     assert_eq!(rig.committed().await, Err(ErrorCode::NotCoordinator));
 }
 
-/// A coordinator serves after it replayed to its LESO and the high watermark is there.
+/// A coordinator serves once it has replayed up to its leader epoch start offset (LESO) and the
+/// high watermark has reached it.
 #[tokio::test]
 async fn a_new_leader_serves_only_once_everything_before_it_is_replicated() {
     let rig = Rig::serving().await;
@@ -216,7 +218,7 @@ async fn a_log_is_cut_behind_a_snapshot_and_the_next_leader_knows_everything() {
     });
     rig.elect(1);
     rig.served().await;
-    // A group that commits once, and one that goes on: both of this coordinator.
+    // Two groups on this coordinator: one commits once, the other keeps committing.
     let mut names = (0..).map(|number| format!("billing-{number}"));
     let is_here = |name: &String| coordinator_partition(&name.parse().unwrap()) == rig.partition;
     let other = names.find(is_here).unwrap();
@@ -258,7 +260,7 @@ async fn what_is_not_replicated_in_the_callers_time_is_answered_so() {
     assert!(refused.message.contains("50 ms"), "{}", refused.message);
 }
 
-/// G12: what is read is what stays.
+/// G12: reads return only state that cannot be lost.
 #[tokio::test]
 async fn what_is_not_replicated_is_neither_answered_nor_read() {
     let rig = Rig::serving().await;
@@ -284,7 +286,7 @@ async fn appends_are_pipelined() {
     let first = rig.commit("inventory", 1);
     rig.appended_past(end).await;
     let end = rig.log.end(rig.partition);
-    // The second is appended while the first still waits for replication.
+    // The second commit is appended while the first still waits for replication.
     let second = rig.commit("inventory", 2);
     rig.appended_past(end).await;
     assert!(!first.is_finished());
@@ -323,8 +325,8 @@ async fn losing_the_leadership_ends_every_stream() {
     assert_eq!(events.recv().await, None);
 }
 
-/// The broker was deposed or cut off and its shard has not been told: it answers nothing from its
-/// past.
+/// The broker was deposed or isolated, but its shard was not notified. The shard must not serve
+/// stale state.
 #[tokio::test]
 async fn a_deposed_coordinator_notices_by_itself() {
     let rig = Rig::serving().await;
@@ -365,7 +367,7 @@ async fn a_member_that_dies_during_a_push_is_removed_soon() {
     let (session, mut events) = rig.join("a").await;
     next(&mut events).await;
     drop(events);
-    // The answer finds the stream closed, before its owner reports the broken connection.
+    // The heartbeat response hits the closed stream before its owner reports the broken connection.
     let epoch = MemberEpoch(1);
     assert!(session.send(|stream| Command::Heartbeat { stream, epoch }).await);
     rig.commit("inventory", 5).await.unwrap().unwrap_err();
@@ -402,7 +404,8 @@ async fn the_next_coordinator_knows_members_and_fences_by_their_epochs() {
     assert_eq!(rig.committed().await, Ok(Some(5)));
 }
 
-/// An elected broker is told of its leadership before it may serve: the shard must outlast that.
+/// An elected broker learns of its leadership before it may serve. The shard must survive that
+/// interval.
 #[tokio::test]
 async fn a_load_that_fails_for_a_while_is_tried_again() {
     let rig = Rig::serving().await;
@@ -436,14 +439,14 @@ async fn a_fence_that_passes_within_the_epoch_interrupts_the_coordinator_only() 
     rig.log.fence(rig.partition, false);
     rig.log.release(rig.partition);
     rig.served().await;
-    // What was appended before the fence is part of the state, though the leadership began below
-    // it.
+    // Records appended before the fence are part of the state, although they lie above the
+    // leadership's start offset.
     assert_eq!(rig.committed().await, Ok(Some(2)));
     assert_eq!(rig.commit("inventory", 3).await.unwrap(), Ok(vec![]));
     assert_eq!(rig.committed().await, Ok(Some(3)));
 }
 
-/// G12: of requests that are taken together, each asks anew whether the broker still serves.
+/// G12: each request of a batch checks again that the broker still serves.
 #[tokio::test]
 async fn g12_a_read_behind_a_commit_that_found_the_leadership_gone_is_not_answered() {
     let rig = Rig::serving().await;

@@ -1,11 +1,11 @@
-//! Cluster metadata, as far as groups care.
+//! The cluster metadata that groups need.
 
 use std::sync::Arc;
 
 use tidelog_cluster::image::ClusterImage;
 use tidelog_group::{Topic, Topics};
 
-/// The topics of an image.
+/// Extracts the topics from a cluster image.
 pub fn topics_of(image: &ClusterImage) -> Topics {
     let topic = |topic: &Arc<tidelog_cluster::image::TopicImage>| {
         (
@@ -19,7 +19,7 @@ pub fn topics_of(image: &ClusterImage) -> Topics {
     let deleted = image
         .deleted_topics()
         .map(|topic| (topic.id, topic.partitions.len() as u32));
-    // Most topics never grow, and what was added stands last.
+    // Most topics never grow. Added partitions come last, so checking the last one is enough.
     let has_grown = |topic: &&Arc<tidelog_cluster::image::TopicImage>| {
         let last = topic.partitions.last();
         last.is_some_and(|partition| partition.created_ms > 0)

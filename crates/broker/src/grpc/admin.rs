@@ -21,7 +21,7 @@ use crate::service::topics::{
 };
 use crate::service::{Caller, TopicRef};
 
-/// The service of one client listener: addresses in its answers are that listener's.
+/// The Admin service of one client listener. Responses contain that listener's addresses.
 #[derive(Clone)]
 pub struct AdminApi {
     service: TopicService,
@@ -29,7 +29,7 @@ pub struct AdminApi {
 }
 
 impl AdminApi {
-    /// For one listener.
+    /// Creates the service for one listener.
     pub fn new(service: TopicService, callers: Callers) -> Self {
         Self { service, callers }
     }
@@ -191,7 +191,7 @@ impl AdminApi {
             &mut partitions,
             entries.map(|(registration, partition)| encode::partition(registration, partition)),
         );
-        // Only the leaders of these are asked.
+        // Query only the leaders of the partitions on this page.
         let end = first.saturating_add(partitions.len());
         let bounds = self.service.bounds(&topic, first..end).await;
         for (partition, bounds) in partitions.iter_mut().zip(bounds.into_iter().skip(first)) {
@@ -391,7 +391,7 @@ impl Admin for AdminApi {
     }
 }
 
-/// The topic that a request names by its name, its id, or both.
+/// Returns the topic that a request refers to by name, id or both.
 fn topic_ref(name: String, id: &[u8]) -> Result<TopicRef, Refusal> {
     if id.is_empty() {
         return Ok(TopicRef::named(name));

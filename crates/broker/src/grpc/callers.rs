@@ -1,10 +1,10 @@
-//! Who calls, as a gRPC listener sees it.
+//! Identifies the caller of a gRPC request.
 
 use tonic::Request;
 
 use crate::service::{Caller, Listener, Principal, client_id};
 
-/// What a listener knows of everybody who calls there.
+/// Attributes shared by all callers on one listener.
 #[derive(Debug, Clone)]
 pub struct Callers {
     listener: Listener,
@@ -12,7 +12,7 @@ pub struct Callers {
 }
 
 impl Callers {
-    /// The clients of a listener.
+    /// Returns the callers of a client listener.
     pub fn clients(listener: &str) -> Self {
         Self {
             listener: Listener::new(listener),
@@ -20,7 +20,7 @@ impl Callers {
         }
     }
 
-    /// The other brokers.
+    /// Returns the callers of the peer listener: other brokers.
     pub fn brokers() -> Self {
         Self {
             listener: Listener::new("peer"),
@@ -28,9 +28,10 @@ impl Callers {
         }
     }
 
-    /// Who makes this call.
+    /// Identifies the caller of `request`.
     pub(super) fn of<T>(&self, request: &Request<T>) -> Caller {
-        // "billing tonic/0.14.2": what the program calls itself, and then its library.
+        // A user agent such as "billing tonic/0.14.2" has the application's name first, then its
+        // library.
         let user_agent = request.metadata().get("user-agent");
         let named = user_agent.and_then(|text| text.to_str().ok()?.split(' ').next());
         Caller {

@@ -1,4 +1,4 @@
-//! How long a call may take, as its caller says.
+//! Handling of the caller's gRPC deadline.
 
 use std::time::Duration;
 
@@ -8,18 +8,18 @@ use axum::response::Response;
 use tonic::Status;
 use tonic::metadata::MetadataMap;
 
-/// What gRPC calls the time that a call has from when it was sent.
+/// The gRPC header that carries a call's timeout.
 const TIMEOUT: &str = "grpc-timeout";
 
-/// How long to try what a call asks for: nine tenths of the time that its caller waits, so that the
-/// caller still gets the answer; at most `longest`.
+/// Returns the time available for a call: nine tenths of the caller's timeout, so that the response
+/// still arrives in time, and at most `longest`.
 pub(super) fn within(metadata: &MetadataMap, longest: Duration) -> Duration {
     let given = metadata.get(TIMEOUT).and_then(|text| parsed(text.to_str().ok()?));
     given.map_or(longest, |given| (given / 10 * 9).min(longest))
 }
 
-/// Gives up on a call whose answer has not begun when its caller's time is over: nobody waits for
-/// it.
+/// Middleware that cancels a call if its response has not started when the caller's timeout
+/// expires.
 pub async fn keep(request: Request, next: Next) -> Response {
     let given = request.headers().get(TIMEOUT);
     let Some(given) = given.and_then(|text| parsed(text.to_str().ok()?)) else {
@@ -29,7 +29,7 @@ pub async fn keep(request: Request, next: Next) -> Response {
     answer.unwrap_or_else(|_| Status::cancelled("Timeout expired").into_http())
 }
 
-/// Up to eight digits and a unit.
+/// Parses a `grpc-timeout` value: up to eight digits and a unit.
 fn parsed(text: &str) -> Option<Duration> {
     let (digits, unit) = text.split_at_checked(text.len().checked_sub(1)?)?;
     let is_number = (1..=8).contains(&digits.len()) && digits.bytes().all(|byte| byte.is_ascii_digit());

@@ -1,5 +1,4 @@
-//! What of the Log service the peer listener serves: other brokers ask for offsets, and for nothing
-//! else.
+//! The part of the Log service that the peer listener serves. Other brokers only list offsets.
 
 use futures::stream::Empty;
 use tidelog_proto::v1;
@@ -8,8 +7,8 @@ use tonic::{Request, Response, Status, Streaming};
 
 use super::log::LogApi;
 
-/// The service of the peer listener. It appends and reads no records: what is written to a log
-/// passes a client listener, and followers copy logs by a protocol of their own.
+/// The Log service of the peer listener. It neither appends nor reads records: writes go through a
+/// client listener, and followers use the replication protocol.
 pub struct OffsetsForBrokers(pub LogApi);
 
 fn not_for_brokers() -> Status {

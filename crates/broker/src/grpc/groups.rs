@@ -23,10 +23,10 @@ use crate::service::groups::{GroupService, MAX_REPLICATION_WAIT};
 use crate::service::{Caller, client_id};
 use session::{Events, Member};
 
-/// Most groups one FindCoordinator may name.
+/// Maximum number of groups in one FindCoordinator request.
 const MAX_GROUPS_PER_REQUEST: usize = 1_000;
 
-/// The service of one client listener: addresses in its answers are that listener's.
+/// The Groups service of one client listener. Responses contain that listener's addresses.
 pub struct GroupsApi<L = ReplicaLog> {
     service: GroupService<L>,
     callers: Callers,
@@ -44,7 +44,7 @@ impl<L> Clone for GroupsApi<L> {
 }
 
 impl<L: StateLog> GroupsApi<L> {
-    /// For one listener.
+    /// Creates the service for one listener.
     pub fn new(service: GroupService<L>, callers: Callers, tasks: TaskTracker) -> Self {
         Self {
             service,

@@ -29,29 +29,30 @@ use crate::service::log::LogService;
 pub(crate) use decode::fuzz;
 pub(super) use decode::offset_query_message;
 
-/// Produce requests of one stream that await their acknowledgement; beyond it the stream is not
-/// read on.
+/// Maximum number of unacknowledged produce requests per stream. At the limit, the broker stops
+/// reading the stream.
 const MAX_PRODUCES_IN_FLIGHT: usize = 1_000;
-/// Fetch requests of one stream that wait; beyond it the stream is not read on.
+/// Maximum number of pending fetch requests per stream. At the limit, the broker stops reading the
+/// stream.
 const MAX_FETCHES_IN_FLIGHT: usize = 100;
-/// Acknowledgements of one stream that were made and not yet sent. They are small, and those that
-/// wait together go in one frame: clients that read late close a connection with too many small
-/// ones (h2 since 0.4.16).
+/// Maximum number of unsent acknowledgements per stream. Queued acknowledgements are sent together
+/// in one frame. This matters because a client that reads late closes a connection that has too
+/// many small frames (h2 since 0.4.16).
 const MAX_UNSENT_ACKNOWLEDGEMENTS: usize = 256;
-/// Answers to fetches of one stream that were made and not yet sent.
+/// Maximum number of unsent fetch responses per stream.
 const MAX_UNSENT_FETCHES: usize = 4;
 
-/// The service of one listener. Cheap to clone.
+/// The Log service of one listener. Cheap to clone.
 #[derive(Clone)]
 pub struct LogApi {
     service: LogService,
     callers: Callers,
-    /// Ends streams when the broker stops; the broker's own token or a child of it.
+    /// Ends streams when the broker stops. This is the broker's own token or a child of it.
     stop: CancellationToken,
 }
 
 impl LogApi {
-    /// For one listener.
+    /// Creates the service for one listener.
     pub fn new(service: LogService, callers: Callers, stop: CancellationToken) -> Self {
         Self {
             service,
@@ -84,7 +85,7 @@ impl LogApi {
         (response, fetched.permit)
     }
 
-    /// Appends a request's batches; what it gives waits for their acknowledgement.
+    /// Appends a request's batches. The returned future waits for their acknowledgement.
     async fn append(
         &self,
         caller: &Caller,
@@ -167,7 +168,7 @@ impl Log for LogApi {
         };
         let (requests, stop) = (request.into_inner(), self.stop.clone());
         tokio::spawn(serve(requests, answers, stop, MAX_FETCHES_IN_FLIGHT, begin));
-        // Room for the answer is given back when the transport takes it.
+        // The response's memory permit is released when the transport takes the response.
         let answers = ReceiverStream::new(receiver).map(|answer| answer.map(|(response, _permit)| response));
         Ok(Response::new(Box::pin(answers)))
     }

@@ -1,7 +1,7 @@
-//! Whether a call is meant for this cluster, and for this listener.
+//! Checks that a call is meant for this cluster and this listener.
 //!
-//! Addresses outlive clusters: a client whose cluster is gone may reach another one at the address
-//! it knows. So clients say on every call which cluster they mean, once they know, and a broker of
+//! Addresses outlive clusters: a client whose cluster is gone may reach another cluster at the same
+//! address. So once a client knows its cluster id, it sends the id with every call, and a broker of
 //! another cluster refuses the call (Kafka's KIP-1242).
 
 use std::sync::Arc;
@@ -14,17 +14,17 @@ use tonic::service::Interceptor;
 use tonic::{Request, Status};
 use uuid::Uuid;
 
-/// Refuses calls that are meant for another cluster. One that names none passes, and so does every
-/// call until this broker is part of a cluster: it has nothing to serve then.
+/// Refuses calls that are meant for another cluster. A call without a cluster id passes. So does
+/// every call until this broker has joined a cluster, because it has nothing to serve until then.
 #[derive(Clone)]
 pub struct MeantForThisCluster {
     ours: Arc<dyn Fn() -> Option<ClusterId> + Send + Sync>,
-    /// The broker, as clients know it.
+    /// This broker's id and advertised address, for error messages.
     broker: Arc<str>,
 }
 
 impl MeantForThisCluster {
-    /// For a listener that clients are told to reach at this address.
+    /// Creates the check for a listener with this advertised address.
     pub fn new(peers: PeerPool, broker: tidelog_types::BrokerId, advertised: &str) -> Self {
         Self {
             ours: Arc::new(move || peers.cluster_id()),
@@ -51,7 +51,7 @@ impl Interceptor for MeantForThisCluster {
     }
 }
 
-/// The refusal of a client's call at a listener that serves no clients.
+/// Builds the status for a client's call to a listener that serves no clients.
 pub fn not_for_clients(sentence: impl Into<String>) -> Status {
     let mut refusal = Status::unimplemented(sentence);
     refusal

@@ -1,16 +1,15 @@
-//! The gRPC listener's protocol: protobuf stops here.
+//! The gRPC protocol layer. Protobuf types do not leave this module.
 //!
-//! A handler decodes its request, makes one call of [`crate::service`], and encodes the answer.
-//! What a gRPC status says, and what stands in an answer, is told in `refusals`.
+//! A handler decodes its request, makes one call to [`crate::service`], and encodes the response.
+//! `refusals` explains which errors are a gRPC status and which are part of the response.
 //!
 //! - [`log`], [`admin`], [`groups`]: the three services
-//! - [`callers`]: who calls
-//! - `refusals`: how a refusal is told
-//! - [`other_brokers`]: what this broker asks others for its clients; [`for_brokers`]: what others
-//!   may ask of it
-//! - [`meant_for`]: whether a call is meant for this cluster
-//! - `deadline`: how long a call may take; `page`: how much goes into an answer; `serve`: streams
-//!   of requests
+//! - [`callers`]: identifies the caller
+//! - `refusals`: encodes errors
+//! - [`other_brokers`]: requests to other brokers on behalf of clients; [`for_brokers`]: requests
+//!   that other brokers may send to this one
+//! - [`cluster_check`]: checks that a call is meant for this cluster
+//! - `deadline`: call timeouts; `page`: pagination; `serve`: request streams
 
 pub mod admin;
 pub mod callers;

@@ -1,4 +1,4 @@
-//! What this broker asks others for its clients, on their peer listeners.
+//! Requests that this broker sends to other brokers' peer listeners on behalf of its clients.
 
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ use crate::partition::QueriedOffset;
 use crate::service::leaders::{Offsets, OtherBrokers};
 use crate::service::offsets::PartitionOffsetQuery;
 
-/// The other brokers, by the connections that are open to them.
+/// The other brokers, reached through the peer connection pool.
 pub struct Peers(pub PeerPool);
 
 impl OtherBrokers for Peers {

@@ -1,21 +1,20 @@
-//! Pages: how much of a list goes into one answer.
+//! Pagination of list responses.
 //!
-//! gRPC clients of other languages take messages of 4 MiB unless they are told otherwise, and fail
-//! on a larger one. So a unary answer ends before that, and says with a token where the next one
-//! goes on.
+//! By default, gRPC clients in other languages fail on messages larger than 4 MiB. So a unary
+//! response stays below that size, and carries a token for the next page.
 
 use prost::Message;
 use tidelog_proto::v1;
 
-/// What a unary answer stays below, bytes: gRPC's default limit of a received message.
+/// Size limit of a unary response, in bytes. This is gRPC's default limit for a received message.
 pub(super) const UNARY_ANSWER_BYTES: usize = 4 * 1024 * 1024;
-/// Of that, what is left for fields beside the list, bytes: the most that those of any answer take,
-/// and room to spare.
+/// Space reserved for the fields other than the list, in bytes. Enough for any response, with a
+/// margin.
 const BESIDE_BYTES: usize = 512 * 1024;
-/// What an entry takes besides its own bytes: tag and length.
+/// Size of an entry's tag and length, in bytes.
 const FRAME_BYTES: usize = 6;
 
-/// One page, while it is filled.
+/// A page that is being filled.
 pub(super) struct Page {
     token: String,
     entries_left: usize,
@@ -24,7 +23,8 @@ pub(super) struct Page {
 }
 
 impl Page {
-    /// The page that is asked for, with as many entries as fit where the request does not say.
+    /// Starts the requested page. If the request has no size, the page takes as many entries as
+    /// fit.
     pub(super) fn of(request: Option<v1::PageRequest>) -> Self {
         let request = request.unwrap_or_default();
         Self {
@@ -38,13 +38,13 @@ impl Page {
         }
     }
 
-    /// Where it begins; empty for the first page.
+    /// Returns the page token, which is empty for the first page.
     pub(super) fn token(&self) -> &str {
         &self.token
     }
 
-    /// Takes entries up to where the page is full; whether there are more. An empty page takes one
-    /// whatever its size.
+    /// Adds entries until the page is full, and returns true if entries remain. An empty page
+    /// accepts one entry of any size.
     pub(super) fn fill<T: Message>(
         &mut self,
         into: &mut Vec<T>,
@@ -64,9 +64,9 @@ impl Page {
     }
 }
 
-/// Shortens refusals until a unary answer that cannot be paged stays below its limit: from the last
-/// one back go their texts, which records are at fault, and the address of who to ask instead,
-/// which metadata tells as well. Codes stay.
+/// Shortens errors, starting from the last, until a unary response that cannot be paged fits its
+/// limit. Removes the message, the list of offending records and the leader's address, which is
+/// also available from metadata. Error codes are kept.
 pub(super) fn shorten<'a>(answer_bytes: usize, errors: impl DoubleEndedIterator<Item = &'a mut v1::Error>) {
     let mut excess = answer_bytes.saturating_sub(UNARY_ANSWER_BYTES);
     for error in errors.rev() {
@@ -119,7 +119,7 @@ mod tests {
         assert_eq!(filled(0, vec![summary(1000); 3_000]), (3_000, false));
         let (count, more) = filled(0, vec![summary(1000); 10_000]);
         assert!((3_500..4_000).contains(&count) && more, "{count} entries");
-        // One that is too large goes alone, and what follows is not lost.
+        // An oversized entry gets a page to itself, and the following entries are not lost.
         assert_eq!(filled(0, vec![summary(5_000_000), summary(1)]), (1, true));
     }
 

@@ -1,10 +1,11 @@
-//! How a refusal is told over gRPC.
+//! Encoding of refusals for gRPC.
 //!
-//! 1. What a rule of Tidelog refuses stands in the answer, as [`v1::Error`] with Kafka's code: for
-//!    the partition, topic or group that it is about, or else for the whole request.
-//! 2. A gRPC status is about the call: it is meant for another cluster or listener, there is no
-//!    such method, the broker is stopping, or the answer has no place for what is wrong with the
-//!    request ([`malformed`]). What a stream was sent before may have been done.
+//! 1. A refusal under one of Tidelog's rules is part of the response, as a [`v1::Error`] with
+//!    Kafka's code. It is attached to the affected partition, topic or group, or else to the whole
+//!    request.
+//! 2. A gRPC status concerns the call itself: it is meant for another cluster or listener, the
+//!    method does not exist, the broker is stopping, or the response has no field for the error
+//!    ([`malformed`]). Earlier requests on the same stream may have taken effect.
 
 use tidelog_cluster::image::ClusterImage;
 use tidelog_proto::v1;
@@ -14,8 +15,8 @@ use tonic::{Response, Status};
 
 use crate::service::{Caller, TopicRef};
 
-/// A refusal as the caller reads it: with the address of the broker to ask instead, on the listener
-/// that the call came in by.
+/// Converts a refusal for the caller. Adds the address of the broker to retry at, for the listener
+/// that received the call.
 pub(super) fn refusal(caller: &Caller, image: &ClusterImage, error: Refusal) -> v1::Error {
     let mut error = v1::Error::from(error);
     if let Some(leader) = &mut error.leader
@@ -26,9 +27,9 @@ pub(super) fn refusal(caller: &Caller, image: &ClusterImage, error: Refusal) -> 
     error
 }
 
-/// An answer with a place for the refusal of the whole request.
+/// A response with an error field for the whole request.
 pub(super) trait Refusable: Default {
-    /// The answer to a request that is refused: it holds nothing else.
+    /// Builds a response that contains only the error.
     fn refused(error: v1::Error) -> Self;
 }
 
@@ -49,17 +50,17 @@ refusable! {
     CommitResponse OffsetsResponse ListGroupsResponse
 }
 
-/// What a call is answered with: what came of the request, or why it was refused.
+/// Builds the gRPC response from a request's result or refusal.
 pub(super) fn answered<A: Refusable>(answer: Result<A, impl Into<v1::Error>>) -> Response<A> {
     Response::new(answer.unwrap_or_else(|error| A::refused(error.into())))
 }
 
-/// The status of a request that is wrong as a whole, where the answer has no place for that.
+/// Builds the status for an invalid request whose response has no field for the error.
 pub(super) fn malformed(what: impl Into<String>) -> Status {
     Status::invalid_argument(what)
 }
 
-/// The status of a call that the broker's stop ends.
+/// Builds the status for a call that ends because the broker is stopping.
 pub(super) fn stopping() -> Status {
     Status::unavailable("the broker is stopping; connect to another")
 }
@@ -74,13 +75,13 @@ pub(super) fn check_count(partitions: usize) -> Result<(), Status> {
     Ok(())
 }
 
-/// The refusal of a page token that this call did not give.
+/// Builds the refusal for a page token that this method did not issue.
 pub(super) fn foreign_token() -> Refusal {
     let text = "the page token is not one of this call: give the next_token of the page before, or none";
     Refusal::new(ErrorCode::InvalidRequest, text)
 }
 
-/// The topic id that a request names, if it names one. Its length is all that can be wrong with it.
+/// Parses a request's optional topic id. Only its length can be invalid.
 pub(super) fn topic_id(named: Option<&[u8]>) -> Result<Option<TopicId>, Refusal> {
     let Some(bytes) = named else {
         return Ok(None);
@@ -91,7 +92,7 @@ pub(super) fn topic_id(named: Option<&[u8]>) -> Result<Option<TopicId>, Refusal>
     })
 }
 
-/// The topic that a request names, with or without its id.
+/// Returns the topic that a request names, with its id if given.
 pub(super) fn topic_ref(name: String, id: Option<&[u8]>) -> Result<TopicRef, Refusal> {
     Ok(TopicRef::Named {
         name: name.into(),

@@ -1,4 +1,4 @@
-//! Serving a stream of requests.
+//! Serves a stream of requests.
 
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use tokio::sync::mpsc;
@@ -7,12 +7,11 @@ use tonic::{Status, Streaming};
 
 use super::refusals::stopping;
 
-/// Serves a stream to its end: at most `max` requests at a time, each answered when its future is
-/// done, in no fixed order.
+/// Serves a stream until it ends, with at most `max` requests in flight. Each response is sent when
+/// its future completes, in no fixed order.
 ///
-/// `begin` is awaited before the next request is taken, so that what it does is done in the order
-/// of the requests. What it gives is the rest of the request's work; or a status that ends the
-/// stream.
+/// `begin` is awaited before the next request is read, so its work happens in request order. It
+/// returns a future for the rest of the work, or a status that ends the stream.
 pub(super) async fn serve<Q, A, B, F>(
     mut requests: Streaming<Q>,
     answers: mpsc::Sender<Result<A, Status>>,
@@ -27,7 +26,7 @@ pub(super) async fn serve<Q, A, B, F>(
 {
     let mut running = FuturesUnordered::new();
     let mut open = true;
-    // A client that has sent all of its requests is answered all of them, and then the stream ends.
+    // After the client has closed its half, respond to all its requests before ending the stream.
     while open || !running.is_empty() {
         tokio::select! {
             biased;
@@ -36,7 +35,7 @@ pub(super) async fn serve<Q, A, B, F>(
                 break;
             }
             Some(answer) = running.next() => {
-                // Nobody listens any more: what is in flight goes on without an answer.
+                // The client is gone. Work in flight continues without a response.
                 if answers.send(Ok(answer)).await.is_err() {
                     break;
                 }

@@ -1,4 +1,4 @@
-//! What every request at the HTTP listener must keep to, and what every answer says to a browser.
+//! Request limits and browser security headers of the HTTP listener.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,14 +11,15 @@ use axum::response::IntoResponse;
 
 use super::hosts::Hosts;
 
-/// Longest path and query, bytes.
+/// Maximum length of path and query, in bytes.
 const MAX_URI_BYTES: usize = 2 * 1024;
-/// Largest body that a request may announce, bytes. None is read.
+/// Maximum `Content-Length` of a request, in bytes. The body is never read.
 const MAX_BODY_BYTES: u64 = 64 * 1024;
-/// How long making an answer may take.
+/// Timeout for producing a response.
 const ANSWERED_WITHIN: Duration = Duration::from_secs(30);
 
-/// Nothing of this listener is a page: a browser is to run, frame, keep and hand on none of it.
+/// This listener serves no web pages, so browsers must not execute, frame, cache or share its
+/// responses.
 const HEADERS: [(HeaderName, &str); 5] = [
     (
         header::CONTENT_SECURITY_POLICY,
@@ -34,7 +35,7 @@ const HEADERS: [(HeaderName, &str); 5] = [
     (header::CACHE_CONTROL, "no-store"),
 ];
 
-/// The routes, for requests that may be answered.
+/// Wraps the routes with request checks, a timeout and security headers.
 pub(super) fn guarding(routes: Router, hosts: Hosts) -> Router {
     let hosts = Arc::new(hosts);
     routes.layer(from_fn(move |request: Request, next: Next| {
@@ -84,7 +85,7 @@ fn check(request: &Request, hosts: &Hosts) -> Result<(), (StatusCode, String)> {
     Ok(())
 }
 
-/// Whether a gRPC client asks, which is told in its own way that it is wrong here.
+/// True for a gRPC request. Such a client gets its wrong-listener error as a gRPC status.
 pub(super) fn is_grpc(request: &Request) -> bool {
     let kind = request.headers().get(header::CONTENT_TYPE);
     kind.is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc"))

@@ -1,8 +1,7 @@
-//! By which names the HTTP listener may be asked for.
+//! Host names that the HTTP listener accepts.
 //!
-//! A web page can let its own name point to a broker's address, and then reads what the broker
-//! answers to the browser (DNS rebinding). It cannot choose the name in `Host`, which stays its
-//! own.
+//! A web page can point its own DNS name at a broker's address and then read the broker's responses
+//! through the browser (DNS rebinding). But the `Host` header still carries the page's own name.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -11,12 +10,12 @@ use axum::http::uri::Authority;
 use axum::http::{HeaderMap, StatusCode, Uri, header};
 use tidelog_types::HostPort;
 
-/// Names that are this broker's, or one's of its cluster. Addresses and `localhost` always are.
+/// Host names of this broker and its cluster. IP addresses and `localhost` are always accepted.
 #[derive(Debug, Clone, Default)]
 pub struct Hosts(BTreeSet<String>);
 
 impl Hosts {
-    /// Names as they are, and the hosts of "host:port".
+    /// Accepts `names` and the host part of each "host:port" in `addresses`.
     pub fn new<'a>(
         names: impl IntoIterator<Item = &'a str>,
         addresses: impl IntoIterator<Item = &'a str>,
@@ -29,11 +28,11 @@ impl Hosts {
         Self(hosts.chain(names).collect())
     }
 
-    /// Refuses a request that names no host, several ones, or another's.
+    /// Refuses a request with no host, several hosts, or an unknown host.
     pub(super) fn check(&self, uri: &Uri, headers: &HeaderMap) -> Result<(), (StatusCode, String)> {
         let mut given = headers.get_all(header::HOST).iter();
         let (first, more) = (given.next(), given.next().is_some());
-        // HTTP/2 names the host beside the path, and so does who asks a proxy.
+        // HTTP/2 requests and proxy requests carry the host in the URI.
         let named = match (uri.authority(), first) {
             _ if more => None,
             (authority, Some(host)) => {

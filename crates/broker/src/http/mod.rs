@@ -1,7 +1,7 @@
 //! The HTTP listener: `/livez`, `/readyz`, `/metrics`, `/metrics/detail`.
 //!
-//! It answers from when the broker's addresses are bound. What it tells of the broker is its
-//! [`Standing`]; who is answered at all, `guard` and `hosts` say.
+//! It serves as soon as the broker's addresses are bound, and reports the broker's
+//! [`StartProgress`]. `guard` and `hosts` decide which requests are accepted.
 
 mod guard;
 mod hosts;
@@ -22,13 +22,13 @@ use crate::health::Health;
 use crate::metrics::Detail;
 pub use hosts::Hosts;
 
-/// What the broker counts.
+/// Source of the broker's metrics.
 pub trait Figures: Send + Sync + 'static {
-    /// Prometheus' exposition text.
+    /// Renders the metrics in Prometheus' text format.
     fn expose(&self, detail: Detail) -> BoxFuture<'_, String>;
 }
 
-/// How far a broker is: at a step of its start, which may take long, or running.
+/// Progress of a broker's startup, which may take long: either the current step, or running.
 pub struct Standing {
     step: Mutex<&'static str>,
     running: OnceLock<Running>,
@@ -40,7 +40,7 @@ struct Running {
 }
 
 impl Standing {
-    /// Of a broker that starts with this step, such as "opening the store".
+    /// Begins at the given startup step, such as "opening the store".
     pub fn starting(step: &'static str) -> Arc<Self> {
         Arc::new(Self {
             step: Mutex::new(step),
@@ -48,12 +48,12 @@ impl Standing {
         })
     }
 
-    /// The start goes on with another step.
+    /// Moves on to the next startup step.
     pub fn goes_on_with(&self, step: &'static str) {
         *self.step.lock() = step;
     }
 
-    /// The broker runs, and speaks for itself from now on.
+    /// Marks the broker as running. From now on, `health` and `metrics` provide the responses.
     pub fn runs(&self, health: Arc<dyn Health>, figures: Arc<dyn Figures>) {
         let _ = self.running.set(Running { health, figures });
     }
@@ -82,9 +82,9 @@ impl Standing {
     }
 }
 
-/// What the listener serves.
+/// Builds the listener's routes.
 ///
-/// `sentence` says what it is, to browsers that ask for something else and to gRPC clients.
+/// `sentence` describes the listener. It is returned for unknown paths and to gRPC clients.
 pub fn routes(standing: Arc<Standing>, hosts: Hosts, sentence: String) -> Router {
     let metrics = |detail| async move |State(standing): State<Arc<Standing>>| standing.metrics(detail).await;
     let routes = Router::new()
@@ -97,7 +97,7 @@ pub fn routes(standing: Arc<Standing>, hosts: Hosts, sentence: String) -> Router
     guard::guarding(routes, hosts)
 }
 
-/// What is not here: for a gRPC client a status that it understands.
+/// Responds to an unknown path: with a gRPC status to a gRPC client, otherwise with 404.
 fn elsewhere(request: &Request, sentence: &str) -> Response {
     let text = format!("there is no {}: {sentence}", request.uri().path());
     if guard::is_grpc(request) {
@@ -109,9 +109,10 @@ fn elsewhere(request: &Request, sentence: &str) -> Response {
 #[derive(Serialize)]
 struct Report {
     status: &'static str,
-    /// Why the broker is not ready.
+    /// Reasons why the broker is not ready.
     reasons: Vec<String>,
-    /// What it refuses although it is ready. It stays in use: the rest of its work goes on.
+    /// Requests that the broker refuses although it is ready. It stays in service for its other
+    /// work.
     troubles: Vec<String>,
 }
 

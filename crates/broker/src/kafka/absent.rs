@@ -21,7 +21,7 @@ use tidelog_types::ErrorCode;
 
 use super::{Call, text};
 
-/// Codes that nothing else here answers with.
+/// Kafka error codes that only this module uses.
 const UNSUPPORTED_SASL_MECHANISM: i16 = 33;
 const RESOURCE_NOT_FOUND: i16 = 91;
 
@@ -31,7 +31,7 @@ const NO_USERS: &str = "SCRAM users are not offered: clients connect without aut
 const NO_FEATURES: &str =
     "feature versions cannot change: group.version is always 1, and there are no others";
 
-/// Each partition is refused by itself: Java's client shows no error of the whole request.
+/// Refuses each partition separately, because the Java client does not show a top-level error.
 pub(super) async fn move_replicas(
     call: Call,
     request: AlterPartitionReassignmentsRequest,
@@ -90,7 +90,7 @@ pub(super) async fn alter_users(
     AlterUserScramCredentialsResponse::default().with_results(results.collect())
 }
 
-/// Asking for the level in force succeeds, as in Kafka: scripts turn KIP-848 on in this way.
+/// Requesting the current level succeeds, as in Kafka. Scripts enable KIP-848 this way.
 pub(super) async fn update_features(call: Call, request: UpdateFeaturesRequest) -> UpdateFeaturesResponse {
     let mut answer = UpdateFeaturesResponse::default().with_error_message(None);
     for update in request.feature_updates {

@@ -1,12 +1,12 @@
-//! What a client may do, as it asks for it beside other things: a bit for each of Kafka's
-//! operations (KIP-430).
+//! Authorized operations, which a client can request along with other data: one bit per Kafka
+//! operation (KIP-430).
 
 use tidelog_types::TopicName;
 
 use crate::service::Caller;
 use crate::service::access::Operation;
 
-/// Kafka's operations, by their numbers.
+/// Kafka's ACL operation codes.
 const READ: u8 = 3;
 const WRITE: u8 = 4;
 const CREATE: u8 = 5;
@@ -18,10 +18,10 @@ const DESCRIBE_CONFIGS: u8 = 10;
 const ALTER_CONFIGS: u8 = 11;
 const IDEMPOTENT_WRITE: u8 = 12;
 
-/// What nobody asked for.
+/// Value of the field when the client did not request it.
 const UNTOLD: i32 = i32::MIN;
 
-/// With a topic.
+/// Kafka's operations on a topic, and the corresponding Tidelog operations.
 const TOPIC: [(u8, Operation); 8] = [
     (READ, Operation::Read),
     (WRITE, Operation::Write),
@@ -41,7 +41,7 @@ pub(super) fn topic(is_asked: bool, caller: &Caller, topic: &TopicName) -> i32 {
     )
 }
 
-/// With the cluster: everybody may do everything.
+/// Returns the authorized operations on the cluster. Every caller may perform all of them.
 pub(super) fn cluster(is_asked: bool) -> i32 {
     let all = [
         CREATE,
@@ -55,7 +55,7 @@ pub(super) fn cluster(is_asked: bool) -> i32 {
     told(is_asked, all)
 }
 
-/// With a group: the same.
+/// Returns the authorized operations on a group. Every caller may perform all of them.
 pub(super) fn group(is_asked: bool) -> i32 {
     told(is_asked, [READ, DELETE, DESCRIBE])
 }

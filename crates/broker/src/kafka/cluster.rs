@@ -1,4 +1,4 @@
-//! The cluster as clients look for it: brokers, topics, and who leads or coordinates what.
+//! Cluster discovery: brokers, topics, partition leaders and coordinators.
 
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
@@ -28,21 +28,22 @@ use crate::service::TopicRef;
 use crate::service::access::Operation;
 use crate::service::topics::NewTopic;
 
-/// How long the leaders of a topic are waited for that is made because a client asks for it. Some
-/// clients give up if there is none the first time.
+/// Time to wait for the leaders of an auto-created topic. Some clients give up if the first
+/// response has no leader.
 const MADE_WITHIN: Duration = Duration::from_secs(1);
-/// Topics that are made because of one request.
+/// Maximum number of topics that one request can auto-create.
 const MAX_MADE: usize = 100;
-/// By what a cluster may be described, and the codes for others. Clients take them for final.
+/// Endpoint types of DescribeCluster, and the error codes for unsupported types. Clients treat
+/// these errors as fatal.
 const BROKERS: i8 = 1;
 const CONTROLLERS: i8 = 2;
 const MISMATCHED_ENDPOINT_TYPE: i16 = 114;
 const UNSUPPORTED_ENDPOINT_TYPE: i16 = 115;
-/// What a group has, as a coordinator is asked for; transactions have the next number.
+/// Key types of FindCoordinator.
 const GROUP: i8 = 0;
 const TRANSACTION: i8 = 1;
 
-/// Where a broker serves this listener's clients.
+/// A broker's address for the clients of this listener.
 #[derive(Debug, Clone)]
 pub(super) struct Node {
     pub(super) id: NodeId,
@@ -50,7 +51,7 @@ pub(super) struct Node {
     pub(super) port: i32,
 }
 
-/// The brokers that serve clients, at the listener that this one came in by.
+/// Returns the brokers that serve clients, with their addresses for the caller's listener.
 pub(super) fn nodes(call: &Call, image: &ClusterImage) -> BTreeMap<BrokerId, Node> {
     let serving = serving(&image.brokers, call.api.topics.about().broker);
     serving
@@ -67,9 +68,9 @@ fn node(call: &Call, image: &ClusterImage, id: BrokerId) -> Option<Node> {
     })
 }
 
-/// The brokers that serve, as far as this one can know. While it is out itself its word may be old,
-/// and it names all: librdkafka forgets those that it is not told of, and would have nobody left to
-/// ask.
+/// Returns the unfenced brokers. If this broker is itself fenced, its metadata may be stale, so it
+/// returns all brokers. librdkafka forgets the brokers that are not listed, and would have none
+/// left to query.
 fn serving(
     brokers: &BTreeMap<BrokerId, Arc<BrokerImage>>,
     local: BrokerId,
@@ -83,7 +84,8 @@ pub(super) fn node_id(id: BrokerId) -> NodeId {
     NodeId(id.get().cast_signed())
 }
 
-/// Whom administrators are to ask. Any broker passes on what it is asked, so it is this one.
+/// Returns the broker that admin clients should use. Every broker forwards admin requests, so this
+/// broker names itself.
 fn controller(call: &Call, nodes: &BTreeMap<BrokerId, Node>) -> NodeId {
     let local = nodes.get(&call.api.topics.about().broker);
     let node = local.or_else(|| nodes.values().next());
@@ -91,7 +93,7 @@ fn controller(call: &Call, nodes: &BTreeMap<BrokerId, Node>) -> NodeId {
 }
 
 pub(super) async fn metadata(call: Call, request: MetadataRequest) -> MetadataResponse {
-    // In the first version nobody could ask for no topic.
+    // In version 0, an empty list means all topics.
     let named = request
         .topics
         .filter(|topics| call.version() > 0 || !topics.is_empty());
@@ -99,7 +101,7 @@ pub(super) async fn metadata(call: Call, request: MetadataRequest) -> MetadataRe
         make_missing(&call, named.as_deref().unwrap_or_default()).await;
     }
     // A broker that is fenced during the wait is listed once more. librdkafka forgets a partition's
-    // new leader for up to a second if the same answer drops the old one.
+    // new leader for up to a second if the same response drops the old leader.
     let mut listed = nodes(&call, &call.api.topics.image());
     let image = call.api.topics.image_after_failovers().await;
     let nodes = nodes(&call, &image);
@@ -112,7 +114,7 @@ pub(super) async fn metadata(call: Call, request: MetadataRequest) -> MetadataRe
             .map(|found| topic(&call, &nodes, tells_operations, found))
             .collect(),
         Some(named) => {
-            // Each once: the answer may be many times as long as the request.
+            // Skip duplicates: the response can be many times larger than the request.
             let mut told = HashSet::new();
             let named = named.into_iter().map(|asked| Asked::of(&call, asked));
             named
@@ -137,8 +139,7 @@ pub(super) async fn metadata(call: Call, request: MetadataRequest) -> MetadataRe
         ))
 }
 
-/// Makes topics that are asked for and do not exist. What goes wrong is seen when they are looked
-/// up.
+/// Creates the requested topics that do not exist. A failure shows up in the later topic lookup.
 async fn make_missing(call: &Call, named: &[MetadataRequestTopic]) {
     let image = call.api.topics.image();
     let names = named.iter().filter_map(|topic| topic.name.as_ref());
@@ -192,7 +193,7 @@ fn named_topic(
     }
 }
 
-/// A topic that metadata are asked for.
+/// A topic named in a Metadata request.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 enum Asked {
     Name(KafkaName),
@@ -200,7 +201,7 @@ enum Asked {
 }
 
 impl Asked {
-    /// By its id where the client may name topics so, and does.
+    /// Uses the topic id if the request version supports it and the client sent one.
     fn of(call: &Call, asked: MetadataRequestTopic) -> Self {
         if call.version() < 12 || asked.topic_id.is_nil() {
             Self::Name(asked.name.unwrap_or_default())
@@ -333,13 +334,14 @@ fn coordinator(
             let group = group_id(key)?;
             call.api.groups.coordinator(&call.caller, &group)?.0
         }
-        // Here there is room for the sentence, which the answer to the producer's own question
-        // lacks. Java's client shows it with this code.
+        // This response has room for the error message, unlike the InitProducerId response. The
+        // Java client shows the message with this code.
         TRANSACTION if call.version() >= 4 => {
             return Err(Refusal::new(ErrorCode::InvalidRequest, no_transactions().message));
         }
         TRANSACTION if call.connection.shows_why.load(Ordering::Relaxed) => return Err(no_transactions()),
-        // Others show nothing without a coordinator. Any broker refuses them when they begin.
+        // Other clients show no error without a coordinator. Name this broker, which refuses the
+        // producer when it starts.
         TRANSACTION => call.api.topics.about().broker,
         _ => {
             let text = "only groups have coordinators here: share groups and others are not offered";
@@ -356,8 +358,8 @@ fn coordinator(
         .with_port(node.port))
 }
 
-/// Clients take this code for final. After any other some of them ask again until their
-/// transaction's time is over.
+/// Builds the error for transactional requests. Clients treat this code as fatal. After any other
+/// code, some retry until their transaction times out.
 pub(super) fn no_transactions() -> Refusal {
     let text = "transactions are not offered: leave transactional.id out (an idempotent producer needs none)";
     Refusal::new(ErrorCode::TransactionalIdAuthorizationFailed, text)

@@ -1,5 +1,5 @@
-//! Offsets are committed: handed to the coordinator as they come, and acknowledged in their turn.
-//! Clients send one after the other without waiting, and heartbeats behind them.
+//! OffsetCommit. Commits go to the coordinator as they arrive and are acknowledged in request
+//! order. Clients pipeline their commits, and send heartbeats behind them.
 
 use tidelog_group::limits::MAX_OFFSETS_PER_COMMIT;
 use tidelog_group::{CommitFailure, OffsetToCommit};
@@ -21,7 +21,7 @@ use crate::group::PendingReply;
 use crate::service::Decoded;
 use crate::service::groups::MAX_REPLICATION_WAIT;
 
-/// Hands a commit to its coordinator. What it gives waits for the answer.
+/// Queues a commit at its coordinator. The returned future waits for the response.
 pub(super) async fn begin(call: Call, request: Request, held: &mut Held) -> Begun {
     // The offsets are held twice: in the request, and by the coordinator.
     held.set(2 * HELD_PER_BYTE * request.size_bytes());
@@ -70,8 +70,8 @@ async fn queue(call: &Call, request: &OffsetCommitRequest) -> Result<(GroupId, V
     Ok((group, parts))
 }
 
-/// Offsets in parts that a coordinator takes: its records must fit a batch, and a client cannot say
-/// less at a time.
+/// Splits offsets into parts that a coordinator accepts. The records of one commit must fit in a
+/// batch, and a Kafka client cannot be made to commit less at a time.
 fn cut(offsets: Vec<OffsetToCommit>) -> Vec<Vec<OffsetToCommit>> {
     let mut parts = vec![Vec::new()];
     let mut metadata_bytes = 0;
@@ -127,8 +127,9 @@ fn to_commit(topic: &TopicName, partition: &OffsetCommitRequestPartition) -> Dec
             .map_err(|invalid| Refusal::new(ErrorCode::InvalidTopicException, format!("{invalid}")))?,
         topic_id: None,
         partition: partition_index(partition.partition_index)?,
-        // Kafka keeps any number below 0. Of the beginning, which kafkajs commits to read all
-        // again, it must hear; the others stand for no offset, of which clients are told -1.
+        // Kafka stores any negative offset. The coordinator must keep `EARLIEST`, which kafkajs
+        // commits to reread everything. Other negative values mean "no offset" and are returned to
+        // clients as -1.
         offset: match partition.committed_offset {
             EARLIEST => Some(Offset::ZERO),
             number => u64::try_from(number).ok().map(Offset),

@@ -1,4 +1,4 @@
-//! Configs of topics, and what brokers say of theirs.
+//! Topic configs, and the read-only configs of brokers.
 
 use std::collections::{BTreeMap, HashSet};
 
@@ -26,21 +26,21 @@ use super::{Call, text};
 use crate::service::TopicRef;
 use crate::service::topics::{ConfigChanges, MAX_CHANGE_WAIT};
 
-/// What has configs, as Kafka numbers it.
+/// Kafka's config resource types.
 pub(super) const TOPIC: i8 = 2;
 pub(super) const BROKER: i8 = 4;
 const LOGGERS: i8 = 8;
 const GROUP: i8 = 32;
-/// The operation that takes a config back.
+/// Kafka's code for the operation that deletes a config.
 const DELETE: i8 = 1;
-/// The source of a logger's level. Tools show no other.
+/// Config source of a logger's level. Tools show loggers only with this source.
 const FROM_LOGGER: i8 = 6;
 const ROOT_LOGGER: &str = "root";
-/// Changes of one request that are under way at a time.
+/// Maximum number of concurrent changes per request.
 const AT_ONCE: usize = 32;
 
-/// Where a value comes from, as Kafka numbers it: the topic's own, or a default. How long a new
-/// topic keeps its records is written into it here, and a default for Kafka's clients.
+/// Returns Kafka's config source: topic override or default. Tidelog stores the default retention
+/// in each new topic, but reports it to Kafka clients as a default.
 pub(super) fn source(config: &EffectiveConfig) -> i8 {
     if config.name == ROOT_LOGGER {
         return FROM_LOGGER;
@@ -54,7 +54,7 @@ fn new_retention() -> String {
 }
 
 pub(super) async fn describe(call: Call, request: DescribeConfigsRequest) -> DescribeConfigsResponse {
-    // Each once: its configs take many times what its name does.
+    // Skip duplicates: a resource's configs are many times larger than its name.
     let mut told = HashSet::new();
     let resources = request.resources.into_iter();
     let resources =
@@ -91,7 +91,7 @@ fn describe_one(call: &Call, resource: &DescribeConfigsResource) -> Result<Vec<E
             let topic = call.api.topics.describe(&call.caller, &topic)?;
             Ok(topic.configs.effective_for_kafka(replication_factor(&topic)))
         }
-        // Defaults of all brokers that were changed while they run: there are none.
+        // An empty name requests the dynamic cluster-wide defaults. There are none.
         BROKER if resource.resource_name.is_empty() => Ok(Vec::new()),
         BROKER => check_broker(call, &resource.resource_name).map(|()| of_broker(call)),
         LOGGERS => check_broker(call, &resource.resource_name).map(|()| vec![root_logger()]),
@@ -110,7 +110,7 @@ fn check_broker(call: &Call, name: &str) -> Result<(), Refusal> {
     Ok(())
 }
 
-/// The log level of everything that `log.filter` does not name.
+/// Returns the log level for all targets that `log.filter` does not name.
 fn root_logger() -> EffectiveConfig {
     let levels = [
         ("TRACE", enabled!(target: "root", Level::TRACE)),
@@ -134,7 +134,7 @@ fn replication_factor(topic: &TopicImage) -> u32 {
     first.map_or(1, |partition| partition.replicas.len() as u32)
 }
 
-/// Which broker this is, and what new topics get here.
+/// Returns this broker's configs: its identity and the defaults for new topics.
 fn of_broker(call: &Call) -> Vec<EffectiveConfig> {
     let defaults = call.api.topics.defaults();
     let config = |name, value: String| EffectiveConfig {
@@ -177,7 +177,7 @@ fn described_config(config: &EffectiveConfig, with_synonyms: bool) -> DescribeCo
         .with_synonyms(if with_synonyms { vec![synonym] } else { Vec::new() })
 }
 
-/// Kafka's number for a kind of value: a flag, text, a number, a share, or words with commas.
+/// Returns Kafka's config type: boolean, string, long, double or list.
 fn config_type(config: &EffectiveConfig) -> i8 {
     match config.value.as_str() {
         _ if is_list(config.name) => 7,
@@ -198,7 +198,7 @@ fn no_configs(kind: i8) -> Refusal {
     Refusal::new(ErrorCode::InvalidRequest, text)
 }
 
-/// Sets a topic's configs to these and no others.
+/// AlterConfigs: replaces all of a topic's config overrides.
 pub(super) async fn replace(call: Call, request: AlterConfigsRequest) -> AlterConfigsResponse {
     let (call, validate_only) = (&call, request.validate_only);
     let altered = request.resources.into_iter().map(|resource| async move {
@@ -216,8 +216,7 @@ pub(super) async fn replace(call: Call, request: AlterConfigsRequest) -> AlterCo
     AlterConfigsResponse::default().with_responses(altered)
 }
 
-/// A value without the spaces that Kafka's broker leaves out: around it, and around the words of a
-/// list.
+/// Trims a value as Kafka's broker does: around the whole value, and around each item of a list.
 pub(super) fn trimmed(name: &str, value: &str) -> String {
     if !is_list(name) {
         return value.trim().to_owned();
@@ -242,7 +241,7 @@ fn replaced(topic: &TopicImage, configs: &[NewConfig]) -> ConfigChanges {
     }
 }
 
-/// Sets some of a topic's configs, takes others back, and changes lists word by word.
+/// IncrementalAlterConfigs: sets or deletes topic configs, and appends to or subtracts from lists.
 pub(super) async fn alter(
     call: Call,
     request: IncrementalAlterConfigsRequest,
@@ -252,7 +251,8 @@ pub(super) async fn alter(
         let named = (resource.resource_type, &resource.resource_name);
         let changes = |topic: &TopicImage| altered(topic, &resource.configs);
         let only_deletes = resource.configs.iter().all(|one| one.config_operation == DELETE);
-        // A broker has no dynamic configs, so they are gone already. Tools clear throttles so.
+        // A broker has no dynamic configs, so deleting them succeeds. Tools clear throttles this
+        // way.
         let altered = if resource.resource_type == BROKER && only_deletes {
             Ok(())
         } else {
@@ -281,7 +281,7 @@ fn altered(topic: &TopicImage, configs: &[AlterableConfig]) -> Result<ConfigChan
             (SET, Some(value)) => {
                 changes.set.insert(name, value);
             }
-            // Of what is no config here nothing is to be taken back. Tools name all that they know.
+            // Ignore the deletion of an unknown config. Tools name every config that they know.
             (SET, None) | (DELETE, _)
                 if !is_known(&name) && !topic.configs.overrides().contains_key(&name) => {}
             (SET, None) | (DELETE, _) => changes.remove.push(name),
@@ -303,7 +303,7 @@ fn altered(topic: &TopicImage, configs: &[AlterableConfig]) -> Result<ConfigChan
     Ok(changes)
 }
 
-/// A list as it is in force, with more words or fewer.
+/// Returns the effective value of a list config with the items of `change` added or removed.
 fn words(topic: &TopicImage, name: &str, change: &str, adds: bool) -> String {
     let configs = topic.configs.effective(replication_factor(topic));
     let now = configs.iter().find(|config| config.name == name);
@@ -313,7 +313,7 @@ fn words(topic: &TopicImage, name: &str, change: &str, adds: bool) -> String {
     if !adds {
         left_out.extend(change.clone());
     }
-    // Each word stands once, and new ones come last, as in Kafka.
+    // Each item appears once, and new items come last, as in Kafka.
     let words = words.chain(change).filter(|word| left_out.insert(word));
     words.collect::<Vec<_>>().join(",")
 }

@@ -1,10 +1,10 @@
-//! A client's requests, and their answers.
+//! One client connection: reads requests and writes responses.
 //!
-//! Answers leave in the order of their requests: clients rely on it. So that they may be many at a
-//! time all the same, records are appended as they come, and commits handed on, and only their
-//! acknowledgement waits in line. Everything else begins when it is first in line: as in Kafka, a
-//! fetch that waits for records holds up what was asked behind it. So a commit may take effect
-//! before what its client asked earlier and has no answer to, such as to delete the group.
+//! Responses are sent in request order, as clients expect. To allow pipelining, produce requests
+//! are appended and commits are forwarded as they arrive; only their acknowledgements wait in the
+//! queue. Every other request starts when it reaches the front of the queue. So, as in Kafka, a
+//! fetch that waits for records delays the requests behind it. It also means that a commit can take
+//! effect before an earlier, still pending request of its client, such as DeleteGroups.
 
 use std::io;
 use std::sync::Arc;
@@ -27,21 +27,21 @@ use super::{Call, Connection, KafkaApi};
 use crate::net::{Answering, Protocol, Talk};
 use crate::service::{Caller, Principal, client_id};
 
-/// Requests of a connection that were read and not answered; beyond it nothing more is read.
+/// Maximum number of requests in flight per connection. At the limit, the broker stops reading.
 const MAX_UNANSWERED: usize = 64;
 
-/// How long a client waits for a broker that is starting, before it has to look for another one.
-/// kafka-python 2.0 looks for 2 s in all.
+/// Time that a request waits for a starting broker before the client has to try another one.
+/// kafka-python 2.0 searches for 2 s in total.
 const STARTS_WITHIN: Duration = Duration::from_millis(1500);
 
-/// A request in line.
+/// A request in the response queue.
 struct InLine {
     begun: Begun,
     held: Held,
     _answering: Answering,
 }
 
-/// Kafka's protocol at one listener.
+/// The Kafka protocol on one listener.
 pub(crate) struct Kafka {
     api: Arc<KafkaApi>,
 }
@@ -51,8 +51,9 @@ impl Kafka {
         Self { api: Arc::new(api) }
     }
 
-    /// Whether the broker has caught up with the metadata, which it waits for a little. Clients
-    /// take for final what it would say of a topic that was made while it was down.
+    /// Waits briefly for the broker to catch up with the metadata, and returns whether it has.
+    /// Before that, a topic created while the broker was down would look missing, which clients
+    /// treat as final.
     async fn has_started(&self, go: &CancellationToken) -> bool {
         if *self.api.is_caught_up.borrow() {
             return true;
@@ -62,8 +63,8 @@ impl Kafka {
         matches!(go.run_until_cancelled(caught_up).await, Some(Ok(Ok(_))))
     }
 
-    /// Reads requests until the client goes or is told to. The answers to what it asked are still
-    /// to be written if this ends well.
+    /// Reads requests until the client disconnects or the connection is shut down. After `Ok`, the
+    /// queued responses still have to be written.
     async fn read<R: AsyncRead + Unpin>(
         &self,
         mut frames: Frames<R>,
@@ -99,7 +100,7 @@ impl Kafka {
             answering,
         } = frame;
         let begun = match Request::read(bytes) {
-            // Who does not say at once what it speaks is an old broker to kafka-python 2.0.
+            // Answer ApiVersions immediately. Otherwise kafka-python 2.0 assumes an old broker.
             Ok(request) if request.asked.api.key != ApiKey::ApiVersions && !self.has_started(go).await => {
                 at_once(Said::End)
             }
@@ -164,7 +165,7 @@ impl Protocol for Kafka {
                 written = &mut write => written.map_err(Broken::Io),
             }
         };
-        // What was being answered is dropped by now, or goes on by itself, and holds no member.
+        // Pending requests have been dropped or detached at this point, and hold no member.
         connection.members.disconnect_all(&self.api.groups).await;
         match ended {
             Ok(()) => {}
@@ -176,7 +177,7 @@ impl Protocol for Kafka {
     }
 }
 
-/// Waits for the answers in their order, and writes them.
+/// Awaits the responses in request order and writes them.
 async fn write(mut line: mpsc::Receiver<InLine>, mut io: impl AsyncWrite + Unpin) -> io::Result<()> {
     while let Some(InLine {
         begun,
@@ -187,7 +188,7 @@ async fn write(mut line: mpsc::Receiver<InLine>, mut io: impl AsyncWrite + Unpin
         match begun.await {
             Said::Answer { pieces, permit } => {
                 let mut answer = Rope::new(pieces);
-                // For as long as the client does not take it.
+                // The response counts against the memory limit until the client has read it.
                 held.set(answer.remaining());
                 io.write_all_buf(&mut answer).await?;
                 drop(permit);
@@ -200,7 +201,7 @@ async fn write(mut line: mpsc::Receiver<InLine>, mut io: impl AsyncWrite + Unpin
 }
 
 impl KafkaApi {
-    /// Counts and logs why a connection ends.
+    /// Counts and logs the protocol error that closes a connection.
     pub(super) fn ended_by(&self, refused: &Refused, caller: &Caller) -> Said {
         if self.metrics.refused_of_kafka(refused) {
             tracing::warn!(

@@ -1,4 +1,4 @@
-//! Which handler answers which API.
+//! Routes each API to its handler.
 
 use std::sync::atomic::Ordering;
 
@@ -14,10 +14,11 @@ use super::{
     polled, produce, producers, tools, topics,
 };
 
-/// Without a coordinator for transactions this client asks for one 50 times.
+/// Without a transaction coordinator, this client retries FindCoordinator 50 times.
 const SARAMA: &str = "sarama";
 
-/// Begins what may not wait, and gives the rest. `held` counts what that takes in memory.
+/// Starts the work that must happen on arrival, and returns a future for the rest. `held` accounts
+/// for the memory of that future.
 pub(super) async fn begin(call: Call, request: Request, held: &mut Held) -> Begun {
     match call.asked.api.key {
         ApiKey::Produce => return produce::begin(call, request, held).await,
@@ -71,7 +72,7 @@ pub(super) async fn begin(call: Call, request: Request, held: &mut Held) -> Begu
         ApiKey::UpdateFeatures => answered(call, request, absent::update_features),
         ApiKey::DescribeProducers => answered(call, request, producers::describe),
         ApiKey::ListTransactions => answered(call, request, absent::list_transactions),
-        // Clients are not told of these.
+        // ApiVersions does not advertise the remaining APIs.
         key => {
             let refused = Refused::Unsupported {
                 key: key as i16,
@@ -83,7 +84,8 @@ pub(super) async fn begin(call: Call, request: Request, held: &mut Held) -> Begu
     }
 }
 
-/// Answers with what a handler makes of the message. It is decoded when its turn comes.
+/// Responds with the result of `handler`. The request is decoded only when it reaches the front of
+/// the queue.
 fn answered<M, A>(call: Call, request: Request, handler: impl FnOnce(Call, M) -> A + Send + 'static) -> Begun
 where
     M: Served + Send,

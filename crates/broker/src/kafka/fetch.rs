@@ -1,4 +1,4 @@
-//! Records go out: a long poll over several partitions, whose batches are not copied.
+//! Fetch: a long poll over several partitions. Batches are sent without copying.
 
 use std::collections::BTreeSet;
 
@@ -16,20 +16,20 @@ use crate::partition::{FetchRequest as Fetch, PartitionData, PartitionFetch};
 use crate::service::fetch::PartitionRef;
 use crate::service::{Decoded, TopicRef};
 
-/// What is answered, but for the batches: a topic, and the numbers of its partitions.
+/// A requested topic and its partition indexes, to be echoed in the response.
 struct Place {
     name: messages::TopicName,
     id: uuid::Uuid,
     partitions: Vec<i32>,
 }
 
-/// Reads, waiting for enough.
+/// Handles a fetch, waiting until enough data is available.
 pub(super) async fn answer(call: Call, request: Request) -> Said {
     let message = match call.read::<FetchRequest>(request) {
         Ok(message) => message,
         Err(ended) => return ended,
     };
-    // Up to 0 a fetch is of everything, whatever session it names.
+    // A session epoch of 0 or less means a full fetch, whatever the session id.
     if message.session_epoch > 0 {
         let none = Fetched {
             error_code: call.code(ErrorCode::FetchSessionIdNotFound),
@@ -52,7 +52,8 @@ pub(super) async fn answer(call: Call, request: Request) -> Said {
     }
 }
 
-/// What a client is told whose fetch waits when the broker stops: it asks others who leads now.
+/// Returns the results for a fetch that is pending when the broker stops. The error makes the
+/// client look up the new leaders.
 fn stopping(places: &[Place]) -> Vec<Result<PartitionData, Refusal>> {
     let partitions = places.iter().flat_map(|place| &place.partitions);
     partitions
@@ -95,7 +96,7 @@ fn decode_one(topic: &TopicRef, fetch: &FetchPartition) -> Decoded<PartitionFetc
         partition: (topic.clone(), partition_index(fetch.partition)?),
         leader_epoch: u32::try_from(fetch.current_leader_epoch).ok().map(LeaderEpoch),
         fetch_offset,
-        // One batch is answered however little is asked for.
+        // At least one batch is returned, however small the limit.
         max_bytes: bytes(fetch.partition_max_bytes).max(1),
     })
 }

@@ -1,8 +1,8 @@
-//! The requests of a connection, one frame after the other.
+//! Reads a connection's request frames.
 //!
-//! What there is of a request counts against the bytes that all clients' unfinished requests may
-//! take, and grows as it comes: a client that announces a large one and sends nothing holds
-//! nothing.
+//! The received part of a request counts against the memory limit for all clients' incomplete
+//! requests, and grows as data arrives. A client that announces a large request and sends nothing
+//! holds no memory.
 
 use std::io;
 use std::sync::Arc;
@@ -17,16 +17,16 @@ use tokio::time::timeout;
 
 use crate::net::{Answering, Usage};
 
-/// What is read ahead of a connection, bytes: most requests are shorter.
+/// Read buffer size of a connection, in bytes. Most requests are shorter.
 const READ_AHEAD: usize = 2048;
-/// What a request gets before anything of it has come, bytes.
+/// Maximum initial buffer size of a request, in bytes.
 const FIRST_ROOM: usize = 64 * 1024;
-/// A full buffer grows by this factor, up to the request's length: each step copies it.
+/// A full buffer grows by this factor, up to the request's length. Each step copies the buffer.
 const GROWTH: usize = 16;
-/// A frame's length does not count as a part of it.
+/// Size of the length prefix, which is not part of the frame.
 const LENGTH_BYTES: usize = 4;
 
-/// Why no more requests are read.
+/// Reason why no more requests can be read.
 #[derive(Debug, Error)]
 pub(super) enum Broken {
     #[error(transparent)]
@@ -37,22 +37,22 @@ pub(super) enum Broken {
     Late,
 }
 
-/// A request as it came.
+/// An undecoded request frame.
 pub(super) struct Frame {
-    /// Without its length.
+    /// The frame without its length prefix.
     pub(super) bytes: Bytes,
     pub(super) held: Held,
     pub(super) answering: Answering,
 }
 
-/// Memory that a client's request takes, until this is dropped.
+/// Accounts for the memory of one request until it is dropped.
 pub(super) struct Held {
     usage: Arc<Usage>,
     bytes: usize,
 }
 
 impl Held {
-    /// Says how much it takes now.
+    /// Updates the amount of memory that the request uses.
     pub(super) fn set(&mut self, bytes: usize) {
         self.usage.unfinished(self.bytes, bytes);
         self.bytes = bytes;
@@ -65,7 +65,7 @@ impl Drop for Held {
     }
 }
 
-/// The requests that are still to come.
+/// Reader of request frames.
 pub(super) struct Frames<R> {
     io: BufReader<R>,
     usage: Arc<Usage>,
@@ -73,7 +73,7 @@ pub(super) struct Frames<R> {
 }
 
 impl<R: AsyncRead + Unpin> Frames<R> {
-    /// `patience` is how long the rest of a frame may take of which a part has come.
+    /// `frame_timeout` limits the wait for the rest of a partially received frame.
     pub(super) fn new(io: R, usage: Arc<Usage>, patience: Duration) -> Self {
         Self {
             io: BufReader::with_capacity(READ_AHEAD, io),
@@ -82,7 +82,7 @@ impl<R: AsyncRead + Unpin> Frames<R> {
         }
     }
 
-    /// The next one; `None` where the client has closed the connection.
+    /// Reads the next frame. Returns `None` if the client has closed the connection.
     pub(super) async fn next(&mut self) -> Result<Option<Frame>, Broken> {
         let mut head = [0; HEAD_BYTES];
         let come = self.io.read(&mut head).await?;

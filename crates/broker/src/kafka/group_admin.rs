@@ -1,4 +1,4 @@
-//! Groups as administrators see them.
+//! Admin APIs for groups.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -22,12 +22,12 @@ use super::groups::group_id;
 use super::{Call, authorized, text};
 use crate::service::groups::MAX_REPLICATION_WAIT;
 
-/// Groups of one request that are looked at, or deleted, at a time.
+/// Maximum number of groups that one request describes or deletes concurrently.
 const AT_ONCE: usize = 32;
-/// The two kinds of groups, by Kafka's names.
+/// Kafka's names for the two group types.
 const CLASSIC: &str = "classic";
 const CONSUMER: &str = "consumer";
-/// What stands for a member's kind: one of KIP-848, or none that this version can tell.
+/// Member types: a KIP-848 consumer, or unknown in versions without the field.
 const OF_KIP_848: i8 = 1;
 const UNTOLD: i8 = -1;
 
@@ -38,7 +38,7 @@ pub(super) async fn list(call: Call, request: ListGroupsRequest) -> ListGroupsRe
     let groups = match all(&call).await {
         Ok(groups) => groups,
         Err(error) => {
-            // Java's client asks again after this code alone.
+            // The Java client retries only on this code.
             let code = match error.code {
                 ErrorCode::NotCoordinator => ErrorCode::CoordinatorNotAvailable,
                 code => code,
@@ -123,7 +123,7 @@ async fn describe_one(call: &Call, id: &str) -> Result<DescribedGroup, Refusal> 
         .with_members(members.collect()))
 }
 
-/// Groups of KIP-848. Clients ask for others by [`describe`].
+/// Describes KIP-848 groups. Clients use [`describe`] for classic groups.
 pub(super) async fn describe_consumers(
     call: Call,
     request: ConsumerGroupDescribeRequest,
@@ -188,7 +188,7 @@ fn assigned(partitions: &BTreeSet<TopicIdPartition>, topics: &Topics) -> consume
     consumers::Assignment::default().with_topic_partitions(named.collect())
 }
 
-/// A group that is not there is a dead one, and no error before version 6.
+/// A missing group is reported as "Dead", without an error before version 6.
 fn missing(call: &Call, error: &Refusal) -> DescribedGroup {
     let group = DescribedGroup::default().with_group_state(StrBytes::from_static_str("Dead"));
     if error.code == ErrorCode::GroupIdNotFound && call.version() < 6 {

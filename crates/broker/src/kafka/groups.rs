@@ -1,4 +1,4 @@
-//! How far groups are: offsets committed, and asked for.
+//! Committed offsets of groups: OffsetFetch and OffsetDelete.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -24,10 +24,10 @@ use super::{Call, text};
 use crate::service::TopicRef;
 use crate::service::groups::{AsMember, MAX_REPLICATION_WAIT, NamedPartitions};
 
-/// Topics and the numbers of partitions of each.
+/// Topics with their partition indexes.
 type Wanted = Vec<(TopicName, Vec<i32>)>;
 
-/// What is told of a partition: nothing committed is offset -1, and no error.
+/// One partition's entry in the response. Without a commit, the offset is -1 and there is no error.
 struct Found {
     index: i32,
     offset: i64,
@@ -46,7 +46,7 @@ pub(super) fn instance_id(id: Option<&StrBytes>) -> Result<Option<InstanceId>, R
     id.map(|id| id.parse().map_err(invalid)).transpose()
 }
 
-/// An id, which is empty where a member has none.
+/// Parses a member id. An empty id means that the member has none yet.
 pub(super) fn member_id(id: &str) -> Result<Option<MemberId>, Refusal> {
     let invalid = |invalid| Refusal::new(ErrorCode::UnknownMemberId, format!("{invalid}"));
     match id {
@@ -60,7 +60,8 @@ pub(super) fn known_member(id: &str) -> Result<MemberId, Refusal> {
         .ok_or_else(|| Refusal::new(ErrorCode::UnknownMemberId, "a member without an id: join first"))
 }
 
-/// As whom a client asks. One that chooses its partitions itself is no member.
+/// Parses the member on whose behalf a client acts. A client that assigns its own partitions is not
+/// a member.
 pub(super) fn member(id: &str, epoch: i32) -> Result<AsMember, Refusal> {
     let Ok(epoch) = u32::try_from(epoch) else {
         return Ok(None);
@@ -71,7 +72,7 @@ pub(super) fn member(id: &str, epoch: i32) -> Result<AsMember, Refusal> {
     Ok(Some((member, MemberEpoch(epoch))))
 }
 
-/// The codes of the partitions that were refused.
+/// Returns the error codes of the refused partitions.
 pub(super) fn codes<'a>(call: &Call, failures: &'a [CommitFailure]) -> HashMap<(&'a str, i32), i16> {
     let code = |failure: &'a CommitFailure| {
         let place = (failure.topic.as_str(), failure.partition.0.cast_signed());
@@ -80,7 +81,7 @@ pub(super) fn codes<'a>(call: &Call, failures: &'a [CommitFailure]) -> HashMap<(
     failures.iter().map(code).collect()
 }
 
-/// Forgets what a group committed, of topics that none of its members reads.
+/// Deletes a group's committed offsets for topics that none of its members reads.
 pub(super) async fn delete(call: Call, request: OffsetDeleteRequest) -> OffsetDeleteResponse {
     let deleted = match group_id(&request.group_id) {
         Ok(group) => {
@@ -190,7 +191,8 @@ pub(super) async fn fetch(call: Call, request: OffsetFetchRequest) -> OffsetFetc
         .with_error_code(error_code)
 }
 
-/// What a group committed, and the code of a refusal. Before version 2 it stands at each partition.
+/// Returns a group's committed offsets and an error code. Before version 2, the code is repeated in
+/// each partition.
 async fn fetch_one(
     call: &Call,
     group: &str,
@@ -237,7 +239,7 @@ async fn fetch_one(
     (topics.collect(), code)
 }
 
-/// What a group committed, by topic and partition.
+/// Returns a group's committed offsets by topic and partition.
 async fn committed(
     call: &Call,
     group: GroupId,
@@ -279,7 +281,8 @@ async fn committed(
         };
         (place, found)
     });
-    // Partitions that were added: without an offset a client might begin at the end of them.
+    // Return the log start for newly added partitions. Without an offset, a client might start at
+    // their end.
     let topics = groups.topics();
     let name = |id: TopicId| topics.name(id).map(ToString::to_string);
     let begins = begins(call, &offsets.from_log_start).await;
@@ -297,7 +300,7 @@ async fn committed(
     Ok(added.chain(committed).collect())
 }
 
-/// Where the logs of these partitions begin; 0 where the leader does not answer.
+/// Returns the log start offsets of `partitions`, or 0 if the leader does not respond.
 async fn begins(call: &Call, partitions: &BTreeSet<TopicIdPartition>) -> Vec<(TopicIdPartition, Offset)> {
     let image = call.api.topics.image();
     let by_topic = by_topic(partitions).into_iter();

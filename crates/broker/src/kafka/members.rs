@@ -1,4 +1,4 @@
-//! Members of classic groups: they join, get their assignments, live and leave.
+//! The classic group protocol: JoinGroup, SyncGroup, Heartbeat and LeaveGroup.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,26 +21,26 @@ use tidelog_types::{ErrorCode, GroupId, Refusal};
 use super::groups::{group_id, instance_id, known_member, member_id};
 use super::{Call, millis, once_ready, text};
 
-/// How long a request waits for a coordinator that still reads its state.
+/// Time that a request waits for a coordinator that is still loading.
 const LOADS_WITHIN: Duration = Duration::from_secs(1);
-/// What of a client's name goes into its member id, bytes.
+/// Maximum length of the client name within a member id, in bytes.
 const MAX_NAME_BYTES: usize = 200;
 
-/// The first versions that give a member its id before it joins, and that can tell a leader to
-/// assign nothing.
+/// First JoinGroup versions that assign a member id before the join, and that let the leader skip
+/// the assignment.
 const NAMES_FROM: i16 = 4;
 const SKIPS_FROM: i16 = 9;
 
 impl Call {
-    /// Asks a group's coordinator, here. One that still reads its state is waited for a little:
-    /// older clients give up where they are told to ask again.
+    /// Sends a request to the group's local coordinator. Waits briefly if the coordinator is still
+    /// loading, because older clients give up instead of retrying.
     async fn ask(&self, group: &GroupId, asks: ClassicAsk) -> Result<ClassicAnswer, Refusal> {
         let ask = |_| self.api.groups.classic(&self.caller, group, asks.clone());
         once_ready(LOADS_WITHIN, ErrorCode::CoordinatorLoadInProgress, ask).await
     }
 }
 
-/// An answer of another kind than was asked for: it cannot be.
+/// Builds the error for a response of the wrong type, which should never happen.
 fn other_answer(answer: &ClassicAnswer) -> Refusal {
     Refusal::new(
         ErrorCode::UnknownServerError,
@@ -92,7 +92,7 @@ async fn join_one(call: &Call, request: &JoinGroupRequest) -> Result<ClassicAnsw
         client_id: call.caller.client_id.to_string(),
         client_host: call.caller.host(),
         session_timeout,
-        // The first version has one time for both.
+        // Version 0 has one timeout for both session and rebalance.
         rebalance_timeout: match request.rebalance_timeout_ms {
             ..0 => session_timeout,
             ms => millis(ms),
@@ -123,7 +123,7 @@ fn joined(generation: &ClassicGeneration) -> JoinGroupResponse {
 pub(super) async fn sync(call: Call, request: SyncGroupRequest) -> SyncGroupResponse {
     match sync_one(&call, &request).await {
         Ok(answer) => answer,
-        // Clients take it for final here, and join again where members are said to.
+        // Clients treat this error as fatal in SyncGroup, but rejoin after REBALANCE_IN_PROGRESS.
         Err(error) if error.code == ErrorCode::CoordinatorLoadInProgress => {
             SyncGroupResponse::default().with_error_code(call.code(ErrorCode::RebalanceInProgress))
         }
@@ -158,7 +158,7 @@ async fn sync_one(call: &Call, request: &SyncGroupRequest) -> Result<SyncGroupRe
 pub(super) async fn heartbeat(call: Call, request: HeartbeatRequest) -> HeartbeatResponse {
     let code = match heard(&call, &request).await {
         Ok(()) => 0,
-        // The member lives, and has a fresh session once its coordinator has read its state.
+        // The member is alive, and gets a fresh session once its coordinator has loaded.
         Err(error) if error.code == ErrorCode::CoordinatorLoadInProgress => 0,
         Err(error) => call.code(error.code),
     };
@@ -178,7 +178,7 @@ async fn heard(call: &Call, request: &HeartbeatRequest) -> Result<(), Refusal> {
     }
 }
 
-/// Until version 2 one member leaves at a time.
+/// Up to version 2, a request removes only one member.
 pub(super) async fn leave(call: Call, request: LeaveGroupRequest) -> LeaveGroupResponse {
     let is_one = call.version() < 3;
     let named: Vec<_> = if is_one {
@@ -228,7 +228,7 @@ async fn leave_all(
     if left.iter().any(Result::is_ok) {
         return Ok(left);
     }
-    // Administrators remove members of KIP-848 by this request, too.
+    // Admin clients also use this request to remove KIP-848 members.
     let mut known = match call.api.groups.describe(&call.caller, &group).await {
         Ok(described) if described.protocol_type.is_none() => described.members,
         Err(refused) if refused.code != ErrorCode::GroupIdNotFound => return Err(refused),

@@ -1,17 +1,21 @@
-//! Kafka's protocol: its clients' requests, answered by the services that answer ours.
+//! The Kafka protocol layer. Kafka clients are served by the same services as native clients.
 //!
-//! What is on the wire stands in the crate `tidelog-kafka`, what topics, records and groups are in
-//! [`crate::service`]. Here a request becomes a call of a service, and what came of it an answer.
+//! The wire format is in the crate `tidelog-kafka`; the logic of topics, records and groups is in
+//! [`crate::service`]. This module turns a request into a service call, and the result into a
+//! response.
 //!
-//! - [`conversation`]: the requests of a connection, and their answers in the same order
-//! - [`frames`]: reading requests, within bounds; [`rope`]: writing answers without copying them
-//! - [`dispatch`]: which handler answers which API; [`said`]: what comes of a request
-//! - [`cluster`]: brokers, topics and coordinators, as clients look for them
-//! - [`produce`], [`fetch`], [`offsets`]: records; [`overtaking`]: batches behind refused ones
-//! - [`members`]: classic groups; [`polled`]: KIP-848; [`commits`], [`groups`]: committed offsets
-//! - [`topics`], [`partitions`], [`configs`], [`group_admin`]: administration; [`tools`]: what
-//!   Kafka's own tools ask besides; [`authorized`]: what a client may do
-//! - [`producers`]: idempotent producers, for tools; [`absent`]: features that Tidelog lacks
+//! - [`connection`]: reads a connection's requests and writes the responses in the same order
+//! - [`frames`]: reads requests within size and time limits; [`rope`]: writes responses without
+//!   copying
+//! - [`dispatch`]: routes each API to its handler; [`response`]: the outcome of a request
+//! - [`cluster`]: discovery of brokers, topics and coordinators
+//! - [`produce`], [`fetch`], [`offsets`]: records; [`overtaking`]: batches sent after a refused
+//!   batch
+//! - [`members`]: classic groups; [`consumer_heartbeat`]: KIP-848; [`commits`], [`groups`]:
+//!   committed offsets
+//! - [`topics`], [`partitions`], [`configs`], [`group_admin`]: administration; [`tools`]: other
+//!   APIs that Kafka's tools use; [`authorized`]: authorized operations
+//! - [`producers`]: idempotent producers, for tools; [`unsupported`]: features that Tidelog lacks
 
 mod absent;
 mod authorized;
@@ -58,10 +62,10 @@ use crate::service::log::LogService;
 use crate::service::topics::TopicService;
 use crate::service::{Caller, Decoded, Listener, TopicRef};
 
-/// How soon something is tried again that is not ready yet.
+/// Pause before an operation that is not ready yet is retried.
 const TRY_AGAIN: Duration = Duration::from_millis(100);
 
-/// What Kafka's clients are served with at one listener.
+/// The services and settings of one Kafka listener.
 pub(crate) struct KafkaApi {
     pub(crate) log: LogService,
     pub(crate) topics: TopicService,
@@ -69,22 +73,23 @@ pub(crate) struct KafkaApi {
     pub(crate) listener: Listener,
     pub(crate) settings: KafkaSettings,
     pub(crate) metrics: Arc<Metrics>,
-    /// Whether the broker has caught up with the metadata since it started.
+    /// True once the broker has caught up with the metadata after its start.
     pub(crate) is_caught_up: watch::Receiver<bool>,
     /// Cancelled when the broker stops.
     pub(crate) stop: CancellationToken,
 }
 
-/// What the requests of a connection share.
+/// State shared by the requests of one connection.
 #[derive(Default)]
 struct Connection {
     members: ConnectionMembers,
     refused: RefusedBatches,
-    /// Whether its client shows why it is given no coordinator, as far as it has said what it is.
+    /// True if the client, judging by its software name, displays the error of a failed
+    /// FindCoordinator.
     shows_why: AtomicBool,
 }
 
-/// A request, but for its message.
+/// The context of a request: everything except its body.
 #[derive(Clone)]
 struct Call {
     api: Arc<KafkaApi>,
@@ -98,7 +103,7 @@ impl Call {
         self.asked.version
     }
 
-    /// The message of a request. One that is damaged ends the connection.
+    /// Decodes the request body. A malformed body closes the connection.
     fn read<M: Served>(&self, request: Request) -> Result<M, Said> {
         let decoded = request.decode::<M>();
         decoded.map_err(|refused| self.api.ended_by(&refused, &self.caller))
@@ -111,12 +116,12 @@ impl Call {
         }
     }
 
-    /// A refusal's code, as this client knows it.
+    /// Converts an error code to one that this API version knows.
     fn code(&self, code: ErrorCode) -> i16 {
         errors::code(code, self.asked.api.key, self.asked.version)
     }
 
-    /// The code, and the sentence for people.
+    /// Returns the error code and the human-readable message of a refusal.
     fn told(&self, refusal: &Refusal) -> (i16, Option<StrBytes>) {
         (self.code(refusal.code), Some(text(&refusal.message)))
     }
@@ -126,7 +131,7 @@ fn text(text: &str) -> StrBytes {
     StrBytes::from_string(text.to_owned())
 }
 
-/// A topic by its name, or by its id in versions that name none.
+/// Refers to a topic by name, or by id in versions that carry no name.
 fn topic_ref(name: &messages::TopicName, id: uuid::Uuid) -> TopicRef {
     if id.is_nil() {
         TopicRef::named(name.as_str())
@@ -135,7 +140,7 @@ fn topic_ref(name: &messages::TopicName, id: uuid::Uuid) -> TopicRef {
     }
 }
 
-/// A partition's number, which is signed on the wire.
+/// Parses a partition index, which is signed on the wire.
 fn partition_index(number: i32) -> Decoded<PartitionIndex> {
     u32::try_from(number).map(PartitionIndex).map_err(|_| {
         let text = format!("there is no partition {number}: they are numbered from 0 on");
@@ -143,19 +148,19 @@ fn partition_index(number: i32) -> Decoded<PartitionIndex> {
     })
 }
 
-/// How long an administrator's change may take: at least a second. Some clients say that they do
-/// not wait, and expect the outcome all the same.
+/// Returns the timeout for an admin change, at least one second. Some clients send a timeout of 0
+/// and still expect the outcome.
 fn change_timeout(ms: i32) -> Duration {
     millis(ms).max(Duration::from_secs(1))
 }
 
-/// A time in milliseconds, which is signed on the wire; nothing below 0 is one.
+/// Converts milliseconds, which are signed on the wire. Negative values become 0.
 fn millis(ms: i32) -> Duration {
     Duration::from_millis(ms.max(0).unsigned_abs().into())
 }
 
-/// Tries again for as long as this is why it is refused: Kafka's clients are not all as patient as
-/// they are told to be. Each attempt gets the time that is left.
+/// Retries `attempt` while it fails with `not_yet`, for at most `within`, because not all Kafka
+/// clients retry when they should. Each attempt is passed the remaining time.
 async fn once_ready<A, F>(
     within: Duration,
     not_yet: ErrorCode,

@@ -1,4 +1,4 @@
-//! Offsets: by time, by leader epoch, and the first one that is kept.
+//! ListOffsets, OffsetForLeaderEpoch and DeleteRecords.
 
 use std::time::Duration;
 
@@ -21,15 +21,15 @@ use crate::service::delete_records::PartitionDelete;
 use crate::service::offsets::{PartitionEpochQuery, PartitionOffsetQuery};
 use crate::service::{Decoded, TopicRef};
 
-/// What a time may be instead of one.
+/// Special timestamps of ListOffsets.
 const LATEST: i64 = -1;
 pub(super) const EARLIEST: i64 = -2;
 const NEWEST: i64 = -3;
-/// The first offset that a broker has itself, where others lie in some remote store.
+/// The first offset on the broker's local disk, when older records are in tiered storage.
 const EARLIEST_LOCAL: i64 = -4;
-/// How long a new leader is waited for: clients look offsets up as soon as a topic is made.
+/// Time to wait for a new leader. Clients look up offsets as soon as a topic is created.
 const SETTLES_WITHIN: Duration = Duration::from_secs(1);
-/// Everything up to the high watermark, as an offset to delete up to.
+/// DeleteRecords offset that means "up to the high watermark".
 const ALL: i64 = -1;
 
 pub(super) async fn list(call: Call, request: ListOffsetsRequest) -> ListOffsetsResponse {
@@ -97,7 +97,7 @@ fn listed(
         .with_offset(-1)
         .with_timestamp(-1);
     match answer {
-        // No record is as new as that, or there is none.
+        // No record is at or after the timestamp, or the log is empty.
         Ok(found) if (timestamp >= 0 || timestamp == NEWEST) && found.timestamp_ms.is_none() => listed,
         Ok(found) => {
             let listed = listed
@@ -199,7 +199,7 @@ fn before(offset: i64) -> Decoded<Option<Offset>> {
     }
 }
 
-/// An epoch, which is -1 where a client knows none.
+/// Parses a leader epoch. -1 means that the client knows none.
 fn epoch_of(number: i32) -> Option<LeaderEpoch> {
     u32::try_from(number).ok().map(LeaderEpoch)
 }

@@ -1,8 +1,8 @@
-//! Batches that come behind a refused one of their producer.
+//! Keeps a batch from overtaking a refused batch of the same producer.
 //!
-//! Clients have several on their way, and send a refused one again first. Where its producer is not
-//! known, a batch that follows must not take its place: librdkafka takes a stored batch for the
-//! word that all before it are.
+//! Clients have several batches in flight, and resend a refused batch first. If the partition does
+//! not know the producer, a later batch must not be stored in its place: librdkafka treats a stored
+//! batch as proof that all earlier batches are stored.
 
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
@@ -12,13 +12,13 @@ use tidelog_kafka::messages::TopicName;
 use tidelog_record::BatchHeader;
 use tidelog_types::{ProducerId, Sequence, TopicName as KnownName};
 
-/// How long after a refusal batches may come that were sent before their client heard of it: as
-/// long as clients wait for an answer.
+/// Time after a refusal during which batches may still arrive that the client sent before it saw
+/// the error. Equal to the clients' request timeout.
 const ON_THEIR_WAY: Duration = Duration::from_secs(30);
-/// Most refused batches that are remembered of a connection; then the oldest is forgotten.
+/// Maximum number of refused batches remembered per connection. Beyond it, the oldest is evicted.
 const MAX_REMEMBERED: usize = 1000;
 
-/// Where a batch was sent: topic, partition and producer.
+/// Identifies a sequence of batches: topic, partition and producer.
 type Place = (TopicName, i32, ProducerId);
 
 /// A batch that an idempotent producer sent.
@@ -26,12 +26,13 @@ type Place = (TopicName, i32, ProducerId);
 pub(super) struct Sent {
     place: Place,
     first: Sequence,
-    /// The sequence of what follows it.
+    /// First sequence number of the next batch.
     next: Sequence,
 }
 
 impl Sent {
-    /// `None` if it is no idempotent producer's, or if there can be no such topic.
+    /// Returns `None` if the batch is not from an idempotent producer, or if the topic name is too
+    /// long.
     pub(super) fn new(topic: &TopicName, partition: i32, batch: &BatchHeader) -> Option<Self> {
         let stamp = batch.producer()?;
         (topic.len() <= KnownName::MAX_LEN).then(|| Self {
@@ -44,19 +45,20 @@ impl Sent {
     }
 }
 
-/// What follows the refused batches of a connection, and when the last of them was refused.
+/// For each producer and partition with a refused batch on this connection: the next sequence
+/// number and the time of the refusal.
 #[derive(Default)]
 pub(super) struct RefusedBatches(Mutex<HashMap<Place, (Sequence, Instant)>>);
 
 impl RefusedBatches {
-    /// Whether a batch was on its way behind one that was refused.
+    /// True if the batch directly follows a recently refused batch.
     pub(super) fn has_one_before(&self, sent: &Sent) -> bool {
         let refused = self.0.lock();
         let found = refused.get(&sent.place);
         found.is_some_and(|(next, at)| sent.first == *next && at.elapsed() < ON_THEIR_WAY)
     }
 
-    /// Takes note of a batch that was stored or refused.
+    /// Records that a batch was stored or refused.
     pub(super) fn note(&self, sent: Sent, was_refused: bool) {
         let mut refused = self.0.lock();
         if !was_refused {
@@ -79,7 +81,7 @@ mod tests {
 
     use super::*;
 
-    /// A batch of one record.
+    /// Builds a batch of one record.
     fn sent(partition: i32, sequence: i32) -> Sent {
         let first = Sequence::from_wire(sequence).unwrap();
         Sent {

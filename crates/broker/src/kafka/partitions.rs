@@ -1,4 +1,4 @@
-//! Partitions one by one: described in pages, and their leaders elected.
+//! DescribeTopicPartitions, ElectLeaders and ListPartitionReassignments.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -20,17 +20,17 @@ use super::{Call, authorized, change_timeout, partition_index, text};
 use crate::service::TopicRef;
 use crate::service::access::Operation;
 
-/// Most partitions of one answer, as Kafka's `max.request.partition.size.limit`.
+/// Maximum number of partitions per response, like Kafka's `max.request.partition.size.limit`.
 const MAX_DESCRIBED: usize = 2000;
 
-/// What is wanted of an election, as Kafka numbers it: the first replica, or any at all.
+/// Kafka's election type for the preferred (first) replica. The other type is an unclean election.
 const PREFERRED: i8 = 0;
-/// Codes that nothing else here answers with.
+/// Kafka error codes that only this module uses.
 const PREFERRED_LEADER_NOT_AVAILABLE: i16 = 80;
 const ELIGIBLE_LEADERS_NOT_AVAILABLE: i16 = 83;
 const ELECTION_NOT_NEEDED: i16 = 84;
 
-/// Replicas are moved by nobody: there is nothing to list.
+/// Tidelog does not reassign replicas, so the list is always empty.
 pub(super) async fn list_moves(
     _: Call,
     _: ListPartitionReassignmentsRequest,
@@ -38,7 +38,7 @@ pub(super) async fn list_moves(
     ListPartitionReassignmentsResponse::default()
 }
 
-/// Topics partition by partition, as many as the client asks for, and where to go on.
+/// Describes topics up to the client's partition limit, and returns a cursor for the next page.
 pub(super) async fn describe(
     call: Call,
     request: DescribeTopicPartitionsRequest,
@@ -131,8 +131,9 @@ fn described(
     partitions.collect()
 }
 
-/// Has the first replicas lead again, where they can. Which replica leads otherwise nobody chooses
-/// by hand: one that has every acknowledged record does as soon as it is alive.
+/// Moves leadership back to the preferred replicas where possible. Other elections cannot be
+/// triggered by hand: a replica with every acknowledged record becomes leader as soon as it is
+/// alive.
 pub(super) async fn elect_leaders(call: Call, request: ElectLeadersRequest) -> ElectLeadersResponse {
     let before = call.api.topics.image();
     let is_preferred = request.election_type == PREFERRED;
@@ -174,7 +175,7 @@ pub(super) async fn elect_leaders(call: Call, request: ElectLeadersRequest) -> E
                 .with_error_code(code)
                 .with_error_message(message)
         });
-        // Who asks for all is told only where something happened, or could not.
+        // For a request about all partitions, report only the elections that happened or failed.
         let results = results.filter(|result| !is_of_all || result.error_code != ELECTION_NOT_NEEDED);
         ReplicaElectionResult::default()
             .with_topic(KafkaName(text(&name)))

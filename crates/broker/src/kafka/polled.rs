@@ -19,8 +19,8 @@ use super::{Call, millis, text};
 use crate::service::TopicRef;
 use crate::service::groups::{GroupService, JoinRequest, NamedPartitions, new_member_id};
 
-/// Pauses before the coordinator is polled again for an assignment that is about to come, half a
-/// second in all. The client's own next heartbeat is seconds away.
+/// Backoff for polling the coordinator again when an assignment is imminent, half a second in
+/// total. The client's own next heartbeat is seconds away.
 const PAUSES_MS: [u64; 8] = [0, 5, 10, 20, 40, 75, 150, 200];
 /// Maximum number of members on one connection. A client has one.
 const MAX_MEMBERS: usize = 64;
@@ -77,7 +77,7 @@ async fn heartbeat(call: Call, request: ConsumerGroupHeartbeatRequest) -> Consum
     };
     answer.unwrap_or_else(|mut error| {
         tracing::debug!(caller = %call.caller, group = %*request.group_id, %error, "a member is refused");
-        // KIP-848 has no timeout error. After this one, clients retry with a full heartbeat.
+        // KIP-848 has no timeout error. After this code, clients retry with a full heartbeat.
         if error.code == ErrorCode::RequestTimedOut {
             error.code = ErrorCode::CoordinatorNotAvailable;
         }
@@ -219,7 +219,7 @@ async fn leave(
         .with_member_epoch(request.member_epoch))
 }
 
-/// What a member wants to read. What it does not name is as it was.
+/// Returns a member's subscription. Fields that the request omits keep their previous value.
 fn subscription(
     before: Option<&Subscription>,
     request: &ConsumerGroupHeartbeatRequest,
@@ -248,7 +248,7 @@ fn subscription(
         None => before.map(Subscription::assignor).unwrap_or_default(),
     };
     if request.subscribed_topic_names.is_some() && topics.is_empty() && regex.iter().all(String::is_empty) {
-        // Of a pattern that a client evaluates itself, and that matches nothing now.
+        // The client evaluates its own pattern, and no topic matches it yet.
         return Ok(Subscription::restored(topics, None, assignor));
     }
     Subscription::new(topics, regex, assignor)

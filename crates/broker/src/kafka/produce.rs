@@ -1,4 +1,4 @@
-//! Records come in: appended as they come, acknowledged when their turn comes.
+//! Produce and InitProducerId. Batches are appended on arrival and acknowledged in request order.
 
 use bytes::Bytes;
 use tidelog_kafka::Request;
@@ -23,14 +23,14 @@ use crate::service::init_producer::{self, ProducerIdentity};
 use crate::service::produce::{PartitionProduce, ProduceData, ProduceRequest as Produce};
 use crate::service::{Decoded, TopicRef};
 
-/// The first version that may bring zstd.
+/// First Produce version that may carry zstd batches.
 const ZSTD_FROM: i16 = 7;
 
-/// The topics and partitions of a request, whose answers stand in the same order.
+/// The topics and partitions of a request, in the order of their results.
 type Places = Vec<(TopicName, Vec<i32>)>;
 
-/// Appends a request's batches. What it gives waits for their acknowledgement.
-/// `held` counts what waits with it: appended records do not.
+/// Appends a request's batches. The returned future waits for their acknowledgement. `held`
+/// accounts for the memory of that future, which excludes the appended records.
 pub(super) async fn begin(call: Call, request: Request, held: &mut Held) -> Begun {
     let frame_bytes = request.size_bytes();
     let message = match call.read::<ProduceRequest>(request) {
@@ -58,7 +58,7 @@ pub(super) async fn begin(call: Call, request: Request, held: &mut Held) -> Begu
     Box::pin(async move {
         let results = accepted.acknowledged().await;
         if acks == Ok(Acks::None) {
-            // There is no other way to say that nothing was stored.
+            // With acks=0, closing the connection is the only way to report an error.
             let is_refused = results.iter().any(Result::is_err);
             return if is_refused { Said::End } else { Said::Nothing };
         }
@@ -102,7 +102,8 @@ fn decode(
                 None => decode_one(version, frame_bytes, &named, data.index, data.records),
             });
         }
-        // The name is a part of the frame, which is let go: its records are written to in place.
+        // Copy the name so that it does not keep the frame shared. The frame's records are modified
+        // in place.
         let name = TopicName(super::text(topic.name.as_str()));
         places.push((name, numbers));
     }
@@ -114,7 +115,7 @@ fn decode(
     (places, produce)
 }
 
-/// The batches of idempotent producers, each at its partition's place.
+/// Returns one entry per partition: its batch, if that is from an idempotent producer.
 fn sent(places: &Places, partitions: &[Decoded<PartitionProduce>]) -> Vec<Option<Sent>> {
     let places = places
         .iter()
@@ -137,7 +138,7 @@ fn decode_one(
 ) -> Decoded<PartitionProduce> {
     let mut records = records.unwrap_or_default();
     if records.len() < frame_bytes / 2 {
-        // It would hold the whole frame for as long as it is cached.
+        // Copy a small batch. Otherwise it would pin the whole frame while it is cached.
         records = Bytes::copy_from_slice(&records);
     }
     if let Ok(header) = BatchHeader::read(&records)
@@ -192,7 +193,7 @@ fn encode(call: &Call, places: Places, results: Vec<Result<Produced, Refusal>>) 
     answer.with_node_endpoints(endpoints.collect())
 }
 
-/// The first version that says who leads a partition instead (KIP-951).
+/// First Produce version whose response names the current leader (KIP-951).
 const LEADERS_FROM: i16 = 10;
 
 fn encode_one(
@@ -231,8 +232,8 @@ fn encode_one(
     }
 }
 
-/// Where the log begins, for a producer of which a batch is missing: by it clients see whether what
-/// they wrote was deleted, and go on with a new epoch.
+/// Returns the log start offset for an out-of-order error, otherwise -1. Clients use it to see
+/// whether their earlier records were deleted, and then continue with a new epoch.
 fn log_start(call: &Call, topic: &TopicRef, index: i32, refused: &Refusal) -> i64 {
     if refused.code != ErrorCode::OutOfOrderSequenceNumber {
         return -1;
@@ -245,7 +246,7 @@ pub(super) async fn init_producer(call: Call, request: InitProducerIdRequest) ->
     let given = match check_idempotent(&request) {
         Ok(()) => new_identity(&call).await,
         Err(refused) => {
-            // The answer has no room for the sentence.
+            // The response has no field for the error message.
             tracing::warn!(caller = %call.caller, error = %refused, "a producer is refused");
             Err(refused)
         }
@@ -261,14 +262,14 @@ pub(super) async fn init_producer(call: Call, request: InitProducerIdRequest) ->
     }
 }
 
-/// A new producer. What passes by itself is waited for, and then called by the one code that no
-/// client takes for final here.
+/// Allocates a new producer id. Transient errors are retried, and finally reported with the only
+/// code that no client treats as fatal here.
 async fn new_identity(call: &Call) -> Result<ProducerIdentity, Refusal> {
     const NOT_YET: ErrorCode = ErrorCode::CoordinatorLoadInProgress;
     let ask = async |within| {
         let given = call.api.log.init_producer(&call.caller, None, within);
         given.await.map_err(|refused| match refused.code {
-            // The broker is not registered, or the metadata has no leader, or another one by now.
+            // The broker is not registered, or the metadata leader is missing or has changed.
             ErrorCode::LeaderNotAvailable
             | ErrorCode::NotController
             | ErrorCode::RequestTimedOut
@@ -279,9 +280,9 @@ async fn new_identity(call: &Call) -> Result<ProducerIdentity, Refusal> {
     once_ready(init_producer::TIMEOUT, NOT_YET, ask).await
 }
 
-/// Whether it is a request for a new id, as of every producer without transactions. Kafka's broker
-/// looks at the id and epoch that the client says it has only with a transactional id: some always
-/// name 0 and 0, and would get the id of its owner.
+/// Checks that the request is for a new id without transactions. Like Kafka's broker, this ignores
+/// the client's id and epoch unless there is a transactional id. Some clients always send id 0 and
+/// epoch 0, and would otherwise get another producer's id.
 fn check_idempotent(request: &InitProducerIdRequest) -> Result<(), Refusal> {
     match &request.transactional_id {
         Some(id) if id.is_empty() => {

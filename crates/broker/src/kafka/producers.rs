@@ -12,7 +12,7 @@ use super::{Call, partition_index};
 use crate::service::TopicRef;
 
 pub(super) async fn describe(call: Call, request: DescribeProducersRequest) -> DescribeProducersResponse {
-    // Each partition is answered once: its producers take far more bytes than its number.
+    // Skip duplicate partitions: their producers take far more bytes than their index.
     let mut seen = HashSet::new();
     let topics = request.topics.into_iter().map(|topic| {
         let name = TopicRef::named(topic.name.as_str());

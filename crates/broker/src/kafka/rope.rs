@@ -1,11 +1,11 @@
-//! Pieces that are written one after the other, as if they were one.
+//! A sequence of byte chunks that is written as one buffer.
 
 use std::collections::VecDeque;
 use std::io::IoSlice;
 
 use bytes::{Buf, Bytes};
 
-/// Bytes in pieces, of which none is copied.
+/// A `Buf` over several chunks, none of which is copied.
 pub(super) struct Rope {
     pieces: VecDeque<Bytes>,
     remaining: usize,
@@ -30,7 +30,7 @@ impl Buf for Rope {
         pieces.find(|piece| !piece.is_empty()).map_or(&[], Bytes::as_ref)
     }
 
-    /// What was written is let go.
+    /// Drops the chunks that have been written.
     fn advance(&mut self, mut count: usize) {
         self.remaining = self.remaining.checked_sub(count).expect("no more than remains");
         while let Some(first) = self.pieces.front_mut() {

@@ -1,4 +1,4 @@
-//! What comes of a request.
+//! The outcome of a Kafka request.
 
 use std::future;
 use std::pin::Pin;
@@ -10,29 +10,31 @@ use tokio::runtime::Handle;
 
 use crate::partition::FetchPermit;
 
-/// What a request is answered with.
+/// The broker's reaction to a request: a frame, nothing, or closing the connection.
 pub(super) enum Said {
     Answer {
-        /// Its frame, in pieces.
+        /// The response frame, in chunks.
         pieces: Vec<Bytes>,
-        /// Held until the last of them is written.
+        /// Held until the last chunk is written.
         permit: Option<FetchPermit>,
     },
-    /// A produce whose client does not ask for an acknowledgement.
+    /// No response, for a produce with acks=0.
     Nothing,
-    /// The connection ends: nothing else tells this client what is wrong.
+    /// Close the connection, because there is no other way to report the error to this client.
     End,
 }
 
-/// A request that is being answered, or that begins when it is waited for.
+/// Future of a response. The request may be in progress already, or start when the future is first
+/// polled.
 pub(super) type Begun = BoxFuture<'static, Said>;
 
-/// What needs no waiting for.
+/// Wraps a response that is ready immediately.
 pub(super) fn at_once(said: Said) -> Begun {
     Box::pin(future::ready(said))
 }
 
-/// Is done even if the connection ends before its turn: for what clients say last.
+/// Makes a request complete even if its connection closes first. Used for the requests that clients
+/// send just before they disconnect.
 pub(super) fn to_its_end(said: Begun) -> Begun {
     Box::pin(ToItsEnd(Some(said)))
 }

@@ -1,5 +1,5 @@
-//! What Kafka's own tools ask of a cluster beside its topics and groups: who may do what, disks,
-//! and who votes on the metadata.
+//! APIs that Kafka's own tools use besides topics and groups: SASL, ACLs, log directories and the
+//! metadata quorum.
 
 use std::collections::BTreeMap;
 
@@ -25,15 +25,15 @@ use super::cluster::{node_id, nodes};
 use super::configs::{BROKER, TOPIC};
 use super::{Call, text};
 
-/// Codes that nothing else here answers with.
+/// Kafka error codes that only this module uses.
 const ILLEGAL_SASL_STATE: i16 = 34;
 const SECURITY_DISABLED: i16 = 54;
 const NO_SASL: &str = "nobody has to say who they are at this listener: set security.protocol=PLAINTEXT";
 const NO_ACLS: &str = "there are no ACLs: nobody has to say who they are, and everybody may do everything";
-/// What Kafka calls the log of the metadata.
+/// Kafka's topic name for the metadata log.
 const METADATA: &str = "__cluster_metadata";
 
-/// Some clients ask this to learn whether they must log in.
+/// Some clients send this request to find out whether they must authenticate.
 pub(super) async fn sasl_handshake(_: Call, _: SaslHandshakeRequest) -> SaslHandshakeResponse {
     SaslHandshakeResponse::default().with_error_code(ILLEGAL_SASL_STATE)
 }
@@ -64,12 +64,12 @@ pub(super) async fn delete_acls(_: Call, request: DeleteAclsRequest) -> DeleteAc
     DeleteAclsResponse::default().with_filter_results(vec![refused; request.filters.len()])
 }
 
-/// There are none.
+/// Tidelog has no quotas, so the list is empty.
 pub(super) async fn describe_quotas(_: Call, _: DescribeClientQuotasRequest) -> DescribeClientQuotasResponse {
     DescribeClientQuotasResponse::default().with_entries(Some(Vec::new()))
 }
 
-/// How much this broker keeps of each partition.
+/// DescribeLogDirs: reports the size of each partition on this broker.
 pub(super) async fn describe_disk(call: Call, request: DescribeLogDirsRequest) -> DescribeLogDirsResponse {
     let is_wanted = |partition: &TopicPartition| {
         let number = partition.partition.0.cast_signed();
@@ -104,12 +104,12 @@ pub(super) async fn describe_disk(call: Call, request: DescribeLogDirsRequest) -
     DescribeLogDirsResponse::default().with_results(vec![directory])
 }
 
-/// What has configs: topics and brokers.
+/// Lists the resources that have configs: topics and brokers.
 pub(super) async fn list_with_configs(
     call: Call,
     request: ListConfigResourcesRequest,
 ) -> ListConfigResourcesResponse {
-    // Before version 1 it is only asked for subscriptions to metrics, of which there are none.
+    // Version 0 lists only client metrics subscriptions, and there are none.
     let is_wanted = |kind| {
         let kinds = &request.resource_types;
         call.version() >= 1 && (kinds.is_empty() || kinds.contains(&kind))
@@ -132,8 +132,8 @@ pub(super) async fn list_with_configs(
     ListConfigResourcesResponse::default().with_config_resources(found)
 }
 
-/// Who votes on the metadata. How far each is only the leader knows: one that serves follows, or it
-/// would have lost its session.
+/// Describes the metadata quorum. Only the leader knows each voter's real position. An unfenced
+/// broker is reported as caught up, because otherwise it would have lost its session.
 pub(super) async fn describe_quorum(call: Call, _: DescribeQuorumRequest) -> DescribeQuorumResponse {
     let topics = &call.api.topics;
     let image = topics.image();
@@ -167,7 +167,7 @@ pub(super) async fn describe_quorum(call: Call, _: DescribeQuorumRequest) -> Des
         .with_topic_name(TopicName(text(METADATA)))
         .with_partitions(vec![partition]);
     let nodes = nodes(&call, &image).into_values().map(|node| {
-        // Java's client takes no other name than one in capitals.
+        // The Java client accepts only upper-case listener names.
         let listener = Listener::default()
             .with_name(text("PLAINTEXT"))
             .with_host(node.host)

@@ -1,4 +1,4 @@
-//! Topics are made, deleted and grown.
+//! CreateTopics, DeleteTopics and CreatePartitions.
 
 use std::collections::{BTreeMap, HashSet};
 use std::time::Duration;
@@ -23,15 +23,15 @@ use crate::service::TopicRef;
 use crate::service::access::Operation;
 use crate::service::topics::{NewPartitions, NewTopic};
 
-/// Changes of one request that are under way at a time.
+/// Maximum number of concurrent changes per request.
 const AT_ONCE: usize = 32;
-/// Why a change is tried again: brokers are missing that the replicas need. One that is started
-/// anew is soon back.
+/// Error on which a change is retried: too few brokers are alive for the replicas. A restarting
+/// broker is soon back.
 const BROKERS_ARE_MISSING: ErrorCode = ErrorCode::LeaderNotAvailable;
-/// A number that a client leaves to the broker.
+/// Value with which a client requests the broker's default.
 const DEFAULT: i32 = -1;
 
-/// A topic that was made, or could be: how many partitions and replicas, and its configs.
+/// Settings of a topic that was created or validated.
 struct Made {
     id: uuid::Uuid,
     partitions: u32,
@@ -203,7 +203,8 @@ async fn add_to_one(
         let text = format!("{} partitions are none", topic.count);
         Refusal::new(ErrorCode::InvalidPartitions, text)
     })?;
-    // Kafka's clients cannot say that they know what it does to keys, and its broker does not ask.
+    // Kafka clients have no way to confirm that keys will move to other partitions, and Kafka's
+    // broker requires no confirmation.
     let new = NewPartitions { total, force: true };
     let topic = TopicRef::named(topic.name.as_str());
     let topics = &call.api.topics;

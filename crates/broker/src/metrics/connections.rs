@@ -1,4 +1,4 @@
-//! Connections, and those that were turned away, by listener.
+//! Metrics of open and refused connections, per listener.
 
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
@@ -7,7 +7,7 @@ use prometheus_client::registry::Registry;
 
 type Labels = Vec<(&'static str, String)>;
 
-/// The series of all listeners.
+/// The connection metrics of all listeners.
 #[derive(Debug, Default)]
 pub(super) struct Connections {
     open: Family<Labels, Gauge>,
@@ -39,7 +39,7 @@ fn labels(listener: &str, reason: Option<&str>) -> Labels {
     std::iter::once(listener).chain(reason).collect()
 }
 
-/// What one listener counts.
+/// The connection metrics of one listener.
 #[derive(Debug, Clone)]
 pub(crate) struct ConnectionCounts {
     listener: String,
@@ -52,21 +52,21 @@ impl ConnectionCounts {
         &self.listener
     }
 
-    /// Counts a connection that the broker did not want, by a word for the reason.
+    /// Counts a refused connection under the label `reason`.
     pub(crate) fn refused(&self, reason: &str) {
         self.refused
             .get_or_create(&labels(&self.listener, Some(reason)))
             .inc();
     }
 
-    /// Counts a connection as open until what this returns is dropped.
+    /// Counts a connection as open until the returned guard is dropped.
     pub(crate) fn open(&self) -> Open {
         self.open.inc();
         Open(self.open.clone())
     }
 }
 
-/// An open connection, as the metrics see it.
+/// Guard that counts one open connection.
 #[derive(Debug)]
 pub(crate) struct Open(Gauge);
 

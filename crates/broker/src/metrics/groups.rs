@@ -1,7 +1,7 @@
-//! How far consumer groups are behind, under the names of `kafka_exporter`.
+//! Consumer group lag, under the metric names of `kafka_exporter`.
 //!
-//! Series of groups and partitions come and go, so that they are made anew for each answer. A
-//! coordinator tells of its own groups: over all brokers each group is told of once.
+//! Groups and partitions come and go, so the series are rebuilt for each scrape. Each coordinator
+//! reports only its own groups, so every group appears once across all brokers.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -15,32 +15,32 @@ use tidelog_types::{GroupId, Offset, TopicName, TopicPartition};
 
 use super::Detail;
 
-/// Most partitions of groups that one answer tells of, a group without any counted as one; the rest
-/// is counted in `tidelog_consumergroup_partitions_left_out`.
+/// Maximum number of group partitions per scrape. A group without partitions counts as one. The
+/// remainder is counted in `tidelog_consumergroup_partitions_left_out`.
 const MAX_PARTITIONS: usize = 10_000;
 
 type Labels = Vec<(&'static str, String)>;
 type Series = Family<Labels, Gauge<u64, AtomicU64>>;
 
-/// One group, as its coordinator knows it.
+/// One group's members and offsets, from its coordinator.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct GroupProgress {
     pub group: GroupId,
-    /// How many members it has.
+    /// Number of members.
     pub members: usize,
-    /// What it committed; `None` for the beginning of the log, wherever that is.
+    /// The committed offsets. `None` means the current log start.
     pub offsets: Vec<(TopicPartition, Option<Offset>)>,
 }
 
-/// The groups that a broker coordinates.
+/// Statistics of the groups that a broker coordinates.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct GroupFigures {
-    /// As many as there is room for.
+    /// The groups that fit within the limit.
     groups: Vec<GroupProgress>,
     room: usize,
-    /// How many partitions of groups there is no room for.
+    /// Number of group partitions that exceeded the limit.
     left_out: usize,
-    /// What there is of partitions for consumers, as far as their leaders answered.
+    /// Readable offset range of each partition whose leader responded.
     pub readable: BTreeMap<TopicPartition, Range<Offset>>,
 }
 
@@ -56,8 +56,8 @@ impl Default for GroupFigures {
 }
 
 impl GroupFigures {
-    /// Takes in a group that committed offsets of `partitions` partitions, if there is room for
-    /// them; only then is `look` called.
+    /// Adds a group with offsets for `partitions` partitions, if they fit within the limit. Calls
+    /// `progress` only in that case.
     pub fn take(&mut self, partitions: usize, look: impl FnOnce() -> GroupProgress) {
         match self.room.checked_sub(partitions.max(1)) {
             Some(room) => {
@@ -68,7 +68,7 @@ impl GroupFigures {
         }
     }
 
-    /// Empty ones, with the room that is left here.
+    /// Returns empty statistics with the remaining capacity of these.
     #[must_use]
     pub fn rest(&self) -> Self {
         Self {
@@ -77,20 +77,20 @@ impl GroupFigures {
         }
     }
 
-    /// Adds what was taken into [`Self::rest`].
+    /// Merges statistics that were collected into the result of [`Self::rest`].
     pub fn add(&mut self, more: Self) {
         self.groups.extend(more.groups);
         self.room = more.room;
         self.left_out += more.left_out;
     }
 
-    /// The topics of which groups committed anything.
+    /// Returns the topics for which any group has committed offsets.
     pub fn topics(&self) -> BTreeSet<TopicName> {
         let offsets = self.groups.iter().flat_map(|group| &group.offsets);
         offsets.map(|(partition, _)| partition.topic.clone()).collect()
     }
 
-    /// Exposition text, without the mark of its end.
+    /// Renders the metrics as text, without the EOF marker.
     pub fn expose(&self, detail: Detail) -> String {
         let mut registry = Registry::with_prefix("tidelog");
         self.register_sums(&mut registry);
@@ -170,7 +170,7 @@ impl GroupFigures {
         }
     }
 
-    /// How far behind a group is that committed this offset. What was deleted is no lag any more.
+    /// Computes the lag of a group that committed `offset`. Deleted records do not count as lag.
     fn behind(&self, partition: &TopicPartition, offset: Option<Offset>) -> Option<Behind> {
         let readable = self.readable.get(partition)?;
         let offset = offset.unwrap_or(readable.start);
@@ -182,12 +182,12 @@ impl GroupFigures {
     }
 }
 
-/// How far behind a consumer group is, in records.
+/// A consumer group's lag, in records.
 #[derive(Debug, Clone, Copy, Default)]
 struct Behind {
-    /// What it has yet to read.
+    /// Records that the group has yet to read.
     lag: u64,
-    /// What it can read no more.
+    /// Records that were deleted before the group read them.
     lost: u64,
 }
 

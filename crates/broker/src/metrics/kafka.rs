@@ -1,4 +1,4 @@
-//! Requests of Kafka's clients that end their connection: which API, in which version.
+//! Counts the Kafka requests that close their connection, by API and version.
 
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
@@ -6,7 +6,7 @@ use prometheus_client::registry::Registry;
 use tidelog_kafka::Refused;
 use tidelog_kafka::messages::ApiKey;
 
-/// Versions above are counted together: a request may name any.
+/// Higher versions share one label, because a request can name any version.
 const MAX_VERSION: i16 = 40;
 
 type Labels = [(&'static str, String); 3];
@@ -25,7 +25,7 @@ impl RefusedRequests {
         );
     }
 
-    /// Counts one, and says whether it is the first of its kind.
+    /// Counts a request, and returns true if it is the first with its labels.
     pub(super) fn count(&self, refused: &Refused) -> bool {
         self.refused.get_or_create(&labels(refused)).inc() == 0
     }
@@ -66,7 +66,7 @@ mod tests {
         requests.register(&mut registry);
         assert!(requests.count(&unsupported(0, 2)));
         assert!(!requests.count(&unsupported(0, 2)), "it is no news any more");
-        // Requests of 32,768 kinds make fewer than 100 series.
+        // 32,768 different requests create fewer than 100 series.
         let first = (0..=i16::MAX).filter(|key| requests.count(&unsupported(*key, *key)));
         assert!(first.count() < 100);
         let mut text = String::new();

@@ -1,6 +1,6 @@
-//! How large the logs on this broker's disk are, and what retention took of them.
+//! Metrics for the size of this broker's logs and for the data that retention deleted.
 //!
-//! Series of topics come and go, so that they are made anew for each answer.
+//! Topics come and go, so the series are rebuilt for each scrape.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::AtomicU64;
@@ -18,30 +18,30 @@ use crate::partition::DeletedBytes;
 type Labels = Vec<(&'static str, String)>;
 type Series = Family<Labels, Gauge<u64, AtomicU64>>;
 
-/// One replica's log on this broker.
+/// Statistics of one replica's log on this broker.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LogFigure {
-    /// The length of its batches, bytes.
+    /// Total size of the log's batches, in bytes.
     pub size_bytes: u64,
     /// The first readable offset.
     pub log_start: Offset,
 }
 
-/// The logs on this broker.
+/// Statistics of all logs on this broker.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct LogFigures {
-    /// Those of topics that the metadata know.
+    /// The logs whose topics exist in the metadata.
     pub logs: BTreeMap<TopicPartition, LogFigure>,
-    /// What retention deleted as this broker decided.
+    /// Bytes deleted by this broker's retention decisions.
     pub deleted: DeletedBytes,
-    /// What compaction took out of them, bytes.
+    /// Bytes removed from the logs by compaction.
     pub compacted_bytes: u64,
-    /// How many of them cannot be compacted.
+    /// Number of logs that cannot be compacted.
     pub uncleanable_partitions: u64,
 }
 
 impl LogFigures {
-    /// Exposition text, without the mark of its end.
+    /// Renders the metrics as text, without the EOF marker.
     pub fn expose(&self, detail: Detail) -> String {
         let mut registry = Registry::with_prefix("tidelog");
         let sizes = Series::default();

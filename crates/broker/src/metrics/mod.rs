@@ -1,4 +1,4 @@
-//! The broker's figures, as Prometheus reads them. Names are `tidelog_…` with their unit last.
+//! The broker's Prometheus metrics. Names start with `tidelog_` and end with their unit.
 
 mod connections;
 mod groups;
@@ -19,24 +19,24 @@ pub use groups::{GroupFigures, GroupProgress};
 use kafka::RefusedRequests;
 pub use logs::{LogFigure, LogFigures};
 
-/// How much an answer tells.
+/// Level of detail of a scrape.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Detail {
-    /// A series a topic at most.
+    /// At most one series per topic.
     Topics,
-    /// A series a partition too.
+    /// Also one series per partition.
     Partitions,
 }
 
-/// Everything that is counted. Handles are shared: counting is one atomic addition.
+/// All of the broker's metrics. The handles are shared, and counting is one atomic addition.
 #[derive(Debug)]
 pub struct Metrics {
-    /// Bytes of record batches taken from producers.
+    /// Bytes of record batches accepted from producers.
     pub produced_bytes: Counter,
-    /// Batches taken from producers.
+    /// Batches accepted from producers.
     pub produced_batches: Counter,
     pub produce_errors: Counter,
-    /// Bytes of record batches handed to consumers.
+    /// Bytes of record batches sent to consumers.
     pub fetched_bytes: Counter,
     produce_seconds: Histogram,
     connections: Connections,
@@ -45,10 +45,10 @@ pub struct Metrics {
     registry: Registry,
 }
 
-/// What is read off the broker's state when somebody asks.
+/// Gauge values, read from the broker's state for each scrape.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Snapshot {
-    /// Partitions in the cluster with fewer in-sync replicas than replicas.
+    /// Partitions in the cluster whose ISR is smaller than their replica set.
     pub under_replicated_partitions: u64,
     /// Partitions with fewer in-sync replicas than min.insync.replicas.
     pub under_min_isr_partitions: u64,
@@ -60,19 +60,19 @@ pub struct Snapshot {
     pub stray_partitions: u64,
     /// Brokers that are registered and not fenced.
     pub alive_brokers: u64,
-    /// The metadata leader's id; 0 while none is known.
+    /// The metadata leader's id, or 0 if it is unknown.
     pub metadata_leader: u64,
-    /// The newest metadata log entry applied here.
+    /// Index of the last metadata log entry applied on this broker.
     pub metadata_index: u64,
     /// Free space of the data directory's filesystem.
     pub disk_free_bytes: u64,
-    /// Free space below which produces are refused, bytes.
+    /// Free space below which produce requests are refused, in bytes.
     pub disk_reserve_bytes: u64,
-    /// 1 while this broker's disk hangs, else 0.
+    /// 1 while this broker's disk is stalled, otherwise 0.
     pub disk_hangs: u64,
-    /// How far this machine's clock is ahead of the cluster's time; negative if it is behind.
+    /// Offset of this machine's clock from the cluster time. Positive if the clock is ahead.
     pub clock_skew_seconds: i64,
-    /// Brokers that are marked for their slow disks.
+    /// Number of brokers marked as having a slow disk.
     pub slow_disk_brokers: u64,
 }
 
@@ -94,14 +94,14 @@ struct Gauges {
 }
 
 impl Metrics {
-    /// All figures at zero.
+    /// Creates the metrics, all at zero.
     pub fn new() -> Self {
         let mut registry = Registry::with_prefix("tidelog");
         let produced_bytes = Counter::default();
         let produced_batches = Counter::default();
         let produce_errors = Counter::default();
         let fetched_bytes = Counter::default();
-        // 100 µs to 13 s, each bucket twice the one before.
+        // Buckets from 100 µs to 13 s, each twice the previous one.
         let produce_seconds = Histogram::new(exponential_buckets(0.000_1, 2.0, 18));
         let counters = [
             (
@@ -148,24 +148,24 @@ impl Metrics {
         }
     }
 
-    /// What a listener counts of its connections.
+    /// Returns the connection metrics of a listener.
     pub(crate) fn connections_of(&self, listener: &str) -> ConnectionCounts {
         self.connections.of(listener)
     }
 
-    /// Counts a request of Kafka's protocol that ends its connection. Says whether it is the first
-    /// of its kind.
+    /// Counts a Kafka request that closes its connection. Returns true if it is the first of its
+    /// kind.
     pub(crate) fn refused_of_kafka(&self, refused: &tidelog_kafka::Refused) -> bool {
         self.refused_of_kafka.count(refused)
     }
 
-    /// Notes how long an acknowledged batch took.
+    /// Records the latency of an acknowledged batch.
     pub fn produced_in(&self, time: Duration) {
         self.produce_seconds.observe(time.as_secs_f64());
     }
 
-    /// The exposition text, with the gauges as of this snapshot, the logs that this broker holds,
-    /// and the groups that it coordinates.
+    /// Renders all metrics as text, including the gauges from `snapshot` and the statistics of this
+    /// broker's logs and groups.
     pub fn expose(
         &self,
         snapshot: &Snapshot,

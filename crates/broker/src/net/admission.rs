@@ -1,68 +1,71 @@
-//! Who may hold a connection, and who gives way to another: rules without sockets.
+//! Rules for admitting and evicting connections, independent of sockets.
 //!
-//! A connection *waits* until it has made a request. Strangers can open any number of such ones, so
-//! these make room first:
+//! A connection is *waiting* until its first request. Anyone can open any number of waiting
+//! connections, so they are evicted first:
 //!
-//! 1. A new connection is taken while there are fewer than the caps in all, from its address, and
-//!    of those that wait.
-//! 2. At a cap one that waits gives way to it: the oldest of the address from which most wait. So a
-//!    flood closes its own connections, and not the one that an honest client has just opened.
-//! 3. Where nobody waits, one that is idle gives way: it made requests, and none of them is being
-//!    answered. It is the oldest of the address that has most connections, for the same reason.
-//! 4. Where all are in use, the new one is refused.
+//! 1. A new connection is admitted if all three caps allow it: total, per address, and waiting.
+//! 2. At a cap, a waiting connection is evicted: the oldest one from the address with the most
+//!    waiting connections. So a flood closes its own connections, and not one that a legitimate
+//!    client has just opened.
+//! 3. If no connection is waiting, an idle one is evicted: it has made requests, but has none in
+//!    flight. For the same reason, this is the oldest one from the address with the most
+//!    connections.
+//! 4. If all connections are busy, the new one is refused.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeSet, HashMap};
 use std::net::{IpAddr, Ipv6Addr};
 
-/// In how many addresses at most an idle connection is looked for.
+/// Maximum number of addresses searched for an idle connection.
 const LOOKED_AT: usize = 16;
 
-/// Most connections at a time.
+/// Limits on concurrent connections.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Caps {
     pub(crate) all: usize,
-    /// From one address; of IPv6 from one network of 64 bits, which is what one host may be given.
+    /// Limit per address. An IPv6 /64 network counts as one address, because one host may own all
+    /// of it.
     pub(crate) per_address: usize,
-    /// That have not made a request.
+    /// Limit on connections that have not made a request yet.
     pub(crate) waiting: usize,
 }
 
-/// A connection's number; a later one has a higher number.
+/// Id of a connection. Later connections have higher ids.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct ConnectionId(u64);
 
-/// A connection that was taken.
+/// Result of admitting a connection.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Admitted {
     pub(crate) id: ConnectionId,
-    /// The connection that must be closed for it.
+    /// The connection that must be closed to make room.
     pub(crate) instead_of: Option<ConnectionId>,
 }
 
-/// Which cap a connection was refused by.
+/// The cap that caused a connection to be refused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Full {
     All,
     Address,
 }
 
-/// The connections of one or several listeners that share their caps.
+/// Tracks the connections of one or more listeners that share their caps.
 #[derive(Debug)]
 pub(crate) struct Admission {
     caps: Caps,
     next: u64,
-    /// Where each comes from.
+    /// Source network of each connection.
     open: HashMap<ConnectionId, Network>,
     networks: HashMap<Network, Held>,
-    /// The networks from which some wait: how many, and the oldest of them. The last gives way.
+    /// Networks with waiting connections, ordered by their number and then by the oldest one. The
+    /// last entry is evicted first.
     crowds: BTreeSet<(usize, Reverse<ConnectionId>, Network)>,
-    /// Every network, by how many connections it has.
+    /// All networks, ordered by number of connections.
     holders: BTreeSet<(usize, Network)>,
     waiting: usize,
 }
 
-/// What counts as one address.
+/// The unit of the per-address cap: an IPv4 address or an IPv6 /64.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 struct Network(IpAddr);
 
@@ -75,11 +78,11 @@ impl Network {
     }
 }
 
-/// What one address holds.
+/// The connections from one address.
 #[derive(Debug, Default)]
 struct Held {
     waiting: BTreeSet<ConnectionId>,
-    /// Those that have made a request.
+    /// Connections that have made a request.
     served: BTreeSet<ConnectionId>,
 }
 
@@ -107,9 +110,9 @@ impl Admission {
         }
     }
 
-    /// Takes a new connection, which waits from now on, or refuses it. One that gives way to it no
-    /// longer counts. Of one that has made a request, `is_idle` says whether none is being
-    /// answered.
+    /// Admits a new connection as waiting, or refuses it. An evicted connection stops counting
+    /// immediately. `is_idle` returns true if a connection that has made a request has none in
+    /// flight.
     pub(crate) fn arrive(
         &mut self,
         address: IpAddr,
@@ -141,7 +144,8 @@ impl Admission {
         Ok(Admitted { id, instead_of })
     }
 
-    /// A connection has made a request: while one is being answered, it gives way to nobody.
+    /// Records that a connection has made a request. It cannot be evicted while a request is in
+    /// flight.
     pub(crate) fn requested(&mut self, id: ConnectionId) {
         if let Some(&network) = self.open.get(&id) {
             self.change(network, |held| {
@@ -152,7 +156,7 @@ impl Admission {
         }
     }
 
-    /// A connection has ended. For one that gave way this was known.
+    /// Removes a closed connection. Does nothing if it was already evicted.
     pub(crate) fn left(&mut self, id: ConnectionId) {
         if let Some(network) = self.open.remove(&id) {
             self.change(network, |held| {
@@ -162,7 +166,7 @@ impl Admission {
         }
     }
 
-    /// Changes what an address holds, and all that is derived from it.
+    /// Applies a change to one address's connections and updates the indexes.
     fn change(&mut self, network: Network, change: impl FnOnce(&mut Held)) {
         let held = self.networks.entry(network).or_default();
         if let Some(crowd) = held.crowd(network) {
@@ -195,7 +199,7 @@ mod tests {
         IpAddr::from([10, 0, 0, last])
     }
 
-    /// The number of the new connection, and of the one that gave way.
+    /// Returns the ids of the new connection and of the evicted one.
     fn arrive(admission: &mut Admission, address: IpAddr) -> Result<(u64, Option<u64>), Full> {
         let admitted = admission.arrive(address, |_| false)?;
         Ok((admitted.id.0, admitted.instead_of.map(|id| id.0)))

@@ -1,4 +1,4 @@
-//! One connection, from its first byte to its end.
+//! The lifecycle of one connection.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -14,36 +14,37 @@ use super::sniff::{Door, Sniffed};
 use super::usage::Usage;
 use crate::metrics::ConnectionCounts;
 
-/// What is spoken at a listener.
+/// The protocol that a listener serves.
 pub(crate) trait Protocol: Send + Sync + 'static {
-    /// Answers a client's requests until the connection ends.
+    /// Serves a client's requests until the connection ends.
     fn speak(&self, talk: Talk) -> impl Future<Output = ()> + Send;
 }
 
-/// A connection, as its protocol sees it.
+/// A connection, as passed to its protocol.
 pub(crate) struct Talk {
     pub(crate) io: Sniffed,
-    /// Is told of each request.
+    /// The protocol reports each request here.
     pub(crate) usage: Arc<Usage>,
-    /// How long the rest of a request may take of which a part has come.
+    /// Time allowed for the rest of a partially received request.
     pub(crate) patience: Duration,
-    /// Cancelled when the connection is to end: what was asked is answered, and nothing else.
+    /// Cancelled to start a graceful shutdown: requests in flight are completed, and no new ones
+    /// are accepted.
     pub(crate) go: CancellationToken,
 }
 
-/// A connection that was taken.
+/// An admitted connection.
 pub(super) struct Connection {
     pub(super) place: Place,
-    /// Asks it to give way to another one.
+    /// Signals that this connection is evicted in favour of another.
     pub(super) give_way: oneshot::Receiver<Gone>,
     pub(super) counts: ConnectionCounts,
     pub(super) deadlines: Deadlines,
-    /// Tells it to go.
+    /// Cancelled when the listener stops.
     pub(super) stop: CancellationToken,
 }
 
 impl Connection {
-    /// Answers its requests until it ends, or is ended.
+    /// Serves requests until either side closes the connection.
     pub(super) async fn serve(self, protocol: &impl Protocol, io: TcpStream, door: Arc<Door>) {
         let _open = self.counts.open();
         let usage = Usage::new(self.place);
@@ -60,7 +61,8 @@ impl Connection {
             patience: self.deadlines.message,
             go: conversation.go.clone(),
         };
-        // Who waits for the place hears of it once the socket is closed: when this returns.
+        // The guard is dropped when this function returns, which notifies the connection waiting
+        // for the slot that the socket is closed.
         let _gone = conversation.hold(protocol.speak(talk), self.give_way).await;
         usage.place().left();
     }
@@ -75,7 +77,8 @@ struct Conversation<'a> {
 }
 
 impl Conversation<'_> {
-    /// Returns when the socket is closed: with who is to be told of that, if it gave way.
+    /// Runs the protocol and enforces the deadlines until the socket is closed. If the connection
+    /// was evicted, returns the guard that notifies its successor.
     async fn hold(
         &self,
         spoken: impl Future<Output = ()>,
@@ -116,7 +119,8 @@ impl Conversation<'_> {
         let reason = match late {
             Late::Request => "no_request",
             Late::Answer => "answer_not_taken",
-            // An idle one made room, and one that does not go was counted when it was told to.
+            // Closing an idle connection is no refusal. A connection that ignores the shutdown was
+            // already counted when the shutdown began.
             Late::Idle | Late::Going => return,
         };
         self.counts.refused(reason);

@@ -1,72 +1,74 @@
-//! When a connection is closed for what it does not do: rules without a clock.
+//! Timeout rules for connections, independent of a clock.
 //!
-//! - It must make a request soon: whatever it says before, nobody holds a connection by saying
-//!   little, or nothing.
-//! - After that it may be idle for a while. Then it is told to go (GOAWAY in HTTP/2, which loses no
-//!   request that is on its way), and closed.
-//! - A message that has begun must be complete soon, or its request fails ([`super::received`]).
-//! - While a request is being answered it stays open for as long as that takes, which for a stream
-//!   may be for ever; unless the listener says how long an answer may take.
+//! - A connection must make its first request soon. Sending little or nothing does not keep it
+//!   open.
+//! - After that it may be idle for a while. Then it is shut down gracefully (GOAWAY in HTTP/2,
+//!   which loses no request in flight) and closed.
+//! - A partially received message must be completed soon, or its request fails
+//!   ([`super::received`]).
+//! - While a request is in flight the connection stays open, which for a stream may be forever. A
+//!   listener can limit this with a response timeout.
 
 use std::time::Duration;
 
-/// How long a connection may do what.
+/// The timeouts of a connection.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Deadlines {
-    /// From when it was taken to its first request.
+    /// Time allowed between accepting the connection and its first request.
     pub(crate) first_request: Duration,
-    /// Without a request that is being answered; `None` for ever.
+    /// Time allowed with no request in flight. `None` means no limit.
     pub(crate) idle: Option<Duration>,
-    /// While requests are being answered and none of them begins or ends; `None` for ever.
+    /// Time allowed with requests in flight while none of them starts or ends. `None` means no
+    /// limit.
     pub(crate) answer: Option<Duration>,
-    /// For the rest of a message of which a part has come.
+    /// Time allowed for the rest of a partially received message.
     pub(crate) message: Duration,
 }
 
-/// How long a connection that was told to go may take to do so, when nothing is being answered.
+/// Time that a connection gets to close after a graceful shutdown, once no request is in flight.
 const GRACE: Duration = Duration::from_secs(1);
-/// How often a connection is looked at that may stay.
+/// Interval for checking a connection that has no deadline.
 const SELDOM: Duration = Duration::from_mins(1);
 
-/// What a connection has done. Times are those since it was taken.
+/// A connection's activity so far. Times are measured from when it was accepted.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct Seen {
-    /// Whether it ever made a request.
+    /// True if the connection has made a request.
     pub(super) requested: bool,
-    /// How many requests are being answered.
+    /// Number of requests in flight.
     pub(super) answering: usize,
-    /// When one of them began or ended last.
+    /// Last time a request started or ended.
     pub(super) changed: Duration,
-    /// When the connection was told to go.
+    /// Time at which the graceful shutdown started.
     pub(super) told: Option<Duration>,
 }
 
-/// What is to be done with a connection.
+/// The action to take on a connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Verdict {
-    /// Nothing; look again when it is this old.
+    /// Do nothing, and check again when the connection has this age.
     LookAt(Duration),
-    /// Tell it to go.
+    /// Start a graceful shutdown.
     Tell(Late),
-    /// Close it now.
+    /// Close the connection immediately.
     Close(Late),
 }
 
-/// What a connection was late with.
+/// The timeout that a connection exceeded.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Late {
-    /// Its first request.
+    /// It sent no first request.
     Request,
-    /// A further one.
+    /// It sent no further request.
     Idle,
-    /// Taking its answer.
+    /// It did not read its response.
     Answer,
-    /// Going, when it was told to.
+    /// It did not close after a graceful shutdown.
     Going,
 }
 
 impl Deadlines {
-    /// Judges a connection of this age.
+    /// Returns the action for a connection with this activity and age.
     pub(super) fn judge(&self, seen: Seen, age: Duration) -> Verdict {
         let (late, due) = match seen {
             Seen { answering: 1.., .. } => match self.answer {

@@ -1,5 +1,5 @@
-//! The door of one or several listeners: it applies the rules of [`super::admission`], counts what
-//! it turns away, and says so now and then.
+//! Admission control for one or more listeners. Applies the rules of [`super::admission`], counts
+//! refused connections, and logs them at a limited rate.
 
 use std::collections::HashMap;
 use std::io;
@@ -14,16 +14,16 @@ use tokio::sync::oneshot;
 use super::admission::{Admission, Caps, ConnectionId, Full};
 use crate::metrics::ConnectionCounts;
 
-/// How often at most it is logged that connections are turned away.
+/// Minimum interval between log lines about refused connections.
 const LOGGED_EVERY: Duration = Duration::from_secs(1);
 
-/// Held by a connection that gives way until its socket is closed.
+/// Held by an evicted connection until its socket is closed.
 pub(super) type Gone = oneshot::Sender<()>;
 
 /// Admits connections to listeners that share their caps.
 pub(crate) struct Gate {
     inner: Mutex<Inner>,
-    /// Of all messages that are not complete, bytes.
+    /// Total size of all incomplete messages, in bytes.
     unfinished: AtomicUsize,
     max_unfinished: usize,
 }
@@ -35,46 +35,46 @@ struct Inner {
 }
 
 struct OpenConnection {
-    /// Tells it to give way.
+    /// Signals eviction to the connection.
     give_way: oneshot::Sender<Gone>,
     under_way: Arc<UnderWay>,
     counts: ConnectionCounts,
 }
 
-/// What a connection is at.
+/// Counters of a connection's work in progress.
 #[derive(Default)]
 pub(super) struct UnderWay {
-    /// Of its messages that are not complete, bytes.
+    /// Size of its incomplete messages, in bytes.
     unfinished: AtomicUsize,
-    /// How many of its requests are being answered.
+    /// Number of its requests in flight.
     pub(super) answering: AtomicUsize,
 }
 
-/// What was not logged yet.
+/// Rate limiter for log lines, which counts the suppressed ones.
 #[derive(Default)]
 struct Complaint {
     logged: Option<Instant>,
     since: u64,
 }
 
-/// A connection's place, given back when this is dropped.
+/// A connection's slot, released on drop.
 pub(super) struct Place {
     gate: Arc<Gate>,
     id: ConnectionId,
     pub(super) under_way: Arc<UnderWay>,
 }
 
-/// Why a connection was turned away.
+/// Reason why a connection was refused or evicted.
 #[derive(Debug, Clone, Copy)]
 enum Reason {
-    /// The listeners have as many as they may.
+    /// A connection cap was reached.
     Full(Full),
-    /// It had no request under way when others came.
+    /// It had no request in flight and was evicted for a new connection.
     GaveWay,
 }
 
 impl Reason {
-    /// As the metrics say it.
+    /// Returns the metric label.
     const fn name(self) -> &'static str {
         match self {
             Self::Full(Full::All) => "connections",
@@ -85,7 +85,7 @@ impl Reason {
 }
 
 impl Gate {
-    /// Messages that are not complete may take `max_unfinished` bytes.
+    /// Creates a gate. Incomplete messages may take `max_unfinished` bytes in total.
     pub(crate) fn new(caps: Caps, max_unfinished: usize) -> Arc<Self> {
         Arc::new(Self {
             unfinished: AtomicUsize::new(0),
@@ -98,8 +98,8 @@ impl Gate {
         })
     }
 
-    /// Takes a connection, or refuses it. Where another one gives way to it, this returns once that
-    /// one's socket is closed: there are never more than the caps allow.
+    /// Admits or refuses a connection. If another connection is evicted for it, waits until that
+    /// socket is closed, so the caps are never exceeded.
     pub(super) async fn admit(
         self: &Arc<Self>,
         remote: SocketAddr,
@@ -147,8 +147,8 @@ impl Gate {
         Some((place, give_way))
     }
 
-    /// Closes the connection that holds most of messages that are not complete, if all of them
-    /// together hold too much. Those that are being closed do not count.
+    /// If incomplete messages exceed their total limit, closes the connection that holds the most
+    /// bytes. Connections that are already closing do not count.
     fn relieve(&self) {
         let held = |open: &OpenConnection| open.under_way.unfinished.load(Ordering::Relaxed);
         let mut inner = self.inner.lock();
@@ -171,7 +171,7 @@ impl Gate {
         let _ = open.give_way.send(gone);
     }
 
-    /// Counts that the process could not take a connection, and logs it as seldom.
+    /// Counts a failed `accept`, and logs it at the same limited rate as refusals.
     pub(super) fn cannot_accept(&self, error: &io::Error, counts: &ConnectionCounts) {
         counts.refused("resources");
         if self.inner.lock().complaint.due(Instant::now()).is_some() {
@@ -180,8 +180,8 @@ impl Gate {
         }
     }
 
-    /// Counts a connection that was turned away when somebody came from `remote`, and logs that, at
-    /// most once a second.
+    /// Counts a refusal or eviction caused by a connection from `remote`. Logs at most once per
+    /// second.
     fn turned_away(&self, reason: Reason, remote: IpAddr, counts: &ConnectionCounts) {
         counts.refused(reason.name());
         let Some(others) = self.inner.lock().complaint.due(Instant::now()) else {
@@ -199,7 +199,7 @@ impl Gate {
 }
 
 impl Complaint {
-    /// How many others there were since the last line, if another one may be written.
+    /// If another line may be logged, returns the number of events suppressed since the last one.
     fn due(&mut self, now: Instant) -> Option<u64> {
         if self.logged.is_some_and(|logged| now - logged < LOGGED_EVERY) {
             self.since += 1;
@@ -211,15 +211,15 @@ impl Complaint {
 }
 
 impl Place {
-    /// The connection has made a request.
+    /// Records that the connection has made a request.
     pub(super) fn requested(&self) {
         self.gate.inner.lock().admission.requested(self.id);
     }
 
-    /// What there is of one of its unfinished messages has changed, bytes.
+    /// Records that one of the connection's incomplete messages changed size, in bytes.
     pub(super) fn unfinished(&self, before: usize, now: usize) {
         for count in [&self.under_way.unfinished, &self.gate.unfinished] {
-            // Wraps around where it became less, and comes out right.
+            // For a decrease, the addition wraps around to the correct value.
             count.fetch_add(now.wrapping_sub(before), Ordering::Relaxed);
         }
         if now > before && self.gate.unfinished.load(Ordering::Relaxed) > self.gate.max_unfinished {
@@ -227,7 +227,7 @@ impl Place {
         }
     }
 
-    /// The connection's socket is closed.
+    /// Releases the slot after the connection's socket is closed.
     pub(super) fn left(&self) {
         let mut inner = self.gate.inner.lock();
         inner.admission.left(self.id);

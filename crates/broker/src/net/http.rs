@@ -1,4 +1,4 @@
-//! How HTTP/1 and HTTP/2 are spoken at a listener.
+//! HTTP/1 and HTTP/2 settings and request handling for a listener.
 
 use std::convert::Infallible;
 use std::future::poll_fn;
@@ -25,42 +25,43 @@ use super::inbound::inbound;
 use super::received::Received;
 use super::usage::{Answer, Usage};
 
-/// Most requests of one connection at a time.
+/// Maximum number of concurrent requests per gRPC connection.
 const MAX_STREAMS: u32 = 4096;
-/// The same where answers are short.
+/// Maximum number of concurrent requests per connection at the HTTP listener, where responses are
+/// short.
 const MAX_HTTP_STREAMS: u32 = 16;
-/// Headers of one request, bytes and number.
+/// Maximum size in bytes and maximum number of a request's headers.
 const MAX_HEADER_BYTES: usize = 16 * 1024;
 const MAX_HEADERS: usize = 64;
-/// Streams that a client opened and reset before they were looked at: more end its connection
-/// (CVE-2023-44487).
+/// Maximum number of streams that a client may reset before they are accepted. More close the
+/// connection (CVE-2023-44487).
 const MAX_PENDING_RESETS: usize = 20;
-/// Streams that ended by an error of the client's (CVE-2025-8671).
+/// Maximum number of streams reset because of a client error (CVE-2025-8671).
 const MAX_ERROR_RESETS: usize = 256;
 
-/// What small frames may take besides their bytes until they are read, on one connection, bytes:
-/// several times what comes between two turns of the tasks that read them.
+/// Limit on the memory overhead of unread small frames per connection, in bytes. This is several
+/// times the amount that arrives between two polls of the reading tasks.
 const FRAME_BUDGET_BYTES: usize = 64 * 1024 * 1024;
-/// The windows of a listener where no request has a body that anybody reads, bytes. Whatever comes
-/// in the first is far from what the second allows frames to take.
+/// Flow control windows of a listener that reads no request bodies, in bytes. The data that fits in
+/// the stream window stays far below the frame overhead that the connection window allows.
 const HTTP_STREAM_WINDOW_BYTES: u32 = 1024;
 const HTTP_CONNECTION_WINDOW_BYTES: u32 = 16 * 1024 * 1024;
 
-/// HTTP as it is spoken at one listener, and what answers.
+/// One listener's HTTP server and routes.
 pub(crate) struct Http {
     server: Server,
     routes: Router,
 }
 
 enum Server {
-    /// HTTP/2 alone. The connection is probed this often.
+    /// HTTP/2 only, with the keep-alive ping interval.
     Grpc(Box<h2::server::Builder>, Duration),
     Web(Box<auto::Builder<TokioExecutor>>),
 }
 
 impl Http {
     fn new(server: Server, routes: Router) -> Self {
-        // Without a state the router would prepare itself for each request.
+        // Without a state, the router would be rebuilt for each request.
         let routes = routes.with_state(());
         Self { server, routes }
     }
@@ -117,7 +118,7 @@ fn apart<B>(request: Request<B>) -> (Request<()>, B) {
     (Request::from_parts(head, ()), body)
 }
 
-/// What answers the requests of one connection.
+/// Handles the requests of one connection.
 struct Handler {
     routes: Router,
     usage: Arc<Usage>,
@@ -146,7 +147,7 @@ impl Handler {
     }
 }
 
-/// gRPC alone. `keep_alive` is how often a connection is probed.
+/// Creates a gRPC-only server. `keep_alive` is the interval between pings.
 pub(crate) fn grpc(keep_alive: Duration, routes: Router) -> Http {
     Http::new(Server::Grpc(Box::new(grpc_server()), keep_alive), routes)
 }
@@ -165,8 +166,8 @@ pub(super) fn grpc_server() -> h2::server::Builder {
     server
 }
 
-/// HTTP/1 and HTTP/2. `keep_alive` is how long a connection may take from an answer to the end of
-/// the next request's headers.
+/// Creates an HTTP/1 and HTTP/2 server. `keep_alive` is the time allowed between a response and the
+/// end of the next request's headers.
 pub(crate) fn http(keep_alive: Duration, routes: Router) -> Http {
     let mut server = auto::Builder::new(TokioExecutor::new());
     server

@@ -1,8 +1,7 @@
-//! HTTP/2 as gRPC speaks it, on one connection.
+//! Serves gRPC over HTTP/2 on one connection.
 //!
-//! The library that hyper has for it is used directly, since hyper gives a sender more room as soon
-//! as a frame is read, and has no setting for how many small frames may wait: see
-//! [`super::inbound`].
+//! This uses the h2 crate directly instead of hyper. hyper reopens the sender's window as soon as a
+//! frame is read, and cannot limit the number of queued small frames: see [`super::inbound`].
 
 use std::convert::Infallible;
 use std::fmt::Display;
@@ -19,12 +18,12 @@ use hyper::{Request, Response};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_util::sync::CancellationToken;
 
-/// How long the answer to a probe may take.
+/// Timeout for the response to a keep-alive ping.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Serves a connection until it ends. After `go` it takes no more requests, and ends when those
-/// that it took are answered. `answer` is called with each request, in their order, and gives its
-/// answer, and what is to be polled until that is sent.
+/// Serves a connection until it ends. Once `shutdown` is cancelled, it accepts no more requests and
+/// ends after the accepted ones. `handle` is called for each request in order. It returns the
+/// response future, and a second future that is polled until the response is sent.
 pub(super) async fn serve<A, B, C>(
     server: &Builder,
     io: impl AsyncRead + AsyncWrite + Unpin,
@@ -64,7 +63,7 @@ where
     }
 }
 
-/// What `main` gives; `beside` is polled meanwhile, to its end or until then.
+/// Returns the output of `main`, polling `beside` concurrently until either completes.
 async fn while_polling<T>(beside: impl Future<Output = ()>, main: impl Future<Output = T>) -> T {
     let mut main = pin!(main);
     tokio::select! {
@@ -75,7 +74,7 @@ async fn while_polling<T>(beside: impl Future<Output = ()>, main: impl Future<Ou
     main.await
 }
 
-/// Returns when the other side does not answer a probe.
+/// Returns when the peer fails to respond to a ping.
 async fn silence(pings: Option<PingPong>, keep_alive: Duration) {
     let Some(mut pings) = pings else {
         return std::future::pending().await;
@@ -89,7 +88,7 @@ async fn silence(pings: Option<PingPong>, keep_alive: Duration) {
     }
 }
 
-/// Sends the answer to a request, unless its client takes the request back.
+/// Sends the response to a request, unless the client cancels the request.
 async fn reply<B>(
     mut respond: SendResponse<Bytes>,
     answering: impl Future<Output = Result<Response<B>, Infallible>>,
@@ -111,7 +110,7 @@ where
     send(body, stream).await
 }
 
-/// Sends a body as fast as the client takes it.
+/// Sends a body as fast as the client reads it.
 async fn send<B>(mut body: B, mut stream: SendStream<Bytes>) -> Result<(), h2::Error>
 where
     B: Body<Data = Bytes, Error: Display> + Unpin,
@@ -152,8 +151,8 @@ where
     }
 }
 
-/// Waits until the client takes at least a byte. The library sends the rest of what it is given as
-/// there is room, and the next frame waits for that.
+/// Waits until the stream has capacity for at least one byte. h2 sends the rest of a frame as
+/// capacity becomes available, and the next frame waits for that.
 async fn room(stream: &mut SendStream<Bytes>) -> Result<(), h2::Error> {
     stream.reserve_capacity(1);
     while stream.capacity() == 0 {
@@ -182,8 +181,8 @@ mod tests {
     /// A small record in a message of its own.
     const FRAME: [u8; 28] = [7; 28];
 
-    /// Serves one connection. `/slow` reads its request when it is told to, and answers how much
-    /// came; whatever else is asked is answered at once.
+    /// Serves one connection. `/slow` reads its body only after a notification, and responds with
+    /// the byte count. All other paths respond immediately.
     fn start(io: tokio::io::DuplexStream) -> Arc<Notify> {
         let read = Arc::new(Notify::new());
         let told = Arc::clone(&read);
@@ -232,7 +231,7 @@ mod tests {
         };
         assert_eq!(text(ask("/first", true).await.0).await, "0");
 
-        // All that the window allows, while nobody reads it.
+        // Send as much as the window allows while the handler is not reading.
         let (answer, mut stream) = ask("/slow", false).await;
         let mut sent = 0;
         while sent < tidelog_metadata::peer::STREAM_WINDOW_BYTES as usize {

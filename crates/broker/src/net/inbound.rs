@@ -1,14 +1,13 @@
-//! The body of a request over HTTP/2, read ahead of its handler.
+//! The body of an HTTP/2 request, read ahead of its handler.
 //!
-//! HTTP/2's windows count the bytes that a sender may send before they are read, and not the
-//! frames. What thousands of tiny frames take besides their bytes is bounded by the library in
-//! another way: it closes the connection, with every stream on it. So that a busy broker holds a
-//! sender of small messages back instead:
+//! HTTP/2 flow control counts bytes, not frames. h2 limits the overhead of thousands of tiny frames
+//! by closing the connection with all its streams. To make a busy broker apply backpressure to a
+//! sender of small messages instead:
 //!
-//! 1. Frames are taken from the library as they come ([`read_ahead`]), whether the handler is ready
-//!    or not. Small ones are copied together, so that what waits takes hardly more than its bytes.
-//! 2. The window is given back when the handler takes them ([`Inbound`]). So no more can wait than
-//!    fits into the windows of the stream and the connection.
+//! 1. Frames are taken from h2 as they arrive ([`read_ahead`]), whether or not the handler is
+//!    ready. Small frames are coalesced, so that buffered data has almost no overhead.
+//! 2. The window is released when the handler consumes the data ([`Inbound`]). So the buffered data
+//!    never exceeds the stream and connection windows.
 
 use std::collections::VecDeque;
 use std::future::poll_fn;
@@ -21,22 +20,22 @@ use h2::{FlowControl, Reason, RecvStream};
 use hyper::body::{Body, Frame};
 use parking_lot::Mutex;
 
-/// Frames up to this size are copied together, bytes. A frame that is not copied keeps all of the
-/// buffer alive that it was read into.
+/// Frames up to this size are coalesced, in bytes. A frame that is not copied keeps its whole read
+/// buffer alive.
 const SMALL_BYTES: usize = 4 * 1024;
-/// How much of them goes into one piece, bytes.
+/// Size of one coalesced chunk, in bytes.
 const PIECE_BYTES: usize = 64 * 1024;
 
-/// What has come and was not taken by the handler.
+/// Received data that the handler has not consumed yet.
 #[derive(Default)]
 struct Waiting {
     pieces: VecDeque<Bytes>,
-    /// The small frames after the last piece.
+    /// Coalesced small frames that follow the last chunk.
     small: BytesMut,
     /// Set after the last frame.
     end: Option<Result<(), h2::Error>>,
     handler: Option<Waker>,
-    /// Whether the handler wants no more.
+    /// True if the handler has dropped the body.
     is_left: bool,
     reader: Option<Waker>,
 }
@@ -67,13 +66,14 @@ impl Waiting {
     }
 }
 
-/// The body as its handler reads it.
+/// The request body, as read by its handler.
 pub(super) struct Inbound {
     waiting: Arc<Mutex<Waiting>>,
     window: FlowControl,
 }
 
-/// The body of a request, and what reads ahead of it: to be polled until the request is answered.
+/// Returns a request's body and its read-ahead future. The future must be polled until the response
+/// is sent.
 pub(super) fn inbound(mut stream: RecvStream) -> (Inbound, impl Future<Output = ()> + Send) {
     let waiting = Arc::new(Mutex::new(Waiting::default()));
     let body = Inbound {
@@ -97,7 +97,7 @@ async fn read_ahead(mut stream: RecvStream, reader: Reader) {
                     reader.tell(|waiting| waiting.put(data));
                     continue;
                 }
-                // The client has what it wants, and sends no more (RFC 9113, 8.1).
+                // The client has its response and stops sending (RFC 9113, 8.1).
                 Some(Err(error)) if error.reason() == Some(Reason::NO_ERROR) => Ok(()),
                 Some(Err(error)) => Err(error),
                 None => Ok(()),
@@ -109,7 +109,7 @@ async fn read_ahead(mut stream: RecvStream, reader: Reader) {
     .await;
 }
 
-/// The reading end. Its handler hears of an end in any case.
+/// The read-ahead side of the buffer. Dropping it ends the body, so the handler always sees an end.
 struct Reader(Arc<Mutex<Waiting>>);
 
 impl Reader {
@@ -124,7 +124,8 @@ impl Reader {
         }
     }
 
-    /// Whether the handler wants no more. It wakes the reader when that changes.
+    /// True if the handler has dropped the body. Registers the reader to be woken when that
+    /// happens.
     fn is_left(&self, context: &Context<'_>) -> bool {
         let mut waiting = self.0.lock();
         if !waiting
@@ -167,7 +168,7 @@ impl Body for Inbound {
         let mut waiting = self.waiting.lock();
         if let Some(data) = waiting.take() {
             drop(waiting);
-            // It fails only where the stream is gone, and its window with it.
+            // This fails only if the stream, and with it the window, is gone.
             let _ = self.window.release_capacity(data.len());
             return Poll::Ready(Some(Ok(Frame::data(data))));
         }

@@ -1,4 +1,4 @@
-//! The loop that takes a listener's connections.
+//! The accept loop of a listener.
 
 use std::io;
 use std::sync::Arc;
@@ -14,10 +14,10 @@ use super::gate::Gate;
 use super::sniff::Door;
 use crate::metrics::ConnectionCounts;
 
-/// How long the loop rests when the process cannot take a connection: one that ends makes room.
+/// Pause after a failed `accept`, so that closing connections can free resources.
 const REST: Duration = Duration::from_millis(50);
 
-/// A bound listener, and what its connections are held to.
+/// A bound listener and the limits for its connections.
 pub(crate) struct Listener<P> {
     pub(crate) socket: TcpListener,
     pub(crate) door: Arc<Door>,
@@ -25,13 +25,13 @@ pub(crate) struct Listener<P> {
     pub(crate) counts: ConnectionCounts,
     pub(crate) deadlines: Deadlines,
     pub(crate) protocol: P,
-    /// Runs the connections.
+    /// Tracks the connection tasks.
     pub(crate) tasks: TaskTracker,
 }
 
 impl<P: Protocol> Listener<P> {
-    /// Serves until the token is cancelled, and then closes the socket. Each connection is told to
-    /// go, and ends when what it asked for is answered.
+    /// Serves until the token is cancelled, then closes the socket. Each connection is shut down
+    /// gracefully and ends after its requests in flight.
     pub(crate) async fn serve(self, stop: CancellationToken) {
         let protocol = Arc::new(self.protocol);
         while let Some(accepted) = stop.run_until_cancelled(self.socket.accept()).await {
@@ -48,7 +48,8 @@ impl<P: Protocol> Listener<P> {
             let Some((place, give_way)) = self.gate.admit(remote, &self.counts).await else {
                 continue;
             };
-            // A produce of one record must not wait for a second one to fill a segment.
+            // Disable Nagle's algorithm: a single-record produce must not wait for more data to
+            // fill a segment.
             if let Err(error) = io.set_nodelay(true) {
                 tracing::debug!(%error, %remote, "TCP_NODELAY");
             }
@@ -66,7 +67,7 @@ impl<P: Protocol> Listener<P> {
     }
 }
 
-/// Whether it was the one connection that failed, and not the listener.
+/// True if the error concerns only the new connection, not the listener.
 fn ended_early(error: &io::Error) -> bool {
     matches!(
         error.kind(),

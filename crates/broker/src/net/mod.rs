@@ -1,17 +1,18 @@
-//! Connections of the broker's listeners: who may have one, for how long, and what is served on it.
+//! Connection handling for the broker's listeners: admission, timeouts and protocols.
 //!
-//! Anybody who reaches a port can open connections and say nothing on them. So every listener takes
-//! them by its own loop ([`Listener::serve`]), one task a connection, and holds them to bounds:
+//! Anyone who can reach a port can open connections and send nothing. So every listener has its own
+//! accept loop ([`Listener::serve`]), runs one task per connection, and enforces limits:
 //!
-//! - [`admission`] says who is admitted and who gives way, [`deadlines`] who is closed for doing
-//!   nothing; neither knows sockets or clocks. [`gate`] applies the first to the sockets.
-//! - [`sniff`] looks at the first bytes and answers who is at the wrong listener.
-//! - [`received`] counts what there is of unfinished messages, [`usage`] notes what a connection
-//!   does, for the deadlines.
-//! - A [`Protocol`] answers requests. [`http`] is one: HTTP/1 and HTTP/2, with their windows,
-//!   frames, headers and resets; [`http2`] and [`inbound`] are its part for gRPC, which holds back
-//!   who sends faster than the broker works. [`lost`] is for clients of gRPC where it is not
-//!   spoken.
+//! - [`admission`] decides which connections are admitted or evicted, and [`deadlines`] which are
+//!   closed for inactivity. Neither uses sockets or clocks. [`gate`] applies the admission rules to
+//!   the sockets.
+//! - [`sniff`] inspects the first bytes and responds to clients that are at the wrong listener.
+//! - [`received`] counts the bytes of incomplete messages. [`usage`] records a connection's
+//!   activity for the deadlines.
+//! - A [`Protocol`] serves requests. [`http`] implements HTTP/1 and HTTP/2, with limits on windows,
+//!   frames, headers and resets. [`http2`] and [`inbound`] are its gRPC part, which applies
+//!   backpressure to senders that outpace the broker. [`grpc_fallback`] handles gRPC clients at
+//!   listeners for other protocols.
 
 pub(crate) mod admission;
 mod connection;

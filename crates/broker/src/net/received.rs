@@ -1,11 +1,11 @@
-//! What has come of messages that are not complete.
+//! Accounting for partially received messages.
 //!
-//! A message of gRPC is gathered in memory until its last byte is there, and may be as large as a
-//! produce request. Who begins thousands of them on one connection, and ends none, would take all
-//! memory. So the bytes of all of them are counted, and the connection with the most of them is
-//! closed where they are too many ([`super::Gate`]). And the rest of a message is waited for so
-//! long and no longer: else somebody could hold that memory for ever, and have honest connections
-//! closed that send large messages.
+//! A gRPC message is buffered until its last byte arrives, and may be as large as a produce
+//! request. A client that starts thousands of messages on one connection and finishes none would
+//! exhaust memory. So the bytes of all incomplete messages are counted, and if the total is too
+//! high, the connection with the most bytes is closed ([`super::Gate`]). The wait for the rest of a
+//! message is limited too. Otherwise a client could hold that memory forever and get legitimate
+//! senders of large messages disconnected.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -21,16 +21,16 @@ use tonic::Status;
 
 use super::usage::Usage;
 
-/// The body of a request, whose unfinished message is counted.
+/// A request body that counts the bytes of its incomplete message.
 pub(super) struct Received<B> {
     body: B,
     messages: Messages,
-    /// As it was counted last.
+    /// Size of the incomplete message at the last count, in bytes.
     unfinished: usize,
     usage: Arc<Usage>,
-    /// How long the rest of a message may take to come.
+    /// Time allowed for the rest of a message.
     timeout: Duration,
-    /// Until when the rest of a message is waited for, and which message that is.
+    /// Number of the incomplete message, and the deadline for its rest.
     deadline: Option<(u64, Pin<Box<Sleep>>)>,
 }
 
@@ -46,7 +46,7 @@ impl<B> Received<B> {
         }
     }
 
-    /// Waits for the rest of the message that has begun; answers once that took too long.
+    /// Becomes ready with an error when the incomplete message times out.
     fn poll_late(&mut self, context: &mut Context<'_>) -> Poll<Status> {
         let (number, until) = (self.messages.complete(), Instant::now() + self.timeout);
         let (of, deadline) = self

@@ -1,17 +1,18 @@
-//! What else than expected comes in at a listener, and an answer to it in its own language.
+//! Detects clients that use the wrong protocol for a listener, and responds in their protocol where
+//! possible.
 //!
-//! A browser at a gRPC listener, a Kafka client, TLS where nobody speaks it, a client at the
-//! listener of the brokers: each would see its connection closed, or bytes that it cannot read, and
-//! look for the fault elsewhere. So the first bytes of a connection are looked at before anything
-//! is said on it:
+//! Examples are a browser or a Kafka client at a gRPC listener, TLS at a plaintext listener, or a
+//! client at the peer listener. Each would only see a closed connection or unreadable bytes, and
+//! look for the fault elsewhere. So the first bytes of a connection are inspected before anything
+//! is written:
 //!
-//! 1. They are peeked at, once, when the first of them are there: what is expected is then read as
-//!    if nothing had been. A connection that says nothing costs what it did before, and nobody
-//!    waits for it.
-//! 2. HTTP/1 at a gRPC listener is answered with a sentence, and so is gRPC at Kafka's listener, by
-//!    a server of its own. Kafka's protocol and TLS have no place for one: they are closed.
-//! 3. Each kind is logged once a listener, with the remote address: who floods a listener floods no
-//!    log.
+//! 1. The bytes are peeked once, as soon as they arrive, so the expected protocol still reads all
+//!    of them. A silent connection costs nothing extra and blocks nothing.
+//! 2. HTTP/1 at a gRPC listener gets a one-line explanation. So does gRPC at a Kafka listener, from
+//!    a separate server. The Kafka protocol and TLS cannot carry an explanation, so these
+//!    connections are closed.
+//! 3. Each protocol is logged once per listener, with the remote address, so a flood of connections
+//!    does not flood the log.
 
 use std::fmt;
 use std::future::poll_fn;
@@ -26,7 +27,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tonic::transport::server::{Connected, TcpConnectInfo};
 
-/// What HTTP/2 begins with, whichever way it is come by.
+/// The first bytes of every HTTP/2 connection.
 const HTTP2_PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 const HTTP1_METHODS: [&[u8]; 9] = [
     b"GET ",
@@ -39,13 +40,13 @@ const HTTP1_METHODS: [&[u8]; 9] = [
     b"CONNECT ",
     b"TRACE ",
 ];
-/// The longest request of Kafka's protocol that is taken for one, bytes, and the highest of its api
-/// keys and versions, with room to grow.
+/// Limits for recognizing a Kafka request: maximum length in bytes, API key and version, with
+/// headroom.
 const MAX_KAFKA_BYTES: u32 = 100 * 1024 * 1024;
 const MAX_KAFKA_API: u16 = 100;
 const MAX_KAFKA_VERSION: u16 = 40;
 
-/// What a listener serves.
+/// The protocol that a listener serves.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Serves {
     Grpc,
@@ -54,7 +55,7 @@ pub(crate) enum Serves {
     Kafka,
 }
 
-/// What a connection begins with.
+/// The protocol detected from a connection's first bytes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Kind {
     Http2,
@@ -65,7 +66,8 @@ enum Kind {
 }
 
 impl Kind {
-    /// Told by as many bytes as came first. Too few of them are taken for what they may become.
+    /// Detects the protocol from the first bytes. A short prefix counts as the protocol that it
+    /// could become.
     fn of(first: &[u8]) -> Self {
         let begins = |with: &&[u8]| first.starts_with(with) || with.starts_with(first);
         match first {
@@ -94,11 +96,11 @@ impl Kind {
     }
 }
 
-/// A listener, as it is told to who is at the wrong one.
+/// Description of a listener, for clients that connect to the wrong one.
 #[derive(Debug)]
 pub(crate) struct Door {
     serves: Serves,
-    /// "this is the peer listener of broker 2 …; clients use …".
+    /// Text such as "this is the peer listener of broker 2 …; clients use …".
     sentence: String,
     logged: [AtomicBool; 5],
 }
@@ -112,7 +114,7 @@ impl Door {
         })
     }
 
-    /// The sentence by itself.
+    /// Returns the description text.
     pub(crate) fn sentence(&self) -> &str {
         &self.sentence
     }
@@ -120,14 +122,14 @@ impl Door {
     const fn expects(&self, kind: Kind) -> bool {
         match (self.serves, kind) {
             (Serves::Grpc | Serves::Http, Kind::Http2) | (Serves::Http, Kind::Http1) => true,
-            // Some clients send a request's length by itself: what is none is found later.
+            // Some clients send a request's length separately. Invalid requests are detected later.
             (Serves::Kafka, kind) => matches!(kind, Kind::Kafka | Kind::Unknown),
             _ => false,
         }
     }
 
-    /// Receives what is not expected: logs its kind, the first time. What has no server here that
-    /// could answer is turned away, with what can be told in its language.
+    /// Handles an unexpected protocol and logs its first occurrence. Unless a server here can
+    /// respond in that protocol, the connection is refused, with an explanation if possible.
     fn receive(&self, kind: Kind, remote: Option<SocketAddr>) -> State {
         if !self.logged[kind as usize].swap(true, Ordering::Relaxed) {
             let remote = remote.map_or_else(|| "an unknown address".to_owned(), |remote| remote.to_string());
@@ -156,7 +158,7 @@ impl Door {
     }
 }
 
-/// A connection whose first bytes are looked at.
+/// A TCP stream whose first bytes are inspected.
 pub(crate) struct Sniffed {
     io: TcpStream,
     state: State,
@@ -165,9 +167,9 @@ pub(crate) struct Sniffed {
 enum State {
     /// Nothing has been read or written.
     First(Arc<Door>),
-    /// It is served.
+    /// The connection is being served.
     Admitted(Kind),
-    /// It is turned away with `answer`, of which `written` bytes were written.
+    /// The connection is refused with `response`, of which `written` bytes have been sent.
     Refused { answer: Vec<u8>, written: usize },
 }
 
@@ -187,21 +189,21 @@ impl Sniffed {
         }
     }
 
-    /// Whether the client speaks HTTP/2, once its first bytes are there.
+    /// Waits for the first bytes and returns true if the client uses HTTP/2.
     pub(super) async fn is_http2(&mut self) -> io::Result<bool> {
         poll_fn(|context| self.poll_admitted(context)).await?;
         Ok(matches!(self.state, State::Admitted(Kind::Http2)))
     }
 
-    /// Whether the connection is admitted; pending until its first bytes are there, and until it
-    /// was told why it is not.
+    /// Returns whether the connection is admitted. Pending until its first bytes arrive and any
+    /// refusal has been written.
     fn poll_admitted(&mut self, context: &mut Context<'_>) -> Poll<io::Result<bool>> {
         if let State::First(door) = &self.state {
             let mut room = [0; 24];
             let mut first = ReadBuf::new(&mut room);
             ready!(self.io.poll_peek(context, &mut first))?;
             let kind = Kind::of(first.filled());
-            // A client that left without a word said nothing wrong.
+            // A client that closed without sending anything did nothing wrong.
             self.state = if first.filled().is_empty() {
                 State::Admitted(Kind::Unknown)
             } else if door.expects(kind) {
@@ -223,7 +225,7 @@ impl Sniffed {
 }
 
 impl AsyncRead for Sniffed {
-    /// A connection that is turned away reads as ended.
+    /// A refused connection reads as EOF.
     fn poll_read(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -232,8 +234,8 @@ impl AsyncRead for Sniffed {
         if matches!(self.state, State::Admitted(_)) || ready!(self.poll_admitted(context))? {
             return Pin::new(&mut self.io).poll_read(context, into);
         }
-        // What it said is taken off, so that closing does not reset the connection before the
-        // answer is read.
+        // Drain the client's data, so that closing does not reset the connection before the client
+        // has read the response.
         let mut rest = [0; 1024];
         let mut rest = ReadBuf::new(&mut rest);
         let _ = Pin::new(&mut self.io).poll_read(context, &mut rest);
@@ -242,8 +244,7 @@ impl AsyncRead for Sniffed {
 }
 
 impl AsyncWrite for Sniffed {
-    /// A server of HTTP/2 writes before it reads: nothing goes out before it is known that it is
-    /// understood.
+    /// An HTTP/2 server writes before it reads. Writes wait until the client's protocol is known.
     fn poll_write(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -301,7 +302,7 @@ mod tests {
         for (first, kind) in [
             (HTTP2_PREFACE, Kind::Http2),
             (b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\x12", Kind::Http2),
-            // Not enough to turn anybody away, or nothing at all.
+            // Too few bytes to refuse the connection, or none at all.
             (b"P", Kind::Http2),
             (b"", Kind::Http2),
             (b"GET / HTTP/1.1\r\n", Kind::Http1),
@@ -317,8 +318,8 @@ mod tests {
         }
     }
 
-    /// What a client that says `said` reads of a server that writes before it reads, as one of
-    /// HTTP/2 does.
+    /// Sends `sent` to a server that writes before it reads, as in HTTP/2. Returns the bytes that
+    /// the server read and the bytes that the client read.
     async fn conversation(serves: Serves, said: &[u8]) -> (Vec<u8>, Vec<u8>) {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let mut client = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
@@ -357,7 +358,7 @@ mod tests {
         let read = String::from_utf8(read).unwrap();
         assert!(read.starts_with("HTTP/1.1 400 Bad Request\r\n"), "{read}");
         assert!(read.ends_with("\r\n\r\nthis is the peer listener\n"), "{read}");
-        // A client of gRPC at Kafka's listener has a server of its own there.
+        // At a Kafka listener, a gRPC client is handled by a separate server.
         for said in [
             API_VERSIONS,
             &API_VERSIONS[..1],

@@ -1,4 +1,4 @@
-//! What a connection does, as its deadlines see it: two atomic changes a request.
+//! Tracks a connection's activity for its deadlines, at two atomic updates per request.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -14,12 +14,12 @@ use tokio::time::Instant;
 use super::deadlines::Seen;
 use super::gate::Place;
 
-/// The requests of one connection.
+/// The request activity of one connection.
 pub(crate) struct Usage {
     since: Instant,
     place: Place,
     requested: AtomicBool,
-    /// Since the connection was taken, milliseconds.
+    /// Last time a request started or ended, in milliseconds since the connection was accepted.
     changed_ms: AtomicU64,
 }
 
@@ -33,7 +33,7 @@ impl Usage {
         })
     }
 
-    /// When the connection was taken.
+    /// Returns the time at which the connection was accepted.
     pub(super) fn since(&self) -> Instant {
         self.since
     }
@@ -42,7 +42,8 @@ impl Usage {
         &self.place
     }
 
-    /// What was seen so far. Only the connection itself knows whether it was told to go.
+    /// Returns the activity so far. The caller supplies `shutdown_at`, which only the connection's
+    /// task knows.
     pub(super) fn seen(&self, told: Option<Duration>) -> Seen {
         Seen {
             requested: self.requested.load(Ordering::Acquire),
@@ -52,7 +53,7 @@ impl Usage {
         }
     }
 
-    /// A request has come. It is being answered until what this returns is dropped.
+    /// Records a new request. It counts as in flight until the returned guard is dropped.
     pub(crate) fn request(self: &Arc<Self>) -> Answering {
         self.answering().fetch_add(1, Ordering::AcqRel);
         self.changed();
@@ -62,12 +63,12 @@ impl Usage {
         Answering(Arc::clone(self))
     }
 
-    /// What there is of a request's unfinished message has changed, bytes.
+    /// Records that a request's incomplete message changed size, in bytes.
     pub(crate) fn unfinished(&self, before: usize, now: usize) {
         self.place.unfinished(before, now);
     }
 
-    /// How many requests are being answered.
+    /// Returns the counter of requests in flight.
     fn answering(&self) -> &AtomicUsize {
         &self.place.under_way.answering
     }
@@ -78,7 +79,7 @@ impl Usage {
     }
 }
 
-/// A request that is being answered.
+/// Guard that counts a request as in flight.
 pub(crate) struct Answering(Arc<Usage>);
 
 impl Drop for Answering {
@@ -88,7 +89,7 @@ impl Drop for Answering {
     }
 }
 
-/// The body of an answer. Its request is being answered for as long as there is more of it.
+/// A response body that keeps its request in flight until it has been sent.
 pub(super) struct Answer {
     pub(super) body: Body,
     pub(super) _answering: Answering,

@@ -1,17 +1,17 @@
-//! How far this broker is with removing what was purged.
+//! This broker's progress in removing purged topics.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use tidelog_cluster::MetadataIndex;
 
-/// Up to which metadata index this broker has removed the records of purged topics from its disk,
-/// durably. Clones tell the same.
+/// The metadata index up to which this broker has durably removed purged topics from its disk.
+/// Clones share the value.
 #[derive(Debug, Clone, Default)]
 pub struct ActedIndex(Arc<AtomicU64>);
 
 impl ActedIndex {
-    /// The index; 0 until a first image is applied.
+    /// Returns the index, which is 0 until the first image is applied.
     pub fn get(&self) -> MetadataIndex {
         MetadataIndex(self.0.load(Ordering::Acquire))
     }

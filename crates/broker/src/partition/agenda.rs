@@ -1,4 +1,4 @@
-//! What retention is to look at, and what it has deleted.
+//! The retention schedule and the counters of deleted bytes.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -6,7 +6,7 @@ use parking_lot::Mutex;
 use tidelog_replica::retention::{Agenda, Expired, Moment, Reason};
 use tidelog_types::TopicIdPartition;
 
-/// What is to be looked at, and what was deleted since the start.
+/// The partitions due for a retention check, and the bytes deleted since the broker started.
 #[derive(Default)]
 pub(crate) struct Retention {
     pub(crate) agenda: Mutex<Agenda>,
@@ -14,17 +14,17 @@ pub(crate) struct Retention {
     by_size_bytes: AtomicU64,
 }
 
-/// Bytes that retention deleted since the broker started, by why they went.
+/// Bytes that retention has deleted since the broker started, by reason.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct DeletedBytes {
-    /// For `retention.ms`.
+    /// Bytes deleted because of `retention.ms`.
     pub by_time: u64,
-    /// For `retention.bytes`.
+    /// Bytes deleted because of `retention.bytes`.
     pub by_size: u64,
 }
 
 impl Retention {
-    /// What was deleted since the start.
+    /// Returns the bytes deleted since the broker started.
     pub(crate) fn deleted(&self) -> DeletedBytes {
         DeletedBytes {
             by_time: self.by_time_bytes.load(Ordering::Relaxed),
@@ -40,7 +40,7 @@ impl Retention {
         bytes.fetch_add(expired.size_bytes, Ordering::Relaxed);
     }
 
-    /// The next partition whose log is to be looked at now.
+    /// Takes the next partition that is due for a retention check.
     pub(crate) fn take_due(&self, now_ms: i64) -> Option<(TopicIdPartition, Moment)> {
         self.agenda.lock().take_due(now_ms)
     }

@@ -1,15 +1,16 @@
-//! The driver of [compaction](tidelog_replica::compaction): the logs of compacted topics lose what
-//! newer records of the same keys have replaced.
+//! The driver of [compaction](tidelog_replica::compaction), which removes records that have a newer
+//! record with the same key.
 //!
-//! 1. Every [`LOOK_EVERY`], [`ReplicaManager::compact`] asks each replica of such a topic whether
-//!    enough is new. What the topic asks for is read from the newest image each time.
-//! 2. Of those that are due one after the other gets a pass, which reads the log twice: first what
-//!    is new, for its keys, then everything before that.
-//! 3. What is left of some batches takes their place, a [`Step`] at a time.
-//! 4. A pass reads and writes at most [`BYTES_PER_S`], and ends while produces are refused for want
-//!    of room.
-//! 5. Each look also tells the replica up to where its log has been compacted for long enough:
-//!    records that delete keys go once all replicas are that far.
+//! 1. Every [`CHECK_INTERVAL`], [`ReplicaManager::compact`] checks whether each replica of a
+//!    compacted topic has enough new data. The topic's policy is read from the latest image each
+//!    time.
+//! 2. The logs that are due get a pass, one at a time. A pass reads the log twice: first the new
+//!    part, to collect its keys, then everything up to there.
+//! 3. Compacted batches replace the originals, one [`Step`] at a time.
+//! 4. A pass reads and writes at most [`BYTES_PER_S`], and stops if produce requests are being
+//!    refused for lack of disk space.
+//! 5. Each check also passes the replica the offset up to which its log has been compacted for long
+//!    enough. Tombstones are removed once all replicas have reached that point.
 
 mod step;
 
@@ -35,41 +36,41 @@ use super::manager::ReplicaManager;
 use super::partition::Partition;
 use crate::ticks;
 
-/// How often logs are asked whether they are due.
+/// Interval for checking whether logs are due for compaction.
 const LOOK_EVERY: Duration = Duration::from_secs(5);
-/// How long a log waits after a pass that could not be finished.
+/// Delay before a failed pass is retried.
 const RETRY: Duration = Duration::from_mins(10);
-/// How long it waits after one that was not worth it: a tenth of min.compaction.lag.ms, within
-/// these bounds.
+/// Bounds of the delay after a pass that was not worthwhile. The delay is a tenth of
+/// `min.compaction.lag.ms`.
 const PAUSE: (Duration, Duration) = (Duration::from_mins(1), Duration::from_hours(1));
-/// Most that passes read and write a second, bytes.
+/// Combined read and write rate limit of compaction, in bytes per second.
 const BYTES_PER_S: f64 = 32.0 * 1024.0 * 1024.0;
-/// How much of a log is looked at in one step, bytes.
+/// Amount of a log processed in one step, in bytes.
 const STEP_BYTES: usize = 1024 * 1024;
-/// Most keys that a pass notes: their table takes up to 26 MiB.
+/// Maximum number of keys per pass. Their table takes up to 26 MiB.
 const MOST_KEYS: usize = 900_000;
 
-/// What is known of the compacted logs since this broker started.
+/// In-memory compaction state of all compacted logs since the broker started.
 #[derive(Default)]
 struct Logs {
     by_id: HashMap<TopicIdPartition, Log>,
-    /// When the first look was. What has no known age counts as appended then.
+    /// Time of the first check. Data of unknown age counts as appended at that time.
     since_ms: Option<i64>,
 }
 
-/// One of them.
+/// Compaction state of one log.
 #[derive(Default)]
 struct Log {
     cleaned: Cleaned,
-    /// The last pass came to nothing. The next one waits until then, or until the topic asks for
-    /// something else than it did.
+    /// Set if the last pass did not complete. The next pass waits until this time, or until the
+    /// topic's policy changes.
     waits: Option<(Policy, Instant)>,
-    /// A pass met damage, and none was through since.
+    /// True if a pass found corruption and no pass has completed since.
     is_damaged: bool,
 }
 
-/// Hashes keys to 128 bits, so that nobody who chooses keys can foresee it. That two keys of a log
-/// with a billion of them meet is less likely than 1 in 10^20.
+/// Hashes keys to 128 bits with a random seed, so that producers cannot provoke collisions. In a
+/// log with a billion keys, the probability of a collision is below 1 in 10^20.
 #[derive(Clone, Default)]
 struct KeyHasher(RandomState, RandomState);
 
@@ -87,7 +88,7 @@ impl KeyHasher {
     }
 }
 
-/// Why a pass ended before its log did.
+/// Reason why a pass stopped before the end of its log.
 #[derive(Debug, thiserror::Error)]
 enum Interrupted {
     #[error(transparent)]
@@ -102,7 +103,7 @@ impl Interrupted {
     }
 }
 
-/// Holds a pass back to the speed that leaves the disk to others.
+/// Throttles a pass so that it leaves disk bandwidth for other work.
 struct Pace {
     free_at: Instant,
 }
@@ -129,7 +130,7 @@ impl ReplicaManager {
         stop.run_until_cancelled(round).await;
     }
 
-    /// Gives every log that is due a pass.
+    /// Runs a pass on every log that is due.
     async fn compaction_round(&self, logs: &mut Logs) {
         let compacted = self.compacted_partitions();
         let ids: HashSet<_> = compacted.iter().map(|(partition, _)| partition.id()).collect();
@@ -152,7 +153,7 @@ impl ReplicaManager {
                 .cleaned
                 .asked(policy, &settled, moment.map(|moment| moment.now_ms));
             let is_due = log.cleaned.is_due(size_bytes, &settled, policy);
-            // What was damaged may have been trimmed.
+            // The corrupt part may have been trimmed away.
             log.is_damaged &= is_due;
             let waits = |(asked, until)| asked == policy && until > Instant::now();
             if !is_due || log.waits.is_some_and(waits) {
@@ -182,12 +183,12 @@ impl ReplicaManager {
         figure.store(damaged as u64, Ordering::Relaxed);
     }
 
-    /// Bytes that compaction took out of the logs on this broker since it started.
+    /// Returns the bytes that compaction has removed since this broker started.
     pub fn compacted_bytes(&self) -> u64 {
         self.context.compacted_bytes.load(Ordering::Relaxed)
     }
 
-    /// How many logs here cannot be compacted, because something in them is damaged.
+    /// Returns the number of local logs that cannot be compacted because they are corrupt.
     pub fn uncleanable_partitions(&self) -> u64 {
         self.context.uncleanable_partitions.load(Ordering::Relaxed)
     }
@@ -210,8 +211,8 @@ impl Partition {
         self.state.lock().replica().settled()
     }
 
-    /// One pass over the log. What it has written is right, wherever it ends. Says whether it came
-    /// to an end: not if it was not worth it, nor if the log became another one meanwhile.
+    /// Runs one pass over the log. The log is valid wherever the pass stops. Returns false if the
+    /// pass was not worthwhile, or if the log was truncated or reset in the meantime.
     async fn compact(
         &self,
         cleaned: &mut Cleaned,
@@ -231,7 +232,7 @@ impl Partition {
                 if read.batches.len() <= 1 {
                     break;
                 }
-                // The last of them is too young. The first may not be.
+                // The last batch is too young, but the first may not be. Read less.
                 step_bytes /= 2;
                 continue;
             }
@@ -256,7 +257,7 @@ impl Partition {
         let Some(left) = self.rewrite(&settled, &keeps, &mut pace).await? else {
             return Ok(false);
         };
-        // What this replica says of its log stays true if the machine fails.
+        // Sync first, so that the progress this replica reports survives a crash.
         let store = Arc::clone(&self.context.store);
         self.context.readers.run(move || store.sync()).await?;
         cleaned.done(&settled, &keeps.newest, left);
@@ -279,8 +280,8 @@ impl Partition {
         self.context.readers.run(noted).await
     }
 
-    /// Takes out of the log what newer records have replaced, and says what is left. `None` if the
-    /// log became another one meanwhile.
+    /// Removes superseded records from the log and returns statistics of the rest. Returns `None`
+    /// if the log was truncated or reset in the meantime.
     async fn rewrite(
         &self,
         settled: &Settled,
@@ -316,7 +317,7 @@ impl Partition {
         Ok(Some(all))
     }
 
-    /// Puts what is left of batches in their places, as far as they still stand there. Says whether
+    /// Replaces batches by their compacted versions if they are still in the log. Returns true if
     /// the log is still the one that was read.
     fn replace(&self, settled: &Settled, mut batches: Vec<Replacement>) -> bool {
         let state = self.state.lock();
@@ -329,7 +330,8 @@ impl Partition {
             let context = &self.context;
             let gone_bytes = batches.iter().map(gone_bytes).sum();
             context.compacted_bytes.fetch_add(gone_bytes, Ordering::Relaxed);
-            // Who finds the log after a crash knows that this much of it was committed.
+            // Checkpoint first, so that recovery after a crash knows that this part of the log was
+            // committed.
             let high_watermark = state.replica().log().high_watermark();
             context.store.checkpoint(self.local, high_watermark);
             context.store.replace(Replace {
@@ -340,8 +342,8 @@ impl Partition {
         now.cuts == settled.cuts && !is_in_vain
     }
 
-    /// Waits until what was replaced is written: no more than one step of a pass is in memory, and
-    /// the next pass does not read what this one has replaced. That would come back.
+    /// Waits until the replacements are written. This keeps at most one step in memory. It also
+    /// keeps the next pass from reading replaced batches and writing them back.
     async fn written_through(&self) -> Result<(), StoreError> {
         let (store, local) = (Arc::clone(&self.context.store), self.local);
         let asked = self.context.readers.run(move || store.intervals(local, 0));
@@ -386,8 +388,8 @@ mod tests {
     use crate::partition::testing::Rig;
     use crate::partition::{Acks, FetchRequest, PartitionFetch, Produce};
 
-    /// A batch of records with these keys, each with a value of 1,000 bytes; without one where the
-    /// key begins with a minus.
+    /// Builds a batch with these keys, each with a 1,000-byte value. A key that starts with a minus
+    /// gives a tombstone.
     fn batch(keys: &[&str]) -> Batch {
         let mut builder = BatchBuilder::new(Compression::None);
         for key in keys {
@@ -398,7 +400,7 @@ mod tests {
         builder.build(None).unwrap()
     }
 
-    /// A led partition of a compacted topic, with these batches on its disk.
+    /// Creates a led partition of a compacted topic, with these batches on disk.
     async fn compacted(batches: &[&[&str]]) -> (Rig, TopicIdPartition) {
         let mut rig = Rig::new();
         let id = rig.topic("t", 1, 1);
@@ -427,7 +429,7 @@ mod tests {
         while store.step_write() || store.step_sync() {}
     }
 
-    /// The offsets at which records are left.
+    /// Returns the offsets of the remaining records.
     async fn left(rig: &Rig, id: TopicIdPartition) -> Vec<u64> {
         settle(rig);
         let partition = rig.partition(id);

@@ -1,14 +1,14 @@
-//! What all partitions of a broker share.
+//! State shared by all partitions of a broker.
 //!
-//! Partitions serve nothing while the broker is *fenced*. Four values say whether it is, each for
-//! somebody else:
+//! Partitions serve nothing while the broker is *fenced*. Four values track this, each for a
+//! different purpose:
 //!
-//! | value | who sets it | what it decides |
+//! | value | set by | decides |
 //! | --- | --- | --- |
-//! | `BrokerImage::fenced` | metadata, by `FenceBroker` and `UnfenceBroker` | whether others elect this broker and count it as alive |
-//! | `BrokerStatus::fenced` | this broker's session, by what heartbeats are answered | what `/readyz` says |
-//! | [`Context::fenced`] | the replicas, by registrations and applied images | whether partitions serve, as far as they were told |
-//! | `SelfFence` | the clock, a session after the last answered heartbeat was sent | whether they serve at this moment ([`Hooks::serves`]) |
+//! | `BrokerImage::fenced` | metadata: `FenceBroker` and `UnfenceBroker` | whether other brokers elect this one and count it as alive |
+//! | `BrokerStatus::fenced` | this broker's session, from heartbeat responses | the result of `/readyz` |
+//! | [`Context::fenced`] | the replicas, from registrations and applied images | whether partitions serve, by the last notification |
+//! | `SelfFence` | the clock, one session after the last answered heartbeat was sent | whether partitions serve right now ([`Hooks::serves`]) |
 //!
 //! A partition serves if both of the last two allow it ([`Context::is_fenced`]).
 
@@ -33,110 +33,115 @@ use super::news::{Gathered, News};
 use super::readers::Readers;
 use crate::clock::WallClock;
 
-/// What the replicas ask of the broker around them.
+/// Callbacks from the replicas to the surrounding broker.
 ///
-/// Threads that must not wait call each method, most of them under a partition's lock: it is quick,
-/// never blocks, and calls no replica back.
+/// The methods run on threads that must not wait, mostly under a partition's lock. They must be
+/// fast, never block, and never call back into a replica.
 ///
-/// The replicas own their hooks. What an implementation holds must therefore not hold the replicas,
-/// or neither is ever dropped.
+/// The replicas own their hooks. An implementation must therefore not hold the replicas, or neither
+/// is ever dropped.
 pub trait Hooks: Send + Sync + 'static {
-    /// Puts an ISR change to the metadata log. The future ends within a bounded time and answers
-    /// the outcome: `Unknown` where the change may or may not be made.
+    /// Proposes an ISR change to the metadata log. The future completes within a bounded time. The
+    /// outcome `Unknown` means that the change may or may not have been made.
     fn propose_isr(
         &self,
         partition: TopicIdPartition,
         proposal: IsrProposal,
     ) -> BoxFuture<'static, IsrChangeOutcome>;
 
-    /// A partition's role here changed. Called in the order of the changes of a partition, before
-    /// anything is answered in the new role.
+    /// Called when a local partition changes role. Calls for one partition are in order, and
+    /// precede any response in the new role.
     fn role_changed(&self, change: RoleChange);
 
-    /// The store failed, and takes nothing more: the process must stop serving and end. Called at
-    /// most once.
+    /// Called at most once, when the store has failed and accepts no more writes. The process must
+    /// stop serving and exit.
     fn store_failed(&self, error: &StoreError);
 
-    /// Whether this broker's session still lasts by its own clock: a process that was paused must
-    /// not answer before it looked. Asked for every produce and read, so as cheap as an atomic.
+    /// True if this broker's session is still valid by its own clock. A process that was paused
+    /// must check this before it responds. Called for every produce and read, so it must be as
+    /// cheap as an atomic load.
     fn serves(&self) -> bool;
 
-    /// The room on the disk. Asked for every append.
+    /// Returns the disk space accounting. Called for every append.
     fn disk(&self) -> &dyn DiskRoom;
 
-    /// The clock by which records grow old.
+    /// Returns the clock that determines the age of records.
     fn clock(&self) -> &WallClock;
 }
 
-/// The room on this broker's disk, as every append asks for it. As cheap as an atomic.
+/// Free space accounting for this broker's disk. Every append uses it, so it must be as cheap as an
+/// atomic operation.
 pub trait DiskRoom: Send + Sync + 'static {
-    /// Whether `bytes` may be written for `purpose`.
+    /// True if `bytes` may be written for `purpose`.
     fn admits(&self, purpose: DiskUse, bytes: usize) -> bool;
-    /// Notes that `bytes` will be written: until the disk is looked at again, there is that much
-    /// less room.
+    /// Subtracts `bytes` that are about to be written from the free space, until the disk is
+    /// measured again.
     fn taken(&self, bytes: usize);
 }
 
-/// What disk space is wanted for. Each has a mark of its own, in this order, so that what a leader
-/// let in still fits on its followers' disks.
+/// The purpose of a disk write. Each purpose has its own free space threshold, in this order, so
+/// that data a leader accepted still fits on its followers' disks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum DiskUse {
-    /// Clients' records: refused first.
+    /// Client records, which are refused first.
     Produce,
-    /// Clients' records, copied by a follower: disks of one size hold what their leaders took.
+    /// Client records copied by a follower. With equally sized disks, followers can store all that
+    /// their leaders accepted.
     Replication,
-    /// What groups write, members and offsets: reading goes on while producing does not.
+    /// Group members and offsets, so that consuming continues while producing is refused.
     Groups,
-    /// The same, copied by a follower.
+    /// Group records copied by a follower.
     GroupReplication,
 }
 
-/// A partition's role here changed.
+/// A change of a local partition's role.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RoleChange {
     pub partition: TopicIdPartition,
-    /// What it is now.
+    /// The new role.
     pub role: Role,
 }
 
-/// What a partition replica is.
+/// The role of a partition replica.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Role {
-    /// It accepts produces and answers reads.
+    /// The replica accepts produce requests and serves reads.
     Leader {
         /// The leader epoch.
         epoch: LeaderEpoch,
-        /// Where its log ended when it began to lead: a coordinator that replays the partition
-        /// reads to there, and waits for the high watermark to be there.
+        /// Log end offset at the start of the leadership. A coordinator replays the partition up to
+        /// this offset and waits for the high watermark to reach it.
         start_offset: Offset,
     },
-    /// It copies the log of its leader.
+    /// The replica copies its leader's log.
     Follower {
         leader: BrokerId,
         /// The leader epoch.
         epoch: LeaderEpoch,
     },
-    /// It keeps its log and waits for metadata: nobody leads, or it is not assigned here.
+    /// The replica keeps its log and waits for metadata. The partition has no leader, or is not
+    /// assigned to this broker.
     Offline,
-    /// It is gone, its topic deleted.
+    /// The replica was removed because its topic was deleted.
     Deleted,
 }
 
-/// How much the partitions of a broker hold in memory together, and how often it looks after them.
+/// Memory limits and timer intervals for all partitions of a broker.
 #[derive(Debug, Clone, Copy)]
 pub struct Limits {
-    /// Produced bytes that are not written yet, over all partitions; producers wait beyond it.
-    /// One write's worth keeps the disk busy. More only makes quiet partitions wait behind a flood.
+    /// Limit on produced bytes not yet written, over all partitions. Producers wait at the limit.
+    /// One write's worth keeps the disk busy; more would only make quiet partitions wait behind a
+    /// flood.
     pub unwritten_produce_bytes: u32,
-    /// Fetched bytes that followers have enqueued and not written; they fetch no more beyond it.
+    /// Limit on replicated bytes queued but not yet written. Followers stop fetching at the limit.
     pub unwritten_fetched_bytes: usize,
-    /// Bytes of batches in consumers' answers that were read and not handed to the transport yet.
+    /// Limit on bytes read for consumers but not yet handed to the transport.
     pub fetch_answer_bytes: u32,
-    /// Reads of the disk at a time.
+    /// Maximum number of concurrent disk reads.
     pub concurrent_disk_reads: usize,
-    /// How often high watermarks that moved are noted on disk.
+    /// Interval for checkpointing changed high watermarks to disk.
     pub checkpoint_interval: Duration,
-    /// How often followers that lag are looked after.
+    /// Interval for checking lagging followers.
     pub tick_interval: Duration,
 }
 
@@ -153,11 +158,11 @@ impl Default for Limits {
     }
 }
 
-/// The streams to other brokers: what followers' partitions have to tell their leaders.
+/// The replication streams on which follower partitions contact their leaders.
 pub trait FollowerLinks: Send + Sync + 'static {
-    /// A partition follows that leader and has something for it. Called under the partition's lock:
-    /// it only enqueues. The partition is asked for what to say when the stream has room, so that
-    /// what piles up meanwhile is said once.
+    /// Signals that a follower partition has work for `leader`. Runs under the partition's lock, so
+    /// it only enqueues. The message is built when the stream has capacity, which coalesces
+    /// repeated signals.
     fn queue(&self, leader: BrokerId, partition: TopicIdPartition, work: LinkWork);
 }
 
@@ -171,28 +176,28 @@ pub(crate) struct Context {
     pub(crate) tasks: TaskTracker,
     pub(crate) readers: Readers,
     pub(crate) links: OnceLock<Arc<dyn FollowerLinks>>,
-    /// Produced bytes that may still be taken.
+    /// Remaining budget for produced bytes that are not yet written.
     pub(crate) budget: Arc<Semaphore>,
-    /// Bytes of consumers' answers that may still be read.
+    /// Memory budget for consumers' fetch responses.
     pub(crate) fetch_budget: FetchBudget,
-    /// Partitions whose high watermark moved since it was noted on disk.
+    /// Partitions whose high watermark has moved since the last checkpoint.
     pub(crate) to_checkpoint: Mutex<Vec<TopicIdPartition>>,
-    /// Partitions that time must look after.
+    /// Partitions that need timer ticks.
     pub(crate) ticking: Mutex<Vec<TopicIdPartition>>,
-    /// What is to be told in the log.
+    /// Partition events waiting to be logged.
     pub(crate) news: Mutex<Gathered>,
     pub(crate) retention: Retention,
-    /// What compaction took out of logs since the start.
+    /// Bytes removed by compaction since the broker started.
     pub(crate) compacted_bytes: AtomicU64,
-    /// Logs whose last compaction met damage.
+    /// Number of logs whose last compaction found corruption.
     pub(crate) uncleanable_partitions: AtomicU64,
     /// See [`ReplicaManager::watch_serving`](super::ReplicaManager::watch_serving).
     pub(crate) serving: watch::Sender<()>,
-    /// Whether a follower has stopped fetching because the disk has no room for more.
+    /// True if a follower has paused fetching because the disk is full.
     pub(crate) fetching_paused: AtomicBool,
-    /// When each broker last gave a sign of life on its replication stream.
+    /// Time of the last message from each broker on its replication stream.
     pub(crate) heard: RwLock<HashMap<BrokerId, Duration>>,
-    /// No acknowledgement and no read goes out while this is set (R3).
+    /// While this is set, no write is acknowledged and no read is served (R3).
     pub(crate) fenced: AtomicBool,
     pub(crate) started: Instant,
 }

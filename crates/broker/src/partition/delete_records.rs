@@ -1,4 +1,4 @@
-//! Records that a client deletes: the oldest of a log, up to an offset.
+//! DeleteRecords: deletes the start of a log, up to an offset.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,22 +10,22 @@ use tokio::time::{Instant, timeout_at};
 use super::partition::Partition;
 use super::state::Acknowledgement;
 
-/// What was deleted.
+/// Result of deleting records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct DeletedRecords {
-    /// The log start offset: everything below is gone, and stays so whichever replica leads next.
+    /// The new log start offset. Everything below it stays deleted, whichever replica leads next.
     pub log_start: Offset,
-    /// The answering leader's epoch.
+    /// Epoch of the responding leader.
     pub leader_epoch: LeaderEpoch,
 }
 
 impl Partition {
-    /// Deletes the records below an offset, or all that are committed. Unless it `is_exact`, all
-    /// records of the batch that holds the offset stay.
+    /// Deletes the records below `before`, or all committed records. Unless `is_exact` is set, the
+    /// batch that contains the offset is kept whole.
     ///
-    /// Answers once every in-sync replica has that on stable storage. REQUEST_TIMED_OUT if they do
-    /// not in time: the records are unreadable at this leader then, and may come back with another
-    /// one. Asking again does no harm.
+    /// Returns once every in-sync replica has made the deletion durable. Fails with
+    /// REQUEST_TIMED_OUT if that takes too long. The records are then unreadable on this leader,
+    /// but may reappear under another leader. Retrying is safe.
     pub async fn delete_records(
         self: &Arc<Self>,
         leader_epoch: Option<LeaderEpoch>,
@@ -50,7 +50,7 @@ impl Partition {
                 }
             }
         }
-        // More may have been deleted before; what is under way does not count yet.
+        // An earlier request may have deleted more. Deletions still in progress do not count.
         let committed = self.state.lock().replica().committed_start();
         Ok(DeletedRecords {
             log_start: committed.map_or(log_start, |committed| committed.max(log_start)),
@@ -58,7 +58,7 @@ impl Partition {
         })
     }
 
-    /// Up to where a client may delete, if that is no further than the high watermark.
+    /// Resolves the offset to delete up to. Fails if it is above the high watermark.
     fn deletable(
         &self,
         leader_epoch: Option<LeaderEpoch>,
@@ -77,7 +77,8 @@ impl Partition {
         Ok((before, leader_epoch))
     }
 
-    /// Where the batch begins that holds an offset; the offset itself if none does.
+    /// Returns the base offset of the batch that contains `offset`, or `offset` itself if there is
+    /// no such batch.
     async fn batch_start(&self, offset: Offset) -> Result<Offset, Refusal> {
         let read = self.read_batches(offset, Offset::MAX, 1).await;
         let read = read.map_err(|error| self.unreadable(&error))?;
@@ -89,7 +90,8 @@ impl Partition {
         Ok(view.info().base_offset.min(offset))
     }
 
-    /// Gives what to wait for until nothing brings them back; `None` if nothing can already.
+    /// Starts the deletion and returns a receiver that completes when it is irreversible. Returns
+    /// `None` if it already is.
     fn delete_below(
         self: &Arc<Self>,
         leader_epoch: LeaderEpoch,

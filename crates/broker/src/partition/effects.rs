@@ -1,4 +1,4 @@
-//! What a replica's effects mean on a real broker.
+//! Performs a replica's effects on a real broker.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,7 +14,7 @@ use super::news::News;
 use super::partition::Partition;
 use super::state::{State, indeterminate};
 
-/// How much of a log is read at a time when producers are rebuilt from it, bytes.
+/// Size of one read when producer state is rebuilt from the log, in bytes.
 const SCAN_BYTES: usize = 1024 * 1024;
 
 impl Partition {
@@ -26,7 +26,7 @@ impl Partition {
         self.tick_later(state);
     }
 
-    /// Puts the partition on the list that the timer visits, if time has something to do with it.
+    /// Adds the partition to the timer's list if it needs ticks.
     pub(super) fn tick_later(&self, state: &mut State) {
         if state.begins_ticking() {
             self.context.ticking.lock().push(self.id());
@@ -138,7 +138,8 @@ impl Partition {
         });
     }
 
-    /// Tells the link to the leader that this follower has something for it. Nothing on a leader.
+    /// Notifies the link to the leader that this follower has work for it. Does nothing on a
+    /// leader.
     pub(super) fn tell_leader(&self, state: &State, work: LinkWork) {
         if let Some(leader) = state.follows()
             && let Some(links) = self.context.links.get()
@@ -174,8 +175,8 @@ impl Partition {
                 Ok(producers) => {
                     partition.tell(|replica, now| replica.producers_rebuilt(until, producers, now));
                 }
-                // The follower stays where it is: its log cannot be read, and every read of it says
-                // so.
+                // The follower makes no progress. Its log is unreadable, and every read of it
+                // reports that.
                 Err(error) => {
                     tracing::error!(partition = %partition.name(), %error, "cannot rebuild producers");
                 }
@@ -185,7 +186,7 @@ impl Partition {
     }
 }
 
-/// Replays a stretch of the log into the producers that it makes (P25).
+/// Rebuilds producer state by replaying a range of the log (P25).
 fn scan(
     store: &dyn LogStore,
     partition: LocalPartition,

@@ -1,4 +1,4 @@
-//! Consumers' reads: long polls that cost nothing while they wait.
+//! Consumer fetches: long polls that cost nothing while they wait.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,7 +14,8 @@ use super::fetch_budget::{FetchBudget, FetchPermit};
 use super::high_watermark::Waiting;
 use super::partition::Partition;
 
-/// A consumer's fetch. `P` names a partition: as the client does, by id, or as the replica itself.
+/// A consumer's fetch. `P` identifies a partition: by the client's name for it, by id, or as the
+/// replica itself.
 #[derive(Debug, Clone)]
 pub struct FetchRequest<P> {
     /// In the order in which `max_bytes` is spent. An error becomes that partition's result, and
@@ -74,14 +75,14 @@ pub struct PartitionData {
 }
 
 impl PartitionData {
-    /// Bytes of the batches.
+    /// Returns the total size of the batches, in bytes.
     pub fn size_bytes(&self) -> usize {
         self.batches.iter().map(Bytes::len).sum()
     }
 
-    /// What was read, without the batches if they do not fit into `room`: a read gives one batch
-    /// whatever its size, and only the first partition of an answer may exceed what was asked for.
-    /// So an answer is never larger than the larger of the two.
+    /// Drops the batches if they do not fit in `room`. A read always returns at least one batch,
+    /// but only the first partition of a response may exceed the limit. So a response is never
+    /// larger than the limit or its first batch, whichever is larger.
     fn within(mut self, room: usize, from: Offset) -> Self {
         if self.size_bytes() > room {
             self.batches.clear();
@@ -96,16 +97,17 @@ type Target = Arc<Partition>;
 /// The result of a fetch.
 #[derive(Debug, Default)]
 pub struct FetchResponse {
-    /// In the order of the request.
+    /// One result per partition, in request order.
     pub partitions: Vec<Result<PartitionData, Refusal>>,
     /// Must be held until the batches are handed to the transport.
     pub permit: FetchPermit,
 }
 
-/// Reads, waiting for enough. Answers stand in the order of the request.
+/// Reads the partitions, waiting until enough data is available. Results are in request order.
 pub(crate) async fn fetch(request: FetchRequest<Target>, budget: &FetchBudget) -> FetchResponse {
     if request.partitions.is_empty() {
-        // Nothing can come. Java's consumer ends its session by such a fetch.
+        // There is nothing to wait for. The Java consumer closes its fetch session with an empty
+        // fetch.
         return FetchResponse::default();
     }
     let began = Instant::now();
@@ -115,14 +117,14 @@ pub(crate) async fn fetch(request: FetchRequest<Target>, budget: &FetchBudget) -
     }
     let waiting = Waiting::at(served(&request));
     loop {
-        // Registered first, then read: what comes between is not missed.
+        // Register before reading, so that no append in between is missed.
         if let Some(fetched) = read_all(&request, budget, false).await {
             return fetched;
         }
         let woken = async {
             if request.min_bytes > 1 {
-                // Each look reads again what was not enough. So they grow rarer, and the answer
-                // comes at most a tenth later.
+                // Each attempt rereads the data that was not enough. So back off, which delays the
+                // response by at most a tenth.
                 sleep(began.elapsed() / 10).await;
             }
             waiting.woken().await;
@@ -137,7 +139,7 @@ fn served(request: &FetchRequest<Target>) -> impl Iterator<Item = &Partition> + 
     request.partitions.iter().flatten().map(|fetch| &*fetch.partition)
 }
 
-/// What there is, if it is enough or `anyway`.
+/// Returns the available data if it is enough, or if `force` is set.
 async fn read_all(
     request: &FetchRequest<Target>,
     budget: &FetchBudget,
@@ -192,14 +194,14 @@ async fn read_all(
     })
 }
 
-/// The most that an answer may become by waiting on: what no partition has room for is not waited
-/// for.
+/// The largest size that a response could reach by waiting longer. A fetch does not wait for bytes
+/// that could never fit.
 #[derive(Default)]
 struct Most {
-    /// Bytes of all partitions, each up to where the next batch no longer fits, or else up to its
-    /// limit.
+    /// Sum over all partitions of the bytes read if the next batch does not fit, otherwise of the
+    /// partition's limit.
     bytes: usize,
-    /// Whether the next batch of some partition may not fit into the answer as a whole.
+    /// True if some partition's next batch may exceed the limit of the whole response.
     is_full: bool,
 }
 
@@ -217,7 +219,7 @@ impl Most {
     }
 }
 
-/// Most that a fetch may read of what there is, bytes.
+/// Returns an upper bound on the bytes that the fetch can read now.
 fn wanted(request: &FetchRequest<Target>, bounds: &[Result<ConsumerRead, Refusal>]) -> usize {
     let readable = request.partitions.iter().zip(bounds);
     let readable = readable.filter(|(_, bounds)| bounds.as_ref().is_ok_and(|read| read.until > read.from));
@@ -249,8 +251,8 @@ impl Partition {
                 .await
                 .map_err(|error| self.unreadable(&error))?
         };
-        // A deposed or fenced leader that noticed only while it read does not serve the past as the
-        // present.
+        // Check again: a leader that was deposed or fenced during the read must not serve stale
+        // data.
         {
             let state = self.state.lock();
             self.check(&state)?;
@@ -267,8 +269,8 @@ impl Partition {
         })
     }
 
-    /// Passes over batches in which compaction left no record, if others follow: some of Kafka's
-    /// clients would ask for them again and again.
+    /// Reads batches, skipping those emptied by compaction if others follow. Some Kafka clients
+    /// would request empty batches forever.
     async fn read_records(
         &self,
         from: Offset,
@@ -286,7 +288,7 @@ impl Partition {
         Ok(read)
     }
 
-    /// Batches from memory at once, or from the disk on another thread.
+    /// Reads batches directly from the cache, or from disk on another thread.
     pub(crate) async fn read_batches(
         &self,
         from: Offset,

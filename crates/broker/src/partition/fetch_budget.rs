@@ -1,4 +1,4 @@
-//! The bound of what all consumers' answers hold together.
+//! Memory limit for all consumers' fetch responses together.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -6,19 +6,21 @@ use std::time::Duration;
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-/// How long a fetch waits for room. Longer means that others do not take their answers.
+/// Maximum time that a fetch waits for memory. A longer wait means that other consumers are not
+/// reading their responses.
 const MAX_WAIT: Duration = Duration::from_secs(1);
 
-/// Bytes that consumers' answers may hold together, from the read to the transport.
+/// Budget for the bytes in fetch responses, from the read until the transport takes them.
 #[derive(Debug)]
 pub(crate) struct FetchBudget {
     room: Arc<Semaphore>,
     bytes: u32,
-    /// The least room that a fetch waited for in vain, until one gets as much: [`u32::MAX`] then.
+    /// Smallest reservation that timed out. Reset to [`u32::MAX`] once a reservation of that size
+    /// succeeds.
     missing: AtomicU32,
 }
 
-/// Room for an answer, given back on drop.
+/// Memory reserved for one response, released on drop.
 #[derive(Debug, Default)]
 pub struct FetchPermit {
     room: Option<OwnedSemaphorePermit>,
@@ -34,9 +36,10 @@ impl FetchBudget {
         }
     }
 
-    /// Waits for room for an answer of at most `bytes`, but not for ever: consumers that do not
-    /// take their answers must not hold up all others. A fetch that waited in vain reads a batch at
-    /// a time, and so do those after it that need as much, at once, until there is room again.
+    /// Reserves memory for a response of up to `bytes`. The wait is limited, so that consumers that
+    /// do not read their responses cannot block all others. After a timeout, the fetch reads only
+    /// one batch. Later fetches that need as much do the same without waiting, until memory is
+    /// available again.
     pub(crate) async fn reserve(&self, bytes: usize) -> FetchPermit {
         let asked = u32::try_from(bytes).unwrap_or(u32::MAX).min(self.bytes);
         let missing = self.missing.load(Ordering::Relaxed);
@@ -62,12 +65,12 @@ impl FetchBudget {
 }
 
 impl FetchPermit {
-    /// For an answer without batches.
+    /// Returns an empty permit, for a response without batches.
     pub(crate) fn none() -> Self {
         Self::default()
     }
 
-    /// Gives back what is not used.
+    /// Releases the unused part of the reservation.
     pub(crate) fn shrink_to(&mut self, bytes: usize) {
         let unused = self.granted_bytes.saturating_sub(bytes);
         if let Some(room) = &mut self.room {
@@ -101,7 +104,7 @@ mod tests {
         let began = tokio::time::Instant::now();
         for _ in 0..100 {
             assert_eq!(budget.reserve(10).await.granted_bytes, 1);
-            // What there is room for is no sign that there is room for more.
+            // A successful small reservation does not imply that a larger one would fit.
             assert_eq!(budget.reserve(5).await.granted_bytes, 5);
         }
         assert!(began.elapsed() < 2 * MAX_WAIT, "{:?}", began.elapsed());

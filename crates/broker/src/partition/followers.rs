@@ -1,5 +1,5 @@
-//! Both sides of replication as a partition sees them; the streams between brokers stand in
-//! `replication`.
+//! The leader and follower sides of replication for one partition. The streams between brokers are
+//! in `replication`.
 
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
@@ -17,25 +17,25 @@ use tidelog_types::{BrokerId, LeaderEpoch, Offset, Refusal};
 use super::partition::Partition;
 use super::state::{FollowerWaker, State};
 
-/// What an answer may bring a partition, bytes, so that none is asked for without room for it. (A
-/// single batch may be larger.)
+/// Maximum size of one partition's replication response, in bytes. A follower fetches only if it
+/// has this much disk space. A single batch may be larger.
 const ANSWER_BYTES: usize = 1024 * 1024;
-/// Room above the mark for a follower to fetch on that had stopped, bytes: two answers, so that it
-/// does not stop again at once.
+/// Free space above the threshold that a paused follower needs to resume, in bytes. Two responses'
+/// worth, so that it does not pause again immediately.
 pub(super) const RESUME_BYTES: usize = 2 * ANSWER_BYTES;
 
-/// Batches on their way from a leader's log to a follower's.
+/// Batches being copied from a leader's log to a follower's.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct CopiedBatches {
-    /// As they stand in the leader's log, in offset order.
+    /// The batches as stored in the leader's log, in offset order.
     pub batches: Vec<Bytes>,
-    /// When the last of them was appended at the leader, milliseconds since 1970; `None` if there
-    /// is none, or if the leader does not say.
+    /// Time at which the leader appended the last batch, in milliseconds since the Unix epoch.
+    /// `None` if there is no batch or the leader sent no time.
     pub append_ms: Option<i64>,
 }
 
 impl CopiedBatches {
-    /// What was read for a follower whose log ends at `from`.
+    /// Wraps the batches read for a follower whose log ends at `from`.
     fn read(mut read: ReadBatches, from: Offset) -> Self {
         if let Some(first) = read.batches.first_mut()
             && let Some(rest) = rest_of(first, from)
@@ -49,7 +49,7 @@ impl CopiedBatches {
     }
 }
 
-/// The [rest](emptied::rest) of a batch that compaction emptied.
+/// Returns the [rest](emptied::rest) of a batch that compaction emptied.
 fn rest_of(first: &Bytes, from: Offset) -> Option<Bytes> {
     let batch = Batch::framed(first.clone()).ok()?;
     let rest = emptied::rest(&batch.info(), from).filter(|_| batch.header().record_count == 0)?;
@@ -57,8 +57,8 @@ fn rest_of(first: &Bytes, from: Offset) -> Option<Bytes> {
 }
 
 impl Partition {
-    /// What it has for a follower's fetch. With nothing yet it remembers whom to wake when there is
-    /// something.
+    /// Handles a follower's fetch. If there is no data yet, registers `waker` to be woken when data
+    /// arrives.
     pub fn follower_fetch(
         self: &Arc<Self>,
         fetch: &FollowerFetch,
@@ -70,7 +70,7 @@ impl Partition {
         let (answer, effects) = state.replica_mut().follower_fetch(fetch, self.context.now())?;
         let must_wait = fetch.must_wait(&answer);
         if answer.batches().is_some() {
-            // First: the effects may have something to tell this very stream.
+            // Subscribe first, because the effects may need to wake this same stream.
             state.subscribe(waker, must_wait);
         }
         self.perform(&mut state, effects);
@@ -94,7 +94,7 @@ impl Partition {
         })
     }
 
-    /// Reads for a follower what is no longer in memory.
+    /// Reads batches for a follower that are no longer cached.
     pub async fn read_for_follower(
         &self,
         range: LogRange,
@@ -105,8 +105,7 @@ impl Partition {
             .map_err(|error| self.unreadable(&error))
     }
 
-    /// Takes note of how far a follower's stable storage is. A stale word is no error worth an
-    /// answer.
+    /// Records a follower's durable offset. A stale report is silently ignored.
     pub fn follower_durable(self: &Arc<Self>, durable: &FollowerDurable) {
         let mut state = self.state.lock();
         if let Ok(effects) = state.replica_mut().follower_durable(durable, self.context.now()) {
@@ -114,12 +113,12 @@ impl Partition {
         }
     }
 
-    /// On a leader: how far it is.
+    /// Returns the leader's progress, or `None` if this replica is not the leader.
     pub fn progress(&self) -> Option<Progress> {
         self.state.lock().replica().progress()
     }
 
-    /// What it replies when the stream to its leader asks it.
+    /// Returns this follower's reply to a query from the link to its leader.
     pub fn standing(&self, ask: Ask) -> Standing {
         let mut state = self.state.lock();
         if state.is_deleted() {
@@ -137,9 +136,9 @@ impl Partition {
         }
     }
 
-    /// Whether a follower may fetch. Not while more than enough is enqueued and not written, or
-    /// while the disk has no room for more: then the partition reports itself again. But it fetches
-    /// once from each leader, to hear of what that one deletes.
+    /// True if a follower may fetch. It may not while too much data is queued for writing or the
+    /// disk is full; the partition then notifies the link later. Even with a full disk it fetches
+    /// once from each leader, to learn about deletions.
     fn may_fetch(&self, state: &mut State) -> bool {
         let log = state.replica().log();
         let has_unwritten = log.written_end() < log.log_end();
@@ -155,19 +154,19 @@ impl Partition {
         true
     }
 
-    /// Whether this much of its leader's log may be copied to this disk.
+    /// True if the disk has space for `bytes` of replicated data.
     fn has_room_for(&self, state: &State, bytes: usize) -> bool {
         self.context.hooks.disk().admits(state.copies_as(), bytes)
     }
 
-    /// The disk has no room: the timer looks when it has.
+    /// Pauses fetching because the disk is full. The timer checks for free space.
     fn pause_fetching(&self, state: &mut State, bytes: usize) {
         state.await_room(bytes);
         self.context.fetching_paused.store(true, Ordering::Release);
     }
 
-    /// On a follower that stopped fetching for want of room: fetches on, if there is enough beside
-    /// what others were promised. Returns what it is promised itself, bytes.
+    /// Resumes a follower that paused for lack of disk space, if there is enough beyond the
+    /// `promised_bytes` of other followers. Returns the number of bytes promised to this follower.
     pub(crate) fn resume_fetching(self: &Arc<Self>, promised_bytes: usize) -> usize {
         let mut state = self.state.lock();
         if !state.resume_fetching() {
@@ -184,14 +183,14 @@ impl Partition {
         }
     }
 
-    /// Whether it follows that broker.
+    /// True if this replica follows `leader`.
     pub fn follows(&self, leader: BrokerId) -> bool {
         self.state.lock().follows() == Some(leader)
     }
 
-    /// Acts upon a leader's answer: appends its batches, or cuts the log back. Returns whether the
-    /// follower may fetch on at once; if not, it reports itself when it may. After an error the
-    /// caller fetches again later.
+    /// Applies a leader's response: appends its batches or truncates the log. Returns true if the
+    /// follower may fetch again immediately. Otherwise the partition notifies the link when it may.
+    /// After an error, the caller fetches again later.
     pub fn append_fetched(
         self: &Arc<Self>,
         leader_epoch: LeaderEpoch,
@@ -205,8 +204,8 @@ impl Partition {
         }
         let size = |batches: &Vec<BatchToAppend>| batches.iter().map(|batch| batch.bytes.len()).sum();
         let bytes: usize = answer.batches().map_or(0, size);
-        // It was asked for when there was room, as for many other partitions. What is not appended
-        // is fetched again; what else the leader says holds.
+        // There was space at fetch time, but many other partitions fetched too. Batches that are
+        // not appended are fetched again. The rest of the response still applies.
         let has_room = bytes == 0 || self.has_room_for(&state, bytes);
         if !has_room {
             answer = answer.map(|_| Vec::new());
@@ -243,13 +242,13 @@ impl Partition {
     }
 }
 
-/// Why a follower refuses a leader's answer. Nothing of it was appended.
+/// Reason why a follower rejects a leader's response. Nothing was appended.
 #[derive(Debug, thiserror::Error)]
 pub enum AnswerError {
-    /// A batch is damaged, or not from a log.
+    /// A batch is corrupt, or does not come from a log.
     #[error("a replicated batch is refused: {0}")]
     Batch(#[from] tidelog_record::BatchError),
-    /// The answer does not fit the follower's log or epoch.
+    /// The response does not match the follower's log or epoch.
     #[error(transparent)]
     Invalid(#[from] tidelog_replica::InvalidFetch),
 }

@@ -9,7 +9,7 @@ use tokio::sync::Notify;
 use super::partition::Partition;
 
 impl Partition {
-    /// The high watermark. An error if this broker does not serve as the leader of this epoch.
+    /// Returns the high watermark. Fails unless this broker serves as the leader in `epoch`.
     pub fn high_watermark(&self, epoch: LeaderEpoch) -> Result<Offset, Refusal> {
         let state = self.state.lock();
         self.check(&state)?;
@@ -17,12 +17,12 @@ impl Partition {
         Ok(state.replica().consumer_read(Some(epoch), start)?.until)
     }
 
-    /// Waits until the high watermark is above `seen`, and answers it. An error as soon as this
-    /// broker does not serve as the leader of this epoch. Cancel-safe.
+    /// Waits until the high watermark is above `seen`, and returns it. Fails as soon as this broker
+    /// no longer serves as the leader in `epoch`. Cancel-safe.
     pub async fn high_watermark_above(&self, epoch: LeaderEpoch, seen: Offset) -> Result<Offset, Refusal> {
         let waiting = Waiting::at(iter::once(self));
         loop {
-            // Registered first, then asked: a move in between is not missed.
+            // Register before checking, so that no change in between is missed.
             let high_watermark = self.high_watermark(epoch)?;
             if high_watermark > seen {
                 return Ok(high_watermark);
@@ -32,8 +32,8 @@ impl Partition {
     }
 }
 
-/// A place among those whom partitions wake when their high watermark or their role changes; given
-/// up on drop.
+/// A registration to be woken when a partition's high watermark or role changes. Deregisters on
+/// drop.
 pub(super) struct Waiting<'a, P: Iterator<Item = &'a Partition> + Clone> {
     partitions: P,
     notify: Arc<Notify>,

@@ -1,4 +1,4 @@
-//! Cluster metadata, applied to this broker's replicas.
+//! Applies cluster metadata to this broker's replicas.
 
 use std::sync::Arc;
 
@@ -14,17 +14,17 @@ use super::news::News;
 use super::partition::Partition;
 
 impl ReplicaManager {
-    /// Acts upon an image: makes replicas that are assigned here, moves them between roles, deletes
-    /// those of topics that are listed as purged. Images must come in order; some may be left out.
-    /// Blocks where replicas are made or deleted: not for a tokio thread (see
+    /// Applies an image: creates the replicas assigned to this broker, changes their roles, and
+    /// deletes those of purged topics. Images must arrive in order, but some may be skipped. Blocks
+    /// while creating or deleting replicas, so do not call it on a tokio thread (see
     /// [`ReplicaManager::apply_image_on`]).
     ///
-    /// Nothing happens before this broker is registered ([`ReplicaManager::registered`]).
+    /// Does nothing until this broker is registered ([`ReplicaManager::registered`]).
     pub fn apply_image(&self, image: &Arc<ClusterImage>) -> Result<(), StoreError> {
         let mut applied = self.applied.lock();
         let exists = |id| self.partition(id).is_some();
         let Some(plan) = applied.plan(image, self.context.local, self.broker_epoch(), exists) else {
-            // The image is applied, but the broker's session may have begun since.
+            // The image was already applied, but the broker's session may have started since.
             self.context.serving.send_replace(());
             return Ok(());
         };
@@ -44,8 +44,8 @@ impl ReplicaManager {
         self.note_retention(applied.image().map(AsRef::as_ref), image);
         let is_first = applied.done(Arc::clone(image), &plan);
         self.serve(plan.broker_epoch);
-        // Nobody waits for this. If the process ends before it is done, the next one finds the
-        // topics listed still.
+        // No client waits for this. If the process exits first, the topics are still listed as
+        // purged after the restart.
         for partition in gone {
             self.context.store.delete(partition.local)?;
         }
@@ -57,15 +57,15 @@ impl ReplicaManager {
         Ok(())
     }
 
-    /// The same, awaited on a thread where it may block.
+    /// Runs `apply_image` on the blocking pool.
     pub async fn apply_image_on(self: &Arc<Self>, image: Arc<ClusterImage>) -> Result<(), StoreError> {
         let manager = Arc::clone(self);
         let applied = tokio::task::spawn_blocking(move || manager.apply_image(&image)).await;
         applied.unwrap_or_else(|error| Err(StoreError::Failed(format!("metadata was not applied: {error}"))))
     }
 
-    /// Partitions on this disk that the applied image does not assign to this broker, and that are
-    /// of no topic that can be restored. They are reported, never deleted by themselves (R12).
+    /// Returns the partitions on this disk that are neither assigned to this broker nor part of a
+    /// restorable topic. They are reported but never deleted automatically (R12).
     pub fn strays(&self) -> Vec<TopicIdPartition> {
         let applied = self.applied.lock();
         let Some(image) = applied.image() else {
@@ -109,7 +109,7 @@ impl ReplicaManager {
         Ok(())
     }
 
-    /// Takes replicas out: they serve nobody and take part in nothing. Their logs are still there.
+    /// Takes replicas out of service. Their logs stay on disk.
     fn retire(&self, gone: &[TopicIdPartition]) -> Vec<Arc<Partition>> {
         let gone: Vec<_> = gone.iter().filter_map(|id| self.partition(*id)).collect();
         for partition in &gone {
@@ -125,7 +125,8 @@ impl ReplicaManager {
     }
 }
 
-/// Shows a replica its registration, if the image has one. That of a deleted topic has no leader.
+/// Applies a replica's registration, if the image has one. A deleted topic's registration has no
+/// leader.
 fn show(partition: &Arc<Partition>, image: &ClusterImage, plan: &Plan) {
     if let Some(registration) = image.kept_partition(partition.id()) {
         let topic = image.topic(partition.id().topic_id);

@@ -1,4 +1,4 @@
-//! What this broker holds.
+//! The set of replicas on this broker.
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -24,7 +24,7 @@ use super::produce::{AppendPermit, Produce, ProduceCompletion};
 use super::readers::Readers;
 use super::store_events::StoreEvents;
 
-/// The partition replicas of a broker. See the module's page for how they work.
+/// The partition replicas of a broker. See the module documentation for how they work.
 pub struct ReplicaManager {
     pub(crate) context: Arc<Context>,
     events: Arc<StoreEvents>,
@@ -32,13 +32,13 @@ pub struct ReplicaManager {
     pub(crate) applied: Mutex<Applied>,
     pub(super) acted: ActedIndex,
     registered: watch::Sender<Option<BrokerEpoch>>,
-    /// Whether the broker serves; the context's `fenced` follows it under this lock.
+    /// Tracks whether the broker serves. The context's `fenced` is updated under this lock.
     standing: Mutex<Standing>,
 }
 
 impl ReplicaManager {
-    /// Takes over what the store holds: every replica is offline until cluster metadata is applied.
-    /// Reads every partition's state: not for a tokio thread.
+    /// Loads the replicas from the store. Each is offline until cluster metadata is applied. Reads
+    /// every partition's state, so do not call it on a tokio thread.
     ///
     /// `events` is the listener that the store was opened with. Must be called within a tokio
     /// runtime's context.
@@ -89,16 +89,17 @@ impl ReplicaManager {
         Ok(Arc::new(manager))
     }
 
-    /// Tells where partitions that follow have their streams to leaders. Once, before the first
-    /// image.
+    /// Sets the links that follower partitions use to reach their leaders. Call once, before the
+    /// first image.
     pub fn connect(&self, links: Arc<dyn FollowerLinks>) {
         if self.context.links.set(links).is_err() {
             tracing::error!("the replicas have their links already");
         }
     }
 
-    /// The broker was registered, under this epoch: images from there on give it leaderships (R3).
-    /// It serves once such an image is applied; what it led under an earlier registration ends now.
+    /// Records that the broker was registered under `epoch`. Only images from that epoch on give it
+    /// leaderships (R3), and it serves once such an image is applied. Leaderships from an earlier
+    /// registration end now.
     pub fn registered(&self, epoch: BrokerEpoch) {
         if self.stand(|standing| standing.registered(epoch)) {
             self.each(|partition| partition.fence());
@@ -106,14 +107,15 @@ impl ReplicaManager {
         }
     }
 
-    /// The broker has lost touch with the cluster: from now on it acknowledges nothing and serves
-    /// no reads, until it is registered anew (R3). What waits is answered as being of unknown fate.
+    /// Fences the broker after it has lost contact with the cluster. It acknowledges nothing and
+    /// serves no reads until it has registered again (R3). Pending requests fail with an unknown
+    /// outcome.
     pub fn fence(&self) {
         self.stand(Standing::fence);
         self.each(|partition| partition.fence());
     }
 
-    /// An image of this registration is applied.
+    /// Records that an image for the registration `epoch` has been applied.
     pub(crate) fn serve(&self, epoch: BrokerEpoch) {
         self.stand(|standing| standing.applied(epoch));
     }
@@ -126,50 +128,50 @@ impl ReplicaManager {
         changed
     }
 
-    /// How far this broker is with removing what was purged.
+    /// Returns this broker's progress in removing purged topics.
     pub fn acted_index(&self) -> ActedIndex {
         self.acted.clone()
     }
 
-    /// Whether it is fenced.
+    /// True if this broker is fenced.
     pub fn is_fenced(&self) -> bool {
         self.context.is_fenced()
     }
 
-    /// This broker's id.
+    /// Returns this broker's id.
     pub fn local(&self) -> BrokerId {
         self.context.local
     }
 
-    /// The epoch of this broker's registration, once it has one.
+    /// Returns the epoch of this broker's registration, once it has one.
     pub fn broker_epoch(&self) -> Option<BrokerEpoch> {
         *self.registered.borrow()
     }
 
-    /// The same, to wait for changes.
+    /// Subscribes to changes of the broker epoch.
     pub fn watch_broker_epoch(&self) -> watch::Receiver<Option<BrokerEpoch>> {
         self.registered.subscribe()
     }
 
-    /// Changes whenever this broker may serve other partitions than before: an image was applied,
-    /// the broker was fenced or registered, or a new leader knows what is committed. After a
-    /// process was paused, it may serve again without a change: do not wait for one for long.
+    /// Returns a watch that fires when the set of served partitions may have changed: an image was
+    /// applied, the broker was fenced or registered, or a new leader learned what is committed. A
+    /// paused process may resume serving without a notification, so wait only briefly.
     pub fn watch_serving(&self) -> watch::Receiver<()> {
         self.context.serving.subscribe()
     }
 
-    /// A partition, if this broker has a replica of it.
+    /// Returns a partition if this broker has a replica of it.
     pub fn partition(&self, id: TopicIdPartition) -> Option<Arc<Partition>> {
         self.by_id.read().get(&id).cloned()
     }
 
-    /// All partitions, in no order.
+    /// Returns all partitions, in no particular order.
     pub fn partitions(&self) -> Vec<Arc<Partition>> {
         self.by_id.read().values().cloned().collect()
     }
 
-    /// Waits for room for a batch of this many bytes: the back-pressure on producers. A batch that
-    /// is larger than all the room there is gets all of it.
+    /// Waits for write buffer space for a batch of `bytes`. This is the backpressure on producers.
+    /// A batch larger than the whole budget takes all of it.
     pub async fn reserve(&self, bytes: usize) -> AppendPermit {
         let most = self.context.limits.unwritten_produce_bytes;
         let bytes = u32::try_from(bytes).unwrap_or(most).min(most);
@@ -177,7 +179,7 @@ impl ReplicaManager {
         AppendPermit(permit.expect("the budget is never closed"))
     }
 
-    /// Whether a partition remembers an idempotent producer.
+    /// True if the partition has state for this idempotent producer.
     pub fn remembers(&self, id: TopicIdPartition, producer: ProducerId) -> bool {
         self.partition(id).is_some_and(|partition| {
             let state = partition.state.lock();
@@ -190,13 +192,13 @@ impl ReplicaManager {
         self.target(id)?.append(produce)
     }
 
-    /// Reads, waiting for enough; answers stand in the order of the request. Cancel-safe.
+    /// Reads the partitions, waiting until enough data is available. Results are in request order.
+    /// Cancel-safe.
     pub async fn fetch(&self, request: FetchRequest<TopicIdPartition>) -> FetchResponse {
         fetch::fetch(request.resolve(|id| self.target(id)), &self.context.fetch_budget).await
     }
 
-    /// Runs what takes long on a thread where that holds nobody up, a few at a time, together with
-    /// the reads of the disk.
+    /// Runs slow work on the blocking pool. It shares the concurrency limit of disk reads.
     pub async fn off_workers<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> T + Send + 'static,
@@ -205,7 +207,7 @@ impl ReplicaManager {
         done.map_err(|error| Refusal::new(ErrorCode::UnknownServerError, error.to_string()))
     }
 
-    /// A partition to serve from, or the refusal that a client gets.
+    /// Returns the partition to serve from, or the error for the client.
     pub fn target(&self, id: TopicIdPartition) -> Result<Arc<Partition>, Refusal> {
         self.partition(id).ok_or_else(|| {
             let message = "this broker has no replica of the partition; refresh metadata";
@@ -213,12 +215,12 @@ impl ReplicaManager {
         })
     }
 
-    /// A broker gave a sign of life on its replication stream.
+    /// Records that a message from `broker` arrived on its replication stream.
     pub fn heard_from(&self, broker: BrokerId) {
         self.context.heard.write().insert(broker, self.context.now());
     }
 
-    /// Waits until no task of the replicas is left, for an orderly stop.
+    /// Waits until all replica tasks have finished, for a graceful shutdown.
     pub async fn drained(&self) {
         self.context.tasks.close();
         self.context.tasks.wait().await;

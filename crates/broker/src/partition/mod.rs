@@ -1,32 +1,33 @@
 //! The partition replicas of this broker: the driver of the `replica` crate.
 //!
-//! A [`Partition`] is a state machine under a short mutex. Requests come from tokio, progress from
-//! the store's threads; each call into the machine performs its effects before it lets go of the
-//! lock, and no effect waits for the disk: the store only enqueues, waiters are woken, the rest is
-//! handed to a task.
+//! A [`Partition`] is a state machine under a briefly held mutex. Requests come from tokio, and
+//! progress from the store's threads. Each call into the machine performs its effects before
+//! releasing the lock. No effect waits for the disk: the store only enqueues, waiters are woken,
+//! and other work is handed to a task.
 //!
-//! 1. [`ReplicaManager::append`] gives a batch its offsets and enqueues it: in the order of the
-//!    calls. What it returns waits for the acknowledgement, so that many can be in flight.
-//! 2. The store reports to [`StoreEvents`]; *written* feeds followers, *durable* moves the high
-//!    watermark, which answers produces and wakes consumers' fetches.
-//! 3. [`ReplicaManager::apply_image`] makes, moves and deletes replicas as cluster metadata says.
-//! 4. [`ReplicaManager::run`] looks after what time changes: lagging followers, checkpoints,
-//!    expiry.
+//! 1. [`ReplicaManager::append`] assigns offsets to a batch and enqueues it, in call order. It
+//!    returns a handle that waits for the acknowledgement, so many appends can be in flight.
+//! 2. The store reports to [`StoreEvents`]. *Written* data is sent to followers. *Durable* data
+//!    moves the high watermark, which acknowledges produce requests and wakes consumers' fetches.
+//! 3. [`ReplicaManager::apply_image`] creates and deletes replicas and changes their roles,
+//!    following the cluster metadata.
+//! 4. [`ReplicaManager::run`] does the periodic work: lagging followers, checkpoints and expiry.
 //!
-//! The manager owns the partitions, a partition the context, the context the store. Everything else
-//! (the store's reports, lists, links) knows partitions by id or weakly, so that dropping the
-//! manager ends the store.
+//! The manager owns the partitions, a partition owns the context, and the context owns the store.
+//! Everything else (store reports, lists, links) refers to partitions by id or weakly, so dropping
+//! the manager closes the store.
 //!
-//! - `manager`: what this broker holds; `store_events`: the store's reports
-//! - `image`: cluster metadata, applied; `acted`: how far, where it deletes replicas
-//! - `partition`: one replica, and `state`, what its lock guards: the replica and who waits for it
-//! - `effects`: what a replica's effects mean here
-//! - `produce`, `fetch`, `high_watermark`, `offsets`, `delete_records`, `followers`: its callers
-//! - `context`: what all partitions share
-//! - `news`: what happens to many partitions, told in one line
-//! - `timers`: the one timer; `retention`, by the `agenda`: logs that are old or large enough to
-//!   lose their beginning
-//! - `compaction`: logs that lose what newer records have replaced
+//! - `manager`: the set of replicas; `store_events`: the store's reports
+//! - `image`: applies cluster metadata; `purged_index`: progress in deleting purged replicas
+//! - `partition`: one replica; `state`: the data under its lock, including waiting requests
+//! - `effects`: performs a replica's effects
+//! - `produce`, `fetch`, `high_watermark`, `offsets`, `delete_records`, `followers`: operations on
+//!   a partition
+//! - `context`: state shared by all partitions
+//! - `event_log`: logs an event on many partitions as one line
+//! - `timers`: the single timer
+//! - `retention`, `retention_schedule`: delete the start of logs that are too old or too large
+//! - `compaction`: removes records that newer records have superseded
 
 mod acted;
 mod agenda;

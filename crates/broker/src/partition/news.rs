@@ -1,7 +1,7 @@
-//! What happens to many partitions at once, told in one line of the log.
+//! Logs an event that affects many partitions as a single line.
 //!
-//! A broker that takes over thousands of partitions says so once, with the first of their names.
-//! What happens to a single one stands in the log too, at the level *debug*.
+//! A broker that takes over thousands of partitions logs that once, with the first few names. Each
+//! partition's event is also logged at debug level.
 
 use std::fmt::{self, Write as _};
 use std::time::Duration;
@@ -9,21 +9,21 @@ use std::time::Duration;
 use tidelog_cluster::image::ClusterImage;
 use tidelog_types::TopicIdPartition;
 
-/// How long news is gathered before it is told.
+/// Time for which events are collected before they are logged.
 const GATHERED_FOR: Duration = Duration::from_secs(1);
-/// How many partitions a line names.
+/// Maximum number of partitions named in one line.
 const NAMED: usize = 5;
 
-/// What happened to a partition.
+/// A partition event worth logging.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum News {
-    /// This broker leads it now.
+    /// This broker became the leader.
     Leads,
-    /// This broker led it, and does no more.
+    /// This broker is no longer the leader.
     LeadsNoMore,
-    /// Its leader here asked for other in-sync replicas.
+    /// The local leader proposed an ISR change.
     OtherIsr,
-    /// Its topic was deleted.
+    /// The partition's topic was deleted.
     Deleted,
 }
 
@@ -40,14 +40,14 @@ impl News {
     }
 }
 
-/// News that is gathered and not told yet.
+/// Events that have been collected but not logged yet.
 #[derive(Debug, Default)]
 pub(crate) struct Gathered {
     since: Option<Duration>,
     tallies: [Tally; News::ALL.len()],
 }
 
-/// The partitions that one thing happened to.
+/// The partitions affected by one kind of event.
 #[derive(Debug, Default, Clone, PartialEq, Eq)]
 struct Tally {
     count: usize,
@@ -64,13 +64,13 @@ impl Gathered {
         }
     }
 
-    /// What is to be told now, if it was gathered for long enough.
+    /// Takes the collected events if they are due to be logged.
     pub(crate) fn due(&mut self, now: Duration) -> Option<Self> {
         let since = self.since?;
         (now >= since + GATHERED_FOR).then(|| std::mem::take(self))
     }
 
-    /// Writes a line for each kind of news, with the names that topics have in this image.
+    /// Logs one line per kind of event, with topic names from `image`.
     pub(crate) fn tell(&self, image: Option<&ClusterImage>) {
         for (news, tally) in News::ALL.into_iter().zip(&self.tallies) {
             if tally.count > 0 {
@@ -81,7 +81,7 @@ impl Gathered {
     }
 }
 
-/// "orders-0, orders-1 and 7 more".
+/// Formats a tally as "orders-0, orders-1 and 7 more".
 struct Names<'a> {
     tally: &'a Tally,
     image: Option<&'a ClusterImage>,

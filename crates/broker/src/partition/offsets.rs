@@ -1,4 +1,4 @@
-//! Offsets by position or timestamp.
+//! Looks up offsets by position or timestamp.
 
 use std::ops::ControlFlow::{self, Break, Continue};
 use std::sync::Arc;
@@ -10,40 +10,40 @@ use tidelog_types::{ErrorCode, LeaderEpoch, LocalPartition, Offset, Refusal};
 
 use super::partition::Partition;
 
-/// How much of a log is read at a time when a timestamp is looked for, bytes.
+/// Size of one read during a timestamp search, in bytes.
 const LOOKUP_BYTES: usize = 1024 * 1024;
 
-/// Which offset is asked for.
+/// The offset to look up.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum OffsetQuery {
     /// The log start offset.
     Earliest,
     /// The high watermark (R4).
     Latest,
-    /// The first record whose timestamp is at least this, milliseconds since 1970; the high
-    /// watermark if there is none.
+    /// The first record with at least this timestamp, in milliseconds since the Unix epoch. The
+    /// high watermark if there is none.
     Timestamp(i64),
-    /// The first of the records with the largest timestamp; the high watermark if there is none.
+    /// The first record with the largest timestamp. The high watermark if there is none.
     Newest,
 }
 
-/// What was found.
+/// Result of an offset lookup.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct QueriedOffset {
-    /// The offset that was asked for.
+    /// The requested offset.
     pub offset: Offset,
-    /// The timestamp of the record there, if one was looked for and found.
+    /// Timestamp of the record at `offset`, if a timestamp search found one.
     pub timestamp_ms: Option<i64>,
-    /// The answering leader's epoch.
+    /// Epoch of the responding leader.
     pub leader_epoch: LeaderEpoch,
-    /// The size of the whole log, bytes, if the latest offset was asked for: see
+    /// Size of the whole log in bytes, set only for the latest offset: see
     /// [`LogStore::size_bytes`].
     pub size_bytes: Option<u64>,
 }
 
 impl Partition {
-    /// Lets the log begin at an offset where a batch begins, as the leader of this epoch: what lies
-    /// below goes on every replica. At most the high watermark.
+    /// As the leader in `leader_epoch`, deletes the records below `log_start` on every replica.
+    /// `log_start` must be a batch boundary, and at most the high watermark.
     pub fn trim(self: &Arc<Self>, leader_epoch: LeaderEpoch, log_start: Offset) -> Result<(), Refusal> {
         let mut state = self.state.lock();
         self.check(&state)?;
@@ -52,15 +52,15 @@ impl Partition {
         Ok(())
     }
 
-    /// The first offset that is kept.
+    /// Returns the log start offset.
     pub fn log_start(&self) -> Result<Offset, Refusal> {
         let state = self.state.lock();
         self.check(&state)?;
         Ok(state.replica().earliest_offset(None)?.0)
     }
 
-    /// The largest epoch of the log that is at most `epoch`, and where it ends; `None` for one that
-    /// is yet to come.
+    /// Returns the log's largest epoch that is at most `epoch`, and its end offset. Returns `None`
+    /// for a future epoch.
     pub fn end_of_epoch(
         &self,
         leader_epoch: Option<LeaderEpoch>,
@@ -71,7 +71,7 @@ impl Partition {
         state.replica().end_of_epoch(leader_epoch, epoch)
     }
 
-    /// Answers a query for an offset.
+    /// Looks up an offset.
     pub async fn list_offset(
         self: &Arc<Self>,
         leader_epoch: Option<LeaderEpoch>,
@@ -134,7 +134,7 @@ impl Partition {
         self.look_through(from, until, None, look).await
     }
 
-    /// The first of the newest records below `until`.
+    /// Finds the first record with the largest timestamp below `until`.
     async fn newest(&self, mut until: Offset) -> Result<Option<(Offset, i64)>, Refusal> {
         let mut newest: Option<(Offset, i64)> = None;
         loop {
@@ -156,13 +156,13 @@ impl Partition {
                 (Some(found), Some(later)) if found.1 < later.1 => Some(later),
                 (found, later) => found.or(later),
             };
-            // A batch keeps the time of a record that compaction removed: one before it may have
-            // the newest that is left.
+            // A batch header keeps the timestamp of a record that compaction removed, so an earlier
+            // batch may hold the newest remaining record.
             until = from;
         }
     }
 
-    /// Looks through batches from an offset on, until `look` has seen enough.
+    /// Folds `visit` over the batches from `next` on, until it breaks.
     async fn look_through<T: Send + 'static>(
         &self,
         mut next: Offset,
@@ -178,7 +178,7 @@ impl Partition {
             }
             next = read.next;
             let mut batches = read.batches.into_iter();
-            // Opening may take long: not here.
+            // Decompression may be slow, so run it on the blocking pool.
             let look = move || {
                 Ok(batches.try_fold(seen, |seen, batch| match look(seen, batch) {
                     Ok(Continue(seen)) => Continue(seen),
@@ -196,8 +196,8 @@ impl Partition {
     }
 }
 
-/// The batch with the largest timestamp of those that begin below `until`, by its header: where it
-/// begins, and that timestamp.
+/// Finds the batch with the largest header timestamp among those that begin below `until`. Returns
+/// its base offset and that timestamp.
 fn newest_batch(
     store: &dyn LogStore,
     local: LocalPartition,
@@ -225,7 +225,7 @@ fn first_in(batch: Bytes, log_start: Offset, timestamp_ms: i64) -> Result<Option
     Ok(found)
 }
 
-/// The first of the newest records of a batch, or the one that was found before.
+/// Returns the batch's first record with the largest timestamp, or `before` if no record is newer.
 fn newest_in(
     batch: Bytes,
     log_start: Offset,
@@ -242,7 +242,8 @@ fn newest_in(
     Ok(newest)
 }
 
-/// Gives offset and time of each undeleted record that is as new, until `look` has seen enough.
+/// Calls `visit` with the offset and timestamp of each undeleted record at or after `timestamp_ms`,
+/// until it breaks.
 fn each_since(
     batch: Bytes,
     log_start: Offset,
@@ -286,7 +287,7 @@ mod tests {
         builder.build(None).unwrap()
     }
 
-    /// A batch whose records compaction removed.
+    /// Builds a batch that compaction has emptied.
     fn emptied_at(timestamp_ms: i64) -> Batch {
         Batch::header_only(EmptiedRange {
             base_offset: Offset(0),

@@ -1,4 +1,4 @@
-//! One replica of a partition, as the broker holds it.
+//! One replica of a partition on this broker.
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -14,9 +14,9 @@ use super::state::{State, indeterminate};
 /// One partition replica of this broker.
 pub struct Partition {
     id: TopicIdPartition,
-    /// Set once the metadata has shown its topic.
+    /// The topic's name, set once it appears in the metadata.
     pub(super) topic: OnceLock<TopicName>,
-    /// The store's name for its log.
+    /// The store's id for the log.
     pub(super) local: LocalPartition,
     pub(super) context: Arc<Context>,
     pub(super) state: Mutex<State>,
@@ -38,12 +38,13 @@ impl Partition {
         })
     }
 
-    /// The topic's id and the partition's index.
+    /// Returns the topic id and partition index.
     pub fn id(&self) -> TopicIdPartition {
         self.id
     }
 
-    /// Its name in log lines: `orders-3`, or with the topic's id while the name is unknown.
+    /// Returns the name for log lines, such as `orders-3`. Uses the topic id while the name is
+    /// unknown.
     pub fn name(&self) -> String {
         match self.topic.get() {
             Some(topic) => format!("{topic}-{}", self.id.partition),
@@ -51,17 +52,18 @@ impl Partition {
         }
     }
 
-    /// What an operator sees of it.
+    /// Returns the status shown to operators.
     pub fn status(&self) -> PartitionStatus {
         self.state.lock().replica().status()
     }
 
-    /// The size of its log on this broker's disk, bytes; 0 once it is deleted.
+    /// Returns the size of the log on this broker's disk, in bytes. 0 once it is deleted.
     pub fn size_bytes(&self) -> u64 {
         self.context.store.size_bytes(self.local).unwrap_or_default()
     }
 
-    /// Tells the replica something, and performs what follows from it before the lock is let go.
+    /// Passes an event to the replica, and performs the resulting effects before releasing the
+    /// lock.
     pub(super) fn tell(self: &Arc<Self>, event: impl FnOnce(&mut Replica, Duration) -> Vec<Effect>) {
         let mut state = self.state.lock();
         let effects = event(state.replica_mut(), self.context.now());
@@ -88,21 +90,21 @@ impl Partition {
         self.tell(Replica::expire_producers);
     }
 
-    /// On a leader, looks after the ISR.
+    /// On a leader, checks whether the ISR must change.
     pub(super) fn tick(self: &Arc<Self>) {
         let context = &self.context;
         let heard = |broker: BrokerId| context.heard.read().get(&broker).copied().unwrap_or_default();
         self.tell(|replica, now| replica.tick(now, &heard));
     }
 
-    /// Ticks a partition that is on the timer's list. Returns whether it stays there.
+    /// Ticks a partition that is on the timer's list. Returns true if it stays on the list.
     pub(super) fn tick_listed(self: &Arc<Self>) -> bool {
         self.tick();
         self.state.lock().stays_ticking()
     }
 
-    /// Notes the high watermark on disk. What it covers may be old or much enough to be deleted one
-    /// day.
+    /// Checkpoints the high watermark. Also notifies the retention schedule, because the newly
+    /// committed data may expire later.
     pub(super) fn checkpoint(&self) {
         let mut state = self.state.lock();
         let Some(high_watermark) = state.checkpoint() else {
@@ -115,22 +117,24 @@ impl Partition {
         }
     }
 
-    /// The topic was deleted and can be restored: answers every produce that waits, and keeps the
-    /// log.
+    /// Fails all pending produce requests but keeps the log. Used when the topic is deleted but can
+    /// still be restored.
     pub(super) fn suspend(&self) {
         self.state.lock().fenced(&deleted_meanwhile());
     }
 
-    /// Answers everybody who waits and takes part in nothing from now on.
+    /// Fails all pending requests and takes the partition out of service.
     pub(super) fn retire(&self) {
         let mut state = self.state.lock();
-        // The link to its leader asks it once more, and forgets it.
+        // Make the link to the leader query this partition once more, so that it drops the
+        // partition.
         self.tell_leader(&state, LinkWork::Fetch);
         self.context.retention.agenda.lock().forget(self.id);
         state.deleted(&deleted_meanwhile());
     }
 
-    /// Answers every produce that waits as one of unknown fate: the broker is cut off (R3).
+    /// Fails all pending produce requests with an unknown outcome, because the broker is fenced
+    /// (R3).
     pub(super) fn fence(&self) {
         let message = "this broker was cut off from the cluster before the answer";
         self.state.lock().fenced(&indeterminate(message));

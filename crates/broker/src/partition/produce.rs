@@ -1,4 +1,4 @@
-//! Appending, and waiting for the acknowledgement.
+//! Appends batches and waits for their acknowledgement.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,41 +14,42 @@ use super::context::DiskUse;
 use super::partition::Partition;
 use super::state::{Acknowledgement, Acks, indeterminate};
 
-/// Room for bytes that are produced and not yet written; from [`super::ReplicaManager::reserve`].
+/// Buffer space for produced bytes that are not yet written, from
+/// [`super::ReplicaManager::reserve`].
 #[derive(Debug)]
 pub struct AppendPermit(pub(crate) OwnedSemaphorePermit);
 
 /// A batch to append.
 #[derive(Debug)]
 pub struct Produce {
-    /// The leader epoch the client believes in; `None` skips the check.
+    /// The leader epoch that the client expects. `None` skips the check.
     pub leader_epoch: Option<LeaderEpoch>,
-    /// A validated batch, base offset 0.
+    /// A validated batch with base offset 0.
     pub batch: Batch,
-    /// When to answer.
+    /// The required acknowledgement level.
     pub acks: Acks,
-    /// What its producer does if it was forgotten.
+    /// The producer's behaviour if the partition has no state for it.
     pub if_forgotten: IfForgotten,
-    /// Which mark of the disk's room it goes by.
+    /// Selects the free disk space threshold that applies.
     pub purpose: DiskUse,
-    /// Room for it.
+    /// Buffer space reserved for the batch.
     pub permit: AppendPermit,
 }
 
-/// Where a batch stands.
+/// Position of an appended batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Produced {
-    /// Offset of its first record.
+    /// Offset of the batch's first record.
     pub base_offset: Offset,
-    /// The epoch of the answering leader.
+    /// Epoch of the responding leader.
     pub leader_epoch: LeaderEpoch,
     /// The log start offset.
     pub log_start: Offset,
-    /// Whether it had been stored before (R9).
+    /// True if the batch was already stored (R9).
     pub duplicate: bool,
 }
 
-/// The answer to come of a batch that was appended. Dropping it takes nothing back.
+/// The pending acknowledgement of an appended batch. Dropping it does not undo the append.
 #[derive(Debug)]
 #[must_use = "the batch is acknowledged only by what this resolves to"]
 pub struct ProduceCompletion {
@@ -58,13 +59,13 @@ pub struct ProduceCompletion {
 }
 
 impl ProduceCompletion {
-    /// Where the batch stands if it is acknowledged.
+    /// Returns the position that the batch has if it is acknowledged.
     pub fn produced(&self) -> Produced {
         self.produced
     }
 
-    /// Waits for the acknowledgement, so long from the append on: who asks late waits less. Every
-    /// error from here on is indeterminate: the batch may or may not stay.
+    /// Waits for the acknowledgement until `timeout` after the append. Every error is
+    /// indeterminate: the batch may or may not remain in the log.
     pub async fn wait(self, timeout: Duration) -> Result<Produced, Refusal> {
         let Some(done) = self.done else {
             return Ok(self.produced);
@@ -85,9 +86,9 @@ impl ProduceCompletion {
 }
 
 impl Partition {
-    /// Gives a batch its offsets and enqueues it; never waits. Batches stand in the order of the
-    /// calls. An error means that nothing was appended, but for NOT_ENOUGH_REPLICAS_AFTER_APPEND:
-    /// then it was, by an earlier call.
+    /// Assigns offsets to a batch and enqueues it without waiting. Batches are stored in call
+    /// order. An error means that nothing was appended, except for
+    /// NOT_ENOUGH_REPLICAS_AFTER_APPEND, which means that an earlier call appended the batch.
     pub fn append(self: &Arc<Self>, produce: Produce) -> Result<ProduceCompletion, Refusal> {
         let request = AppendRequest {
             leader_epoch: produce.leader_epoch,
@@ -99,7 +100,7 @@ impl Partition {
         self.check(&state)?;
         let size_bytes = request.batch.size_bytes as usize;
         let disk = self.context.hooks.disk();
-        // A batch that is stored already takes no room: a full disk is no reason to refuse it.
+        // A duplicate batch needs no space, so a full disk is no reason to refuse it.
         if !disk.admits(produce.purpose, size_bytes) && !state.replica().is_duplicate(&request.batch) {
             let message = format!(
                 "the disk of broker {} is filled up to its reserve: delete topics at once or enlarge it; reads go on",

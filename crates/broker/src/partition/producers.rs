@@ -1,11 +1,11 @@
-//! The idempotent producers that a partition remembers.
+//! The idempotent producer state of a partition.
 
 use tidelog_types::{ProducerState, Refusal};
 
 use super::partition::Partition;
 
 impl Partition {
-    /// This replica's producers, by id. A follower answers, too, as in Kafka.
+    /// Returns this replica's producers, sorted by id. Works on followers too, as in Kafka.
     pub fn producers(&self) -> Result<Vec<ProducerState>, Refusal> {
         let state = self.state.lock();
         self.check(&state)?;

@@ -1,4 +1,4 @@
-//! Reads that may touch the disk: on threads of their own, a few at a time.
+//! Runs reads that may touch the disk on the blocking pool, with limited concurrency.
 
 use std::sync::Arc;
 
@@ -17,7 +17,7 @@ impl Readers {
         }
     }
 
-    /// Runs a read. A caller that stops waiting for it before it began cancels it.
+    /// Runs a read. Dropping the future before the read has started cancels it.
     pub(crate) async fn run<T, F>(&self, read: F) -> Result<T, StoreError>
     where
         T: Send + 'static,

@@ -1,13 +1,13 @@
-//! The driver of [retention](tidelog_replica::retention): looks at the logs that this broker leads
-//! when that is due, and at no others.
+//! The driver of [retention](tidelog_replica::retention). It checks only the logs that this broker
+//! leads, and only when they are due.
 //!
-//! 1. A partition gets a place on the agenda when it is led here, when its topic asks for another
-//!    retention, and when its high watermark has moved.
-//! 2. [`ReplicaManager::retain`] looks at what is due, one log after the other, on a thread that
-//!    may wait for the disk. What a topic asks for is read from the newest image each time.
-//! 3. A round ends after [`ROUND_LOOKS`] logs or [`ROUND_BYTES`] deleted, and the next one waits
-//!    for [`REST`]: reads and writes share the disk with it. While produces are refused for want of
-//!    room it does not wait.
+//! 1. A partition is scheduled when this broker becomes its leader, when its topic's retention
+//!    changes, and when its high watermark moves.
+//! 2. [`ReplicaManager::retain`] checks the due logs one at a time, on the blocking pool. The
+//!    topic's policy is read from the latest image each time.
+//! 3. A round ends after [`ROUND_CHECKS`] logs or [`ROUND_BYTES`] deleted bytes. The next round
+//!    waits for [`ROUND_PAUSE`], to leave disk bandwidth for reads and writes. It does not wait
+//!    while produce requests are refused for lack of space.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -26,18 +26,18 @@ use super::partition::Partition;
 use crate::clock::WallClock;
 use crate::ticks;
 
-/// Most that one round deletes, bytes, give or take one log's step.
+/// Maximum number of bytes deleted per round. The last log may exceed it by one step.
 const ROUND_BYTES: u64 = 4 * 1024 * 1024 * 1024;
-/// Most logs that it looks at.
+/// Maximum number of logs checked per round.
 const ROUND_LOOKS: usize = 1000;
-/// How long the next round waits after one that deleted as much.
+/// Pause after a round that reached its byte limit.
 const REST: Duration = Duration::from_secs(10);
-/// When a log is looked at again that could not be read or cut, milliseconds.
+/// Delay before retrying a log that could not be read or trimmed, in milliseconds.
 const RETRY_MS: i64 = 10_000;
-/// How often the log tells at most what was deleted.
+/// Minimum interval between log lines about deletions.
 const TOLD_EVERY: Duration = Duration::from_mins(1);
 
-/// What was deleted and not told in the log yet.
+/// Deletions that have not been logged yet.
 #[derive(Default)]
 struct Untold {
     partitions: BTreeSet<TopicIdPartition>,
@@ -46,7 +46,7 @@ struct Untold {
 }
 
 impl ReplicaManager {
-    /// Deletes what topics do not ask to be kept, until `stop` is cancelled.
+    /// Deletes data beyond the topics' retention until `stop` is cancelled.
     pub async fn retain(self: Arc<Self>, stop: CancellationToken) {
         let mut ticks = ticks::every(self.context.limits.tick_interval);
         let mut untold = Untold::default();
@@ -70,7 +70,7 @@ impl ReplicaManager {
         }
     }
 
-    /// Looks at the logs that are due, and deletes what goes of each. Blocks.
+    /// Checks the logs that are due and deletes their expired data. Blocks.
     pub(crate) fn retention_round(&self) -> Vec<(TopicIdPartition, Expired)> {
         let retention = &self.context.retention;
         let (mut deleted, mut left_bytes) = (Vec::new(), ROUND_BYTES);
@@ -104,19 +104,19 @@ impl ReplicaManager {
         deleted
     }
 
-    /// The clock by which records grow old.
+    /// Returns the clock that determines the age of records.
     pub fn clock(&self) -> &WallClock {
         self.context.hooks.clock()
     }
 
-    /// What retention has deleted on this broker.
+    /// Returns the bytes that retention has deleted on this broker.
     pub fn deleted_bytes(&self) -> DeletedBytes {
         self.context.retention.deleted()
     }
 
-    /// Puts the logs of topics on the agenda that ask for something else than before.
+    /// Schedules the logs of topics whose retention settings have changed.
     pub(super) fn note_retention(&self, before: Option<&ClusterImage>, image: &ClusterImage) {
-        // What is led since the first image has its place there for that.
+        // With the first image, becoming leader has already scheduled every led partition.
         let Some(before) = before else { return };
         let topics = image.topics_of_other_retention(before);
         let mut agenda = self.context.retention.agenda.lock();
@@ -127,8 +127,8 @@ impl ReplicaManager {
         }
     }
 
-    /// What the newest image says. While one is being applied that may have made this broker the
-    /// leader, it is waited for.
+    /// Returns the policy from the latest image. Waits for an image that is being applied, because
+    /// that image may have made this broker the leader.
     fn retention_of(&self, id: TopicIdPartition) -> Policy {
         let applied = self.applied.lock();
         let topic = applied.image().and_then(|image| image.topic(id.topic_id));
@@ -137,10 +137,11 @@ impl ReplicaManager {
 }
 
 impl Partition {
-    /// Deletes what goes of a led log at that moment; of any other nothing. Blocks.
+    /// Deletes the data that has expired at `moment` if this broker leads the log. Blocks.
     fn look(self: &Arc<Self>, policy: Policy, moment: Moment) -> Result<Plan, Refusal> {
         let nothing = |next| Plan { expired: None, next };
-        // Before the log's age is read: whatever is committed by now is told of there.
+        // Read the bounds before the log's age data, so that the age data covers everything
+        // committed.
         let Some(bounds) = self.state.lock().replica().expires() else {
             return Ok(nothing(None));
         };
@@ -169,7 +170,7 @@ impl Untold {
         self.tell();
     }
 
-    /// One line for all of it, now and then.
+    /// Logs one line for all pending deletions, at a limited rate.
     fn tell(&mut self) {
         let is_told = self.told.is_some_and(|told| told.elapsed() < TOLD_EVERY);
         if is_told || self.partitions.is_empty() {

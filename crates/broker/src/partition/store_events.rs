@@ -1,4 +1,4 @@
-//! The store's reports, passed on to partitions.
+//! Forwards the store's reports to partitions.
 
 use std::collections::HashMap;
 use std::sync::{Arc, OnceLock, Weak};
@@ -10,25 +10,25 @@ use tidelog_types::LocalPartition;
 use super::context::Hooks;
 use super::partition::Partition;
 
-/// What the store reports to. Made before the store, which is made before the
-/// [`ReplicaManager`](super::ReplicaManager). It keeps neither partitions nor their surroundings
-/// alive: they hold the store, and the store holds this.
+/// The store's listener. It is created before the store, which is created before the
+/// [`ReplicaManager`](super::ReplicaManager). It holds partitions and hooks weakly, because they
+/// own the store, and the store owns this listener.
 #[derive(Default)]
 pub struct StoreEvents {
     by_local: RwLock<HashMap<LocalPartition, Weak<Partition>>>,
-    /// Told once that the store failed; set by the one manager that takes the reports.
+    /// Notified once if the store fails. Set by the single manager that uses this listener.
     hooks: OnceLock<Weak<dyn Hooks>>,
     failed: OnceLock<StoreError>,
 }
 
 impl StoreEvents {
-    /// Nobody is told of anything yet.
+    /// Creates a listener with no partitions or hooks.
     pub fn new() -> Arc<Self> {
         Arc::default()
     }
 
-    /// From now on these hooks are told if the store fails. An error if it has failed already, or
-    /// if others are told.
+    /// Sets the hooks to notify if the store fails. Fails if the store has already failed, or if
+    /// hooks are already set.
     pub(super) fn tell_failure(&self, hooks: &Arc<dyn Hooks>) -> Result<(), StoreError> {
         if self.hooks.set(Arc::downgrade(hooks)).is_err() {
             return Err(StoreError::Failed(
@@ -58,8 +58,8 @@ impl StoreEvents {
     }
 }
 
-/// Lets go of a partition on a thread of the store. The last to hold it may be the last to hold the
-/// store, whose end waits for its threads: then another thread does that.
+/// Drops a partition reference on a store thread. The last reference may also own the store, and
+/// dropping the store joins its threads. So the last reference is dropped on a new thread.
 fn let_go(partition: Arc<Partition>) {
     if let Some(last) = Arc::into_inner(partition) {
         std::thread::spawn(move || drop(last));

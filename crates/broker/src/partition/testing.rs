@@ -1,5 +1,5 @@
-//! The replicas of one broker over a store in memory, and a cluster whose metadata the test
-//! decides.
+//! Test rig: one broker's replicas over an in-memory store, with cluster metadata that the test
+//! controls.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -33,19 +33,19 @@ pub(crate) fn broker(id: u32) -> BrokerId {
     BrokerId::new(id).unwrap()
 }
 
-/// Broker 1 of a cluster of two.
+/// Broker 1 of a two-broker cluster.
 pub(crate) struct Rig {
     pub(crate) manager: Arc<ReplicaManager>,
-    /// Held by the manager alone.
+    /// Weak, so that only the manager owns the store.
     pub(crate) store: Weak<MemoryStore>,
     pub(crate) image: ClusterImage,
     pub(crate) disk: Arc<TestDisk>,
 }
 
-/// A disk that is full when the test says so.
+/// A disk whose free space the test controls.
 pub(crate) struct TestDisk {
     refused: Mutex<Vec<DiskUse>>,
-    /// Most that there is room for at once, bytes.
+    /// Size of the largest write that is admitted, in bytes.
     room_bytes: AtomicUsize,
 }
 
@@ -59,7 +59,7 @@ impl Default for TestDisk {
 }
 
 impl TestDisk {
-    /// From now on there is room for every use but these.
+    /// Refuses the given uses from now on, and admits all others.
     pub(crate) fn refuse(&self, refused: &[DiskUse]) {
         refused.clone_into(&mut self.refused.lock());
     }
@@ -77,7 +77,7 @@ impl DiskRoom for TestDisk {
     fn taken(&self, _: usize) {}
 }
 
-/// A follower's stream that nobody holds.
+/// Placeholder type for a dangling follower stream.
 struct NoStream;
 
 impl FollowerWaker for NoStream {
@@ -85,7 +85,7 @@ impl FollowerWaker for NoStream {
     fn progressed(&self, _: TopicIdPartition) {}
 }
 
-/// A broker that serves, and whose metadata leader never answers.
+/// Hooks of a serving broker whose metadata leader never responds.
 struct TestHooks {
     disk: Arc<TestDisk>,
     clock: WallClock,
@@ -116,13 +116,13 @@ impl Hooks for TestHooks {
 }
 
 impl Rig {
-    /// With brokers 1 and 2 registered, and nothing applied yet. The store writes only when it is
-    /// stepped.
+    /// Creates a rig with brokers 1 and 2 registered and no image applied. The store writes only
+    /// when it is stepped.
     pub(crate) fn new() -> Self {
         Self::holding(&[])
     }
 
-    /// Like [`Self::new`], with these partitions on its disk from before.
+    /// Like [`Self::new`], but with these partitions already on disk.
     pub(crate) fn holding(partitions: &[TopicIdPartition]) -> Self {
         let events = StoreEvents::new();
         let store = MemoryStore::new(Arc::clone(&events) as _);
@@ -175,12 +175,12 @@ impl Rig {
         self.image.replay(index, &changes);
     }
 
-    /// Shows the replicas the metadata as they are.
+    /// Applies the current metadata to the replicas.
     pub(crate) fn apply(&self) {
         self.manager.apply_image(&Arc::new(self.image.clone())).unwrap();
     }
 
-    /// A topic of one partition, led by that broker.
+    /// Creates a topic with one partition, led by `leader`.
     pub(crate) fn topic(&mut self, name: &str, leader: u32, replication_factor: u32) -> TopicIdPartition {
         let topic_id = TopicId(Uuid::new_v4());
         self.decide(Command::CreateTopic(CreateTopic {
@@ -213,7 +213,7 @@ impl Rig {
         self.delete_and_keep(id, true);
     }
 
-    /// Deletes a topic: at once, or so that it can be restored.
+    /// Deletes a topic, either immediately or restorably.
     pub(crate) fn delete_and_keep(&mut self, id: TopicIdPartition, at_once: bool) {
         self.decide(Command::DeleteTopic(DeleteTopic {
             topic_id: id.topic_id,
@@ -223,20 +223,20 @@ impl Rig {
         self.apply();
     }
 
-    /// Brings a deleted topic back.
+    /// Restores a deleted topic.
     pub(crate) fn restore(&mut self, id: TopicIdPartition) {
         let (topic_id, name) = (id.topic_id, None);
         self.decide(Command::RestoreTopic(RestoreTopic { topic_id, name }));
         self.apply();
     }
 
-    /// A topic was made and purged while this broker was down.
+    /// Simulates a topic that was created and purged while this broker was down.
     pub(crate) fn purged_before(&mut self, topic_id: TopicId) {
         let at = MetadataIndex(self.image.index.0 + 1);
         self.image.replay(at, &[Change::TopicPurged { topic_id, at }]);
     }
 
-    /// Has broker 2 lead a partition that broker 1 led, and broker 1 lead it again.
+    /// Moves a partition's leadership from broker 1 to broker 2 and back.
     pub(crate) fn lead_again(&mut self, id: TopicIdPartition) {
         let [first, second] = [1, 2].map(|id| self.incarnation(id));
         self.decide(Command::FenceBroker(first));
@@ -254,8 +254,8 @@ impl Rig {
         self.apply();
     }
 
-    /// A follower fetches from `end`, where its last batch is of this epoch, and has all before it
-    /// on its disk.
+    /// Simulates a follower that fetches from `end`, with its last batch in `epoch` and everything
+    /// before `end` durable.
     pub(crate) fn caught_up(&self, id: TopicIdPartition, follower: u32, epoch: LeaderEpoch, end: Offset) {
         let follower = self.incarnation(follower);
         let partition = self.partition(id);
@@ -297,10 +297,10 @@ impl Rig {
     }
 }
 
-/// How long a test waits for an answer that comes at once.
+/// Timeout for a response that should come immediately.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(10);
 
-/// A batch of one record with so large a value.
+/// Builds a batch of one record with a value of `value_bytes`.
 pub(crate) fn batch(value_bytes: usize) -> Batch {
     let mut builder = BatchBuilder::new(Compression::None);
     builder

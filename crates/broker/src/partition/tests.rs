@@ -1,4 +1,4 @@
-//! Partitions over a store in memory that writes when the test says so.
+//! Tests of partitions over an in-memory store that writes only when the test steps it.
 
 use std::sync::{Arc, mpsc};
 use std::thread::{self, ThreadId};
@@ -28,7 +28,7 @@ async fn a_deletion_under_load_gives_the_room_for_produces_back() {
     };
     let waiting = rig.manager.append(id, produce).unwrap();
     assert_eq!(rig.manager.context.budget.available_permits(), room - 1000);
-    // Held here, as a fetch may hold a partition that it still looks at.
+    // Keep a reference, as a running fetch might.
     let partition = rig.partition(id);
     rig.delete(id);
     assert_eq!(rig.manager.context.budget.available_permits(), room);
@@ -78,7 +78,7 @@ async fn a_deleted_topic_is_led_by_nobody_keeps_its_log_and_is_led_again_once_re
     assert_eq!(rig.manager.acted_index().get(), rig.image.index);
 }
 
-/// The broker was down when the topic was purged: it finds that out from its first image.
+/// The broker was down when the topic was purged, and learns of the purge from its first image.
 #[tokio::test]
 async fn r12_what_was_purged_meanwhile_is_deleted_at_the_first_image_and_nothing_else() {
     let replica = |number| TopicIdPartition {
@@ -164,7 +164,7 @@ async fn a_log_that_another_broker_leads_is_not_looked_at() {
     assert!(rig.manager.context.retention.agenda.lock().is_due(0));
 }
 
-/// Takes down who has something to fetch.
+/// Records the partitions that are queued for fetching.
 #[derive(Default)]
 struct Queued(Mutex<Vec<(BrokerId, TopicIdPartition)>>);
 
@@ -197,7 +197,8 @@ fn fetch_on(partition: &Partition, is_new: bool) -> Option<FetchPosition> {
     partition.standing(ask).fetch
 }
 
-/// Fetches, and is answered with these batches by a leader whose log begins there.
+/// Fetches, and applies a response with these batches from a leader whose log starts at
+/// `log_start`.
 fn fetched(partition: &Arc<Partition>, batches: Vec<Bytes>, log_start: u64) -> bool {
     let position = next_fetch(partition).expect("it fetches");
     let answer = Fetched::Batches {
@@ -218,7 +219,7 @@ async fn a_follower_without_room_stops_fetching_and_goes_on_by_itself() {
     rig.manager.connect(Arc::clone(&queued) as _);
     let id = rig.topic("t", 2, 2);
     let partition = rig.partition(id);
-    // Its leaders' disks are full, as this one nearly is: what they accepted is still copied.
+    // The leaders' disks are full and this one nearly is. Data that they accepted is still copied.
     rig.disk.refuse(&[DiskUse::Produce]);
     assert!(fetched(&partition, Vec::new(), 0));
 
@@ -257,7 +258,7 @@ async fn followers_without_room_go_on_as_far_as_there_is_room_for_all_that_do() 
     assert_eq!(queued.0.lock().len(), 3, "the last one waits for its turn alone");
 }
 
-/// Whatever other topics have still to copy takes no room from groups.
+/// Other topics' replication backlog takes no space from groups.
 #[tokio::test]
 async fn a_follower_of_what_groups_write_goes_on_longest() {
     let mut rig = Rig::new();
@@ -278,7 +279,7 @@ async fn a_follower_of_what_groups_write_goes_on_longest() {
     assert_eq!(*queued.0.lock(), [(broker(2), id)]);
 }
 
-/// Deleting is what makes room.
+/// Deletions are the way to free space.
 #[tokio::test]
 async fn a_follower_without_room_hears_of_every_leader_what_it_deletes() {
     let mut rig = Rig::new();
@@ -330,7 +331,7 @@ async fn a_follower_stores_no_damaged_batch_and_none_without_room() {
         Some(position),
         "nothing of the answer was appended"
     );
-    // Nor what it has no room for, though it asked; then it waits until it has.
+    // The follower also skips fetched batches that no longer fit, and then waits for space.
     rig.disk.refuse(&[DiskUse::Replication]);
     assert!(!append(second.clone()).unwrap());
     assert_eq!(next_fetch(&partition), None);
@@ -356,7 +357,7 @@ async fn who_waits_for_partitions_to_be_served_hears_of_images_and_of_the_sessio
     rig.topic("t", 1, 1);
     assert!(changed());
     assert!(!changed());
-    // Nothing new is in this image, but the broker's session may have begun since.
+    // This image contains nothing new, but the broker's session may have started since.
     rig.apply();
     assert!(changed());
     rig.manager.fence();
@@ -389,7 +390,8 @@ async fn a_dropped_manager_lets_go_of_its_store() {
     assert!(store.upgrade().is_none());
 }
 
-/// Holds up the thread on which a partition reports a durable end, and says which thread drops it.
+/// Blocks the thread on which a partition reports a durable end, and reports the thread that drops
+/// it.
 struct Holding {
     reached: mpsc::Sender<()>,
     go_on: Mutex<mpsc::Receiver<()>>,
@@ -411,7 +413,7 @@ impl Drop for Holding {
     }
 }
 
-/// A store that ends waits for its threads, so none of them may be the one that ends it.
+/// Dropping a store joins its threads, so it must not happen on one of them.
 #[tokio::test]
 async fn a_manager_dropped_during_a_report_ends_on_no_thread_of_the_store() {
     let mut rig = Rig::new();
@@ -446,7 +448,7 @@ async fn a_manager_dropped_during_a_report_ends_on_no_thread_of_the_store() {
     reporting.join().unwrap();
 }
 
-/// R4: the latest offset of a new leader waits for what was there before.
+/// R4: a new leader reports the latest offset only once the earlier records are committed.
 #[tokio::test]
 async fn who_waits_for_a_new_leaders_latest_offset_hears_when_it_is_known() {
     let mut rig = Rig::new();

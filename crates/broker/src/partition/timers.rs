@@ -1,4 +1,4 @@
-//! The one timer: followers that lag, high watermarks to note, producers to forget.
+//! The single timer for lagging followers, high watermark checkpoints and producer expiry.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -12,12 +12,12 @@ use super::manager::ReplicaManager;
 use super::partition::Partition;
 use crate::ticks;
 
-/// How often idle producers are looked for. They expire after a day.
+/// Interval for expiring idle producers. They expire after a day.
 const EXPIRY_INTERVAL: Duration = Duration::from_hours(1);
 
 impl ReplicaManager {
-    /// Looks after what time changes, until `stop` is cancelled; then notes every high watermark
-    /// that moved.
+    /// Runs the periodic work until `stop` is cancelled, then checkpoints every high watermark that
+    /// moved.
     pub async fn run(&self, stop: CancellationToken) {
         let limits = self.context.limits;
         let mut ticks = ticks::every(limits.tick_interval);
@@ -35,7 +35,7 @@ impl ReplicaManager {
         self.checkpoint();
     }
 
-    /// Notes the high watermarks that moved since the last time.
+    /// Checkpoints the high watermarks that moved since the last call.
     pub fn checkpoint(&self) {
         let moved = std::mem::take(&mut *self.context.to_checkpoint.lock());
         for partition in moved.into_iter().filter_map(|id| self.partition(id)) {
@@ -60,7 +60,7 @@ impl ReplicaManager {
     }
 
     fn tell_news(&self, now: Duration) {
-        // While an image is being applied, more of the same may come.
+        // While an image is being applied, more events may follow, so wait.
         let Some(applied) = self.applied.try_lock() else {
             return;
         };
@@ -70,8 +70,8 @@ impl ReplicaManager {
         }
     }
 
-    /// Followers that stopped fetching because the disk had no room fetch on, once there is some.
-    /// One that stops after the flag was cleared sets it again.
+    /// Resumes the followers that paused on a full disk, once there is space. A follower that
+    /// pauses after the flag was cleared sets it again.
     pub(crate) fn resume_fetching(&self) {
         let context = &self.context;
         if context.fetching_paused.load(Ordering::Acquire)

@@ -1,5 +1,5 @@
-//! Drives a follower's stream to one leader. What is said and when stands in
-//! [`tidelog_replica::link`].
+//! Drives a follower's stream to one leader. [`tidelog_replica::link`] decides which messages to
+//! send and when.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -24,7 +24,7 @@ use tonic::{Status, Streaming};
 use super::wire;
 use crate::partition::{AnswerError, CopiedBatches, Partition, ReplicaManager};
 
-/// Messages that are on their way into the stream; what comes while it is full is coalesced.
+/// Capacity of the outbound queue, in messages. While it is full, new work is coalesced.
 const OUTBOUND_MESSAGES: usize = 2;
 
 type Outbound = mpsc::Sender<proto::ReplicaFetchRequest>;
@@ -34,7 +34,7 @@ pub(crate) struct Link {
     local: BrokerId,
     manager: Weak<ReplicaManager>,
     broker_epoch: watch::Receiver<Option<BrokerEpoch>>,
-    /// Locked by partitions while they hold their own locks: no partition is called with it.
+    /// Partitions take this lock while holding their own. Never call a partition while holding it.
     machine: Mutex<Machine>,
     queued: Notify,
     started: Instant,
@@ -58,7 +58,7 @@ impl Link {
         self.queued.notify_one();
     }
 
-    /// Keeps a stream to the leader while anything follows it.
+    /// Keeps a stream to the leader open while any partition follows it.
     pub(crate) async fn run(self: Arc<Self>, peers: PeerPool, stop: CancellationToken) {
         let _ = stop.run_until_cancelled(self.keep_connected(peers)).await;
     }
@@ -81,7 +81,7 @@ impl Link {
         }
     }
 
-    /// One stream, from its opening to its end.
+    /// Runs one stream from opening to end.
     async fn stream(&self, peers: &PeerPool, epoch: BrokerEpoch) -> Status {
         let channel = match peers.channel(self.leader, Lane::Bulk) {
             Ok(channel) => channel,
@@ -151,7 +151,7 @@ impl Link {
         }
     }
 
-    /// Does what is due on a stream. Returns why it is to be closed, if it is.
+    /// Performs the due steps of an open stream. Returns a status if the stream must be closed.
     fn advance_stream(&self, outbound: &Outbound) -> Option<Status> {
         while let Some(step) = self.advance() {
             match step {
@@ -173,8 +173,8 @@ impl Link {
         self.machine.lock().advance(self.now(), registration)
     }
 
-    /// Waits until there may be something to do: a partition was queued, something is due, or the
-    /// broker was registered anew.
+    /// Waits until there may be work: a partition was queued, a timer is due, or the broker has
+    /// registered again.
     async fn changed(&self, registration: &mut watch::Receiver<Option<BrokerEpoch>>) {
         let wake = self.machine.lock().next_wake();
         let due = self.started + wake.unwrap_or_default();
@@ -194,7 +194,7 @@ impl Link {
         self.machine.lock().gone(&gone);
     }
 
-    /// As much as there is to say, in one message.
+    /// Builds one request from all pending work.
     fn request(&self) -> Request {
         let asks = self.machine.lock().ask();
         let reply = |ask: Ask| {
@@ -212,7 +212,8 @@ impl Link {
                 continue;
             };
             let Some(partition) = self.partition(id) else {
-                // Deleted here: it is asked once more, has nothing to say, and is forgotten.
+                // The partition was deleted locally. The link queries it once more, gets no reply,
+                // and drops it.
                 self.machine.lock().taken(id, Taken::Silent, self.now());
                 continue;
             };
@@ -231,7 +232,8 @@ impl Link {
                 continue;
             };
             let progress = wire::progressed(&progress);
-            // It answers no fetch: the one that waits at the leader still does.
+            // A progress message does not answer a fetch. The fetch that waits at the leader stays
+            // pending.
             let _ = partition.append_fetched(progress.leader_epoch, progress.into());
         }
     }
@@ -256,7 +258,7 @@ impl Link {
         taken
     }
 
-    /// A partition that follows this leader, by what a message calls it.
+    /// Resolves a partition in a message, if it follows this leader.
     fn member(&self, topic_id: &[u8], partition: u32) -> Option<TopicIdPartition> {
         let id = wire::partition(topic_id, partition)?;
         self.machine.lock().has(id).then_some(id)
@@ -296,7 +298,7 @@ mod tests {
         let fetched = |request: &Request| request.fetches.iter().map(|(id, _)| *id).collect::<Vec<_>>();
         assert_eq!(fetched(&link.request()).len(), 2);
         rig.delete(deleted);
-        // The leader knows neither of them for now and says so.
+        // The leader knows neither partition yet and responds with errors.
         let unknown = ErrorCode::UnknownTopicOrPartition;
         let answers = [kept, deleted].map(|partition| {
             wire::answer(Answer {

@@ -14,8 +14,8 @@ use tokio_util::task::TaskTracker;
 use super::link::Link;
 use crate::partition::{FollowerLinks, ReplicaManager};
 
-/// One link for each broker that leads something that is followed here. A link is made when it is
-/// first needed and kept: there are never more than brokers.
+/// One link for each broker that leads a partition followed here. Links are created on demand and
+/// never removed, since their number is bounded by the number of brokers.
 pub struct Links {
     manager: Weak<ReplicaManager>,
     peers: PeerPool,
@@ -27,8 +27,8 @@ pub struct Links {
 }
 
 impl Links {
-    /// Connects the manager's followers to their leaders, until `stop` is cancelled. Within a tokio
-    /// runtime's context.
+    /// Connects the manager's followers to their leaders until `stop` is cancelled. Must be called
+    /// within a tokio runtime's context.
     pub fn start(manager: &Arc<ReplicaManager>, peers: PeerPool, stop: CancellationToken) -> Arc<Self> {
         let links = Arc::new(Self {
             manager: Arc::downgrade(manager),
@@ -42,7 +42,7 @@ impl Links {
         links
     }
 
-    /// Waits until every link has ended, after the token was cancelled.
+    /// Waits until every link has ended. Call this after cancelling the token.
     pub async fn drained(&self) {
         self.tasks.close();
         self.tasks.wait().await;

@@ -1,20 +1,20 @@
-//! Pulling from leaders, and serving followers: one stream for each pair of brokers and direction,
-//! all partitions multiplexed.
+//! Replication between brokers: fetching from leaders and serving followers. Each pair of brokers
+//! has one stream per direction, with all partitions multiplexed on it.
 //!
-//! What is said on a stream, and when, is decided by [`tidelog_replica::link`] on the follower's
-//! side and [`tidelog_replica::feed`] on the leader's. Here they are driven:
+//! [`tidelog_replica::link`] (follower side) and [`tidelog_replica::feed`] (leader side) decide
+//! which messages to send and when. This module drives them:
 //!
-//! 1. A partition that follows queues itself with the [`Links`]; the link to its leader asks it
-//!    what it wants when the stream has room for a message.
-//! 2. The leader's [`ReplicationService`] asks partitions for what answers the fetches, and reads
-//!    from the disk beside the stream.
-//! 3. The follower enqueues what it got and fetches on at once, ahead of its own disk. How far its
-//!    disk is it says apart from fetching, as soon as it moves.
+//! 1. A follower partition queues itself with [`Links`]. When the stream has capacity, the link to
+//!    its leader collects the partition's request.
+//! 2. The leader's [`ReplicationService`] gets the fetch results from the partitions. Disk reads
+//!    run beside the stream.
+//! 3. The follower enqueues the received batches and fetches again immediately, ahead of its own
+//!    disk. It reports its durable offset separately, as soon as that moves.
 //!
 //! - `link`: the follower's side of a stream
-//! - `links`: all of them
+//! - `links`: the set of all links
 //! - `service`, `session`: the leader's side
-//! - `wire`: the messages
+//! - `wire`: message conversion
 
 mod link;
 mod links;

@@ -1,4 +1,4 @@
-//! The leader's side: the gRPC service.
+//! The leader's side of replication: the gRPC service.
 
 use std::sync::Arc;
 
@@ -16,21 +16,22 @@ use super::session::Session;
 use super::wire::Peer;
 use crate::partition::ReplicaManager;
 
-/// Answers to one follower that are on their way into its stream.
+/// Capacity of the outbound queue to one follower, in messages.
 const OUTBOUND_MESSAGES: usize = 2;
 
 /// Serves followers' streams.
 pub struct ReplicationService {
     manager: Arc<ReplicaManager>,
-    /// What the disk hangs on, while it does: followers are to find another leader.
+    /// Describes the stalled operation while the disk is stalled. Followers must then find another
+    /// leader.
     hanging: watch::Receiver<Option<String>>,
     /// Ends every stream.
     stop: CancellationToken,
 }
 
 impl ReplicationService {
-    /// The service, to be added to the peer listener. Streams end when `stop` is cancelled, and
-    /// when the disk hangs.
+    /// Creates the service for the peer listener. Streams end when `stop` is cancelled or the disk
+    /// stalls.
     pub fn server(
         manager: Arc<ReplicaManager>,
         hanging: watch::Receiver<Option<String>>,

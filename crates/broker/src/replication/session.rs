@@ -1,5 +1,5 @@
-//! Drives the leader's side of one follower's stream. What is answered and when stands in
-//! [`tidelog_replica::feed`].
+//! Drives the leader's side of one follower's stream. [`tidelog_replica::feed`] decides which
+//! responses to send and when.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -26,9 +26,9 @@ pub(crate) struct Session {
     manager: Arc<ReplicaManager>,
     peer: Peer,
     myself: Weak<Self>,
-    /// Locked by partitions while they hold their own locks: no partition is called with it.
+    /// Partitions take this lock while holding their own. Never call a partition while holding it.
     feed: Mutex<Feed<CopiedBatches>>,
-    /// Something can be answered or told.
+    /// Notified when there may be a response or progress to send.
     woken: Notify,
     started: Instant,
 }
@@ -46,7 +46,7 @@ impl Session {
         })
     }
 
-    /// Takes the follower's messages until the stream ends, which ends its other half too.
+    /// Reads the follower's messages until the stream ends, then also stops the writing half.
     pub(crate) async fn read(
         self: Arc<Self>,
         mut inbound: Streaming<proto::ReplicaFetchRequest>,
@@ -92,7 +92,7 @@ impl Session {
         self.woken.notify_one();
     }
 
-    /// Answers what can be answered, until the stream ends.
+    /// Sends responses until the stream ends.
     pub(crate) async fn write(self: Arc<Self>, outbound: Outbound, stop: CancellationToken) {
         let _ = stop.run_until_cancelled(self.answer_all(&outbound)).await;
         stop.cancel();
@@ -100,7 +100,8 @@ impl Session {
 
     async fn answer_all(&self, outbound: &Outbound) {
         loop {
-            // Room first: while there is none, answers grow instead of queueing.
+            // Reserve capacity first. While the stream is full, the next response grows instead of
+            // more responses queueing up.
             let Ok(room) = outbound.reserve().await else {
                 return;
             };
@@ -144,7 +145,7 @@ impl Session {
             .then_some(proto::ReplicaFetchResponse { answers, progress })
     }
 
-    /// Lets go of the feed before the partition is asked.
+    /// A separate function, so that the feed lock is released before the partition is called.
     fn next_fetch(&self) -> Option<(TopicIdPartition, FollowerFetch)> {
         self.feed.lock().next_fetch()
     }

@@ -1,4 +1,4 @@
-//! The messages of the stream, to and from domain types.
+//! Converts replication messages to and from domain types.
 
 use bytes::Bytes;
 use tidelog_proto::internal::v1 as proto;
@@ -14,7 +14,7 @@ use tidelog_types::{
 
 use crate::partition::CopiedBatches;
 
-/// Who is at the other end of a stream.
+/// The broker at the other end of a stream.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Peer {
     pub(crate) broker: BrokerId,
@@ -98,7 +98,7 @@ pub(crate) fn answer(answer: Answer<CopiedBatches>) -> proto::ReplicaFetched {
     };
     let result = match answer.result {
         Ok(Fetched::Batches { batches: found, told }) => batches(told, found),
-        // Sent apart from answers; as an answer it would be one without batches.
+        // Progress is normally sent separately. As a fetch response, it is one without batches.
         Ok(Fetched::Progress(told)) => batches(told, CopiedBatches::default()),
         Ok(Fetched::Diverging(diverging)) => ProtoResult::Diverging(proto::ReplicaDiverging {
             epoch: diverging.epoch.0,
@@ -115,7 +115,7 @@ pub(crate) fn answer(answer: Answer<CopiedBatches>) -> proto::ReplicaFetched {
     }
 }
 
-/// What an answer says, or Kafka's number of why there is none.
+/// Decodes a fetch result, or returns its Kafka error code.
 pub(crate) fn fetched(result: Option<ProtoResult>) -> Result<Fetched<CopiedBatches>, i32> {
     match result {
         Some(ProtoResult::Batches(found)) => Ok(Fetched::Batches {

@@ -1,28 +1,29 @@
-//! Where a broker was bound: a program that started it on port 0 learns the ports here.
+//! The addresses that a broker has bound. A program that started it on port 0 finds the actual
+//! ports here.
 
 use std::collections::BTreeMap;
 use std::path::Path;
 
 use serde::Serialize;
 
-/// What was bound. It stands in `addresses.json` in the data directory too.
+/// The bound addresses. Also written to `addresses.json` in the data directory.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Addresses {
-    /// Client listeners by name, as they are advertised.
+    /// Advertised addresses of the native listeners, by name.
     pub client: BTreeMap<String, String>,
-    /// Listeners for Kafka's clients, likewise.
+    /// Advertised addresses of the Kafka listeners, by name.
     pub kafka: BTreeMap<String, String>,
-    /// For other brokers.
+    /// Address of the peer listener.
     pub peer: String,
-    /// Health and metrics.
+    /// Address of the HTTP listener for health and metrics.
     pub http: String,
 }
 
 impl Addresses {
-    /// The file's name.
+    /// Name of the file in the data directory.
     pub const FILE: &'static str = "addresses.json";
 
-    /// Writes the file, whole or not at all.
+    /// Writes the file atomically.
     pub(super) fn write(&self, data_dir: &Path) -> std::io::Result<()> {
         let text = serde_json::to_string_pretty(self).map_err(std::io::Error::other)?;
         let part = data_dir.join("addresses.json.part");

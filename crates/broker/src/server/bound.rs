@@ -1,4 +1,4 @@
-//! Binding the broker's listeners.
+//! Binds the broker's listeners.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -11,10 +11,10 @@ use super::{Addresses, StartError};
 use crate::config::{ClientListener, Config};
 use crate::net::sniff::{Door, Serves};
 
-/// Bound listeners, before they serve.
+/// Listeners that are bound but not serving yet.
 pub(super) struct Bound {
     pub(super) clients: Vec<BoundClients>,
-    /// For Kafka's clients.
+    /// The listeners for Kafka clients.
     pub(super) kafka: Vec<BoundClients>,
     pub(super) peer: TcpListener,
     peer_address: String,
@@ -25,13 +25,13 @@ pub(super) struct Bound {
 /// A bound listener for clients.
 pub(super) struct BoundClients {
     pub(super) name: String,
-    /// As clients are told.
+    /// The address advertised to clients.
     pub(super) address: String,
     pub(super) socket: TcpListener,
 }
 
 impl Bound {
-    /// Binds every listener of a configuration. The one for HTTP comes apart, since it serves
+    /// Binds every configured listener. The HTTP listener is returned separately, because it serves
     /// before the others.
     pub(super) async fn bind(config: &Config) -> Result<(Self, TcpListener), StartError> {
         let clients = bind_all("client listener", &config.client_listeners).await?;
@@ -93,8 +93,8 @@ async fn bind(what: &str, address: &str) -> Result<(TcpListener, String), StartE
     Ok((socket, bound))
 }
 
-/// Where browsers find the HTTP listener. An address that stands for all of this host's is none
-/// that they can open, and a container's port is often published as another one.
+/// Describes where browsers can reach the HTTP listener. They cannot open a wildcard address, and a
+/// container's port is often published under another number.
 fn for_browsers(http: &str) -> String {
     match http.parse::<SocketAddr>() {
         Ok(address) if address.ip().is_unspecified() => format!(
@@ -105,7 +105,7 @@ fn for_browsers(http: &str) -> String {
     }
 }
 
-/// What each listener says to who is at the wrong one.
+/// Each listener's hint for clients that connect to it by mistake.
 pub(super) struct Doors {
     pub(super) client: Arc<Door>,
     pub(super) kafka: Arc<Door>,

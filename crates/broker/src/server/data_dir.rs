@@ -1,4 +1,4 @@
-//! The data directory: made, and kept from other users.
+//! Creates the data directory and keeps it private.
 
 use std::fs::Permissions;
 use std::io;
@@ -11,15 +11,15 @@ use tidelog_storage::create_dir_durably;
 
 use super::StartError;
 
-/// What other users may do with a directory: nothing.
+/// Directory mode that denies all access to other users.
 const PRIVATE: u32 = 0o700;
-/// The folders of the metadata. The votes, and what the metadata log was purged for, must not be
-/// lost with the names of their folders.
+/// The metadata directories. Their entries are synced, so that a crash cannot lose the votes, or
+/// the snapshots that replace the purged metadata log.
 const FOLDERS: [&str; 3] = ["metadata", "metadata/db", "metadata/snapshots"];
 
-/// Makes what is missing of a data directory. Records and metadata are nobody else's to read: a
-/// directory of this process's user is closed to others. One that another user owns, as
-/// orchestrators mount them, stays as it is, as long as it can be written.
+/// Creates the missing parts of a data directory. If this process's user owns the directory, it is
+/// made private, because other users must not read records or metadata. A directory owned by
+/// another user, as orchestrators mount them, is left unchanged but must be writable.
 pub(super) fn make(data_dir: &Path) -> Result<(), StartError> {
     let failed = |source| StartError::DataDir {
         path: data_dir.to_owned(),

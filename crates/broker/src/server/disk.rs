@@ -1,8 +1,8 @@
-//! Free disk space, looked at now and then, asked for at every append.
+//! Free disk space, which is measured periodically and checked on every append.
 //!
-//! *Room* is what is free, less what the store will yet take for what it accepted
-//! ([`Space::owed_bytes`]), less what was let in since the last look: a fast producer cannot run
-//! through the reserve between two looks. Four marks lie in it:
+//! *Room* is the free space, minus what the store still needs for accepted data
+//! ([`Space::owed_bytes`]), minus what was admitted since the last measurement. So a fast producer
+//! cannot use up the reserve between two measurements. There are four thresholds:
 //!
 //! ```text
 //!   room  ──────────────▶ falls
@@ -12,11 +12,11 @@
 //!   2/8             no replica copies anything
 //! ```
 //!
-//! A filesystem also runs out of files that it can hold (inodes). The last [`RESERVE_FILES`] of
-//! them count as the reserve, so that the same is refused at the same parts of them.
+//! A filesystem can also run out of inodes. The last [`RESERVE_FILES`] inodes count as the reserve,
+//! with the same thresholds.
 //!
-//! What is left below the last mark is for metadata, checkpoints, deletions and compactions, which
-//! never ask: they are small, or free space.
+//! The space below the last threshold is for metadata, checkpoints, deletions and compactions.
+//! These writes are never checked, because they are small or free up space.
 
 use std::io;
 use std::sync::Arc;
@@ -29,17 +29,20 @@ use tokio_util::sync::CancellationToken;
 use crate::partition::{DiskRoom, DiskUse};
 use crate::ticks;
 
-/// How often the filesystem is asked.
+/// Interval between measurements of the filesystem.
 const INTERVAL: Duration = Duration::from_secs(1);
-/// The reserve where none is configured: this part of the disk, or the bytes below, the smaller.
+/// The default reserve is the disk size divided by this number, capped at
+/// `MAX_DEFAULT_RESERVE_BYTES`.
 const RESERVE_PART: u64 = 20;
 const MAX_DEFAULT_RESERVE_BYTES: u64 = 2 * 1024 * 1024 * 1024;
-/// Few files are ever made at a time; other programs may take the rest.
+/// Number of inodes in the reserve. The broker creates few files at a time, so other programs may
+/// use the rest.
 const RESERVE_FILES: u64 = 256;
-/// A byte may be written to the log and then to a key or blob file, before the log goes.
+/// A byte may be written to the write-ahead log and again to a key or blob file before the log is
+/// deleted.
 const WRITES_PER_BYTE: u64 = 2;
 
-/// Asks the data directory's filesystem; may block.
+/// Measures the data directory's filesystem. May block.
 type Probe = Arc<dyn Fn() -> io::Result<Space> + Send + Sync>;
 
 /// Watches the data directory's filesystem.
@@ -48,50 +51,50 @@ pub(super) struct DiskWatch {
     handle: DiskHandle,
 }
 
-/// What the watch found last. Cheap to clone and to ask.
+/// Handle to the latest measurement. Cheap to clone and to read.
 #[derive(Debug, Clone)]
 pub(super) struct DiskHandle {
     figures: Arc<Figures>,
     reserve_bytes: u64,
 }
 
-/// Each in bytes.
+/// Disk counters, in bytes unless noted.
 #[derive(Debug, Default)]
 struct Figures {
     free: AtomicU64,
     used: AtomicU64,
     total: AtomicU64,
-    /// How many more the filesystem can hold, in files and not in bytes.
+    /// Number of free inodes.
     free_files: AtomicU64,
-    /// What `taken` may come to before there is no room. It is one number, so that an append that
-    /// asks for room need not read two numbers that fit each other.
+    /// The value of `taken` at which no room is left. Keeping it as one number lets an append check
+    /// for room without a consistent read of two values.
     ceiling: AtomicU64,
-    /// Everything that appends ever took.
+    /// Total space ever consumed by appends.
     taken: AtomicU64,
 }
 
 impl DiskHandle {
-    /// Free space, bytes.
+    /// Returns the free space, in bytes.
     pub(super) fn free_bytes(&self) -> u64 {
         self.figures.free.load(Ordering::Relaxed)
     }
 
-    /// What files take, bytes.
+    /// Returns the used space, in bytes.
     pub(super) fn used_bytes(&self) -> u64 {
         self.figures.used.load(Ordering::Relaxed)
     }
 
-    /// How large the filesystem is, bytes.
+    /// Returns the size of the filesystem, in bytes.
     pub(super) fn total_bytes(&self) -> u64 {
         self.figures.total.load(Ordering::Relaxed)
     }
 
-    /// Room below which produces are refused, bytes.
+    /// Returns the room below which produce requests are refused, in bytes.
     pub(super) fn reserve_bytes(&self) -> u64 {
         self.reserve_bytes
     }
 
-    /// What is refused for want of room, in a sentence; `None` if nothing is.
+    /// Describes the writes that are refused for lack of space. Returns `None` if there are none.
     pub(super) fn refusal(&self) -> Option<String> {
         let last = passed(self).checked_sub(1)?;
         let free_files = self.figures.free_files.load(Ordering::Relaxed);
@@ -117,8 +120,8 @@ impl DiskHandle {
         }
     }
 
-    /// Takes over a reading of the disk; `taken_bytes` is from before it was asked, so that what
-    /// came meanwhile counts twice rather than not at all.
+    /// Stores a new measurement. `taken_bytes` was read before the measurement, so that concurrent
+    /// appends count twice rather than not at all.
     fn note(&self, space: Space, taken_bytes: u64) {
         let free_files = space.free_files.unwrap_or(u64::MAX);
         let mut room = space.free_bytes.saturating_sub(space.owed_bytes);
@@ -152,7 +155,8 @@ impl DiskRoom for DiskHandle {
 }
 
 impl DiskWatch {
-    /// With a first look. A filesystem that does not answer counts as empty, until it does.
+    /// Creates the watch and takes the first measurement. If that fails, the filesystem counts as
+    /// empty until a measurement succeeds.
     pub(super) async fn new(
         probe: impl Fn() -> io::Result<Space> + Send + Sync + 'static,
         reserve_bytes: Option<u64>,
@@ -165,8 +169,8 @@ impl DiskWatch {
             owed_bytes: 0,
             total_bytes: u64::MAX,
         });
-        // Of the whole disk and not of what is free: that would become less with every start on a
-        // full one.
+        // Use the total size, not the free space, which would shrink the reserve with every start
+        // on a full disk.
         let default = (space.total_bytes / RESERVE_PART).min(MAX_DEFAULT_RESERVE_BYTES);
         let handle = DiskHandle {
             figures: Arc::default(),
@@ -187,7 +191,7 @@ impl DiskWatch {
             tell(told, &self.handle);
         }
         while stop.run_until_cancelled(ticks.tick()).await.is_some() {
-            // What was refused between two looks is told, too.
+            // Appends between two measurements can also cross a threshold, which is logged too.
             let before = self.handle.taken_so_far();
             match stop.run_until_cancelled(ask(&self.probe)).await {
                 Some(Some(space)) => self.handle.note(space, before),
@@ -203,7 +207,7 @@ impl DiskWatch {
     }
 }
 
-/// What is refused, in this order, and what the log says then.
+/// The thresholds in the order in which they are reached, each with its log message.
 const MARKS: [(DiskUse, &str); 4] = [
     (
         DiskUse::Produce,
@@ -223,7 +227,7 @@ const MARKS: [(DiskUse, &str); 4] = [
     ),
 ];
 
-/// How many of the [`MARKS`] room has fallen to.
+/// Returns the number of [`MARKS`] that the room has fallen to.
 fn passed(handle: &DiskHandle) -> usize {
     let is_passed = |(purpose, _): &&(DiskUse, &str)| !handle.admits(*purpose, 0);
     MARKS.iter().filter(is_passed).count()
@@ -238,7 +242,7 @@ fn tell(passed: usize, handle: &DiskHandle) {
     tracing::warn!(room_bytes, reserve_bytes, "{what}");
 }
 
-/// Asks on a thread that may block; `None`, and a word in the log, if there is no answer.
+/// Measures the disk on the blocking pool. Logs a warning and returns `None` on failure.
 async fn ask(probe: &Probe) -> Option<Space> {
     let probe = Arc::clone(probe);
     let asked = tokio::task::spawn_blocking(move || probe()).await;
@@ -272,10 +276,11 @@ mod tests {
 
     #[tokio::test]
     async fn the_default_reserve_is_a_part_of_the_whole_disk_however_full_it_is() {
-        // 5 % of 10 GiB are 512 MiB: a start with less than that free takes no produces.
+        // 5 % of 10 GiB is 512 MiB. A broker that starts with less free space refuses produce
+        // requests.
         assert!(produces(&handle(GIB, 10 * GIB, None).await));
         assert!(!produces(&handle(GIB / 4, 10 * GIB, None).await));
-        // 5 % of 1 TiB would be 51 GiB; 2 GiB are the most.
+        // 5 % of 1 TiB would be 51 GiB, but the cap is 2 GiB.
         assert!(produces(&handle(3 * GIB, 1024 * GIB, None).await));
         assert!(!produces(&handle(2 * GIB, 1024 * GIB, None).await));
     }
@@ -293,7 +298,7 @@ mod tests {
         };
         handle.note(space, 0);
         assert!(produces(&handle));
-        // What is accepted and not yet in its place will take the room.
+        // Data that is accepted but not yet stored counts against the room.
         space.owed_bytes = GIB;
         handle.note(space, 0);
         assert!(!produces(&handle));

@@ -1,4 +1,4 @@
-//! What the connections of each kind of listener are held to.
+//! Builds listeners with the connection limits and timeouts for their kind.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,14 +22,15 @@ use crate::net::sniff::Door;
 use crate::net::{Gate, Listener};
 use crate::open_files::OpenFiles;
 
-/// How long a client's connection may be silent before it is probed.
+/// Time that a client connection may be silent before it is pinged.
 const CLIENT_KEEP_ALIVE: Duration = Duration::from_secs(20);
 
-/// What unfinished requests may take together at the least, bytes: a few of the largest.
+/// Lower bound of the memory limit for incomplete requests, in bytes. Enough for a few maximum-size
+/// requests.
 const MIN_UNFINISHED_BYTES: usize = 4 * MAX_GRPC_MESSAGE_BYTES;
 
-/// Makes listeners of bound sockets. Client listeners share their caps; other brokers have their
-/// own, so that clients cannot shut them out.
+/// Turns bound sockets into listeners. Client listeners share their caps. The peer listener has its
+/// own, so that clients cannot lock out other brokers.
 pub(super) struct Entrances {
     clients: Arc<Gate>,
     peers: Arc<Gate>,
@@ -93,9 +94,9 @@ impl Entrances {
         )
     }
 
-    /// Kafka's clients. Some connect long before they ask anything, and read their answers only
-    /// when their program asks for more: either may take as long as a connection may be idle.
-    /// `routes` answer clients of gRPC.
+    /// Builds a Kafka listener. Some clients connect long before their first request, and read
+    /// responses only when their application polls. So both timeouts equal the idle timeout.
+    /// `routes` handles gRPC clients that connect by mistake.
     pub(super) fn for_kafka(
         &self,
         name: &str,
@@ -132,7 +133,7 @@ impl Entrances {
         )
     }
 
-    /// Serves health and metrics, from before there is a store until the token is cancelled.
+    /// Serves health and metrics, from before the store is opened until the token is cancelled.
     pub(super) fn serve_http(
         &self,
         config: &Config,
@@ -156,7 +157,7 @@ impl Entrances {
     }
 }
 
-/// The names of this broker and of the others that the configuration knows.
+/// Returns the host names of this broker and of the other brokers in the configuration.
 fn hosts(config: &Config) -> Hosts {
     let clients = config.client_listeners.iter().chain(&config.kafka_listeners);
     let clients = clients.flat_map(|listener| listener.advertise.iter().chain([&listener.bind]));

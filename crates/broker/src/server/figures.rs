@@ -1,4 +1,4 @@
-//! What the HTTP listener tells to scrapers.
+//! Collects the broker's metrics for a scrape.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -23,14 +23,14 @@ use crate::metrics::{Detail, GroupFigures, LogFigure, LogFigures, Metrics, Snaps
 use crate::partition::{Partition, ReplicaManager};
 use crate::service::leaders::{Leaders, LogBounds};
 
-/// For how long figures of groups are good: scrapes that come faster ask no leader again.
+/// Time for which group statistics are cached. Scrapes within it do not query the leaders again.
 const FRESH: Duration = Duration::from_secs(1);
-/// How long leaders are waited for. What one that is paused leads is left out.
+/// Timeout for querying leaders. The partitions of a leader that does not respond are omitted.
 const ANSWERED_WITHIN: Duration = Duration::from_secs(1);
-/// How many topics' leaders are asked at a time.
+/// Maximum number of topics whose leaders are queried concurrently.
 const TOPICS_AT_ONCE: usize = 16;
 
-/// The broker, as scrapes see it.
+/// The broker components that a scrape reads.
 pub(super) struct BrokerFigures {
     pub(super) metadata: Metadata,
     pub(super) replicas: Arc<ReplicaManager>,
@@ -39,7 +39,8 @@ pub(super) struct BrokerFigures {
     pub(super) hanging: Hanging,
     pub(super) groups: Groups<ReplicaLog>,
     pub(super) leaders: Leaders,
-    /// The figures of groups, and when they were gathered. One scrape at a time gathers.
+    /// Cached group statistics and their collection time. The lock lets only one scrape collect at
+    /// a time.
     pub(super) gathered: Mutex<Option<(Instant, Arc<GroupFigures>)>>,
 }
 
@@ -124,7 +125,7 @@ impl BrokerFigures {
         figures
     }
 
-    /// What there is of the partitions of topics, as far as their leaders answer.
+    /// Returns the readable offset range of each partition of `topics` whose leader responds.
     async fn readable(&self, topics: BTreeSet<TopicName>) -> BTreeMap<TopicPartition, Range<Offset>> {
         let image = self.metadata.image();
         let known: Vec<Arc<TopicImage>> = topics
@@ -151,7 +152,8 @@ impl BrokerFigures {
     }
 }
 
-/// What is answered in time, of questions of which some are asked at a time.
+/// Runs the queries with limited concurrency, and returns the results that arrive before the
+/// timeout.
 async fn answered<T>(questions: impl Iterator<Item = impl Future<Output = T>>) -> Vec<T> {
     futures::stream::iter(questions)
         .buffer_unordered(TOPICS_AT_ONCE)

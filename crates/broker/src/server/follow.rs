@@ -1,4 +1,4 @@
-//! What a broker does in the background: finding its cluster, registering, following the metadata.
+//! The broker's background tasks: joining the cluster, registering, and following the metadata.
 
 use std::sync::{Arc, OnceLock};
 
@@ -18,7 +18,7 @@ use crate::controller::{BrokerStatus, Registration, RegistrationConfig};
 use crate::group::topics_of;
 use crate::partition::ReplicaManager;
 
-/// Everything that the way into the cluster takes.
+/// The components needed to join the cluster.
 pub(super) struct BringUp {
     pub(super) metadata: Metadata,
     pub(super) store: Arc<RocksStore>,
@@ -27,8 +27,8 @@ pub(super) struct BringUp {
     pub(super) registration_config: RegistrationConfig,
     pub(super) topics: watch::Sender<Arc<Topics>>,
     pub(super) fatal: Fatal,
-    /// Cancelled when the broker begins to stop. It loses its registration and its metadata log
-    /// then, and neither is worth a warning.
+    /// Cancelled when the broker starts to shut down. Losing the registration and the metadata log
+    /// is then expected and not logged as a warning.
     pub(super) stopping: CancellationToken,
 }
 
@@ -37,8 +37,8 @@ pub(super) fn start(tasks: &TaskTracker, bring_up: BringUp, disk: DiskWatch, sto
     let (metadata, fatal) = (bring_up.metadata.clone(), bring_up.fatal.clone());
     let token = bring_up.stopping.clone();
     tasks.spawn(async move {
-        // Both may have come by the time this is looked at: then the broker ended its metadata
-        // itself.
+        // Both may be ready when this is polled. In that case the broker stopped its metadata
+        // service itself.
         if let Some(reason) = token.run_until_cancelled(metadata.failed()).await
             && !token.is_cancelled()
         {
@@ -58,7 +58,7 @@ pub(super) fn start(tasks: &TaskTracker, bring_up: BringUp, disk: DiskWatch, sto
 impl BringUp {
     async fn run(self) {
         if let Err(reason) = self.enter().await {
-            // A broker that is being stopped ends its metadata itself.
+            // A broker that is shutting down stops its metadata service itself.
             if !self.stopping.is_cancelled() {
                 self.fatal.fail(reason);
             }
@@ -73,7 +73,7 @@ impl BringUp {
         }
     }
 
-    /// Waits for the cluster, and makes the directory part of it.
+    /// Waits for the cluster to form, and stores its id in the data directory.
     async fn enter(&self) -> Result<(), String> {
         self.metadata.formed().await.map_err(|error| error.to_string())?;
         let mut images = self.metadata.subscribe();
@@ -90,7 +90,7 @@ impl BringUp {
         Ok(())
     }
 
-    /// Hands every change of the metadata and of this broker's registration to the replicas, in
+    /// Passes every change of the metadata and of this broker's registration to the replicas, in
     /// order.
     async fn follow(&self, mut status: watch::Receiver<BrokerStatus>) -> Result<(), String> {
         let mut images = self.metadata.subscribe();
@@ -112,8 +112,8 @@ impl BringUp {
         }
     }
 
-    /// Changes the data directory's format once no broker can go back to an older program. If the
-    /// disk refuses, the store goes on as it is until the next change of the metadata.
+    /// Upgrades the data directory's format once no broker can be downgraded any more. After an I/O
+    /// error, the store keeps its format and the upgrade is retried on the next metadata change.
     async fn follow_level(&self, image: &ClusterImage, has_warned: &mut bool) -> Result<(), String> {
         if self.store.uses_log_files() || !level::uses_log_files(image) {
             return Ok(());
@@ -153,7 +153,8 @@ impl BringUp {
         *registered = epoch;
     }
 
-    /// The groups' view of topics is as new as every leadership that the same image brings.
+    /// Updates the groups' view of topics first, so that it is as new as any leadership in the same
+    /// image.
     fn note_topics(&self, image: &ClusterImage) {
         let topics = topics_of(image);
         self.topics.send_if_modified(|known| {

@@ -1,4 +1,4 @@
-//! Whether the broker is ready.
+//! The broker's readiness check.
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -12,7 +12,7 @@ use crate::controller::Registration;
 use crate::health::Health;
 use crate::partition::ReplicaManager;
 
-/// The broker, as health checks see it.
+/// The broker components that health checks read.
 pub(super) struct BrokerHealth {
     metadata: Metadata,
     replicas: Arc<ReplicaManager>,
@@ -78,10 +78,11 @@ impl Health for BrokerHealth {
 
     fn since_contact(&self) -> Option<Duration> {
         if self.metadata.is_leader() {
-            // It answers its own heartbeats for a while after the last quorum.
+            // A leader answers its own heartbeats for a while after losing its quorum, so use the
+            // last quorum acknowledgement instead.
             return self.metadata.since_quorum_ack();
         }
-        // Nobody leads: what was heard of the last leader says nothing of now.
+        // Without a leader, contact with the previous one means nothing.
         self.metadata.leader()?;
         self.registration.get()?.self_fence().since_heard()
     }

@@ -1,4 +1,4 @@
-//! What the replicas ask the rest of the broker for.
+//! The broker's implementation of the replicas' hooks.
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -21,10 +21,10 @@ use crate::coordinator::ReplicaLog;
 use crate::group::Groups;
 use crate::partition::{DiskRoom, Hooks, RoleChange};
 
-/// How long an ISR change may take to commit before its fate counts as unknown.
+/// Time that an ISR change may take to commit before its outcome counts as unknown.
 const PROPOSE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Says that the broker must stop; the first reason stands.
+/// Signals that the broker must stop. Only the first reason is kept.
 #[derive(Clone)]
 pub(super) struct Fatal(Arc<watch::Sender<Option<String>>>);
 
@@ -46,7 +46,7 @@ impl Fatal {
     }
 }
 
-/// The coordinators, once there are any.
+/// Holds the group coordinators once they are created.
 pub(super) type GroupsSlot = Arc<OnceLock<Groups<ReplicaLog>>>;
 
 struct BrokerHooks {
@@ -55,12 +55,13 @@ struct BrokerHooks {
     disk: DiskHandle,
     clock: WallClock,
     registration: Arc<OnceLock<Registration>>,
-    /// The registration's, kept at hand since it is asked for every produce.
+    /// The registration's self-fence, cached because every produce checks it.
     session: OnceLock<SelfFence>,
     groups: GroupsSlot,
 }
 
-/// The hooks. Registration and groups come to be after the replicas that ask for them.
+/// Creates the hooks. The registration and the groups are created after the replicas, so they are
+/// passed as cells.
 pub(super) fn hooks(
     metadata: &Metadata,
     fatal: &Fatal,

@@ -1,4 +1,4 @@
-//! What the listeners for clients and other brokers serve.
+//! Sets up the services of the client and peer listeners.
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -53,7 +53,7 @@ use crate::service::log::LogService;
 use crate::service::topics::{TopicService, TopicSettings};
 use crate::ticks;
 
-/// What clients are served with, the same at every listener.
+/// The services shared by all client listeners.
 #[derive(Clone)]
 struct ForClients {
     log: LogService,
@@ -61,7 +61,7 @@ struct ForClients {
     groups: GroupService,
 }
 
-/// What the listeners serve.
+/// The components that the listeners serve.
 pub(super) struct Services {
     pub(super) metadata: Metadata,
     pub(super) controller: Controller,
@@ -76,18 +76,18 @@ pub(super) struct Services {
     pub(super) settings: TopicSettings,
     pub(super) kafka: KafkaSettings,
     pub(super) entrances: Entrances,
-    /// What the HTTP listener tells since the start began.
+    /// The startup progress that the HTTP listener reports.
     pub(super) standing: Arc<Standing>,
-    /// Ends what serves clients.
+    /// Stops the client services.
     pub(super) stop_clients: CancellationToken,
-    /// Ends the rest.
+    /// Stops all other services.
     pub(super) stop: CancellationToken,
     pub(super) tasks: TaskTracker,
 }
 
 impl Services {
-    /// Serves clients and other brokers until their tokens are cancelled, and lets the HTTP
-    /// listener tell of them.
+    /// Serves clients and other brokers until their tokens are cancelled. Also marks the broker as
+    /// running for the HTTP listener.
     pub(super) fn serve(&self, bound: Bound) {
         let log = LogService::new(
             Arc::clone(&self.replicas),
@@ -222,7 +222,7 @@ impl Services {
     }
 }
 
-/// Keeps gRPC's own health service in step with readiness.
+/// Keeps the standard gRPC health service in sync with readiness.
 async fn report_health(
     reporter: tonic_health::server::HealthReporter,
     broker: Arc<dyn Health>,
@@ -249,7 +249,7 @@ fn log_server<L: Log>(log: L) -> LogServer<L> {
         .max_encoding_message_size(MAX_GRPC_MESSAGE_BYTES)
 }
 
-/// The services, and for every call of another one the listener's sentence.
+/// Routes to `services`, and responds to any other method with the listener's description.
 fn or_sentence(services: Routes, door: &Arc<Door>, refusal: fn(String) -> Status) -> Router {
     let door = Arc::clone(door);
     let other = async move |request: axum::extract::Request| {
@@ -259,7 +259,7 @@ fn or_sentence(services: Routes, door: &Arc<Door>, refusal: fn(String) -> Status
     services.into_axum_router().fallback(other)
 }
 
-/// Lets brokers call, and tells clients where to go.
+/// Admits calls from brokers, and redirects clients to the right listener.
 #[derive(Clone)]
 struct PeersOnly {
     check: IdentityCheck,

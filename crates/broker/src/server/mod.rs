@@ -1,26 +1,25 @@
-//! A broker as a value: [`Server::start`] puts the parts together, [`Server::shutdown`] takes them
-//! apart in order.
+//! A whole broker: [`Server::start`] assembles the components, and [`Server::shutdown`] stops them
+//! in order.
 //!
 //! Start-up:
 //!
-//! 1. Every listener is bound, and the one for HTTP answers at once: alive, and not ready. The data
-//!    directory is locked and opened, which may take long. What cannot be is an error before
+//! 1. All listeners are bound, and the HTTP listener immediately reports "alive, not ready". The
+//!    data directory is locked and opened, which may take long. Any failure here is returned before
 //!    anything else runs.
-//! 2. Raft, the metadata leader's duties and the replicas are started, and the peer listener serves
-//!    them.
-//! 3. Client listeners open. Until the broker is registered they say so.
-//! 4. In the background: the cluster forms or is found, the directory becomes part of it, the
-//!    broker registers, and its replicas follow the metadata.
+//! 2. Raft, the controller and the replicas are started, and the peer listener serves them.
+//! 3. The client listeners open. Until the broker is registered, they respond with errors.
+//! 4. In the background, the broker forms or finds its cluster, stores the cluster id in its
+//!    directory, and registers. Its replicas then follow the metadata.
 //!
-//! There are no globals and no `process::exit`: several brokers may live in one process.
+//! There are no globals and no `process::exit`, so several brokers can run in one process.
 //!
-//! - `data_dir`: the directory, kept from other users
-//! - `bound`, `entrances`, `listeners`: binding, what connections are held to, what is served
-//! - `hooks`: what the replicas ask the rest of the broker for
-//! - `follow`: what runs in the background
-//! - `health`, `figures`: what the HTTP listener tells
-//! - `stall`: a disk that hangs
-//! - `readiness`: what the log says of readiness, and for whom an orderly stop waits
+//! - `data_dir`: creates the private data directory
+//! - `bound`, `listener_factory`, `listeners`: binding, connection limits, and services
+//! - `hooks`: callbacks from the replicas to the broker
+//! - `follow`: the background tasks
+//! - `health`, `metrics_collector`: the data behind the HTTP listener
+//! - `stall`: handles a stalled disk
+//! - `readiness`: logs readiness, and limits waiting during a graceful shutdown
 
 mod addresses;
 mod bound;
@@ -76,28 +75,28 @@ use hooks::{Fatal, GroupsSlot};
 use listeners::Services;
 use stall::{Database, Hanging, StallWatch};
 
-/// How long moving leaderships away may take when a broker stops.
+/// Timeout for moving leaderships away during shutdown.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(15);
-/// How long each further step of an orderly stop may take.
+/// Timeout for each later step of a graceful shutdown.
 const STEP_TIMEOUT: Duration = Duration::from_secs(5);
-/// How often readiness is looked at by who waits for it.
+/// Polling interval while waiting for readiness.
 const READY_INTERVAL: Duration = Duration::from_millis(20);
-/// How long streams may take to end by themselves.
+/// Time that streams get to end on their own.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Why a broker did not start.
+/// Error from starting a broker.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
-    /// The data directory cannot be made.
+    /// The data directory cannot be created.
     #[error("cannot use the data directory {path}: {source}; check --data-dir and its permissions")]
     DataDir { path: PathBuf, source: std::io::Error },
-    /// The process may not open as many files as a broker needs.
+    /// The open file limit is too low for a broker.
     #[error(transparent)]
     OpenFiles(#[from] TooFewOpenFiles),
     /// The data directory cannot be used.
     #[error(transparent)]
     Open(#[from] OpenError),
-    /// Its replicas cannot be read.
+    /// The stored replicas cannot be read.
     #[error(transparent)]
     Store(#[from] StoreError),
     /// A listener cannot be bound.
@@ -112,14 +111,14 @@ pub enum StartError {
     /// Raft did not start.
     #[error(transparent)]
     Metadata(#[from] tidelog_metadata::StartError),
-    /// A thread of this process broke.
+    /// A blocking task panicked or was cancelled.
     #[error("starting: {0}")]
     Internal(String),
 }
 
 impl StartError {
-    /// Whether the data directory cannot be used, however often the broker is started: damaged, of
-    /// another broker or cluster, or of another format.
+    /// True if restarting cannot help, because the data directory is corrupt, belongs to another
+    /// broker or cluster, or has another format.
     pub fn is_unusable_directory(&self) -> bool {
         match self {
             Self::Open(error) => error.is_lasting(),
@@ -129,8 +128,8 @@ impl StartError {
     }
 }
 
-/// A running broker. Dropped without [`Server::shutdown`] it stops as if killed: nothing
-/// acknowledged is lost.
+/// A running broker. Dropping it without [`Server::shutdown`] stops it as if it were killed. No
+/// acknowledged data is lost.
 pub struct Server {
     addresses: Addresses,
     store: Arc<RocksStore>,
@@ -140,16 +139,16 @@ pub struct Server {
     links: Arc<Links>,
     registration: Arc<OnceLock<Registration>>,
     health: Arc<dyn Health>,
-    /// How often it speaks to the metadata leader.
+    /// Interval between heartbeats to the metadata leader.
     heartbeat: Duration,
     failure: watch::Receiver<Option<String>>,
     hanging: Hanging,
     tasks: TaskTracker,
-    /// Cancelled when the broker is asked to stop: nobody is to be told that it is not ready.
+    /// Cancelled when shutdown starts, which suppresses the "not ready" warning.
     stopping: CancellationToken,
-    /// Ends what serves clients.
+    /// Stops the client services.
     stop_clients: CancellationToken,
-    /// Ends everything else; the parent of every other token.
+    /// Stops everything else. Parent of all other tokens.
     stop: CancellationToken,
 }
 
@@ -272,12 +271,12 @@ impl Server {
         })
     }
 
-    /// What was bound.
+    /// Returns the bound addresses.
     pub fn addresses(&self) -> &Addresses {
         &self.addresses
     }
 
-    /// Waits until the broker is part of its cluster and serves, as `/readyz` says.
+    /// Waits until the broker has joined its cluster and serves, by the criteria of `/readyz`.
     pub async fn ready(&self) {
         let mut looks = tokio::time::interval(READY_INTERVAL);
         while !self.health.unready_reasons().is_empty() {
@@ -285,7 +284,8 @@ impl Server {
         }
     }
 
-    /// Waits until the broker must stop, and says why. Never answers while it is healthy.
+    /// Waits until the broker must stop, and returns the reason. Never returns while the broker is
+    /// healthy.
     pub async fn failed(&self) -> String {
         let mut failure = self.failure.clone();
         let reason = failure.wait_for(Option::is_some).await;
@@ -295,14 +295,15 @@ impl Server {
             .unwrap_or_else(|| "the broker's tasks ended".to_owned())
     }
 
-    /// What this broker's disk hangs on, if it does. Then nothing that closes its databases ends.
+    /// Describes the stalled operation if this broker's disk is stalled. Closing the databases
+    /// would then block forever.
     pub fn hangs_on(&self) -> Option<String> {
         self.hanging.borrow().clone()
     }
 
-    /// Stops in order (R11): hands leaderships over, ends clients' streams, leaves the cluster,
-    /// marks the directory clean. Without a metadata leader, as when the last broker of a cluster
-    /// stops, there is nobody to hand anything over to, and it waits for nobody.
+    /// Shuts down gracefully (R11): hands over leaderships, ends client streams, leaves the cluster
+    /// and marks the directory clean. Without a metadata leader, as when the last broker of a
+    /// cluster stops, it skips the handover and does not wait.
     pub async fn shutdown(self) {
         self.stopping.cancel();
         let registration = self.registration.get();
@@ -329,9 +330,10 @@ impl Server {
         self.stop().await;
     }
 
-    /// Stops all brokers of a process in order, and tells nobody: none is left to take over.
+    /// Stops all brokers of a process cleanly but without a handover, since none is left to take
+    /// over.
     pub async fn stop_together(servers: Vec<Self>) {
-        // What they still say to each other would end in warnings.
+        // Further traffic between the brokers would only cause warnings.
         for server in &servers {
             server.metadata.fall_silent();
         }
@@ -345,16 +347,16 @@ impl Server {
         self.close().await;
     }
 
-    /// Stops at once, after [`failed`](Self::failed): serves nothing more, hands nothing over, and
-    /// closes the databases. A process that ended while one of them still closes on a thread of its
-    /// own would be ended by RocksDB's statics going first.
+    /// Stops immediately after [`failed`](Self::failed): stops serving, hands nothing over, and
+    /// closes the databases. If the process exited while a database was still closing on another
+    /// thread, the destruction of RocksDB's statics would crash it.
     pub async fn abandon(self) {
         self.stop_clients.cancel();
         self.replicas.fence();
         self.close().await;
     }
 
-    /// Ends everything that runs, and closes the databases.
+    /// Stops all tasks and closes the databases.
     async fn close(&self) {
         self.controller.shutdown().await;
         self.metadata.shutdown().await;
@@ -373,7 +375,7 @@ impl Server {
     }
 }
 
-/// Closes the record database, and waits for that.
+/// Closes the record database and waits until it is closed.
 async fn close_store(store: Arc<RocksStore>) {
     match tokio::task::spawn_blocking(move || store.close()).await {
         Ok(Ok(())) => {}
@@ -388,7 +390,7 @@ impl Drop for Server {
     }
 }
 
-/// What a broker holds before anything of it runs: what cannot be held is an error.
+/// The sockets and the store, which a broker acquires before anything else runs.
 struct Opened {
     bound: Bound,
     store: Arc<RocksStore>,
@@ -396,7 +398,8 @@ struct Opened {
 }
 
 impl Opened {
-    /// The HTTP listener serves from here on until the token is cancelled.
+    /// Binds the listeners and opens the store. The HTTP listener serves from here on, until the
+    /// token is cancelled.
     async fn open(
         config: &Config,
         files: &OpenFiles,
@@ -418,7 +421,7 @@ impl Opened {
     }
 }
 
-/// The first line of a broker's log: what it is, and what it was told.
+/// Logs the broker's first line, with its identity and main settings.
 fn tell_start(config: &Config) {
     tracing::info!(
         broker = config.broker_id.get(),
@@ -500,7 +503,7 @@ fn registration_config(
     }
 }
 
-/// The coordinators, and where they are told of topics.
+/// Starts the group coordinators. Also returns the sender for their view of topics.
 fn start_groups(
     config: &Config,
     metadata: &Metadata,

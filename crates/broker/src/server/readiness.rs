@@ -1,5 +1,4 @@
-//! How the broker stands with its cluster: what the log says of it, and how long an orderly stop
-//! waits for others.
+//! Logs the broker's readiness, and limits how long a graceful shutdown waits for other brokers.
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -12,12 +11,13 @@ use crate::controller::Registration;
 use crate::health::Health;
 use crate::ticks;
 
-/// How often it is looked while somebody waits for a change.
+/// Polling interval while waiting for a change.
 const LOOKS: Duration = Duration::from_millis(50);
-/// How often a broker that is ready looks whether it still is: each look wakes an idle process.
+/// Polling interval once the broker is ready. It is longer because each check wakes an idle
+/// process.
 const LOOKS_WHEN_READY: Duration = Duration::from_secs(1);
 
-/// Says in the log when the broker is ready, and when it is not any more, until it stops.
+/// Logs when the broker becomes ready or unready, until it stops.
 pub(super) async fn tell(health: Arc<dyn Health>, started: Instant, stopping: CancellationToken) {
     let mut was_ready = false;
     let mut looks = ticks::every(LOOKS_WHEN_READY);
@@ -44,8 +44,8 @@ pub(super) async fn tell(health: Arc<dyn Health>, started: Instant, stopping: Ca
     }
 }
 
-/// Waits until the broker has caught up with the metadata for the first time. What it knows until
-/// then is of before its last stop.
+/// Waits until the broker has caught up with the metadata for the first time. Until then, its
+/// metadata dates from before its last stop.
 pub(super) async fn caught_up(registration: &OnceLock<Registration>) {
     let registration = loop {
         match registration.get() {
@@ -53,12 +53,12 @@ pub(super) async fn caught_up(registration: &OnceLock<Registration>) {
             None => tokio::time::sleep(LOOKS).await,
         }
     };
-    // Without a sender the broker has stopped.
+    // An error means that the broker has stopped.
     let _ = registration.status().wait_for(|status| !status.fenced).await;
 }
 
-/// Awaits a step that needs the metadata leader, as long as there is one; `None` if there was none
-/// for so long that nobody is expected to answer. The last broker of a cluster that stops is alone.
+/// Awaits a step that needs the metadata leader. Returns `None` if there has been no leader for so
+/// long that no response is expected, as when the last broker of a cluster stops.
 pub(super) async fn while_led<T>(
     health: &dyn Health,
     heartbeat: Duration,
@@ -68,8 +68,8 @@ pub(super) async fn while_led<T>(
     let deserted = async {
         let mut looks = tokio::time::interval(LOOKS);
         let begun = Instant::now();
-        // An election may be under way: time without a leader counts from the last contact that is
-        // known of, else from now.
+        // An election may be in progress. Time without a leader counts from the last known contact,
+        // or else from now.
         let mut alone_since = begun;
         loop {
             looks.tick().await;
@@ -94,7 +94,7 @@ mod tests {
 
     use super::*;
 
-    /// A broker whose last contact was so long ago.
+    /// A broker with a fixed time since its last contact.
     struct Heard(Mutex<Option<Duration>>);
 
     impl Health for Heard {

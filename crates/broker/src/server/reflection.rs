@@ -1,7 +1,6 @@
-//! gRPC reflection: what tools such as grpcurl ask before they can call anything.
+//! gRPC reflection, which tools such as grpcurl need before they can make calls.
 //!
-//! Few brokers are ever asked, and what it tells takes half a megabyte: it is made when somebody
-//! asks first.
+//! It is rarely used and takes half a megabyte, so it is built on the first call.
 
 use std::convert::Infallible;
 use std::sync::{Arc, OnceLock};
@@ -14,7 +13,7 @@ use tonic::server::NamedService;
 use tonic::service::Routes;
 use tonic_reflection::server::Builder;
 
-/// Adds reflection in both versions: tools from before 2023 ask for the older one alone.
+/// Adds both versions of reflection. Tools from before 2023 use only the older one.
 pub(super) fn with_reflection(services: Routes) -> Routes {
     let builder = || Builder::configure().register_encoded_file_descriptor_set(FILE_DESCRIPTOR_SET);
     let can_be_read = "the descriptors are those that this program was built with";
@@ -25,7 +24,7 @@ pub(super) fn with_reflection(services: Routes) -> Routes {
         }))
 }
 
-/// A service that is made at its first call.
+/// A service that is built on its first call.
 struct MadeLate<S, M> {
     made: Arc<OnceLock<S>>,
     make: M,
@@ -63,7 +62,7 @@ where
     type Error = Infallible;
     type Future = S::Future;
 
-    /// Services that were generated are always ready.
+    /// Generated services are always ready.
     fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
         Poll::Ready(Ok(()))
     }

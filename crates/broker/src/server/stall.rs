@@ -1,9 +1,8 @@
-//! A disk that hangs: this broker steps aside, so that others lead, and ends if the disk does not
-//! come back. When a disk hangs is decided in [`tidelog_cluster::stall`].
+//! Handles a stalled disk. The broker steps aside so that others lead, and exits if the disk does
+//! not recover. [`tidelog_cluster::stall`] decides when a disk is stalled.
 //!
-//! Nothing here waits for the disk. The metadata leadership is given up by silence, and the other
-//! voters are asked to fence this broker: its own image of the cluster may have stopped with its
-//! disk.
+//! Nothing here waits for the disk. The broker gives up the metadata leadership by going silent. It
+//! asks the other voters to fence it, because its own cluster image may have stalled with its disk.
 
 use std::fmt;
 use std::path::PathBuf;
@@ -23,15 +22,16 @@ use crate::controller::Registration;
 use crate::partition::ReplicaManager;
 use crate::ticks;
 
-/// How long the others may take to fence this broker. Its silence does it by then.
+/// Timeout for asking the other voters to fence this broker. By then its session has expired
+/// anyway.
 const FENCE_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// What hangs, while something does.
+/// Describes the stalled operation while the disk is stalled.
 pub(crate) type Hanging = watch::Receiver<Option<String>>;
 
 /// A database of this broker.
 pub(super) struct Database {
-    /// "the record database".
+    /// Name for log messages, such as "the record database".
     pub(super) name: &'static str,
     pub(super) path: PathBuf,
     pub(super) waits: Arc<DiskWaits>,
@@ -39,18 +39,18 @@ pub(super) struct Database {
 
 /// Watches the disk under this broker's databases.
 pub(super) struct StallWatch {
-    /// The longest that a write or a sync may take.
+    /// Maximum duration of a write or sync.
     pub(super) limit: Duration,
     pub(super) databases: [Database; 2],
     pub(super) metadata: Metadata,
     pub(super) replicas: Arc<ReplicaManager>,
     pub(super) registration: Arc<OnceLock<Registration>>,
-    /// Tells the rest of the broker what hangs.
+    /// Publishes the stalled operation to the rest of the broker.
     pub(super) hanging: watch::Sender<Option<String>>,
     pub(super) fatal: Fatal,
 }
 
-/// Something that a database waits for.
+/// A database's oldest pending disk operation.
 struct Oldest<'a> {
     database: &'a Database,
     wait: Wait,
@@ -83,7 +83,8 @@ impl StallWatch {
                 .map(|oldest| oldest.wait.since.saturating_duration_since(started));
             let what = || oldest.as_ref().map_or_else(String::new, ToString::to_string);
             match stall.look(since, started.elapsed()) {
-                // Again: it may have registered since, or its time aside may have run out.
+                // Repeat it: the broker may have registered since, or its abdication may have
+                // expired.
                 None if fencing.is_some() => self.stay_aside(),
                 None => {}
                 Some(Finding::Hangs) => fencing = Some(self.step_aside(what(), &stop)),
@@ -109,7 +110,7 @@ impl StallWatch {
         waits.min_by_key(|oldest| oldest.wait.since)
     }
 
-    /// From now on this broker leads nothing and acknowledges nothing. What is returned ends the
+    /// Makes this broker stop leading and acknowledging. Dropping the returned guard ends the
     /// attempts to have it fenced.
     fn step_aside(&self, what: String, stop: &CancellationToken) -> DropGuard {
         tracing::error!("{what}: the disk hangs, and this broker steps aside until it works again");

@@ -1,4 +1,4 @@
-//! A whole broker in this process, over loopback.
+//! Tests of a whole in-process broker, over loopback.
 
 mod doors;
 mod fetches;
@@ -26,7 +26,7 @@ fn text(key: &str, value: &str) -> (String, toml::Value) {
     (key.to_owned(), toml::Value::String(value.to_owned()))
 }
 
-/// A port that is this process's until it ends.
+/// Reserves a port until this process exits.
 fn free_port() -> u16 {
     Box::leak(Box::new(tidelog_ports::reserve().unwrap())).get()
 }
@@ -70,7 +70,7 @@ async fn create(channel: &Channel, name: &str) -> v1::CreateTopicResponse {
                 .await
                 .unwrap()
                 .into_inner();
-            // Until the broker is registered and unfenced there is nobody to hold a replica.
+            // Until the broker is registered and unfenced, no broker can hold a replica.
             let code = answer
                 .error
                 .as_ref()
@@ -167,8 +167,7 @@ async fn what_was_acknowledged_is_there_after_an_orderly_stop_and_after_none() {
     server.shutdown().await;
 }
 
-/// Asks until the group's coordinator serves; a broker that has just started may still be on its
-/// way there.
+/// Retries until the group's coordinator serves, which may take a moment after a start.
 async fn until_coordinated<T, F: Future<Output = (T, Option<v1::Error>)>>(ask: impl Fn() -> F) -> T {
     let asking = async {
         loop {
@@ -219,8 +218,8 @@ async fn committed(channel: &Channel) -> u64 {
     offsets.await[0].offset
 }
 
-/// Partitions are led again before the broker may serve them: the group's coordinator must come
-/// through that.
+/// After a restart, the broker leads partitions before it may serve them. The group's coordinator
+/// must survive that.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_group_answers_after_every_restart() {
     let dir = tempfile::tempdir().unwrap();
@@ -239,7 +238,8 @@ async fn a_group_answers_after_every_restart() {
     server.shutdown().await;
 }
 
-/// Its replicas, their hooks, the groups and the store ask each other: none may keep another alive.
+/// The replicas, their hooks, the groups and the store refer to each other, but must not form a
+/// reference cycle.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_stopped_broker_lets_go_of_its_store() {
     let dir = tempfile::tempdir().unwrap();

@@ -1,4 +1,4 @@
-//! What a broker says of itself.
+//! A broker's description of itself.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -8,49 +8,49 @@ use tidelog_types::BrokerId;
 
 use crate::health::Health;
 
-/// The space on the filesystem that holds the data directory, bytes.
+/// Space on the data directory's filesystem, in bytes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct DiskSpace {
-    /// How large it is.
+    /// Total size of the filesystem.
     pub total_bytes: u64,
-    /// How much of it is free.
+    /// Space that is free.
     pub free_bytes: u64,
-    /// How much of it files take.
+    /// Space used by files.
     pub used_bytes: u64,
 }
 
-/// The broker, as it describes itself. Cheap to clone.
+/// The data that a broker reports about itself. Cheap to clone.
 #[derive(Clone)]
 pub struct AboutBroker {
     pub broker: BrokerId,
-    /// Its release and revision.
+    /// The broker's release and revision.
     pub version: Arc<str>,
-    /// When it started.
+    /// Start time of the broker.
     pub started: Instant,
-    /// How often it sends heartbeats to the metadata leader.
+    /// Interval between heartbeats to the metadata leader.
     pub heartbeat_interval: Duration,
-    /// Whether it is ready.
+    /// The broker's readiness check.
     pub health: Arc<dyn Health>,
-    /// Its data directory.
+    /// Path of the data directory.
     pub data_dir: Arc<str>,
-    /// Asks for its disk.
+    /// Returns the current disk space.
     pub disk: Arc<dyn Fn() -> DiskSpace + Send + Sync>,
 }
 
-/// How a broker stands to its cluster.
+/// A broker's readiness and its contact with the cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Standing {
     pub broker: BrokerId,
-    /// How long ago it last heard from the cluster; `None` if it knows of no metadata leader.
+    /// Time since the last contact with the cluster. `None` if no metadata leader is known.
     pub since_contact: Option<Duration>,
-    /// Whether that is so long ago that what it says of the cluster may be old.
+    /// True if the last contact is so old that the broker's view of the cluster may be outdated.
     pub is_stale: bool,
-    /// Why it is not ready, in sentences; empty if it is.
+    /// Reasons why the broker is not ready. Empty if it is ready.
     pub unready_reasons: Vec<String>,
 }
 
 impl AboutBroker {
-    /// How the broker stands to its cluster at this moment.
+    /// Returns the broker's current health.
     pub fn standing(&self) -> Standing {
         let since_contact = self.health.since_contact();
         Standing {

@@ -1,8 +1,8 @@
-//! What a caller may do with a topic.
+//! Authorization of operations on topics.
 //!
-//! Today one rule: topics of the cluster itself are changed by the cluster alone, and shown to
-//! clients that know what stands there. Rights of users belong here, too. A name is judged before
-//! it is looked up, so that a refusal does not tell whether the topic exists.
+//! There is currently one rule: only the cluster changes its internal topics, and only clients that
+//! understand their contents see them. User permissions belong here too. A name is checked before
+//! it is looked up, so that a refusal does not reveal whether the topic exists.
 
 use std::sync::Arc;
 
@@ -11,28 +11,28 @@ use tidelog_types::{ErrorCode, Refusal, TopicName};
 
 use super::Caller;
 
-/// What is to be done with a topic, by the names of Kafka's ACLs.
+/// An operation on a topic, named as in Kafka's ACLs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Operation {
-    /// Its records are read.
+    /// Read the topic's records.
     Read,
-    /// Records are appended to it.
+    /// Append records to the topic.
     Write,
-    /// It is made.
+    /// Create the topic.
     Create,
-    /// It is deleted.
+    /// Delete the topic.
     Delete,
-    /// Its configs are changed.
+    /// Change the topic's configs.
     AlterConfigs,
-    /// It gets more partitions.
+    /// Add partitions to the topic.
     AddPartitions,
-    /// Its partitions, offsets and configs are looked at.
+    /// View the topic's partitions, offsets and configs.
     Describe,
 }
 
 impl Caller {
-    /// Refuses what the caller may not do with the topic of that name, with INVALID_TOPIC_EXCEPTION
-    /// where the topic is the cluster's own.
+    /// Refuses an operation that the caller may not perform on `topic`. For an internal topic, the
+    /// error is INVALID_TOPIC_EXCEPTION.
     pub fn check(&self, operation: Operation, topic: &TopicName) -> Result<(), Refusal> {
         let what = match operation {
             _ if !topic.is_internal() => return Ok(()),
@@ -53,7 +53,7 @@ impl Caller {
         Err(Refusal::new(ErrorCode::InvalidTopicException, text))
     }
 
-    /// The topics of an image that the caller may know of, by name, from behind `after` on.
+    /// Returns the topics that the caller may see, sorted by name, starting after `after`.
     pub fn topics<'a>(
         &'a self,
         image: &'a ClusterImage,

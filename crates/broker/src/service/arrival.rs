@@ -1,22 +1,20 @@
-//! Walking the records of produced batches before they are stored, without holding up anybody else.
+//! Validates the records of produced batches before they are stored, without blocking other tasks.
 //!
-//! A walk is a matter of microseconds for what producers usually send, and takes place where the
-//! request is. What is larger is walked in steps between which other tasks have their turn, and
-//! only `MAX_LARGE_AT_ONCE` of those at a time: each may hold up to
-//! [`tidelog_record::DEFAULT_OPENED_BYTES`] of a compressed batch. A stream's requests wait for
-//! each other, so its batches keep their order.
+//! A typical batch takes microseconds and is checked inline. A larger batch is checked in steps
+//! that yield to other tasks. At most `MAX_CONCURRENT_LARGE` of those run at a time, because each
+//! may hold up to [`tidelog_record::DEFAULT_OPENED_BYTES`] of decompressed data. A stream's
+//! requests are checked one after another, so its batches keep their order.
 
 use tidelog_record::{Batch, Checked};
 use tidelog_types::Refusal;
 use tokio::sync::Semaphore;
 
-/// Bytes of records, as they are when opened, that are walked at a time: well below a millisecond
-/// of work.
+/// Decompressed bytes checked per step. This takes well under a millisecond.
 const STEP_BYTES: usize = 256 * 1024;
-/// Batches of more than a step that are walked at the same time.
+/// Maximum number of multi-step batches checked concurrently.
 const MAX_LARGE_AT_ONCE: usize = 4;
 
-/// The walks of one broker.
+/// One broker's validator for produced batches.
 #[derive(Debug)]
 pub(super) struct Arrivals {
     large: Semaphore,
@@ -31,8 +29,8 @@ impl Default for Arrivals {
 }
 
 impl Arrivals {
-    /// The batch as it is to be stored, if every record of it can be read, its header does not lie
-    /// about them, and all have keys where the topic needs them.
+    /// Validates a batch and returns it as it will be stored. Every record must be readable and
+    /// match the header, and must have a key if `needs_keys` is set.
     pub(super) async fn check(&self, batch: Batch, needs_keys: bool) -> Result<Batch, Refusal> {
         let mut check = batch.record_check()?;
         if needs_keys {

@@ -1,4 +1,4 @@
-//! Who asks.
+//! The identity of a request's caller.
 
 use std::fmt;
 use std::net::IpAddr;
@@ -7,48 +7,50 @@ use std::sync::Arc;
 use tidelog_cluster::image::ClusterImage;
 use tidelog_types::BrokerId;
 
-/// The most that is kept of a client's name, bytes: it may be of any length, and streams are long.
+/// Maximum stored length of a client id, in bytes. Clients may send any length, and streams are
+/// long-lived.
 const MAX_CLIENT_ID_BYTES: usize = 255;
 
-/// Who makes a call, and how it came in. A stream of requests has one caller.
+/// The caller of a request and the listener that it used. All requests of a stream have the same
+/// caller.
 #[derive(Debug, Clone)]
 pub struct Caller {
-    /// The listener that the call came in by: addresses in its answers are those of this listener.
+    /// The listener that received the call. Responses contain this listener's addresses.
     pub listener: Listener,
-    /// Whom the listener takes the caller for.
+    /// The identity that the listener assigns to the caller.
     pub principal: Principal,
-    /// Whether the cluster's own topics are shown. What is written there is for Tidelog alone:
-    /// tools that are made for Kafka would read it as Kafka's.
+    /// True if internal topics are visible. Their format is Tidelog's own, and Kafka tools would
+    /// misread it as Kafka's.
     pub sees_internal_topics: bool,
-    /// What the client calls itself, for logs and descriptions of groups; empty if it does not say.
-    /// See [`client_id`].
+    /// The client's name for itself, for logs and group descriptions. Empty if it sent none. See
+    /// [`client_id`].
     pub client_id: Arc<str>,
-    /// Where the call comes from; `None` if the transport does not tell.
+    /// The caller's IP address, or `None` if the transport does not provide it.
     pub address: Option<IpAddr>,
 }
 
-/// What a client calls itself, as it is kept: its first [`MAX_CLIENT_ID_BYTES`].
+/// Truncates a client id to its first [`MAX_CLIENT_ID_BYTES`] for storage.
 pub fn client_id(named: &str) -> Arc<str> {
     named[..named.floor_char_boundary(MAX_CLIENT_ID_BYTES)].into()
 }
 
-/// Whom a listener takes a caller for.
+/// The identity that a listener assigns to a caller.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Principal {
-    /// A client that did not say who it is. Kafka calls it `User:ANONYMOUS`.
+    /// An unauthenticated client. Kafka calls it `User:ANONYMOUS`.
     Anonymous,
     /// A broker of this cluster.
     Broker,
 }
 
-/// A listener for clients, by its name.
+/// A client listener, identified by its name.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Listener {
     name: Arc<str>,
 }
 
 impl Caller {
-    /// The caller's host; empty if unknown.
+    /// Returns the caller's host, or an empty string if it is unknown.
     pub fn host(&self) -> String {
         self.address
             .map(|address| address.to_string())
@@ -71,13 +73,13 @@ impl fmt::Display for Caller {
 }
 
 impl Listener {
-    /// The listener of this name.
+    /// Refers to the listener with this name.
     pub fn new(name: &str) -> Self {
         Self { name: name.into() }
     }
 
-    /// Where a broker serves clients of this listener, "host:port"; empty if it has none of that
-    /// name.
+    /// Returns a broker's "host:port" for this listener, or an empty string if the broker has no
+    /// listener of this name.
     pub fn address(&self, image: &ClusterImage, broker: BrokerId) -> String {
         let address = image
             .broker(broker)

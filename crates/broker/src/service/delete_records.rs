@@ -1,4 +1,4 @@
-//! Deleting the oldest records of partitions.
+//! Deletes the oldest records of partitions.
 
 use std::time::Duration;
 
@@ -11,22 +11,22 @@ use super::log::LogService;
 use super::{Caller, Decoded, TopicRef};
 use crate::partition::DeletedRecords;
 
-/// How long in-sync replicas are waited for where the request does not say, and at most.
+/// Default and maximum time to wait for the in-sync replicas.
 pub const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// What is deleted of one partition.
+/// The deletion for one partition.
 #[derive(Debug, Clone)]
 pub struct PartitionDelete {
     pub topic: TopicRef,
     pub partition: PartitionIndex,
     /// The newest leader epoch that the client has seen; `None` skips the check.
     pub leader_epoch: Option<LeaderEpoch>,
-    /// The first offset that stays, at most the high watermark; `None` for that.
+    /// The first offset to keep, at most the high watermark. `None` means the high watermark.
     pub before: Option<Offset>,
 }
 
 impl LogService {
-    /// Deletes; answers stand in the order of the partitions.
+    /// Deletes records. Results are in the order of `partitions`.
     pub async fn delete_records(
         &self,
         caller: &Caller,

@@ -1,4 +1,4 @@
-//! Reading: a long poll over several partitions.
+//! Fetching: a long poll over several partitions.
 
 use std::time::Duration;
 
@@ -18,7 +18,8 @@ pub const MAX_WAIT: Duration = Duration::from_millis(MAX_FETCH_WAIT_MS as u64);
 pub type PartitionRef = (TopicRef, PartitionIndex);
 
 impl LogService {
-    /// Checks the caller's rights, limits the request and reads. Dropping the future ends the wait.
+    /// Authorizes the caller, caps the request's limits, and reads. Dropping the future ends the
+    /// wait.
     pub async fn fetch(&self, caller: &Caller, request: FetchRequest<PartitionRef>) -> FetchResponse {
         let mut request =
             request.resolve(|(topic, index)| Ok(self.resolve(caller, Operation::Read, &topic, index)?.id));

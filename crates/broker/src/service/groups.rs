@@ -1,7 +1,7 @@
-//! Consumer groups, as their members and operators ask for them.
+//! Consumer group operations for members and operators.
 //!
-//! A group is served by its coordinator, the leader of one partition of `__consumer_offsets`.
-//! Another broker refuses with NOT_COORDINATOR and names it.
+//! A group is served by its coordinator, the leader of one partition of `__consumer_offsets`. Any
+//! other broker responds with NOT_COORDINATOR and names the coordinator.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -25,17 +25,18 @@ use super::{Caller, TopicRef};
 use crate::coordinator::{ReplicaLog, StateLog};
 use crate::group::{Groups, MemberStream, PendingReply};
 
-/// The longest that a commit or deletion may wait for replication.
+/// Maximum time that a commit or deletion waits for replication.
 pub const MAX_REPLICATION_WAIT: Duration = Duration::from_secs(10);
 
 /// Longest wait for the reply to a polling member. librdkafka closes the connection after one
 /// heartbeat interval, which is 5 s.
 const MAX_POLL_WAIT: Duration = Duration::from_secs(3);
 
-/// The newest cluster image.
+/// Returns the latest cluster image.
 pub type Images = Arc<dyn Fn() -> Arc<ClusterImage> + Send + Sync>;
 
-/// The groups that this broker coordinates, and the way to the others. Cheap to clone.
+/// Serves the groups that this broker coordinates, and redirects requests for others. Cheap to
+/// clone.
 pub struct GroupService<L = ReplicaLog> {
     groups: Groups<L>,
     images: Images,
@@ -50,19 +51,19 @@ impl<L> Clone for GroupService<L> {
     }
 }
 
-/// How far a group is.
+/// A group's position in its partitions.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct GroupOffsets {
-    /// What it committed.
+    /// The committed offsets.
     pub committed: Vec<NamedOffset>,
-    /// Partitions that it begins at their log start, whatever it does elsewhere: they were added
-    /// since it came to be, and it committed nothing of them yet.
+    /// Partitions that the group must read from the log start, whatever its reset policy. They were
+    /// added after the group was created, and have no committed offset yet.
     pub from_log_start: BTreeSet<TopicIdPartition>,
 }
 
 impl GroupOffsets {
-    /// Tells of partitions whose beginning was committed among those that begin there, for clients
-    /// that know offsets alone.
+    /// Moves the partitions with a committed "beginning" to `from_log_start`, for clients that only
+    /// understand numeric offsets.
     #[must_use]
     pub fn without_beginnings(mut self) -> Self {
         let beginnings = self
@@ -91,17 +92,18 @@ pub struct JoinRequest {
     /// `None` for a new member, which gets an id.
     pub member: Option<MemberId>,
     pub epoch: MemberEpoch,
-    /// Of a static member.
+    /// Set for a static member.
     pub instance_id: Option<InstanceId>,
     pub subscription: Subscription,
-    /// What it still owns when it resumes.
+    /// The partitions that a resuming member still owns.
     pub owned: Vec<NamedPartitions>,
-    /// How long it may work on what it read; zero for no limit.
+    /// Maximum time that the member may spend processing records between polls. Zero means no
+    /// limit.
     pub max_poll_interval: Duration,
 }
 
-/// Refuses a new id with control characters or marks of writing direction: it would forge lines
-/// wherever somebody lists it. What has such an id already can be looked at and deleted.
+/// Refuses a new id with control characters or bidirectional marks, which could forge lines in
+/// listings. Existing entries with such ids can still be described and deleted.
 fn check_printable(what: &str, id: &str) -> Result<(), Refusal> {
     if id.chars().all(is_printable) {
         return Ok(());
@@ -110,16 +112,16 @@ fn check_printable(what: &str, id: &str) -> Result<(), Refusal> {
     Err(Refusal::new(ErrorCode::InvalidRequest, message))
 }
 
-/// A member as which somebody asks; a request without one is an operator's.
+/// The member on whose behalf a request is made. `None` for an operator's request.
 pub type AsMember = Option<(MemberId, MemberEpoch)>;
 
 impl<L: StateLog> GroupService<L> {
-    /// Over this broker's coordinators.
+    /// Creates the service over this broker's coordinators.
     pub fn new(groups: Groups<L>, images: Images) -> Self {
         Self { groups, images }
     }
 
-    /// The broker that coordinates a group, and since which epoch.
+    /// Returns a group's coordinator and its leader epoch.
     pub fn coordinator(&self, caller: &Caller, group: &GroupId) -> Result<(BrokerId, LeaderEpoch), Refusal> {
         tracing::trace!(%caller, %group, "asks for its coordinator");
         self.leader(group).ok_or_else(|| {
@@ -128,7 +130,7 @@ impl<L: StateLog> GroupService<L> {
         })
     }
 
-    /// Opens a member's stream. Its events say how joining went.
+    /// Opens a member's stream. The result of the join arrives as an event.
     pub async fn join(&self, caller: &Caller, request: JoinRequest) -> Result<MemberStream, Refusal> {
         let join = self.checked(caller, request)?;
         let group = join.group.clone();
@@ -255,8 +257,7 @@ impl<L: StateLog> GroupService<L> {
         })
     }
 
-    /// Asks something as a member of a classic group, and waits for as long as its coordinator
-    /// holds the request.
+    /// Handles a classic group request. Waits for as long as the coordinator holds the request.
     pub async fn classic(
         &self,
         caller: &Caller,
@@ -285,8 +286,8 @@ impl<L: StateLog> GroupService<L> {
         .await
     }
 
-    /// Hands a commit of offsets to its group's coordinator, in the order of these calls. It is to
-    /// be waited for with [`Self::committed`].
+    /// Queues an offset commit at the group's coordinator, in call order. Wait for the result with
+    /// [`Self::committed`].
     pub async fn commit(
         &self,
         caller: &Caller,
@@ -314,8 +315,8 @@ impl<L: StateLog> GroupService<L> {
         self.redirecting(group, self.groups.request(group, command)).await
     }
 
-    /// Answers when a commit is replicated, with the partitions that were refused. Takes no longer
-    /// than `within`: REQUEST_TIMED_OUT says that it may or may not have happened.
+    /// Waits until a commit is replicated, and returns the refused partitions. After `within` it
+    /// fails with REQUEST_TIMED_OUT, and the commit may or may not take effect.
     pub async fn committed(
         &self,
         group: &GroupId,
@@ -331,7 +332,8 @@ impl<L: StateLog> GroupService<L> {
         .await
     }
 
-    /// Committed offsets, of all partitions or of those named; for a member fenced as a commit is.
+    /// Returns the committed offsets of all partitions, or of the `wanted` ones. A member is fenced
+    /// by the same rules as for a commit.
     pub async fn offsets(
         &self,
         caller: &Caller,
@@ -350,8 +352,8 @@ impl<L: StateLog> GroupService<L> {
         self.redirecting(&group, read).await
     }
 
-    /// Groups of this broker whose ids follow `after`, by id, and whether there are more. At most
-    /// `size`, which is at most [`MAX_PAGE_SIZE`]; `None` for that.
+    /// Lists this broker's groups with ids after `after`, sorted by id, and reports whether there
+    /// are more. `size` defaults to, and is capped at, [`MAX_PAGE_SIZE`].
     pub async fn list(
         &self,
         caller: &Caller,
@@ -367,15 +369,15 @@ impl<L: StateLog> GroupService<L> {
         Ok((groups, more))
     }
 
-    /// A group in full.
+    /// Returns a group's full description.
     pub async fn describe(&self, caller: &Caller, group: &GroupId) -> Result<GroupDescription, Refusal> {
         tracing::trace!(%caller, %group, "describes a group");
         self.redirecting(group, self.groups.read(group, Coordinator::describe))
             .await
     }
 
-    /// Forgets committed offsets of topics that no member reads; answers when that is replicated,
-    /// with the partitions that were refused, as a commit does.
+    /// Deletes the committed offsets of topics that no member reads. Like a commit, it waits for
+    /// replication and returns the refused partitions.
     pub async fn delete_offsets(
         &self,
         caller: &Caller,
@@ -396,7 +398,7 @@ impl<L: StateLog> GroupService<L> {
         Ok(failures)
     }
 
-    /// Deletes an empty group and its offsets; answers when that is replicated, as a commit does.
+    /// Deletes an empty group and its offsets. Like a commit, it waits for replication.
     pub async fn delete(&self, caller: &Caller, group: &GroupId, within: Duration) -> Result<(), Refusal> {
         let command = |request| Command::Delete {
             request,
@@ -408,23 +410,22 @@ impl<L: StateLog> GroupService<L> {
         Ok(())
     }
 
-    /// Settings of every group.
+    /// Returns the settings shared by all groups.
     pub fn config(&self) -> &GroupConfig {
         self.groups.config()
     }
 
-    /// The topics that groups are assigned, by id and name.
+    /// Returns the topics that can be assigned to groups, by id and name.
     pub fn topics(&self) -> Arc<Topics> {
         self.groups.topics()
     }
 
-    /// The newest metadata here, to tell where coordinators are.
+    /// Returns the latest local metadata, for locating coordinators.
     pub fn image(&self) -> Arc<ClusterImage> {
         (self.images)()
     }
 
-    /// The partitions that a member names, by id. Of topics that are gone nothing is left to speak
-    /// of: they are left out.
+    /// Resolves a member's partitions to topic ids. Topic names that no longer exist are skipped.
     pub fn resolve(&self, named: &[NamedPartitions]) -> Result<Vec<TopicIdPartition>, Refusal> {
         let count: usize = named.iter().map(|topic| topic.partitions.len()).sum();
         let topics = self.topics();
@@ -452,7 +453,7 @@ impl<L: StateLog> GroupService<L> {
         Ok(partitions)
     }
 
-    /// A refusal that names the coordinator where this broker is not the one.
+    /// Adds the current coordinator to a NOT_COORDINATOR refusal.
     pub fn redirected(&self, group: &GroupId, error: Refusal) -> Refusal {
         match error.code {
             ErrorCode::NotCoordinator if error.leader.is_none() => error.with_leader(self.leader(group)),
@@ -479,7 +480,7 @@ impl<L: StateLog> GroupService<L> {
     }
 }
 
-/// Returns a random id for a member that brings none.
+/// Returns a random id for a member that has none.
 pub fn new_member_id() -> MemberId {
     let id = uuid::Uuid::new_v4().to_string();
     id.parse().expect("a UUID is a member id")

@@ -1,4 +1,4 @@
-//! Who an idempotent producer is: a new id, or the next epoch of the one it has.
+//! InitProducer: gives an idempotent producer a new id, or the next epoch of its current id.
 
 use std::time::Duration;
 
@@ -9,10 +9,10 @@ use super::Caller;
 use super::log::LogService;
 use super::producer_ids::NOBODY;
 
-/// How long reserving ids may take, if the caller waits that long.
+/// Maximum time for reserving a block of ids. The caller's timeout may be shorter.
 pub const TIMEOUT: Duration = Duration::from_secs(10);
 
-/// An idempotent producer: its id, and which epoch of it.
+/// The id and epoch of an idempotent producer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ProducerIdentity {
     pub id: ProducerId,
@@ -20,9 +20,8 @@ pub struct ProducerIdentity {
 }
 
 impl LogService {
-    /// An id for an idempotent producer; or the next epoch of the one that the caller has, if that
-    /// is somebody's and has one left. Any broker answers. Takes as long as `within`, at most
-    /// [`TIMEOUT`].
+    /// Returns the next epoch of `current` if that is a real id with epochs left, otherwise a new
+    /// id. Any broker can handle this. Takes at most `within`, capped at [`TIMEOUT`].
     pub async fn init_producer(
         &self,
         caller: &Caller,
@@ -53,12 +52,12 @@ impl LogService {
     }
 }
 
-/// The next epoch of an id that the caller has; `None` if the id has no epoch left, or is
-/// [nobody's](NOBODY).
+/// Returns the next epoch of the caller's id. Returns `None` if its epochs are exhausted or the id
+/// is [unset](UNSET_ID).
 ///
-/// Raising an epoch needs no agreement: the partitions fence the older one when they see the newer
-/// (KIP-360). `given_away` is the first id that was not given away as far as this broker knows: one
-/// from there on belongs to somebody else, later.
+/// Raising an epoch needs no consensus: partitions fence the old epoch when they see the new one
+/// (KIP-360). `next_unallocated` is the first id that has not been allocated, as far as this broker
+/// knows. Ids from there on will belong to other producers.
 fn raised(current: ProducerIdentity, given_away: ProducerId) -> Result<Option<ProducerIdentity>, Refusal> {
     let ProducerIdentity { id, epoch } = current;
     if id == NOBODY {
@@ -96,9 +95,9 @@ mod tests {
     fn only_the_epoch_of_an_id_that_was_given_out_is_raised() {
         assert_eq!(ask(1, 0), Ok(Some((1, 1))));
         assert_eq!(ask(999, 32_766), Ok(Some((999, 32_767))));
-        // No epoch is left: a new id.
+        // The epochs are exhausted, so a new id is needed.
         assert_eq!(ask(999, 32_767), Ok(None));
-        // It is what a client says that has none.
+        // A client without an id sends id 0.
         assert_eq!(ask(0, 0), Ok(None));
         for id in [1000, i64::MAX as u64, 1 << 63, u64::MAX] {
             assert_eq!(ask(id, 0), Err(ErrorCode::UnknownProducerId), "{id}");

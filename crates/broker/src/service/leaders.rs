@@ -1,5 +1,4 @@
-//! Asking partitions' leaders, on this broker or another, where their logs begin and end and how
-//! large they are.
+//! Queries partition leaders, local or remote, for the bounds and size of their logs.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -16,29 +15,29 @@ use super::offsets::PartitionOffsetQuery;
 use super::{Caller, Listener, Principal, TopicRef};
 use crate::partition::{OffsetQuery, QueriedOffset};
 
-/// How long another broker may take to answer, besides what it waits for.
+/// Time that another broker gets to respond, on top of the request's own wait.
 const TIMEOUT: Duration = Duration::from_secs(2);
 
-/// How many partitions are asked for in one request: each takes two queries.
+/// Maximum number of partitions per request. Each partition takes two queries.
 const PARTITIONS_AT_ONCE: usize = MAX_PARTITIONS_PER_REQUEST / 2;
 
-/// Where a partition's log begins, up to where it is readable, and how large it is.
+/// The readable range and the size of a partition's log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LogBounds {
     /// The log start offset.
     pub log_start: Offset,
     /// The high watermark.
     pub high_watermark: Offset,
-    /// Its size on the leader, bytes; `None` if its version does not tell it.
+    /// Size of the log on the leader, in bytes. `None` if the leader's version does not report it.
     pub size_bytes: Option<u64>,
 }
 
-/// The answers to some queries, in their order.
+/// The results of offset queries, in query order.
 pub type Offsets = Vec<Result<QueriedOffset, Refusal>>;
 
-/// The other brokers' [`LogService::list_offsets`].
+/// Calls [`LogService::list_offsets`] on other brokers.
 pub trait OtherBrokers: Send + Sync + 'static {
-    /// Asks a broker; `None` if it does not answer within `within`.
+    /// Queries `broker`. Returns `None` if it does not respond within `within`.
     fn list_offsets(
         &self,
         broker: BrokerId,
@@ -48,7 +47,7 @@ pub trait OtherBrokers: Send + Sync + 'static {
     ) -> BoxFuture<'_, Option<Offsets>>;
 }
 
-/// Asks leaders. Cheap to clone.
+/// Client for querying partition leaders. Cheap to clone.
 #[derive(Clone)]
 pub struct Leaders {
     local: BrokerId,
@@ -57,19 +56,19 @@ pub struct Leaders {
 }
 
 impl Leaders {
-    /// For a broker with its own log service, and connections to the others.
+    /// Uses `log` for local partitions and `others` for remote ones.
     pub fn new(local: BrokerId, log: LogService, others: Arc<dyn OtherBrokers>) -> Self {
         Self { local, log, others }
     }
 
-    /// The bounds of every partition of a topic; `None` where the leader does not answer or does
-    /// not serve yet.
+    /// Returns the bounds of every partition of a topic. An entry is `None` if its leader does not
+    /// respond or does not serve yet.
     pub async fn bounds(&self, topic: &Arc<TopicImage>) -> Vec<Option<LogBounds>> {
         self.bounds_of(topic, 0..topic.partitions.len()).await
     }
 
-    /// As [`Self::bounds`], of some of its partitions, by number: the others are not asked for, and
-    /// are `None`.
+    /// Like [`Self::bounds`], but queries only the partitions in `wanted`. The other entries are
+    /// `None`.
     pub async fn bounds_of(&self, topic: &Arc<TopicImage>, wanted: Range<usize>) -> Vec<Option<LogBounds>> {
         let mut by_leader: BTreeMap<BrokerId, Vec<PartitionIndex>> = BTreeMap::new();
         let wanted = topic
@@ -93,8 +92,8 @@ impl Leaders {
         bounds
     }
 
-    /// Waits until the broker serves the latest offset of these partitions, which it is to lead.
-    /// False if it does not serve them all within `max_wait`, or does not answer.
+    /// Waits until `leader` serves the latest offset of these partitions. Returns false if it does
+    /// not serve them all within `max_wait`, or does not respond.
     pub async fn serve(
         &self,
         leader: BrokerId,

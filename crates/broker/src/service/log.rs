@@ -1,4 +1,4 @@
-//! The calls about records: produce, fetch, offsets, producer ids.
+//! Record operations: produce, fetch, offsets and producer ids.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,7 +14,7 @@ use super::{Caller, TopicRef};
 use crate::metrics::Metrics;
 use crate::partition::ReplicaManager;
 
-/// The records of this broker's partitions, as clients ask for them. Cheap to clone.
+/// Serves clients' record operations on this broker's partitions. Cheap to clone.
 #[derive(Clone)]
 pub struct LogService {
     pub(super) shared: Arc<Shared>,
@@ -35,7 +35,7 @@ pub(super) struct Target {
 }
 
 impl LogService {
-    /// For one broker.
+    /// Creates the service of one broker.
     pub fn new(replicas: Arc<ReplicaManager>, metadata: Metadata, metrics: Arc<Metrics>) -> Self {
         let shared = Shared {
             replicas,
@@ -49,12 +49,12 @@ impl LogService {
         }
     }
 
-    /// The newest metadata here, to tell where leaders are.
+    /// Returns the latest local metadata, for locating leaders.
     pub fn image(&self) -> Arc<ClusterImage> {
         self.shared.metadata.image()
     }
 
-    /// The replicas on this broker's disk, with the size of their logs, bytes.
+    /// Returns the log size of each replica on this broker's disk, in bytes.
     pub fn sizes_here(&self, caller: &Caller) -> BTreeMap<TopicPartition, u64> {
         let image = self.shared.metadata.image();
         let partitions = self.shared.replicas.partitions().into_iter();
@@ -71,8 +71,8 @@ impl LogService {
         sizes.collect()
     }
 
-    /// A partition as the brokers know it, if the caller may do this with its topic. One that
-    /// another broker leads is refused with NOT_LEADER_OR_FOLLOWER, naming that broker.
+    /// Resolves a partition and authorizes the operation on its topic. If another broker leads it,
+    /// fails with NOT_LEADER_OR_FOLLOWER and names that broker.
     pub(super) fn resolve(
         &self,
         caller: &Caller,

@@ -1,22 +1,22 @@
-//! What clients ask of a broker, whatever protocol they speak.
+//! The broker's client operations, independent of the protocol.
 //!
-//! A protocol's handler decodes a request into the types of this module, makes one call, and
-//! encodes the answer. What a name means, defaults, limits, waits and rights stand here, once, so
-//! that a second protocol adds a listener and its encoding, and nothing else.
+//! A protocol handler decodes a request into the types of this module, makes one call, and encodes
+//! the response. Name resolution, defaults, limits, waits and authorization are implemented here
+//! once, so another protocol adds only a listener and its encoding.
 //!
-//! Every call takes a [`Caller`]: who asks, from where, and by which listener. A refusal is a
-//! [`Refusal`]. Of a request for several partitions each is answered or refused by itself;
-//! an entry that the handler could not decode is handed over as a [`Decoded`] refusal, and answered
-//! with it in its place.
+//! Every call takes a [`Caller`] and reports errors as a [`Refusal`]. In a request for several
+//! partitions, each partition succeeds or fails on its own. An entry that the handler could not
+//! decode is passed in as a [`DecodeResult`] error, which becomes that entry's result.
 //!
-//! - [`caller`]: who asks; [`access`]: what that one may do with a topic
-//! - [`topic_ref`]: a topic, as a request names it
-//! - [`log`]: the calls about records: [`produce`], [`fetch`], [`offsets`], [`delete_records`],
+//! - [`caller`]: the caller's identity; [`access`]: authorization
+//! - [`topic_ref`]: a topic as a request names it
+//! - [`log`]: record operations: [`produce`], [`fetch`], [`offsets`], [`delete_records`],
 //!   [`init_producer`]
-//! - [`topics`]: creating, changing and describing topics; [`served`]: waiting for a new one
-//! - [`leaders`]: asking the leaders of partitions, here and on other brokers
+//! - [`topics`]: creates, changes and describes topics; [`served`]: waits until a new topic is
+//!   served
+//! - [`leaders`]: queries local and remote partition leaders
 //! - [`groups`]: consumer groups
-//! - [`about`]: what a broker says of itself
+//! - [`about`]: the broker's description of itself
 
 pub mod about;
 pub mod access;
@@ -42,11 +42,11 @@ use tidelog_types::{ErrorCode, Refusal};
 pub use caller::{Caller, Listener, Principal, client_id};
 pub use topic_ref::TopicRef;
 
-/// One entry of a request; or why it could not be decoded, which is its answer.
+/// One entry of a request, or its decoding error, which becomes the entry's result.
 pub type Decoded<T> = Result<T, Refusal>;
 
-/// The refusal of a change of metadata without an outcome: NOT_CONTROLLER if nothing was changed,
-/// REQUEST_TIMED_OUT if nobody knows.
+/// Converts a failed metadata proposal to a refusal: NOT_CONTROLLER if nothing changed,
+/// REQUEST_TIMED_OUT if the outcome is unknown.
 fn refused_proposal(error: ProposeError) -> Refusal {
     let code = match error {
         ProposeError::NoLeader(_) => ErrorCode::NotController,

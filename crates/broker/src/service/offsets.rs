@@ -1,4 +1,4 @@
-//! Offsets by position, timestamp or leader epoch.
+//! Looks up offsets by position, timestamp or leader epoch.
 
 use std::time::Duration;
 
@@ -13,43 +13,42 @@ use super::log::LogService;
 use super::{Caller, Decoded, TopicRef};
 use crate::partition::{OffsetQuery, QueriedOffset};
 
-/// The longest wait for partitions that are not served yet.
+/// Maximum wait for partitions that are not served yet.
 pub const MAX_WAIT: Duration = Duration::from_secs(30);
 
-/// How long a change is waited for before partitions are asked again all the same: a process that
-/// was paused serves again without one.
+/// Interval for retrying without a change notification. A paused process may resume serving without
+/// one.
 const LOOK_AGAIN: Duration = Duration::from_secs(1);
 
-/// How long partitions are let be after a change. A broker that takes over thousands of partitions
-/// reports each one by itself: a waiting request looks once for many of them.
+/// Delay between a change notification and the retry. A broker that takes over thousands of
+/// partitions notifies for each, and the delay batches those notifications.
 const SETTLE: Duration = Duration::from_millis(20);
 
-/// One partition's question.
+/// An offset query for one partition.
 #[derive(Debug, Clone)]
 pub struct PartitionOffsetQuery {
     pub topic: TopicRef,
     pub partition: PartitionIndex,
     /// The newest leader epoch that the client has seen; `None` skips the check.
     pub leader_epoch: Option<LeaderEpoch>,
-    /// Which offset is asked for.
+    /// The offset to look up.
     pub at: OffsetQuery,
 }
 
-/// Where a leader epoch ends.
+/// A query for the end offset of a leader epoch.
 #[derive(Debug, Clone)]
 pub struct PartitionEpochQuery {
     pub topic: TopicRef,
     pub partition: PartitionIndex,
     /// The newest leader epoch that the client has seen; `None` skips the check.
     pub leader_epoch: Option<LeaderEpoch>,
-    /// The one that is asked for.
+    /// The epoch to look up.
     pub epoch: LeaderEpoch,
 }
 
 impl LogService {
-    /// Looks offsets up; answers stand in the order of the queries. Partitions that this broker is
-    /// to lead, or has not heard of, and cannot answer for yet, are waited for up to `max_wait`, at
-    /// most [`MAX_WAIT`].
+    /// Looks up offsets. Results are in query order. Waits up to `max_wait`, capped at
+    /// [`MAX_WAIT`], for partitions that this broker does not know yet or is about to lead.
     pub async fn list_offsets(
         &self,
         caller: &Caller,
@@ -75,7 +74,7 @@ impl LogService {
         answers
     }
 
-    /// The first offset that a partition keeps, which this broker leads.
+    /// Returns the log start offset of a partition that this broker leads.
     pub fn log_start(
         &self,
         caller: &Caller,
@@ -86,7 +85,7 @@ impl LogService {
         self.shared.replicas.target(target.id)?.log_start()
     }
 
-    /// The idempotent producers that this broker's replica of a partition remembers.
+    /// Returns the idempotent producers known to this broker's replica of a partition.
     pub fn producers(
         &self,
         caller: &Caller,
@@ -94,7 +93,7 @@ impl LogService {
         partition: PartitionIndex,
     ) -> Result<Vec<ProducerState>, Refusal> {
         let id = match self.resolve(caller, Operation::Read, topic, partition) {
-            // A follower answers, too.
+            // Followers serve this request too.
             Err(refused) if refused.code == ErrorCode::NotLeaderOrFollower => {
                 let image = self.shared.metadata.image();
                 let topic_id = topic.find(&image, caller, Operation::Read)?.id;
@@ -105,8 +104,8 @@ impl LogService {
         self.shared.replicas.target(id)?.producers()
     }
 
-    /// The largest leader epoch of a log that is at most the one asked for, and the offset after
-    /// its last record; `None` for an epoch that is yet to come.
+    /// Returns the log's largest leader epoch that is at most the requested one, and its end
+    /// offset. Returns `None` for a future epoch.
     pub fn end_of_epoch(
         &self,
         caller: &Caller,
@@ -129,7 +128,7 @@ impl LogService {
     }
 }
 
-/// Whether this broker may be the one to answer in a moment: it knows of no other that would be.
+/// True if this broker may soon be able to answer, and knows of no other broker that can.
 fn is_not_yet(answer: &Result<QueriedOffset, Refusal>) -> bool {
     answer.as_ref().is_err_and(|refused| match refused.code {
         ErrorCode::UnknownTopicId | ErrorCode::OffsetNotAvailable => true,

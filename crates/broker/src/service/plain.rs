@@ -1,5 +1,5 @@
-//! Plain records in, plain records out: the broker builds and opens batches for programs that do
-//! not.
+//! Plain records: the broker builds and decodes batches for clients that do not handle the batch
+//! format.
 
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) mod fuzz;
@@ -15,7 +15,7 @@ use tidelog_types::{ErrorCode, Offset, ProducerStamp, Refusal};
 #[derive(Debug, Clone, Default)]
 pub struct PlainRecords {
     pub records: Vec<PlainRecord>,
-    /// With a stamp the produce is idempotent.
+    /// If set, the produce is idempotent.
     pub producer: Option<ProducerStamp>,
 }
 
@@ -28,11 +28,12 @@ pub struct PlainRecord {
     pub value: Option<Bytes>,
     /// Keys may repeat.
     pub headers: Vec<(String, Option<Bytes>)>,
-    /// Milliseconds since 1970; `None` for the broker's time.
+    /// Milliseconds since the Unix epoch. `None` means the broker's current time.
     pub timestamp_ms: Option<i64>,
 }
 
-/// One batch of plain records, of at most `max_bytes`. Records without a timestamp get `now_ms`.
+/// Builds one batch of at most `max_bytes` from plain records. Records without a timestamp get
+/// `now_ms`.
 pub(super) fn build(plain: &PlainRecords, max_bytes: u32, now_ms: i64) -> Result<Batch, Refusal> {
     if plain.records.is_empty() {
         let text = "a produce of no records: send at least one";
@@ -63,39 +64,38 @@ pub(super) fn build(plain: &PlainRecords, max_bytes: u32, now_ms: i64) -> Result
         builder.append(new)?;
     }
     let batch = builder.build(plain.producer)?;
-    // The same checks as for a batch that a client built: a timestamp before 1970 is refused here
-    // too.
+    // Apply the same checks as for a client's batch. For example, a timestamp before 1970 is
+    // refused here too.
     Ok(Batch::from_producer(batch.into_bytes(), max_bytes)?)
 }
 
-/// Records read out of batches.
+/// Records decoded from batches.
 #[derive(Debug)]
 pub(super) struct Opened<R> {
     /// The records from the requested offset on.
     pub(super) records: Vec<R>,
-    /// Where to read next.
+    /// Offset for the next read.
     pub(super) next: Offset,
-    /// What the records take in an answer, bytes.
+    /// Size of the records in a response, in bytes.
     pub(super) size_bytes: usize,
 }
 
-/// How much of what was read goes into an answer.
+/// The size limit and record encoding of a response.
 #[derive(Debug)]
 pub(super) struct Room<R> {
-    /// Bytes that the records may take.
+    /// Maximum size of the records, in bytes.
     pub(super) max_bytes: usize,
-    /// Whether one record is given whatever its size.
+    /// True if one record is returned even if it exceeds the limit.
     pub(super) at_least_one: bool,
-    /// Makes a record as it is answered, and says what it takes in the answer, bytes.
+    /// Converts a record for the response, and returns its size there in bytes.
     pub(super) encode: fn(Record) -> (R, usize),
 }
 
-/// Opens stored batches from an offset on, as many as fit into the room as records. If at least one
-/// record is to be given, the first batch may be cut: `next` is then the offset within it to go on
-/// from.
+/// Decodes the records of stored batches from `from` on, as many as fit in `room`. If at least one
+/// record is required, the first batch may be returned in part. `next` then points into that batch.
 ///
-/// A batch that cannot be opened ends the answer before it, or is the error if it is the first. May
-/// take long: not for a tokio thread.
+/// If a batch cannot be decoded, the result ends before it, or is an error if it is the first
+/// batch. May be slow, so do not call it on a tokio thread.
 pub(super) fn open<R>(batches: Vec<Bytes>, from: Offset, room: &Room<R>) -> Result<Opened<R>, Refusal> {
     let mut opened = Opened {
         records: Vec::new(),

@@ -1,4 +1,5 @@
-//! Appending: in the order of the requests, answered as the acknowledgements come.
+//! Producing: batches are appended in request order, and each response is sent when it is
+//! acknowledged.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
@@ -16,17 +17,17 @@ use super::{Caller, Decoded, TopicRef};
 use crate::metrics::Metrics;
 use crate::partition::{Acks, DiskUse, Produce, ProduceCompletion, Produced};
 
-/// The longest that a produce may wait for replicas, and how long it waits by default.
+/// Default and maximum time that a produce waits for replicas.
 pub const MAX_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Batches to append.
 #[derive(Debug)]
 pub struct ProduceRequest {
-    /// When to answer.
+    /// The required acknowledgement level.
     pub acks: Acks,
-    /// How long to wait for the acknowledgements, at most [`MAX_TIMEOUT`]; `None` for that.
+    /// Time to wait for the acknowledgements. Defaults to, and is capped at, [`MAX_TIMEOUT`].
     pub timeout: Option<Duration>,
-    /// Each is appended or refused by itself.
+    /// Each partition's batch is appended or refused independently.
     pub partitions: Vec<Decoded<PartitionProduce>>,
 }
 
@@ -35,23 +36,24 @@ pub struct ProduceRequest {
 pub struct PartitionProduce {
     pub topic: TopicRef,
     pub partition: PartitionIndex,
-    /// The leader epoch the client believes in; `None` skips the check.
+    /// The leader epoch that the client expects. `None` skips the check.
     pub leader_epoch: Option<LeaderEpoch>,
-    /// What the producer does where it was forgotten.
+    /// The producer's behaviour if the partition has no state for it.
     pub if_forgotten: IfForgotten,
     pub data: ProduceData,
 }
 
-/// What is to be appended to a partition.
+/// The data to append to a partition.
 #[derive(Debug)]
 pub enum ProduceData {
-    /// One RecordBatch v2, stored byte for byte, but for a wrong largest timestamp in its header.
+    /// One RecordBatch v2. It is stored unchanged, except that a wrong maximum timestamp in its
+    /// header is corrected.
     Batch(Bytes),
-    /// Records of which this broker makes a batch.
+    /// Records from which this broker builds a batch.
     Records(PlainRecords),
 }
 
-/// A request whose batches have their offsets, or their refusals. Dropping it takes nothing back.
+/// A request whose batches have been appended or refused. Dropping it does not undo the appends.
 #[must_use = "the batches are acknowledged only by what this is answered with"]
 pub struct Accepted {
     timeout: Duration,
@@ -66,8 +68,8 @@ struct AcceptedPartition {
 }
 
 impl LogService {
-    /// Checks and appends a request's batches, waiting only for room: a request that follows is
-    /// appended behind them. [`Accepted::acknowledged`] waits for the answers.
+    /// Validates and appends a request's batches, waiting only for buffer space. A later request is
+    /// appended after them. [`Accepted::acknowledged`] waits for the results.
     pub async fn append(&self, caller: &Caller, request: ProduceRequest) -> Accepted {
         let began = Instant::now();
         let acks = request.acks;
@@ -137,8 +139,8 @@ impl LogService {
         )
     }
 
-    /// Whether a batch may go on with what its producer wrote to a deleted topic of the same name.
-    /// That is known for as long as the topic can be restored.
+    /// True if the batch may continue a sequence that its producer wrote to a deleted topic of the
+    /// same name. This can be detected for as long as that topic is restorable.
     fn may_go_on_anew(&self, target: &Target, batch: &Batch) -> bool {
         let Some(stamp) = batch.info().producer else {
             return false;
@@ -153,14 +155,14 @@ impl LogService {
 }
 
 impl Accepted {
-    /// Of each batch, in the order of the request, whether it was refused at once.
+    /// Returns for each batch, in request order, whether it was refused immediately.
     pub fn were_refused(&self) -> impl Iterator<Item = bool> {
         self.partitions
             .iter()
             .map(|partition| partition.completion.is_err())
     }
 
-    /// What its refusals take in memory, bytes.
+    /// Returns the memory used by the refusals, in bytes.
     pub fn refused_bytes(&self) -> usize {
         let refused = self.partitions.iter();
         let refused = refused.filter_map(|partition| partition.completion.as_ref().err());
@@ -171,7 +173,7 @@ impl Accepted {
             .sum()
     }
 
-    /// Waits for the acknowledgements. Answers stand in the order of the request.
+    /// Waits for the acknowledgements. Results are in request order.
     pub async fn acknowledged(self) -> Vec<Result<Produced, Refusal>> {
         let Self {
             timeout,
@@ -197,7 +199,7 @@ impl Accepted {
     }
 }
 
-/// Milliseconds since 1970.
+/// Returns the time in milliseconds since the Unix epoch.
 fn now_ms() -> i64 {
     SystemTime::now()
         .duration_since(UNIX_EPOCH)

@@ -1,4 +1,4 @@
-//! Ids for idempotent producers, out of blocks that the metadata log reserves for this broker.
+//! Allocates idempotent producer ids from blocks that the metadata log reserves for this broker.
 
 use std::time::Duration;
 
@@ -11,19 +11,19 @@ use tokio::time::{Instant, timeout_at};
 
 use super::refused_proposal;
 
-/// The id that a producer has which fills in no id: the fields of a message begin at 0. It is never
-/// given out, or the records of all such producers would pass for those of its owner.
+/// The id of a producer that sets none, since protobuf fields default to 0. It is never allocated.
+/// Otherwise the records of all such producers would be attributed to its owner.
 pub(crate) const NOBODY: ProducerId = ProducerId(0);
 
-/// Hands out producer ids, each once in the cluster's life. What is left of a block when the broker
-/// stops is never used.
+/// Allocates producer ids, each at most once in the cluster's lifetime. The rest of a block is
+/// discarded when the broker stops.
 pub(super) struct ProducerIds {
     metadata: Metadata,
     block: Mutex<std::ops::Range<u64>>,
 }
 
 impl ProducerIds {
-    /// With no block yet.
+    /// Creates an allocator without a block.
     pub(super) fn new(metadata: Metadata) -> Self {
         Self {
             metadata,
@@ -31,15 +31,15 @@ impl ProducerIds {
         }
     }
 
-    /// The next id; reserves a block where the last one is used up.
+    /// Returns the next id, reserving a new block if the current one is exhausted.
     pub(super) async fn next(
         &self,
         broker: BrokerIncarnation,
         within: Duration,
     ) -> Result<ProducerId, Refusal> {
         let deadline = Instant::now() + within;
-        // The lock is held while a block is reserved, so that a crowd of new producers reserves one
-        // block and not one each.
+        // Hold the lock while reserving, so that many new producers share one block instead of
+        // reserving one each.
         let Ok(mut block) = timeout_at(deadline, self.block.lock()).await else {
             return Err(refused_proposal(ProposeError::NoLeader(within)));
         };
@@ -75,7 +75,7 @@ mod tests {
 
     use super::*;
 
-    /// Of the voters one runs: nobody leads.
+    /// Only one of the voters runs, so there is no leader.
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     async fn without_a_metadata_leader_each_caller_is_refused_in_its_own_time() {
         let folder = tempfile::tempdir().unwrap();
@@ -99,7 +99,8 @@ mod tests {
         };
         let patient = ids.next(broker, Duration::from_secs(30));
         let hasty = async {
-            // The other holds the lock by now, and would for all of its time.
+            // After the yield, the other caller holds the lock and would keep it for its whole
+            // timeout.
             tokio::task::yield_now().await;
             ids.next(broker, Duration::from_millis(100)).await
         };

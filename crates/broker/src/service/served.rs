@@ -1,4 +1,4 @@
-//! Waiting until a new topic is served: its creator can produce to it at once.
+//! Waits until a new topic is served, so that its creator can produce to it immediately.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -14,19 +14,19 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 use super::leaders::Leaders;
 
-/// How long a leader may wait before it answers. Then it is asked again: its host may be gone
-/// without a word.
+/// Maximum wait per request to a leader. The request is then repeated, because the leader's host
+/// may have vanished silently.
 const ASK_FOR: Duration = Duration::from_secs(1);
-/// Time for leaders to be asked once.
+/// Minimum time allowed, so that leaders are queried at least once.
 const FIRST_LOOK: Duration = Duration::from_millis(100);
-/// How soon a leader is asked again that did not answer for all of its partitions: it died, or is
-/// of a version that does not wait.
+/// Pause before retrying a leader that did not confirm all its partitions. It may have died, or run
+/// a version that does not wait.
 const ASK_AGAIN: Duration = Duration::from_millis(100);
 
 /// Waits until every partition of a topic has a leader that serves its latest offset, or the topic
-/// is gone. Gives how many partitions are not served at the deadline.
+/// is gone. Returns the number of partitions still not served at the deadline.
 ///
-/// Each leader answers as soon as it serves; leaderships that move meanwhile are followed.
+/// Each leader responds as soon as it serves. Leader changes during the wait are followed.
 pub(super) async fn served(
     metadata: &Metadata,
     leaders: &Leaders,
@@ -34,14 +34,14 @@ pub(super) async fn served(
     created_at: MetadataIndex,
     deadline: Instant,
 ) -> usize {
-    // Leaders that serve already are heard of, even if the caller's time is over.
+    // Query the leaders once, even if the caller's deadline has passed.
     let deadline = deadline.max(Instant::now() + FIRST_LOOK);
     let mut images = metadata.subscribe();
     let mut served = BTreeSet::new();
     loop {
         let image = Arc::clone(&images.borrow_and_update());
         let Some(topic) = image.topic(id) else {
-            // Deleted again meanwhile, or not heard of yet.
+            // The topic was deleted again, or this broker has not applied its creation yet.
             let is_unheard = image.index < created_at;
             if is_unheard && matches!(timeout_at(deadline, images.changed()).await, Ok(Ok(()))) {
                 continue;
@@ -72,7 +72,7 @@ pub(super) async fn served(
             if is_one_silent {
                 sleep(ASK_AGAIN).await;
             } else if served.len() < topic.partitions.len() {
-                // The rest have no leader: only new metadata help.
+                // The remaining partitions have no leader, so wait for new metadata.
                 pending::<()>().await;
             }
         };
@@ -89,7 +89,7 @@ pub(super) async fn served(
     }
 }
 
-/// The partitions that are not known to be served, by who leads them.
+/// Groups the partitions that are not known to be served by their leader.
 fn open_by_leader(
     topic: &TopicImage,
     served: &BTreeSet<PartitionIndex>,
@@ -105,7 +105,7 @@ fn open_by_leader(
     by_leader
 }
 
-/// Whether any partition has another leader now, or the topic is gone.
+/// True if any partition's leader has changed, or the topic is gone.
 fn leaders_moved(image: &ClusterImage, before: &TopicImage) -> bool {
     image.topic(before.id).is_none_or(|now| {
         let leaders = |topic: &TopicImage| -> Vec<_> {

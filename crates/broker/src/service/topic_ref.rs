@@ -9,17 +9,18 @@ use tidelog_types::{ErrorCode, Refusal, TopicId, TopicName, check_topic_id};
 use super::Caller;
 use super::access::Operation;
 
-/// The topic that a request means.
+/// A request's reference to a topic.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum TopicRef {
-    /// By name. With an id, the topic of that name must be that one; [`check_topic_id`] says why.
+    /// By name. If an id is given too, the named topic must have that id; see [`check_topic_id`]
+    /// for the reason.
     Named { name: Arc<str>, id: Option<TopicId> },
     /// By id alone.
     Id(TopicId),
 }
 
 impl TopicRef {
-    /// Whatever topic has the name now.
+    /// Refers to the topic that currently has this name.
     pub fn named(name: impl Into<Arc<str>>) -> Self {
         Self::Named {
             name: name.into(),
@@ -27,7 +28,7 @@ impl TopicRef {
         }
     }
 
-    /// The topic in an image, if the caller may do this with it.
+    /// Finds the topic in an image, and authorizes the operation on it.
     pub fn find(
         &self,
         image: &ClusterImage,
@@ -57,8 +58,8 @@ impl TopicRef {
         }
     }
 
-    /// The deleted topic in an image that can be restored, if the caller may do this with it. Where
-    /// several had the name, the refusal says their ids.
+    /// Finds a restorable deleted topic in an image, and authorizes the operation on it. If several
+    /// had this name, the refusal lists their ids.
     pub fn find_deleted(
         &self,
         image: &ClusterImage,
@@ -90,7 +91,7 @@ impl TopicRef {
     }
 }
 
-/// How many more than one topic of a name a refusal names.
+/// Maximum number of topics, beyond the first, that an ambiguity error lists.
 const MAX_NAMED: usize = 4;
 
 fn several(name: &str, topics: &[&Arc<TopicImage>]) -> Refusal {
@@ -102,7 +103,8 @@ fn several(name: &str, topics: &[&Arc<TopicImage>]) -> Refusal {
     Refusal::new(ErrorCode::InvalidRequest, text)
 }
 
-/// What the request said. A name that no topic can have may be of any length, and is cut.
+/// Shows the reference as the request gave it. An invalid name may have any length, so it is
+/// truncated.
 impl fmt::Display for TopicRef {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -112,9 +114,9 @@ impl fmt::Display for TopicRef {
     }
 }
 
-/// The refusal of a name that no topic has.
+/// Builds the refusal for an unknown topic name.
 fn unknown_topic(name: &str) -> Refusal {
-    // What is no name may be of any length: its refusal quotes a part.
+    // An invalid name may have any length, so its error quotes only a part.
     let text = match name.parse::<TopicName>() {
         Ok(name) => format!("topic \"{name}\" does not exist; create it, or check its name"),
         Err(invalid) => invalid.to_string(),

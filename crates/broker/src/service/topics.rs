@@ -1,5 +1,5 @@
-//! Topics, and the cluster that holds them: creating, changing, describing. `lifetime` has how they
-//! are deleted, restored and grown.
+//! Creates, changes and describes topics, and describes the cluster. `lifetime` deletes, restores
+//! and grows topics.
 
 mod lifetime;
 
@@ -28,21 +28,21 @@ use crate::config::{TopicDefaults, Voter};
 
 pub use lifetime::{DeletedTopic, NewPartitions, RestoredTopic};
 
-/// The longest that a change of metadata may take to commit.
+/// Maximum time that a metadata change may take to commit.
 pub const MAX_CHANGE_WAIT: Duration = Duration::from_secs(10);
-/// Default and longest wait for a new topic's leaders.
+/// Default and maximum wait for a new topic's leaders.
 pub const MAX_CREATE_WAIT: Duration = Duration::from_secs(30);
-/// While a cluster starts, a topic whose creator does not say how many replicas it shall have is
-/// refused until this many brokers are registered, instead of getting fewer replicas. With fewer
-/// voters, or a smaller default, that many brokers are enough.
+/// While a cluster starts, a topic with the default replication factor is refused until this many
+/// brokers are registered, instead of getting fewer replicas. With fewer voters, or a smaller
+/// default, that smaller number is enough.
 const STARTING_REPLICATION_FACTOR: u32 = 3;
-/// Longest wait for metadata that a reader has seen elsewhere.
+/// Maximum wait for metadata that a client has already seen on another broker.
 const MAX_METADATA_WAIT: Duration = Duration::from_secs(5);
-/// How long after a broker's connection broke its fencing is waited for: enough for a container
-/// that led the metadata.
+/// Maximum wait for a broker to be fenced after its connection broke. This is enough even if it was
+/// the metadata leader and ran in a container.
 const MAX_FAILOVER_WAIT: Duration = Duration::from_secs(2);
 
-/// The topics of the cluster, as clients look at them and change them. Cheap to clone.
+/// Serves clients' requests to describe and change topics. Cheap to clone.
 #[derive(Clone)]
 pub struct TopicService {
     metadata: Metadata,
@@ -51,28 +51,28 @@ pub struct TopicService {
     about: AboutBroker,
 }
 
-/// What the service goes by.
+/// Settings of the topic service.
 #[derive(Clone)]
 pub struct TopicSettings {
-    /// What a new topic gets.
+    /// Defaults for new topics.
     pub defaults: TopicDefaults,
-    /// The brokers that vote on metadata.
+    /// The voters of the metadata quorum.
     pub voters: Arc<Vec<Voter>>,
-    /// Deleted topics can be restored for so long by it.
+    /// The clock that timestamps deletions, which determines how long a topic stays restorable.
     pub clock: WallClock,
 }
 
-/// A topic to make.
+/// A topic to create.
 #[derive(Debug, Clone, Default)]
 pub struct NewTopic {
     pub name: String,
-    /// How many partitions; `None` for the default.
+    /// Number of partitions. `None` means the default.
     pub partitions: Option<u32>,
-    /// How many replicas each gets; `None` for the default, or as many as there are brokers.
+    /// Number of replicas per partition. `None` means the default, capped at the number of brokers.
     pub replication_factor: Option<u32>,
     /// Kafka's topic configs.
     pub configs: BTreeMap<String, String>,
-    /// How long to wait for its leaders, at most [`MAX_CREATE_WAIT`]; `None` for that.
+    /// Time to wait for the topic's leaders. Defaults to, and is capped at, [`MAX_CREATE_WAIT`].
     pub wait: Option<Duration>,
 }
 
@@ -81,13 +81,14 @@ pub struct NewTopic {
 pub struct ConfigChanges {
     /// Configs to set.
     pub set: BTreeMap<String, String>,
-    /// Configs to go back to their defaults.
+    /// Configs to reset to their defaults.
     pub remove: Vec<String>,
 }
 
 impl ConfigChanges {
-    /// The same, but that a topic whose records grow old goes back to the retention of a new one.
-    /// Without any it would keep everything for ever, which nobody means who takes a config back.
+    /// Turns a removal of `retention.ms` into a reset to the retention of new topics, if the
+    /// topic's records expire. Without the config the topic would keep everything forever, which is
+    /// not what removing an override is meant to do.
     fn with_retention(mut self, configs: &TopicConfigs, level: FeatureLevel) -> Self {
         let expires = match self.set.get(CLEANUP_POLICY) {
             Some(policy) => policy.contains("delete"),
@@ -105,7 +106,7 @@ impl ConfigChanges {
 }
 
 impl TopicService {
-    /// For one broker.
+    /// Creates the service of one broker.
     pub fn new(metadata: Metadata, leaders: Leaders, settings: TopicSettings, about: AboutBroker) -> Self {
         Self {
             metadata,
@@ -115,8 +116,8 @@ impl TopicService {
         }
     }
 
-    /// Makes a topic, and waits until it is served. Takes no longer than `within` in all.
-    /// REQUEST_TIMED_OUT means that it is made, or may be.
+    /// Creates a topic and waits until it is served, for at most `within` in total. After
+    /// REQUEST_TIMED_OUT, the topic has been or may have been created.
     pub async fn create(
         &self,
         caller: &Caller,
@@ -150,7 +151,7 @@ impl TopicService {
         Ok((created, outcome.index))
     }
 
-    /// What [`Self::create`] would make, without making it.
+    /// Dry run of [`Self::create`]: returns the topic that would be created.
     pub fn validate(&self, caller: &Caller, topic: NewTopic) -> Result<CreatedTopic, Refusal> {
         self.judge(&proposal::create_topic(self.creation(caller, topic)?))
     }
@@ -170,7 +171,7 @@ impl TopicService {
         Ok(outcome.index)
     }
 
-    /// Whether [`Self::alter_configs`] would be accepted, without doing it.
+    /// Dry run of [`Self::alter_configs`].
     pub fn validate_configs(
         &self,
         caller: &Caller,
@@ -182,8 +183,8 @@ impl TopicService {
         Ok(self.metadata.applied_index())
     }
 
-    /// Raises the cluster to the newest feature level that this broker speaks, and answers with it.
-    /// Refused with UNSUPPORTED_VERSION while a registered broker does not speak it.
+    /// Raises the cluster to the newest feature level that this broker supports, and returns that
+    /// level. Fails with UNSUPPORTED_VERSION while any registered broker does not support it.
     pub async fn raise_feature_level(
         &self,
         caller: &Caller,
@@ -196,8 +197,8 @@ impl TopicService {
         Ok((level, outcome.index))
     }
 
-    /// Gives leaderships back to the first replicas of partitions, where those can take them. The
-    /// cluster does so every so often by itself. Answers with the metadata as they are then.
+    /// Moves leaderships back to the preferred (first) replicas where possible, as the cluster also
+    /// does periodically. Returns the resulting metadata.
     pub async fn elect_preferred_leaders(
         &self,
         caller: &Caller,
@@ -209,18 +210,19 @@ impl TopicService {
         self.image_at(outcome.index).await
     }
 
-    /// A topic as the metadata know it.
+    /// Returns a topic's metadata.
     pub fn describe(&self, caller: &Caller, topic: &TopicRef) -> Result<Arc<TopicImage>, Refusal> {
         topic.find(&self.metadata.image(), caller, Operation::Describe)
     }
 
-    /// Where the logs of some of a topic's partitions begin and end, by number; `None` for the
-    /// others, and where the leader does not answer.
+    /// Returns the log bounds of a topic's partitions, by index. An entry is `None` if it is
+    /// outside `partitions` or its leader does not respond.
     pub async fn bounds(&self, topic: &Arc<TopicImage>, partitions: Range<usize>) -> Vec<Option<LogBounds>> {
         self.leaders.bounds_of(topic, partitions).await
     }
 
-    /// Topics whose names follow `after`, by name, and whether there are more than `size` of them.
+    /// Lists up to `size` topics with names after `after`, sorted by name, and reports whether
+    /// there are more.
     pub fn list(
         &self,
         caller: &Caller,
@@ -235,7 +237,7 @@ impl TopicService {
         (topics, shown.next().is_some())
     }
 
-    /// The metadata of this broker, at least as new as `index`, which is waited for a moment.
+    /// Returns this broker's metadata, after waiting briefly until it has reached `index`.
     pub async fn image_at(&self, index: MetadataIndex) -> Result<Arc<ClusterImage>, Refusal> {
         let reached = self.metadata.wait_for_index(index);
         if let Ok(true) = tokio::time::timeout(MAX_METADATA_WAIT, reached).await {
@@ -248,29 +250,30 @@ impl TopicService {
         Err(Refusal::new(ErrorCode::RequestTimedOut, text))
     }
 
-    /// The metadata of this broker, as new as they are here.
+    /// Returns this broker's current metadata.
     pub fn image(&self) -> Arc<ClusterImage> {
         self.metadata.image()
     }
 
-    /// The same, once a failover that has just begun is decided. Kafka's clients ask as soon as a
-    /// connection breaks, and some that are told the dead leader again do not ask for seconds.
+    /// Returns the metadata once any failover in progress is decided. Kafka clients request
+    /// metadata as soon as a connection breaks. If they get the dead leader again, some wait
+    /// seconds before the next request.
     pub async fn image_after_failovers(&self) -> Arc<ClusterImage> {
         self.metadata.wait_for_failovers(MAX_FAILOVER_WAIT).await;
         self.metadata.image()
     }
 
-    /// Who leads the metadata, as far as this broker knows.
+    /// Returns the metadata leader, as far as this broker knows.
     pub fn metadata_leader(&self) -> Option<MetadataLeader> {
         self.metadata.leader()
     }
 
-    /// Whether a broker votes on metadata.
+    /// True if `broker` is a voter of the metadata quorum.
     pub fn is_voter(&self, broker: BrokerId) -> bool {
         self.settings.voters.iter().any(|voter| voter.id == broker)
     }
 
-    /// The brokers that shall vote on metadata and have not registered yet.
+    /// Returns the configured voters that have not registered yet.
     pub fn missing_voters(&self, image: &ClusterImage) -> Vec<BrokerId> {
         let voters = self.settings.voters.iter().map(|voter| voter.id);
         voters
@@ -278,12 +281,12 @@ impl TopicService {
             .collect()
     }
 
-    /// What a new topic gets where its creator does not say.
+    /// Returns the defaults for new topics.
     pub fn defaults(&self) -> TopicDefaults {
         self.settings.defaults
     }
 
-    /// What this broker says of itself.
+    /// Returns this broker's description of itself.
     pub fn about(&self) -> &AboutBroker {
         &self.about
     }
@@ -309,7 +312,7 @@ impl TopicService {
         })
     }
 
-    /// A topic to change. A name that no topic can have is refused as such.
+    /// Finds a topic to change. An invalid name is refused as invalid, not as unknown.
     fn to_change(
         &self,
         caller: &Caller,
@@ -343,7 +346,7 @@ impl TopicService {
         changed.await.map_err(refused_proposal)
     }
 
-    /// What the metadata as they are here would answer.
+    /// Evaluates a proposal against the local metadata without submitting it.
     fn judge<A>(&self, proposal: &Proposal<A>) -> Result<A, Refusal> {
         let image = self.metadata.image();
         let (_, outcome) = tidelog_cluster::decide(&image, image.index, proposal.command());
@@ -357,12 +360,13 @@ fn topic_name(name: &str) -> Result<TopicName, Refusal> {
         .map_err(|error| Refusal::new(ErrorCode::InvalidTopicException, format!("{error}")))
 }
 
-/// How many replicas a topic gets: as many as its creator asks for, else as configured, or as there
-/// are brokers. Refused for now while voters are missing that the replicas need.
+/// Returns a new topic's replication factor: the requested one, or else the default capped at the
+/// number of brokers. Fails with a retriable error while voters that the replicas need have not
+/// registered.
 ///
-/// Brokers that are dead at this moment count: a topic must not stay with fewer replicas for ever
-/// because it was made during an outage. With fewer alive than that, the metadata refuse it and say
-/// how many are.
+/// Dead brokers count too: a topic must not get fewer replicas permanently because it was created
+/// during an outage. If too few brokers are alive, the metadata layer refuses the topic and reports
+/// their number.
 fn replication_factor(
     asked: Option<u32>,
     registered: u32,
@@ -370,7 +374,8 @@ fn replication_factor(
     defaults: TopicDefaults,
 ) -> Result<u32, Refusal> {
     let least = match asked {
-        // The metadata refuse what no cluster of these voters can have.
+        // Waiting for voters cannot satisfy this factor, so leave the decision to the metadata
+        // layer.
         Some(factor) if factor > voters => return Ok(factor),
         Some(factor) => factor,
         None => STARTING_REPLICATION_FACTOR
@@ -411,7 +416,8 @@ mod tests {
         assert_eq!(factor(None, 5, 3, 5), Ok(5));
         assert_eq!(factor(None, 1, 1, 3), Ok(1));
         assert_eq!(factor(None, 2, 3, 1), Ok(1));
-        // The third has not come yet: retriable, and never a topic of two replicas.
+        // The third broker has not registered yet. The error is retriable, and the topic never gets
+        // only two replicas.
         assert_eq!(factor(None, 2, 3, 3), Err(ErrorCode::LeaderNotAvailable));
         assert_eq!(factor(None, 0, 1, 3), Err(ErrorCode::LeaderNotAvailable));
     }
@@ -421,7 +427,8 @@ mod tests {
         assert_eq!(factor(3, 2, 3, 1), Err(ErrorCode::LeaderNotAvailable));
         assert_eq!(factor(3, 3, 3, 1), Ok(3));
         assert_eq!(factor(1, 2, 3, 3), Ok(1));
-        // No voter can bring these: the metadata judge, by the brokers that there are.
+        // Waiting for voters cannot satisfy these factors. The metadata layer decides, based on the
+        // actual brokers.
         assert_eq!(factor(4, 2, 3, 3), Ok(4));
         assert_eq!(factor(0, 3, 3, 3), Ok(0));
     }

@@ -1,4 +1,4 @@
-//! Classic groups as bytes.
+//! Encodes and decodes the records of classic groups.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,8 +1,8 @@
-//! Records of `__consumer_offsets` that may be anything.
+//! Fuzz target for `__consumer_offsets` records.
 
 use super::{decode, encode};
 
-/// The key's length, the key, and the value; without one it is a tombstone.
+/// Input format: key length, key, value. An empty value is a tombstone.
 pub(crate) fn target(data: &[u8]) {
     let Some((&length, rest)) = data.split_first() else {
         return;

@@ -1,5 +1,5 @@
-//! `fixtures/offsets-v1.txt` holds every kind of record as version 1 wrote it, one a line: name,
-//! key and value in hex. It is never edited; a new version or kind adds a file.
+//! `fixtures/offsets-v1.txt` holds every record type as version 1 wrote it, one per line: name,
+//! then key and value in hex. Never edit it; add a file for a new version or record type.
 
 use tidelog_group::{ClassicMember, ClassicProtocol, ClassicValue};
 
@@ -174,7 +174,7 @@ fn lines(fixture: &str) -> impl Iterator<Item = (&str, Vec<u8>, Option<Vec<u8>>)
     })
 }
 
-/// Each sample is written as its line has it, and read from there.
+/// Asserts that each sample encodes to its fixture line and decodes from it.
 fn assert_stands_as(samples: &[(&str, Record)], fixture: &str) {
     let rendered: Vec<String> = samples
         .iter()

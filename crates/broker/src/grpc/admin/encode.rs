@@ -1,4 +1,4 @@
-//! Topics, brokers and the cluster, as messages.
+//! Converts topics, brokers and the cluster to protobuf messages.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -66,7 +66,8 @@ pub(super) fn effective_configs(topic: &TopicImage) -> Vec<v1::TopicConfig> {
     configs.into_iter().map(config).collect()
 }
 
-/// A partition as the metadata knows it, with offsets and a size that take as much room as any.
+/// Describes a partition from the metadata. The offsets and the size are placeholders of maximum
+/// encoded length.
 pub(super) fn partition(registration: &PartitionRegistration, partition: u32) -> v1::PartitionDescription {
     v1::PartitionDescription {
         partition,
@@ -83,15 +84,15 @@ pub(super) fn partition(registration: &PartitionRegistration, partition: u32) ->
     }
 }
 
-/// Puts in where a partition's log begins and ends, if its leader said so.
+/// Fills in a partition's log bounds and size, if its leader reported them.
 pub(super) fn put_bounds(partition: &mut v1::PartitionDescription, bounds: Option<LogBounds>) {
     partition.high_watermark = bounds.map(|bounds| bounds.high_watermark.0);
     partition.log_start_offset = bounds.map(|bounds| bounds.log_start.0);
     partition.size_bytes = bounds.and_then(|bounds| bounds.size_bytes);
 }
 
-/// The page of topics that a request asks for, each once, and the token of the next page: the name
-/// of the last one.
+/// Returns the requested page of topics, without duplicates, and the next page's token. The token
+/// is the last topic's name.
 pub(super) fn topics_of(
     caller: &Caller,
     image: &ClusterImage,
@@ -110,7 +111,7 @@ pub(super) fn topics_of(
             caller.topics(image, after.as_ref()).map(topic_metadata),
         )
     } else {
-        // The answer repeats each name, and as the token of the next page too.
+        // Reject overlong names: the response repeats each name, and may use it as the page token.
         if let Some(long) = request.topics.iter().find(|name| name.len() > TopicName::MAX_LEN)
             && let Err(invalid) = long.parse::<TopicName>()
         {

@@ -1,5 +1,5 @@
-//! Messages of groups to domain types and back. What comes in is checked here, for size as for
-//! shape.
+//! Converts group messages to domain types and back. Validates the size and shape of incoming
+//! messages.
 
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) mod fuzz;
@@ -25,7 +25,7 @@ pub(super) fn group_id(id: &str) -> Result<GroupId, Refusal> {
     id.parse().map_err(invalid)
 }
 
-/// A member that a request comes from; `None` for one that is no member.
+/// Parses the member that sent a request. Returns `None` if the caller is not a member.
 pub(super) fn member(id: &str, epoch: u32) -> Result<AsMember, Refusal> {
     if id.is_empty() {
         return Ok(None);
@@ -62,7 +62,7 @@ pub(super) fn subscription(subscribe: v1::Subscribe) -> Result<Subscription, Ref
     Subscription::new(topics?, subscribe.topic_regex, subscribe.assignor.parse()?)
 }
 
-/// Partitions by topic id, or by name where no id is given.
+/// Parses partitions, identified by topic id or, without an id, by topic name.
 pub(super) fn partitions(named: Vec<v1::TopicPartitions>) -> Result<Vec<NamedPartitions>, Refusal> {
     let count: usize = named.iter().map(|topic| topic.partitions.len()).sum();
     if count.max(named.len()) > MAX_PARTITIONS_PER_REQUEST {
@@ -81,7 +81,7 @@ pub(super) fn partitions(named: Vec<v1::TopicPartitions>) -> Result<Vec<NamedPar
     named.into_iter().map(of_topic).collect()
 }
 
-/// Offsets to commit. A name or id that no topic can have is a mistake of the whole request.
+/// Parses the offsets to commit. An invalid topic name or id fails the whole request.
 pub(super) fn offsets_to_commit(offsets: Vec<v1::OffsetToCommit>) -> Result<Vec<OffsetToCommit>, Refusal> {
     let to_commit = |offset: v1::OffsetToCommit| -> Result<OffsetToCommit, Refusal> {
         let bad = |error| Refusal::new(ErrorCode::InvalidTopicException, format!("{error}"));
@@ -131,7 +131,7 @@ pub(super) fn summary(summary: GroupSummary) -> v1::GroupSummary {
     }
 }
 
-/// What is told of the group itself, beside its members and offsets.
+/// Describes the group itself, without its members and offsets.
 pub(super) fn description(group: &str, description: &GroupDescription) -> v1::DescribeGroupResponse {
     v1::DescribeGroupResponse {
         group_id: group.to_owned(),
@@ -160,8 +160,8 @@ pub(super) fn group_member(member: &MemberDescription, topics: &Topics) -> v1::G
     }
 }
 
-/// Partitions as members read them. Those of a topic that was deleted meanwhile are left out: a
-/// push without them follows anyway.
+/// Groups partitions by topic for a member. Omits topics that have been deleted in the meantime,
+/// because an assignment without them follows anyway.
 pub(super) fn by_topic(partitions: &BTreeSet<TopicIdPartition>, topics: &Topics) -> Vec<v1::TopicPartitions> {
     let grouped = tidelog_group::by_topic(partitions);
     let named = grouped.into_iter().filter_map(|(id, partitions)| {

@@ -1,4 +1,5 @@
-//! Descriptions and offsets of groups, page by page: a large group's do not fit into one answer.
+//! Pagination of group descriptions and offsets, which for a large group do not fit in one
+//! response.
 
 use tidelog_group::{GroupDescription, NamedOffset};
 use tidelog_proto::v1;
@@ -9,7 +10,7 @@ use crate::grpc::page::Page;
 use crate::grpc::refusals::foreign_token;
 use crate::service::groups::GroupOffsets;
 
-/// What the last page ended with. Members come before offsets.
+/// The last entry of the previous page. Members sort before offsets.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Last {
     Nothing,
@@ -42,7 +43,7 @@ impl Last {
     }
 }
 
-/// Of a group's offsets, those that the page holds.
+/// Returns the requested page of a group's offsets.
 pub(super) fn offsets(
     offsets: GroupOffsets,
     topics: &tidelog_group::Topics,
@@ -60,7 +61,8 @@ pub(super) fn offsets(
     Ok(answer)
 }
 
-/// Of a group's members and offsets, those that the page holds. The group itself is told on each.
+/// Returns the requested page of a group's members and offsets. Every page repeats the group's own
+/// fields.
 pub(super) fn description(
     group: &str,
     mut description: GroupDescription,
@@ -84,7 +86,7 @@ pub(super) fn description(
     Ok(answer)
 }
 
-/// By topic and partition, from behind the last one on.
+/// Returns the offsets after `last`, sorted by topic and partition.
 fn after(mut offsets: Vec<NamedOffset>, last: &Last) -> impl Iterator<Item = v1::CommittedOffset> {
     offsets.retain(|offset| Last::Offset(offset.partition.clone()) > *last);
     offsets.sort_unstable_by(|a, b| a.partition.cmp(&b.partition));

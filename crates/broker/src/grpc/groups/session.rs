@@ -1,5 +1,5 @@
-//! A member's stream: what the member says goes to its coordinator, what the coordinator tells goes
-//! to the member.
+//! A member's session stream. Forwards the member's requests to its coordinator, and the
+//! coordinator's events to the member.
 
 use std::pin::Pin;
 
@@ -21,10 +21,10 @@ use crate::grpc::refusals::refusal;
 use crate::service::Caller;
 use crate::service::groups::GroupService;
 
-/// What a member is told.
+/// Stream of events sent to a member.
 pub(super) type Events = Pin<Box<dyn Stream<Item = Result<v1::SessionEvent, Status>> + Send>>;
 
-/// A member that joined.
+/// A member that has joined its group.
 pub(super) struct Member<L> {
     service: GroupService<L>,
     caller: Caller,
@@ -59,14 +59,15 @@ impl<L: StateLog> Member<L> {
     ) -> Events {
         let events = stream.take_events().expect("nobody else has taken the events");
         let (refusals, refused) = mpsc::channel(1);
-        // The coordinator's last word ends the stream, though the client may keep its half open.
+        // The coordinator's last event ends the stream, even if the client keeps its half open.
         let over = CancellationToken::new();
         let told_all = over.clone();
         let speaker = self.clone();
         tasks.spawn(async move {
             let why = over.run_until_cancelled(speaker.hear(&stream, requests)).await;
             if let Some(Err(error)) = why {
-                // Nothing else is sent here: the receiver is gone only if the client is.
+                // This is the only message on the channel, so the send fails only if the client is
+                // gone.
                 let _ = refusals.send(Ok(speaker.ended(error))).await;
             }
             stream.send(|stream| Command::Broken { stream }).await;
@@ -78,8 +79,8 @@ impl<L: StateLog> Member<L> {
         told.chain(over).chain(ReceiverStream::new(refused)).boxed()
     }
 
-    /// Hands the member's messages on, until its stream or its coordinator is gone. An error is the
-    /// member's own mistake.
+    /// Forwards the member's messages until its stream or its coordinator is gone. An error means
+    /// that the member sent an invalid request.
     async fn hear(
         &self,
         stream: &MemberStream,
@@ -129,7 +130,7 @@ impl<L: StateLog> Member<L> {
         Ok(())
     }
 
-    /// What the coordinator tells the member, as it reads it.
+    /// Converts a coordinator effect to an event for the member.
     fn event(&self, effect: Effect) -> Option<v1::SessionEvent> {
         let event = match effect {
             Effect::Joined { member, epoch, .. } => {
@@ -169,7 +170,7 @@ impl<L: StateLog> Member<L> {
     }
 }
 
-/// The last word to a member that is refused.
+/// Builds the final event for a member that is refused.
 pub(super) fn ended(error: v1::Error) -> v1::SessionEvent {
     v1::SessionEvent {
         event: Some(Event::Ended(error)),

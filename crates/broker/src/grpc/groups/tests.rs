@@ -1,4 +1,4 @@
-//! The service over loopback gRPC, on a log in memory.
+//! Tests of the service over loopback gRPC, on an in-memory log.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -43,7 +43,7 @@ fn broker(id: u32) -> BrokerId {
     BrokerId::new(id).unwrap()
 }
 
-/// Two brokers, and `__consumer_offsets` led by one of them.
+/// Builds an image with two brokers, in which `leader` leads `__consumer_offsets`.
 fn image(leader: u32) -> Arc<ClusterImage> {
     let topic_id = TopicId::from_slice(&[9; 16]).unwrap();
     let mut changes: Vec<Change> = (1..=2)
@@ -209,7 +209,7 @@ fn subscribed() -> v1::Join {
     }
 }
 
-/// A member that obeys: it gives up at once what it is told to.
+/// A well-behaved member that revokes partitions as soon as it is asked to.
 struct Member {
     id: String,
     epoch: u32,
@@ -267,7 +267,7 @@ impl Member {
         event.map(|event| event.event.unwrap())
     }
 
-    /// Takes one push and answers it.
+    /// Receives one assignment and acknowledges it.
     async fn obey(&mut self) {
         match self.next().await {
             Some(Event::Assignment(assignment)) => self.take(assignment).await,
@@ -327,7 +327,8 @@ async fn members_share_a_topic_as_they_come_and_go() {
     let mut third = rig.join().await;
     first.obey_until(1).await;
     third.obey_until(1).await;
-    // The first one's epoch moved with what it gave up; the second's stayed with what it kept.
+    // The first member's epoch advanced when it revoked partitions. The second member kept its
+    // partitions and its epoch.
     while first.epoch < third.epoch {
         first.obey().await;
     }
@@ -340,7 +341,7 @@ async fn members_share_a_topic_as_they_come_and_go() {
     all.sort_unstable();
     assert_eq!(all, [0, 1, 2]);
 
-    // A member commits what it owns, and everybody reads it.
+    // A member commits for its own partition, and any client can read the offset.
     assert_eq!(
         rig.commit(Some(&second), &[(second.owned[0], 40)]).await,
         v1::CommitResponse::default()
@@ -360,7 +361,7 @@ async fn members_share_a_topic_as_they_come_and_go() {
         }
     }
     stable(&rig, 2).await;
-    // The zombie's commit is refused, and what it had committed stays (G12, G13).
+    // The zombie's commit is refused, and its earlier commit is kept (G12, G13).
     let refused = rig
         .commit(Some(&second), &[(second.owned[0], 1)])
         .await
@@ -640,7 +641,7 @@ async fn bad_input_is_refused_and_hurts_nobody() {
     member.obey_until(3).await;
 }
 
-/// Commits of a group for as many partitions, with a kilobyte of metadata each.
+/// Commits offsets for `partitions` partitions, each with a kilobyte of metadata.
 async fn commit_much(rig: &Rig, partitions: u32) {
     const AT_ONCE: u32 = 200;
     for first in (0..partitions).step_by(AT_ONCE as usize) {
@@ -662,8 +663,7 @@ async fn commit_much(rig: &Rig, partitions: u32) {
     }
 }
 
-/// The client takes messages of 4 MiB, as clients of every language do unless they are told
-/// otherwise.
+/// The client accepts messages of up to 4 MiB, the gRPC default in every language.
 #[tokio::test]
 async fn what_a_large_group_committed_is_told_in_pages() {
     const PARTITIONS: u32 = 10_000;

@@ -1,4 +1,4 @@
-//! Requests about records, from messages. What is wrong with one partition is refused in its place.
+//! Decodes Log service requests. An invalid partition entry fails only that partition.
 
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) mod fuzz;
@@ -26,7 +26,8 @@ use crate::service::produce::{PartitionProduce, ProduceData, ProduceRequest};
 use crate::service::producer_ids::NOBODY;
 use crate::service::{Decoded, TopicRef};
 
-/// A produce, with the place and correlation id of its answer.
+/// Decodes a produce request. Also returns the partition keys and the correlation id for the
+/// response.
 pub(super) fn produce(request: v1::ProduceRequest) -> (Vec<Place>, ProduceRequest, u64) {
     let partitions = request.partitions.into_iter().map(|produce| {
         let place = Place {
@@ -112,7 +113,8 @@ fn stamp(stamp: &v1::ProducerStamp) -> Result<ProducerStamp, Refusal> {
     })
 }
 
-/// A fetch, with the places and correlation id of its answer.
+/// Decodes a fetch request. Also returns the partition keys and the correlation id for the
+/// response.
 pub(super) fn fetch(request: v1::FetchRequest) -> (Vec<FetchPlace>, FetchRequest<PartitionRef>, u64) {
     let partitions = request.partitions.into_iter().map(|fetch| {
         let place = FetchPlace {
@@ -146,7 +148,7 @@ fn partition_fetch(fetch: v1::PartitionFetch) -> Decoded<PartitionFetch<Partitio
     })
 }
 
-/// Queries for offsets, with the places of their answers.
+/// Decodes offset queries. Also returns the partition keys for the response.
 pub(super) fn offset_queries(
     queries: Vec<v1::PartitionOffsetQuery>,
 ) -> (Vec<Place>, Vec<Decoded<PartitionOffsetQuery>>) {
@@ -174,7 +176,8 @@ fn offset_query(query: v1::PartitionOffsetQuery) -> Decoded<PartitionOffsetQuery
     })
 }
 
-/// Deletions of records, with the places of their answers and how long to wait for them.
+/// Decodes a DeleteRecords request. Also returns the partition keys for the response, and the
+/// timeout.
 pub(super) fn delete_records(
     request: v1::DeleteRecordsRequest,
 ) -> (Vec<Place>, Vec<Decoded<PartitionDelete>>, Duration) {
@@ -200,7 +203,7 @@ fn partition_delete(wanted: v1::PartitionDelete) -> Decoded<PartitionDelete> {
     })
 }
 
-/// The message that is read as this query, for another broker.
+/// Encodes a query for forwarding to another broker.
 pub(in crate::grpc) fn offset_query_message(query: PartitionOffsetQuery) -> v1::PartitionOffsetQuery {
     let (topic, id) = match query.topic {
         TopicRef::Named { name, id } => (name.to_string(), id),
@@ -220,7 +223,7 @@ pub(in crate::grpc) fn offset_query_message(query: PartitionOffsetQuery) -> v1::
     }
 }
 
-/// The producer whose next epoch is asked for; `None` where a new id is.
+/// Returns the producer that requests its next epoch, or `None` if the request is for a new id.
 pub(super) fn producer_identity(
     request: &v1::InitProducerRequest,
 ) -> Result<Option<ProducerIdentity>, Refusal> {

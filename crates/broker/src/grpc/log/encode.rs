@@ -1,4 +1,4 @@
-//! Answers about records, as messages.
+//! Encodes Log service responses.
 
 use prost::Message;
 use tidelog_proto::v1;
@@ -8,30 +8,30 @@ use tidelog_types::Refusal;
 use crate::grpc::page::{UNARY_ANSWER_BYTES, shorten};
 use crate::partition::{DeletedRecords, PartitionData, Produced, QueriedOffset};
 
-/// What a partition takes in an answer besides its topic's name and its batches, bytes.
+/// Size of a partition entry in a response, without topic name and batches, in bytes.
 const PARTITION_FRAME_BYTES: usize = 100;
-/// What a record takes besides its fields, bytes: tag and length.
+/// Size of a record's tag and length, in bytes.
 const RECORD_FRAME_BYTES: usize = 6;
-/// What is left for each batch's tag and length, bytes: of small batches, a fifteenth of what they
-/// are.
+/// Space reserved for the tags and lengths of all batches, in bytes. For small batches they take a
+/// fifteenth of the batch size.
 const BATCH_FRAMES_BYTES: usize = 512 * 1024;
-/// Room for batches that is always given, bytes, however many partitions are named.
+/// Minimum space for batches, in bytes, however many partitions the request names.
 const LEAST_UNARY_BYTES: usize = 64 * 1024;
 
-/// A partition as the request names it, to be repeated in the answer.
+/// A partition as the request names it, to be echoed in the response.
 pub(super) struct Place {
     pub(super) topic: String,
     pub(super) partition: u32,
 }
 
-/// A partition that is fetched, and from where.
+/// A fetched partition and its fetch offset.
 pub(super) struct FetchPlace {
     pub(super) place: Place,
     pub(super) fetch_offset: u64,
 }
 
-/// What a unary fetch that does not say is answered with at most, bytes: what gRPC clients take by
-/// default, all told.
+/// Returns the default `max_bytes` of a unary fetch. It keeps the whole response within the default
+/// message limit of gRPC clients.
 pub(super) fn unary_fetch_bytes(request: &v1::FetchRequest) -> u32 {
     let beside: usize = request
         .partitions
@@ -75,8 +75,8 @@ pub(super) fn produced(
     places.into_iter().zip(results).map(answer).collect()
 }
 
-/// Only partitions that were read further or have an error, unless there is none: then all. One may
-/// be read further without a record, where all of them were compacted away.
+/// Encodes the partitions that advanced or have an error, or all partitions if there are no such
+/// ones. A partition can advance without returning a record if its records were compacted away.
 pub(super) fn fetched(
     places: Vec<FetchPlace>,
     results: Vec<Result<(PartitionData, Vec<v1::Record>), Refusal>>,
@@ -173,7 +173,7 @@ pub(super) fn deleted(
     places.into_iter().zip(results).map(answer).collect()
 }
 
-/// A record as it is answered, and what it takes in the answer, bytes.
+/// Encodes a record. Also returns its size in the response, in bytes.
 pub(super) fn record(record: Record) -> (v1::Record, usize) {
     let headers = record.headers.iter().map(|header| v1::Header {
         key: header.key_text().into_owned(),
@@ -190,7 +190,7 @@ pub(super) fn record(record: Record) -> (v1::Record, usize) {
     (record, bytes)
 }
 
-/// An answer with one entry for each partition.
+/// A response with one entry per partition.
 pub(super) trait ByPartition: Message {
     fn errors(&mut self) -> impl DoubleEndedIterator<Item = &mut v1::Error>;
 }
@@ -227,7 +227,8 @@ impl ByPartition for v1::DeleteRecordsResponse {
     }
 }
 
-/// A unary answer whose refusals do not take it beyond what gRPC clients take by default.
+/// Shortens the errors of a unary response so that it fits the default message limit of gRPC
+/// clients.
 pub(super) fn shortened<A: ByPartition>(mut answer: A) -> A {
     let size_bytes = answer.encoded_len();
     shorten(size_bytes, answer.errors());

@@ -1,4 +1,4 @@
-//! What a pass leaves of a few neighbouring batches.
+//! One step of a compaction pass: compacts a few adjacent batches.
 
 use bytes::Bytes;
 use tidelog_log::{BatchToAppend, Replacement};
@@ -10,10 +10,10 @@ use tidelog_types::{BatchInfo, Offset};
 
 use super::KeyHasher;
 
-/// What a record takes beside key and value, about, bytes.
+/// Approximate size of a record without its key and value, in bytes.
 const RECORD_BYTES: usize = 8;
 
-/// What a pass goes by.
+/// The inputs that decide which records a pass keeps.
 pub(super) struct Keeps {
     pub(super) log_start: Offset,
     pub(super) newest: Newest,
@@ -22,7 +22,7 @@ pub(super) struct Keeps {
 }
 
 impl Keeps {
-    /// What stays of a batch. Notes the records that do.
+    /// Filters a batch, and counts the retained records in `all`.
     fn of(&self, batch: &Batch, all: &mut Left) -> Result<Retained, OpenError> {
         let stays = |record: &RecordView<'_>| {
             let seen = self.hasher.record(record);
@@ -40,14 +40,14 @@ impl Keeps {
     }
 }
 
-/// What it comes to.
+/// Result of one compaction step.
 #[derive(Default)]
 pub(super) struct Step {
-    /// What takes the place of batches that lose something, or become one.
+    /// Replacements for the batches that lose records or are merged.
     pub(super) batches: Vec<Replacement>,
-    /// Length of all batches, as they were read.
+    /// Total size of the batches as read, in bytes.
     pub(super) read_bytes: usize,
-    /// What is left of them.
+    /// Statistics of the retained data.
     pub(super) left: Left,
 }
 
@@ -60,7 +60,7 @@ impl Step {
             step.read_bytes += size_bytes;
             step.left.size_bytes += size_bytes as u64;
             if step.take(bytes, keeps, &mut neighbours).is_err() {
-                // It stays whole.
+                // A batch that cannot be decoded is kept unchanged.
                 step.left.unread_bytes += size_bytes as u64;
                 step.empty(neighbours.end());
             }
@@ -112,7 +112,7 @@ impl Step {
     }
 }
 
-/// How much shorter a batch is than what it replaces, bytes.
+/// Returns the number of bytes that a replacement saves.
 pub(super) fn gone_bytes(new: &Replacement) -> u64 {
     let before = new
         .replaced

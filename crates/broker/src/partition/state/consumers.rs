@@ -4,14 +4,15 @@ use std::sync::Arc;
 
 use tokio::sync::Notify;
 
-/// Consumers' fetches, and coordinators. One that waits at several partitions has one [`Notify`].
+/// Waiting consumer fetches and coordinators. A reader that waits on several partitions uses one
+/// [`Notify`].
 #[derive(Default)]
 pub(crate) struct Consumers {
     waiting: Vec<Arc<Notify>>,
 }
 
 impl Consumers {
-    /// A fetch that names the partition again and again enters once.
+    /// Registers a reader. A fetch that names the partition repeatedly is registered once.
     pub(crate) fn enter(&mut self, consumer: &Arc<Notify>) {
         let last = self.waiting.last();
         if last.is_none_or(|last| !Arc::ptr_eq(last, consumer)) {
@@ -23,7 +24,7 @@ impl Consumers {
         self.waiting.retain(|waiting| !Arc::ptr_eq(waiting, consumer));
     }
 
-    /// Wakes everybody. They stay until they leave.
+    /// Wakes all readers. They stay registered until they leave.
     pub(crate) fn wake(&self) {
         for consumer in &self.waiting {
             consumer.notify_one();

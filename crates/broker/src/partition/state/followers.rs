@@ -1,14 +1,14 @@
-//! The streams of a partition's followers, told of its progress.
+//! Notifies the follower streams of a partition's progress.
 
 use std::sync::Weak;
 
 use tidelog_replica::subscriptions::Subscriptions;
 use tidelog_types::TopicIdPartition;
 
-/// A follower's stream, told by the partitions that it fetches from. Called under their locks: it
-/// only takes notes.
+/// A follower's stream, notified by the partitions that it fetches from. The methods run under a
+/// partition's lock, so they only record the event.
 pub trait FollowerWaker: Send + Sync + 'static {
-    /// A fetch that waits at this partition can be answered now.
+    /// A fetch that is waiting on this partition can now be answered.
     fn ready(&self, partition: TopicIdPartition);
     /// The partition's high watermark moved.
     fn progressed(&self, partition: TopicIdPartition);
@@ -35,14 +35,14 @@ impl Followers {
         }
     }
 
-    /// A stream fetched from here; `is_waiting` says whether there was nothing for it yet.
+    /// Subscribes a stream that has fetched. `is_waiting` is true if its fetch is waiting for data.
     pub(crate) fn subscribe(&mut self, stream: &Weak<dyn FollowerWaker>, is_waiting: bool) {
         let stream = Stream(Weak::clone(stream));
         let lasts = |stream: &Stream| stream.0.strong_count() > 0;
         self.subscriptions.fetched(stream, is_waiting, lasts);
     }
 
-    /// Tells the stream of each fetch that waits here, once, that there is something to answer.
+    /// Wakes each stream with a waiting fetch, once.
     pub(crate) fn answer(&mut self) {
         let waiting = self.subscriptions.take_waiting();
         for stream in waiting.filter_map(|stream| stream.0.upgrade()) {
@@ -50,7 +50,7 @@ impl Followers {
         }
     }
 
-    /// Tells every follower that the high watermark moved.
+    /// Notifies every follower that the high watermark moved.
     pub(crate) fn tell_progress(&self) {
         let streams = self.subscriptions.streams();
         for stream in streams.filter_map(|stream| stream.0.upgrade()) {

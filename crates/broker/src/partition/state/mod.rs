@@ -1,7 +1,7 @@
-//! What a partition's lock guards: its replica, and everybody who waits for it.
+//! The data under a partition's lock: the replica and the requests that wait for it.
 //!
-//! [`State`] says what each event means to those who wait; `produces`, `consumers`, `followers` and
-//! `waiters` know them. Nothing here calls a disk or a lock of other partitions.
+//! [`State`] applies each event to the waiting requests, which are kept in `produces`, `consumers`,
+//! `followers` and `waiters`. Nothing here touches the disk or locks another partition.
 
 mod consumers;
 mod followers;
@@ -25,31 +25,31 @@ pub use produces::Acks;
 pub(crate) use produces::indeterminate;
 pub(crate) use waiters::Acknowledgement;
 
-/// One replica with everybody who waits for it.
+/// One replica and the requests that wait for it.
 pub(crate) struct State {
     replica: Replica,
     produces: Produces,
-    /// Who deletes records: they wait for the log start to be committed.
+    /// DeleteRecords requests that wait for the log start to be committed.
     deletions: Waiters,
     consumers: Consumers,
     followers: Followers,
-    /// Whether it is on the list of partitions that the timer ticks.
+    /// True if the partition is on the timer's tick list.
     is_ticking: bool,
-    /// Whether it is on the list of partitions whose high watermark is to be noted on disk.
+    /// True if the partition is on the checkpoint list.
     awaits_checkpoint: bool,
-    /// What it takes room for on the disk as a follower.
+    /// The disk use that this replica's writes count as when it follows.
     copies_as: DiskUse,
-    /// On a follower, whether it stopped fetching until something is written or the disk has room.
+    /// On a follower, true if fetching is paused until a write completes or the disk has space.
     is_fetch_deferred: bool,
-    /// How much room it waits for, if that is why, bytes.
+    /// Disk space that the paused follower waits for, in bytes.
     awaited_bytes: usize,
-    /// On a follower, whether its leader answered a fetch in this epoch and on this stream: from
-    /// then on it tells what it deletes.
+    /// On a follower, true once the leader has answered a fetch in this epoch and on this stream.
+    /// From then on, the leader reports its deletions.
     is_subscribed: bool,
     is_deleted: bool,
-    /// Whether it led when its role last changed.
+    /// True if the replica was the leader after its last role change.
     leads: bool,
-    /// Whether it was noticed that this leader can tell the latest offset (R4).
+    /// True once this leader has been found to know the latest offset (R4).
     tells_latest: bool,
 }
 
@@ -77,29 +77,29 @@ impl State {
         &self.replica
     }
 
-    /// The replica, to tell it something. The effects of that are performed
-    /// ([`Partition::perform`](super::Partition::perform)) before the lock is let go.
+    /// Returns the replica for mutation. The caller must perform the resulting effects
+    /// ([`Partition::perform`](super::Partition::perform)) before releasing the lock.
     pub(crate) fn replica_mut(&mut self) -> &mut Replica {
         &mut self.replica
     }
 
-    /// Whether the partition's topic was deleted. It takes part in nothing from then on.
+    /// True if the partition's topic was deleted. The partition is then out of service.
     pub(crate) fn is_deleted(&self) -> bool {
         self.is_deleted
     }
 
-    /// The leader to which a follower has something to say.
+    /// Returns the leader that this replica follows, if any.
     pub(crate) fn follows(&self) -> Option<BrokerId> {
         self.replica.follows().filter(|_| !self.is_deleted)
     }
 
-    /// A produced batch that ends at `end` is enqueued: its room is taken until it is written.
+    /// Records an enqueued batch that ends at `end`. Its permit is held until the batch is written.
     pub(crate) fn enqueued(&mut self, end: Offset, room: OwnedSemaphorePermit) {
         self.produces.enqueued(end, room);
     }
 
-    /// The acknowledgement to come of a batch that ends at `end`; `None` if it need not be waited
-    /// for.
+    /// Returns the pending acknowledgement of a batch that ends at `end`, or `None` if there is no
+    /// need to wait.
     pub(crate) fn acknowledgement(&mut self, acks: Acks, end: Offset) -> Option<Acknowledgement> {
         let log = self.replica.log();
         let reached = match acks {
@@ -110,32 +110,32 @@ impl State {
         (reached < end).then(|| self.produces.wait(acks, end))
     }
 
-    /// The answer to come once nothing below a log start can come back.
+    /// Returns a receiver that completes once the deletion below `log_start` is irreversible.
     pub(crate) fn wait_deleted(&mut self, log_start: Offset) -> Acknowledgement {
         self.deletions.tidy();
         self.deletions.wait(log_start)
     }
 
-    /// Nothing below a log start comes back.
+    /// Records that the deletion below `log_start` is irreversible.
     pub(crate) fn start_committed(&mut self, log_start: Offset) {
         self.deletions.reached(log_start);
     }
 
-    /// The log is written up to `end`: followers can read it. Returns whether this partition, as a
-    /// follower, waited for that to fetch on.
+    /// Records that the log is written up to `end`, so followers can read it. Returns true if this
+    /// replica is a follower that was waiting for the write to resume fetching.
     pub(crate) fn written(&mut self, end: Offset) -> bool {
         self.produces.written(end);
         self.followers.answer();
         self.resume_fetching()
     }
 
-    /// The log is on this broker's stable storage up to `end`.
+    /// Records that the local log is durable up to `end`.
     pub(crate) fn durable(&mut self, end: Offset) {
         self.produces.durable(end);
     }
 
-    /// The high watermark moved to `end`. Returns whether it is the first move since the last
-    /// checkpoint: the partition belongs on the list of those to be noted.
+    /// Records that the high watermark moved to `end`. Returns true for the first move since the
+    /// last checkpoint; the caller then adds the partition to the checkpoint list.
     pub(crate) fn committed(&mut self, end: Offset) -> bool {
         self.produces.committed(end);
         self.consumers.wake();
@@ -143,8 +143,8 @@ impl State {
         !std::mem::replace(&mut self.awaits_checkpoint, true)
     }
 
-    /// Whether this leader can tell the latest offset since the last call (R4): those who wait for
-    /// that ask again.
+    /// Returns true once, when this leader first knows the latest offset (R4). Requests that wait
+    /// for it should then retry.
     pub(crate) fn begins_to_tell_latest(&mut self) -> bool {
         if self.tells_latest || self.replica.follows().is_some() {
             return false;
@@ -153,24 +153,25 @@ impl State {
         self.tells_latest
     }
 
-    /// The log ends at `end` now. What was cut off is never reported as written.
+    /// Records that the log was truncated to `end`. The removed batches are never reported as
+    /// written.
     pub(crate) fn truncated(&mut self, end: Offset) {
         self.produces.truncated(end);
     }
 
-    /// The log begins later: followers that have nothing to fetch hear of that, too.
+    /// Notifies followers that the log start has moved, including those with nothing to fetch.
     pub(crate) fn trimmed(&mut self) {
         self.followers.answer();
-        // One without room on its disk fetches nothing, and is to delete all the same.
+        // A follower with a full disk does not fetch, but must still delete.
         self.tell_followers();
     }
 
-    /// Tells every follower how far this leader is.
+    /// Notifies every follower of this leader's progress.
     pub(crate) fn tell_followers(&self) {
         self.followers.tell_progress();
     }
 
-    /// Refuses the produces that wait for what will not come.
+    /// Fails the produce requests that can no longer be acknowledged.
     pub(crate) fn lost(&mut self, why: LostProduces, error: &Refusal) {
         match why {
             LostProduces::LeadershipLost => self.refuse(error),
@@ -178,7 +179,7 @@ impl State {
         }
     }
 
-    /// It leads, follows or idles from now on: everybody looks again. Answers whether it led
+    /// Records a role change and wakes all readers. Returns true if the replica was the leader
     /// before.
     pub(crate) fn role_changed(&mut self, leads: bool) -> bool {
         self.tells_latest = false;
@@ -187,14 +188,14 @@ impl State {
         std::mem::replace(&mut self.leads, leads)
     }
 
-    /// The broker is cut off from its cluster: refuses everybody who waits for replicas.
+    /// Fails all requests that wait for replication, because the broker is fenced.
     pub(crate) fn fenced(&mut self, error: &Refusal) {
         self.refuse(error);
         self.wake_readers();
     }
 
-    /// The partition's topic was deleted: refuses everybody who waits for replicas. Nothing is
-    /// heard any more of what is written, so the room for it is free now.
+    /// Fails all requests that wait for replication, because the topic was deleted. Pending writes
+    /// are no longer reported, so their permits are released now.
     pub(crate) fn deleted(&mut self, error: &Refusal) {
         self.is_deleted = true;
         self.produces.free_room();
@@ -212,28 +213,29 @@ impl State {
         self.consumers.leave(consumer);
     }
 
-    /// Tells a follower's stream of progress from now on. `is_waiting` says whether a fetch of it
-    /// waits here until something is written.
+    /// Subscribes a follower's stream to progress. `is_waiting` is true if its fetch waits for the
+    /// next write.
     pub(crate) fn subscribe(&mut self, stream: &Weak<dyn FollowerWaker>, is_waiting: bool) {
         self.followers.subscribe(stream, is_waiting);
     }
 
-    /// As a follower, fetches no more until something is written, or [`Self::resume_fetching`].
+    /// On a follower, pauses fetching until a write completes or [`Self::resume_fetching`] is
+    /// called.
     pub(crate) fn defer_fetching(&mut self) {
         (self.is_fetch_deferred, self.awaited_bytes) = (true, 0);
     }
 
-    /// The same until there is room for so much.
+    /// On a follower, pauses fetching until the disk has space for `bytes`.
     pub(crate) fn await_room(&mut self, bytes: usize) {
         (self.is_fetch_deferred, self.awaited_bytes) = (true, bytes);
     }
 
-    /// How much room fetching was deferred for last, bytes.
+    /// Returns the disk space that the last pause waited for, in bytes.
     pub(crate) fn awaited_bytes(&self) -> usize {
         self.awaited_bytes
     }
 
-    /// As a follower, takes room on the disk for this from now on.
+    /// Sets the disk use that this replica's writes count as when it follows.
     pub(crate) fn copy_as(&mut self, purpose: DiskUse) {
         self.copies_as = purpose;
     }
@@ -242,7 +244,7 @@ impl State {
         self.copies_as
     }
 
-    /// As a follower, is told what its leader deletes from now on, or not any more.
+    /// On a follower, records whether the leader reports its deletions.
     pub(crate) fn set_subscribed(&mut self, is_subscribed: bool) {
         self.is_subscribed = is_subscribed;
     }
@@ -251,33 +253,33 @@ impl State {
         self.is_subscribed
     }
 
-    /// Returns whether fetching was deferred; it is no more.
+    /// Ends a pause in fetching. Returns true if fetching was paused.
     pub(crate) fn resume_fetching(&mut self) -> bool {
         std::mem::take(&mut self.is_fetch_deferred)
     }
 
-    /// Whether the partition belongs on the timer's list and is not there yet: the caller puts it
-    /// there.
+    /// True if the partition needs ticks and is not on the timer's list yet. The caller must then
+    /// add it.
     pub(crate) fn begins_ticking(&mut self) -> bool {
         let begins = !self.is_ticking && self.replica.needs_tick();
         self.is_ticking |= begins;
         begins
     }
 
-    /// Whether the partition stays on the timer's list: the caller takes it off otherwise.
+    /// True if the partition stays on the timer's list. Otherwise the caller must remove it.
     pub(crate) fn stays_ticking(&mut self) -> bool {
         self.is_ticking = !self.is_deleted && self.replica.needs_tick();
         self.is_ticking
     }
 
-    /// The high watermark to be noted on disk, for the caller that took the partition off the list
-    /// of those to be noted. `None` once it is deleted.
+    /// Returns the high watermark to checkpoint, or `None` if the partition is deleted. Call this
+    /// after taking the partition off the checkpoint list.
     pub(crate) fn checkpoint(&mut self) -> Option<Offset> {
         self.awaits_checkpoint = false;
         (!self.is_deleted).then(|| self.replica.log().high_watermark())
     }
 
-    /// Refuses every produce, and every deletion of records: that may be asked for again.
+    /// Fails all pending produce requests and record deletions. Deletions get a retriable error.
     fn refuse(&mut self, error: &Refusal) {
         self.produces.refuse(error);
         let mut error = error.clone();

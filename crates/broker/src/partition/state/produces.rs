@@ -1,4 +1,4 @@
-//! Produces that wait for their acknowledgement, and the room that unwritten ones take.
+//! Produce requests that wait for their acknowledgement, and the permits of unwritten batches.
 
 use std::collections::VecDeque;
 
@@ -7,24 +7,25 @@ use tokio::sync::OwnedSemaphorePermit;
 
 use super::waiters::{Acknowledgement, Waiters};
 
-/// When a produce is answered.
+/// The point at which a produce request is acknowledged.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Acks {
-    /// When it is on stable storage on every in-sync replica, at least min.insync.replicas of them.
+    /// Once the batch is durable on all in-sync replicas, of which there must be at least
+    /// `min.insync.replicas`.
     All,
-    /// When it is on the leader's stable storage.
+    /// Once the batch is durable on the leader.
     Leader,
-    /// When the leader took it.
+    /// Once the leader has accepted the batch.
     None,
 }
 
 #[derive(Default)]
 pub(crate) struct Produces {
-    /// Those with `acks=all`: they wait for the high watermark.
+    /// Requests with `acks=all`, which wait for the high watermark.
     uncommitted: Waiters,
-    /// Those with `acks=1`: they wait for the leader's own stable storage.
+    /// Requests with `acks=1`, which wait for the leader's own sync.
     unsynced: Waiters,
-    /// What produced bytes take of the broker's budget until they are written, by their end.
+    /// Buffer permits of unwritten batches, with each batch's end offset.
     unwritten: VecDeque<(Offset, OwnedSemaphorePermit)>,
 }
 
@@ -33,7 +34,7 @@ impl Produces {
         self.unwritten.push_back((end, room));
     }
 
-    /// The acknowledgement of a batch that ends at `end`, and is not there yet.
+    /// Returns the pending acknowledgement of a batch that ends at `end`.
     pub(crate) fn wait(&mut self, acks: Acks, end: Offset) -> Acknowledgement {
         let waiters = match acks {
             Acks::All => &mut self.uncommitted,
@@ -58,7 +59,7 @@ impl Produces {
         self.uncommitted.reached(end);
     }
 
-    /// Frees the room of what was cut off.
+    /// Releases the permits of truncated batches.
     pub(crate) fn truncated(&mut self, end: Offset) {
         self.unwritten.retain(|(unwritten, _)| *unwritten <= end);
     }
@@ -67,19 +68,19 @@ impl Produces {
         self.unwritten.clear();
     }
 
-    /// Refuses all that wait.
+    /// Fails all pending requests.
     pub(crate) fn refuse(&mut self, error: &Refusal) {
         self.uncommitted.refuse(error);
         self.unsynced.refuse(error);
     }
 
-    /// Refuses those that wait for other replicas.
+    /// Fails the requests that wait for other replicas.
     pub(crate) fn refuse_uncommitted(&mut self, error: &Refusal) {
         self.uncommitted.refuse(error);
     }
 }
 
-/// The error of a produce that was appended and may or may not stay.
+/// Builds the error for a batch that was appended but may or may not remain in the log.
 pub(crate) fn indeterminate(what: &str) -> Refusal {
     let message = format!("{what}; the records may or may not have been written");
     Refusal::new(ErrorCode::NotEnoughReplicasAfterAppend, message)
@@ -98,7 +99,7 @@ mod tests {
     fn each_waits_for_its_own_end_in_whatever_order_they_came() {
         let mut produces = Produces::default();
         let mut last = produces.wait(Acks::All, Offset(9));
-        // A duplicate waits for what was appended before.
+        // A duplicate waits for the earlier, original batch.
         let mut duplicate = produces.wait(Acks::All, Offset(4));
         let mut stored = produces.wait(Acks::Leader, Offset(9));
         produces.committed(Offset(4));

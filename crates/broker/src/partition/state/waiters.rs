@@ -1,4 +1,4 @@
-//! Requests that wait until something of the log reaches an offset.
+//! Requests that wait for a log position to reach an offset.
 
 use std::collections::VecDeque;
 
@@ -8,7 +8,7 @@ use tokio::sync::oneshot;
 /// Resolves when a request is acknowledged or refused, and is closed when the broker stops.
 pub(crate) type Acknowledgement = oneshot::Receiver<Result<(), Refusal>>;
 
-/// Requests in the order of the offsets that they wait for.
+/// Waiting requests, sorted by offset.
 #[derive(Default)]
 pub(super) struct Waiters {
     queue: VecDeque<Waiter>,
@@ -20,10 +20,10 @@ struct Waiter {
 }
 
 impl Waiters {
-    /// The answer to come once `offset` is reached.
+    /// Returns a receiver that completes once `offset` is reached.
     pub(super) fn wait(&mut self, offset: Offset) -> Acknowledgement {
         let (done, acknowledgement) = oneshot::channel();
-        // Nearly always the last: only a duplicate waits for an offset before others.
+        // This is almost always the end of the queue. Only a duplicate waits for an earlier offset.
         let at = self.queue.partition_point(|other| other.offset <= offset);
         self.queue.insert(at, Waiter { offset, done });
         acknowledgement
@@ -31,7 +31,7 @@ impl Waiters {
 
     pub(super) fn reached(&mut self, offset: Offset) {
         while let Some(waiter) = self.queue.pop_front_if(|waiter| waiter.offset <= offset) {
-            // A caller that gave up waiting is not told.
+            // The caller may have timed out and dropped its receiver.
             let _ = waiter.done.send(Ok(()));
         }
     }
@@ -42,7 +42,7 @@ impl Waiters {
         }
     }
 
-    /// Forgets those whose callers gave up.
+    /// Removes waiters whose receivers were dropped.
     pub(super) fn tidy(&mut self) {
         self.queue.retain(|waiter| !waiter.done.is_closed());
     }

@@ -1,4 +1,4 @@
-//! Who is at the wrong listener is told so.
+//! Tests of the hints for clients at the wrong listener.
 
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;

@@ -1,4 +1,4 @@
-//! How much a fetch is answered with, and when.
+//! Tests of the size and timing of fetch responses.
 
 use tidelog_record::{BatchBuilder, Compression, NewRecord};
 
@@ -31,10 +31,10 @@ async fn append(channel: &Channel, topic: &str, partition: u32, batch: bytes::By
     assert_eq!(answer.partitions[0].error, None);
 }
 
-/// Reads partitions to their ends with unary fetches that say nothing of bytes; how many records
-/// there were, and how many calls it took.
+/// Reads partitions to their ends with unary fetches that set no byte limit. Returns the number of
+/// records and the number of calls.
 async fn read_by_default(channel: &Channel, topic: &str, ends: &[u64], plain_records: bool) -> (u64, u32) {
-    // Takes 4 MiB, as clients of every language do unless they are told otherwise.
+    // Accepts messages of up to 4 MiB, the gRPC default in every language.
     let mut log = LogClient::new(channel.clone());
     let mut next = vec![0; ends.len()];
     let mut calls = 0;
@@ -102,7 +102,7 @@ async fn a_fetch_that_says_nothing_of_bytes_stays_within_what_clients_take_by_de
     assert_eq!(records, 80);
     assert!(calls >= 3, "{calls} calls");
 
-    // 20 MB out of a few kilobytes: one batch is more than an answer, and is handed out in parts.
+    // A few kilobytes decompress to 20 MB. One batch exceeds a response and is returned in parts.
     append(
         &channel,
         "first",
@@ -137,8 +137,8 @@ fn of_partitions(partitions: u32, max_bytes: u32) -> Vec<v1::PartitionFetch> {
     (0..partitions).map(of).collect()
 }
 
-/// Each waits for longer than the test is patient, unless the broker sees that waiting is of no
-/// use.
+/// Each fetch would wait beyond the test's timeout, unless the broker sees that waiting is
+/// pointless.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn more_than_may_be_answered_is_not_waited_for() {
     const WAIT_MS: u32 = 30_000;
@@ -171,8 +171,8 @@ async fn more_than_may_be_answered_is_not_waited_for() {
         partitions,
         ..Default::default()
     };
-    // The third batch does not fit into the answer; nor into what is allowed of the partition; nor
-    // of both partitions together.
+    // The third batch exceeds the response limit, then the partition limit, then the limits of both
+    // partitions together.
     assert_eq!(
         fetch(&channel, ask(1_000_000, 250_000, of_partitions(1, 0)))
             .await
@@ -198,7 +198,7 @@ async fn more_than_may_be_answered_is_not_waited_for() {
         1
     );
 
-    // Where more would fit it is waited for.
+    // If more data would fit, the fetch waits for it.
     let short = v1::FetchRequest {
         max_wait_ms: 300,
         ..ask(1_000_000, 0, of_partitions(1, 0))

@@ -1,4 +1,4 @@
-//! Answers that come in pages: each entry once, in order, and tokens of another call refused.
+//! Tests of pagination: each entry appears once and in order, and foreign tokens are refused.
 
 use super::*;
 
@@ -49,14 +49,14 @@ async fn a_topic_of_many_partitions_is_described_in_pages() {
     assert_eq!(token, "", "there is no fourth");
     let expected: Vec<_> = (0..5).map(|partition| (partition, 1, Some(0))).collect();
     assert_eq!(told, expected);
-    // Beyond the end there is nothing, and what is no number was never given.
+    // A page past the end is empty, and a non-numeric token is invalid.
     assert_eq!(describe("5").await.partitions, []);
     let refused = describe("nonsense").await.error.unwrap();
     assert_eq!(refused.code, ErrorCode::InvalidRequest.number());
     server.shutdown().await;
 }
 
-/// The answer would repeat it in three places.
+/// The response would repeat the name in three places.
 #[tokio::test]
 async fn a_name_of_mebibytes_is_not_told_back() {
     let (server, channel, _dir) = broker().await;

@@ -1,4 +1,4 @@
-//! What a broker says before it has anything to serve.
+//! Tests of the broker's responses during startup.
 
 use std::fs::File;
 
@@ -10,7 +10,7 @@ use super::*;
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_broker_whose_store_takes_long_to_open_is_alive_and_says_so() {
     let dir = tempfile::tempdir().unwrap();
-    // Opening a pipe to write waits until somebody reads: so long the store is not open.
+    // Opening a FIFO for writing blocks until it has a reader, which keeps the store from opening.
     let lock = dir.path().join("lock");
     mknodat(CWD, &lock, FileType::Fifo, Mode::RUSR | Mode::WUSR, 0).unwrap();
     let mut config = config(dir.path(), free_port());

@@ -1,5 +1,5 @@
-//! Deadlines of connections, made short. What real strangers do to a real process stands in
-//! `tests/tests/strangers/`.
+//! Tests of connection timeouts, shortened. Tests of misbehaving clients against a real process are
+//! in `tests/tests/strangers/`.
 
 use std::convert::Infallible;
 use std::time::Instant;
@@ -17,7 +17,7 @@ use crate::config::ConnectionTimes;
 const SOON: Duration = Duration::from_millis(400);
 const IDLE: Duration = Duration::from_millis(1500);
 
-/// A broker that waits for a first request for [`SOON`], and for a further one for [`IDLE`].
+/// Starts a broker that waits [`SOON`] for a first request and [`IDLE`] for later ones.
 async fn impatient(dir: &Path) -> Server {
     let mut config = config(dir, free_port());
     config.connection_times = ConnectionTimes {
@@ -30,17 +30,17 @@ async fn impatient(dir: &Path) -> Server {
     Server::start(config).await.unwrap()
 }
 
-/// Reads to the end of a connection, and how long that took from `since`.
+/// Reads a connection to its end. Returns the data and the time elapsed since `since`.
 async fn ended(io: &mut TcpStream, since: Instant) -> (String, Duration) {
     let mut read = Vec::new();
-    // A reset is an end too.
+    // A reset also counts as the end.
     let _ = tokio::time::timeout(PATIENCE, io.read_to_end(&mut read))
         .await
         .expect("the broker keeps the connection");
     (String::from_utf8_lossy(&read).into_owned(), since.elapsed())
 }
 
-/// What the HTTP listener answers to a well-behaved client.
+/// Sends a well-formed GET to the HTTP listener and returns the response.
 pub(super) async fn get(http: &str, path: &str) -> String {
     let mut io = TcpStream::connect(http).await.unwrap();
     let request = format!("GET {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n");
@@ -74,7 +74,7 @@ async fn who_says_little_is_closed_and_nobody_waits_for_it() {
         assert!(told_at_once || after >= SOON * 9 / 10, "{after:?}");
     }
 
-    // Headers that never end: each byte comes in time.
+    // Endless headers, where each single byte arrives in time.
     let mut io = TcpStream::connect(&http).await.unwrap();
     let since = Instant::now();
     io.write_all(b"GET /livez HTTP/1.1\r\nHost: localhost\r\nX: ")
@@ -98,7 +98,7 @@ async fn a_client_of_kafka_is_held_to_the_same() {
         io.write_all(said).await.unwrap();
         (io, Instant::now())
     };
-    // Nothing, a part of a length, a part of a request, and all of it.
+    // Send nothing, a partial length, a partial request, and a whole request.
     for (said, is_answered, may_stay) in [
         (&API_VERSIONS[..0], false, IDLE),
         (&API_VERSIONS[..2], false, SOON),
@@ -125,7 +125,7 @@ async fn a_client_that_was_told_to_go_comes_back_by_itself() {
         }
     };
     tokio::time::timeout(PATIENCE, told).await.unwrap();
-    // Later it is idle, and told to go once more. It notices neither.
+    // Later the connection is idle and is shut down again. The client notices neither shutdown.
     assert_eq!(create(&channel, "t").await.error, None);
     assert_eq!(produce(&channel, "one").await.error, None);
     tokio::time::sleep(IDLE + SOON).await;
@@ -139,7 +139,7 @@ async fn a_message_that_does_not_end_fails_and_its_connection_goes_on() {
     let dir = tempfile::tempdir().unwrap();
     let server = impatient(dir.path()).await;
     let mut channel = connect(&server).await;
-    // Of a hundred bytes three come.
+    // Send three bytes of a 100-byte message.
     let begun = stream::iter([Ok::<_, Infallible>(Bytes::from_static(&[
         0, 0, 0, 0, 100, 1, 2, 3,
     ]))]);

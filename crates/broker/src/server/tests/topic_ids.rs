@@ -1,11 +1,10 @@
-//! Topic ids travel: what is meant for one topic takes no effect in another that was made under its
-//! name.
+//! Tests that a request with a topic id has no effect on a new topic of the same name.
 
 use bytes::Bytes;
 
 use super::*;
 
-/// A topic that was deleted and made anew, and the ids of both.
+/// A topic that was deleted and recreated, with both ids.
 struct Remade {
     server: Server,
     channel: Channel,
@@ -41,7 +40,8 @@ impl Remade {
         }
     }
 
-    /// What a produce, a fetch, a question for offsets and a commit are answered that name this id.
+    /// Returns the error codes of a produce, a fetch, an offset lookup and a commit that use this
+    /// id.
     async fn codes(&self, id: Option<Bytes>) -> [Option<i32>; 4] {
         [
             self.produced(id.clone()).await,

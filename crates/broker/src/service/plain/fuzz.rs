@@ -1,15 +1,15 @@
-//! Plain records, and stored batches, that may be anything.
+//! Fuzz targets for plain records and stored batches.
 
 use super::*;
 
 const MAX_BYTES: u32 = 1 << 20;
 
-/// Opens the bytes as a stored batch.
+/// Decodes `data` as a stored batch.
 pub(crate) fn target(data: &[u8]) {
     let _ = open(vec![Bytes::copy_from_slice(data)], Offset::ZERO, &room());
 }
 
-/// Makes a batch of the records, if that can be done, and opens it again.
+/// Builds a batch from the records, if possible, and decodes it again.
 pub(crate) fn there_and_back(plain: &PlainRecords) {
     let Ok(batch) = build(plain, MAX_BYTES, 0) else {
         return;

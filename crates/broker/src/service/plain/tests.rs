@@ -14,7 +14,7 @@ fn plain(values: &[&str]) -> PlainRecords {
     }
 }
 
-/// Room for records that each take their value and ten bytes in an answer.
+/// Returns a limit under which each record takes its value's size plus ten bytes.
 fn room(max_bytes: usize, at_least_one: bool) -> Room<Record> {
     Room {
         max_bytes,
@@ -71,7 +71,7 @@ fn a_damaged_batch_ends_the_answer_before_it() {
     );
 }
 
-/// A batch of records of zeros, which compress to next to nothing.
+/// Builds a batch of all-zero records, which compress to almost nothing.
 fn compressed(base: u64, value_bytes: usize, count: usize) -> Bytes {
     let mut builder = BatchBuilder::new(Compression::Zstd);
     for _ in 0..count {
@@ -96,7 +96,7 @@ fn opening_stops_where_the_records_would_take_more_than_was_asked_for() {
     assert_eq!((opened.records.len(), opened.next), (3, Offset(3)));
     let opened = open(batches.clone(), opened.next, &room(1, true)).unwrap();
     assert_eq!((opened.records.len(), opened.next), (1, Offset(4)));
-    // Of a partition after others, nothing if it does not fit.
+    // A partition after the first returns nothing if its batch does not fit.
     let opened = open(batches, Offset(0), &room(1, false)).unwrap();
     assert_eq!((opened.records.len(), opened.next), (0, Offset(0)));
 }
@@ -104,14 +104,14 @@ fn opening_stops_where_the_records_would_take_more_than_was_asked_for() {
 #[test]
 fn a_batch_that_becomes_too_large_is_cut_or_named() {
     const MAX_BYTES: usize = 1_000_000;
-    // Small records take more in a message than in a batch.
+    // Small records take more space in a message than in a batch.
     let many = compressed(5, 0, 3_000_000);
     let opened = open(vec![many.clone()], Offset(5), &room(MAX_BYTES, true)).unwrap();
     assert!((MAX_BYTES - 100..=MAX_BYTES).contains(&opened.size_bytes));
     assert_eq!(opened.records.len() as u64, opened.next.0 - 5);
     let rest = open(vec![many.clone()], opened.next, &room(1, true)).unwrap();
     assert_eq!((rest.records.len(), rest.records[0].offset), (1, opened.next));
-    // Of a partition after others, nothing.
+    // A partition after the first returns nothing.
     assert_eq!(
         open(vec![many], Offset(5), &room(MAX_BYTES, false)).unwrap().next,
         Offset(5)

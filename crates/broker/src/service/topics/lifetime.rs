@@ -1,4 +1,4 @@
-//! Topics deleted, restored and grown.
+//! Deletes and restores topics, and adds partitions.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,30 +18,31 @@ use crate::service::{Caller, TopicRef};
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct DeletedTopic {
     pub topic_id: TopicId,
-    /// Until when it can be restored, milliseconds since 1970; `None` if it is gone for good.
+    /// Time until which the topic can be restored, in milliseconds since the Unix epoch. `None` if
+    /// it is permanently deleted.
     pub restorable_until_ms: Option<i64>,
 }
 
-/// A topic that is back.
+/// A topic that was restored.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RestoredTopic {
     pub topic_id: TopicId,
     pub name: TopicName,
 }
 
-/// How many partitions a topic shall have.
+/// A request to increase a topic's partition count.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct NewPartitions {
-    /// All of them.
+    /// The new total number of partitions.
     pub total: u32,
-    /// Even if it is compacted.
+    /// Add partitions even if the topic is compacted.
     pub force: bool,
 }
 
 impl TopicService {
-    /// Deletes a topic. Its name is free at once; it can be restored for as long as its config
-    /// delete.delay.ms says, unless `at_once` gives up its records with it. That ends a deleted
-    /// topic, too, that could still be restored. `None` for what the cluster does by default.
+    /// Deletes a topic and frees its name immediately. The topic stays restorable for its
+    /// `delete.delay.ms`, unless `at_once` discards its records now. `at_once` also purges a topic
+    /// that is already deleted but still restorable. `None` means the cluster's default.
     pub async fn delete(
         &self,
         caller: &Caller,
@@ -76,8 +77,8 @@ impl TopicService {
         Ok((deleted, outcome.index))
     }
 
-    /// Brings a deleted topic back, under another name if one is given, and waits until it is
-    /// served. REQUEST_TIMED_OUT means that it is back, or may be.
+    /// Restores a deleted topic, under a new name if one is given, and waits until it is served.
+    /// After REQUEST_TIMED_OUT, the topic has been or may have been restored.
     pub async fn restore(
         &self,
         caller: &Caller,
@@ -105,8 +106,8 @@ impl TopicService {
         Ok((RestoredTopic { topic_id, name }, outcome.index))
     }
 
-    /// Gives a topic more partitions, and waits until they are served.
-    /// REQUEST_TIMED_OUT means that it has them, or may have.
+    /// Adds partitions to a topic and waits until they are served. After REQUEST_TIMED_OUT, they
+    /// have been or may have been added.
     pub async fn add_partitions(
         &self,
         caller: &Caller,
@@ -123,7 +124,7 @@ impl TopicService {
         Ok((partitions, outcome.index))
     }
 
-    /// Whether [`Self::add_partitions`] would be accepted, without doing it.
+    /// Dry run of [`Self::add_partitions`].
     pub fn validate_partitions(
         &self,
         caller: &Caller,
@@ -134,8 +135,8 @@ impl TopicService {
         Ok((self.judge(&proposal)?, self.metadata.applied_index()))
     }
 
-    /// Topics that were deleted and can be restored, whose ids follow `after`, by id, and whether
-    /// there are more than `size` of them.
+    /// Lists up to `size` restorable deleted topics with ids after `after`, sorted by id, and
+    /// reports whether there are more.
     pub fn list_deleted(
         &self,
         caller: &Caller,
@@ -176,7 +177,7 @@ impl TopicService {
         Ok((found, proposal::add_partitions(command)))
     }
 
-    /// Waits until every partition of a topic is served as the metadata of that index have it.
+    /// Waits until every partition that the topic has at metadata `index` is served.
     async fn until_served(&self, id: TopicId, index: MetadataIndex, until: Instant) -> Result<(), Refusal> {
         let until = until.min(Instant::now() + MAX_CREATE_WAIT);
         let heard = tokio::time::timeout_at(until, self.metadata.wait_for_index(index)).await;

@@ -1,10 +1,10 @@
-//! Requests of groups that may be anything.
+//! Fuzz target for group requests.
 
 use prost::Message as _;
 
 use super::*;
 
-/// Reads the bytes as each request that carries more than an id.
+/// Decodes `data` as each request type that carries more than an id.
 pub(crate) fn target(data: &[u8]) {
     if let Ok(message) = v1::Join::decode(data) {
         let _ = join(message);

@@ -1,5 +1,5 @@
-//! Storms of members: many join one group at once, or come and go. What it costs is counted in the
-//! group's log.
+//! Rebalance storms: many members join one group at once, or keep joining and leaving. The cost is
+//! measured in the group's log.
 
 use tidelog_group::Record;
 use tidelog_record::DEFAULT_OPENED_BYTES;
@@ -11,12 +11,12 @@ use crate::coordinator::Kind;
 use crate::group::GroupKind;
 
 const PARTITIONS: u32 = 100;
-/// A broker takes some hundred streams on each connection.
+/// A broker accepts a few hundred streams per connection.
 const CONNECTIONS: usize = 10;
-/// How long all may take to settle.
+/// Timeout for the group to become stable.
 const SETTLED_WITHIN: Duration = Duration::from_mins(1);
 
-/// A rig with members that obey on tasks of their own.
+/// A test rig with well-behaved members, each on its own task.
 struct Storm {
     rig: Rig,
     clients: Vec<GroupsClient<Channel>>,
@@ -37,7 +37,7 @@ impl Storm {
         }
     }
 
-    /// Another member joins, and leaves after a while if it is told to.
+    /// Adds a member, which leaves after `leaves_after` if that is set.
     fn join(&mut self, number: usize, leaves_after: Option<Duration>) {
         let client = self.clients[number % CONNECTIONS].clone();
         self.members.spawn(async move {
@@ -53,7 +53,7 @@ impl Storm {
         });
     }
 
-    /// Commits for a group that the same coordinator serves.
+    /// Commits for another group on the same coordinator.
     async fn commit_beside(&self, offset: u64) -> v1::CommitResponse {
         let partition = |group: &str| coordinator_partition(&group.parse().unwrap());
         let mut names = (0..).map(|number| format!("steady-{number}"));
@@ -75,7 +75,7 @@ impl Storm {
             .into_inner()
     }
 
-    /// Waits until so many members own everything.
+    /// Waits until the group is stable and its `members` members own all partitions.
     async fn settled(&self, members: usize) {
         let settled = async {
             loop {
@@ -99,7 +99,7 @@ impl Storm {
             .expect("the group never settled");
     }
 
-    /// The records that the group's coordinator wrote.
+    /// Returns the records that the group's coordinator wrote.
     fn records(&self) -> Vec<Record> {
         let partition = coordinator_partition(&GROUP.parse().unwrap());
         let mut records = Vec::new();
@@ -125,7 +125,7 @@ impl Member {
     }
 }
 
-/// How many times targets were computed after members changed.
+/// Counts how often the target assignment was computed after a membership change.
 fn assignments(records: &[Record]) -> usize {
     let is_one = |record: &&Record| match record {
         Record::Group { value, .. } => value.is_some_and(|value| !value.is_assignment_due),
@@ -160,7 +160,7 @@ async fn members_that_come_and_go_cost_few_assignments_and_hold_up_nobodys_commi
     let began = std::time::Instant::now();
     let mut slowest = Duration::ZERO;
     for number in 0..MEMBERS {
-        // Each joins within five seconds and stays for two to five.
+        // Each member joins within five seconds and stays for two to five seconds.
         storm.join(
             number as usize,
             Some(Duration::from_millis(2_000 + u64::from(number) * 15)),

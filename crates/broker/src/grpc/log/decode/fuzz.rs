@@ -1,11 +1,12 @@
-//! Requests about records that may be anything.
+//! Fuzz target for Log service requests.
 
 use prost::Message as _;
 
 use super::*;
 use crate::service::plain::fuzz;
 
-/// Reads the bytes as plain records, of which a batch is made and opened again; and as a produce.
+/// Decodes `data` as plain records and round-trips them through a batch. Also decodes it as a
+/// produce request.
 pub(crate) fn target(data: &[u8]) {
     if let Ok(message) = v1::PlainRecords::decode(data)
         && let Ok(records) = plain_records(message)
