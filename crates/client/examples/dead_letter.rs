@@ -1,9 +1,10 @@
-//! Records that cannot be processed must not hold up the others: retries, then a dead-letter topic.
+//! Retries and a dead-letter topic, so that one failing record does not block the others.
 //!
-//! A handler fails for one of two reasons. Something else is down, and the record would succeed
-//! later: it is retried a few times, with growing pauses. Or the record itself is bad, and trying
-//! again never helps: it goes to a dead-letter topic, with its origin and the reason in headers,
-//! where people look at it. Either way it is marked afterwards, so that the partition goes on.
+//! A handler fails for one of two reasons. If a dependency is down, the record may succeed later,
+//! so it is retried a few times with exponential backoff. If the record itself is bad, a retry
+//! never helps. The record then goes to a dead-letter topic for manual inspection, with its origin
+//! and the reason in headers. In both cases the record is marked afterwards, so that the partition
+//! makes progress.
 //!
 //! ```text
 //! cargo run -p tidelog-client --example dead_letter -- 127.0.0.1:7171
@@ -15,13 +16,14 @@ use tidelog_client::{Client, ConsumedRecord, NewTopic, OffsetReset, Producer, Re
 
 const TOPIC: &str = "payments";
 const DEAD_LETTERS: &str = "payments.dead-letters";
-/// How often a record is tried, and the pause after the first failure: it doubles.
+/// Maximum number of attempts per record, and the initial backoff, which doubles after each
+/// failure.
 const TRIES: u32 = 4;
 const PAUSE: Duration = Duration::from_millis(50);
 
-/// Why a record was not processed.
+/// The reason why a record was not processed.
 enum Failure {
-    /// Something else is down, so the record may succeed later.
+    /// A dependency is down, so the record may succeed later.
     Passing(String),
     /// The record can never be processed.
     Final(String),
@@ -64,7 +66,7 @@ async fn play(client: &Client) -> Result<()> {
         if let Err((tries, reason)) = with_retries(&record).await {
             bury(&producer, &record, tries, &reason).await?;
         }
-        // Marked only now: after a crash before this point the record is delivered again.
+        // Mark last: after a crash before this point the record is delivered again.
         consumer.mark(&record);
     }
     consumer.close(Duration::from_secs(10)).await?;
@@ -104,7 +106,7 @@ async fn with_retries(record: &ConsumedRecord) -> std::result::Result<(), (u32, 
     Ok(())
 }
 
-/// The work with a record.
+/// Processes one payment record.
 fn charge(record: &ConsumedRecord) -> std::result::Result<(), Failure> {
     let value = record.value.as_deref().unwrap_or_default();
     match String::from_utf8_lossy(value).as_ref() {

@@ -1,4 +1,4 @@
-//! What a program may do about each kind of error.
+//! Shows how a program can handle each kind of error.
 //!
 //! ```text
 //! cargo run -p tidelog-client --example errors -- 127.0.0.1:7171
@@ -8,28 +8,28 @@ use tidelog_client::{Client, Error, ErrorCode, ErrorKind, NewTopic, Record, Resu
 
 const TOPIC: &str = "small-records";
 
-/// What to do about an error.
+/// The action to take after an error.
 #[derive(Debug)]
 enum Remedy {
-    /// The client has retried for as long as the call may take. Try again later.
+    /// The client retried until the call timed out. Try again later.
     Later,
     /// Try again later, but the record may have been stored: sending it again may store it twice.
     LaterAndPerhapsTwice,
-    /// The caller is wrong: mend the program or its configuration.
+    /// The caller made a mistake: fix the program or its configuration.
     MendTheCaller,
-    /// Nothing: the cluster is already as the call would make it.
+    /// No action needed: the cluster is already in the requested state.
     Nothing,
-    /// Make a new producer or consumer.
+    /// Create a new producer or consumer.
     StartOver,
-    /// Tell those who run the cluster.
+    /// Alert the cluster's operator.
     TellTheOperator,
 }
 
 fn remedy(error: &Error) -> Remedy {
     match error.kind() {
         ErrorKind::Refused(ErrorCode::TopicAlreadyExists) => Remedy::Nothing,
-        // Another process holds this static member's name. Members that were merely fenced join
-        // again by themselves.
+        // Another process uses this static member's instance id. Members that were only fenced
+        // rejoin automatically.
         ErrorKind::Refused(ErrorCode::FencedInstanceId | ErrorCode::UnreleasedInstanceId) => {
             Remedy::MendTheCaller
         }
@@ -37,9 +37,9 @@ fn remedy(error: &Error) -> Remedy {
         _ if error.is_retriable() => Remedy::Later,
         ErrorKind::Closed => Remedy::StartOver,
         ErrorKind::Corrupt | ErrorKind::Denied | ErrorKind::Unsupported => Remedy::TellTheOperator,
-        // Other final refusals are the caller's mistake: MESSAGE_TOO_LARGE, INVALID_CONFIG, …
+        // Other non-retriable errors are the caller's mistake: MESSAGE_TOO_LARGE, INVALID_CONFIG, …
         ErrorKind::InvalidArgument | ErrorKind::Refused(_) => Remedy::MendTheCaller,
-        // Later versions may add kinds. A final error needs somebody to look at it.
+        // Later versions may add kinds. A non-retriable error needs an operator's attention.
         _ => Remedy::TellTheOperator,
     }
 }

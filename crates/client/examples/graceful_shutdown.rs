@@ -1,6 +1,6 @@
-//! A service that ends when it is asked to: Ctrl-C or SIGTERM.
+//! A service that shuts down gracefully on Ctrl-C or SIGTERM.
 //!
-//! It reads one topic as a member of a group and writes its results to another. At the signal it
+//! It reads one topic as a member of a group and writes its results to another. On the signal it
 //! stops reading, waits until all results are acknowledged, commits the processed records, and
 //! leaves the group, so that the other members take over at once.
 //!
@@ -13,7 +13,7 @@ use std::time::Duration;
 use tidelog_client::{Client, Consumer, OffsetReset, Producer, Record, Result};
 use tokio_util::sync::CancellationToken;
 
-/// How long stopping may take. Supervisors wait longer than this between SIGTERM and SIGKILL.
+/// Time allowed for shutdown. Supervisors wait longer than this between SIGTERM and SIGKILL.
 const FAREWELL: Duration = Duration::from_secs(5);
 
 #[tokio::main]
@@ -23,7 +23,7 @@ async fn main() -> Result<()> {
     let (bootstrap, from, to) = (word("127.0.0.1:7171"), word("orders"), word("invoices"));
 
     let stop = on_signal();
-    // A signal ends the program while it connects, too.
+    // A signal also ends the program while it is connecting.
     let client = tokio::select! {
         client = Client::builder([bootstrap]).client_id("invoices").connect() => client?,
         () = stop.cancelled() => return Ok(()),
@@ -37,14 +37,15 @@ async fn main() -> Result<()> {
         .await?;
 
     let outcome = work(&mut consumer, &producer, &to, &stop).await;
-    // Results must be stored before the records from which they were made are committed.
+    // The results must be stored before their input records are committed.
     producer.close(FAREWELL).await?;
     consumer.close(FAREWELL).await?;
     println!("everything is acknowledged and committed");
     outcome
 }
 
-/// Works until it is told to stop. That loses no record, because [`Consumer::recv`] is cancel-safe.
+/// Processes records until `stop` is cancelled. Stopping loses no record, because
+/// [`Consumer::recv`] is cancel-safe.
 async fn work(
     consumer: &mut Consumer,
     producer: &Producer,
@@ -64,7 +65,7 @@ async fn work(
     }
 }
 
-/// Cancelled by the first signal.
+/// Returns a token that is cancelled by the first signal.
 fn on_signal() -> CancellationToken {
     let stop = CancellationToken::new();
     let stopped = stop.clone();

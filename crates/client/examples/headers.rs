@@ -1,4 +1,4 @@
-//! Keys, headers and timestamps of records, and values that are null.
+//! Keys, headers and timestamps of records, and null values.
 //!
 //! ```text
 //! cargo run -p tidelog-client --example headers -- 127.0.0.1:7171
@@ -32,15 +32,15 @@ async fn play(client: &Client) -> Result<()> {
         .key("ada")
         .value("mathematician")
         .header("type", "created")
-        // Keys may repeat, values are any bytes, and a header may have none.
+        // Header keys may repeat. A header's value is arbitrary bytes or null.
         .header("trace", vec![0xde, 0xad])
         .header("trace", vec![0xbe, 0xef])
         .null_header("draft")
-        // The time of the event, milliseconds since 1970. Without this call it is the time at which
-        // the record is enqueued.
+        // The event time in milliseconds since 1970. Defaults to the time at which the record is
+        // enqueued.
         .timestamp_ms(1_700_000_000_000);
-    // Without a value: null, which is not the same as empty. Readers that keep the newest value of
-    // each key take it as a deletion.
+    // A record without a value has a null value, which differs from an empty one. Readers that keep
+    // the newest value of each key treat it as a deletion.
     let deleted = Record::to(TOPIC).key("ada").header("type", "deleted");
     for record in [created, deleted] {
         producer.send(record).await?;

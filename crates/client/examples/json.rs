@@ -1,7 +1,8 @@
 //! Values in JSON, with serde.
 //!
-//! Tidelog does not look into values: writers and readers must agree on them. Here new fields are
-//! optional and unknown ones are ignored, so that writers and readers can be deployed in any order.
+//! Tidelog treats values as opaque bytes, so writers and readers must agree on their format. Here
+//! new fields are optional and unknown ones are ignored, so that writers and readers can be
+//! deployed in any order.
 //!
 //! ```text
 //! cargo run -p tidelog-client --example json -- 127.0.0.1:7171
@@ -61,7 +62,7 @@ async fn play(client: &Client) -> Result<(), Box<dyn Error>> {
     while let Some(record) = consumer.recv_until(&ends).await? {
         match reading(&record) {
             Ok(reading) => println!("{reading:?}"),
-            // See the example dead_letter for what a reader can do with such a record.
+            // The `dead_letter` example shows how a reader can handle such a record.
             Err(error) => println!("{}-{}: {error}", record.topic, record.partition),
         }
     }

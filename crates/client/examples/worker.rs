@@ -1,4 +1,4 @@
-//! The program of the README: it publishes an event, and works off its topic until Ctrl-C.
+//! The README's program: it publishes an event, and consumes the topic until Ctrl-C.
 //!
 //! ```text
 //! cargo run -p tidelog-client --example worker -- 127.0.0.1:7171
@@ -10,7 +10,7 @@ use tidelog_client::{Client, ErrorCode, NewTopic, OffsetReset, Record, Result};
 
 #[tokio::main]
 async fn main() -> Result<()> {
-    // The client logs what it waits for.
+    // Show the client's log, which explains any waiting.
     tracing_subscriber::fmt().with_writer(std::io::stderr).init();
     let bootstrap = std::env::args()
         .nth(1)
@@ -49,7 +49,8 @@ async fn main() -> Result<()> {
             _ = tokio::signal::ctrl_c() => break,
         };
         println!("invoice for {:?}: {:?}", record.key, record.value);
-        // Only what is marked is committed: a record whose work failed comes again.
+        // Only marked records are committed, so a record whose processing failed is delivered
+        // again.
         worker.mark(&record);
     }
     println!("committing, and handing the partitions on");

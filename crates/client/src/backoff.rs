@@ -1,11 +1,11 @@
-//! How long to wait before trying again, with jitter so that clients do not march in step.
+//! Retry backoff, with jitter so that clients do not retry in lockstep.
 
 use backon::{BackoffBuilder, ExponentialBackoff, ExponentialBuilder};
 
 use tidelog_producer::pauses::SHORTEST;
 pub(crate) use tidelog_producer::pauses::{LONGEST, after};
 
-/// Pauses without an end: how long to go on is a matter of deadlines.
+/// Returns an endless sequence of delays. Callers limit their retries with a deadline.
 pub(crate) fn delays() -> ExponentialBackoff {
     ExponentialBuilder::default()
         .with_min_delay(SHORTEST)

@@ -1,5 +1,5 @@
-//! The client itself: one picture of the cluster and one set of connections, shared by everything
-//! it makes.
+//! The client: one metadata cache and one set of connections, shared by its producers, consumers
+//! and admins.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,11 +16,11 @@ use crate::metadata::{Home, Metadata, TopicEntry};
 use crate::wire::Refused;
 use crate::wire::metadata::AskOverWire;
 
-/// How long `connect` tries, unless the builder says otherwise.
+/// Default timeout of `connect`.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// A connection to a cluster. Cheap to clone; clones share connections and metadata. When the last
-/// clone and everything made by them are gone, so are the connections.
+/// A connection to a cluster. Cheap to clone; clones share connections and metadata. The
+/// connections close when the last clone and everything created from the clones have been dropped.
 ///
 /// ```no_run
 /// # async fn example() -> tidelog_client::Result<()> {
@@ -73,16 +73,16 @@ impl Drop for Inner {
 }
 
 impl Client {
-    /// Settings for a client of the cluster that these brokers belong to. One that answers is
+    /// Returns a builder for a client with the given bootstrap brokers. One reachable broker is
     /// enough.
     ///
-    /// Each is `host:port`, the host a name, an IPv4 address or an IPv6 address in brackets, the
-    /// port from 1 to 65535, without a scheme. A list separated by commas may stand in one string.
-    /// What is no address is refused by [`connect`](ClientBuilder::connect), before anything is
-    /// tried.
+    /// Each address is `host:port`, without a scheme. The host is a name, an IPv4 address or an
+    /// IPv6 address in brackets, and the port is from 1 to 65535. One string may hold a
+    /// comma-separated list. [`connect`](ClientBuilder::connect) refuses an invalid address before
+    /// it tries to connect.
     pub fn builder<S: Into<String>>(bootstrap: impl IntoIterator<Item = S>) -> ClientBuilder {
         ClientBuilder {
-            // A list in one string, as it stands in an environment variable, is fine too.
+            // Accept a comma-separated list in one string, as is common in environment variables.
             bootstrap: bootstrap
                 .into_iter()
                 .flat_map(|address| {
@@ -99,22 +99,22 @@ impl Client {
         }
     }
 
-    /// Topics, groups and the cluster.
+    /// Returns a handle for managing topics, groups and the cluster.
     pub fn admin(&self) -> Admin {
         Admin::new(self.clone())
     }
 
-    /// The cluster's id; `None` while it has not formed.
+    /// Returns the cluster's id, or `None` until the cluster has formed.
     pub fn cluster_id(&self) -> Option<ClusterId> {
         self.inner.metadata.snapshot().cluster_id
     }
 
-    /// The name this client goes by.
+    /// Returns this client's id.
     pub fn client_id(&self) -> &str {
         &self.inner.client_id
     }
 
-    /// All partitions of a topic, asking the cluster if the topic is not known yet.
+    /// Returns all partitions of a topic. Fetches metadata if the topic is not known yet.
     pub async fn partitions(&self, topic: &str) -> Result<Vec<TopicPartition>> {
         let topic: TopicName = topic
             .parse()
@@ -132,8 +132,8 @@ impl Client {
         self.inner.metadata.topic(name, deadline).await
     }
 
-    /// Asks the cluster for these topics again and waits for the answer, so that
-    /// [`topic`](Self::topic) gives them as they are now.
+    /// Refreshes the metadata of these topics and waits for the response, so that
+    /// [`topic`](Self::topic) returns their current state.
     pub(crate) async fn ask_anew(&self, names: impl IntoIterator<Item = TopicName>) -> Result<()> {
         let deadline = Instant::now() + CONNECT_TIMEOUT;
         self.inner.metadata.ask_anew(names, deadline).await
@@ -141,26 +141,26 @@ impl Client {
 }
 
 impl ClientBuilder {
-    /// A name for people, in the brokers' logs and groups' descriptions.
+    /// Sets a human-readable id, which appears in broker logs and group descriptions.
     #[must_use]
     pub fn client_id(mut self, client_id: impl Into<String>) -> Self {
         self.client_id = client_id.into();
         self
     }
 
-    /// How long [`connect`](Self::connect) tries to reach a broker; ten seconds by default.
+    /// Sets how long [`connect`](Self::connect) tries to reach a broker; ten seconds by default.
     #[must_use]
     pub fn connect_timeout(mut self, timeout: Duration) -> Self {
         self.connect_timeout = timeout;
         self
     }
 
-    /// Connects: returns when one broker answered, fails when none did in time. A bootstrap address
-    /// that cannot be one is [`ErrorKind::InvalidArgument`] at once.
+    /// Connects to the cluster. Returns when one broker has responded, and fails if none responds
+    /// in time. An invalid bootstrap address fails immediately with [`ErrorKind::InvalidArgument`].
     ///
-    /// The client then belongs to that broker's cluster for good. An address whose broker belongs
-    /// to another cluster is an error, [`ErrorKind::ForeignCluster`], here and ever after: see
-    /// there.
+    /// The client is then permanently bound to that broker's cluster. An address whose broker
+    /// belongs to another cluster causes [`ErrorKind::ForeignCluster`], both in this call and in
+    /// later ones.
     pub async fn connect(self) -> Result<Client> {
         let bootstrap = addresses(&self.bootstrap)?;
         let connections = Arc::new(Connections::new(&self.client_id));
@@ -190,7 +190,7 @@ impl ClientBuilder {
     }
 }
 
-/// The bootstrap addresses, each once, in their order.
+/// Parses the bootstrap addresses and removes duplicates, keeping their order.
 fn addresses(texts: &[String]) -> Result<Vec<HostPort>> {
     let mut addresses: Vec<HostPort> = Vec::with_capacity(texts.len());
     for text in texts {
@@ -210,7 +210,7 @@ fn addresses(texts: &[String]) -> Result<Vec<HostPort>> {
 }
 
 impl Inner {
-    /// The address of a broker, from the metadata.
+    /// Returns a broker's address from the metadata.
     pub(crate) fn address_of(&self, broker: BrokerId) -> Result<String> {
         self.metadata.address(Some(broker)).ok_or_else(|| {
             self.metadata.request_refresh();
@@ -221,7 +221,7 @@ impl Inner {
         })
     }
 
-    /// A channel to a broker; another one with each call.
+    /// Returns a channel to any broker. Successive calls rotate through the brokers.
     pub(crate) fn any_channel(&self) -> Result<Channel> {
         self.metadata.check_home()?;
         let address = self
@@ -231,8 +231,8 @@ impl Inner {
         self.connections.to(&address)
     }
 
-    /// Learns from a refusal who leads a partition. `id` is the topic id that the refused request
-    /// named. Returns true if there is a new leader to ask at once.
+    /// Applies the leader hint in a refusal. `id` is the topic id of the refused request. Returns
+    /// true if there is a new leader, so that the request can be retried at once.
     pub(crate) fn learn(&self, partition: &TopicPartition, id: Option<TopicId>, refusal: &Refused) -> bool {
         let news = refusal
             .leader

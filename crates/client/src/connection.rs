@@ -1,12 +1,12 @@
-//! HTTP/2 connections, one for each broker address. Each is made when it is first used, and again
-//! by itself after it broke.
+//! HTTP/2 connections, one for each broker address. A connection is opened on first use, and
+//! reopened automatically after it breaks.
 //!
-//! Every call goes through a [`Channel`]:
+//! Every call goes through a [`Channel`], which does three things:
 //!
-//! 1. It reports whether a broker of the cluster answered ([`Reachability`]).
-//! 2. If nobody answered, its error names the call and the address.
-//! 3. It tells the broker which cluster the call is meant for, once the client knows. A broker of
-//!    another cluster refuses the call.
+//! 1. It records whether a broker of the cluster responded ([`Reachability`]).
+//! 2. If there was no response, it adds the call and the address to the error.
+//! 3. Once the client knows its cluster id, it sends the id with the call. A broker of another
+//!    cluster refuses the call.
 
 use std::collections::{BTreeMap, HashMap};
 use std::error::Error as StdError;
@@ -28,16 +28,17 @@ use tonic::transport::Endpoint;
 use crate::error::{Error, ErrorKind, Result};
 use crate::reachability::{Notice, Reachability};
 
-/// How long connecting may take.
+/// Timeout for opening a connection.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
-/// A silent connection is pinged this often, and given up when a ping is not answered for as long:
-/// a paused broker is noticed within the six seconds after which the cluster fences it.
+/// Interval between pings on an idle connection, and also the timeout of a ping. A paused broker is
+/// thus noticed within the six seconds after which the cluster fences it.
 const KEEP_ALIVE: Duration = Duration::from_secs(3);
-/// HTTP/2 windows, bytes: several fetches of the default size in flight without a stall.
+/// HTTP/2 window sizes in bytes. They allow several default-sized fetches in flight without a
+/// stall.
 const STREAM_WINDOW_BYTES: u32 = 8 * 1024 * 1024;
 const CONNECTION_WINDOW_BYTES: u32 = 32 * 1024 * 1024;
-/// The largest HTTP/2 frame that a broker may send, bytes. With the default of 16 KiB, a fetch
-/// takes a write and a read for each.
+/// The largest HTTP/2 frame that a broker may send, in bytes. With the default of 16 KiB, a fetch
+/// would cost one write and one read per frame.
 const MAX_FRAME_BYTES: u32 = 1024 * 1024;
 
 /// The connections of one client.
@@ -58,11 +59,11 @@ pub(crate) struct Channel {
     reachability: Arc<Mutex<Reachability>>,
 }
 
-/// A call that no broker answered.
+/// Error for a call that got no response from a broker.
 #[derive(Debug)]
 pub(crate) struct Unanswered {
     address: Arc<str>,
-    /// E.g. `Admin.Metadata`.
+    /// The method name, e.g. `Admin.Metadata`.
     call: String,
     waited: Duration,
     cause: tonic::transport::Error,
@@ -78,17 +79,18 @@ impl Connections {
         }
     }
 
-    /// The cluster that calls are meant for: set once, by the first answer that names one.
+    /// Returns the cluster id that is sent with calls. It is set once, by the first response that
+    /// contains one.
     pub(crate) fn cluster(&self) -> &Arc<OnceLock<ClusterId>> {
         &self.cluster
     }
 
-    /// Which addresses answer.
+    /// Returns the record of which addresses are reachable.
     pub(crate) fn reachability(&self) -> &Arc<Mutex<Reachability>> {
         &self.reachability
     }
 
-    /// The channel to `host:port`. Never waits: connecting happens with the first call over it.
+    /// Returns the channel to `host:port`. Never waits: the connection is opened by the first call.
     pub(crate) fn to(&self, address: &str) -> Result<Channel> {
         let mut channels = self.channels.lock();
         if let Some(channel) = channels.get(address) {
@@ -104,7 +106,7 @@ impl Connections {
         Ok(channel)
     }
 
-    /// Notes which broker advertises which address, so that the log can name it.
+    /// Records each broker's advertised address, so that log messages can name the broker.
     pub(crate) fn advertised(&self, brokers: &BTreeMap<BrokerId, String>) {
         let brokers = brokers
             .iter()
@@ -112,8 +114,9 @@ impl Connections {
         self.reachability.lock().advertised(brokers);
     }
 
-    /// An invalid address comes from a broker, since the application's were checked before. The
-    /// error is a passing one: another broker may know the right address.
+    /// Builds the endpoint for `address`. An invalid address must have come from a broker, since
+    /// bootstrap addresses were validated earlier. The error is retriable, because another broker
+    /// may know the right address.
     fn endpoint(&self, address: &str) -> Result<Endpoint> {
         let bad = |error: &dyn fmt::Display| {
             let cause = format!("{error}; correct the broker's configuration");
@@ -204,8 +207,8 @@ where
     }
 }
 
-/// Says what answered if it was not a broker of the cluster at a listener for clients. `None` if it
-/// was, even if that broker refused the call.
+/// Returns the reason if the response did not come from a client listener of this cluster's
+/// brokers. Returns `None` if it did, even if the broker refused the call.
 fn stranger<B>(response: &http::Response<B>) -> Option<String> {
     let headers = response.headers();
     let is_grpc = headers
@@ -221,7 +224,7 @@ fn stranger<B>(response: &http::Response<B>) -> Option<String> {
 }
 
 impl Unanswered {
-    /// The innermost cause: "Connection refused" says more than "transport error".
+    /// Returns the innermost cause: "Connection refused" is more useful than "transport error".
     fn why(&self) -> String {
         let mut cause: &dyn StdError = &self.cause;
         while let Some(deeper) = cause.source() {
@@ -252,15 +255,15 @@ fn tell(notices: &[Notice]) {
     }
 }
 
-/// A call's name for people: `Admin.Metadata` for `/tidelog.v1.Admin/Metadata`.
+/// Returns a readable method name: `Admin.Metadata` for `/tidelog.v1.Admin/Metadata`.
 fn call_name(path: &str) -> String {
     let (service, method) = path.trim_start_matches('/').split_once('/').unwrap_or((path, ""));
     let service = service.rsplit('.').next().unwrap_or(service);
     format!("{service}.{method}")
 }
 
-/// The client id and this crate's version, as a header value. Characters that a header must not
-/// have are left out.
+/// Returns the user agent: the client id and this crate's version. Characters that are invalid in a
+/// header are removed.
 fn user_agent(client_id: &str) -> String {
     let id: String = client_id
         .chars()

@@ -1,4 +1,4 @@
-//! Which broker coordinates which group, as far as the client knows.
+//! Cache of group coordinators.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -12,14 +12,15 @@ use crate::metadata::LeaderHint;
 use crate::wire::Refused;
 use crate::wire::groups::find_coordinator;
 
-/// Addresses by group. There is one entry for each group that this client has named.
+/// Coordinator addresses, with one entry for each group that this client has used.
 #[derive(Debug, Default)]
 pub(crate) struct Coordinators {
     known: Mutex<HashMap<String, LeaderHint>>,
 }
 
 impl Coordinators {
-    /// A channel to the coordinator, with its address; asks any broker if it is not known.
+    /// Returns the coordinator's address and a channel to it. Looks the coordinator up at any
+    /// broker if it is not cached.
     pub(crate) async fn channel(
         &self,
         client: &Inner,
@@ -35,13 +36,12 @@ impl Coordinators {
         Ok((address, channel))
     }
 
-    /// Asks any broker for the coordinator, even if it is known.
+    /// Looks up the coordinator at any broker, bypassing the cache.
     pub(crate) async fn find(&self, client: &Inner, group: &str, timeout: Duration) -> Result<LeaderHint> {
         let found = find_coordinator(client.any_channel()?, group, timeout).await;
         let hint = found.map_err(|refusal| refusal.error)?;
         let address = if hint.address.is_empty() {
-            // The broker that was asked does not know where the coordinator serves this listener's
-            // clients.
+            // The responding broker does not know the coordinator's address for this listener.
             client.address_of(hint.broker)?
         } else {
             hint.address.clone()
@@ -51,8 +51,7 @@ impl Coordinators {
         Ok(hint)
     }
 
-    /// Forgets a coordinator whose call failed because it does not coordinate the group, or does
-    /// not answer.
+    /// Forgets a coordinator that did not respond, or that does not coordinate the group.
     pub(crate) fn refused(&self, client: &Inner, group: &str, address: &str, refusal: &Refused) {
         if !refusal.error.needs_metadata() && !refusal.error.is_lost_connection() {
             return;

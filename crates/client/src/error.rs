@@ -1,46 +1,46 @@
-//! The error type of this crate: what went wrong, and what a caller may do about it.
+//! The error type of this crate.
 
 use std::fmt;
 use std::sync::Arc;
 
 use tidelog_types::{ErrorCode, InvalidName, Refusal, TopicName};
 
-/// What a caller does about an [`Error`].
+/// The category of an [`Error`], which determines how a caller should handle it.
 ///
-/// Before a call fails with a *passing* error ([`Error::is_retriable`]), the client has retried for
-/// as long as the call may take; the same call may succeed later. With a *final* error the same
-/// call will fail again.
+/// Before a call fails with a *retriable* error ([`Error::is_retriable`]), the client has retried
+/// until the call's timeout; the same call may succeed later. After a *non-retriable* error the
+/// same call will fail again.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum ErrorKind {
-    /// The cluster refused, with Kafka's code. Passing or final as [`ErrorCode::is_retriable`]
-    /// says, except that an error about a topic that was deleted, or that did not come to exist
-    /// while the client waited for it, is final.
+    /// The cluster refused the call with a Kafka error code. Retriable according to
+    /// [`ErrorCode::is_retriable`], with one exception: the error is not retriable if the topic was
+    /// deleted, or did not appear while the client waited for it.
     Refused(ErrorCode),
-    /// No broker could be reached: check the bootstrap addresses and the network. Passing.
+    /// No broker could be reached: check the bootstrap addresses and the network. Retriable.
     Unreachable,
-    /// The call took longer than it may. [`Error::maybe_written`] says whether a record may be in
-    /// the log all the same. Passing.
+    /// The call timed out. [`Error::maybe_written`] shows whether a record may still be in the log.
+    /// Retriable.
     TimedOut,
-    /// The producer or consumer was closed: make another one. Final.
+    /// The producer or consumer was closed: create a new one. Not retriable.
     Closed,
-    /// The producer's buffer is full: wait, or use the call that waits. Passing.
+    /// The producer's buffer is full: wait, or use the call that waits for space. Retriable.
     BufferFull,
-    /// An argument is invalid, or does not fit the topic: correct the program. Final.
+    /// An argument is invalid, or does not fit the topic: fix the program. Not retriable.
     InvalidArgument,
-    /// Data fails its checksum or does not parse: tell the cluster's operator. Final.
+    /// Data fails its checksum or does not parse: alert the cluster's operator. Not retriable.
     Corrupt,
-    /// This client may not do that. Final.
+    /// This client is not permitted to make the call. Not retriable.
     Denied,
-    /// The broker does not know this call: it is older than the client. Final.
+    /// The broker is older than the client and does not support this call. Not retriable.
     Unsupported,
-    /// Brokers of another cluster answer at this client's addresses, and none of its own: the
-    /// addresses are wrong, or the cluster was replaced. The message names both clusters' ids. A
-    /// client never changes its cluster: check the addresses, then make another client. Final.
+    /// Only brokers of another cluster respond at this client's addresses: the addresses are wrong,
+    /// or the cluster was replaced. The message names both cluster ids. A client never switches
+    /// clusters, so check the addresses and create a new client. Not retriable.
     ForeignCluster,
 }
 
-/// Why a call failed. Cheap to clone: all records of a failed batch share one error.
+/// The error of a failed call. Cheap to clone: all records of a failed batch share one error.
 ///
 /// ```
 /// use tidelog_client::{Error, ErrorKind};
@@ -56,9 +56,9 @@ pub struct Error {
     kind: ErrorKind,
     message: Arc<str>,
     maybe_written: bool,
-    /// Whether the error is final although its code is retriable.
+    /// True if the error is not retriable although its code is.
     is_final: bool,
-    /// Whether the call never left, because nobody listened.
+    /// True if the request was never sent, because nothing listened at the address.
     is_unsent: bool,
 }
 
@@ -66,7 +66,7 @@ pub struct Error {
 pub type Result<T, E = Error> = std::result::Result<T, E>;
 
 impl Error {
-    /// An error of this kind, with `maybe_written` false.
+    /// Creates an error with `maybe_written` set to false.
     pub fn new(kind: ErrorKind, message: impl Into<Arc<str>>) -> Self {
         Self {
             kind,
@@ -77,28 +77,28 @@ impl Error {
         }
     }
 
-    /// Notes that the call never left.
+    /// Marks the request as never sent.
     #[must_use]
     pub(crate) fn unsent(mut self) -> Self {
         self.is_unsent = true;
         self
     }
 
-    /// Whether the call may have done what it asked for, although its answer does not say so.
+    /// Returns true if the call may have taken effect despite the error.
     pub(crate) fn is_unclear(&self) -> bool {
         let is_late = self.kind == ErrorKind::Refused(ErrorCode::RequestTimedOut);
         !self.is_unsent && (is_late || self.is_lost_connection())
     }
 
-    /// Makes the error final although its code is retriable, because retrying is known not to help.
+    /// Makes the error non-retriable regardless of its code, because retrying is known not to help.
     #[must_use]
     pub(crate) fn for_good(mut self) -> Self {
         self.is_final = true;
         self
     }
 
-    /// Makes the error final if it says that a topic or partition does not exist, because the
-    /// client has waited long enough for it.
+    /// Makes an unknown-topic or unknown-partition error non-retriable, because the client has
+    /// waited long enough.
     #[must_use]
     pub(crate) fn unknown_for_good(self) -> Self {
         if self.is_unknown_topic() {
@@ -108,7 +108,7 @@ impl Error {
         }
     }
 
-    /// Whether the error says that a topic or partition does not exist, or not with this id.
+    /// Returns true if the error is about an unknown topic, partition or topic id.
     pub(crate) fn is_unknown_topic(&self) -> bool {
         matches!(
             self.kind,
@@ -123,8 +123,8 @@ impl Error {
         self
     }
 
-    /// Puts `what` in front of the message, unless the message names it already. `what` says what
-    /// was being done, or with what.
+    /// Prefixes the message with `what`, unless the message already contains it. `what` names the
+    /// operation or its subject.
     #[must_use]
     pub fn context(mut self, what: impl fmt::Display) -> Self {
         let what = what.to_string();
@@ -134,12 +134,12 @@ impl Error {
         self
     }
 
-    /// The kind of error, which says what to do about it.
+    /// Returns the kind of error.
     pub fn kind(&self) -> ErrorKind {
         self.kind
     }
 
-    /// Kafka's code, if the cluster refused.
+    /// Returns the Kafka error code, if the cluster refused the call.
     pub fn code(&self) -> Option<ErrorCode> {
         match self.kind {
             ErrorKind::Refused(code) => Some(code),
@@ -147,17 +147,16 @@ impl Error {
         }
     }
 
-    /// What happened, without the code's name.
+    /// Returns the message, without the error code's name.
     pub fn message(&self) -> &str {
         &self.message
     }
 
-    /// Whether the same call may succeed later. For a send it does not mean that a second one is
-    /// harmless: see [`Error::maybe_written`].
+    /// Returns true if the same call may succeed later. For a send, this does not mean that a retry
+    /// is harmless: see [`Error::maybe_written`].
     ///
-    /// A loop that retries while this is true comes to an end. That a topic does not exist is
-    /// retriable only while brokers may not have heard of the topic yet; an error about a topic
-    /// that was deleted is final.
+    /// A loop that retries while this is true terminates. An unknown topic is retriable only while
+    /// brokers may not have learned of it yet. An error about a deleted topic is not retriable.
     pub fn is_retriable(&self) -> bool {
         match self.kind {
             _ if self.is_final => false,
@@ -167,14 +166,15 @@ impl Error {
         }
     }
 
-    /// Whether the record may have been written although the call failed: a timeout after sending,
-    /// or a refusal after the append. Where it is false, the record is certainly not in the log.
+    /// Returns true if the record may have been written although the call failed, as after a
+    /// timeout once it was sent or a refusal after the append. If false, the record is definitely
+    /// not in the log.
     pub fn maybe_written(&self) -> bool {
         self.maybe_written
     }
 
-    /// Whether the client's picture of the cluster was out of date. The client refreshes it by
-    /// itself.
+    /// Returns true if the client's metadata was out of date. The client refreshes it
+    /// automatically.
     pub fn needs_metadata(&self) -> bool {
         match self.kind {
             ErrorKind::Refused(code) => code.needs_metadata(),
@@ -183,7 +183,7 @@ impl Error {
         }
     }
 
-    /// Puts the topic's name in front of the message, unless the message names it already.
+    /// Prefixes the message with the topic's name, unless the message already contains it.
     #[must_use]
     pub(crate) fn about_topic(self, topic: &TopicName) -> Self {
         if names(&self.message, topic.as_str()) {
@@ -192,7 +192,7 @@ impl Error {
         self.context(format!("topic {topic}"))
     }
 
-    /// Whether no broker answered.
+    /// Returns true if no broker responded.
     pub(crate) fn is_lost_connection(&self) -> bool {
         matches!(self.kind, ErrorKind::Unreachable | ErrorKind::TimedOut)
     }
@@ -220,7 +220,7 @@ impl fmt::Display for Error {
             write!(f, "{code}: ")?;
         }
         f.write_str(&self.message)?;
-        // Some messages of brokers say this already.
+        // Some broker messages already include this warning.
         if self.maybe_written && !self.message.contains("may or may not") {
             f.write_str(" (it may have been written)")?;
         }
@@ -230,7 +230,7 @@ impl fmt::Display for Error {
 
 impl std::error::Error for Error {}
 
-/// Whether a sentence contains `what`, and not as a part of a longer word.
+/// Returns true if `sentence` contains `what` as a whole word.
 fn names(sentence: &str, what: &str) -> bool {
     let ends = |c: Option<char>| c.is_none_or(|c| !c.is_alphanumeric() && !matches!(c, '-' | '_'));
     sentence.match_indices(what).any(|(at, _)| {

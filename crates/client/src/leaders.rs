@@ -1,4 +1,4 @@
-//! Questions that only a partition's leader answers, asked for many partitions at a time.
+//! Requests that go to partition leaders, batched over many partitions.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -12,15 +12,15 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::metadata::{Snapshot, no_such_partition, topic_gone};
 use crate::wire::Refused;
 
-/// What a leader is given at least, so that each call is tried once.
+/// Minimum timeout of a request, so that each call is tried once.
 const SHORTEST: Duration = Duration::from_millis(50);
 
-/// What is wished of a partition's leader: to look an offset up, or to delete records.
+/// An operation for a partition's leader: looking up an offset, or deleting records.
 pub(crate) trait Wish: Copy + Send {
-    /// What the leader answers.
+    /// The leader's result for one partition.
     type Answer: Clone + Send;
 
-    /// Asks one leader, once, for no longer than `within`.
+    /// Sends one request to one leader, with the timeout `within`.
     fn ask(
         channel: Channel,
         questions: Vec<Question<Self>>,
@@ -28,29 +28,29 @@ pub(crate) trait Wish: Copy + Send {
     ) -> impl Future<Output = Result<Vec<Told<Self::Answer>>>> + Send;
 }
 
-/// A partition whose leader is asked. `leader_epoch` is the newest that the caller has seen (R6); a
-/// newer one in the client's metadata replaces it.
+/// An operation on one partition. `leader_epoch` is the newest epoch that the caller has seen (R6);
+/// a newer one in the client's metadata replaces it.
 #[derive(Debug, Clone)]
 pub(crate) struct Question<W> {
     pub(crate) partition: TopicPartition,
-    /// The topic's id; `None` for the topic that has the name in the client's metadata.
+    /// The topic's id. If `None`, the name is resolved through the client's metadata.
     pub(crate) topic_id: Option<TopicId>,
     pub(crate) leader_epoch: Option<LeaderEpoch>,
     pub(crate) wish: W,
 }
 
-/// A leader's answer about one partition.
+/// A leader's result for one partition.
 #[derive(Debug, Clone)]
 pub(crate) struct Told<A> {
     pub(crate) partition: TopicPartition,
     pub(crate) outcome: Result<A, Refused>,
 }
 
-/// Asks each leader once for its partitions, all leaders at the same time. Leaders that refusals
-/// name are kept in the metadata.
+/// Sends one request to each leader, all concurrently. Leader hints in refusals are stored in the
+/// metadata.
 ///
-/// Each question carries the newest leader epoch that the client has seen. So an end that it gets
-/// is behind every record that was acknowledged to it (R6, C8).
+/// Each query carries the newest leader epoch that the client has seen. A returned end offset
+/// therefore lies after every record that was acknowledged to this client (R6, C8).
 pub(crate) async fn ask_once<W: Wish>(
     client: &Inner,
     questions: Vec<Question<W>>,
@@ -133,8 +133,8 @@ fn no_leader<W: Wish>(client: &Inner, snapshot: &Snapshot, question: Question<W>
     }
 }
 
-/// Asks until every question is answered, with retries until `deadline`. The error for a partition
-/// that does not exist by then is final.
+/// Retries until every query has succeeded or `deadline` passes. If a partition still does not
+/// exist then, the error is not retriable.
 pub(crate) async fn ask<W: Wish>(
     client: &Inner,
     questions: Vec<Question<W>>,

@@ -24,15 +24,16 @@
 //! }
 //! ```
 //!
-//! Everything begins with a [`Client`], which knows the cluster and holds the connections:
+//! Start with a [`Client`], which holds the cluster's metadata and the connections. It creates:
 //!
-//! - [`Admin`]: topics, groups, offsets, the cluster
-//! - [`Consumer`]: reads records, as a member of a group ([`Client::group`]) or from partitions
-//!   chosen by hand ([`Client::consumer`])
-//! - [`Producer`]: records in, acknowledgements out
+//! - [`Admin`]: manages topics, groups, offsets and the cluster
+//! - [`Consumer`]: reads records, as a member of a group ([`Client::group`]) or from manually
+//!   assigned partitions ([`Client::consumer`])
+//! - [`Producer`]: sends records and returns acknowledgements
 //!
 //! # Depending on it
-//! It is not on crates.io. From a checkout, or from wherever the repository is:
+//!
+//! The crate is not on crates.io. Use a checkout or the Git repository:
 //!
 //! ```toml
 //! [dependencies]
@@ -40,31 +41,34 @@
 //! tokio = { version = "1", features = ["rt-multi-thread", "macros"] }
 //! ```
 //!
-//! It needs Rust 1.95, has no features to choose, and runs on the tokio runtime in which the client
-//! was made. It needs no `protoc`.
+//! It needs Rust 1.95, has no Cargo features, and runs on the tokio runtime in which the client was
+//! created. It needs no `protoc`.
 //!
 //! # Errors and the log
-//! An [`Error`] says what went wrong, whether the same call may succeed later
-//! ([`Error::is_retriable`]), and whether a record may have been written all the same. What passes
-//! is tried again inside, with growing pauses, before it is told: a loop that only logs what fails
-//! costs nothing.
 //!
-//! The client speaks through `tracing`. At WARN it says, once, which address of which broker does
-//! not answer, why, and that it answers again; and once a minute that nobody does. A program that
-//! starts no subscriber hears none of it: `tracing_subscriber::fmt::init()` is enough.
+//! An [`Error`] describes the failure, whether the same call may succeed later
+//! ([`Error::is_retriable`]), and whether a record may have been written anyway. Retriable errors
+//! are retried internally with backoff before they are returned, so a loop that only logs errors
+//! does not spin.
+//!
+//! The client logs through `tracing`. At WARN it logs once when a broker's address stops
+//! responding, with the cause, and once when it recovers. While no broker responds, it logs a
+//! warning every minute. These messages need a subscriber: `tracing_subscriber::fmt::init()` is
+//! enough.
 //!
 //! # Examples
-//! Each is a program in `crates/client/examples`:
-//! `cargo run -p tidelog-client --example NAME -- localhost:7171`
+//!
+//! Each is a program in `crates/client/examples`: `cargo run -p tidelog-client --example NAME --
+//! localhost:7171`
 //!
 //! | name | shows |
 //! | --- | --- |
-//! | `order_service` | three services that read what one publishes; scaled, killed and started again |
-//! | `graceful_shutdown` | a service that ends by Ctrl-C or SIGTERM: nothing lost, its partitions handed over at once |
-//! | `dead_letter` | retries, and a dead-letter topic for what cannot be processed |
+//! | `order_service` | one publishing and three consuming services, which are scaled, killed and restarted |
+//! | `graceful_shutdown` | shutdown on Ctrl-C or SIGTERM: nothing is lost, and partitions are handed over at once |
+//! | `dead_letter` | retries, and a dead-letter topic for records that cannot be processed |
 //! | `json` | values in JSON with serde |
-//! | `headers` | headers, timestamps, values that are null |
-//! | `errors` | what to do about each [`ErrorKind`] |
+//! | `headers` | headers, timestamps, null values |
+//! | `errors` | how to handle each [`ErrorKind`] |
 
 #![warn(missing_docs)]
 

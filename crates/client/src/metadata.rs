@@ -1,8 +1,9 @@
-//! What the client knows of the cluster: brokers' addresses, topics, leaders.
+//! The client's metadata cache: broker addresses, topics and leaders.
 //!
-//! Each client has one task that asks for metadata. Everything else reads the newest snapshot, asks
-//! that task to refresh it, or waits for a change. A leader is only ever replaced by one of a newer
-//! epoch, whether an answer of Admin.Metadata names it or the hint in a refusal.
+//! Each client has one task that fetches metadata. All other code reads the newest snapshot,
+//! requests a refresh from that task, or waits for a change. A leader is only replaced by a leader
+//! with a newer epoch, whether it comes from an Admin.Metadata response or from the hint in a
+//! refusal.
 
 mod home;
 mod snapshot;
@@ -28,19 +29,19 @@ pub(crate) use snapshot::{
     topic_gone,
 };
 
-/// How long metadata is used before it is asked for again.
+/// Maximum age of metadata before it is refreshed.
 pub(crate) const MAX_AGE: Duration = Duration::from_mins(1);
-/// The shortest pause between two questions: a failing partition requests refreshes all the time.
+/// Minimum interval between two requests. A failing partition requests refreshes constantly.
 pub(crate) const MIN_INTERVAL: Duration = Duration::from_millis(50);
-/// How long one broker is waited for before another is asked, too.
+/// Time to wait for one broker before the request is also sent to another.
 const ASK_NEXT: Duration = Duration::from_millis(300);
-/// Most brokers that are asked at a time.
+/// Maximum number of brokers that are queried concurrently.
 const MAX_ASKED: usize = 3;
-/// How long `connect` waits for the bootstrap addresses that none of the cluster's brokers
-/// advertises, to learn which cluster answers there.
+/// Time for which `connect` waits for bootstrap addresses that no broker of the cluster advertises,
+/// to learn which cluster they belong to.
 const GREETING: Duration = Duration::from_secs(1);
 
-/// Asks one broker for metadata. Implemented by the client over the wire.
+/// Fetches metadata from one broker. The client implements it over gRPC.
 pub(crate) trait AskMetadata: Send + Sync + 'static {
     fn ask(
         &self,
@@ -50,7 +51,7 @@ pub(crate) trait AskMetadata: Send + Sync + 'static {
     ) -> impl Future<Output = Result<MetadataAnswer>> + Send;
 }
 
-/// The cache: shared by everything a client makes.
+/// The metadata cache, shared by a client's producers, consumers and admins.
 #[derive(Debug)]
 pub(crate) struct Metadata {
     bootstrap: Vec<String>,
@@ -66,9 +67,9 @@ pub(crate) struct Metadata {
 struct Wanted {
     topics: BTreeSet<TopicName>,
     min_index: u64,
-    /// Counts questions; the count is the newest question's number.
+    /// Number of requests so far, which is also the newest request's number.
     questions: u64,
-    /// Moves on with each question, so that a broker that is cut off is not asked every time.
+    /// Advances with each request, so that an isolated broker is not queried every time.
     turn: usize,
     last_error: Option<Error>,
 }
@@ -94,12 +95,12 @@ impl Metadata {
         self.snapshot.subscribe()
     }
 
-    /// Asks for new metadata soon, and does not wait for them.
+    /// Requests a refresh soon, without waiting for it.
     pub(crate) fn request_refresh(&self) {
         self.nudge.notify_one();
     }
 
-    /// Adds a topic to those that are asked for.
+    /// Adds a topic to those whose metadata is fetched.
     pub(crate) fn want(&self, topic: &TopicName) {
         let mut wanted = self.wanted.lock();
         if !wanted.topics.contains(topic) {
@@ -135,7 +136,7 @@ impl Metadata {
         self.answered(0, answer);
     }
 
-    /// Takes in the answer to a question, by the question's number.
+    /// Merges the response to the request with the given number.
     fn answered(&self, question: u64, answer: MetadataAnswer) {
         self.home.answered();
         self.change(|snapshot| {
@@ -144,7 +145,7 @@ impl Metadata {
         });
     }
 
-    /// Changes the snapshot. The version is raised before waiting tasks wake up, because they
+    /// Changes the snapshot. The version is incremented before waiting tasks wake up, because they
     /// compare it.
     fn change(&self, change: impl FnOnce(&mut Snapshot)) {
         self.snapshot.send_modify(|snapshot| {
@@ -153,13 +154,13 @@ impl Metadata {
         });
     }
 
-    /// Fails while the client's addresses are another cluster's.
+    /// Fails while the client's addresses belong to another cluster.
     pub(crate) fn check_home(&self) -> Result<()> {
         self.snapshot.borrow().astray.clone().map_or(Ok(()), Err)
     }
 
-    /// The topic's entry, waiting until it is known. A topic that stays unknown until `deadline` is
-    /// an error for good.
+    /// Returns the topic's entry, waiting until it is known. If the topic is still unknown at
+    /// `deadline`, the error is not retriable.
     pub(crate) async fn topic(&self, name: &TopicName, deadline: Instant) -> Result<TopicEntry> {
         self.check_home()?;
         if let Some(Ok(entry)) = self.snapshot.borrow().topic(name) {
@@ -176,7 +177,8 @@ impl Metadata {
                 }
                 match snapshot.topic(name) {
                     Some(Ok(entry)) => return Ok(entry.clone()),
-                    // A broker may not have heard of a topic that another has just made.
+                    // A broker may not know yet of a topic that was just created through another
+                    // broker.
                     Some(Err(error)) if error.is_retriable() => refused = Some(error.clone()),
                     Some(Err(error)) => return Err(error.clone()),
                     None => {}
@@ -192,8 +194,8 @@ impl Metadata {
         }
     }
 
-    /// Waits for an answer about these topics to a question that is asked after this call: what was
-    /// known before may be older than the last change of the topics.
+    /// Waits for metadata of these topics from a request that is sent after this call. Cached
+    /// metadata may predate the topics' last change.
     pub(crate) async fn ask_anew(
         &self,
         names: impl IntoIterator<Item = TopicName>,
@@ -218,7 +220,7 @@ impl Metadata {
         Ok(())
     }
 
-    /// Waits until any broker answered; fails when every address was tried and none did.
+    /// Waits until any broker has responded. Fails if none does before `deadline`.
     pub(crate) async fn ready(&self, deadline: Instant) -> Result<()> {
         let mut changes = self.subscribe();
         while changes.borrow_and_update().answers == 0 {
@@ -233,8 +235,7 @@ impl Metadata {
         Ok(())
     }
 
-    /// Waits until another topic has this name than the one with this id, or until `timeout` is
-    /// over.
+    /// Waits until `name` no longer refers to the topic `id`, or until `timeout` expires.
     pub(crate) async fn made_anew(&self, name: &TopicName, id: TopicId, timeout: Duration) {
         let mut changes = self.subscribe();
         let deadline = Instant::now() + timeout;
@@ -271,12 +272,12 @@ impl Metadata {
         self.require_index(index);
     }
 
-    /// A number that changes whenever a topic, or the whole cluster, may have gone.
+    /// Returns a counter that changes whenever a topic, or the whole cluster, may have disappeared.
     pub(crate) fn version(&self) -> u64 {
         self.version.load(Ordering::Acquire)
     }
 
-    /// The address of a broker; without one, that of the next broker in turn.
+    /// Returns the address of `broker`, or the next address in the rotation if it is `None`.
     pub(crate) fn address(&self, broker: Option<BrokerId>) -> Option<String> {
         let snapshot = self.snapshot.borrow();
         match broker {
@@ -285,7 +286,7 @@ impl Metadata {
         }
     }
 
-    /// The error for a call that no broker answered.
+    /// Returns the error for a call to which no broker responded.
     pub(crate) fn unreachable(&self) -> Error {
         let cause = self.wanted.lock().last_error.clone();
         let cause = cause.map_or_else(
@@ -301,11 +302,11 @@ impl Metadata {
         )
     }
 
-    /// The next address in turn; one that answers nothing only if all are silent.
+    /// Returns the next address in the rotation. Skips silent addresses unless all are silent.
     fn next_address(&self, snapshot: &Snapshot) -> String {
         let mut wanted = self.wanted.lock();
         let known = snapshot.brokers.len();
-        // Bootstrap addresses have their turns, too: the brokers that are known may all be gone.
+        // Bootstrap addresses stay in the rotation, because all known brokers may be gone.
         let choices = known + self.bootstrap.len();
         let at = |turn: usize| {
             let turn = turn % choices.max(1);
@@ -321,8 +322,8 @@ impl Metadata {
         at(wanted.turn).clone()
     }
 
-    /// Asks one broker, and another one every [`ASK_NEXT`] until one answers: a paused broker must
-    /// not hold up the news of its successor. Returns whether one answered.
+    /// Queries one broker, and another every [`HEDGE_DELAY`] until one responds, so that a paused
+    /// broker does not delay the discovery of its successor. Returns true if one responded.
     async fn refresh_once(&self, ask: &impl AskMetadata) -> bool {
         let mut asked = FuturesUnordered::new();
         asked.push(self.ask_one(ask));
@@ -337,8 +338,8 @@ impl Metadata {
         }
     }
 
-    /// Asks one broker, and merges its answer. A failure is kept for the error of callers that give
-    /// up waiting.
+    /// Queries one broker and merges its response. A failure is stored, to be reported to callers
+    /// that time out.
     async fn ask_one(&self, ask: &impl AskMetadata) -> bool {
         let address = {
             let snapshot = self.snapshot.borrow();
@@ -374,10 +375,9 @@ impl Metadata {
         self.wanted.lock().last_error = Some(error);
     }
 
-    /// Asks at each bootstrap address to which cluster its broker belongs, except where one of our
-    /// own brokers is known to serve. Fails if one belongs to another cluster: the client cannot
-    /// tell which of the two is meant. An address without an answer is fine; its broker may be
-    /// down.
+    /// Checks which cluster each bootstrap address belongs to, skipping the addresses of known
+    /// brokers. Fails if one belongs to another cluster, because the client cannot know which
+    /// cluster is intended. An address that does not respond is fine: its broker may be down.
     pub(crate) async fn greet(&self, ask: &impl AskMetadata) -> Result<()> {
         let known: BTreeSet<String> = self.snapshot.borrow().brokers.values().cloned().collect();
         let unknown = self.bootstrap.iter().filter(|address| !known.contains(*address));
@@ -402,8 +402,8 @@ impl Metadata {
         tokio::time::timeout(GREETING, mixed).await.unwrap_or(Ok(()))
     }
 
-    /// The task: refreshes the metadata on request, and when the last answer is old. After failures
-    /// it slows down, however many requests come.
+    /// Runs the refresh task, which fetches metadata on request and when the last response is too
+    /// old. After failures it backs off, regardless of how many refreshes are requested.
     pub(crate) async fn run(self: Arc<Self>, ask: impl AskMetadata) {
         let mut pauses = crate::backoff::delays();
         loop {

@@ -1,13 +1,13 @@
 //! Offsets by position or timestamp.
 
-/// Which offset of a partition to look up.
+/// Selects the offset of a partition to look up.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum OffsetAt {
     /// The log start offset.
     Earliest,
     /// The high watermark.
     Latest,
-    /// The first offset whose timestamp is at least this, milliseconds since 1970; the high
+    /// The first offset whose timestamp is at least this many milliseconds since 1970, or the high
     /// watermark if there is none.
     Timestamp(i64),
 }
@@ -17,9 +17,9 @@ pub enum OffsetAt {
 pub struct PartitionOffset {
     /// The offset that was found.
     pub offset: u64,
-    /// The timestamp of the record at this offset, if it was found by timestamp; milliseconds since
-    /// 1970.
+    /// The timestamp of the record at this offset in milliseconds since 1970, if the lookup was by
+    /// timestamp.
     pub timestamp_ms: Option<i64>,
-    /// Epoch of the leader that answered.
+    /// The epoch of the leader that responded.
     pub leader_epoch: u32,
 }

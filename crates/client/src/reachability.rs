@@ -1,17 +1,17 @@
-//! Which broker addresses answer, and when the log says something about them. No I/O and no clock.
+//! Tracks which broker addresses respond, and decides when to log about them. No I/O and no clock.
 //!
-//! 1. Every call reports here whether a broker of the cluster answered. A refusal is an answer; one
-//!    from another cluster's broker is not.
-//! 2. The log says once that an address does not answer, with its broker and the cause, and once
-//!    that it answers again. It says so at once, but reports the same address as lost at most every
-//!    [`LOST_AT_MOST_EVERY`].
-//! 3. While no address answers, the log says so every [`SILENCE_EVERY`], with all addresses.
+//! 1. Every call reports here whether a broker of the cluster responded. A refusal counts as a
+//!    response, unless it comes from another cluster's broker.
+//! 2. An address that stops responding is logged once, with its broker and the cause, and its
+//!    recovery is logged once. Both are logged immediately, but the same address is reported as
+//!    lost at most every [`LOST_AT_MOST_EVERY`].
+//! 3. While no address responds, a message with all addresses is logged every [`SILENCE_EVERY`].
 //!
-//! An address that left calls without an answer for [`SILENT_AFTER`] is no choice for a call that
-//! any broker can answer, except for one attempt every [`SECOND_CHANCE`].
+//! An address that has not responded to calls for [`SILENT_AFTER`] is skipped for calls that any
+//! broker can serve, except for one attempt every [`SILENT_RETRY_INTERVAL`].
 //!
-//! A call that timed out does not count if the address answered another call meanwhile: that broker
-//! is slow, not gone.
+//! A timed-out call is ignored if the address responded to another call meanwhile: that broker is
+//! slow, not down.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -21,38 +21,38 @@ use std::time::Duration;
 use tidelog_types::BrokerId;
 use tokio::time::Instant;
 
-/// The shortest time between two reports that the same address is lost.
+/// Minimum interval between two reports that the same address is lost.
 pub(crate) const LOST_AT_MOST_EVERY: Duration = Duration::from_secs(10);
-/// The time between two reports that no address answers.
+/// Interval between two reports that no address responds.
 pub(crate) const SILENCE_EVERY: Duration = Duration::from_mins(1);
-/// How long a call is without an answer before its address is no choice any more.
+/// Time without a response after which an address counts as silent and is skipped.
 const SILENT_AFTER: Duration = Duration::from_secs(2);
-/// How long after an attempt a silent address is tried again.
+/// Time after the last attempt at which a silent address is tried again.
 const SECOND_CHANCE: Duration = Duration::from_secs(10);
-/// The most addresses that are remembered. Beyond it, those of brokers that moved away are
+/// Maximum number of tracked addresses. Beyond it, the old addresses of moved brokers are
 /// forgotten.
 const MAX_ADDRESSES: usize = 1_024;
-/// The most addresses that one line names.
+/// Maximum number of addresses in one log line.
 const MAX_NAMED: usize = 8;
 
-/// What is known of the addresses that were called.
+/// The state of every address that was called.
 #[derive(Debug, Default)]
 pub(crate) struct Reachability {
     by_address: BTreeMap<Arc<str>, Seen>,
     /// The brokers that advertise these addresses. Other addresses come from the application.
     brokers: BTreeMap<String, BrokerId>,
-    /// While nobody answers.
+    /// The current outage, while no address responds.
     silent: Option<Outage>,
 }
 
-/// What was heard of one address.
+/// The response history of one address.
 #[derive(Debug, Default)]
 struct Seen {
     last_answer: Option<Instant>,
-    /// The first and the last call since then.
+    /// Times of the first and the last call since the last response.
     unanswered: Option<(Instant, Instant)>,
     down: Option<Down>,
-    /// Whether the log's last word is that the address does not answer.
+    /// True if the address was last logged as lost.
     is_told: bool,
     told: Option<Instant>,
 }
@@ -64,7 +64,7 @@ struct Down {
     cause: String,
 }
 
-/// Trouble that lasts, and is reported every [`SILENCE_EVERY`] until it ends.
+/// An ongoing failure, which is reported every [`SILENCE_EVERY`] until it ends.
 #[derive(Debug)]
 pub(crate) struct Outage {
     since: Instant,
@@ -72,7 +72,7 @@ pub(crate) struct Outage {
 }
 
 impl Outage {
-    /// Trouble that begins now.
+    /// Starts an outage at `now`.
     pub(crate) fn new(now: Instant) -> Self {
         Self {
             since: now,
@@ -80,7 +80,7 @@ impl Outage {
         }
     }
 
-    /// How long the trouble has lasted, if a report is due. The caller must make that report.
+    /// Returns the outage's duration if a report is due. The caller must then log the report.
     pub(crate) fn is_due(&mut self, now: Instant) -> Option<Duration> {
         if now - self.told < SILENCE_EVERY {
             return None;
@@ -90,28 +90,28 @@ impl Outage {
     }
 }
 
-/// A line for the log.
+/// A message to log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Notice {
-    /// An address does not answer.
+    /// An address does not respond.
     Lost {
         address: Arc<str>,
         /// The broker that advertises the address, if one is known.
         broker: Option<BrokerId>,
-        /// Whether it ever answered.
+        /// True if the address has ever responded.
         was_reached: bool,
         cause: String,
     },
-    /// An address answers again.
+    /// An address responds again.
     Back {
         address: Arc<str>,
         broker: Option<BrokerId>,
         after: Duration,
     },
-    /// No address answers.
+    /// No address responds.
     Silence {
         since: Duration,
-        /// The addresses that were tried in the last minute, and why they do not answer.
+        /// The addresses that were tried in the last minute, each with the cause of its failure.
         causes: Vec<(Arc<str>, String)>,
     },
 }
@@ -129,20 +129,20 @@ impl Reachability {
         }
     }
 
-    /// A call begins.
+    /// Records the start of a call.
     pub(crate) fn called(&mut self, address: &Arc<str>, now: Instant) {
         let unanswered = self.seen(address).unanswered.get_or_insert((now, now));
         unanswered.1 = now;
     }
 
-    /// Whether an address answers nothing, so that another one is the better choice.
+    /// Returns true if an address is not responding, so that another should be preferred.
     pub(crate) fn is_silent(&self, address: &str, now: Instant) -> bool {
         let seen = self.by_address.get(address);
         let unanswered = seen.and_then(|seen| seen.unanswered);
         unanswered.is_some_and(|(first, last)| now - first >= SILENT_AFTER && now - last < SECOND_CHANCE)
     }
 
-    /// A call was answered.
+    /// Records a response. Returns the messages to log.
     pub(crate) fn answered(&mut self, address: &Arc<str>, now: Instant) -> Vec<Notice> {
         self.silent = None;
         let broker = self.brokers.get(&**address).copied();
@@ -160,7 +160,7 @@ impl Reachability {
         back.into_iter().collect()
     }
 
-    /// Notes that a call, which began at `began`, was not answered.
+    /// Records that a call started at `began` got no response. Returns the messages to log.
     pub(crate) fn failed(
         &mut self,
         address: &Arc<str>,
@@ -195,8 +195,9 @@ impl Reachability {
         notices
     }
 
-    /// Whether it is time to say that nobody answers. A failure has the client ask the other
-    /// brokers for metadata, so where one of them is alive an answer comes long before.
+    /// Returns a notice if it is time to report that no address responds. A failure makes the
+    /// client query the other brokers for metadata, so if any is alive, its response arrives long
+    /// before that.
     fn silence(&mut self, now: Instant) -> Option<Notice> {
         let since = self.silent.get_or_insert_with(|| Outage::new(now)).is_due(now)?;
         let recent = |down: &&Down| now - down.last_failure <= SILENCE_EVERY;

@@ -25,22 +25,23 @@ pub struct Header {
 pub struct Record {
     /// The topic's name.
     pub topic: String,
-    /// The partition; `None` lets the partitioner choose: by the key's murmur2 as Kafka does, or
-    /// sticky without a key.
+    /// The partition. If `None`, the partitioner chooses it: by the key's murmur2 hash as in Kafka,
+    /// or the sticky partition if there is no key.
     pub partition: Option<u32>,
     /// The key; `None` is null.
     pub key: Option<Bytes>,
-    /// The value; `None` is null, which is not the same as empty: in a compacted topic a tombstone.
+    /// The value. `None` is null, which differs from empty and is a tombstone in a compacted topic.
     pub value: Option<Bytes>,
     /// The headers, in order.
     pub headers: Vec<Header>,
-    /// Milliseconds since 1970, not negative; `None` means the moment it is enqueued.
+    /// The timestamp in milliseconds since 1970; must not be negative. `None` means the time of
+    /// enqueueing.
     pub timestamp_ms: Option<i64>,
 }
 
 impl Record {
-    /// A record to a topic, with neither key nor value: both are null until they are given. So a
-    /// key alone makes a tombstone.
+    /// Creates a record for `topic` with a null key and a null value. Setting only the key
+    /// therefore makes a tombstone.
     ///
     /// ```
     /// use tidelog_client::Record;
@@ -100,20 +101,21 @@ impl Record {
         self
     }
 
-    /// Sets the timestamp, milliseconds since 1970. A negative one is refused when the record is
-    /// sent.
+    /// Sets the timestamp, in milliseconds since 1970. A negative timestamp is refused when the
+    /// record is sent.
     #[must_use]
     pub fn timestamp_ms(mut self, timestamp_ms: i64) -> Self {
         self.timestamp_ms = Some(timestamp_ms);
         self
     }
 
-    /// An upper bound for the record's size in a batch, bytes. Buffer memory is charged with it.
+    /// Returns an upper bound for the record's size in a batch, in bytes. This amount of buffer
+    /// memory is reserved for it.
     pub(crate) fn size_bytes(&self) -> usize {
-        /// Length, attributes, timestamp and offset deltas, key and value lengths, header count:
-        /// varints at their longest.
+        /// Maximum size of the record's length, attributes, timestamp and offset deltas, key and
+        /// value lengths, and header count.
         const FRAMING: usize = 5 + 1 + 10 + 5 + 5 + 5 + 5;
-        /// Two lengths a header.
+        /// Two length varints per header.
         const HEADER_FRAMING: usize = 10;
         let length = |bytes: &Option<Bytes>| bytes.as_ref().map_or(0, Bytes::len);
         let headers: usize = self
@@ -125,21 +127,21 @@ impl Record {
     }
 }
 
-/// The place of a record that was stored.
+/// The location of a stored record.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RecordMetadata {
     /// The topic of the record.
     pub topic: TopicName,
     /// The partition, from 0, that holds the record.
     pub partition: u32,
-    /// The offset. With acks=none the broker tells none, and this is 0.
+    /// The record's offset. With acks=none the broker reports no offset, and this is 0.
     pub offset: u64,
-    /// The record's timestamp, milliseconds since 1970.
+    /// The record's timestamp, in milliseconds since 1970.
     pub timestamp_ms: i64,
 }
 
-/// A record that was read. Key, value and header values are slices of the batch it came in: holding
-/// one of them holds the batch in memory.
+/// A consumed record. Its key, value and header values are slices of the fetched batch, so holding
+/// any of them keeps the whole batch in memory.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ConsumedRecord {
     /// The topic of the record.
@@ -150,20 +152,20 @@ pub struct ConsumedRecord {
     pub partition: u32,
     /// The offset in the partition.
     pub offset: u64,
-    /// Epoch of the leader that appended it.
+    /// The epoch of the leader that appended the record.
     pub leader_epoch: u32,
-    /// Milliseconds since 1970.
+    /// The record's timestamp, in milliseconds since 1970.
     pub timestamp_ms: i64,
     /// The key; `None` is null.
     pub key: Option<Bytes>,
     /// The value; `None` is null.
     pub value: Option<Bytes>,
-    /// The headers, as they stand in the batch.
+    /// The headers, in their stored order.
     pub headers: Headers,
 }
 
 impl ConsumedRecord {
-    /// The partition from which the record was read.
+    /// Returns the partition from which the record was read.
     pub fn topic_partition(&self) -> TopicPartition {
         TopicPartition {
             topic: self.topic.clone(),

@@ -1,8 +1,7 @@
-//! Every type that stands in a public signature can be named by a program that depends on this
-//! crate alone.
+//! Checks that a program that depends only on this crate can name every type in a public signature.
 //!
-//! The functions are not called: that they compile is the test. One of a type that is not exported
-//! does not.
+//! The functions are never called: the test is that they compile, which fails if a type is not
+//! exported.
 
 #![allow(dead_code, reason = "that it compiles is what is tested")]
 

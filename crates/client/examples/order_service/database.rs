@@ -1,12 +1,12 @@
 //! A service's own database.
 //!
-//! A group delivers every record *at least* once. After a crash it delivers records again that were
-//! processed but not committed yet, so an effect must be safe to repeat. Here, as in a real
-//! database, the order's id is stored in the same transaction as its effect, under a unique key: a
-//! second delivery finds it there and changes nothing.
+//! A group delivers every record *at least* once. After a crash it redelivers records that were
+//! processed but not committed yet, so processing must be idempotent. Here, as in a real database,
+//! the order's id is stored under a unique key in the same transaction as its effect. A second
+//! delivery finds the id and changes nothing.
 //!
-//! The other way is to store the *offset* in that transaction, and to begin there with `seek` when
-//! partitions are assigned.
+//! Alternatively, store the *offset* in that transaction, and `seek` to it when partitions are
+//! assigned.
 
 use std::collections::BTreeMap;
 
@@ -17,15 +17,15 @@ use tokio::sync::watch;
 pub(crate) struct Database {
     name: &'static str,
     tables: Mutex<Tables>,
-    /// The number of orders that are done.
+    /// The number of processed orders.
     orders: watch::Sender<u64>,
 }
 
 #[derive(Default)]
 struct Tables {
-    /// The unique key is the order's id.
+    /// Keyed by order id, which is the unique key.
     effects: BTreeMap<u64, String>,
-    /// Deliveries of orders that were done already.
+    /// Number of deliveries of orders that were already processed.
     again: u64,
 }
 
@@ -42,8 +42,8 @@ impl Database {
         self.name
     }
 
-    /// Stores the effect of an order in one transaction, unless the order is done already. In a
-    /// real database the effect would be durable when this returns.
+    /// Stores the effect of an order in one transaction, unless the order was already processed. In
+    /// a real database the effect would be durable when this returns.
     pub(crate) fn apply(&self, order_id: u64, effect: impl FnOnce() -> String) {
         let mut tables = self.tables.lock();
         if tables.effects.contains_key(&order_id) {
@@ -54,7 +54,7 @@ impl Database {
         self.orders.send_replace(tables.effects.len() as u64);
     }
 
-    /// Waits until this many orders are done.
+    /// Waits until `orders` orders have been processed.
     pub(crate) async fn has(&self, orders: u64) {
         // This cannot fail: the sender lives as long as `self`.
         let _ = self
@@ -64,7 +64,7 @@ impl Database {
             .await;
     }
 
-    /// The number of orders that are done, and of repeated deliveries.
+    /// Returns the number of processed orders and the number of redeliveries.
     pub(crate) fn figures(&self) -> (u64, u64) {
         let tables = self.tables.lock();
         (tables.effects.len() as u64, tables.again)

@@ -1,5 +1,5 @@
-//! The events that the order service publishes. For services in other languages, they are this
-//! `.proto` file:
+//! The events that the order service publishes. Services in other languages would use this `.proto`
+//! file:
 //!
 //! ```text
 //! syntax = "proto3";
@@ -21,7 +21,7 @@ pub(crate) struct OrderPlaced {
     pub(crate) lines: Vec<OrderLine>,
 }
 
-/// An article and how many of it.
+/// An article and its quantity.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct OrderLine {
     #[prost(string, tag = "1")]
@@ -34,7 +34,7 @@ pub(crate) struct OrderLine {
 }
 
 impl OrderPlaced {
-    /// What the customer pays, in cents.
+    /// Returns the order's total, in cents.
     pub(crate) fn total_cents(&self) -> u64 {
         self.lines
             .iter()

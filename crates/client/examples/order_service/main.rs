@@ -1,6 +1,5 @@
-//! Services that do not wait for each other: an order service publishes `OrderPlaced`, and
-//! inventory, payment and shipping each read it at their own pace, each a consumer group of its
-//! own.
+//! Decoupled services: an order service publishes `OrderPlaced`, and inventory, payment and
+//! shipping read it at their own pace, each in its own consumer group.
 //!
 //! ```text
 //!                          ┌─► inventory   one member
@@ -15,14 +14,14 @@
 //! cargo run --release -p tidelog-client --example order_service -- 127.0.0.1:7171
 //! ```
 //!
-//! It creates the topic `order-service-orders` (or the one that is named behind the address),
-//! plays, prints what each service did, checks that every order had its effect in every service
-//! exactly once, and removes the topic and the three groups again.
+//! The program creates the topic `order-service-orders` (or the topic given after the address),
+//! runs the services and prints what each did. It checks that every order took effect in every
+//! service exactly once, and then deletes the topic and the three groups.
 //!
-//! - [`events`]: what is published, in Protobuf
-//! - [`orders`]: the service that publishes
-//! - [`service`]: the three that read
-//! - [`database`]: where each keeps what it did, and why delivery "at least once" is enough
+//! - [`events`]: the published events, in Protobuf
+//! - [`orders`]: the publishing service
+//! - [`service`]: the three consuming services
+//! - [`database`]: each service's storage, and why at-least-once delivery is enough
 
 mod database;
 mod events;
@@ -42,13 +41,13 @@ use service::{Service, Share};
 
 /// The topic for orders, unless the command line names another one.
 const TOPIC: &str = "order-service-orders";
-/// The services that read them.
+/// The services that consume the orders.
 const SERVICES: [&str; 3] = ["inventory", "payment", "shipping"];
-/// The arguments of the program.
+/// The usage message of the program.
 const USAGE: &str = "usage: order_service [HOST:PORT [TOPIC]]   (127.0.0.1:7171 order-service-orders)";
-/// Enough that payment can be shared by three, and by six one day.
+/// Enough partitions for three payment members, with room to scale to six.
 const PARTITIONS: u32 = 6;
-/// How long everything may take to be read after the last order.
+/// Time allowed for the services to catch up after the last order.
 const CAUGHT_UP_WITHIN: Duration = Duration::from_mins(1);
 
 type Result<T> = std::result::Result<T, Box<dyn Error + Send + Sync>>;
@@ -97,7 +96,7 @@ async fn create(admin: &Admin, topic: &str) -> Result<()> {
     }
 }
 
-/// Removes the topic and the groups, and names those that cannot be removed.
+/// Deletes the topic and the groups, and reports any that cannot be deleted.
 async fn clean_up(admin: &Admin, topic: &str) {
     for service in SERVICES {
         match admin.delete_group(&group(topic, service)).await {
@@ -112,13 +111,13 @@ async fn clean_up(admin: &Admin, topic: &str) {
     }
 }
 
-/// The group of a service. The topic is part of its name, so that two runs on two topics do not
+/// Returns a service's group id. It includes the topic, so that runs on different topics do not
 /// share groups.
 fn group(topic: &str, service: &str) -> String {
     format!("{topic}-{service}")
 }
 
-/// Runs all services. Returns whether every order had its effect everywhere.
+/// Runs all services. Returns true if every order took effect in every service.
 async fn services(client: &Client, topic: &str) -> Result<bool> {
     let databases = SERVICES.map(|name| Arc::new(Database::new(name)));
     let [inventory, payment, shipping] = &databases;
@@ -153,7 +152,7 @@ async fn services(client: &Client, topic: &str) -> Result<bool> {
     Ok(report(&databases, &shares, published))
 }
 
-/// Waits until each of these services has done this many orders.
+/// Waits until each of `databases` has processed `orders` orders.
 async fn until(databases: &[Arc<Database>], what: &str, orders: u64) -> Result<()> {
     let worked_off = async {
         for database in databases {

@@ -15,8 +15,8 @@ const PACE: Duration = Duration::from_millis(2);
 /// The number of customers.
 const CUSTOMERS: u64 = 97;
 
-/// Publishes all orders, and waits until each is on stable storage on enough brokers. Returns their
-/// number.
+/// Publishes all orders, and waits until each is on stable storage on enough brokers. Returns the
+/// number of orders.
 pub(crate) async fn publish(client: Client, topic: String) -> Result<u64> {
     let producer = client.producer().build().await?;
     let mut pace = tokio::time::interval(PACE);

@@ -1,4 +1,4 @@
-//! A service that reads orders: the loop that every consumer has.
+//! A service that consumes orders, with a typical consumer loop.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,16 +12,16 @@ use crate::database::Database;
 use crate::events::OrderPlaced;
 use crate::{Result, group};
 
-/// How often processed orders are committed. A longer interval means fewer writes, but more
-/// repeated deliveries after a crash.
+/// Interval between commits of processed orders. A longer interval means fewer writes, but more
+/// redeliveries after a crash.
 const COMMIT_EVERY: Duration = Duration::from_millis(500);
-/// How long finishing, committing and leaving may take.
+/// Time allowed for finishing, committing and leaving the group.
 const CLOSE_WITHIN: Duration = Duration::from_secs(10);
 
-/// The work of a service with an order. The result is stored in its database.
+/// Processes one order. The result is stored in the service's database.
 type Handler = fn(&OrderPlaced) -> String;
 
-/// A service: the topic that it reads, its database, and what it does.
+/// A service with its topic, its database and its handler.
 pub(crate) struct Service {
     client: Client,
     topic: String,
@@ -37,7 +37,7 @@ pub(crate) struct Member {
     task: JoinHandle<Result<u64>>,
 }
 
-/// The result of a member.
+/// The number of records that one member received.
 pub(crate) struct Share {
     pub(crate) member: String,
     pub(crate) records: u64,
@@ -54,9 +54,9 @@ impl Service {
         }
     }
 
-    /// Gives members fixed names. A member that is restarted gets its partitions back at once,
-    /// without a rebalance. Without fixed names, the partitions of a killed member go to the others
-    /// when its session ends.
+    /// Makes the members static. A restarted static member gets its partitions back at once,
+    /// without a rebalance. The partitions of a killed dynamic member go to the other members when
+    /// its session expires.
     pub(crate) fn with_fixed_members(mut self) -> Self {
         self.has_fixed_members = true;
         self
@@ -71,7 +71,7 @@ impl Service {
             .topics([&self.topic])
             // A new service begins with the first order.
             .auto_offset_reset(OffsetReset::Earliest)
-            // Commits what is *marked*, never what was only read.
+            // Commits only *marked* records, never records that were merely read.
             .auto_commit_interval(COMMIT_EVERY);
         if self.has_fixed_members {
             settings = settings.instance_id(name);
@@ -88,8 +88,8 @@ impl Service {
 }
 
 impl Member {
-    /// Stops a member for good: processed orders are committed, so none is delivered again, and a
-    /// fixed member gives up its name.
+    /// Stops a member permanently. Processed orders are committed, so none is redelivered, and a
+    /// static member releases its instance id.
     pub(crate) async fn stop(self) -> Result<Share> {
         self.stop.cancel();
         let records = self.task.await??;
@@ -118,7 +118,7 @@ async fn work(
         let record = record?;
         let order = decode(&record)?;
         database.apply(order.order_id, || handler(&order));
-        // Marked only now: once this is committed the order is not delivered again.
+        // Mark last: once the offset is committed, the order is not delivered again.
         consumer.mark(&record);
         records += 1;
     }
@@ -134,7 +134,7 @@ fn decode(record: &ConsumedRecord) -> Result<OrderPlaced> {
     })
 }
 
-/// Inventory: puts the articles aside.
+/// Inventory: reserves the articles.
 pub(crate) fn reserve(order: &OrderPlaced) -> String {
     let lines = order
         .lines

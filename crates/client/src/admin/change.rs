@@ -1,8 +1,8 @@
-//! Changes of topics whose answer got lost.
+//! Retries of topic changes after a lost response.
 //!
-//! An attempt without an answer may have made the change. The next one would meet what it did, and
-//! be refused: there is no such deleted topic, there are as many partitions already. So such a
-//! refusal is judged by how the topic is now.
+//! An attempt without a response may still have made the change. A retry would then be refused,
+//! because the deleted topic no longer exists or the partitions have already been added. So the
+//! topic's current state decides whether such a refusal counts as success.
 
 use std::time::Duration;
 
@@ -15,8 +15,8 @@ use crate::connection::Channel;
 use crate::error::{Error, ErrorKind, Result};
 
 impl Admin {
-    /// Asks for a change until it is made or refused. After an attempt without an answer `found`
-    /// looks whether it was made, and gives its answer then.
+    /// Retries `call` until the change is made or refused. After an attempt with an unknown
+    /// outcome, `found` checks whether the change was made and, if so, supplies the result.
     pub(super) async fn change<T, F, L>(
         &self,
         call: impl Fn(Channel, Duration) -> F,
@@ -38,8 +38,8 @@ impl Admin {
             if is_unclear && let Some(made) = found().await {
                 return made;
             }
-            // A broker may not have heard yet of what this very client has just created through
-            // another one.
+            // This broker may not know yet of a topic that this client has just created through
+            // another broker.
             if error.is_unknown_topic() {
                 let since: &Instant = unknown_since.get_or_insert_with(Instant::now);
                 if since.elapsed() >= LAGGING {
@@ -50,8 +50,8 @@ impl Admin {
         }
     }
 
-    /// What a change has made of a topic, if it `is_made`. An error says which of its partitions
-    /// nobody serves yet.
+    /// Returns the topic's description if it satisfies `is_made`. The result is an error if some of
+    /// its partitions have no leader yet.
     pub(super) async fn made(
         &self,
         topic: &str,
@@ -84,7 +84,7 @@ impl TopicKey {
     }
 }
 
-/// The answer to a deletion, if these lists show that it was made.
+/// Returns the result of a deletion if the two listings show that it took effect.
 pub(super) fn deleted(
     topic: &TopicKey,
     at_once: bool,

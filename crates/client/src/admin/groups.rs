@@ -1,4 +1,4 @@
-//! Admin's calls about groups.
+//! Admin calls for consumer groups.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -16,9 +16,9 @@ use crate::wire::Refused;
 use crate::wire::groups::{self as wire, Committer, MAX_OFFSETS_PER_REQUEST, OffsetToCommit};
 
 impl Admin {
-    /// All groups, by id. Every broker is asked for those that it coordinates, so all of them must
-    /// answer. The list of brokers comes from one that is in contact with its cluster, if there is
-    /// one: [`GroupListings::answered_by`] says whether it was.
+    /// Lists all groups, sorted by id. Each broker lists the groups that it coordinates, so all
+    /// brokers must respond. The broker list comes from a broker that is in contact with its
+    /// cluster, if there is one; see [`GroupListings::answered_by`].
     pub async fn list_groups(&self) -> Result<GroupListings> {
         let cluster = self.describe_cluster().await?;
         let mut groups = Vec::new();
@@ -54,13 +54,13 @@ impl Admin {
         }
     }
 
-    /// A group's members and offsets.
+    /// Returns a group's members and offsets.
     pub async fn describe_group(&self, group: &str) -> Result<GroupDescription> {
         let call = |channel, left| wire::describe(channel, group, left);
         self.at_coordinator(group, call).await
     }
 
-    /// Which broker coordinates a group, whether it exists or not.
+    /// Returns the broker that coordinates a group. The group need not exist.
     pub async fn group_coordinator(&self, group: &str) -> Result<GroupCoordinator> {
         let inner = &self.client.inner;
         let mut tries = Tries::within(self.timeout);
@@ -87,15 +87,16 @@ impl Admin {
         self.at_coordinator(group, call).await
     }
 
-    /// Everything that a group committed.
+    /// Returns all offsets that a group has committed.
     pub async fn group_offsets(&self, group: &str) -> Result<Vec<CommittedOffset>> {
         let all = BTreeSet::new();
         let call = |channel, left| wire::offsets(channel, group, Committer::default(), &all, left);
         Ok(self.at_coordinator(group, call).await?.committed)
     }
 
-    /// Sets where a group goes on reading. Allowed only while the group has no members. The first
-    /// refusal of a partition is the error; the others are set all the same.
+    /// Sets the offsets at which a group resumes reading. Allowed only while the group has no
+    /// members. If some partitions are refused, returns the first error; the other offsets are
+    /// still set.
     pub async fn commit_group_offsets(
         &self,
         group: &str,
@@ -124,28 +125,28 @@ impl Admin {
 
     fn not_set(&self, error: Error) -> Error {
         if error.code() == Some(ErrorCode::UnknownTopicId) {
-            // The topic was created anew since this client heard of it. After a refresh the next
-            // call names the new one.
+            // The topic was recreated since this client cached its id. After a refresh the next
+            // call uses the new id.
             self.client.inner.metadata.request_refresh();
             return error;
         }
         error.unknown_for_good()
     }
 
-    /// The id of a topic, asked for if the client does not know the topic; `None` if it cannot be
-    /// learnt, and the coordinator goes by the name.
+    /// Returns a topic's id, fetching metadata if necessary. Returns `None` if the id cannot be
+    /// found; the coordinator then uses the name.
     async fn topic_id(&self, name: &TopicName) -> Result<Option<TopicId>> {
         let metadata = &self.client.inner.metadata;
         let told = metadata.topic(name, Instant::now() + LAGGING).await;
         match told {
             Ok(entry) => Ok(Some(entry.topic_id)),
             Err(error) if error.kind() == ErrorKind::ForeignCluster => Err(error),
-            // The coordinator may know the topic; if not, its refusal says what is wrong.
+            // The coordinator may know the topic. If not, its error explains the problem.
             Err(_) => Ok(None),
         }
     }
 
-    /// Calls the group's coordinator, and looks for it again if it has moved.
+    /// Calls the group's coordinator, and finds it again if it has moved.
     async fn at_coordinator<T, F>(&self, group: &str, call: impl Fn(Channel, Duration) -> F) -> Result<T>
     where
         F: Future<Output = Result<T, Refused>>,

@@ -24,19 +24,19 @@ use crate::offsets::{OffsetAt, PartitionOffset};
 use crate::wire::admin as wire;
 use crate::wire::log::DeleteBefore;
 
-/// How long a call tries, unless [`Admin::timeout`] says otherwise.
+/// Default time for which a call is retried. See [`Admin::timeout`].
 const TIMEOUT: Duration = Duration::from_secs(30);
-/// How long one broker may take to answer a read before another one is asked.
+/// Timeout for a read at one broker, after which another broker is tried.
 const ATTEMPT: Duration = Duration::from_secs(5);
-/// How many other brokers are asked if the first is out of contact with its cluster, and how long
-/// each may take.
+/// Maximum number of other brokers to try if the first is out of contact with its cluster, and the
+/// timeout for each.
 const MAX_OTHERS: usize = 4;
 const OTHER_ATTEMPT: Duration = Duration::from_secs(1);
-/// How long a topic may seem unknown only because the asked brokers lag behind.
+/// Time for which an unknown topic is retried, in case the brokers' metadata is lagging.
 const LAGGING: Duration = Duration::from_millis(400);
 
-/// Manages topics, groups and offsets, and describes the cluster. A call that fails is retried
-/// while that may help, at another broker if necessary.
+/// Manages topics, groups and offsets, and describes the cluster. Retriable failures are retried,
+/// at another broker if necessary.
 ///
 /// ```no_run
 /// # async fn example(client: tidelog_client::Client) -> tidelog_client::Result<()> {
@@ -71,9 +71,9 @@ impl Admin {
         self
     }
 
-    /// Creates a topic; returns when every partition has a leader that serves.
-    /// `TOPIC_ALREADY_EXISTS` if there is one of that name. Waits for brokers that its replicas
-    /// need and that are dead, or have not come yet.
+    /// Creates a topic, and returns when every partition has a serving leader. Fails with
+    /// `TOPIC_ALREADY_EXISTS` if the name is taken. If the replicas need brokers that are dead or
+    /// have not registered yet, waits for them.
     pub async fn create_topic(&self, topic: NewTopic) -> Result<CreatedTopic> {
         let name = topic.name.clone();
         let mut unclear = false;
@@ -82,8 +82,8 @@ impl Admin {
             let channel = self.client.inner.any_channel()?;
             match wire::create_topic(channel, topic.clone(), tries.left()).await {
                 Ok(created) => break created,
-                // An earlier attempt, whose outcome is not known, may have created it: if it is as
-                // was asked for, it did.
+                // An earlier attempt with an unknown outcome may have created the topic. If the
+                // topic matches the request, assume that it did.
                 Err(error) if unclear && error.code() == Some(ErrorCode::TopicAlreadyExists) => {
                     let found = self.made(&name, |found| topic.is_met_by(found)).await;
                     let unlike =
@@ -99,7 +99,7 @@ impl Admin {
                     };
                     break (created, 0);
                 }
-                // The topic is there; only its leaders are late.
+                // The topic exists, but its leaders are not ready yet.
                 Err(error) if error.code() == Some(ErrorCode::RequestTimedOut) => return Err(error),
                 Err(error) => {
                     unclear |= error.is_unclear();
@@ -113,14 +113,14 @@ impl Admin {
         Ok(created)
     }
 
-    /// Deletes a topic. Its name is free at once; [`Self::restore_topic`] brings it back with every
-    /// record, for an hour unless its config delete.delay.ms says otherwise.
+    /// Deletes a topic. Its name is free at once. [`Self::restore_topic`] can restore it with all
+    /// records for the time set by the topic config delete.delay.ms, one hour by default.
     pub async fn delete_topic(&self, topic: impl Into<TopicKey>) -> Result<DeletedTopic> {
         self.delete(topic.into(), false).await
     }
 
-    /// Deletes a topic and every record in it at once: it cannot be restored. Ends deleted topics,
-    /// too, that still could be.
+    /// Deletes a topic and all its records immediately, so that it cannot be restored. Also purges
+    /// deleted topics that are still restorable.
     pub async fn delete_topic_at_once(&self, topic: impl Into<TopicKey>) -> Result<DeletedTopic> {
         self.delete(topic.into(), true).await
     }
@@ -140,10 +140,10 @@ impl Admin {
         Ok(deleted)
     }
 
-    /// Brings a deleted topic back, with its records, configs, partitions and the offsets that
-    /// groups committed; returns its name when every partition has a leader that serves. It gets
-    /// `name` if one is given, else the name that it had. `TOPIC_ALREADY_EXISTS` if another topic
-    /// has it now.
+    /// Restores a deleted topic with its records, configs, partitions and committed group offsets.
+    /// Returns the topic's name when every partition has a serving leader. The topic is restored as
+    /// `name` if given, otherwise under its old name. Fails with `TOPIC_ALREADY_EXISTS` if another
+    /// topic has that name now.
     ///
     /// ```no_run
     /// # async fn example(client: tidelog_client::Client) -> tidelog_client::Result<()> {
@@ -158,7 +158,8 @@ impl Admin {
         let name = name.unwrap_or_default();
         let call = |channel, left| wire::restore_topic(channel, topic.clone(), name.to_owned(), left);
         let found = async || {
-            // As long as there is one to restore, the topic of that name is another one.
+            // While the deleted topic is still listed, a live topic with that name is a different
+            // topic.
             let listed = self.list_deleted_topics().await.ok()?;
             if listed.iter().any(|left| topic.names(&left.name, left.topic_id)) {
                 return None;
@@ -179,7 +180,7 @@ impl Admin {
         Ok(name)
     }
 
-    /// The deleted topics that can be restored, in no order.
+    /// Lists the deleted topics that can be restored, in no particular order.
     pub async fn list_deleted_topics(&self) -> Result<Vec<DeletedListing>> {
         let (mut topics, mut next) = (Vec::new(), String::new());
         loop {
@@ -193,14 +194,14 @@ impl Admin {
         }
     }
 
-    /// Gives a topic more partitions; returns when each has a leader that serves.
+    /// Adds partitions to a topic, and returns when each has a serving leader.
     ///
-    /// `INVALID_PARTITIONS` if it has that many already, `POLICY_VIOLATION` if it is compacted and
-    /// [nobody insists](NewPartitions::force).
+    /// Fails with `INVALID_PARTITIONS` if the topic already has that many, and with
+    /// `POLICY_VIOLATION` if it is compacted and the change is not [forced](NewPartitions::force).
     ///
-    /// What the topic holds stays where it is, and keys may go to other partitions from now on: the
-    /// order of a key's records holds among those of one number of partitions. Producers hear of
-    /// new partitions within a minute, and groups within a second.
+    /// Existing records are not moved, and a key may map to a different partition from now on. A
+    /// key's records are ordered only among those written with the same partition count. Producers
+    /// discover new partitions within a minute, and groups within a second.
     pub async fn add_partitions(&self, name: &str, partitions: impl Into<NewPartitions>) -> Result<()> {
         let new = partitions.into();
         let call = |channel, left| wire::add_partitions(channel, name.to_owned(), new, left);
@@ -215,7 +216,7 @@ impl Admin {
         Ok(())
     }
 
-    /// Changes a topic's configs, all of them or none: those not named stay as they are.
+    /// Changes a topic's configs atomically. Configs that are not named stay unchanged.
     pub async fn alter_topic_configs(&self, name: &str, change: ConfigChange) -> Result<()> {
         let call = |channel, left| wire::alter_topic_configs(channel, name.to_owned(), change.clone(), left);
         let index = self.anywhere(self.timeout, call).await?;
@@ -223,16 +224,16 @@ impl Admin {
         Ok(())
     }
 
-    /// A topic in full, with leaders, replicas and offsets, from a broker that is in contact with
-    /// its cluster if there is one: [`TopicDescription::answered_by`] says whether it was.
+    /// Describes a topic with its leaders, replicas and offsets. Prefers a broker that is in
+    /// contact with its cluster; see [`TopicDescription::answered_by`].
     pub async fn describe_topic(&self, name: &str) -> Result<TopicDescription> {
         let call = |channel, left| wire::describe_topic(channel, name.to_owned(), left);
         self.in_contact(call, |topic| topic.answered_by.as_ref()).await
     }
 
-    /// All topics, by name; those of the cluster itself where asked for. From a broker that is in
-    /// contact with its cluster if there is one: [`TopicListings::answered_by`] says whether it
-    /// was.
+    /// Lists all topics, sorted by name. Internal topics are listed only if `include_internal` is
+    /// set. Prefers a broker that is in contact with its cluster; see
+    /// [`TopicListings::answered_by`].
     pub async fn list_topics(&self, include_internal: bool) -> Result<TopicListings> {
         let page = |token: String| {
             move |channel, left| wire::list_topics(channel, include_internal, token.clone(), left)
@@ -248,25 +249,25 @@ impl Admin {
         Ok(listed)
     }
 
-    /// Brokers, the metadata leader, and partitions in trouble, from a broker that is in contact
-    /// with its cluster if there is one: [`ClusterDescription::answered_by`] says whether it was.
+    /// Describes the brokers, the metadata leader and unhealthy partitions. Prefers a broker that
+    /// is in contact with its cluster; see [`ClusterDescription::answered_by`].
     pub async fn describe_cluster(&self) -> Result<ClusterDescription> {
         self.in_contact(wire::describe_cluster, |cluster| cluster.answered_by.as_ref())
             .await
     }
 
-    /// Raises the cluster to the newest feature level that all of its brokers speak, and returns
-    /// that. The metadata leader does so by itself an hour after the last broker was upgraded;
-    /// afterwards no broker can go back to the version before. `UNSUPPORTED_VERSION` names a broker
-    /// that does not speak the level.
+    /// Raises the cluster to the newest feature level that all its brokers support, and returns
+    /// that level. The metadata leader does this automatically an hour after the last broker was
+    /// upgraded. Afterwards no broker can be downgraded to the previous version. An
+    /// `UNSUPPORTED_VERSION` error names a broker that does not support the level.
     pub async fn update_features(&self) -> Result<u32> {
         let (level, index) = self.anywhere(self.timeout, wire::update_features).await?;
         self.client.inner.metadata.require_index(index);
         Ok(level)
     }
 
-    /// What the broker that serves at this address, `host:port`, tells of itself. It alone is
-    /// asked, once, for no longer than a call of this Admin tries.
+    /// Describes the broker at `address` (`host:port`). Sends a single request to that broker only,
+    /// with this `Admin`'s timeout.
     pub async fn describe_broker(&self, address: &str) -> Result<BrokerFigures> {
         let channel = self.client.inner.connections.to(address)?;
         wire::describe_broker(channel, self.timeout).await
@@ -293,13 +294,13 @@ impl Admin {
         self.ask_leaders(queries).await
     }
 
-    /// Deletes the records of partitions below these offsets, at most up to the high watermark:
-    /// `OFFSET_OUT_OF_RANGE` otherwise. Gives where each log begins from now on: below feature
-    /// level 3 that may be lower than asked for, because only whole batches go. Once it is
-    /// answered, no replica brings the records back.
+    /// Deletes each partition's records below the given offset. An offset above the high watermark
+    /// fails with `OFFSET_OUT_OF_RANGE`. Returns each partition's new log start offset. Below
+    /// feature level 3 that offset may be lower than requested, because only whole batches are
+    /// deleted. After a successful response, no replica can bring the records back.
     ///
-    /// Groups that had not read them go on behind them. After an error some of the partitions may
-    /// have been dealt with; asking again does no harm.
+    /// Groups that had not read the deleted records continue after them. After an error, some
+    /// partitions may already be done. The call is safe to retry.
     ///
     /// ```no_run
     /// # async fn example(client: tidelog_client::Client) -> tidelog_client::Result<()> {
@@ -324,7 +325,7 @@ impl Admin {
         self.ask_leaders(wishes).await
     }
 
-    /// Asks the leaders of partitions, each until it answers.
+    /// Sends each partition's query to its leader, and retries until the leader responds.
     async fn ask_leaders<W: Wish>(
         &self,
         wishes: impl IntoIterator<Item = (TopicPartition, W)>,
@@ -344,8 +345,9 @@ impl Admin {
         leaders::ask(&self.client.inner, questions, deadline).await
     }
 
-    /// Asks a broker, and others as long as the one that answered is out of contact with its
-    /// cluster. If all are, returns the answer of the one that had contact last.
+    /// Calls a broker, and tries other brokers while the response is stale (its broker is out of
+    /// contact with the cluster). If all responses are stale, returns the one from the broker with
+    /// the most recent contact.
     async fn in_contact<T, F>(
         &self,
         call: impl Fn(Channel, Duration) -> F,
@@ -377,7 +379,7 @@ impl Admin {
         Ok(best)
     }
 
-    /// Asks a broker, and another one after each passing failure.
+    /// Calls any broker, and retries at another broker after each retriable error.
     async fn anywhere<T, F>(&self, attempt: Duration, call: impl Fn(Channel, Duration) -> F) -> Result<T>
     where
         F: Future<Output = Result<T>>,
@@ -388,8 +390,8 @@ impl Admin {
             let channel = self.client.inner.any_channel()?;
             match call(channel, tries.left().min(attempt)).await {
                 Ok(answer) => return Ok(answer),
-                // A broker may not have heard yet of what this very client has just created through
-                // another one.
+                // This broker may not know yet of a topic that this client has just created through
+                // another broker.
                 Err(error) if error.is_unknown_topic() => {
                     let since: &Instant = unknown_since.get_or_insert_with(Instant::now);
                     if since.elapsed() >= LAGGING {
@@ -403,16 +405,16 @@ impl Admin {
     }
 }
 
-/// An attempt with less time than this might end without an answer, and hide the one that there
-/// was.
+/// Minimum time left for another attempt. A shorter attempt might time out and hide the previous
+/// attempt's error.
 const SHORTEST_ATTEMPT: Duration = Duration::from_millis(500);
 
-/// How long a call may fail before the log says why it takes so long.
+/// Time for which a call may fail before a warning with the reason is logged.
 const SAY_AFTER: Duration = Duration::from_secs(1);
 
-/// Attempts until a deadline, with pauses between them.
+/// Retries with backoff until a deadline.
 pub(crate) struct Tries {
-    /// When the log says why there is no answer yet; `None` once it did.
+    /// Time at which to log why the call has not succeeded. `None` once logged.
     say_at: Option<Instant>,
     deadline: Instant,
     pauses: backon::ExponentialBackoff,
@@ -428,15 +430,15 @@ impl Tries {
         }
     }
 
-    /// How long the next attempt may take. At least 50 ms, so that each call is tried once.
+    /// Returns the timeout for the next attempt: at least 50 ms, so that each call is tried once.
     pub(crate) fn left(&self) -> Duration {
         self.deadline
             .saturating_duration_since(Instant::now())
             .max(Duration::from_millis(50))
     }
 
-    /// Waits before the next attempt. Gives the error back if it is final, or if there is no time
-    /// for another attempt.
+    /// Waits before the next attempt. Returns `error` if it is not retriable, or if there is no
+    /// time for another attempt.
     pub(crate) async fn again(&mut self, error: Error) -> Result<()> {
         let wake = Instant::now() + self.pauses.next().unwrap_or(crate::backoff::LONGEST);
         if !error.is_retriable() || wake + SHORTEST_ATTEMPT > self.deadline {
@@ -472,7 +474,8 @@ mod tests {
         assert!(attempts > 2, "{attempts}");
     }
 
-    /// The broker whose answer is taken while these are cut off for this many milliseconds.
+    /// Returns the id of the broker whose response is used. `cut_off_ms` lists brokers and how long
+    /// each has been out of contact.
     async fn answering(cluster: &FakeCluster, cut_off_ms: &[(u32, u64)]) -> u32 {
         cluster.cut_off(cut_off_ms);
         let described = cluster.client().await.admin().describe_cluster().await.unwrap();
@@ -484,7 +487,7 @@ mod tests {
         let cluster = FakeCluster::start(3, 1).await;
         assert_eq!(answering(&cluster, &[(1, 9_000), (3, 9_000)]).await, 2);
         assert_eq!(answering(&cluster, &[(1, 9_000), (2, 9_000)]).await, 3);
-        // Nobody is: by the one that was last.
+        // If no broker is in contact, the one with the most recent contact is used.
         assert_eq!(
             answering(&cluster, &[(1, 9_000), (2, 3_000), (3, 6_000)]).await,
             2
@@ -514,12 +517,13 @@ mod tests {
             .await
             .unwrap();
         assert_eq!(created.partitions, 3);
-        // Without a lost answer it is somebody else's.
+        // Without a lost response, an existing topic is an error.
         let taken = admin.create_topic(NewTopic::new(TOPIC).partitions(1)).await;
         assert_eq!(taken.unwrap_err().code(), Some(ErrorCode::TopicAlreadyExists));
     }
 
-    /// A topic of seven partitions and a group that committed in each, told in pages of two.
+    /// Starts a cluster with a topic of seven partitions and a group that has committed in each.
+    /// Responses come in pages of two.
     async fn paged() -> FakeCluster {
         let cluster = FakeCluster::start(1, 7).await;
         for index in 0..7 {

@@ -1,4 +1,4 @@
-//! The arguments and answers of [`Admin`](crate::Admin): plain values.
+//! Argument and result types of [`Admin`](crate::Admin).
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -23,7 +23,7 @@ pub struct NewTopic {
 }
 
 impl NewTopic {
-    /// Whether a topic is as this asks for.
+    /// Returns true if `topic` matches these settings.
     pub(crate) fn is_met_by(&self, topic: &TopicDescription) -> bool {
         let partitions = topic.partitions.len() as u32;
         let replicas = topic
@@ -38,7 +38,7 @@ impl NewTopic {
             && self.configs.iter().all(has)
     }
 
-    /// A topic of this name.
+    /// Creates the settings for a topic named `name`.
     pub fn new(name: impl Into<String>) -> Self {
         Self {
             name: name.into(),
@@ -78,8 +78,8 @@ impl NewTopic {
         self
     }
 
-    /// How long to wait until every partition has a leader that serves; at most thirty seconds,
-    /// which is the default.
+    /// Sets how long to wait until every partition has a serving leader. The default and the
+    /// maximum are thirty seconds.
     #[must_use]
     pub fn timeout(mut self, timeout: Duration) -> Self {
         self.timeout = Some(timeout);
@@ -124,7 +124,7 @@ impl ConfigChange {
     }
 }
 
-/// How many partitions a topic shall have from now on. A number says it, too.
+/// The new total number of partitions of a topic. Can be converted from a `u32`.
 ///
 /// ```
 /// use tidelog_client::NewPartitions;
@@ -139,7 +139,7 @@ pub struct NewPartitions {
 }
 
 impl NewPartitions {
-    /// So many in all: more than the topic has.
+    /// Increases the partition count to `total`, which must exceed the current count.
     pub const fn increase_to(total: u32) -> Self {
         Self {
             total,
@@ -148,15 +148,15 @@ impl NewPartitions {
         }
     }
 
-    /// Adds them to a compacted topic, too: a key that goes to another partition from then on keeps
-    /// its last record in the one before for ever.
+    /// Allows adding partitions to a compacted topic. If a key then maps to a different partition,
+    /// its last record stays in the old partition forever.
     #[must_use]
     pub const fn force(mut self, force: bool) -> Self {
         self.force = force;
         self
     }
 
-    /// Only checks whether the topic could have them.
+    /// Only checks whether the partitions could be added.
     #[must_use]
     pub const fn validate_only(mut self, validate_only: bool) -> Self {
         self.validate_only = validate_only;
@@ -170,46 +170,47 @@ impl From<u32> for NewPartitions {
     }
 }
 
-/// A topic that was created, or could be after a mere check.
+/// A topic that was created, or that could be created if the call only validated it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CreatedTopic {
-    /// The id of the topic; `None` after a mere check.
+    /// The id of the topic; `None` if the call only validated it.
     pub topic_id: Option<TopicId>,
-    /// How many partitions it has.
+    /// The number of partitions.
     pub partitions: u32,
-    /// How many replicas each has.
+    /// The number of replicas of each partition.
     pub replication_factor: u32,
 }
 
 /// A topic that was deleted.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DeletedTopic {
-    /// The id of the topic, by which it can be restored; `None` if the broker is too old to tell,
-    /// or if it is gone for good and the answer got lost.
+    /// The id of the topic, by which it can be restored. `None` if the broker is too old to report
+    /// it, or if the topic was deleted permanently and the response was lost.
     pub topic_id: Option<TopicId>,
-    /// Until when it can be restored, milliseconds since 1970; `None` if it is gone for good.
+    /// The deadline for restoring the topic, in milliseconds since 1970; `None` if it was deleted
+    /// permanently.
     pub restorable_until_ms: Option<i64>,
 }
 
-/// A deleted topic that can be restored, in a list.
+/// A list entry for a deleted topic that can be restored.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DeletedListing {
     /// The name that the topic had. Another topic may have it now.
     pub name: String,
     /// The id of the topic.
     pub topic_id: TopicId,
-    /// How many partitions it has.
+    /// The number of partitions.
     pub partitions: u32,
-    /// When it was deleted, milliseconds since 1970.
+    /// The time of deletion, in milliseconds since 1970.
     pub deleted_ms: i64,
-    /// Until when it can be restored, milliseconds since 1970.
+    /// The deadline for restoring the topic, in milliseconds since 1970.
     pub restorable_until_ms: i64,
 }
 
-/// A topic by its name, or by its id, which no other topic ever has.
+/// Identifies a topic by name or by id. Ids are never reused.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum TopicKey {
-    /// The name of the topic, or the one that it had when it was deleted.
+    /// The name of the topic. For a deleted topic, its name at the time of deletion.
     Name(String),
     /// The id of the topic.
     Id(TopicId),
@@ -227,18 +228,18 @@ impl From<TopicId> for TopicKey {
     }
 }
 
-/// A topic in a list.
+/// A list entry for a topic.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TopicListing {
     /// The name of the topic.
     pub name: String,
     /// The id of the topic.
     pub topic_id: TopicId,
-    /// How many partitions it has.
+    /// The number of partitions.
     pub partitions: u32,
-    /// How many replicas each has.
+    /// The number of replicas of each partition.
     pub replication_factor: u32,
-    /// Whether it belongs to the cluster itself.
+    /// True for the cluster's internal topics.
     pub internal: bool,
 }
 
@@ -247,63 +248,65 @@ pub struct TopicListing {
 pub struct TopicListings {
     /// The topics, sorted by name.
     pub topics: Vec<TopicListing>,
-    /// Whether the broker that answered is in contact with its cluster; `None` if it is too old to
-    /// tell.
+    /// Whether the responding broker is in contact with its cluster; `None` if the broker is too
+    /// old to report it.
     pub answered_by: Option<BrokerStanding>,
 }
 
-/// A topic in full.
+/// The full description of a topic.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TopicDescription {
     /// The name of the topic.
     pub name: String,
     /// The id of the topic.
     pub topic_id: TopicId,
-    /// Whether it belongs to the cluster itself.
+    /// True for the cluster's internal topics.
     pub internal: bool,
-    /// The configs that were set, by Kafka's names.
+    /// The explicitly set configs, by their Kafka names.
     pub configs: BTreeMap<String, String>,
-    /// Every config as it is in force, by name; empty if the broker is too old to tell.
+    /// The effective value of every config, sorted by name; empty if the broker is too old to
+    /// report them.
     pub effective_configs: Vec<TopicConfig>,
     /// The partitions, in order.
     pub partitions: Vec<PartitionDescription>,
-    /// Whether the broker that answered is in contact with its cluster; `None` if it is too old to
-    /// tell.
+    /// Whether the responding broker is in contact with its cluster; `None` if the broker is too
+    /// old to report it.
     pub answered_by: Option<BrokerStanding>,
 }
 
-/// A topic's config as it is in force.
+/// The effective value of a topic config.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TopicConfig {
     /// Kafka's name of the config.
     pub name: String,
     /// The value, as text.
     pub value: String,
-    /// Where the value comes from.
+    /// The source of the value.
     pub source: ConfigSource,
 }
 
-/// Where a config's value comes from.
+/// The source of a config's value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum ConfigSource {
     /// The config was set for the topic.
     Topic,
-    /// The config was not set, so the brokers' default holds.
+    /// The config was not set, so the brokers' default applies.
     Default,
 }
 
-/// Whether a broker is in contact with its cluster. Without contact its answers may be out of date.
+/// A broker's contact with its cluster. Without contact, its responses may be out of date.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct BrokerStanding {
-    /// The id of that broker.
+    /// The id of the broker.
     pub broker_id: u32,
-    /// The time since the broker last had contact with the metadata leader; `None` if it never had,
-    /// or knows no leader. For the metadata leader itself: with a majority of the voters.
+    /// The time since the broker last had contact with the metadata leader; `None` if it never had
+    /// contact or knows no leader. The metadata leader itself reports the time since its last
+    /// contact with a majority of the voters.
     pub since_contact: Option<Duration>,
-    /// Whether that is so long ago that the broker's answers may be out of date.
+    /// True if the last contact is so long ago that the broker's responses may be out of date.
     pub stale: bool,
-    /// Why the broker is not ready to serve; empty if it is.
+    /// The reasons why the broker is not ready to serve; empty if it is ready.
     pub unready_reasons: Vec<String>,
 }
 
@@ -312,116 +315,118 @@ pub struct BrokerStanding {
 pub struct BrokerFigures {
     /// The id of the broker.
     pub broker_id: u32,
-    /// The release, with the revision of the sources if that is known.
+    /// The release version, with the source revision if known.
     pub version: String,
     /// The time since the broker started.
     pub uptime: Duration,
-    /// The size of the filesystem that holds the broker's data, bytes.
+    /// The size of the filesystem that holds the broker's data, in bytes.
     pub disk_total_bytes: u64,
-    /// The free space of that filesystem, bytes.
+    /// The free space of the data filesystem, in bytes.
     pub disk_free_bytes: u64,
-    /// What files take of that filesystem, bytes. The rest may be kept for the administrator.
+    /// The used space of the data filesystem, in bytes. Space that is neither used nor free may be
+    /// reserved for the administrator.
     pub disk_used_bytes: u64,
-    /// What the broker refuses although it is ready, and why: writes, where its disk is full.
+    /// Operations that the broker refuses although it is ready, with the reasons. For example,
+    /// writes while its disk is full.
     pub troubles: Vec<String>,
     /// Whether the broker is in contact with its cluster.
     pub standing: Option<BrokerStanding>,
-    /// The newest feature level that the broker speaks.
+    /// The newest feature level that the broker supports.
     pub feature_level: u32,
 }
 
-/// A partition in full. Brokers are named by their ids.
+/// The full description of a partition. Brokers are identified by their ids.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PartitionDescription {
     /// The index of the partition, from 0.
     pub partition: u32,
     /// The leader; `None` while there is none.
     pub leader: Option<u32>,
-    /// The last leader, while there is none.
+    /// The previous leader, if there is no leader now.
     pub last_known_leader: Option<u32>,
-    /// Counts the leaderships of this partition.
+    /// Incremented with each new leadership of this partition.
     pub leader_epoch: u32,
-    /// Counts changes of leader, replicas and ISR.
+    /// Incremented with each change of leader, replicas or ISR.
     pub partition_epoch: u32,
     /// The brokers with a replica, the preferred leader first.
     pub replicas: Vec<u32>,
     /// The in-sync replicas.
     pub isr: Vec<u32>,
-    /// The eligible leader replicas: out of sync, but with everything that is committed.
+    /// The eligible leader replicas: they are not in the ISR, but have all committed records.
     pub elr: Vec<u32>,
     /// The high watermark: records below this offset can be read. `None` if the leader could not be
-    /// asked.
+    /// reached.
     pub high_watermark: Option<u64>,
-    /// The first offset of the log; `None` if the leader could not be asked.
+    /// The first offset of the log; `None` if the leader could not be reached.
     pub log_start: Option<u64>,
-    /// The size of the log on the leader, bytes: all batches as they are stored, including those
-    /// that are not committed yet. Up to 256 KiB too high after the log start has moved. `None` if
-    /// the leader could not be asked, or is too old to tell.
+    /// The size of the leader's log in bytes: all batches as stored, including uncommitted ones.
+    /// May be up to 256 KiB too high after the log start has moved. `None` if the leader could not
+    /// be reached or is too old to report it.
     pub size_bytes: Option<u64>,
 }
 
 /// The cluster as one broker sees it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ClusterDescription {
-    /// The id of the cluster; `None` while it has not formed.
+    /// The id of the cluster; `None` until the cluster has formed.
     pub cluster_id: Option<ClusterId>,
-    /// The broker that leads the metadata; `None` while none is known.
+    /// The id of the metadata leader; `None` while no leader is known.
     pub metadata_leader: Option<u32>,
-    /// The term of that leadership.
+    /// The metadata leader's term.
     pub metadata_term: u64,
-    /// The newest metadata entry that the answering broker has.
+    /// The index of the responding broker's newest metadata entry.
     pub metadata_index: u64,
     /// The brokers, by id.
     pub brokers: Vec<BrokerDescription>,
-    /// Partitions with fewer in-sync replicas than replicas.
+    /// The number of partitions with fewer in-sync replicas than replicas.
     pub under_replicated: u32,
-    /// Partitions with fewer in-sync replicas than min.insync.replicas.
+    /// The number of partitions with fewer in-sync replicas than min.insync.replicas.
     pub under_min_isr: u32,
-    /// Partitions without a leader.
+    /// The number of partitions without a leader.
     pub offline: u32,
-    /// Whether the broker that answered is in contact with its cluster; `None` if it is too old to
-    /// tell.
+    /// Whether the responding broker is in contact with its cluster; `None` if the broker is too
+    /// old to report it.
     pub answered_by: Option<BrokerStanding>,
     /// Voters that have not registered yet.
     pub missing_voters: Vec<u32>,
-    /// The feature level that the cluster is at: what a newer one brings is refused with
+    /// The cluster's feature level. Features of a newer level are refused with
     /// `UNSUPPORTED_VERSION`.
     pub feature_level: u32,
 }
 
-/// A broker that is registered.
+/// A registered broker.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct BrokerDescription {
     /// The id of the broker.
     pub broker_id: u32,
     /// Whether the cluster is in contact with the broker.
     pub alive: bool,
-    /// The address for clients, `host:port`, at the listener with the same name as the one that was
-    /// asked; empty if the broker has no such listener.
+    /// The broker's client address, `host:port`, on the listener with the same name as the listener
+    /// that received the request. Empty if the broker has no such listener.
     pub address: String,
     /// The id of the broker's data directory; `None` if it is not known.
     pub directory_id: Option<DirectoryId>,
-    /// The epoch of its registration.
+    /// The epoch of the broker's registration.
     pub broker_epoch: u64,
-    /// Whether the broker votes on metadata.
+    /// True if the broker is a voter in the metadata quorum.
     pub voter: bool,
     /// The number of partitions that the broker leads.
     pub leaders: u32,
     /// The number of replicas that the broker holds.
     pub replicas: u32,
-    /// Whether the broker is marked because its disk is far slower than the others': it leads
-    /// nothing that another one can lead.
+    /// True if the broker is marked because its disk is far slower than the other brokers' disks.
+    /// It then leads only partitions that no other broker can lead.
     pub slow_disk: bool,
 }
 
-/// A group in a list.
+/// A list entry for a group.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct GroupListing {
     /// The id of the group.
     pub group_id: String,
-    /// Empty, Assigning, Reconciling or Stable.
+    /// The group's state: Empty, Assigning, Reconciling or Stable.
     pub state: String,
-    /// How many members it has.
+    /// The number of members.
     pub members: u32,
 }
 
@@ -430,8 +435,8 @@ pub struct GroupListing {
 pub struct GroupListings {
     /// The groups, sorted by id.
     pub groups: Vec<GroupListing>,
-    /// Whether the broker that listed the brokers is in contact with its cluster; `None` if it is
-    /// too old to tell.
+    /// Whether the broker that supplied the broker list is in contact with its cluster; `None` if
+    /// that broker is too old to report it.
     pub answered_by: Option<BrokerStanding>,
 }
 
@@ -444,16 +449,16 @@ pub struct GroupCoordinator {
     pub address: String,
 }
 
-/// A group in full.
+/// The full description of a group.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct GroupDescription {
     /// The id of the group.
     pub group_id: String,
-    /// Empty, Assigning, Reconciling or Stable.
+    /// The group's state: Empty, Assigning, Reconciling or Stable.
     pub state: String,
     /// The name of the assignor, "uniform" or "range".
     pub assignor: String,
-    /// Counts the assignments of the group's partitions.
+    /// Incremented with each new assignment of the group's partitions.
     pub group_epoch: u32,
     /// The members of the group.
     pub members: Vec<GroupMember>,
@@ -468,35 +473,36 @@ pub struct GroupMember {
     pub member_id: String,
     /// The instance id, if it is a static member.
     pub instance_id: Option<String>,
-    /// The id that the member's client gave itself.
+    /// The client id of the member.
     pub client_id: String,
     /// The host from which the member is connected.
     pub client_host: String,
-    /// The group epoch of the last assignment that the member has taken over.
+    /// The group epoch of the last assignment that the member has adopted.
     pub member_epoch: u32,
     /// The partitions that the member owns now.
     pub assigned: Vec<TopicPartition>,
-    /// The partitions that the member is to own.
+    /// The member's target assignment.
     pub target: Vec<TopicPartition>,
-    /// The topics that it subscribed to by name.
+    /// The topics that the member subscribed to by name.
     pub topics: Vec<String>,
-    /// The topics that it subscribed to by pattern.
+    /// The topic pattern that the member subscribed to.
     pub topic_regex: Option<String>,
 }
 
-/// An offset that a group committed: where it goes on reading.
+/// A group's committed offset, at which the group resumes reading.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CommittedOffset {
     /// The partition to which the offset belongs.
     pub partition: TopicPartition,
-    /// The id of the topic when the offset was committed; `None` if the broker is too old to tell.
+    /// The id of the topic when the offset was committed; `None` if the broker is too old to report
+    /// it.
     pub topic_id: Option<TopicId>,
     /// The offset of the last processed record, plus one.
     pub offset: u64,
-    /// Leader epoch of the last processed record, if it was told.
+    /// The leader epoch of the last processed record, if the commit included it.
     pub leader_epoch: Option<u32>,
-    /// The note that was committed with the offset.
+    /// The metadata string that was committed with the offset.
     pub metadata: String,
-    /// The time of the commit by the coordinator's clock, milliseconds since 1970.
+    /// The time of the commit by the coordinator's clock, in milliseconds since 1970.
     pub committed_ms: i64,
 }

@@ -1,4 +1,4 @@
-//! One fetch stream to one broker, on its own task.
+//! A fetch stream to one broker, run by its own task.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -10,17 +10,18 @@ use crate::connection::Channel;
 use crate::error::{Error, ErrorKind, Result};
 use crate::wire::fetch::{FetchAnswer, FetchAsk, fetch_stream};
 
-/// How long an answer may take beyond the wait that the fetch asks for. Kafka's request.timeout.
+/// Time allowed for a response beyond the fetch's `max_wait`. Corresponds to Kafka's
+/// request.timeout.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
-/// The most fetches that wait for the connection to take them.
+/// Maximum number of fetches queued for the connection.
 const MAX_UNSENT: usize = 32;
 
-/// What happened to a stream.
+/// An event on a fetch stream.
 #[derive(Debug)]
 pub(super) enum StreamEvent {
-    /// An answer came.
+    /// A fetch response arrived.
     Answer { stream: u64, answer: FetchAnswer },
-    /// The stream ended. Its open fetches will never be answered.
+    /// The stream ended. Its in-flight fetches will get no response.
     Broken { stream: u64, error: Error },
 }
 
@@ -32,14 +33,14 @@ pub(super) struct BrokerStream {
 }
 
 impl BrokerStream {
-    /// Begins a stream; the task ends when this is dropped.
+    /// Opens a stream. Its task ends when the returned value is dropped.
     pub(super) fn open(
         number: u64,
         channel: Channel,
         events: mpsc::Sender<StreamEvent>,
         tasks: &mut tokio::task::JoinSet<()>,
     ) -> Self {
-        // Never longer than the number of fetches that may be on their way to one broker.
+        // Bounded in practice by the limit on in-flight fetches per broker.
         let (asks, asked) = mpsc::unbounded_channel();
         tasks.spawn(async move {
             let ended = run(number, channel, asked, &events).await;
@@ -55,7 +56,7 @@ impl BrokerStream {
         Self { number, asks }
     }
 
-    /// Sends a fetch. If the stream has ended, an event says so.
+    /// Sends a fetch. If the stream has ended, a `Broken` event reports that.
     pub(super) fn ask(&self, ask: FetchAsk) {
         let _ = self.asks.send(ask);
     }
@@ -103,7 +104,7 @@ fn ended() -> Error {
     Error::new(ErrorKind::Unreachable, "the broker ended the fetch stream")
 }
 
-/// Sleeps until this moment, or for ever without one.
+/// Sleeps until `at`, or forever if it is `None`.
 pub(super) async fn sleep_until(at: Option<Instant>) {
     match at {
         Some(at) => tokio::time::sleep_until(at).await,

@@ -1,17 +1,17 @@
-//! The batches of one partition that were fetched ahead, read record by record.
+//! The prefetched batches of one partition, read record by record.
 
 use std::collections::VecDeque;
 
 use tidelog_record::{Batch, DEFAULT_OPENED_BYTES, IntoRecords, Record};
 use tidelog_types::{LeaderEpoch, Offset};
 
-/// Batches in offset order. The first may be read in part.
+/// Batches in offset order. The first may be partly read.
 #[derive(Debug, Default)]
 pub(super) struct Buffer {
     waiting: VecDeque<Batch>,
     open: Option<Open>,
     size_bytes: usize,
-    /// The end of the last batch that was read, until [`Buffer::take_finished`] is called.
+    /// The end offset of the last fully read batch, kept until [`Buffer::take_finished`] is called.
     finished: Option<Offset>,
 }
 
@@ -24,7 +24,7 @@ struct Open {
     size_bytes: usize,
 }
 
-/// A batch that does not parse.
+/// Error for a batch that does not parse.
 #[derive(Debug)]
 pub(super) struct Damage {
     /// The batch's first offset if none of its records could be read.
@@ -39,8 +39,8 @@ impl Buffer {
         self.drop_finished();
     }
 
-    /// The next record and its leader epoch; `None` if the buffer is empty. After damage the buffer
-    /// must be dropped.
+    /// Returns the next record and its leader epoch, or `None` if the buffer is empty. After an
+    /// error the buffer must be dropped.
     pub(super) fn next(&mut self) -> Option<Result<(Record, LeaderEpoch), Damage>> {
         loop {
             if self.open.is_none() {
@@ -68,23 +68,24 @@ impl Buffer {
         self.open.is_none() && self.waiting.is_empty()
     }
 
-    /// Whether a batch is read in part.
+    /// Returns true if a batch is partly read.
     pub(super) fn is_within_batch(&self) -> bool {
         self.open.is_some()
     }
 
-    /// The size of the batches that are not read to their end.
+    /// Returns the total size of the batches that are not fully read.
     pub(super) fn size_bytes(&self) -> usize {
         self.size_bytes
     }
 
-    /// The offset behind the last batch that was read to its end, if one was since the last call.
+    /// Returns the offset after the last fully read batch, if a batch was finished since the last
+    /// call.
     pub(super) fn take_finished(&mut self) -> Option<Offset> {
         self.finished.take()
     }
 
-    /// Lets go of a batch that was read to its end. Batches without records for the application
-    /// behind it go at once, so that a reader at the end of a log knows that it is there.
+    /// Drops the open batch if it is fully read. Also drops any empty or control batches that
+    /// follow it, so that a reader at the end of the log sees that it has reached the end.
     fn drop_finished(&mut self) {
         if let Some(open) = self.open.take_if(|open| open.left == 0) {
             self.size_bytes -= open.size_bytes;

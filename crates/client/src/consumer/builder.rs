@@ -1,4 +1,4 @@
-//! Making consumers.
+//! Builders for consumers.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::panic::AssertUnwindSafe;
@@ -24,11 +24,12 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::metadata::no_such_partition;
 use crate::wire::session::{Assigned, Subscription};
 
-/// How long making a consumer may take: joining its group, or learning of its topics.
+/// Timeout for building a consumer, which joins its group or fetches its topics' metadata.
 const BUILD_TIMEOUT: Duration = Duration::from_secs(30);
 
 impl Client {
-    /// Settings for a member of a consumer group: the group's members share its topics' partitions.
+    /// Returns a builder for a member of a consumer group. The members share the partitions of the
+    /// group's topics.
     pub fn group(&self, group: impl Into<String>) -> GroupConsumerBuilder {
         GroupConsumerBuilder {
             client: self.clone(),
@@ -42,7 +43,7 @@ impl Client {
         }
     }
 
-    /// Settings for a consumer of partitions chosen by hand, without a group.
+    /// Returns a builder for a consumer with manually assigned partitions and no group.
     pub fn consumer(&self) -> AssignedConsumerBuilder {
         AssignedConsumerBuilder {
             client: self.clone(),
@@ -53,7 +54,7 @@ impl Client {
     }
 }
 
-/// Settings of a group's member.
+/// Builder for a member of a consumer group.
 ///
 /// ```no_run
 /// # async fn example(client: tidelog_client::Client) -> tidelog_client::Result<()> {
@@ -83,61 +84,61 @@ pub struct GroupConsumerBuilder {
 }
 
 impl GroupConsumerBuilder {
-    /// Reads these topics. One that does not exist is read once it does.
+    /// Subscribes to these topics. A topic that does not exist yet is read once it is created.
     #[must_use]
     pub fn topics<S: Into<String>>(mut self, topics: impl IntoIterator<Item = S>) -> Self {
         self.subscription.topics = topics.into_iter().map(Into::into).collect();
         self
     }
 
-    /// Reads every topic whose whole name matches this regular expression, also those that come
-    /// later; may be given beside [`topics`](Self::topics).
+    /// Subscribes to every topic whose whole name matches `regex`, including topics created later.
+    /// Can be combined with [`topics`](Self::topics).
     #[must_use]
     pub fn topic_regex(mut self, regex: impl Into<String>) -> Self {
         self.subscription.topic_regex = Some(regex.into());
         self
     }
 
-    /// How partitions are shared out: "uniform", the default, which moves few, or "range". The
-    /// group uses what most members ask for.
+    /// Sets the partition assignor: "uniform" (the default, which moves few partitions) or "range".
+    /// The group uses the assignor that most members request.
     #[must_use]
     pub fn assignor(mut self, name: impl Into<String>) -> Self {
         self.subscription.assignor = name.into();
         self
     }
 
-    /// A name under which a restarted process gets its partitions back, without a rebalance: unique
-    /// in the group.
+    /// Makes this a static member: a restarted process with the same instance id gets its
+    /// partitions back without a rebalance. The id must be unique in the group.
     #[must_use]
     pub fn instance_id(mut self, instance_id: impl Into<String>) -> Self {
         self.instance_id = Some(instance_id.into());
         self
     }
 
-    /// How long the application may go without calling for a record before the member leaves the
-    /// group; five minutes by default. Also how long it may take to give partitions up.
+    /// Sets how long the application may go without polling for a record before the member leaves
+    /// the group; five minutes by default. This also limits how long revoking partitions may take.
     #[must_use]
     pub fn max_poll_interval(mut self, interval: Duration) -> Self {
         self.max_poll_interval = interval;
         self
     }
 
-    /// Commits what is marked every five seconds; off by default. With or without it nothing is
-    /// committed that is not marked, and what is marked is committed when partitions are given up.
+    /// Commits the marked records every five seconds; off by default. Regardless of this setting,
+    /// only marked records are committed, and they are committed when their partition is revoked.
     #[must_use]
     pub fn enable_auto_commit(mut self, enable: bool) -> Self {
         self.auto_commit = enable.then_some(Duration::from_secs(5));
         self
     }
 
-    /// The same at another interval.
+    /// Enables auto-commit with the given interval.
     #[must_use]
     pub fn auto_commit_interval(mut self, interval: Duration) -> Self {
         self.auto_commit = Some(interval.max(Duration::from_millis(1)));
         self
     }
 
-    /// Is told when partitions come and go.
+    /// Sets the listener that is called when partitions are assigned, revoked or lost.
     #[must_use]
     pub fn rebalance_listener(mut self, listener: impl RebalanceListener) -> Self {
         self.listener = Arc::new(listener);
@@ -146,7 +147,7 @@ impl GroupConsumerBuilder {
 
     fetch_setters!();
 
-    /// Joins the group; returns when its coordinator took the member in, and before partitions are
+    /// Joins the group. Returns when the coordinator has admitted the member, before partitions are
     /// assigned.
     pub async fn build(self) -> Result<Consumer> {
         self.fetch.check()?;
@@ -214,7 +215,7 @@ impl GroupConsumerBuilder {
     }
 }
 
-/// Waits until the member has an epoch, or the reason why it will have none.
+/// Waits until the member has an epoch. Fails if the consumer ends or `timeout` expires first.
 async fn joined(shared: &Shared, timeout: Duration) -> Result<()> {
     let mut identities = shared.identities();
     let deadline = Instant::now() + timeout;
@@ -246,7 +247,7 @@ async fn commit_at(interval: Duration, committer: Committer) {
     }
 }
 
-/// Settings of a consumer of partitions chosen by hand.
+/// Builder for a consumer with manually assigned partitions.
 ///
 /// ```no_run
 /// # async fn example(client: tidelog_client::Client) -> tidelog_client::Result<()> {
@@ -271,14 +272,15 @@ pub struct AssignedConsumerBuilder {
 }
 
 impl AssignedConsumerBuilder {
-    /// Reads all partitions that a topic has now, each from there.
+    /// Reads all current partitions of a topic, each starting at `from`.
     #[must_use]
     pub fn topic(mut self, topic: impl Into<String>, from: impl Into<StartAt>) -> Self {
         self.topics.push((topic.into(), from.into()));
         self
     }
 
-    /// Reads one partition. What is said of a partition wins over what is said of its topic.
+    /// Reads one partition, starting at `from`. This overrides the start position set for its
+    /// topic.
     #[must_use]
     pub fn partition(mut self, topic: impl Into<String>, partition: u32, from: impl Into<StartAt>) -> Self {
         self.partitions.push((topic.into(), partition, from.into()));
@@ -300,11 +302,11 @@ impl AssignedConsumerBuilder {
 
     fetch_setters!();
 
-    /// Begins to read. A topic or partition that does not exist is an error.
+    /// Starts reading. Fails if a topic or partition does not exist.
     ///
-    /// What is read are the topics that have these names now. Once one of them is deleted, its
-    /// partitions are an error, `UNKNOWN_TOPIC_ID`, after what was fetched of them, also if it is
-    /// made anew: that is another topic, and another consumer reads it.
+    /// The consumer is bound to the topics that have these names now. If one of them is deleted,
+    /// its partitions fail with `UNKNOWN_TOPIC_ID` after their prefetched records have been
+    /// returned. This holds even if the topic is recreated: the new topic needs a new consumer.
     pub async fn build(self) -> Result<Consumer> {
         self.fetch.check()?;
         let names = self.topics.iter().map(|(topic, _)| topic);
@@ -347,7 +349,7 @@ impl AssignedConsumerBuilder {
         })
     }
 
-    /// One partition of a topic, or all of them.
+    /// Returns the partition `index` of a topic, or all its partitions if `index` is `None`.
     async fn existing(&self, topic: &str, index: Option<u32>) -> Result<Vec<Assigned>> {
         let name: TopicName = topic.parse()?;
         let entry = self.client.topic(&name).await?;
@@ -368,7 +370,7 @@ impl AssignedConsumerBuilder {
     }
 }
 
-/// Tasks that do not die in silence.
+/// The consumer's tasks. A panic in one of them ends the consumer with an error.
 struct Tasks {
     shared: Arc<Shared>,
     set: JoinSet<()>,

@@ -1,4 +1,4 @@
-//! Commits of a group's member, fenced by its epoch.
+//! Offset commits of a group member, fenced by its epoch.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -18,13 +18,13 @@ use crate::metadata::topic_gone;
 use crate::wire::Refused;
 use crate::wire::groups::{self as wire, Committer as Stamp, MAX_OFFSETS_PER_REQUEST, OffsetToCommit};
 
-/// How long a commit is retried.
+/// Time for which a commit is retried.
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(30);
-/// How long one coordinator may take to replicate it.
+/// Timeout for one commit attempt, including replication by the coordinator.
 const ATTEMPT: Duration = Duration::from_secs(10);
 
-/// Commits for a consumer of a group. Cheap to clone;
-/// [`RebalanceListener::revoked`](crate::RebalanceListener::revoked) is given one.
+/// Commits offsets for a group consumer. Cheap to clone.
+/// [`RebalanceListener::revoked`](crate::RebalanceListener::revoked) receives one.
 ///
 /// ```no_run
 /// # async fn example(consumer: tidelog_client::Consumer) -> tidelog_client::Result<()> {
@@ -49,8 +49,8 @@ struct Wanted {
     offset: Offset,
     leader_epoch: Option<LeaderEpoch>,
     metadata: String,
-    /// Whether the application named this offset. If the topic is gone it gets an error then; an
-    /// offset that comes from marks is dropped silently.
+    /// True if the application passed this offset explicitly. If the topic has been deleted, an
+    /// explicit offset causes an error, while an offset derived from marks is dropped silently.
     is_named: bool,
 }
 
@@ -63,20 +63,21 @@ impl Committer {
         }
     }
 
-    /// Commits what is marked, of every partition the unbroken run from where reading began;
-    /// answered when it is replicated. Does nothing if nothing was marked since the last time.
+    /// Commits each partition's contiguous run of marked records, counted from where reading began.
+    /// Returns when the commit is replicated. Does nothing if no record was marked since the last
+    /// commit.
     ///
-    /// What is marked of a topic that was deleted is left out. Tried again for up to 30 s where
-    /// that may help. An error whose [`Error::is_retriable`] is false means that the member was
-    /// fenced meanwhile, or that the cluster refuses the commit for good. Dropping the future is
-    /// fine: the next commit covers the same.
+    /// Marks of deleted topics are skipped. Retriable errors are retried for up to 30 s. If
+    /// [`Error::is_retriable`] is false for the error, the member was fenced or the cluster refuses
+    /// the commit permanently. Dropping the future is safe: the next commit covers the same
+    /// records.
     pub async fn commit(&self) -> Result<()> {
         self.commit_marked(None).await
     }
 
-    /// Commits these offsets, each the one to go on from: that of the last processed record, plus
-    /// one. Records below them count as marked. The partitions must be assigned to this consumer.
-    /// An offset is a number, or an [`OffsetAndMetadata`].
+    /// Commits the given offsets. Each is the offset to resume from: that of the last processed
+    /// record, plus one. Records below it count as marked. The partitions must be assigned to this
+    /// consumer. An offset is a number or an [`OffsetAndMetadata`].
     pub async fn commit_offsets<O: Into<OffsetAndMetadata>>(
         &self,
         offsets: impl IntoIterator<Item = (TopicPartition, O)>,
@@ -96,7 +97,7 @@ impl Committer {
         Ok(())
     }
 
-    /// Everything that the group committed, by whichever member.
+    /// Returns all offsets that any member of the group has committed.
     pub(super) async fn committed(&self) -> Result<Vec<CommittedOffset>> {
         self.client.admin().group_offsets(&self.group).await
     }
@@ -120,11 +121,11 @@ impl Committer {
         })
     }
 
-    /// Commits what is marked of some partitions, or of all.
+    /// Commits the marked records of the partitions in `of`, or of all partitions if it is `None`.
     pub(super) async fn commit_marked(&self, of: Option<&BTreeSet<SlotId>>) -> Result<()> {
         let _one_at_a_time = self.shared.commits.lock().await;
-        // Partitions that were lost a moment ago belong to another member, and the application is
-        // about to be told.
+        // Skip partitions that were just lost: they belong to another member, and the application
+        // is about to be notified.
         let life = self.shared.identity().life;
         let marked = self.shared.look(|slots| {
             let mut marked = slots.committable(of);
@@ -151,8 +152,8 @@ impl Committer {
         Ok(())
     }
 
-    /// Tries until all of it is replicated or refused for good. What is not ours any more is not
-    /// tried again.
+    /// Retries until every offset is replicated or permanently refused. Offsets of partitions that
+    /// this member no longer owns are not retried.
     async fn commit_chunk(&self, mut open: Vec<Wanted>, deadline: Instant) -> Result<()> {
         let mut pauses = crate::backoff::delays();
         let mut refused = None;
@@ -174,8 +175,8 @@ impl Committer {
             }
             self.client.inner.metadata.check_home()?;
             if error.is_unknown_topic() {
-                // Either the topic is gone, as metadata will tell, or the coordinator has not heard
-                // of it yet.
+                // Either the topic was deleted, which a refresh will show, or the coordinator does
+                // not know it yet.
                 self.client.inner.metadata.request_refresh();
             }
             let wake = Instant::now() + pauses.next().unwrap_or(crate::backoff::LONGEST);
@@ -184,7 +185,7 @@ impl Committer {
             }
             tracing::debug!(group = %self.group, %error, "a commit is tried again");
             if error.code() == Some(ErrorCode::StaleMemberEpoch) {
-                // The new epoch is on its way down the session's stream.
+                // The new epoch is about to arrive on the session's stream.
                 let _ = tokio::time::timeout_at(wake, identities.changed()).await;
             } else {
                 tokio::time::sleep_until(wake).await;
@@ -220,8 +221,8 @@ impl Committer {
         })
     }
 
-    /// Notes what was committed. Leaves in `open` the offsets to retry, and returns the error of
-    /// one of them.
+    /// Records the offsets that were committed. Leaves the offsets to retry in `open`, and returns
+    /// the error of one of them.
     fn settle(
         &self,
         open: &mut Vec<Wanted>,
@@ -269,8 +270,8 @@ impl Committer {
         });
     }
 
-    /// Drops the offsets of partitions that were taken away between two attempts: another member
-    /// commits for them.
+    /// Drops the offsets of partitions that were lost between two attempts. Another member commits
+    /// for those partitions now.
     fn drop_lost(&self, open: &mut Vec<Wanted>, life: u64, refused: &mut Option<Error>) {
         self.shared.look(|slots| {
             open.retain(|one| {
@@ -333,7 +334,7 @@ mod tests {
             (large[0], large.iter().sum::<usize>()),
             (MAX_COMMIT_METADATA_BYTES / 4_096, 2_500)
         );
-        // One that no broker takes is refused by itself.
+        // An oversized offset gets its own request, so that only it is refused.
         assert_eq!(requests(vec![one(0, 1), one(1, 1 << 20), one(2, 1)]).len(), 3);
         assert!(requests(Vec::new()).is_empty());
     }

@@ -1,4 +1,4 @@
-//! What a refusal means for a partition that is read.
+//! Error handling for a partition that is being consumed.
 
 use std::time::Duration;
 
@@ -10,11 +10,11 @@ use super::slot::{Slot, Start};
 use crate::error::{Error, ErrorKind};
 use crate::offsets::OffsetAt;
 
-/// How long brokers may not know a partition before the application is told, without a group. A
-/// group takes the partitions of deleted topics away from its members by itself.
+/// Time for which brokers may report a partition as unknown before a consumer without a group gets
+/// the error. A group revokes the partitions of deleted topics by itself.
 const UNKNOWN_FOR: Duration = Duration::from_secs(30);
 
-/// Acts on a refusal: resets the position, tries again later, or gives up.
+/// Handles a refusal: resets the position, backs off, or stops reading.
 pub(super) fn refuse(
     slot: &mut Slot,
     error: Error,
@@ -31,23 +31,23 @@ pub(super) fn refuse(
             }
             slot.back_off(now);
         }
-        // The group assigns what there is: this client's metadata are from before the partition was
-        // added. If it is gone, the group takes it away.
+        // The group assigns only existing partitions, so this client's metadata predates the
+        // partition. If the partition was deleted, the group revokes it.
         Some(ErrorCode::UnknownTopicOrPartition) => slot.back_off(now),
         _ if !error.is_retriable() => {
             let place = format!("partition {} at offset {}", slot.partition, slot.fetch_offset);
             tracing::warn!(%place, %error, "reading stops");
             slot.fail(error.context(place));
         }
-        // Only the first failure is retried at once, or two brokers that each name the other would
-        // be asked without a pause.
+        // Retry only the first failure immediately. Otherwise two brokers that name each other as
+        // leader would cause a busy loop.
         _ if again_at_once && slot.failures == 0 => slot.failures = 1,
         _ => slot.back_off(now),
     }
 }
 
-/// The position is not in the log. Whether it was deleted or lies beyond the end shows where the
-/// log begins: [`fell_out`] goes on.
+/// Handles a position outside the log. Looks up the log start to learn whether the position was
+/// deleted or is past the end; [`reset_out_of_range`] then continues.
 fn out_of_range(slot: &mut Slot, error: Error, options: &FetchOptions) {
     if [options.on_trimmed(), options.auto_offset_reset] == [OffsetReset::None; 2] {
         let place = format!("partition {} at offset {}", slot.partition, slot.fetch_offset);
@@ -57,7 +57,8 @@ fn out_of_range(slot: &mut Slot, error: Error, options: &FetchOptions) {
     }
 }
 
-/// Goes on with a partition whose log begins at `log_start`, and whose position is not in it.
+/// Applies the reset policy to a partition whose position is outside the log, which starts at
+/// `log_start`.
 pub(super) fn fell_out(slot: &mut Slot, log_start: Offset, options: &FetchOptions) {
     let (partition, position) = (slot.partition.clone(), slot.fetch_offset);
     let (reset, what) = if position < log_start {
@@ -86,7 +87,7 @@ pub(super) fn fell_out(slot: &mut Slot, log_start: Offset, options: &FetchOption
     tracing::warn!(%partition, offset = %position, ?reset, "{what}: reading goes on elsewhere");
 }
 
-/// A batch that fails its checksum or does not parse.
+/// Returns the error for a batch that fails its checksum or does not parse.
 pub(super) fn damaged(partition: &TopicPartition, at: Offset, cause: &dyn std::fmt::Display) -> Error {
     let message = format!(
         "partition {partition} is damaged at offset {at}: {cause}; tell the cluster's operator, or seek past it"
@@ -94,7 +95,7 @@ pub(super) fn damaged(partition: &TopicPartition, at: Offset, cause: &dyn std::f
     Error::new(ErrorKind::Corrupt, message)
 }
 
-/// The group has committed nothing, and `auto_offset_reset` is none.
+/// Returns the error for a partition without a committed offset when `auto_offset_reset` is none.
 pub(super) fn nothing_committed(group: &str, partition: &TopicPartition) -> Error {
     let message = format!(
         "group {group} committed nothing for {partition}, and auto_offset_reset is none: seek, or set its offsets"
@@ -102,12 +103,12 @@ pub(super) fn nothing_committed(group: &str, partition: &TopicPartition) -> Erro
     Error::new(ErrorKind::Refused(ErrorCode::OffsetOutOfRange), message)
 }
 
-/// The consumer does not own the partition.
+/// Returns the error for a partition that the consumer does not own.
 pub(super) fn not_assigned(partition: &TopicPartition) -> Error {
     Error::invalid(format!("partition {partition} is not assigned to this consumer"))
 }
 
-/// The consumer was closed.
+/// Returns the error for a closed consumer.
 pub(super) fn closed() -> Error {
     Error::new(ErrorKind::Closed, "the consumer was closed: make another one")
 }

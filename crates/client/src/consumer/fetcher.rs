@@ -1,5 +1,5 @@
-//! The task that keeps buffers filled: asks leaders for what the [plan](super::plan) says, and
-//! finds out where partitions begin.
+//! The task that keeps the buffers filled. It sends the fetches in the [plan](super::plan) to the
+//! leaders, and looks up start offsets.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -25,43 +25,43 @@ use crate::wire::Refused;
 use crate::wire::fetch::{FetchAnswer, Fetched};
 use crate::wire::session::Assigned;
 
-/// Answers that came and were not taken in yet, over all brokers.
+/// Maximum number of unprocessed responses, across all brokers.
 const MAX_WAITING_ANSWERS: usize = 4;
 
-/// How long after the wait that it asked for a fetch may be unanswered before metadata are asked
-/// for another leader, and how often they are. A leader that is paused or cut off says nothing, and
-/// the cluster has another one long before its connection is given up.
+/// Once a fetch is `LATE` past its `max_wait`, metadata is refreshed every `REFRESH_INTERVAL` to
+/// look for a new leader. A paused or partitioned leader sends nothing, and the cluster replaces it
+/// long before its connection times out.
 const LATE: Duration = Duration::from_secs(1);
 const ASK_AGAIN: Duration = Duration::from_millis(500);
 
-/// The task's state.
+/// State of the fetcher task.
 pub(super) struct Fetcher {
     client: Client,
     shared: Arc<Shared>,
-    /// The group whose committed offsets partitions begin at; none in assigned mode.
+    /// The group whose committed offsets are the start positions; `None` with manual assignment.
     group: Option<Arc<str>>,
     streams: HashMap<String, BrokerStream>,
     questions: BTreeMap<u64, Question>,
     next_question: u64,
     next_stream: u64,
     events: mpsc::Sender<StreamEvent>,
-    /// Their tasks end with this.
+    /// The streams' tasks, which are aborted when this is dropped.
     stream_tasks: JoinSet<()>,
     lookups: JoinSet<Vec<Found>>,
 }
 
-/// A question that is out.
+/// A fetch that awaits its response.
 struct Question {
     address: String,
     stream: u64,
     slots: Vec<SlotId>,
     reserved_bytes: usize,
-    /// When to look for another leader, unless an answer comes.
+    /// Time at which to refresh metadata if no response has arrived.
     late_at: Instant,
 }
 
 impl Fetcher {
-    /// Runs until it is dropped.
+    /// Runs until the future is dropped.
     pub(super) async fn run(client: Client, shared: Arc<Shared>, group: Option<Arc<str>>) {
         let (events, mut heard) = mpsc::channel(MAX_WAITING_ANSWERS);
         let mut fetcher = Self {
@@ -93,7 +93,7 @@ impl Fetcher {
         }
     }
 
-    /// Asks for everything that there is to ask; says when something comes up by itself.
+    /// Sends all fetches and lookups that are due. Returns the time of the next timed wake-up.
     fn ask(&mut self) -> Option<Instant> {
         let snapshot = self.client.inner.metadata.snapshot();
         let leader_of = |slot: &Slot| leader(&snapshot, slot);
@@ -115,7 +115,7 @@ impl Fetcher {
         [plan.wake, self.look_for_others()].into_iter().flatten().min()
     }
 
-    /// Asks for metadata if a leader is late with an answer; says when to look again.
+    /// Requests a metadata refresh if a fetch response is late. Returns when to check again.
     fn look_for_others(&mut self) -> Option<Instant> {
         let now = Instant::now();
         for question in self.questions.values_mut() {
@@ -195,7 +195,7 @@ impl Fetcher {
         }
     }
 
-    /// Nobody will answer this question.
+    /// Fails a fetch that will never get a response.
     fn lost(&mut self, id: u64, error: &Error) {
         let Some(question) = self.questions.remove(&id) else {
             return;
@@ -246,8 +246,8 @@ impl Fetcher {
             Some(slots.by_id.get(&slot)?.topic_id)
         });
         let news = self.client.inner.learn(partition, id, &refusal);
-        // Either that broker lags behind, or we have heard of a leader that the metadata do not
-        // name yet.
+        // Either the broker is lagging, or this client has seen a leader epoch that its metadata
+        // does not have yet.
         if refusal.error.code() == Some(ErrorCode::UnknownLeaderEpoch) {
             self.client.inner.metadata.request_refresh();
         }
@@ -255,8 +255,8 @@ impl Fetcher {
         (refusal.error, news)
     }
 
-    /// Leaders may have moved: who waits for an answer from an old one asks the new one. Topics may
-    /// be gone, or the whole cluster.
+    /// Handles a metadata change. Abandons fetches to former leaders, so that they are resent to
+    /// the new ones. Also detects deleted topics and a foreign cluster.
     fn follow_metadata(&mut self) {
         let snapshot = self.client.inner.metadata.snapshot();
         if let Some(astray) = &snapshot.astray {
@@ -318,7 +318,8 @@ fn leader(snapshot: &Snapshot, slot: &Slot) -> Option<(String, LeaderEpoch)> {
     Some((address.to_owned(), epoch))
 }
 
-/// Checks what was fetched: framing, checksum, order. What stands behind damage is not taken.
+/// Verifies the framing, checksum and order of fetched batches. Batches after a corrupt one are
+/// dropped.
 fn check(fetched: Fetched) -> Brought {
     let mut brought = Brought {
         leader_epoch: fetched.leader_epoch,

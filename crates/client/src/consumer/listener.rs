@@ -1,4 +1,4 @@
-//! Hooks around the coming and going of partitions.
+//! Rebalance callbacks.
 
 use std::fmt;
 use std::pin::Pin;
@@ -7,15 +7,15 @@ use tidelog_types::TopicPartition;
 
 use super::committer::Committer;
 
-/// What a hook returns: `Box::pin(async move { … })`.
+/// The future that a hook returns: `Box::pin(async move { … })`.
 pub type HookFuture<'a> = Pin<Box<dyn Future<Output = ()> + Send + 'a>>;
 
-/// Told when partitions come and go. Every method may be left out.
+/// Hooks that run when partitions are assigned, revoked or lost. Every method is optional.
 ///
-/// The hooks of a consumer run one after another, on a task of their own: heartbeats go on
-/// meanwhile, and so does the handing out of partitions that are not concerned. A hook that takes
-/// longer than `max_poll_interval` in giving up partitions has the member removed by its
-/// coordinator. Every partition that was `assigned` is either `revoked` or `lost` later, once.
+/// A consumer's hooks run one at a time on their own task. Meanwhile heartbeats continue, and
+/// records of unaffected partitions are still delivered. If a hook takes longer than
+/// `max_poll_interval` during a revocation, the coordinator removes the member. Every `assigned`
+/// partition is later either `revoked` or `lost`, exactly once.
 ///
 /// ```no_run
 /// use tidelog_client::{Committer, HookFuture, RebalanceListener, TopicPartition};
@@ -34,30 +34,31 @@ pub type HookFuture<'a> = Pin<Box<dyn Future<Output = ()> + Send + 'a>>;
 /// }
 /// ```
 pub trait RebalanceListener: Send + Sync + 'static {
-    /// These partitions are ours now. Nothing of them is handed out before this returns.
+    /// Called when partitions have been assigned. None of their records is delivered until this
+    /// returns.
     fn assigned<'a>(&'a self, partitions: &'a [TopicPartition]) -> HookFuture<'a> {
         let _ = partitions;
         Box::pin(std::future::ready(()))
     }
 
-    /// These partitions will be given up when this returns; they are still ours, so that what was
-    /// processed may be committed. Nothing of them is handed out any more. What is marked is
-    /// committed after this in any case.
+    /// Called before partitions are given up. The member owns them until this returns, so it can
+    /// still commit. No more of their records are delivered. Marked records are always committed
+    /// after this returns.
     fn revoked<'a>(&'a self, partitions: &'a [TopicPartition], committer: &'a Committer) -> HookFuture<'a> {
         let _ = (partitions, committer);
         Box::pin(std::future::ready(()))
     }
 
-    /// These partitions were taken away: the member was silent too long, or was fenced. They may
-    /// have another owner already, so nothing can be committed for them; what was not committed is
-    /// read again by their next owner.
+    /// Called when partitions were lost because the member's session expired or it was fenced. They
+    /// may already have another owner, so nothing can be committed for them. Their next owner reads
+    /// the uncommitted records again.
     fn lost<'a>(&'a self, partitions: &'a [TopicPartition]) -> HookFuture<'a> {
         let _ = partitions;
         Box::pin(std::future::ready(()))
     }
 }
 
-/// The listener of applications that set none.
+/// The default listener, which does nothing.
 pub(super) struct NoListener;
 
 impl RebalanceListener for NoListener {}

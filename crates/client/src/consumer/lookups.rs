@@ -1,4 +1,4 @@
-//! Where partitions begin: at what the group committed, or at an offset that the leader looks up.
+//! Lookup of start offsets: the group's committed offset, or an offset from the leader's log.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -17,10 +17,10 @@ use crate::offsets::OffsetAt;
 use crate::wire::groups::{self as wire, Committer};
 use crate::wire::session::Assigned;
 
-/// How long a coordinator may take to answer.
+/// Timeout for a lookup.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
-/// A partition whose first offset is looked up.
+/// A partition whose start offset is being looked up.
 #[derive(Debug, Clone)]
 pub(super) struct LookupTarget {
     pub(super) slot: SlotId,
@@ -35,17 +35,17 @@ pub(super) struct Found {
     outcome: Result<Begin>,
 }
 
-/// Where a partition begins.
+/// The start position that a lookup found.
 enum Begin {
     At(Offset, Option<LeaderEpoch>),
-    /// The group committed nothing: where the consumer is told to.
+    /// The group has no committed offset, so `auto_offset_reset` applies.
     Anywhere,
-    /// The group committed nothing, and the partition was added since it came to be: at the log
-    /// start, so that nothing of it is skipped.
+    /// The group has no committed offset, and the partition was added after the group was created.
+    /// Reading starts at the log start, so that no record is skipped.
     AtLogStart,
 }
 
-/// Looks offsets up in the log, by asking the partitions' leaders.
+/// Looks up log offsets at the partitions' leaders.
 pub(super) async fn look_up_log(client: Arc<Inner>, targets: Vec<LookupTarget>) -> Vec<Found> {
     let question = |target: &LookupTarget| Question {
         partition: target.read.partition.clone(),
@@ -85,7 +85,7 @@ pub(super) async fn look_up_log(client: Arc<Inner>, targets: Vec<LookupTarget>) 
     found
 }
 
-/// Looks up what the group committed, by asking its coordinator as the member that owns the
+/// Fetches the group's committed offsets from the coordinator, as the member that owns the
 /// partitions.
 pub(super) async fn look_up_committed(
     client: Arc<Inner>,
@@ -185,7 +185,8 @@ fn refused(slots: &mut Slots, target: LookupTarget, error: Error, now: Instant) 
         tracing::debug!(partition = %target.read.partition, %error, "where to begin could not be looked up");
         slot.start = Start::Wanted(target.lookup);
         match error.code() {
-            // A member that was fenced is told so on its stream too, and loses its partitions then.
+            // A fenced member also gets the error on its session stream, and loses its partitions
+            // then.
             Some(ErrorCode::FencedMemberEpoch | ErrorCode::UnknownMemberId) => slot.back_off(now),
             _ => super::errors::refuse(slot, error, &options, now, false),
         }

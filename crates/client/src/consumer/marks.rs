@@ -1,5 +1,5 @@
-//! Which records of a partition were processed. Marks come in any order; only the unbroken run of
-//! them from the start may be committed.
+//! Tracks which records of a partition were processed. Records can be marked in any order, but only
+//! the contiguous run from the start may be committed.
 //!
 //! ```text
 //!   start      frontier              handed
@@ -7,48 +7,47 @@
 //!     processed     ▒ marked ahead        what was handed out ends here
 //! ```
 //!
-//! Marks ahead of the frontier are kept as ranges. Offsets without a record, which compaction
-//! leaves behind, count as marked once a record beyond them was handed out.
+//! Marks ahead of the frontier are kept as ranges. Offsets without a record (gaps left by
+//! compaction) count as marked once a later record has been handed out to the application.
 
 use std::collections::{BTreeMap, VecDeque};
 
 use tidelog_types::{LeaderEpoch, Offset};
 
-/// The most ranges that are kept of one partition. At this limit no more of its records are handed
-/// out until the frontier has moved.
+/// Maximum number of marked ranges per partition. At this limit the partition delivers no more
+/// records until the frontier moves.
 pub(super) const MAX_RANGES: usize = 100_000;
 
-/// The marks of one partition, for as long as it is owned and nobody seeks.
+/// The marks of one partition. They last until a seek, or until the partition is given up.
 #[derive(Debug)]
 pub(super) struct Marks {
-    /// Everything below was processed.
+    /// All records below this offset were processed.
     frontier: Offset,
-    /// The offset behind the last record that was handed out.
+    /// The offset after the last record that was handed out.
     handed: Offset,
-    /// Marked beyond the frontier: start to end, neither touching nor overlapping.
+    /// Marked ranges beyond the frontier, from start to end offset. They neither touch nor overlap.
     ahead: BTreeMap<Offset, Offset>,
     /// Leader epochs of the records that were handed out, each with its first offset.
     epochs: VecDeque<(Offset, LeaderEpoch)>,
-    /// Whether the application ever marked a record. If not, there is nothing to commit.
+    /// True if the application has ever marked a record. If not, there is nothing to commit.
     any: bool,
-    /// The offset that the coordinator acknowledged last; at first where reading began.
+    /// The offset that the coordinator last acknowledged. Initially the start offset.
     committed: Offset,
-    /// Whether reading began at the end of the log, and the coordinator does not know where that
-    /// was.
+    /// True if reading began at the end of the log and that offset has not been committed yet.
     is_start_news: bool,
 }
 
-/// What may be committed.
+/// An offset that may be committed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Committable {
-    /// Where to go on.
+    /// The offset to resume from.
     pub(super) offset: Offset,
     /// Epoch of the last processed record.
     pub(super) leader_epoch: Option<LeaderEpoch>,
 }
 
 impl Marks {
-    /// The marks of a partition that is read from `start` on.
+    /// Creates the marks of a partition that is read from `start`.
     pub(super) fn from(start: Offset) -> Self {
         Self {
             frontier: start,
@@ -61,13 +60,13 @@ impl Marks {
         }
     }
 
-    /// Where reading begins is to be committed, too, once anything is: another member that looked
-    /// for the end of the log later would skip what was produced meanwhile.
+    /// Includes the start offset in the consumer's next commit. Otherwise another member would look
+    /// up the end of the log later, and skip the records produced in between.
     pub(super) fn hold_start(&mut self) {
         self.is_start_news = true;
     }
 
-    /// Where reading began, if that is to be committed; or how far it has got since.
+    /// Returns the frontier if the start offset still has to be committed.
     pub(super) fn held_start(&self) -> Option<Committable> {
         self.is_start_news.then(|| Committable {
             offset: self.frontier,
@@ -75,12 +74,12 @@ impl Marks {
         })
     }
 
-    /// Whether the application ever marked a record.
+    /// Returns true if the application has ever marked a record.
     pub(super) const fn any(&self) -> bool {
         self.any
     }
 
-    /// A record was handed out. Offsets rise.
+    /// Notes that a record was handed out. Offsets must increase.
     pub(super) fn handed_out(&mut self, offset: Offset, epoch: LeaderEpoch) {
         debug_assert!(offset >= self.handed, "offsets are handed out in order");
         if offset > self.handed {
@@ -92,7 +91,7 @@ impl Marks {
         }
     }
 
-    /// Notes that there is no record between the last one that was handed out and this offset.
+    /// Notes that there is no record between the last one handed out and `offset`.
     pub(super) fn nothing_until(&mut self, offset: Offset) {
         if offset > self.handed {
             self.insert(self.handed, offset);
@@ -117,7 +116,7 @@ impl Marks {
         }
     }
 
-    /// The offset to commit, if it is beyond the last one that was committed.
+    /// Returns the offset to commit, if it is beyond the last committed offset.
     pub(super) fn committable(&self) -> Option<Committable> {
         let news = self.any && self.committed < self.frontier;
         news.then(|| Committable {
@@ -126,7 +125,7 @@ impl Marks {
         })
     }
 
-    /// The leader epoch of the last record below an offset, if it is still remembered.
+    /// Returns the leader epoch of the last record below `offset`, if it is still known.
     pub(super) fn epoch_below(&self, offset: Offset) -> Option<LeaderEpoch> {
         let entry = self.epochs.iter().rev().find(|(from, _)| *from < offset);
         entry.map(|(_, epoch)| *epoch)
@@ -138,17 +137,17 @@ impl Marks {
         self.is_start_news = false;
     }
 
-    /// Whether no record at this offset or beyond was handed out.
+    /// Returns true if no record at or beyond `offset` was handed out.
     pub(super) fn begins_at_most(&self, offset: Offset) -> bool {
         self.handed <= offset
     }
 
-    /// Whether everything that was handed out was processed.
+    /// Returns true if every record that was handed out has been processed.
     pub(super) fn is_settled(&self) -> bool {
         self.frontier == self.handed
     }
 
-    /// Whether no more records may be handed out before the frontier moves.
+    /// Returns true if no more records may be handed out until the frontier moves.
     pub(super) fn is_full(&self) -> bool {
         self.any && self.ahead.len() >= MAX_RANGES
     }
@@ -176,8 +175,8 @@ impl Marks {
         }
         self.ahead.insert(start, end);
         if !self.any && self.ahead.len() >= MAX_RANGES {
-            // An application that never marks commits by itself, or not at all: gaps tell it
-            // nothing.
+            // An application that never marks commits explicit offsets or none, so gaps need not be
+            // tracked.
             self.ahead.clear();
         }
     }
@@ -291,8 +290,7 @@ mod tests {
                 done.insert(marked);
                 let next = records.iter().find(|record| !done.contains(record));
                 let expected = next.map_or(offset + 1, |next| *next);
-                // What cannot be processed before the next record may count as processed, or not
-                // yet.
+                // A gap before the next record may or may not count as processed yet.
                 let committed = committable(&marks);
                 if let Some(committed) = committed {
                     prop_assert!(committed <= expected);

@@ -1,12 +1,12 @@
-//! Reading records: as a member of a group, or from partitions chosen by hand.
+//! Consuming records, as a member of a group or from manually assigned partitions.
 //!
-//! | module | what |
+//! | module | purpose |
 //! | --- | --- |
-//! | `builder`, `options` | how a consumer is made |
-//! | `slot`, `slots`, `buffer`, `marks` | pure: partitions, taking turns, what was fetched and processed |
-//! | `repeated` | pure: how often an error is told |
-//! | `plan` | pure: what to fetch next |
-//! | `shared` | those under a lock, with wake-ups |
+//! | `builder`, `options` | building a consumer |
+//! | `slot`, `slots`, `buffer`, `marks` | pure: partition state, round-robin delivery, fetched and processed records |
+//! | `throttled_error` | pure: rate limit for repeated errors |
+//! | `plan` | pure: which partitions to fetch next |
+//! | `shared` | the pure state under a lock, with wake-ups |
 //! | `fetcher`, `broker_stream`, `lookups` | the tasks that fetch |
 //! | `membership` | the tasks that keep a member in its group |
 //! | `committer`, `offset`, `listener` | commits and hooks |
@@ -58,26 +58,26 @@ pub use options::{OffsetReset, StartAt};
 
 use shared::Shared;
 
-/// Offsets by partition, each the one behind the last record.
+/// End offsets by partition. Each is the offset after the last record.
 pub type Ends = BTreeMap<TopicPartition, u64>;
 
-/// How long looking up the ends of partitions may take.
+/// Timeout for looking up end offsets.
 const END_OFFSETS_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Reads records: made by [`Client::group`] or [`Client::consumer`].
+/// Reads records. Created by [`Client::group`] or [`Client::consumer`].
 ///
-/// Records come one at a time from [`recv`](Self::recv), in offset order within a partition, while
-/// the next ones are fetched ahead within bounds. Say of each that it is processed with
-/// [`mark`](Self::mark), in any order, and [`commit`](Self::commit) now and then: of every
-/// partition the unbroken run of marked records is committed, never more. Whatever is marked is
-/// also committed before a partition is given up to another member, and by [`close`](Self::close).
-/// So every record is processed at least once; again after a crash if it was not committed.
+/// [`recv`](Self::recv) returns one record at a time, in offset order within a partition. A bounded
+/// amount of further records is prefetched. Call [`mark`](Self::mark) for each processed record, in
+/// any order, and call [`commit`](Self::commit) periodically. A commit covers only each partition's
+/// contiguous run of marked records. Marked records are also committed before a partition moves to
+/// another member, and by [`close`](Self::close). Every record is thus processed at least once:
+/// after a crash, uncommitted records are delivered again.
 ///
-/// A member whose application calls for no record for `max_poll_interval` leaves its group, and
-/// joins again with the next call. Heartbeats do not depend on the application.
+/// If the application does not poll for a record within `max_poll_interval`, the member leaves its
+/// group, and rejoins with the next poll. Heartbeats do not depend on the application.
 ///
-/// Dropping a consumer without closing it commits nothing and says no farewell: its partitions go
-/// to other members when its session ends, 45 s later by default.
+/// Dropping a consumer without closing it neither commits nor leaves the group. Its partitions go
+/// to other members when its session expires, 45 s later by default.
 ///
 /// ```no_run
 /// # async fn example(client: tidelog_client::Client) -> tidelog_client::Result<()> {
@@ -99,12 +99,12 @@ const END_OFFSETS_TIMEOUT: Duration = Duration::from_secs(30);
 pub struct Consumer {
     client: Client,
     shared: Arc<Shared>,
-    /// Dropping the consumer ends them.
+    /// The background tasks. Dropping the consumer aborts them.
     _tasks: JoinSet<()>,
     member: Option<Member>,
 }
 
-/// What a consumer has if it is a member of a group.
+/// The state that only a group member has.
 #[derive(Debug)]
 struct Member {
     committer: Committer,
@@ -114,35 +114,35 @@ struct Member {
 }
 
 impl Consumer {
-    /// The next record; waits for one. While brokers cannot be reached, or a partition has no
-    /// leader, it goes on trying and waits: that passes, and the log says so.
+    /// Waits for the next record. While brokers are unreachable or a partition has no leader, the
+    /// consumer logs the problem and keeps retrying.
     ///
-    /// An error is one partition's, or the end:
+    /// An error concerns either one partition or the whole consumer:
     ///
-    /// - One partition's comes in turn with the other partitions' records. A *final* one
-    ///   ([`Error::is_retriable`] is false: the partition is damaged, or its position is not in the
-    ///   log and `auto_offset_reset` is none) stops reading the partition until
-    ///   [`seek`](Self::seek) or a rebalance. A *passing* one (nobody has known the partition for
-    ///   30 s) does not: reading goes on by itself when it has passed.
-    /// - The end (the member was refused for good, say) is what every later call is answered with:
-    ///   make another consumer.
+    /// - A partition's error is returned in turn with the other partitions' records. A
+    ///   *non-retriable* error (see [`Error::is_retriable`]) stops the partition until
+    ///   [`seek`](Self::seek) or a rebalance. Examples are corrupt data, and a position outside the
+    ///   log when `auto_offset_reset` is none. A *retriable* error, such as a partition that has
+    ///   been unknown for 30 s, does not stop it: reading resumes when the cause is gone.
+    /// - A fatal error, such as a permanently refused member, is returned by every later call.
+    ///   Create a new consumer.
     ///
-    /// An error is told at once, and as long as it lasts again and again, at a pace that slows down
-    /// to once a second: a loop that only logs what fails costs nothing.
+    /// An error is returned immediately the first time. While it lasts it is repeated with a
+    /// backoff of up to one second, so a loop that only logs errors does not spin.
     ///
     /// Cancel-safe: dropping the future loses no record.
     pub async fn recv(&mut self) -> Result<ConsumedRecord> {
-        // Without ends there is always a next record.
+        // Without end offsets, `next` never returns `None`.
         self.shared
             .next(None)
             .await?
             .ok_or_else(|| Error::new(ErrorKind::Closed, "no record"))
     }
 
-    /// The next record that stands below these ends; `None` once every partition that they name is
-    /// read up to there. Partitions that are not named, or not assigned any more, hold nothing up.
-    /// With [`end_offsets`](Self::end_offsets) this reads exactly what was there at one moment.
-    /// Cancel-safe.
+    /// Waits for the next record below `ends`. Returns `None` once every partition in `ends` has
+    /// been read up to its end. Partitions that are not in `ends`, or are no longer assigned, do
+    /// not delay that. Together with [`end_offsets`](Self::end_offsets), this reads exactly the
+    /// records that existed at one moment. Cancel-safe.
     ///
     /// ```no_run
     /// # async fn example(mut consumer: tidelog_client::Consumer) -> tidelog_client::Result<()> {
@@ -157,8 +157,8 @@ impl Consumer {
         self.shared.next(Some(ends)).await
     }
 
-    /// The records as a stream. Ends after the error that is the end of the consumer; dropping it
-    /// loses no record.
+    /// Returns the records as a stream, which ends after a fatal error. Dropping the stream loses
+    /// no record.
     ///
     /// ```no_run
     /// # async fn example(mut consumer: tidelog_client::Consumer) -> tidelog_client::Result<()> {
@@ -179,25 +179,26 @@ impl Consumer {
         })
     }
 
-    /// Says that a record is processed: [`commit`](Self::commit) may go past it once all records
-    /// before it are marked too. Of a partition that was lost, or sought since, it says nothing.
+    /// Marks a record as processed. [`commit`](Self::commit) may move past it once all earlier
+    /// records are marked too. Has no effect if the partition was lost or repositioned with `seek`
+    /// since the record was delivered.
     pub fn mark(&self, record: &ConsumedRecord) {
         self.shared.mark(record);
     }
 
-    /// A handle that marks: for tasks that process records side by side.
+    /// Returns a handle for marking records from concurrent tasks.
     pub fn marker(&self) -> Marker {
         Marker {
             shared: Arc::clone(&self.shared),
         }
     }
 
-    /// A handle that commits: for other tasks.
+    /// Returns a handle for committing from other tasks.
     pub fn committer(&self) -> Result<Committer> {
         Ok(self.member()?.committer.clone())
     }
 
-    /// Commits what is marked: see [`Committer::commit`].
+    /// Commits the marked records. See [`Committer::commit`].
     pub async fn commit(&self) -> Result<()> {
         self.member()?.committer.commit().await
     }
@@ -210,30 +211,29 @@ impl Consumer {
         self.member()?.committer.commit_offsets(offsets).await
     }
 
-    /// Everything that the group committed, by whichever member, with the notes that were kept with
-    /// it.
+    /// Returns all offsets that any member of the group has committed, with their metadata.
     pub async fn committed(&self) -> Result<Vec<CommittedOffset>> {
         self.member()?.committer.committed().await
     }
 
-    /// The partitions that are read at this moment, in order.
+    /// Returns the currently assigned partitions, sorted.
     pub fn assignment(&self) -> Vec<TopicPartition> {
         self.shared.assignment()
     }
 
-    /// The offset of the next record to come; `None` if the partition is not assigned, or it is not
-    /// known yet where it begins. Past a record as soon as it was handed out.
+    /// Returns the offset of the next record, or `None` if the partition is not assigned or its
+    /// start offset is not known yet. The position advances as soon as a record is delivered.
     pub fn position(&self, partition: &TopicPartition) -> Option<u64> {
         self.shared.position(partition)
     }
 
-    /// How many offsets the position is behind the high watermark, as of the last fetch; `None`
-    /// before the first.
+    /// Returns the distance from the position to the high watermark as of the last fetch, or `None`
+    /// before the first fetch.
     pub fn lag(&self, partition: &TopicPartition) -> Option<u64> {
         self.shared.lag(partition)
     }
 
-    /// The high watermarks of everything assigned, asked for now.
+    /// Fetches the current high watermarks of all assigned partitions.
     pub async fn end_offsets(&self) -> Result<Ends> {
         let end = |read: Assigned| Question {
             partition: read.partition,
@@ -250,14 +250,14 @@ impl Consumer {
             .collect())
     }
 
-    /// Goes on elsewhere with a partition. What was handed out before and is marked later counts no
-    /// more.
+    /// Moves a partition's position. Records that were delivered before the seek can no longer be
+    /// marked.
     pub fn seek(&self, partition: &TopicPartition, to: impl Into<StartAt>) -> Result<()> {
         self.shared.seek(partition, to.into())
     }
 
-    /// Hands out nothing of these partitions and fetches no more of them, until
-    /// [`resume`](Self::resume). They stay ours.
+    /// Stops delivering and fetching records of these partitions until [`resume`](Self::resume).
+    /// The partitions stay assigned.
     pub fn pause(&self, partitions: &[TopicPartition]) -> Result<()> {
         self.shared.pause(partitions, true)
     }
@@ -267,12 +267,12 @@ impl Consumer {
         self.shared.pause(partitions, false)
     }
 
-    /// Stops reading, runs [`RebalanceListener::revoked`], commits what is marked, and leaves the
-    /// group; waits for all of it, `deadline` at the longest. A static member keeps its partitions
-    /// until its session ends, so that it may come back; [`leave`](Self::leave) gives them up.
+    /// Stops reading, runs [`RebalanceListener::revoked`], commits the marked records, and leaves
+    /// the group. Waits at most `deadline` for all of that. A static member keeps its partitions
+    /// until its session expires, so that it can come back; [`leave`](Self::leave) releases them.
     ///
-    /// An error says that a commit failed, or that not everything was done in time; the consumer is
-    /// gone in any case.
+    /// An error means that a commit failed or the deadline passed. The consumer is closed in either
+    /// case.
     pub async fn close(self, deadline: Duration) -> Result<()> {
         self.shared.end(errors::closed());
         let Some(member) = &self.member else {
@@ -296,9 +296,9 @@ impl Consumer {
         })
     }
 
-    /// As [`close`](Self::close), and a static member gives its name up: its partitions go to other
-    /// members at once, and the group may be empty afterwards. For a process that will not come
-    /// back (KIP-1092's `LEAVE_GROUP`).
+    /// Like [`close`](Self::close), but a static member also releases its instance id. Its
+    /// partitions go to other members at once, and the group may be empty afterwards. Use this for
+    /// a process that will not come back (KIP-1092's `LEAVE_GROUP`).
     pub async fn leave(self, deadline: Duration) -> Result<()> {
         self.shared.leave_for_good();
         self.close(deadline).await

@@ -1,6 +1,6 @@
-//! What an application commits by itself.
+//! Offsets that an application commits explicitly.
 
-/// An offset to commit, and a note that is kept with it.
+/// An offset to commit, with a metadata string that is stored with it.
 ///
 /// ```
 /// use tidelog_client::OffsetAndMetadata;
@@ -10,14 +10,15 @@
 /// ```
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct OffsetAndMetadata {
-    /// Where to go on: the offset of the last processed record, plus one.
+    /// The offset to resume from: that of the last processed record, plus one.
     pub offset: u64,
-    /// The application's note, 4096 bytes at most; a reader of the committed offset reads it too.
+    /// Application-defined metadata of at most 4096 bytes. It is returned with the committed
+    /// offset.
     pub metadata: String,
 }
 
 impl OffsetAndMetadata {
-    /// Without a note.
+    /// Creates an offset without metadata.
     pub fn new(offset: u64) -> Self {
         Self {
             offset,
@@ -25,7 +26,7 @@ impl OffsetAndMetadata {
         }
     }
 
-    /// With a note.
+    /// Sets the metadata string.
     #[must_use]
     pub fn metadata(mut self, metadata: impl Into<String>) -> Self {
         self.metadata = metadata.into();

@@ -7,16 +7,16 @@ use tidelog_types::limits::{MAX_FETCH_BYTES, MAX_FETCH_WAIT_MS};
 use crate::error::{Error, Result};
 use crate::offsets::OffsetAt;
 
-/// Where a consumer begins if nothing is committed, or goes on if its position is not in the log.
+/// The position to use if no offset is committed, or if the current position is outside the log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum OffsetReset {
-    /// At the log start: everything there is.
+    /// The log start: reads all available records.
     Earliest,
-    /// At the high watermark: only what comes from now on. Kafka's default, and this library's.
+    /// The high watermark: reads only new records. This is the default, as in Kafka.
     #[default]
     Latest,
-    /// Nowhere: [`Consumer::recv`](crate::Consumer::recv) answers OFFSET_OUT_OF_RANGE, and the
-    /// application seeks.
+    /// No reset: [`Consumer::recv`](crate::Consumer::recv) returns OFFSET_OUT_OF_RANGE, and the
+    /// application must seek.
     None,
 }
 
@@ -30,7 +30,7 @@ impl OffsetReset {
     }
 }
 
-/// Where reading begins.
+/// The position at which reading starts.
 ///
 /// ```
 /// use tidelog_client::{OffsetAt, StartAt};
@@ -58,10 +58,10 @@ impl From<OffsetAt> for StartAt {
     }
 }
 
-/// The most bytes that are fetched ahead, unless `fetch_max_bytes` is larger.
+/// Maximum number of prefetched bytes, unless `fetch_max_bytes` is larger.
 const PREFETCH_BYTES: usize = 64 * 1024 * 1024;
 
-/// How to fetch.
+/// The fetch settings of a consumer.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct FetchOptions {
     pub(super) min_bytes: u32,
@@ -69,7 +69,7 @@ pub(super) struct FetchOptions {
     pub(super) max_bytes: u32,
     pub(super) max_partition_bytes: u32,
     pub(super) auto_offset_reset: OffsetReset,
-    /// `None`: see [`Self::on_trimmed`].
+    /// If `None`, [`Self::on_trimmed`] derives it from `auto_offset_reset`.
     pub(super) on_trimmed: Option<OffsetReset>,
 }
 
@@ -101,8 +101,8 @@ impl FetchOptions {
         Ok(())
     }
 
-    /// Where to go on behind records that were deleted unread: with what is left, unless the
-    /// application wishes to be told.
+    /// Returns the reset policy for records that were deleted before they were read. The default is
+    /// the log start, or an error if `auto_offset_reset` is none.
     pub(super) fn on_trimmed(&self) -> OffsetReset {
         let unsaid = match self.auto_offset_reset {
             OffsetReset::Earliest | OffsetReset::Latest => OffsetReset::Earliest,
@@ -111,57 +111,58 @@ impl FetchOptions {
         self.on_trimmed.unwrap_or(unsaid)
     }
 
-    /// The most bytes that may be buffered or on their way.
+    /// Returns the maximum number of bytes that may be buffered or in flight.
     pub(super) fn budget_bytes(&self) -> usize {
         PREFETCH_BYTES.max(self.max_bytes as usize)
     }
 }
 
-/// The setters that both builders have.
+/// Defines the setters that both consumer builders share.
 macro_rules! fetch_setters {
     () => {
-        /// A leader answers as soon as it has this many bytes; 1 by default.
+        /// Sets the number of bytes at which a leader responds to a fetch without waiting further;
+        /// 1 by default.
         #[must_use]
         pub fn fetch_min_bytes(mut self, bytes: u32) -> Self {
             self.fetch.min_bytes = bytes;
             self
         }
 
-        /// A leader answers after this long at the latest; 500 ms by default, 30 s at most.
+        /// Sets the longest time that a leader holds a fetch; 500 ms by default, 30 s at most.
         #[must_use]
         pub fn fetch_max_wait(mut self, wait: std::time::Duration) -> Self {
             self.fetch.max_wait = wait;
             self
         }
 
-        /// The most bytes that one answer holds; 50 MiB by default. A larger first batch comes all
-        /// the same.
+        /// Sets the maximum size of a fetch response; 50 MiB by default. The first batch is
+        /// returned even if it is larger.
         #[must_use]
         pub fn fetch_max_bytes(mut self, bytes: u32) -> Self {
             self.fetch.max_bytes = bytes;
             self
         }
 
-        /// The most bytes of a partition that one answer holds, and that are fetched ahead; 1 MiB
-        /// by default. A larger first batch comes all the same.
+        /// Sets the maximum number of bytes per partition, both in a fetch response and in the
+        /// prefetch buffer; 1 MiB by default. The first batch is returned even if it is larger.
         #[must_use]
         pub fn max_partition_fetch_bytes(mut self, bytes: u32) -> Self {
             self.fetch.max_partition_bytes = bytes;
             self
         }
 
-        /// Where to begin if nothing is committed, or if the position lies beyond the end of the
-        /// log.
+        /// Sets where to start if no offset is committed, or if the position is beyond the end of
+        /// the log.
         #[must_use]
         pub fn auto_offset_reset(mut self, reset: OffsetReset) -> Self {
             self.fetch.auto_offset_reset = reset;
             self
         }
 
-        /// Where to go on if records were deleted before they were read, by retention or on
-        /// request. By default at the log start, so that nothing that is left is skipped; if
-        /// [`auto_offset_reset`](Self::auto_offset_reset) is none, the application is told instead.
-        /// The log says which records were missed.
+        /// Sets where to continue if unread records were deleted, by retention or on request. The
+        /// default is the log start, so that no remaining record is skipped. If
+        /// [`auto_offset_reset`](Self::auto_offset_reset) is none, the default is to return an
+        /// error instead. A warning names the missed records.
         #[must_use]
         pub fn on_trimmed(mut self, reset: OffsetReset) -> Self {
             self.fetch.on_trimmed = Some(reset);

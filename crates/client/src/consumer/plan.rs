@@ -1,11 +1,12 @@
-//! Which partitions to fetch next, and from whom.
+//! Decides which partitions to fetch next, and from which broker.
 //!
-//! 1. Only partitions in `todo` are looked at: those that changed since the last plan, or that wait
-//!    for a moment to come.
-//! 2. Partitions of one leader are fetched together, but busy and idle ones apart. So a busy
-//!    partition is fetched again and again, while the idle ones wait together in one long poll.
-//! 3. A partition is part of at most one fetch at a time. A fetch of busy partitions may bring a
-//!    share of the memory budget, one of idle partitions much less.
+//! 1. Only partitions in `todo` are considered: those that changed since the last plan, or that
+//!    wait for a backoff to expire.
+//! 2. Partitions with the same leader are fetched together, but busy and idle ones separately. A
+//!    busy partition is thus fetched continuously, while the idle ones wait together in one long
+//!    poll.
+//! 3. A partition is part of at most one fetch at a time. A fetch of busy partitions may return a
+//!    share of the memory budget, a fetch of idle partitions much less.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,26 +18,26 @@ use super::slots::{SlotId, Slots};
 use crate::wire::fetch::{FetchAsk, PartitionAsk};
 use crate::wire::session::Assigned;
 
-/// The most fetches that are on their way to one broker.
+/// Maximum number of in-flight fetches per broker.
 const MAX_QUESTIONS_PER_BROKER: usize = 16;
-/// The most partitions in one fetch.
+/// Maximum number of partitions in one fetch.
 const MAX_PARTITIONS_PER_QUESTION: usize = 1_000;
-/// A fetch of busy partitions may bring at most this part of the budget: one eighth.
+/// A fetch of busy partitions may return at most 1/`HOT_SHARE` of the memory budget.
 const HOT_SHARE: usize = 8;
-/// How many bytes a fetch of idle partitions may bring.
+/// Maximum response size for a fetch of idle partitions, in bytes.
 const COLD_BYTES: usize = 1024 * 1024;
 
-/// The number of fetches on their way, by broker address.
+/// The number of in-flight fetches, by broker address.
 pub(super) type Questions = BTreeMap<String, usize>;
 
-/// What the fetcher does next.
+/// The fetcher's next actions.
 #[derive(Debug, Default)]
 pub(super) struct Plan {
     pub(super) asks: Vec<Ask>,
     pub(super) lookups: Vec<(SlotId, Assigned, Lookup, Option<LeaderEpoch>)>,
-    /// When to plan again, if nothing else happens before.
+    /// The time to plan again, unless another event comes first.
     pub(super) wake: Option<Instant>,
-    /// Whether a partition has no known leader.
+    /// True if some partition has no known leader.
     pub(super) leaderless: bool,
 }
 
@@ -48,12 +49,12 @@ pub(super) struct Ask {
     pub(super) slots: Vec<SlotId>,
 }
 
-/// Gives the address of the leader of a slot's partition, and its epoch.
+/// Returns the address and epoch of the leader of a slot's partition.
 pub(super) type LeaderOf<'a> = &'a dyn Fn(&Slot) -> Option<(String, LeaderEpoch)>;
 
 impl Slots {
-    /// Plans the next fetches and lookups, and notes them as on their way. `out` counts the fetches
-    /// that already are; `next_question` numbers the new ones.
+    /// Plans the next fetches and lookups, and marks them as in flight. `out` counts the fetches
+    /// that are already in flight. `next_fetch_id` numbers the new ones.
     pub(super) fn plan(
         &mut self,
         now: Instant,
@@ -129,7 +130,7 @@ impl Slots {
         }
     }
 
-    /// How many bytes a fetch of this many partitions may bring.
+    /// Returns the maximum response size for a fetch of `partitions` partitions.
     fn share_bytes(&self, hot: bool, partitions: usize) -> usize {
         let wanted = partitions * self.options.max_partition_bytes as usize;
         let share = if hot {
@@ -146,7 +147,7 @@ impl Slots {
     fn ask(&mut self, ids: &[SlotId], max_bytes: usize, question: u64, leader_of: LeaderOf<'_>) -> FetchAsk {
         self.reserved_bytes += max_bytes;
         let mut partitions = Vec::with_capacity(ids.len());
-        // The leader fills its answer in this order, so another partition comes first each time.
+        // The leader fills its response in this order, so rotate which partition comes first.
         let turn = question as usize % ids.len().max(1);
         for id in ids[turn..].iter().chain(&ids[..turn]) {
             let Some(slot) = self.by_id.get_mut(id) else {
@@ -171,8 +172,8 @@ impl Slots {
         }
     }
 
-    /// Frees the partitions of a fetch that have another leader by now: the old leader may be dead
-    /// and never answer.
+    /// Releases those partitions of a fetch whose leader has changed. The old leader may be dead
+    /// and never respond.
     pub(super) fn abandon_moved(
         &mut self,
         question: u64,
@@ -227,7 +228,7 @@ mod tests {
             }
         }
 
-        /// Partitions from 100 on have no leader; odd ones are led by b.
+        /// Partitions from 100 on have no leader. Odd ones are led by broker b.
         fn plan(&mut self) -> Plan {
             let leader_of = |slot: &Slot| {
                 let index = slot.partition.partition.0;
@@ -275,7 +276,7 @@ mod tests {
         planner.bring(2, 0, 1);
         let plan = planner.plan();
         assert_eq!(asked(&plan), [("a", vec![2])]);
-        // The newest epoch that was seen travels along (R6), from whichever broker.
+        // The fetch carries the newest epoch seen from any broker (R6).
         assert_eq!(
             plan.asks[0].fetch.partitions[0].leader_epoch,
             Some(LeaderEpoch(5))
@@ -353,7 +354,7 @@ mod tests {
         planner.slots.abandon_moved(0, &[SlotId(0)], "a", &moved);
         let plan = planner.plan();
         assert_eq!(asked(&plan), [("a", vec![0])]);
-        // The late answer is not taken.
+        // The late response is ignored.
         planner.bring(0, 0, 5);
         assert_eq!(planner.slots.buffered_bytes(), 0);
     }

@@ -1,14 +1,13 @@
-//! An error that an application is told again and again.
+//! Rate limit for an error that is returned to the application repeatedly.
 //!
-//! An application that calls for records in a loop and only logs what fails must not take a core by
-//! it: the first call is answered at once, those after it at a pace that slows down to one a
-//! second.
+//! An application that polls in a loop and only logs errors must not use up a core. The first call
+//! gets the error immediately. Later calls get it with a growing delay of up to one second.
 
 use tokio::time::Instant;
 
 use crate::error::Error;
 
-/// The error, and when it may be told next.
+/// An error, and the earliest time at which it may be reported again.
 #[derive(Debug)]
 pub(super) struct Repeated {
     error: Error,
@@ -29,8 +28,8 @@ impl Repeated {
         &self.error
     }
 
-    /// Replaces the error. One of the same kind keeps the pace of the one before it; one of another
-    /// kind is told at once.
+    /// Replaces the error. An error of the same kind keeps the current delay. An error of another
+    /// kind is reported immediately.
     pub(super) fn renew(&mut self, error: Error) {
         if self.error.kind() == error.kind() {
             self.error = error;
@@ -39,12 +38,13 @@ impl Repeated {
         }
     }
 
-    /// When the error may be told again; `None` if it may be told now.
+    /// Returns the time at which the error may be reported again, or `None` if it may be reported
+    /// now.
     pub(super) fn waits_until(&self, now: Instant) -> Option<Instant> {
         self.not_before.filter(|at| *at > now)
     }
 
-    /// The error, if it may be told now.
+    /// Returns the error if it may be reported now.
     pub(super) fn tell(&mut self, now: Instant) -> Option<Error> {
         if self.waits_until(now).is_some() {
             return None;

@@ -1,7 +1,7 @@
 //! The state that a consumer's tasks and handles share: its partitions under a lock, and wake-ups.
 //!
-//! The lock is held briefly and never across an await. Records are handed out only under it, so
-//! that a call that is already on its way gets no record of a partition that was just given up.
+//! The lock is held briefly and never across an await. Records are delivered only under the lock,
+//! so that a call in progress never gets a record of a partition that was just revoked.
 
 use parking_lot::Mutex;
 use tidelog_types::{Offset, TopicPartition};
@@ -22,25 +22,26 @@ use crate::wire::session::Assigned;
 #[derive(Debug)]
 pub(super) struct Shared {
     state: Mutex<State>,
-    /// There may be a record to hand out, or the end was reached. At most one call waits for this.
+    /// Signals that a record may be available, or that the consumer has ended. At most one call
+    /// waits on it.
     ready: Notify,
-    /// There may be something to fetch.
+    /// Signals that there may be something to fetch.
     pub(super) work: Notify,
-    /// The application marked a record of a partition that is leaving, or called for a record while
-    /// a task waited for that: see [`Shared::progress`].
+    /// Signals that the application marked a record of a partition being revoked, or polled while a
+    /// task was waiting for that. See [`Shared::progress`].
     progress: Notify,
     identity: watch::Sender<Identity>,
-    /// Commits go one after another: a later one must not be overtaken by an earlier.
+    /// Serializes commits, so that an earlier commit cannot overwrite a later one.
     pub(super) commits: tokio::sync::Mutex<()>,
 }
 
-/// Who a member is, as its coordinator knows it.
+/// A member's identity at its coordinator.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Identity {
     pub(super) member_id: String,
-    /// 0 while it is not a member.
+    /// The member epoch; 0 while not a member.
     pub(super) epoch: u32,
-    /// Counts joins: a member that was thrown out and joins again begins a new life.
+    /// Incremented when the member is removed from the group and has to join again.
     pub(super) life: u64,
 }
 
@@ -49,15 +50,15 @@ struct State {
     slots: Slots,
     /// The error that every call gets once the consumer has ended.
     end: Option<Repeated>,
-    /// Why the last attempt to join the group or to resume failed, if it did.
+    /// The error of the last attempt to join or resume, if it failed.
     trouble: Option<Error>,
-    /// Whether the application waits for a record at this moment.
+    /// True while the application is waiting for a record.
     is_waiting: bool,
     last_poll: Instant,
     polls: u64,
-    /// Whether [`Shared::progress`] was called since the last call for a record.
+    /// True if [`Shared::progress`] was called since the last poll.
     is_watched: bool,
-    /// Whether a static member gives its name up when it leaves.
+    /// True if a static member releases its instance id when it leaves.
     leaves_for_good: bool,
 }
 
@@ -95,20 +96,21 @@ impl Shared {
         value
     }
 
-    /// Looks at the partitions, or changes them in a way that concerns no other task.
+    /// Accesses the partitions without waking any task. For reads, and for changes that concern no
+    /// other task.
     pub(super) fn look<T>(&self, look: impl FnOnce(&mut Slots) -> T) -> T {
         look(&mut self.state.lock().slots)
     }
 
-    /// Changes the partitions and wakes only the call that waits for a record. For the fetcher.
+    /// Changes the partitions and wakes only the call that waits for a record. Used by the fetcher.
     pub(super) fn bring<T>(&self, change: impl FnOnce(&mut Slots) -> T) -> T {
         let value = change(&mut self.state.lock().slots);
         self.ready.notify_one();
         value
     }
 
-    /// Ends the consumer: every later call for a record gets this error. If called again, the first
-    /// error stays.
+    /// Ends the consumer: every later poll gets this error. If called again, the first error is
+    /// kept.
     pub(super) fn end(&self, error: Error) {
         self.state.lock().end.get_or_insert_with(|| Repeated::new(error));
         self.ready.notify_one();
@@ -116,29 +118,29 @@ impl Shared {
         self.identity.send_modify(|_| ());
     }
 
-    /// Makes a static member give up its name when it leaves.
+    /// Makes a static member release its instance id when it leaves.
     pub(super) fn leave_for_good(&self) {
         self.state.lock().leaves_for_good = true;
     }
 
-    /// Whether a static member gives up its name when it leaves.
+    /// Returns true if a static member releases its instance id when it leaves.
     pub(super) fn leaves_for_good(&self) -> bool {
         self.state.lock().leaves_for_good
     }
 
-    /// Fails with the consumer's final error if it has ended.
+    /// Returns the consumer's fatal error if it has ended.
     pub(super) fn check(&self) -> Result<()> {
         let state = self.state.lock();
         state.end.as_ref().map_or(Ok(()), |end| Err(end.error().clone()))
     }
 
-    /// Notes why an attempt to join or to resume failed, if another one follows; `None` after a
+    /// Records the error of a join or resume attempt that will be retried. Pass `None` after a
     /// success.
     pub(super) fn note_trouble(&self, error: Option<Error>) {
         self.state.lock().trouble = error;
     }
 
-    /// Why the last attempt to join or to resume failed, if it did.
+    /// Returns the error of the last attempt to join or resume, if it failed.
     pub(super) fn trouble(&self) -> Option<Error> {
         self.state.lock().trouble.clone()
     }
@@ -147,8 +149,8 @@ impl Shared {
         self.state.lock().end.is_some()
     }
 
-    /// The next record; with `ends`, `None` once all of them are reached. Cancel-safe: a record
-    /// leaves its buffer only in the moment in which it is returned.
+    /// Waits for the next record. With `ends`, returns `None` once all of them are reached.
+    /// Cancel-safe: a record leaves its buffer only when it is returned.
     pub(super) async fn next(&self, ends: Option<&Ends>) -> Result<Option<ConsumedRecord>> {
         // A consumer that always has records must let other tasks run on its thread.
         tokio::task::coop::consume_budget().await;
@@ -196,24 +198,25 @@ impl Shared {
         polled
     }
 
-    /// When the application last called for a record; `None` if it waits for one now.
+    /// Returns the time of the application's last poll, or `None` if it is waiting for a record
+    /// now.
     pub(super) fn idle_since(&self) -> Option<Instant> {
         let state = self.state.lock();
         (!state.is_waiting).then_some(state.last_poll)
     }
 
-    /// Starts the poll interval anew, as a call for a record would.
+    /// Restarts the poll interval, as a poll would.
     pub(super) fn polled_now(&self) {
         self.state.lock().last_poll = Instant::now();
     }
 
-    /// How often the application called for records, and whether it waits for one now.
+    /// Returns the number of polls so far, and whether the application is waiting for a record now.
     pub(super) fn polls(&self) -> (u64, bool) {
         let state = self.state.lock();
         (state.polls, state.is_waiting)
     }
 
-    /// Resolves at the next call for a record, or at the next mark of a partition that is leaving.
+    /// Resolves at the next poll, or at the next mark on a partition being revoked.
     pub(super) fn progress(&self) -> Notified<'_> {
         let progress = self.progress.notified();
         self.state.lock().is_watched = true;
@@ -278,7 +281,7 @@ impl Shared {
         self.read().into_iter().map(|read| read.partition).collect()
     }
 
-    /// The partitions that are read, in order.
+    /// Returns the assigned partitions, sorted.
     pub(super) fn read(&self) -> Vec<Assigned> {
         let state = self.state.lock();
         let mut all: Vec<_> = state.slots.by_id.values().map(Slot::as_assigned).collect();
@@ -299,10 +302,10 @@ impl Shared {
     }
 }
 
-/// The answer to a call for a record.
+/// The result of one poll for a record.
 enum Polled {
     Now(Result<Option<ConsumedRecord>>),
-    /// Nothing yet: to be tried again after a wake-up, or at this moment.
+    /// Nothing yet. Poll again after a wake-up, or at the given time.
     Later(Option<Instant>),
 }
 
@@ -327,7 +330,7 @@ mod tests {
     use crate::error::ErrorKind;
     use crate::testing::{assigned, batch, partition};
 
-    /// What a loop that only logs what fails is answered in ninety seconds.
+    /// Returns the errors that a polling loop receives in ninety seconds.
     async fn obvious_loop(shared: &Shared) -> Vec<Error> {
         let end = Instant::now() + Duration::from_secs(90);
         let mut lines = Vec::new();

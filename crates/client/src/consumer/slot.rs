@@ -1,8 +1,8 @@
-//! One partition that is read: where it stands, what was fetched ahead, and whether it may be
-//! handed out or fetched now.
+//! The state of one consumed partition: its position, its prefetched batches, and whether it may be
+//! delivered or fetched now.
 //!
-//! A slot lives as long as one ownership: a partition that is given up and comes back gets another
-//! slot, so that a late answer to the first finds nobody.
+//! A slot lasts for one ownership. A partition that is revoked and assigned again gets a new slot,
+//! so that a late response for the old slot is ignored.
 
 use tidelog_record::{Batch, Record};
 use tidelog_types::{LeaderEpoch, Offset, TopicId, TopicPartition};
@@ -17,81 +17,81 @@ use crate::offsets::OffsetAt;
 use crate::record::ConsumedRecord;
 use crate::wire::session::Assigned;
 
-/// A partition counts as idle after this many answers in a row that had something for other
-/// partitions and nothing for it.
+/// A partition counts as idle after this many consecutive responses with records for other
+/// partitions but none for it.
 const COLD_AFTER: u8 = 3;
 
-/// Whether records of a partition may be handed out.
+/// Determines whether a partition's records may be delivered.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Standing {
-    /// Its records are handed out.
+    /// The partition's records are delivered.
     Reading,
-    /// The group assigned it, and the rebalance listener has not returned yet.
+    /// The partition was assigned, but the rebalance listener has not returned yet.
     Arriving,
-    /// It is being given up, or is lost: no more of its records are handed out.
+    /// The partition is being revoked or was lost. No more of its records are delivered.
     Leaving,
 }
 
-/// How far the search for the first offset to read has come.
+/// Progress of the lookup of the start offset.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Start {
     /// The offset is known.
     Known,
-    /// Nobody was asked yet.
+    /// A lookup is needed and has not been sent yet.
     Wanted(Lookup),
-    /// A lookup is on its way.
+    /// A lookup is in flight.
     Asked(Lookup),
 }
 
-/// Where the first offset comes from.
+/// The source of the start offset.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Lookup {
     /// The offset that the group committed.
     Committed,
-    /// An offset of the log.
+    /// An offset that the leader looks up in its log.
     Log(OffsetAt),
 }
 
-/// A partition that is read.
+/// A partition that is being consumed.
 #[derive(Debug)]
 pub(super) struct Slot {
     pub(super) partition: TopicPartition,
-    /// The topic's id: a topic that is created under its name later is another one.
+    /// The topic's id, which distinguishes it from a later topic of the same name.
     pub(super) topic_id: TopicId,
-    /// The member's life in which the group assigned it; none without a group.
+    /// The member's incarnation in which the partition was assigned; `None` without a group.
     pub(super) life: Option<u64>,
     pub(super) standing: Standing,
     pub(super) paused: bool,
     pub(super) start: Start,
-    /// The next record to hand out has at least this offset.
+    /// The next record to deliver has at least this offset.
     pub(super) position: Offset,
-    /// Where the next fetch begins: at the first offset that is not buffered.
+    /// The offset of the next fetch: the first offset that is not buffered.
     pub(super) fetch_offset: Offset,
-    /// The newest leader epoch that was seen in an answer (R6).
+    /// The newest leader epoch seen in a response (R6).
     pub(super) seen_epoch: Option<LeaderEpoch>,
     pub(super) high_watermark: Option<Offset>,
-    /// The fetch that is on its way for this partition, by its number.
+    /// The id of the in-flight fetch for this partition.
     pub(super) in_flight: Option<u64>,
-    /// Failures in a row.
+    /// Number of consecutive failures.
     pub(super) failures: u32,
     pub(super) not_before: Option<Instant>,
-    /// When brokers began to answer that there is no such partition.
+    /// The time at which brokers first reported the partition as unknown.
     pub(super) unknown_since: Option<Instant>,
     pub(super) marks: Marks,
-    /// Whether it stands in the queue of partitions that have something to hand out.
+    /// True if the slot is in the queue of partitions that are ready to deliver.
     pub(super) queued: bool,
-    /// Whether the start is looked up because the position fell out of the log. Marks from before
-    /// then still count.
+    /// True if the start offset is being looked up because the position was out of range. Earlier
+    /// marks stay valid.
     was_reset: bool,
-    /// Whether the log start is looked up to learn on which side of the log the position lies.
+    /// True if the log start is being looked up to learn whether the position is before or after
+    /// the log.
     fell_out: bool,
-    /// Whether the group committed nothing, so that the end of the log is looked up: where that is
-    /// counts for all members.
+    /// True if the log end is being looked up because the group has no committed offset. The result
+    /// must be committed, so that all members start there.
     pub(super) begins_for_all: bool,
     misses: u8,
     buffer: Buffer,
-    /// The error that the application gets after the buffered records. A final one stops the
-    /// reading.
+    /// The error to return after the buffered records. A non-retriable error stops reading.
     failure: Option<Repeated>,
 }
 
@@ -123,7 +123,7 @@ impl Slot {
         }
     }
 
-    /// Moves to another offset. Buffered records, fetches on their way and errors are dropped.
+    /// Moves to another offset. Drops the buffered records, the in-flight fetch and any error.
     pub(super) fn seek(&mut self, to: StartAt) {
         self.drop_buffer();
         self.failure = None;
@@ -154,32 +154,32 @@ impl Slot {
         self.recovered();
     }
 
-    /// Asks for a new position, because the old one fell out of the log. Buffered records are
-    /// handed out before that.
+    /// Requests a new position because the old one is out of range. Buffered records are delivered
+    /// first.
     pub(super) fn reset_to(&mut self, at: OffsetAt) {
         self.start = Start::Wanted(Lookup::Log(at));
         self.was_reset = true;
     }
 
-    /// Asks where the log begins, because the position fell out of it.
+    /// Requests the log start offset because the position is out of range.
     pub(super) fn find_log_start(&mut self) {
         self.reset_to(OffsetAt::Earliest);
         self.fell_out = true;
     }
 
-    /// Whether the lookup that is answered was for that; it is over.
+    /// Returns true if the finished lookup was started by `find_log_start`, and clears the flag.
     pub(super) fn take_fell_out(&mut self) -> bool {
         std::mem::take(&mut self.fell_out)
     }
 
-    /// Drops the buffered records. An answer that is on its way will be ignored.
+    /// Drops the buffered records. The response to an in-flight fetch will be ignored.
     pub(super) fn drop_buffer(&mut self) {
         self.buffer = Buffer::default();
         self.in_flight = None;
         self.fetch_offset = self.position;
     }
 
-    /// As a group assigns it.
+    /// Returns the partition with its topic id.
     pub(super) fn as_assigned(&self) -> Assigned {
         Assigned {
             partition: self.partition.clone(),
@@ -191,8 +191,8 @@ impl Slot {
         self.seen_epoch = self.seen_epoch.max(Some(epoch));
     }
 
-    /// Tells the application of an error after the buffered records, and again and again: until a
-    /// seek if the error is final, else until a fetch succeeds.
+    /// Sets the error to return after the buffered records. A non-retriable error repeats until a
+    /// seek, a retriable one until a fetch succeeds.
     pub(super) fn fail(&mut self, error: Error) {
         match &mut self.failure {
             Some(failure) => failure.renew(error),
@@ -200,13 +200,13 @@ impl Slot {
         }
     }
 
-    /// Whether a final error has stopped the reading.
+    /// Returns true if a non-retriable error has stopped reading.
     fn is_stopped(&self) -> bool {
         let failure = self.failure.as_ref();
         failure.is_some_and(|failure| !failure.error().is_retriable())
     }
 
-    /// If all there is to hand out is an error that was told already: when it is told again.
+    /// If the slot holds only an error that was already reported, returns when it is due again.
     pub(super) fn repeats_at(&self, now: Instant) -> Option<Instant> {
         let failure = self.failure.as_ref().filter(|_| self.buffer.is_empty());
         failure?.waits_until(now)
@@ -222,20 +222,21 @@ impl Slot {
         self.recovered();
     }
 
-    /// Ends the pause after failures, and the error if it was a passing one.
+    /// Resets the backoff, and clears the error if it is retriable.
     fn recovered(&mut self) {
         self.failures = 0;
         self.not_before = None;
         self.failure.take_if(|failure| failure.error().is_retriable());
     }
 
-    /// Whether the last fetches brought records. Such partitions are fetched apart from idle ones.
+    /// Returns true if recent fetches returned records. Such partitions are fetched separately from
+    /// idle ones.
     pub(super) fn is_hot(&self) -> bool {
         self.misses < COLD_AFTER
     }
 
-    /// Notes a fetch that brought nothing for this partition. With `waited` the broker had held it
-    /// for as long as it may; else it answered because of other partitions.
+    /// Records a fetch that returned nothing for this partition. `waited` is true if the broker
+    /// held the fetch for the full wait, and false if it responded early for other partitions.
     pub(super) fn missed(&mut self, waited: bool) {
         self.misses = if waited {
             COLD_AFTER
@@ -248,7 +249,7 @@ impl Slot {
         self.buffer.size_bytes()
     }
 
-    /// Whether the partition should be fetched now, with at most `cap_bytes` buffered.
+    /// Returns true if the partition should be fetched now, given a buffer limit of `cap_bytes`.
     pub(super) fn wants_fetch(&self, cap_bytes: usize) -> bool {
         self.standing == Standing::Reading
             && self.start == Start::Known
@@ -258,7 +259,7 @@ impl Slot {
             && self.buffer.size_bytes() < cap_bytes
     }
 
-    /// The lookup that is needed before the partition can be fetched, if any.
+    /// Returns the lookup that is needed before the partition can be fetched, if any.
     pub(super) fn wants_lookup(&self) -> Option<Lookup> {
         match self.start {
             Start::Wanted(lookup)
@@ -285,7 +286,7 @@ impl Slot {
         self.pass_finished();
     }
 
-    /// Whether there is a record or an error to hand out.
+    /// Returns true if there is a record or an error to deliver.
     pub(super) fn has_something(&self) -> bool {
         self.standing == Standing::Reading
             && !self.paused
@@ -293,8 +294,8 @@ impl Slot {
             && (!self.buffer.is_empty() || self.failure.is_some())
     }
 
-    /// Hands out the next record and moves the position behind it. Once the buffer is empty it
-    /// hands out the error, if there is one and it is time to tell it.
+    /// Returns the next record and advances the position. Once the buffer is empty, returns the
+    /// slot's error if there is one and it is due.
     pub(super) fn next(&mut self, now: Instant) -> Option<Result<ConsumedRecord, Error>> {
         loop {
             let (record, epoch) = match self.buffer.next() {
@@ -338,7 +339,7 @@ impl Slot {
         self.failure.as_mut()?.tell(now).map(Err)
     }
 
-    /// Whether a batch was begun and is not at its end.
+    /// Returns true if a batch is partly read.
     pub(super) fn is_within_batch(&self) -> bool {
         self.buffer.is_within_batch()
     }
@@ -350,7 +351,7 @@ impl Slot {
         self.fail(error);
     }
 
-    /// Moves the position past batches that hold nothing more.
+    /// Moves the position past fully read batches.
     fn pass_finished(&mut self) {
         if let Some(next) = self.buffer.take_finished()
             && next > self.position

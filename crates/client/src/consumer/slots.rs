@@ -1,6 +1,6 @@
-//! All partitions that a consumer reads: they take turns in handing out records.
+//! All partitions of a consumer, which deliver their records round-robin.
 //!
-//! This module is pure: answers of brokers go in, records come out, and [`super::plan`] says what
+//! This module is pure: broker responses go in, records come out, and [`super::plan`] decides what
 //! to fetch. [`super::shared`] adds the lock and the wake-ups.
 
 use std::collections::{BTreeSet, HashMap, VecDeque};
@@ -17,28 +17,28 @@ use crate::error::{Error, Result};
 use crate::record::ConsumedRecord;
 use crate::wire::session::Assigned;
 
-/// A slot's number. No number is used twice.
+/// Identifies a slot. Ids are never reused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) struct SlotId(pub(super) u64);
 
-/// A leader's answer for one partition, with its checksums verified.
+/// A fetch response for one partition, with its checksums verified.
 #[derive(Debug)]
 pub(super) struct Brought {
     pub(super) leader_epoch: LeaderEpoch,
     pub(super) high_watermark: Offset,
     pub(super) batches: Vec<Batch>,
-    /// Offset and cause of the first damaged batch. Batches behind it were dropped.
+    /// Offset and cause of the first corrupt batch. Later batches were dropped.
     pub(super) damaged: Option<(Offset, String)>,
 }
 
-/// What the partitions have for a call that wants a record.
+/// The result of taking the next record from the partitions.
 #[derive(Debug, Default)]
 pub(super) struct HandedOut {
     /// A record, or a partition's error.
     pub(super) record: Option<Result<ConsumedRecord>>,
-    /// Whether handing this out made room for another fetch.
+    /// True if taking the record made room for another fetch.
     pub(super) is_hungry: bool,
-    /// When the next error is due again that was told before, if there is nothing else to hand out.
+    /// If there is nothing to deliver, the time at which a throttled error is due again.
     pub(super) repeats_at: Option<Instant>,
 }
 
@@ -49,17 +49,17 @@ pub(super) struct Slots {
     pub(super) by_id: HashMap<SlotId, Slot>,
     by_name: HashMap<TopicPartition, SlotId>,
     next_id: u64,
-    /// The partitions that have something to hand out. The front one has its turn until its batch
-    /// ends.
+    /// The partitions that have a record or error to deliver. The front one keeps its turn until
+    /// its batch ends.
     ready: VecDeque<SlotId>,
-    /// The partitions that the next plan looks at.
+    /// The partitions that the next plan considers.
     pub(super) todo: BTreeSet<SlotId>,
     buffered_bytes: usize,
-    /// Bytes that the fetches on their way may bring.
+    /// Bytes reserved for the responses of in-flight fetches.
     pub(super) reserved_bytes: usize,
-    /// Whether a fetch was put off because there was no room for its answer.
+    /// True if a fetch was postponed because there was no room for its response.
     pub(super) starved: bool,
-    /// Whether anything was committed.
+    /// True if any offset has been committed.
     pub(super) commits: bool,
 }
 
@@ -79,7 +79,7 @@ impl Slots {
         }
     }
 
-    /// Adds a partition. Its records are handed out once [`Self::begin`] was called.
+    /// Adds a partition. Its records are delivered after [`Self::begin`] is called.
     pub(super) fn add(&mut self, read: Assigned, life: Option<u64>) -> SlotId {
         let id = SlotId(self.next_id);
         self.next_id += 1;
@@ -103,7 +103,8 @@ impl Slots {
         }
     }
 
-    /// Stops fetching a partition and handing out its records. Its marks stay until it is removed.
+    /// Stops fetching a partition and delivering its records. Its marks are kept until it is
+    /// removed.
     pub(super) fn leave(&mut self, id: SlotId) {
         self.with(id, |slot| {
             slot.standing = Standing::Leaving;
@@ -111,7 +112,7 @@ impl Slots {
         });
     }
 
-    /// It is gone.
+    /// Removes a partition and its buffered records.
     pub(super) fn remove(&mut self, id: SlotId) {
         if let Some(slot) = self.by_id.remove(&id) {
             self.buffered_bytes -= slot.buffered_bytes();
@@ -125,7 +126,7 @@ impl Slots {
         self.by_name.get(partition).copied()
     }
 
-    /// The slot of a partition, if it belongs to the topic with this id.
+    /// Returns a partition's slot id if the slot belongs to `topic_id`.
     pub(super) fn id_of(&self, partition: &TopicPartition, topic_id: TopicId) -> Option<SlotId> {
         let id = self.id(partition)?;
         (self.by_id.get(&id)?.topic_id == topic_id).then_some(id)
@@ -140,20 +141,19 @@ impl Slots {
         self.by_id.get_mut(&self.by_name.get(partition).copied()?)
     }
 
-    /// The partitions that were assigned in this life of the member and not given up yet.
+    /// Returns the partitions that were assigned in this incarnation and are still owned.
     pub(super) fn owned(&self, life: u64) -> BTreeSet<Assigned> {
         let of_life = self.by_id.values().filter(|slot| slot.life == Some(life));
         of_life.map(Slot::as_assigned).collect()
     }
 
-    /// Whether the slot still exists and was assigned in this life.
+    /// Returns true if the slot still exists and was assigned in this incarnation.
     pub(super) fn is_of_life(&self, id: SlotId, life: u64) -> bool {
         let slot = self.by_id.get(&id);
         slot.is_some_and(|slot| slot.life == Some(life))
     }
 
-    /// Changes a slot, and brings the sum of buffered bytes, the turns and the next plan up to
-    /// date.
+    /// Changes a slot, then updates the buffered byte count, the ready queue and `todo`.
     pub(super) fn with<T>(&mut self, id: SlotId, change: impl FnOnce(&mut Slot) -> T) -> Option<T> {
         let slot = self.by_id.get_mut(&id)?;
         let before = slot.buffered_bytes();
@@ -167,8 +167,8 @@ impl Slots {
         Some(value)
     }
 
-    /// Hands out the next record: from one partition until its batch ends, then from the next. With
-    /// `ends`, only records below these offsets.
+    /// Returns the next record. Stays with one partition until its batch ends, then moves to the
+    /// next. With `ends`, returns only records below those offsets.
     pub(super) fn hand_out(&mut self, ends: Option<&Ends>, now: Instant) -> HandedOut {
         let mut passed = 0;
         let mut repeats_at: Option<Instant> = None;
@@ -218,13 +218,13 @@ impl Slots {
         }
     }
 
-    /// Whether every partition has reached its end.
+    /// Returns true if every partition has reached its offset in `ends`.
     pub(super) fn have_reached(&self, ends: &Ends) -> bool {
         ends.iter()
             .all(|(partition, end)| self.get(partition).is_none_or(|slot| is_behind(slot, *end)))
     }
 
-    /// Buffers the answer to a fetch for one partition, unless another fetch has taken its place.
+    /// Buffers one partition's fetch response, unless that fetch has been superseded.
     pub(super) fn brought(&mut self, id: SlotId, question: u64, brought: Brought) {
         let reset = |slot: &mut Slot| {
             if slot.in_flight != Some(question) {
@@ -245,7 +245,8 @@ impl Slots {
         self.with(id, reset);
     }
 
-    /// Frees a partition for the next fetch, if an answer did not mention it or will never come.
+    /// Releases a partition for the next fetch, because the response omitted it or will never
+    /// arrive.
     pub(super) fn unanswered(&mut self, id: SlotId, question: u64, answered: bool) {
         self.with(id, |slot| {
             if slot.in_flight == Some(question) {
@@ -257,8 +258,8 @@ impl Slots {
         });
     }
 
-    /// Notes that a fetch was refused for one partition. `again_at_once` is true if the refusal
-    /// named another leader.
+    /// Handles a refused fetch for one partition. `retry_now` is true if the refusal named another
+    /// leader.
     pub(super) fn refused(
         &mut self,
         id: SlotId,
@@ -276,9 +277,9 @@ impl Slots {
         });
     }
 
-    /// Ends the reading of partitions whose topic is gone, with the error that `gone` gives;
-    /// buffered records are handed out before it. Members of a group are left alone: their group
-    /// takes such partitions away.
+    /// Fails the partitions of deleted topics with the error that `gone` returns. Buffered records
+    /// are delivered first. Group members are not affected, because the group revokes such
+    /// partitions.
     pub(super) fn lose_topics(&mut self, gone: impl Fn(&Slot) -> Option<Error>) {
         let ids: Vec<SlotId> = self.by_id.keys().copied().collect();
         for id in ids {
@@ -311,8 +312,8 @@ impl Slots {
         });
     }
 
-    /// What may be committed now, of these partitions or of all. An application that never commits
-    /// does not begin to by where it began.
+    /// Returns the committable offsets of the partitions in `of`, or of all partitions. Start
+    /// offsets are included only if the application has marked or committed something.
     pub(super) fn committable(&self, of: Option<&BTreeSet<SlotId>>) -> Vec<(SlotId, Assigned, Committable)> {
         let commits = self.commits || self.by_id.values().any(|slot| slot.marks.any());
         let of_slot = |slot: &Slot| {
@@ -327,7 +328,7 @@ impl Slots {
             .collect()
     }
 
-    /// How many bytes the next fetches may bring.
+    /// Returns the number of bytes available for new fetches.
     pub(super) fn room_bytes(&self) -> usize {
         let taken = self.buffered_bytes + self.reserved_bytes;
         self.options.budget_bytes().saturating_sub(taken)

@@ -1,13 +1,14 @@
-//! The cluster that a client belongs to: that of the first broker that answered. A client never
-//! changes its cluster.
+//! Binds a client to the cluster of the first broker that responds. A client never switches
+//! clusters.
 //!
-//! 1. Every call carries the cluster's id, so that a broker of another cluster refuses it
-//!    ([`crate::connection`]); should a broker be too old to refuse, the client drops its answer.
-//! 2. An address at which another cluster answers is passed over, like one at which nobody answers:
-//!    it may have been given to somebody else while our brokers live on elsewhere.
-//! 3. The client is *astray* when it has tried every address for a while, another cluster answered
-//!    at one of them, and its own cluster at none. All calls fail for good then. The client goes on
-//!    looking, and works again once one of its own brokers answers.
+//! 1. Every call carries the cluster id, so that a broker of another cluster refuses it
+//!    ([`crate::connection`]). If a broker is too old to refuse, the client drops its response.
+//! 2. An address at which another cluster responds is skipped like an unreachable one. The address
+//!    may have been reassigned while this cluster's brokers still run elsewhere.
+//! 3. The client has *lost its cluster* when it has tried every address for a while, another
+//!    cluster responded at one of them, and its own cluster at none. All calls then fail with a
+//!    non-retriable error. The client keeps searching, and recovers once a broker of its own
+//!    cluster responds.
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -19,18 +20,19 @@ use tokio::time::Instant;
 use super::MetadataAnswer;
 use crate::error::{Error, ErrorKind, Result};
 
-/// How long another cluster's brokers must answer, and none of our own, before the client counts as
-/// astray. Brokers that were all restarted at once are usually back by then.
+/// Time without a response from the client's own cluster, while another cluster responds, before
+/// the client has lost its cluster. Brokers that were all restarted at once are usually back by
+/// then.
 const ASTRAY_AFTER: Duration = Duration::from_secs(2);
 
-/// The cluster's id, and how the search for its brokers goes.
+/// The id of the client's cluster, and the state of the search for its brokers.
 #[derive(Debug, Default)]
 pub(crate) struct Home {
     id: Arc<OnceLock<ClusterId>>,
     search: Mutex<Search>,
 }
 
-/// What failed since one of our brokers last answered.
+/// The failures since a broker of the client's cluster last responded.
 #[derive(Debug, Default)]
 struct Search {
     failures: usize,
@@ -39,7 +41,7 @@ struct Search {
 }
 
 impl Home {
-    /// For a client whose calls carry this id once it is known.
+    /// Creates the state. `id` is shared with the connections, which send it once it is known.
     pub(crate) fn new(id: Arc<OnceLock<ClusterId>>) -> Self {
         Self {
             id,
@@ -47,8 +49,8 @@ impl Home {
         }
     }
 
-    /// Passes an answer on if it comes from our cluster. The first answer decides which one that
-    /// is.
+    /// Accepts a response only if it comes from the client's cluster. The first response determines
+    /// that cluster.
     pub(super) fn welcome(&self, answer: MetadataAnswer) -> Result<MetadataAnswer> {
         match (self.id.get(), answer.cluster_id) {
             (None, None) => Ok(answer),
@@ -67,13 +69,13 @@ impl Home {
         }
     }
 
-    /// Notes that one of our brokers answered.
+    /// Records that a broker of the client's cluster responded.
     pub(super) fn answered(&self) {
         *self.search.lock() = Search::default();
     }
 
-    /// Notes that one of `addresses` known addresses failed. Returns an error if the client is
-    /// astray now.
+    /// Records a failure at one address; `addresses` is the number of known addresses. Returns an
+    /// error if the client has now lost its cluster.
     pub(super) fn failed(&self, error: &Error, addresses: usize, now: Instant) -> Option<Error> {
         let mut search = self.search.lock();
         search.failures += 1;

@@ -1,10 +1,10 @@
-//! The client's picture of the cluster, put together from the answers of brokers. Some of them lag
-//! behind others, but the picture only moves forward.
+//! The client's view of the cluster, merged from broker responses. Some brokers lag behind others,
+//! but the view only moves forward.
 //!
-//! Each answer says up to which entry of the metadata log its broker had read. For each topic the
-//! answer with the highest index counts: a broker that lags behind makes no topic vanish and brings
-//! none back. So a topic's id that is replaced, by another or by none, is gone, until a newer
-//! answer has it again, under this name or another: then the topic was restored.
+//! Each response carries the metadata log index that its broker had reached. For each topic, the
+//! response with the highest index wins, so a lagging broker can neither remove a topic nor bring
+//! one back. A topic id that is replaced or removed counts as deleted. If a newer response contains
+//! the id again, under any name, the topic was restored.
 
 use std::collections::{BTreeMap, HashMap, HashSet, VecDeque};
 
@@ -15,34 +15,34 @@ use tokio::time::Instant;
 
 use crate::error::{Error, ErrorKind, Result};
 
-/// How many ids of deleted topics are remembered: requests and records that are on their way may
-/// still name them.
+/// Maximum number of deleted topic ids to remember. In-flight requests and records may still refer
+/// to them.
 const MAX_GONE: usize = 1_000;
 
-/// Where a leader is, as a refusal tells it.
+/// The current leader according to a refusal.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct LeaderHint {
     pub(crate) broker: BrokerId,
     pub(crate) epoch: LeaderEpoch,
-    /// `host:port`; empty if the broker that told it does not know.
+    /// The leader's `host:port`; empty if the refusing broker does not know it.
     pub(crate) address: String,
 }
 
-/// A partition's leader as last heard of.
+/// A partition's last known leader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(crate) struct PartitionLeader {
     pub(crate) leader: Option<BrokerId>,
     pub(crate) epoch: LeaderEpoch,
 }
 
-/// A topic, as the newest metadata have it.
+/// A topic according to the newest metadata.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct TopicEntry {
     pub(crate) topic_id: TopicId,
     pub(crate) partitions: Vec<PartitionLeader>,
 }
 
-/// An answer of Admin.Metadata, in domain types.
+/// An Admin.Metadata response, in domain types.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct MetadataAnswer {
     pub(crate) cluster_id: Option<ClusterId>,
@@ -52,70 +52,72 @@ pub(crate) struct MetadataAnswer {
     pub(crate) topics: Vec<TopicTold>,
 }
 
-/// What an answer says of one topic.
+/// One topic in a metadata response.
 #[derive(Debug, Clone)]
 pub(crate) struct TopicTold {
     pub(crate) name: TopicName,
-    /// The index of the metadata that this comes from. Pages of one answer may differ in it.
+    /// The metadata index of this entry. It may differ between the pages of one response.
     pub(crate) index: u64,
     pub(crate) entry: Result<TopicEntry>,
 }
 
-/// Everything known at one moment; immutable.
+/// An immutable view of the cluster's metadata at one moment.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Snapshot {
     pub(crate) cluster_id: Option<ClusterId>,
     pub(crate) index: u64,
-    /// Counts answers, so that a task can tell whether one came while it waited.
+    /// Number of responses so far, so that a task can detect one that arrived while it waited.
     pub(crate) answers: u64,
-    /// The number of the newest question that was answered; 0 before the first answer.
+    /// The number of the newest request that got a response; 0 before the first response.
     pub(crate) question: u64,
     pub(crate) brokers: BTreeMap<BrokerId, String>,
-    /// The error that all calls fail with while only another cluster's brokers answer.
+    /// The error that all calls fail with while only another cluster's brokers respond.
     pub(crate) astray: Option<Error>,
     topics: HashMap<TopicName, Told>,
-    /// Ids of topics that were known and are gone, the newest last.
+    /// Ids of known topics that were deleted, newest last.
     gone: VecDeque<TopicId>,
 }
 
-/// What the answers say of a topic's name.
+/// The cached state of one topic name.
 #[derive(Debug, Clone)]
 struct Told {
     entry: Result<TopicEntry>,
-    /// The index of the metadata that this comes from.
+    /// The metadata index of this entry.
     index: u64,
-    /// When the client first heard that there is no such topic, while that holds.
+    /// If the topic is unknown, the time at which it was first reported as unknown.
     unknown_since: Option<Instant>,
 }
 
 impl Snapshot {
-    /// What is known of a topic; `None` if nothing was told yet.
+    /// Returns a topic's entry or error, or `None` if no response has mentioned it yet.
     pub(crate) fn topic(&self, name: &TopicName) -> Option<&Result<TopicEntry>> {
         self.topics.get(name).map(|told| &told.entry)
     }
 
-    /// The topic of that name if it has this id.
+    /// Returns the topic `name` if it has this id.
     pub(crate) fn entry(&self, name: &TopicName, id: TopicId) -> Option<&TopicEntry> {
         let entry = self.topic(name)?.as_ref().ok()?;
         (entry.topic_id == id).then_some(entry)
     }
 
-    /// The id of the topic that has this name now.
+    /// Returns the id of the topic that has this name now.
     pub(crate) fn id(&self, name: &TopicName) -> Option<TopicId> {
         Some(self.topic(name)?.as_ref().ok()?.topic_id)
     }
 
-    /// Whether a topic was deleted. One that this client never heard of is not known to be.
+    /// Returns true if the topic is known to be deleted. Returns false for a topic that this client
+    /// has never seen.
     pub(crate) fn is_gone(&self, id: TopicId) -> bool {
         self.gone.contains(&id)
     }
 
-    /// Since when there is no topic of that name, as far as was told.
+    /// Returns the time since which brokers have reported the topic as unknown.
     pub(crate) fn unknown_since(&self, name: &TopicName) -> Option<Instant> {
         self.topics.get(name)?.unknown_since
     }
 
-    /// The leader of a partition of the topic with this id, with its address, if both are known.
+    /// Returns a partition's leader, epoch and address, if the topic has this id and they are
+    /// known.
     pub(crate) fn leader(
         &self,
         name: &TopicName,
@@ -132,7 +134,7 @@ impl Snapshot {
         self.answers += 1;
         self.astray = None;
         self.cluster_id = answer.cluster_id.or(self.cluster_id);
-        // A broker that lags behind may still know of topics that we do not, but not of newer
+        // A lagging broker may still know topics that the client does not, but never newer
         // addresses.
         if answer.index >= self.index || self.brokers.is_empty() {
             self.index = answer.index;
@@ -159,9 +161,9 @@ impl Snapshot {
         }
     }
 
-    /// Notes that this client deleted or created the topic of a name, with the metadata entry at
-    /// `index`. Older answers about that name no longer count; until a newer one comes, looking the
-    /// topic up gives `until_told`.
+    /// Records that this client deleted or created the topic `name` with the metadata entry at
+    /// `index`. Older responses for that name are ignored from now on. Until a newer one arrives,
+    /// lookups return `interim_error`.
     pub(crate) fn supersede(
         &mut self,
         name: &TopicName,
@@ -183,9 +185,8 @@ impl Snapshot {
         self.gone.extend(lost);
     }
 
-    /// Adopts a leader that a refusal named, if its epoch is newer than the one known. `id` is the
-    /// topic id that the refused request carried, if any. Returns true if the leader can be asked
-    /// now.
+    /// Adopts the leader from a refusal if its epoch is newer than the known one. `id` is the topic
+    /// id of the refused request, if any. Returns true if requests can now go to that leader.
     pub(crate) fn apply_hint(
         &mut self,
         partition: &TopicPartition,
@@ -225,8 +226,8 @@ impl Told {
         }
     }
 
-    /// Merges what another answer says. Returns the topic's id if the answer shows that the topic
-    /// is gone.
+    /// Merges the entry from another response. Returns the old topic id if the response shows that
+    /// the topic was deleted.
     fn merge(&mut self, told: Result<TopicEntry>, index: u64) -> Option<TopicId> {
         match (&mut self.entry, told) {
             (Ok(known), Ok(told)) if known.topic_id == told.topic_id => {
@@ -257,15 +258,15 @@ impl TopicEntry {
     }
 }
 
-/// The refusal for a partition number that a topic does not have. It is final: partitions are added
-/// seldom, and a mistaken number is no reason to wait.
+/// Returns the error for a partition index that a topic does not have. It is not retriable:
+/// partitions are rarely added, and a wrong index is no reason to wait.
 pub(crate) fn no_such_partition(topic: &TopicName, partition: PartitionIndex, count: usize) -> Error {
     let message = format!("topic {topic} has {count} partitions, so there is no partition {partition}");
     Error::new(ErrorKind::Refused(ErrorCode::UnknownTopicOrPartition), message).for_good()
 }
 
-/// The failure of requests for a topic that was deleted. A topic that was created under its name
-/// since is another topic, and the message says so.
+/// Returns the error for requests to a deleted topic. If the name has been reused, the message
+/// explains that the new topic is a different one.
 pub(crate) fn topic_gone(topic: &TopicName, id: TopicId, snapshot: &Snapshot) -> Error {
     let now = match snapshot.id(topic) {
         Some(now) => format!("; the topic that has its name now, {now}, is another one"),

@@ -146,7 +146,7 @@ fn a_topic_made_anew_is_another_one_and_a_lagging_broker_does_not_bring_the_old_
     let mut snapshot = Snapshot::default();
     snapshot.merge(told(10, Ok(entry(1, 1, 4))));
     snapshot.merge(told(12, Ok(entry(2, 2, 0))));
-    // Its leader epoch is lower than the old one's: they have nothing to do with each other.
+    // The new topic's leader epoch is lower than the old topic's, but the two are unrelated.
     assert_eq!(snapshot.id(&name()), Some(topic_id(2)));
     assert!(snapshot.is_gone(topic_id(1)) && !snapshot.is_gone(topic_id(2)));
     for stale in [Ok(entry(1, 1, 9)), Err(unknown())] {
@@ -163,7 +163,7 @@ fn a_topic_made_anew_is_another_one_and_a_lagging_broker_does_not_bring_the_old_
         !snapshot.apply_hint(&partition(), Some(topic_id(1)), &hint),
         "the old topic's"
     );
-    // One that was never heard of may be newer than what is known.
+    // An id that the client has never seen may be newer than its metadata.
     assert!(!snapshot.is_gone(topic_id(3)));
 }
 
@@ -176,12 +176,12 @@ fn a_client_reads_its_own_deletions_and_creations() {
     metadata.created("orders", 13, topic_id(2));
     assert_ne!(metadata.version(), before);
     assert!(metadata.snapshot().is_gone(topic_id(1)));
-    // A broker that lags behind knows only the old one.
+    // A lagging broker knows only the old topic.
     metadata.merge(told(11, Ok(entry(1, 1, 4))));
     assert_eq!(metadata.snapshot().id(&name()), None);
     metadata.merge(told(14, Ok(entry(2, 1, 0))));
     assert_eq!(metadata.snapshot().id(&name()), Some(topic_id(2)));
-    // A broker told of it before the call that made it returned.
+    // A broker reported the topic before the create call returned.
     metadata.created("orders", 13, topic_id(2));
     assert_eq!(metadata.snapshot().id(&name()), Some(topic_id(2)));
 }
@@ -349,7 +349,7 @@ async fn whoever_gives_up_waiting_is_told_the_cause() {
     task.abort();
 }
 
-/// One broker takes questions and never answers, the others do.
+/// One broker accepts requests and never responds. The others respond.
 struct OneIsMute(AtomicUsize);
 
 impl AskMetadata for OneIsMute {
@@ -375,7 +375,7 @@ async fn a_broker_that_does_not_answer_holds_nothing_up() {
     }
 }
 
-/// Nobody is there.
+/// A source whose brokers all refuse connections.
 #[derive(Default)]
 struct NobodyThere(AtomicUsize);
 
@@ -392,7 +392,7 @@ async fn while_nobody_is_there_brokers_are_asked_once_a_second_whoever_waits() {
     let nobody = Arc::new(NobodyThere::default());
     let task = tokio::spawn(Arc::clone(&metadata).run(Arc::clone(&nobody)));
     let end = Instant::now() + Duration::from_mins(1);
-    // Partitions that fail nudge without a pause.
+    // Failing partitions request refreshes continuously.
     while Instant::now() < end {
         metadata.request_refresh();
         tokio::time::sleep(Duration::from_millis(1)).await;
@@ -402,7 +402,7 @@ async fn while_nobody_is_there_brokers_are_asked_once_a_second_whoever_waits() {
     task.abort();
 }
 
-/// Answers when it is told to, each question with the topic as it was when it was asked.
+/// Responds only when released, with the topic as it was when the request arrived.
 struct Held {
     topic: Arc<AtomicUsize>,
     release: Arc<tokio::sync::Semaphore>,
@@ -427,7 +427,7 @@ async fn an_answer_to_an_earlier_question_is_not_taken_for_what_holds_now() {
     };
     let task = tokio::spawn(Arc::clone(&metadata).run(held));
     tokio::task::yield_now().await;
-    // The question is on its way while the topic is made anew.
+    // The topic is recreated while the request is in flight.
     topic.store(2, Ordering::Relaxed);
     let deadline = Instant::now() + Duration::from_secs(5);
     let asking = metadata.ask_anew([name()], deadline);

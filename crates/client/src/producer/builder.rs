@@ -1,4 +1,4 @@
-//! A producer's options, with Kafka's names and defaults where a reason is not given.
+//! Producer options. Names and defaults are Kafka's unless a reason is given.
 
 use std::time::Duration;
 
@@ -11,14 +11,14 @@ use super::queue::BatchSettings;
 use crate::client::Client;
 use crate::error::{Error, Result};
 
-/// Batches of a partition that a broker remembers of an idempotent producer (R9).
+/// Number of batches per partition that a broker remembers for an idempotent producer (R9).
 const MAX_IN_FLIGHT_IDEMPOTENT: usize = 5;
-/// The most without idempotence.
+/// Maximum number of in-flight batches per partition without idempotence.
 const MAX_IN_FLIGHT: usize = 1_000;
-/// The largest buffer memory, bytes.
+/// Upper limit for the buffer memory, in bytes.
 const MAX_BUFFER_MEMORY: usize = u32::MAX as usize;
 
-/// When the cluster acknowledges a record.
+/// The condition under which the cluster acknowledges a record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub enum Acks {
     /// When every in-sync replica has it on stable storage. There must be at least
@@ -54,7 +54,7 @@ pub struct ProducerBuilder {
     settings: Settings,
 }
 
-/// The options after they were checked.
+/// The validated producer options.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Settings {
     pub(crate) acks: Acks,
@@ -77,7 +77,7 @@ impl ProducerBuilder {
         }
     }
 
-    /// When a record counts as stored; [`Acks::All`] by default. Less than that needs
+    /// Sets when a record is acknowledged; [`Acks::All`] by default. Weaker levels require
     /// [`enable_idempotence(false)`](Self::enable_idempotence).
     #[must_use]
     pub fn acks(mut self, acks: Acks) -> Self {
@@ -85,81 +85,81 @@ impl ProducerBuilder {
         self
     }
 
-    /// Whether records are numbered so that a retry never stores one twice or out of order; true by
-    /// default.
+    /// Sets whether records carry sequence numbers, so that a retry never duplicates or reorders
+    /// them; true by default.
     #[must_use]
     pub fn enable_idempotence(mut self, idempotent: bool) -> Self {
         self.settings.idempotent = idempotent;
         self
     }
 
-    /// How long a batch waits for more records before it is sent. Zero by default: a lone record
-    /// waits for nothing, and a flood makes large batches all the same, since a batch grows while
-    /// others of its partition are in flight.
+    /// Sets how long a batch waits for more records before it is sent; zero by default. With zero,
+    /// a single record is sent at once. Heavy load still produces large batches, because a batch
+    /// grows while earlier batches of its partition are in flight.
     #[must_use]
     pub fn linger(mut self, linger: Duration) -> Self {
         self.settings.linger = linger;
         self
     }
 
-    /// The size up to which a batch grows, bytes, uncompressed; 256 KiB by default. A larger record
-    /// gets a batch of its own.
+    /// Sets the maximum uncompressed size of a batch, in bytes; 256 KiB by default. A larger record
+    /// gets its own batch.
     #[must_use]
     pub fn batch_size(mut self, bytes: usize) -> Self {
         self.settings.batch_size = bytes;
         self
     }
 
-    /// How much may wait for acknowledgement, bytes; 32 MiB by default. Beyond it, enqueueing
-    /// waits.
+    /// Sets the memory for unacknowledged records, in bytes; 32 MiB by default. When it is full,
+    /// enqueueing waits.
     #[must_use]
     pub fn buffer_memory(mut self, bytes: usize) -> Self {
         self.settings.buffer_memory = bytes;
         self
     }
 
-    /// The largest record, bytes, with what frames it in its batch; 1 MiB by default. A larger one
-    /// is refused when it is enqueued.
+    /// Sets the maximum size of a record including its batch framing, in bytes; 1 MiB by default. A
+    /// larger record is refused when it is enqueued.
     #[must_use]
     pub fn max_request_size(mut self, bytes: usize) -> Self {
         self.settings.max_request_size = bytes;
         self
     }
 
-    /// How many batches of one partition are sent before the first is acknowledged; 5 by default,
-    /// which is the most with idempotence. Without idempotence and with more than 1, a retry may
-    /// come to stand behind a record that was sent later.
+    /// Sets the maximum number of unacknowledged batches per partition. The default is 5, which is
+    /// also the maximum with idempotence. Without idempotence, a value above 1 lets retries reorder
+    /// records.
     #[must_use]
     pub fn max_in_flight_requests_per_partition(mut self, batches: usize) -> Self {
         self.settings.max_in_flight = batches;
         self
     }
 
-    /// How long a record is tried for, from its enqueueing on; 120 s by default. Then it fails with
-    /// [`ErrorKind::TimedOut`](crate::ErrorKind::TimedOut).
+    /// Sets how long a record is retried after it is enqueued; 120 s by default. The record then
+    /// fails with [`ErrorKind::TimedOut`](crate::ErrorKind::TimedOut).
     #[must_use]
     pub fn delivery_timeout(mut self, timeout: Duration) -> Self {
         self.settings.delivery_timeout = timeout;
         self
     }
 
-    /// How long a broker may take to answer; 30 s by default. Then its connection counts as lost,
-    /// and what it had is sent again.
+    /// Sets how long a broker may take to respond; 30 s by default. After that the connection
+    /// counts as lost, and its in-flight batches are resent.
     #[must_use]
     pub fn request_timeout(mut self, timeout: Duration) -> Self {
         self.settings.request_timeout = timeout;
         self
     }
 
-    /// How batches are compressed; not at all by default.
+    /// Sets the compression of batches; none by default.
     #[must_use]
     pub fn compression(mut self, compression: Compression) -> Self {
         self.settings.compression = compression;
         self
     }
 
-    /// Checks the options and begins. Does not wait for the cluster: records enqueued before the
-    /// producer has its id are sent when it does.
+    /// Validates the options and starts the producer. Does not wait for the cluster: records
+    /// enqueued before the producer has its id are sent once the id arrives.
     #[expect(
         clippy::unused_async,
         reason = "so that a later version may ask the cluster here"
@@ -252,7 +252,7 @@ impl Settings {
     pub(crate) fn batches(&self) -> BatchSettings {
         BatchSettings {
             compression: self.compression,
-            // A batch should not exceed what a single record may not.
+            // `max_request_size` limits batches as well as single records.
             batch_size: self.batch_size.min(self.max_request_size),
         }
     }

@@ -1,4 +1,4 @@
-//! The outcome of a record: one completion a batch, and a cheap future for each of its records.
+//! Delivery results: one completion per batch, and a cheap future for each of its records.
 
 use std::fmt;
 use std::pin::Pin;
@@ -12,8 +12,8 @@ use tokio::sync::Semaphore;
 use crate::error::{Error, ErrorKind, Result};
 use crate::record::RecordMetadata;
 
-/// Resolves when a record is acknowledged or has failed. Dropping it takes nothing back: the record
-/// is sent all the same.
+/// Resolves when a record is acknowledged or has failed. Dropping the future does not cancel the
+/// send.
 ///
 /// ```no_run
 /// # async fn example(producer: tidelog_client::Producer) -> tidelog_client::Result<()> {
@@ -47,7 +47,7 @@ pub(crate) struct Completion {
 
 #[derive(Debug)]
 struct State {
-    /// Where the records go.
+    /// The destination partition of the records.
     partition: PartitionIndex,
     outcome: Outcome,
     wakers: Vec<Waker>,
@@ -55,18 +55,18 @@ struct State {
 
 #[derive(Debug)]
 enum Outcome {
-    /// Of all records alike: the first one's offset.
+    /// One outcome for the whole batch: its base offset.
     Whole(Option<Result<u64>>),
-    /// Of each record, since the batch was divided: its offset.
+    /// One offset per record, because the batch was split.
     Each {
         outcomes: Vec<Option<Result<u64>>>,
-        /// How many there are not.
+        /// Number of records without an outcome yet.
         missing: usize,
     },
 }
 
 impl Outcome {
-    /// The outcome of a record, by its place in the batch.
+    /// Returns the outcome of the record at this index in the batch.
     fn of(&self, record: u32) -> Option<Result<u64>> {
         match self {
             Self::Whole(outcome) => {
@@ -77,7 +77,7 @@ impl Outcome {
         }
     }
 
-    /// The outcome of all records; the first failure, if any failed.
+    /// Returns the combined outcome once every record has one: the first failure, if any.
     fn of_all(&self) -> Option<Result<()>> {
         match self {
             Self::Whole(outcome) => Some(outcome.clone()?.map(|_| ())),
@@ -92,8 +92,8 @@ impl Outcome {
         }
     }
 
-    /// Sets the outcome of these records, in the order of their offsets, or of all; what is known
-    /// already stays.
+    /// Sets the outcome of `records`, given in offset order, or of the whole batch. Existing
+    /// outcomes are kept.
     fn settle(&mut self, records: Option<&[u32]>, told: &Result<u64>) {
         match self {
             Self::Whole(outcome) => {
@@ -113,16 +113,15 @@ impl Outcome {
 }
 
 /// Sets a batch's outcome, and holds its share of the buffer memory. If it is dropped without an
-/// outcome the records fail, so that no future waits for ever if the driver ends.
+/// outcome, the records fail, so that no future hangs when the driver ends.
 #[derive(Debug)]
 pub(crate) struct Settler {
     completion: Arc<Completion>,
-    /// The records that it speaks for, by their places in the batch that they were put into; `None`
-    /// for all.
+    /// The records that this settles, by their index in the original batch; `None` for all.
     records: Option<Vec<u32>>,
     room: Arc<Semaphore>,
     charged_bytes: usize,
-    /// Whether the batch was ever handed to a stream.
+    /// True if the batch was ever passed to a stream.
     pub(crate) sent: bool,
 }
 
@@ -180,7 +179,7 @@ impl Completion {
         })
     }
 
-    /// Notes that the records go to another partition than first meant.
+    /// Records that the batch was moved to another partition.
     pub(crate) fn goes_to(&self, partition: PartitionIndex) {
         self.state.lock().partition = partition;
     }
@@ -225,7 +224,7 @@ impl Completion {
             state.outcome.settle(records, outcome);
             match state.outcome {
                 Outcome::Whole(_) => std::mem::take(&mut state.wakers),
-                // Some may go on waiting, in the places that they have.
+                // Some futures may keep waiting, so their waker slots must stay valid.
                 Outcome::Each { .. } => state.wakers.clone(),
             }
         };
@@ -234,7 +233,7 @@ impl Completion {
         }
     }
 
-    /// From now on each record has an outcome of its own.
+    /// Switches to one outcome per record.
     fn divide(&self, record_count: usize) {
         let mut state = self.state.lock();
         if matches!(state.outcome, Outcome::Whole(None)) {
@@ -257,7 +256,8 @@ impl Settler {
         }
     }
 
-    /// One for each of these lists of its records. It goes on speaking for the rest.
+    /// Splits off one settler for each list of record indexes in `shares`. `self` keeps the
+    /// remaining records.
     pub(crate) fn divide(&mut self, record_count: u32, shares: &[&[u32]]) -> Vec<Self> {
         self.completion.divide(record_count as usize);
         let mut own: Vec<Option<u32>> = match self.records.take() {
@@ -291,7 +291,7 @@ impl Settler {
         self.charged_bytes += bytes;
     }
 
-    /// Tells the records' futures, and gives the buffer memory back.
+    /// Completes the records' futures, and releases the buffer memory.
     pub(crate) fn settle(self, outcome: &Result<u64>) {
         self.completion.settle(self.records.as_deref(), outcome);
     }
@@ -365,7 +365,7 @@ mod tests {
         shares.pop().unwrap().settle(&Ok(90));
         assert_eq!(room.available_permits(), 40);
         assert!(!batch.is_settled());
-        // What was divided is divided again.
+        // A part of a split batch is split again.
         let mut first = shares.pop().unwrap();
         first.divide(3, &[&[1, 2]]).pop().unwrap().settle(&Ok(60));
         tokio::task::yield_now().await;

@@ -1,5 +1,5 @@
-//! Making other batches of one that was refused as a whole, so that records do not fail for those
-//! that they were packed with.
+//! Splits a refused batch into new batches, so that records do not fail because of others in the
+//! same batch.
 
 use tidelog_record::{
     Batch, BatchBuilder, Compression, HEADER_BYTES, HeaderRef, MAX_OPENED_BYTES, NewRecord, RecordView,
@@ -9,24 +9,24 @@ use tidelog_types::ErrorCode;
 use crate::error::{Error, Result};
 use crate::wire::Refused;
 
-/// A batch of some of the records, and which of them those are.
+/// One part of a split batch, with its records' indexes in the original batch.
 #[derive(Debug)]
 pub(crate) struct Share {
     pub(crate) builder: BatchBuilder,
     pub(crate) records: Vec<u32>,
 }
 
-/// Why a batch of several records can be divided.
+/// The way in which a refused batch is split.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Division<'a> {
-    /// It is too large for its topic.
+    /// The batch is too large for its topic.
     BySize,
-    /// These of its records are refused.
+    /// The records at these indexes were refused and are left out.
     Without(&'a [u32]),
 }
 
 impl<'a> Division<'a> {
-    /// How to divide a batch that was refused, if that helps.
+    /// Returns how to split a refused batch, or `None` if splitting would not help.
     pub(crate) fn after(refusal: &'a Refused, record_count: u32) -> Option<Self> {
         match refusal.error.code() {
             _ if record_count < 2 => None,
@@ -38,15 +38,15 @@ impl<'a> Division<'a> {
         }
     }
 
-    /// The batches that the records go on in, in their order, and how large those may be from now
-    /// on, bytes, if that is news.
+    /// Splits `batch`. Returns the new batches in order, and a new size limit in bytes if the batch
+    /// was too large.
     pub(crate) fn of(self, batch: &Batch, compression: Compression) -> Result<(Vec<Share>, Option<usize>)> {
         let broken =
             |error: &dyn std::fmt::Display| Error::invalid(format!("a batch could not be divided: {error}"));
         let records = batch.open(MAX_OPENED_BYTES).map_err(|error| broken(&error))?;
         let size_bytes = HEADER_BYTES + records.payload().len();
         let (limit, without) = match self {
-            // The topic's limit is not told. It is more than half of what exceeded it.
+            // The broker does not report the topic's limit, so try half of the refused size.
             Self::BySize => (Some(size_bytes / 2), &[][..]),
             Self::Without(without) => (None, without),
         };
@@ -73,7 +73,7 @@ impl<'a> Division<'a> {
     }
 }
 
-/// A record of a batch that this client made, as it was appended.
+/// Converts a record of a batch that this client built back into an appendable record.
 fn again<'a>(
     record: &RecordView<'a>,
 ) -> NewRecord<'a, impl Iterator<Item = HeaderRef<'a>> + Clone + use<'a>> {
@@ -114,7 +114,7 @@ mod tests {
         assert_eq!(halves.iter().map(Vec::len).collect::<Vec<_>>(), [29, 29, 2]);
         assert_eq!(halves.concat(), (0..60).collect::<Vec<_>>());
         assert_eq!(shares(Division::BySize, &[1, 1]), [[0], [1]]);
-        // One that is too large by itself ends up alone.
+        // A record that is too large by itself ends up in its own batch.
         assert_eq!(
             shares(Division::BySize, &[1, 1, 5_000, 1]),
             [vec![0, 1], vec![2], vec![3]]

@@ -1,5 +1,5 @@
-//! The task that sends. It owns each partition's line, the streams to brokers and the timers, and
-//! visits the partitions that have something to do.
+//! The producer's sending task. It owns each partition's `SendQueue`, the broker streams and the
+//! timers, and visits the partitions that have work.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -23,31 +23,31 @@ use crate::client::Client;
 use crate::error::{Error, Result};
 use crate::wire::produce::init_producer;
 
-/// How long one broker may take to give a producer id: there are others.
+/// Timeout for getting a producer id from one broker, after which another is tried.
 const IDENTITY_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// A producer's task: see the module.
+/// State of the producer's sending task.
 pub(crate) struct Driver {
     shared: Arc<Shared>,
     context: Context,
     partitions: HashMap<u64, Partition>,
     events: mpsc::Receiver<LinkEvent>,
-    /// Partitions to visit in this turn.
+    /// Partitions to visit in this iteration.
     due: BTreeSet<u64>,
 }
 
-/// The answer to a request for a producer id; with the queue and the identity if a partition asked
-/// for its next epoch.
+/// The result of a producer id request. If a partition requested an epoch bump, also its queue id
+/// and current identity.
 type ToldIdentity = (Option<(u64, Identity)>, Result<Identity>);
 
-/// What a partition needs of the driver when it is visited.
+/// The driver state that a partition needs during a visit.
 pub(crate) struct Context {
     pub(crate) client: Client,
     pub(crate) settings: Settings,
     pub(crate) links: Links,
     pub(crate) stalls: StallWarnings,
     started: Instant,
-    /// The producer id and epoch that new lines begin with.
+    /// The producer id and epoch that new send queues start with.
     identity: Option<Identity>,
     identities: FuturesUnordered<BoxFuture<'static, ToldIdentity>>,
     identity_failures: u32,
@@ -55,7 +55,7 @@ pub(crate) struct Context {
 }
 
 impl Context {
-    /// Time since the driver began.
+    /// Returns the time since the driver started.
     pub(crate) fn now(&self) -> Duration {
         self.started.elapsed()
     }
@@ -68,7 +68,7 @@ impl Context {
         self.started + at
     }
 
-    /// Moves a partition's timer from where it is to where it should be.
+    /// Moves a partition's timer from `set` to `wake`.
     pub(crate) fn set_timer(&mut self, queue: u64, set: &mut Option<Duration>, wake: Option<Duration>) {
         if *set == wake {
             return;
@@ -82,7 +82,7 @@ impl Context {
         *set = wake;
     }
 
-    /// Asks any broker for a producer id, or for a partition's next epoch.
+    /// Requests a producer id, or a partition's next epoch, from any broker.
     pub(crate) fn ask_identity(&mut self, current: Option<(u64, Identity)>, pause: Duration) {
         let client = self.client.clone();
         self.identities.push(Box::pin(async move {
@@ -119,7 +119,7 @@ impl Driver {
         }
     }
 
-    /// Runs until the last handle is gone or the producer was closed.
+    /// Runs until the last handle is dropped or the producer is closed.
     pub(crate) async fn run(mut self) {
         let _ended = self.shared.ended.clone().drop_guard();
         let shared = Arc::clone(&self.shared);
@@ -182,11 +182,11 @@ impl Driver {
         Some(self.context.instant(wake))
     }
 
-    /// Fails the records of topics that are gone: those that wait, and those on their way, which
-    /// may have been written. Late answers are ignored.
+    /// Fails the records of deleted topics, both queued and in flight. The latter may have been
+    /// written. Late responses are ignored.
     ///
-    /// A topic may be restored, and its partitions remember the sequences of this producer. So
-    /// lines that begin from now on count those of another producer id.
+    /// A topic may be restored, and its partitions then still remember this producer's sequences.
+    /// So send queues created from now on use a new producer id.
     fn fail_retired(&mut self) {
         let retired = self.shared.topics.drain_retired();
         if !retired.is_empty() && self.context.identity.take().is_some() {
@@ -207,11 +207,11 @@ impl Driver {
         }
     }
 
-    /// Makes partitions of the queues that have something new, where there are none yet.
+    /// Marks the queues with new records as due, and creates their `Partition` if necessary.
     fn open_scheduled(&mut self) {
         let settings = self.context.settings.line();
         for (queue, topic) in self.shared.drain_scheduled() {
-            // The topic is gone, and its records have failed.
+            // The topic was deleted, and its records have already failed.
             if queue.is_retired() {
                 continue;
             }
@@ -236,7 +236,8 @@ impl Driver {
         }
     }
 
-    /// Handles this event and all others that have arrived, so that one turn acts on them together.
+    /// Handles this event and all others that have arrived, so that one iteration acts on them
+    /// together.
     fn on_events(&mut self, first: LinkEvent) {
         let mut next = Some(first);
         while let Some(event) = next {

@@ -1,4 +1,4 @@
-//! The producer as an application uses it.
+//! The producer's public handle.
 
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -20,16 +20,15 @@ use crate::client::Client;
 use crate::error::{Error, ErrorKind, Result};
 use crate::record::{Record, RecordMetadata};
 
-/// How long a record waits for a topic that the cluster does not know, or not yet; never longer
-/// than the delivery timeout.
+/// Time for which a record waits for an unknown topic. Capped by the delivery timeout.
 const TOPIC_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long a record for a partition that its topic does not have waits for the news that the topic
-/// was made anew: as long as brokers lag behind each other.
+/// Time for which a record for a nonexistent partition waits in case the topic was just recreated.
+/// Covers the metadata lag between brokers.
 const NEWS_TIMEOUT: Duration = Duration::from_millis(400);
 
-/// Sends records. Cheap to clone; clones share buffer, connections and order. By default every
-/// record is stored on all in-sync replicas, once, and in the order in which one task enqueued
-/// those of a partition, whatever has to be retried.
+/// Sends records. Cheap to clone; clones share the buffer, the connections and the ordering. By
+/// default every record is stored exactly once on all in-sync replicas. Records that one task
+/// enqueues for a partition keep their order, even across retries.
 ///
 /// ```no_run
 /// # async fn example(client: tidelog_client::Client) -> tidelog_client::Result<()> {
@@ -45,29 +44,31 @@ const NEWS_TIMEOUT: Duration = Duration::from_millis(400);
 /// ```
 ///
 /// # Batches
-/// A batch is sent as soon as nothing of its partition is in flight. While something is, the next
-/// one grows, until it is full or an answer comes. So a lone record waits for nothing, and a flood
-/// is sent in large batches.
+///
+/// A batch is sent as soon as its partition has no batch in flight. Otherwise it grows until it is
+/// full or a response arrives. A single record is therefore sent at once, and heavy load is sent in
+/// large batches.
 ///
 /// # When a record fails
-/// What may succeed later is tried until the delivery timeout, and order is kept meanwhile. A
-/// record that fails all the same tells by [`Error::maybe_written`] whether it may stand in the
-/// log: such a record, sent again by the application, may be stored twice.
 ///
-/// A topic that is deleted fails the records that wait for it with `UNKNOWN_TOPIC_ID`, for good.
-/// None of them goes to a topic that is made anew under its name; the next record that is enqueued
-/// does.
+/// Retriable errors are retried until the delivery timeout, without reordering. If a record still
+/// fails, [`Error::maybe_written`] shows whether it may be in the log. If the application resends
+/// such a record, it may be stored twice.
+///
+/// When a topic is deleted, its pending records fail permanently with `UNKNOWN_TOPIC_ID`. They
+/// never go to a new topic of the same name, but records enqueued afterwards do.
 ///
 /// # Dropping
-/// When the last clone is dropped without [`close`](Self::close), records that are not acknowledged
-/// are abandoned: their futures resolve to [`ErrorKind::Closed`], with `maybe_written` for those
-/// that were sent. What was sent is stored whole or not at all, batch by batch.
+///
+/// When the last clone is dropped without [`close`](Self::close), unacknowledged records are
+/// abandoned. Their futures resolve to [`ErrorKind::Closed`], with `maybe_written` set for records
+/// that were sent. Each sent batch is stored either completely or not at all.
 #[derive(Debug, Clone)]
 pub struct Producer {
     handle: Arc<Handle>,
 }
 
-/// Ends the driver with the last clone.
+/// Stops the driver when the last clone is dropped.
 #[derive(Debug)]
 struct Handle {
     shared: Arc<Shared>,
@@ -81,20 +82,20 @@ impl Drop for Handle {
     }
 }
 
-/// What the handles and the driver share.
+/// State shared by the handles and the driver.
 #[derive(Debug)]
 pub(crate) struct Shared {
     pub(crate) topics: Topics,
-    /// Free buffer memory, bytes. Closed once the producer refuses records.
+    /// Free buffer memory, in bytes. Closed once the producer refuses records.
     pub(crate) room: Arc<Semaphore>,
     /// Partitions with new records, for the driver to visit.
     scheduled: Mutex<Vec<(Arc<PartitionQueue>, Arc<Topic>)>>,
     pub(crate) wake: Notify,
-    /// Ends the driver at once. Records without an outcome fail.
+    /// Stops the driver at once. Records without an outcome fail.
     pub(crate) abort: CancellationToken,
-    /// The error that these records fail with, unless the producer was merely dropped.
+    /// The error for records that fail on abort. Unset if the producer was merely dropped.
     pub(crate) abort_reason: OnceLock<Error>,
-    /// Cancelled by the driver when it ended.
+    /// Cancelled by the driver when it ends.
     pub(crate) ended: CancellationToken,
 }
 
@@ -121,25 +122,26 @@ impl Producer {
         }
     }
 
-    /// Sends a record and waits until it is acknowledged. To send many, [`enqueue`](Self::enqueue)
-    /// them: one after another, each would wait for the acknowledgement of the one before.
+    /// Sends a record and waits until it is acknowledged. To send many records,
+    /// [`enqueue`](Self::enqueue) them: with sequential sends, each waits for the previous
+    /// acknowledgement.
     ///
-    /// Cancelling this takes a record back only while it waits for room; after that it is sent all
-    /// the same.
+    /// Cancelling this withdraws the record only while it waits for buffer memory. After that the
+    /// record is sent regardless.
     pub async fn send(&self, record: Record) -> Result<RecordMetadata> {
         self.enqueue(record).await?.await
     }
 
-    /// Puts a record into its batch, waiting for buffer memory if there is none: as long as the
-    /// delivery timeout, then it fails with [`ErrorKind::BufferFull`]. A topic that is not known
-    /// yet is waited for, ten seconds at most, and so is news of a partition that the topic does
-    /// not seem to have. What passes is waited for here: a loop that only logs what fails costs
-    /// nothing, except with a producer that was closed.
+    /// Adds a record to its batch. If the buffer is full, waits up to the delivery timeout and then
+    /// fails with [`ErrorKind::BufferFull`]. Waits up to ten seconds for an unknown topic, and
+    /// briefly for a partition that the topic does not seem to have. Because retriable conditions
+    /// are awaited here, a loop that only logs errors does not spin, unless the producer is closed.
     ///
-    /// Cancelling this takes the record back: it is enqueued only once this has returned.
+    /// Cancel-safe: the record is enqueued only if this returns.
     pub async fn enqueue(&self, record: Record) -> Result<DeliveryFuture> {
         let charge = self.charge(&record)?;
-        // A program that enqueues in a loop must let the sender run, which may share its thread.
+        // Yield now and then: a program that enqueues in a loop may share its thread with the
+        // driver.
         tokio::task::coop::consume_budget().await;
         let mut reserved = None;
         let mut asked_again = false;
@@ -157,9 +159,10 @@ impl Producer {
                     permit.forget();
                     return Ok(delivery);
                 }
-                // The topic was deleted. If it was created anew, the next round finds the new one.
+                // The topic was deleted. If it was recreated, the next iteration finds the new
+                // topic.
                 Ok(None) => {}
-                // The topic may have been created anew with more partitions a moment ago.
+                // The topic may just have been recreated with more partitions.
                 Err(error) if error.is_unknown_topic() && !asked_again => {
                     asked_again = true;
                     let metadata = &self.handle.client.inner.metadata;
@@ -186,11 +189,11 @@ impl Producer {
         }
     }
 
-    /// Puts a record into its batch if that needs no waiting; else gives the record back, with
-    /// [`ErrorKind::BufferFull`] if there is no room. A topic that this producer does not know yet
-    /// is a retriable error, and is asked for: it will be known soon. One that is still unknown ten
-    /// seconds later does not exist, and the error is final. As nothing is waited for here, a
-    /// caller that tries again paces that.
+    /// Adds a record to its batch without waiting, or returns the record in the error. The error is
+    /// [`ErrorKind::BufferFull`] if the buffer is full. A topic that this producer does not know
+    /// yet causes a retriable error and a metadata request. If the topic is still unknown ten
+    /// seconds later, the error is not retriable. This call never waits, so a caller that retries
+    /// must add its own backoff.
     pub fn try_enqueue(&self, record: Record) -> Result<DeliveryFuture, SendError> {
         match self.try_append(&record) {
             Ok(delivery) => Ok(delivery),
@@ -198,11 +201,11 @@ impl Producer {
         }
     }
 
-    /// Waits until every record that was enqueued before is acknowledged or has failed. What
-    /// lingers is sent at once. Fails as the first failed record among those that it waited for;
-    /// the others' futures tell of each.
+    /// Waits until every previously enqueued record is acknowledged or has failed. Lingering
+    /// batches are sent at once. Returns the error of the first of those records that failed; each
+    /// record's future has its own result.
     ///
-    /// Cancelling this changes nothing for the records.
+    /// Cancelling this does not affect the records.
     pub async fn flush(&self) -> Result<()> {
         let mut outcome = Ok(());
         for batch in self.handle.shared.flush(false) {
@@ -211,10 +214,9 @@ impl Producer {
         outcome
     }
 
-    /// Takes no more records, and waits until those enqueued are acknowledged or have failed; what
-    /// is left after `deadline` fails with [`ErrorKind::TimedOut`]. Fails as the first of the
-    /// records that it waited for and that failed. Closes for every clone; closing again is
-    /// harmless.
+    /// Stops accepting records, and waits until the enqueued ones are acknowledged or have failed.
+    /// Records still pending after `deadline` fail with [`ErrorKind::TimedOut`]. Returns the error
+    /// of the first awaited record that failed. Closes all clones; closing again is harmless.
     pub async fn close(&self, deadline: Duration) -> Result<()> {
         let shared = &self.handle.shared;
         let end = Instant::now() + deadline;
@@ -257,7 +259,8 @@ impl Producer {
         Ok(delivery)
     }
 
-    /// How much buffer memory a record needs, bytes; an error if it can never be sent.
+    /// Returns the buffer memory that a record needs, in bytes. Fails if the record can never be
+    /// sent.
     fn charge(&self, record: &Record) -> Result<u32> {
         let Settings {
             max_request_size,
@@ -292,8 +295,8 @@ impl Producer {
         Ok(size as u32)
     }
 
-    /// Copies a record into a batch; its buffer memory is reserved already. `None` if the topic is
-    /// gone.
+    /// Copies a record into a batch. Its buffer memory must already be reserved. Returns `None` if
+    /// the topic was deleted.
     fn append(&self, topic: &Arc<Topic>, record: &Record, charge: u32) -> Result<Option<DeliveryFuture>> {
         let shared = &self.handle.shared;
         let timestamp_ms = record.timestamp_ms.unwrap_or_else(now_ms);
@@ -366,14 +369,14 @@ impl Producer {
 }
 
 impl Client {
-    /// Options for a producer.
+    /// Returns a builder for a producer.
     pub fn producer(&self) -> ProducerBuilder {
         ProducerBuilder::new(self.clone())
     }
 }
 
 impl Shared {
-    /// Tells the driver of new records.
+    /// Notifies the driver of new records.
     pub(crate) fn schedule(&self, queue: Arc<PartitionQueue>, topic: &Arc<Topic>) {
         self.scheduled.lock().push((queue, Arc::clone(topic)));
         self.wake.notify_one();

@@ -1,9 +1,9 @@
 //! Produce streams, one for each broker address. Batches for the same broker go out in one request.
 //!
-//! A stream is opened for the first batch that has to go to its broker. It ends when it breaks, or
-//! when a request gets no answer within the request timeout; all its open requests are lost then,
-//! and the next stream waits for a pause. Requests are sent only after the broker accepted the
-//! stream: if it cannot be reached, no batch can have been written.
+//! A stream is opened for the first batch to its broker. It ends when it breaks, or when a request
+//! gets no response within the request timeout. All its in-flight requests are then lost, and the
+//! next stream is opened after a backoff. Requests are sent only after the broker has accepted the
+//! stream, so no batch can have been written to an unreachable broker.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -21,13 +21,13 @@ use crate::error::{Error, ErrorKind};
 use crate::wire::Refused;
 use crate::wire::produce::{BatchToProduce, ProduceAnswer, ProduceRequest, open};
 
-/// The most requests that wait for a stream to take them. Beyond that, batches grow instead.
+/// Maximum number of requests queued for a stream. Beyond that, batches grow instead.
 const MAX_QUEUED_REQUESTS: usize = 8;
-/// A request of at least this many bytes takes no further batch.
+/// No further batch is added to a request of at least this many bytes.
 const REQUEST_BYTES: usize = 8 * 1024 * 1024;
-/// How long a broker may take to accept a stream.
+/// Time allowed for a broker to accept a stream.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(10);
-/// The most events that wait for the driver.
+/// Maximum number of events queued for the driver.
 const MAX_UNSEEN_EVENTS: usize = 64;
 
 /// The streams of one producer.
@@ -38,7 +38,7 @@ pub(crate) struct Links {
     request_timeout: Duration,
     by_address: HashMap<String, Link>,
     events: mpsc::Sender<LinkEvent>,
-    /// Notified when a request left its queue.
+    /// Notified when a request leaves its queue.
     pub(crate) sent: Arc<Notify>,
     next_serial: u64,
     next_correlation_id: u64,
@@ -46,14 +46,14 @@ pub(crate) struct Links {
 
 #[derive(Debug)]
 struct Link {
-    /// Tells this stream apart from earlier ones to the same address.
+    /// Distinguishes this stream from earlier streams to the same address.
     serial: u64,
     state: State,
     task: Option<AbortHandle>,
     failures: u32,
-    /// Requests by correlation id, so the oldest is the first.
+    /// In-flight requests by correlation id, so the oldest is first.
     unanswered: BTreeMap<u64, Unanswered>,
-    /// Queues of the partitions that wait for the stream to open, or for room in it.
+    /// Queue ids of the partitions that wait for the stream to open or to have room.
     waiting: BTreeSet<u64>,
     outgoing: Vec<Outgoing>,
     outgoing_bytes: usize,
@@ -81,7 +81,7 @@ struct Unanswered {
 /// A batch to put into the next request.
 #[derive(Debug)]
 pub(crate) struct Outgoing {
-    /// The partition's queue.
+    /// The id of the partition's queue.
     pub(crate) queue: u64,
     pub(crate) batch: BatchId,
     pub(crate) data: BatchToProduce,
@@ -102,28 +102,28 @@ enum What {
     Ended(Error),
 }
 
-/// Whether something can be sent to an address.
+/// Availability of an address for sending.
 #[derive(Debug)]
 pub(crate) enum Route {
     Ready,
-    /// Not now. The links wake the partition when there is room.
+    /// The stream is full. The partition is woken when there is room.
     Wait,
-    /// Not before the stream is open. A broker that is paused or cut off may never accept it. The
-    /// links wake the partition when it is open.
+    /// The stream is still opening, and a paused or partitioned broker may never accept it. The
+    /// partition is woken when it is open.
     Opening,
-    /// Not before `until`, after a failure.
+    /// The stream failed, and is not reopened before `until`.
     Down {
         until: Duration,
         error: Error,
     },
 }
 
-/// What partitions learn from an event.
+/// The effects of a stream event on partitions.
 #[derive(Debug, Default)]
 pub(crate) struct News {
-    /// Queues of partitions that may send again.
+    /// Queue ids of the partitions that may send again.
     pub(crate) wake: BTreeSet<u64>,
-    /// Outcomes of attempts, each with its queue.
+    /// Outcomes of attempts, each with its queue id.
     pub(crate) outcomes: Vec<(u64, BatchId, Outcome)>,
 }
 
@@ -150,7 +150,8 @@ impl Links {
         (links, receiver)
     }
 
-    /// Whether a partition may send a batch to this address now. Opens a stream if there is none.
+    /// Returns whether a partition may send a batch to this address now. Opens a stream if there is
+    /// none.
     pub(crate) fn route(&mut self, address: &str, queue: u64, now: Duration) -> Route {
         if let Some(Link {
             state: State::Down { until, error },
@@ -197,8 +198,8 @@ impl Links {
         }
     }
 
-    /// Sends the batches that were added, in one request for each address. Returns the partitions
-    /// that waited for room, where there is room now.
+    /// Sends the added batches, in one request per address. Returns the waiting partitions whose
+    /// stream has room again.
     pub(crate) fn dispatch(&mut self, now: Duration) -> BTreeSet<u64> {
         let mut wake = BTreeSet::new();
         for link in self.by_address.values_mut() {
@@ -216,7 +217,7 @@ impl Links {
         wake
     }
 
-    /// Acts on an event.
+    /// Handles a stream event.
     pub(crate) fn on_event(&mut self, event: LinkEvent, now: Duration) -> News {
         let mut news = News::default();
         let Some(link) = self.by_address.get_mut(&event.address) else {
@@ -239,7 +240,7 @@ impl Links {
         news
     }
 
-    /// Ends the streams that did not answer a request in time.
+    /// Ends the streams that have a timed-out request.
     pub(crate) fn expire(&mut self, now: Duration) -> News {
         let mut news = News::default();
         for (address, link) in &mut self.by_address {
@@ -254,7 +255,7 @@ impl Links {
         news
     }
 
-    /// When the next request runs out of time.
+    /// Returns the earliest request deadline.
     pub(crate) fn next_wake(&self) -> Option<Duration> {
         self.by_address.values().filter_map(Link::deadline).min()
     }
@@ -324,8 +325,8 @@ impl Link {
         let request = ProduceRequest {
             correlation_id,
             acks,
-            // Less than our own timeout, so that a broker whose followers are slow can say so
-            // before we take it for dead.
+            // Shorter than the client's own timeout, so that a broker with slow followers can
+            // report that before the client considers it dead.
             timeout: request_timeout.mul_f64(0.75),
             batches: outgoing.into_iter().map(|one| one.data).collect(),
         };
@@ -396,7 +397,8 @@ impl Stream {
         }
     }
 
-    /// The driver always reads on, until it ends, and this task with it.
+    /// Sends an event to the driver. The driver keeps receiving until it ends, which also ends this
+    /// task.
     async fn tell(&self, what: What) {
         let event = LinkEvent {
             address: self.address.clone(),

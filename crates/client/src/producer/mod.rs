@@ -1,13 +1,13 @@
-//! Producing: records in, acknowledgements out.
+//! The producer: takes records and returns acknowledgements.
 //!
 //! 1. [`Producer::enqueue`] waits for buffer memory, chooses a partition ([`topics`]) and copies
-//!    the record into that partition's open batch ([`queue`]). Nothing is spawned or allocated for
-//!    a record; a batch's records share one completion ([`delivery`]).
-//! 2. One task a producer ([`driver`]) takes batches when their partition's turn has come, seals
-//!    them, and puts those that go to the same broker at the same time into one message of that
-//!    broker's stream ([`links`]).
-//! 3. What is sent, sent again and given up is decided by a state machine for each partition
-//!    ([`tidelog_producer::Line`]).
+//!    the record into that partition's open batch ([`queue`]). Nothing is spawned or allocated per
+//!    record; a batch's records share one completion ([`delivery`]).
+//! 2. One task per producer ([`driver`]) takes batches when their partition may send, and seals
+//!    them. Batches that go to the same broker at the same time share one message on that broker's
+//!    stream ([`links`]).
+//! 3. A state machine per partition ([`tidelog_producer::SendQueue`]) decides which batches are
+//!    sent, retried or failed.
 
 mod builder;
 mod delivery;

@@ -1,5 +1,5 @@
-//! A partition as the driver sees it: the queue of waiting records, the line that decides what is
-//! sent, and the batches on their way.
+//! The driver's state for one partition: the queue of waiting records, the `SendQueue` that decides
+//! what is sent, and the in-flight batches.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -20,17 +20,18 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::wire::Refused;
 use crate::wire::produce::BatchToProduce;
 
-/// How long a partition without a leader waits before metadata is asked for again.
+/// Interval between metadata refreshes for a partition without a leader.
 const NO_LEADER_PAUSE: Duration = Duration::from_millis(100);
 
-/// While a leader's stream is being opened, how often metadata is asked for another one.
+/// Interval between metadata refreshes while the leader's stream is opening, in case the leader
+/// changes.
 const OPENING_PAUSE: Duration = Duration::from_millis(500);
 
-/// How long records wait beyond their linger before keyless ones go to another partition: longer
-/// than a loaded cluster takes to acknowledge a batch.
+/// Time for which records may wait beyond their linger before keyless ones move to another
+/// partition. Longer than a loaded cluster takes to acknowledge a batch.
 const PATIENCE: Duration = Duration::from_millis(500);
 
-/// A partition to which records are sent, or were.
+/// A partition that the producer has sent records to.
 #[derive(Debug)]
 pub(crate) struct Partition {
     queue: Arc<PartitionQueue>,
@@ -39,9 +40,9 @@ pub(crate) struct Partition {
     batches: HashMap<BatchId, Flying>,
     next_batch: BatchId,
     leader: Option<(BrokerId, LeaderEpoch)>,
-    /// The timer that is set for it.
+    /// The time at which the partition's timer fires.
     wake: Option<Duration>,
-    /// Since when it has records and none was acknowledged.
+    /// The time since which the partition has had pending records without any acknowledgement.
     waits_since: Option<Duration>,
 }
 
@@ -50,7 +51,7 @@ struct Flying {
     payload: Payload,
     record_count: u32,
     settler: Settler,
-    /// The batches that its records go on in, if the line agrees.
+    /// The batches that replace this one if the send queue accepts the split.
     shares: Vec<(BatchId, Share)>,
 }
 
@@ -67,16 +68,16 @@ impl Flying {
 
 #[derive(Debug)]
 enum Payload {
-    /// Not sent yet. It is sealed once it has its sequence.
+    /// Not sent yet. The batch is sealed once it has its sequence number.
     Open(BatchBuilder),
     Sealed(Batch),
 }
 
-/// Why a visit sends nothing more.
+/// The reason why a visit stopped sending.
 struct Halt {
-    /// When to visit the partition again, if no event will cause that.
+    /// The time to visit the partition again, if no event will trigger a visit.
     again: Option<Duration>,
-    /// Whether it is known that nobody takes its records at this moment.
+    /// True if no broker can currently accept the partition's records.
     is_unserved: bool,
 }
 
@@ -96,7 +97,7 @@ impl Halt {
     }
 }
 
-/// The leader to which the batches of one visit go.
+/// The leader that receives the batches of one visit.
 struct Leader<'a> {
     address: &'a str,
     epoch: LeaderEpoch,
@@ -116,14 +117,14 @@ impl Partition {
         }
     }
 
-    /// Whether anything is to be sent, or on its way.
+    /// Returns true if any batch is queued or in flight.
     pub(crate) fn has_work(&self) -> bool {
         !self.line.is_empty() || self.queue.oldest().is_some()
     }
 
-    /// Does everything that can be done now, and sets the timer for the rest. If nobody takes its
-    /// records, those without a key go to another partition: returns its queue if the driver must
-    /// be told.
+    /// Does all work that is possible now, and sets the timer for the rest. If the partition is
+    /// stalled, moves its keyless records to another partition. Returns that partition's queue if
+    /// the driver must be notified.
     pub(crate) fn visit(&mut self, context: &mut Context) -> Option<(Arc<PartitionQueue>, Arc<Topic>)> {
         let now = context.now();
         let expired = self.line.expire(now);
@@ -154,7 +155,7 @@ impl Partition {
         news.then(|| (other, Arc::clone(&self.topic)))
     }
 
-    /// Says why records wait, if they have for long. Returns when to look again.
+    /// Logs why records are waiting, if they have waited long. Returns when to check again.
     fn warn_of_stall(&mut self, has_queued: bool, context: &mut Context, now: Duration) -> Option<Duration> {
         let has_work = has_queued || !self.line.is_empty();
         self.waits_since = has_work.then(|| self.waits_since.unwrap_or(now));
@@ -170,12 +171,12 @@ impl Partition {
         }))
     }
 
-    /// Notes that the partition's timer rang.
+    /// Records that the partition's timer fired.
     pub(crate) fn timer_rang(&mut self) {
         self.wake = None;
     }
 
-    /// Tells the line how an attempt ended.
+    /// Passes the outcome of an attempt to the send queue.
     pub(crate) fn attempted(&mut self, batch: BatchId, outcome: Outcome, context: &mut Context) {
         let answer = match outcome {
             Outcome::Answered(Ok(base_offset)) => {
@@ -202,7 +203,7 @@ impl Partition {
         self.perform(effects, None, context);
     }
 
-    /// Makes the batches in which the records of one that was refused can go on, if they can.
+    /// Splits a refused batch into new batches, if that can help.
     fn divide(&mut self, batch: BatchId, refusal: &Refused, context: &Context) -> Option<Vec<Part>> {
         let flying = self.batches.get_mut(&batch)?;
         let division = Division::after(refusal, flying.record_count)?;
@@ -225,7 +226,7 @@ impl Partition {
         Some(flying.shares.iter().map(part).collect())
     }
 
-    /// Puts the batches that were made of one in its place. Its other records fail.
+    /// Replaces a split batch with its parts. Records that are in none of the parts fail.
     fn replace(&mut self, batch: BatchId, error: Error) {
         let Some(mut flying) = self.batches.remove(&batch) else {
             return;
@@ -242,20 +243,20 @@ impl Partition {
         self.queue.settled();
     }
 
-    /// Fails everything because the topic is gone, and stops the timer.
+    /// Fails all batches because the topic was deleted, and stops the timer.
     pub(crate) fn retire(&mut self, error: &Error, context: &mut Context) {
         self.abort(error);
         context.set_timer(self.queue.id, &mut self.wake, None);
     }
 
-    /// Fails everything that is not settled.
+    /// Fails all unsettled batches.
     pub(crate) fn abort(&mut self, error: &Error) {
         for (batch, maybe_written) in self.line.abort() {
             self.settle(batch, Err(error.clone().with_maybe_written(maybe_written)));
         }
     }
 
-    /// Sends what may be sent.
+    /// Sends as many batches as currently allowed.
     fn advance(&mut self, context: &mut Context, now: Duration) -> Halt {
         let metadata = Arc::clone(&context.client.inner.metadata);
         let snapshot = metadata.snapshot();
@@ -273,7 +274,7 @@ impl Partition {
             match context.links.route(address, self.queue.id, now) {
                 Route::Ready => {}
                 Route::Wait => return Halt::until(None),
-                // There may be another leader before this broker is given up.
+                // A new leader may be elected before this stream times out.
                 Route::Opening => {
                     metadata.request_refresh();
                     return Halt::until(Some(now + OPENING_PAUSE));
@@ -411,7 +412,8 @@ impl Partition {
 }
 
 impl Payload {
-    /// The batch with this stamp: sealed once, and again only if the stamp is another.
+    /// Returns the sealed batch with this stamp. The batch is sealed once, and restamped only if
+    /// the stamp has changed.
     fn stamped(&mut self, stamp: Option<ProducerStamp>) -> Result<&Batch, BuildError> {
         let nothing = Self::Open(BatchBuilder::new(tidelog_record::Compression::None));
         let sealed = match std::mem::replace(self, nothing) {
@@ -437,7 +439,7 @@ impl Cause for Error {
     }
 }
 
-/// The error for the records of a failed batch.
+/// Returns the error for the records of a failed batch.
 fn failure(why: Why<Error>, delivery_timeout: Duration) -> Error {
     let cause = match why {
         Why::Refused(error) => return error,
@@ -455,8 +457,8 @@ fn no_leader(queue: &PartitionQueue) -> Error {
     )
 }
 
-/// Says what to do about a batch that is too large: a smaller `batch_size` helps only if it has
-/// more than one record.
+/// Adds advice to the error for an oversized batch. A smaller `batch_size` helps only if the batch
+/// has more than one record.
 fn explained(refusal: Refused, record_count: u32) -> Error {
     let error = refusal.error;
     if error.code() != Some(ErrorCode::MessageTooLarge) {

@@ -18,26 +18,27 @@ use super::topics::{Topic, goes_anywhere};
 use crate::error::{Error, ErrorKind, Result};
 use crate::record::Record;
 
-/// The smallest buffer a batch begins with, bytes.
+/// Minimum initial buffer size of a batch, in bytes.
 const SMALLEST_BUFFER: usize = 1024;
 
-/// How batches are built.
+/// Settings for building batches.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct BatchSettings {
     pub(crate) compression: Compression,
-    /// The largest batch of more than one record: bytes, uncompressed, with its header.
+    /// Maximum size in bytes of a batch with several records, uncompressed and including its
+    /// header.
     pub(crate) batch_size: usize,
 }
 
 /// One partition's queue.
 #[derive(Debug)]
 pub(crate) struct PartitionQueue {
-    /// The queue's number within the producer.
+    /// The queue's id, unique within the producer.
     pub(crate) id: u64,
     pub(crate) partition: TopicPartition,
     state: Mutex<State>,
-    /// Whether its records wait for a broker that does not take them. Not in the state, since it is
-    /// read while other queues are locked.
+    /// True if the records wait for a broker that does not accept them. Kept outside `state`,
+    /// because it is read while other queues are locked.
     held_up: AtomicBool,
 }
 
@@ -49,14 +50,14 @@ struct State {
     full: VecDeque<WaitingBatch>,
     /// The batches without an outcome yet, oldest first.
     unsettled: VecDeque<Arc<Completion>>,
-    /// Whether the driver has been told of new records since its last visit.
+    /// True if the driver has been notified of new records since its last visit.
     scheduled: bool,
     /// Size of the last batch: the next one is likely to be as large.
     last_size: usize,
     closed: bool,
-    /// Whether the topic is gone. Records for its name go to the topic that has the name now.
+    /// True if the topic was deleted. New records go to the topic that has the name now.
     retired: bool,
-    /// The turn in which the last record came.
+    /// The sticky turn in which the last record was enqueued.
     newest_turn: Turn,
 }
 
@@ -66,45 +67,45 @@ pub(crate) struct WaitingBatch {
     pub(crate) builder: BatchBuilder,
     pub(crate) settler: Settler,
     pub(crate) opened_at: Instant,
-    /// The turn in which its first record came, if another partition would do for all of them.
+    /// The sticky turn of the first record, if all records of the batch may go to any partition.
     keyless_since: Option<Turn>,
 }
 
 /// A record that was put into a batch.
 pub(crate) struct Enqueued {
     pub(crate) delivery: DeliveryFuture,
-    /// Whether the caller must tell the driver. The queue takes it as told.
+    /// True if the caller must notify the driver. The queue assumes that it does.
     pub(crate) wake: bool,
 }
 
-/// Why a record was not put into a batch.
+/// The reason why a record was not added to a batch.
 #[derive(Debug)]
 pub(crate) enum NotEnqueued {
-    /// The record has no key and goes to another partition: the batch here was full, or was handed
-    /// over. `wake`: see [`Enqueued`].
+    /// The record has no key and must go to another partition, because the batch here was full or
+    /// was moved. For `wake`, see [`EnqueuedRecord`].
     Elsewhere {
         wake: bool,
     },
-    /// The topic is gone. The record may go to the topic that has its name now.
+    /// The topic was deleted. The record may go to the topic that has its name now.
     Retired,
     Failed(Error),
 }
 
-/// What there is to send.
+/// The result of taking the next batch from a queue.
 #[derive(Debug)]
 pub(crate) enum NextBatch {
     Batch(WaitingBatch),
-    /// A batch waits for more records until then.
+    /// A batch waits for more records until the given time.
     Lingers(Instant),
     Nothing,
 }
 
-/// Which batches may be sent.
+/// Determines which batches may be sent.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct SendRule {
     pub(crate) now: Instant,
     pub(crate) linger: Duration,
-    /// Whether one that could still grow may be sent, once it lingered.
+    /// True if a batch that is not full may be sent after its linger.
     pub(crate) partial: bool,
 }
 
@@ -128,20 +129,20 @@ impl PartitionQueue {
         }
     }
 
-    /// Whether records wait here that nobody takes, as of the driver's last visit.
+    /// Returns true if the queue was stalled at the driver's last visit.
     pub(crate) fn is_held_up(&self) -> bool {
         self.held_up.load(Ordering::Relaxed)
     }
 
-    /// Notes whether records wait here that nobody takes.
+    /// Records whether the queue is stalled.
     pub(crate) fn note_held_up(&self, held_up: bool) {
         self.held_up.store(held_up, Ordering::Relaxed);
     }
 
-    /// Has the topic's keyless records go to another queue if they go to this one, and takes along
-    /// those that wait here, in batches of their own. None comes to stand behind a record that was
-    /// enqueued after it: if the other queue got one, they stay. Returns whether the driver must be
-    /// told of the other queue.
+    /// Redirects the topic's keyless records from this queue to `other`, and moves the waiting
+    /// keyless batches there. A batch stays if `other` has received a record since, so that no
+    /// record ends up behind a later one. Returns true if the driver must be notified about
+    /// `other`.
     ///
     /// Only the driver locks two queues.
     pub(crate) fn hand_over(&self, other: &Self, topic: &Topic) -> bool {
@@ -158,7 +159,8 @@ impl PartitionQueue {
         for batch in moved {
             let completion = batch.settler.completion();
             completion.goes_to(other.partition.partition);
-            // This queue keeps it on its list, too: a flush that looks at both must not miss it.
+            // The completion also stays on this queue's list, so that a concurrent flush cannot
+            // miss it.
             to.unsettled.push_back(Arc::clone(completion));
             to.full.push_back(WaitingBatch {
                 keyless_since: Some(turn),
@@ -169,8 +171,8 @@ impl PartitionQueue {
     }
 
     /// Copies a record into the open batch, which takes over `charge` bytes of buffer memory. A
-    /// record that does not fit begins a new batch; a keyless one is refused instead, and so it is
-    /// if the topic's keyless records go elsewhere by now.
+    /// record that does not fit starts a new batch. A keyless record is refused instead, and is
+    /// also refused if the sticky partition has changed.
     pub(crate) fn append(
         &self,
         record: &Record,
@@ -229,7 +231,7 @@ impl PartitionQueue {
         Ok(Enqueued { delivery, wake })
     }
 
-    /// Begins a visit of the driver: it must be told of records that are enqueued from now on.
+    /// Starts a visit by the driver, which must be notified of records enqueued from now on.
     pub(crate) fn unschedule(&self) {
         self.state.lock().scheduled = false;
     }
@@ -256,7 +258,7 @@ impl PartitionQueue {
             .map_or(NextBatch::Nothing, NextBatch::Batch)
     }
 
-    /// Takes out the batches that were begun before `than`, oldest first, because they have waited
+    /// Removes and returns the batches opened before `than`, oldest first, because they have waited
     /// too long.
     pub(crate) fn expire(&self, than: Instant) -> Vec<WaitingBatch> {
         let mut state = self.state.lock();
@@ -282,16 +284,16 @@ impl PartitionQueue {
         self.state.lock().retired
     }
 
-    /// When the oldest batch was begun.
+    /// Returns the time at which the oldest batch was opened.
     pub(crate) fn oldest(&self) -> Option<Instant> {
         let state = self.state.lock();
         let oldest = state.full.front().or(state.open.as_ref());
         oldest.map(|batch| batch.opened_at)
     }
 
-    /// Closes the open batch, so that it is sent without lingering. Returns the batches without an
-    /// outcome, and whether the driver must be told. With `for_ever` the queue refuses all records
-    /// after this.
+    /// Closes the open batch, so that it is sent without lingering. Returns the unsettled batches,
+    /// and whether the driver must be notified. With `closing`, the queue refuses all further
+    /// records.
     pub(crate) fn flush(&self, for_ever: bool) -> (Vec<Arc<Completion>>, bool) {
         let mut state = self.state.lock();
         state.closed |= for_ever;
@@ -302,7 +304,7 @@ impl PartitionQueue {
         (unsettled, wake)
     }
 
-    /// Forgets the batches that have an outcome by now.
+    /// Forgets the batches that have been settled.
     pub(crate) fn settled(&self) {
         self.state.lock().forget_settled();
     }
@@ -351,7 +353,7 @@ impl State {
         }
     }
 
-    /// Takes out the batches whose records all came without a key, after this turn.
+    /// Removes and returns the batches that hold only keyless records enqueued after `turn`.
     fn take_keyless_after(&mut self, turn: Turn) -> VecDeque<WaitingBatch> {
         let is_taken = |batch: &WaitingBatch| batch.keyless_since.is_some_and(|since| since > turn);
         if self.open.as_ref().is_some_and(is_taken) {
@@ -374,7 +376,7 @@ impl State {
     }
 }
 
-/// The error of every call on a closed producer.
+/// Returns the error for any call on a closed producer.
 pub(crate) fn closed() -> Error {
     Error::new(ErrorKind::Closed, "the producer was closed: build another one")
 }

@@ -1,11 +1,11 @@
-//! A record that was not taken.
+//! The error for a record that was not enqueued.
 
 use std::fmt;
 
 use crate::error::{Error, ErrorKind};
 use crate::record::Record;
 
-/// Why [`Producer::try_enqueue`](crate::Producer::try_enqueue) did not take a record, with the
+/// The error of [`Producer::try_enqueue`](crate::Producer::try_enqueue), together with the rejected
 /// record.
 ///
 /// ```no_run
@@ -28,22 +28,22 @@ impl SendError {
         Self(Box::new((record, error)))
     }
 
-    /// Why the record was not taken.
+    /// Returns the reason why the record was not enqueued.
     pub fn error(&self) -> &Error {
         &self.0.1
     }
 
-    /// Why, without the record.
+    /// Returns the error and discards the record.
     pub fn into_error(self) -> Error {
         self.0.1
     }
 
-    /// The record, as it was given.
+    /// Returns the unchanged record.
     pub fn into_record(self) -> Record {
         self.0.0
     }
 
-    /// Whether there was no room for it: later there will be.
+    /// Returns true if the buffer was full, in which case a later attempt can succeed.
     pub fn is_buffer_full(&self) -> bool {
         self.error().kind() == ErrorKind::BufferFull
     }

@@ -1,21 +1,21 @@
-//! Warns when records wait and none of their partition is acknowledged.
+//! Warns when a partition has waiting records and gets no acknowledgements.
 
 use std::time::Duration;
 
-/// How long records wait beyond their linger before the first warning.
+/// Time for which records wait beyond their linger before the first warning.
 pub(super) const WARN_AFTER: Duration = Duration::from_secs(1);
 /// The time between two warnings of a producer, however many partitions stall.
 const WARN_EVERY: Duration = Duration::from_secs(10);
 
-/// When a producer may warn next.
+/// Rate limit for a producer's stall warnings.
 #[derive(Debug, Default)]
 pub(crate) struct StallWarnings {
     next: Duration,
 }
 
 impl StallWarnings {
-    /// Calls `warn` if a partition that counts as stalled from `due` on is to be reported now.
-    /// Returns when to ask again.
+    /// Calls `warn` if the partition has been stalled since `due` and the rate limit allows it.
+    /// Returns when to check again.
     pub(super) fn check(&mut self, due: Duration, now: Duration, warn: impl FnOnce()) -> Duration {
         if due.max(self.next) <= now {
             warn();

@@ -1,7 +1,8 @@
-//! Where a topic's keyless records go until a batch there is closed (KIP-480).
+//! The sticky partition, which receives a topic's keyless records until its batch is closed
+//! (KIP-480).
 //!
-//! Each change begins a *turn*. Turns tell which of two records was enqueued later, as far as that
-//! matters: keyless ones that wait in vain may go to a partition that got no record since.
+//! Each change of the sticky partition starts a *turn*. Turns order records coarsely by enqueue
+//! time: stalled keyless records may move only to a partition that has received no record since.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -12,7 +13,7 @@ use tidelog_types::limits::MAX_PARTITIONS_PER_TOPIC;
 const PARTITION_BITS: u32 = 16;
 const _: () = assert!(MAX_PARTITIONS_PER_TOPIC <= 1 << PARTITION_BITS);
 
-/// The partition that keyless records go to, and since which change. Later turns are larger.
+/// The sticky partition, combined with a count of its changes. Later turns compare as larger.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
 pub(crate) struct Turn(u64);
 
@@ -26,7 +27,7 @@ impl Turn {
     }
 }
 
-/// The turn of one topic.
+/// The current turn of one topic.
 #[derive(Debug)]
 pub(crate) struct Sticky(AtomicU64);
 
@@ -39,7 +40,7 @@ impl Sticky {
         Turn(self.0.load(Ordering::Relaxed))
     }
 
-    /// Begins the turn after this one. If another caller was faster, its choice stays.
+    /// Starts the turn after `from`. If another caller has already done so, its choice stays.
     pub(crate) fn change(&self, from: Turn, to: PartitionIndex) {
         let _ = self
             .0
@@ -59,7 +60,7 @@ mod tests {
         let second = sticky.turn();
         assert!(Turn::default() < first && first < second);
         assert_eq!([first, second].map(|turn| turn.partition().0), [9_999, 0]);
-        // Who was slower changes nothing.
+        // A caller that lost the race changes nothing.
         sticky.change(first, PartitionIndex(5));
         assert_eq!(sticky.turn(), second);
     }

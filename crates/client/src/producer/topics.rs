@@ -1,4 +1,4 @@
-//! The topics that a producer writes to, and which partition a record goes to.
+//! The topics that a producer writes to, and the choice of partition for a record.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -19,15 +19,15 @@ pub(crate) struct Topics {
     metadata: Arc<Metadata>,
     settings: BatchSettings,
     by_name: RwLock<HashMap<String, Arc<Topic>>>,
-    /// Topics that are gone, each with the error for its records, until the driver collects them.
+    /// Deleted topics, each with the error for its records, until the driver collects them.
     retired: Mutex<Vec<(Arc<Topic>, Error)>>,
     /// The version of the metadata that the topics were last compared with.
     refreshed: AtomicU64,
     next_queue: AtomicU64,
 }
 
-/// A topic with its partitions' queues. A topic that is created under the same name later is
-/// another one, with queues of its own.
+/// A topic with its partitions' queues. A topic that is recreated under the same name gets new
+/// queues.
 #[derive(Debug)]
 pub(crate) struct Topic {
     name: TopicName,
@@ -35,7 +35,7 @@ pub(crate) struct Topic {
     metadata: Arc<Metadata>,
     queues: RwLock<Vec<Arc<PartitionQueue>>>,
     sticky: Sticky,
-    /// The largest batch of more than one record that the topic is known to take, bytes.
+    /// Size limit in bytes for batches of several records, learned from the topic's refusals.
     batch_limit: AtomicUsize,
 }
 
@@ -52,16 +52,16 @@ impl Topics {
     }
 
     pub(crate) fn get(&self, name: &str) -> Option<Arc<Topic>> {
-        // A topic that the client knows to be gone must get no more records, even before the driver
-        // has noticed.
+        // A topic that the client knows to be deleted must get no more records, even before the
+        // driver has noticed.
         if self.metadata.version() != self.refreshed.load(Ordering::Acquire) {
             self.refresh();
         }
         self.by_name.read().get(name).cloned()
     }
 
-    /// The topic of a name, with all partitions known by now; `None` if the metadata has no such
-    /// topic.
+    /// Returns the topic `name` with queues for all known partitions, or `None` if the metadata has
+    /// no such topic.
     pub(crate) fn open(&self, name: &TopicName) -> Option<Arc<Topic>> {
         let snapshot = self.metadata.snapshot();
         if snapshot.astray.is_some() {
@@ -98,9 +98,9 @@ impl Topics {
         Some(Arc::clone(topic))
     }
 
-    /// Adds queues for new partitions, and drops topics that are gone: a new record for such a
-    /// topic's name goes to the topic that has the name now. If the client's cluster is gone, all
-    /// topics are.
+    /// Adds queues for new partitions, and retires deleted topics. New records for a deleted
+    /// topic's name go to the topic that has the name now. If the client has lost its cluster, all
+    /// topics are retired.
     pub(crate) fn refresh(&self) {
         let version = self.metadata.version();
         let snapshot = self.metadata.snapshot();
@@ -122,12 +122,12 @@ impl Topics {
         self.refreshed.store(version, Ordering::Release);
     }
 
-    /// Returns each topic that is gone once, with the error for its records.
+    /// Returns each retired topic once, with the error for its records.
     pub(crate) fn drain_retired(&self) -> Vec<(Arc<Topic>, Error)> {
         std::mem::take(&mut *self.retired.lock())
     }
 
-    /// Every partition of every topic.
+    /// Returns the queues of all partitions of all topics.
     pub(crate) fn queues(&self) -> Vec<(Arc<PartitionQueue>, Arc<Topic>)> {
         let by_name = self.by_name.read();
         let retired = self.retired.lock();
@@ -163,12 +163,12 @@ impl Topic {
         &self.name
     }
 
-    /// The queues of its partitions.
+    /// Returns the queues of the topic's partitions.
     pub(crate) fn queues(&self) -> Vec<Arc<PartitionQueue>> {
         self.queues.read().clone()
     }
 
-    /// The queue of the partition that a record goes to.
+    /// Returns the queue of the partition that `record` goes to.
     pub(crate) fn queue_for(&self, record: &Record) -> Result<Arc<PartitionQueue>> {
         let queues = self.queues.read();
         let count = queues.len();
@@ -186,8 +186,7 @@ impl Topic {
         }
     }
 
-    /// The largest batch of more than one record that is made for the topic, bytes, as far as the
-    /// topic decides it.
+    /// Returns the topic's learned size limit for batches of several records, in bytes.
     pub(crate) fn batch_limit(&self) -> usize {
         self.batch_limit.load(Ordering::Relaxed)
     }
@@ -197,12 +196,12 @@ impl Topic {
         self.batch_limit.fetch_min(bytes, Ordering::Relaxed);
     }
 
-    /// Where keyless records go now.
+    /// Returns the current sticky partition and turn.
     pub(crate) fn turn(&self) -> Turn {
         self.sticky.turn()
     }
 
-    /// Sends keyless records to another partition, because the batch at `from` was closed.
+    /// Picks another sticky partition, because the batch at `from` was closed.
     pub(crate) fn move_on(&self, from: PartitionIndex) {
         if self.turn().partition() == from {
             let (next, _) = self.another_than(from);
@@ -210,7 +209,7 @@ impl Topic {
         }
     }
 
-    /// Sends keyless records to this partition if they go to `from` now.
+    /// Makes `to` the sticky partition if `from` is the current one.
     pub(crate) fn change_turn(&self, from: PartitionIndex, to: PartitionIndex) {
         let turn = self.turn();
         if turn.partition() == from {
@@ -218,15 +217,15 @@ impl Topic {
         }
     }
 
-    /// The queue of a partition that takes records, if there is one besides `from`.
+    /// Returns the queue of a healthy partition other than `from`, if there is one.
     pub(crate) fn served_besides(&self, from: PartitionIndex) -> Option<Arc<PartitionQueue>> {
         let (next, service) = self.another_than(from);
         let queue = self.queues.read().get(next.0 as usize).cloned();
         queue.filter(|_| next != from && service == Service::Usual)
     }
 
-    /// A partition for keyless records, chosen at random among those that are served best, and how
-    /// it is served.
+    /// Picks a random partition among the healthiest for keyless records. Returns it with its
+    /// health.
     fn another_than(&self, from: PartitionIndex) -> (PartitionIndex, Service) {
         let snapshot = self.metadata.snapshot();
         let queues = self.queues.read();
@@ -243,7 +242,8 @@ impl Topic {
     }
 }
 
-/// Whether any partition would do for a record.
+/// Returns true if the record has neither a key nor a partition, so that it may go to any
+/// partition.
 pub(crate) fn goes_anywhere(record: &Record) -> bool {
     record.partition.is_none() && record.key.is_none()
 }
@@ -264,18 +264,18 @@ fn random(below: u32) -> u32 {
     rand::random_range(0..below)
 }
 
-/// How well a partition is served, the best first.
+/// A partition's ability to accept records, best first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Service {
     Usual,
-    /// Records wait there, and nobody takes them.
+    /// Records are waiting, and the leader does not accept them.
     HeldUp,
-    /// It has no leader.
+    /// The partition has no leader.
     None,
 }
 
-/// One of the best served of `count` partitions, with how it is served, and not the one to avoid if
-/// there is another.
+/// Picks one of the healthiest of `count` partitions, and returns it with its health. Picks `avoid`
+/// only if there is no alternative.
 fn pick(
     count: u32,
     service: impl Fn(u32) -> Service,
@@ -307,9 +307,9 @@ mod tests {
         assert_eq!([0, 1, 2].map(|turn| all(Some(1), turn)), [0, 2, 3]);
         let of = |served: [Service; 3], avoid| pick(3, |at| served[at as usize], avoid, |_| 0);
         assert_eq!(of([Nobody, HeldUp, Usual], Some(2)), (2, Usual));
-        // Where nobody takes records, a leader that may come to is better than none.
+        // If no partition is healthy, a stalled leader is better than none.
         assert_eq!(of([Nobody, HeldUp, Nobody], Some(0)), (1, HeldUp));
-        // Where nobody leads, waiting anywhere is as good; and one partition is all there is.
+        // Without any leader, all partitions are equal. A single partition is always picked.
         assert_eq!(of([Nobody; 3], Some(0)), (1, Nobody));
         assert_eq!(pick(1, |_| Usual, Some(0), |_| 0), (0, Usual));
     }

@@ -17,7 +17,7 @@ impl Run {
         self.began + Duration::from_secs(seconds)
     }
 
-    /// A call that failed in the second in which it began.
+    /// Records a call that starts and fails at `seconds`.
     fn failed(&mut self, address: &str, seconds: u64) -> Vec<String> {
         let at = self.at(seconds);
         told(&self.state.failed(&address.into(), "refused", at, at))
@@ -78,7 +78,7 @@ fn an_address_that_comes_and_goes_is_told_within_bounds() {
         let _ = run.answered("other:1", second);
     }
     assert_eq!(lines, 20, "lost and back, once in ten seconds");
-    // What stays away is told when its time has come.
+    // An address that stays down is reported once the rate limit allows it.
     assert_eq!(run.failed("one:1", 99).len(), 0);
     assert_eq!(run.failed("one:1", 100).len(), 1);
 }

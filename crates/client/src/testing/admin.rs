@@ -64,7 +64,7 @@ impl Admin for Broker {
         }))
     }
 
-    /// Makes the topic, and loses the answer.
+    /// Creates the topic, and simulates a lost response.
     async fn create_topic(
         &self,
         request: Request<v1::CreateTopicRequest>,

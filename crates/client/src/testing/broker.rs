@@ -14,14 +14,14 @@ use tonic::Status;
 use super::model::SharedModel;
 use super::session::FakeSession;
 
-/// The answering half of a stream.
+/// The response half of a stream.
 pub(super) type Answers<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 
 #[derive(Clone)]
 pub(super) struct Broker {
     pub(super) id: u32,
     pub(super) model: SharedModel,
-    /// Where streams of members go, for the test to answer.
+    /// Passes members' streams to the test, which responds on them.
     pub(super) sessions: mpsc::UnboundedSender<FakeSession>,
 }
 

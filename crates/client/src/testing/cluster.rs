@@ -1,4 +1,4 @@
-//! The cluster, as a test handles it.
+//! The test's handle to the fake cluster.
 
 use bytes::Bytes;
 use tidelog_record::Batch;
@@ -14,24 +14,24 @@ use super::session::FakeSession;
 use super::{TOPIC, within};
 use crate::client::Client;
 
-/// A cluster with the topic [`TOPIC`]; methods that name a partition by its number alone mean that
-/// topic's. Its brokers stop when it is dropped.
+/// A fake cluster with the topic [`TOPIC`]. Methods that take only a partition index refer to that
+/// topic. The brokers stop when this is dropped.
 pub(crate) struct FakeCluster {
     pub(super) model: SharedModel,
-    /// Streams that members open, for the test to answer.
+    /// Streams opened by members, on which the test responds.
     sessions: mpsc::UnboundedReceiver<FakeSession>,
     _brokers: JoinSet<()>,
 }
 
 impl FakeCluster {
-    /// Brokers 1 to `brokers`. Broker 1 leads all partitions, and coordinates groups.
+    /// Starts brokers 1 to `brokers`. Broker 1 leads all partitions and coordinates all groups.
     pub(crate) async fn start(brokers: u32, partitions: u32) -> Self {
         let cluster = Self::start_on((1..=brokers).map(|_| "127.0.0.1:0".to_owned())).await;
         cluster.topic(TOPIC, partitions);
         cluster
     }
 
-    /// One broker without a topic, on a port that was free a moment ago.
+    /// Starts one broker without a topic at `address`, whose port was just freed.
     pub(crate) async fn start_at(address: &str) -> Self {
         Self::start_on([address.to_owned()]).await
     }
@@ -61,22 +61,22 @@ impl FakeCluster {
         }
     }
 
-    /// A client that was told of broker 1.
+    /// Returns a client that bootstraps from broker 1.
     pub(crate) async fn client(&self) -> Client {
         Client::builder([self.address(1)]).connect().await.unwrap()
     }
 
-    /// What clients have asked until now.
+    /// Returns the requests received so far.
     pub(crate) fn asked(&self) -> Asked {
         self.model.look().asked.clone()
     }
 
-    /// Waits until something holds of what the brokers agree on.
+    /// Waits until `holds` is true for the model.
     pub(crate) async fn until(&self, holds: impl FnMut(&Model) -> bool) {
         within(self.model.until(holds)).await;
     }
 
-    /// A topic more.
+    /// Adds another topic.
     pub(crate) fn topic(&self, name: &str, partitions: u32) {
         self.model.change(|model| {
             for index in 0..partitions {
@@ -93,7 +93,7 @@ impl FakeCluster {
     }
 }
 
-/// What tests do with logs.
+/// Test controls for partition logs.
 impl FakeCluster {
     pub(crate) fn append(&self, partition: u32, batch: Batch) {
         let header = *batch.header();
@@ -101,7 +101,7 @@ impl FakeCluster {
         self.append_bytes(partition, base, end, batch.into_bytes());
     }
 
-    /// Appends bytes that need not be a sound batch, for the offsets from `base` to `end`.
+    /// Appends bytes, which need not be a valid batch, for the offsets from `base` to `end`.
     pub(crate) fn append_bytes(&self, partition: u32, base: u64, end: u64, bytes: Bytes) {
         self.change(partition, |known| known.append(base, end, bytes));
     }
@@ -110,20 +110,21 @@ impl FakeCluster {
         self.change(partition, |known| known.log_start = log_start);
     }
 
-    /// The values of a partition's records.
+    /// Returns the values of a partition's records.
     pub(crate) fn values(&self, partition: u32) -> Vec<String> {
         self.model.look().partitions[&(TOPIC.to_owned(), partition)].values()
     }
 }
 
-/// What tests do with leaders, and with what metadata tell.
+/// Test controls for leaders and metadata responses.
 impl FakeCluster {
-    /// Another broker leads, or the same one in another epoch. Metadata tell of it.
+    /// Changes a partition's leader or epoch. Metadata responses reflect the change.
     pub(crate) fn elect(&self, partition: u32, leader: Led) {
         self.change(partition, |known| known.led = leader);
     }
 
-    /// From now on metadata tell this of a partition's leader, whether it is true or not.
+    /// Makes metadata responses report this leader for a partition, whether or not it is the real
+    /// one.
     pub(crate) fn metadata_tell(&self, partition: u32, leader: Led) {
         self.change(partition, |known| known.told = Some(leader));
     }
@@ -132,83 +133,84 @@ impl FakeCluster {
         self.model.look().addresses[&broker].clone()
     }
 
-    /// From now on metadata tell that this broker serves there.
+    /// Makes metadata responses report this address for a broker.
     pub(crate) fn advertise(&self, broker: u32, address: impl Into<String>) {
         let address = address.into();
         self.model.change(|model| model.addresses.insert(broker, address));
     }
 
-    /// These brokers have had no contact to the cluster for this many milliseconds, the others do.
+    /// Marks these brokers as out of contact with the cluster for the given milliseconds. All
+    /// others are in contact.
     pub(crate) fn cut_off(&self, cut_off_ms: &[(u32, u64)]) {
         let cut_off_ms = cut_off_ms.iter().copied().collect();
         self.model.change(|model| model.faults.cut_off_ms = cut_off_ms);
     }
 
-    /// Answers carry at most this many entries of a list.
+    /// Limits each response to `size` list entries.
     pub(crate) fn answer_in_pages_of(&self, size: usize) {
         self.model.change(|model| model.faults.page_size = size);
     }
 
-    /// The next descriptions of a topic tell these ids of it.
+    /// Makes the next topic descriptions report these ids.
     pub(crate) fn describe_next_as(&self, ids: impl IntoIterator<Item = TopicId>) {
         let ids = ids.into_iter().collect();
         self.model.change(|model| model.faults.described_as = ids);
     }
 }
 
-/// What tests do with producers' requests.
+/// Test controls for produce requests.
 impl FakeCluster {
-    /// What is done with requests to produce, from the next on.
+    /// Sets the default handling of future produce requests.
     pub(crate) fn answer_produces(&self, reply: Reply) {
         self.model.change(|model| model.faults.produces = reply);
     }
 
-    /// What is done with the next requests to produce, before what holds for all.
+    /// Sets the handling of the next produce requests, after which the default applies again.
     pub(crate) fn answer_next_produces(&self, replies: impl IntoIterator<Item = Reply>) {
         let replies = replies.into_iter().collect();
         self.model.change(|model| model.faults.next_produces = replies);
     }
 
-    /// Topics take no larger batches.
+    /// Makes topics refuse batches larger than `max_message_bytes`.
     pub(crate) fn take_batches_up_to(&self, max_message_bytes: usize) {
         self.model
             .change(|model| model.faults.max_message_bytes = Some(max_message_bytes));
     }
 
-    /// Topics are compacted: they take no record without a key.
+    /// Makes topics refuse records without a key, as compacted topics do.
     pub(crate) fn need_keys(&self) {
         self.model.change(|model| model.faults.needs_keys = true);
     }
 
-    /// Answers what is held, now and from now on.
+    /// Sends the held responses, and stops holding future ones.
     pub(crate) fn release(&self) {
         self.model.change(|model| model.faults.is_released = true);
     }
 
-    /// Waits until this many requests to produce came in since the start.
+    /// Waits until `count` produce requests have arrived in total.
     pub(crate) async fn produces(&self, count: usize) {
         self.until(|model| model.asked.produces >= count).await;
     }
 }
 
-/// What tests do as a group's coordinator.
+/// Test controls for the group coordinator.
 impl FakeCluster {
     pub(crate) fn coordinate_at(&self, broker: u32) {
         self.model.change(|model| model.coordinator = broker);
     }
 
-    /// What the group committed.
+    /// Returns the group's committed offset for a partition.
     pub(crate) fn committed(&self, partition: u32) -> Option<u64> {
         let model = self.model.look();
         model.committed.get(&(TOPIC.to_owned(), partition)).copied()
     }
 
-    /// The partition was added to the topic since the group came to be.
+    /// Marks a partition as added after the group was created.
     pub(crate) fn added_later(&self, partition: u32) {
         self.model.change(|model| model.added.push(partition));
     }
 
-    /// The group committed this earlier.
+    /// Presets the group's committed offset for a partition.
     pub(crate) fn commit(&self, partition: u32, offset: u64) {
         let key = (TOPIC.to_owned(), partition);
         self.model.change(|model| model.committed.insert(key, offset));
@@ -219,18 +221,18 @@ impl FakeCluster {
             .change(|model| model.faults.next_commits.push_back(code));
     }
 
-    /// Commits of members in older epochs are refused as stale.
+    /// Refuses commits with a member epoch below `member_epoch` as stale.
     pub(crate) fn refuse_commits_before(&self, member_epoch: u32) {
         self.model
             .change(|model| model.faults.commit_epoch = member_epoch);
     }
 
-    /// The next stream that a member opens.
+    /// Waits for the next stream that a member opens.
     pub(crate) async fn session(&mut self) -> FakeSession {
         within(self.sessions.recv()).await.unwrap()
     }
 
-    /// Takes a member in, in epoch 1, and gives it these partitions.
+    /// Admits a member in epoch 1, and assigns it these partitions.
     pub(crate) async fn admit(&mut self, partitions: &[u32]) -> FakeSession {
         let session = self.session().await;
         assert_eq!(session.join.member_epoch, 0);
@@ -243,13 +245,13 @@ impl FakeCluster {
         self.model.note(event);
     }
 
-    /// Waits until this stands among the events.
+    /// Waits until `event` has been recorded.
     pub(crate) async fn event(&self, event: &str) {
         self.until(|model| model.events.iter().any(|known| known == event))
             .await;
     }
 
-    /// Commits and notes, in the order in which they came.
+    /// Returns the recorded commits and notes, in order.
     pub(crate) fn events(&self) -> Vec<String> {
         self.model.look().events.clone()
     }

@@ -1,4 +1,4 @@
-//! The Groups service: the test answers members' streams, the model keeps what they commit.
+//! The Groups service. The test responds on members' streams, and the model stores their commits.
 
 use futures::StreamExt;
 use tidelog_proto::v1;

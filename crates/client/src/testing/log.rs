@@ -15,7 +15,7 @@ use tonic::{Request, Response, Status, Streaming};
 use super::broker::{Answers, Broker};
 use super::model::{AskedBatch, Model, Reply, refusal};
 
-/// Fetches of one stream that are answered side by side.
+/// Maximum number of concurrent fetches on one stream.
 const MAX_FETCHES: usize = 100;
 
 #[tonic::async_trait]
@@ -208,7 +208,7 @@ fn produce(model: &mut Model, broker: u32, request: v1::ProduceRequest, reply: R
     }
 }
 
-/// Which records of a batch have no key.
+/// Returns the indexes of a batch's records that have no key.
 fn keyless(batch: &Batch) -> Vec<u32> {
     let records = batch.open(tidelog_record::DEFAULT_OPENED_BYTES).unwrap();
     let records = (0..).zip(records.iter());

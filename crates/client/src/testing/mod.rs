@@ -1,22 +1,21 @@
-//! What this crate's tests share: a cluster whose brokers do what a test says, and the usual
-//! consumers and producers on it.
+//! Shared test support: a cluster of scripted brokers, and default consumers and producers for it.
 //!
-//! The brokers speak real gRPC over loopback and agree on one [`Model`](model::Model) in memory.
-//! Left alone they do what Tidelog's do: they store a batch once and in order, refuse what is meant
-//! for another leader, and hold a fetch until there is something to answer. A test names what shall
-//! go wrong: `cluster.answer_produces(Reply::Silence)`.
+//! The brokers speak real gRPC over loopback and share one in-memory [`Model`](model::Model). By
+//! default they behave like real brokers: they store a batch once and in order, refuse requests for
+//! another leader, and hold a fetch until there is data. A test injects faults explicitly:
+//! `cluster.answer_produces(Reply::Silence)`.
 //!
-//! | module | what |
+//! | module | purpose |
 //! | --- | --- |
-//! | `cluster` | the cluster, as a test handles it |
-//! | `usual` | the usual consumers and producers on it |
+//! | `cluster` | the test's handle to the cluster |
+//! | `defaults` | default consumers and producers |
 //! | `session` | a member's stream, seen from the coordinator |
-//! | `model`, `partition` | what the brokers agree on, what they were asked, what goes wrong |
+//! | `model`, `partition` | shared broker state, received requests, injected faults |
 //! | `broker`, `log`, `groups`, `admin` | a broker and its three services |
-//! | `records` | batches, and the names of partitions |
+//! | `records` | batches and partition names |
 
-/// Answers calls that no test makes, each `name(Request) -> Response;`, with UNIMPLEMENTED. What
-/// this expands to is what `async_trait` makes of an `async fn`.
+/// Implements unused RPCs, each given as `name(Request) -> Response;`, by returning UNIMPLEMENTED.
+/// The expansion matches what `async_trait` generates for an `async fn`.
 macro_rules! unserved {
     ($($call:ident($request:ident) -> $response:ident;)+) => {$(
         fn $call<'a, 'async_trait>(
@@ -51,13 +50,13 @@ pub(crate) use partition::Led;
 pub(crate) use records::{assigned, batch, partition, topic_id, value_at};
 pub(crate) use session::FakeSession;
 
-/// The topic that tests use where one is enough.
+/// The default topic of the tests.
 pub(crate) const TOPIC: &str = "t";
 
-/// Longer than anything takes here; a test that waits this long has failed.
+/// Timeout after which a test fails. Longer than any operation takes here.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(20);
 
-/// What comes of a future that is done in time.
+/// Awaits a future, and panics if it exceeds the test timeout.
 pub(crate) async fn within<T>(what: impl Future<Output = T>) -> T {
     tokio::time::timeout(PATIENCE, what).await.expect("done in time")
 }

@@ -1,4 +1,4 @@
-//! What the brokers agree on, what they were asked, and what goes wrong because a test said so.
+//! The fake brokers' shared state, the requests they received, and the injected faults.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -38,7 +38,7 @@ impl SharedModel {
         drop(found.expect("this handle keeps the model"));
     }
 
-    /// Notes that something happened, for a test to compare the order.
+    /// Records an event, so that a test can check the order of events.
     pub(crate) fn note(&self, event: impl Into<String>) {
         self.change(|model| model.events.push(event.into()));
     }
@@ -50,32 +50,32 @@ pub(crate) type Key = (String, u32);
 /// The cluster's state.
 #[derive(Debug, Default)]
 pub(crate) struct Model {
-    /// Where each broker says that it serves.
+    /// The advertised address of each broker.
     pub(super) addresses: BTreeMap<u32, String>,
     pub(super) partitions: BTreeMap<Key, Partition>,
     /// The broker that coordinates groups.
     pub(super) coordinator: u32,
     pub(super) committed: BTreeMap<Key, u64>,
-    /// Partitions of the usual topic that were added since the group came to be.
+    /// Partitions of the default topic that were added after the group was created.
     pub(super) added: Vec<u32>,
     pub(super) last_producer_id: u64,
-    /// What happened, in order: commits, and what a test notes.
+    /// Commits and test notes, in order.
     pub(super) events: Vec<String>,
     pub(crate) asked: Asked,
     pub(super) faults: Faults,
 }
 
-/// What clients asked, oldest first.
+/// The requests received from clients, oldest first.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Asked {
-    /// Requests for metadata.
+    /// Number of metadata requests.
     pub(crate) metadata: usize,
-    /// Requests for a page of a list, metadata among them.
+    /// Number of requests for a page of a list, including metadata requests.
     pub(crate) pages: usize,
-    /// Requests to produce; each may carry several batches.
+    /// Number of produce requests. Each may carry several batches.
     pub(crate) produces: usize,
     pub(crate) batches: Vec<AskedBatch>,
-    /// Each partition's part of a fetch, with the broker that was asked.
+    /// Each partition's part of a fetch, with the broker that received it.
     pub(crate) fetches: Vec<(u32, v1::PartitionFetch)>,
     pub(crate) offsets: Vec<v1::PartitionOffsetQuery>,
     pub(crate) commits: Vec<v1::CommitRequest>,
@@ -92,44 +92,44 @@ pub(crate) struct AskedBatch {
     pub(crate) record_count: u32,
 }
 
-/// What a leader does with a request to produce.
+/// A leader's handling of a produce request.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Reply {
-    /// Stores and answers.
+    /// Stores the batches and responds.
     #[default]
     Store,
-    /// Stores, and answers once the test calls `release`.
+    /// Stores the batches, and responds once the test calls `release`.
     Hold,
     Refuse(ErrorCode),
-    /// Stores, then ends the stream without an answer.
+    /// Stores the batches, then ends the stream without a response.
     StoreThenBreak,
     /// Ends the stream.
     Break,
-    /// Stores nothing and never answers.
+    /// Stores nothing and never responds.
     Silence,
 }
 
-/// What the brokers do other than they should.
+/// The faults that a test has injected.
 #[derive(Debug, Default)]
 pub(crate) struct Faults {
-    /// Replies to the next produces, one each. Those after them get `produces`.
+    /// Replies to the next produce requests, one each. Later requests get `produces`.
     pub(super) next_produces: VecDeque<Reply>,
     pub(super) produces: Reply,
-    /// The largest batch that is taken, bytes.
+    /// Maximum accepted batch size, in bytes.
     pub(super) max_message_bytes: Option<usize>,
     /// Whether records without a key are refused.
     pub(super) needs_keys: bool,
-    /// Whether answers that were held go out.
+    /// True once held responses may be sent.
     pub(super) is_released: bool,
-    /// Refusals of the next commits.
+    /// Error codes for the next commits.
     pub(super) next_commits: VecDeque<ErrorCode>,
     /// Commits of an older member epoch are refused as stale, however often they are tried.
     pub(super) commit_epoch: u32,
     /// Brokers without contact to their cluster, and for how long, in milliseconds.
     pub(super) cut_off_ms: BTreeMap<u32, u64>,
-    /// The most entries of an answer's list; 0 for all of them.
+    /// Maximum number of list entries per response; 0 means no limit.
     pub(super) page_size: usize,
-    /// The ids that a topic's next descriptions tell, instead of its own.
+    /// The ids that the next topic descriptions report instead of the real one.
     pub(super) described_as: VecDeque<TopicId>,
 }
 
@@ -139,7 +139,8 @@ impl Model {
         next.unwrap_or(self.faults.produces)
     }
 
-    /// The page of a list that is asked for, and the token of the next one; empty after the last.
+    /// Returns the requested page of a list and the next page's token, which is empty after the
+    /// last page.
     pub(super) fn page<T>(&mut self, list: Vec<T>, asked: Option<v1::PageRequest>) -> (Vec<T>, String) {
         self.asked.pages += 1;
         let size = match self.faults.page_size {
@@ -164,7 +165,7 @@ impl Model {
         }
     }
 
-    /// A refusal of something that concerns a partition: it names who leads.
+    /// Returns a refusal for a partition, with its leader as a hint.
     pub(super) fn refusal_of(&self, partition: &Partition, code: ErrorCode) -> v1::Error {
         v1::Error {
             leader: Some(self.leader(partition.led)),

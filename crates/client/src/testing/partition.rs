@@ -1,4 +1,4 @@
-//! A partition as its leader has it: a log, and what producers stored in it.
+//! A fake leader's partition: its log and its producer state.
 
 use std::collections::BTreeMap;
 
@@ -6,7 +6,7 @@ use bytes::Bytes;
 use tidelog_record::Batch;
 use tidelog_types::{ErrorCode, LeaderEpoch, Offset, ProducerStamp};
 
-/// Which broker leads a partition, and in which epoch.
+/// A partition's leader and its epoch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Led {
     pub(crate) by: u32,
@@ -16,17 +16,17 @@ pub(crate) struct Led {
 #[derive(Debug)]
 pub(crate) struct Partition {
     pub(super) led: Led,
-    /// What metadata tell of its leader, where that is not the truth.
+    /// The leader that metadata reports, if it differs from the real one.
     pub(super) told: Option<Led>,
     pub(super) log_start: u64,
     pub(super) end: u64,
-    /// Base offsets and bytes; those of a damaged batch, too.
+    /// Base offset and bytes of each batch, including corrupt ones.
     batches: Vec<(u64, Bytes)>,
-    /// By producer id and epoch.
+    /// Producer state, by producer id and epoch.
     producers: BTreeMap<(u64, u16), Sequences>,
 }
 
-/// What one producer stored in one epoch.
+/// The sequence state of one producer in one epoch.
 #[derive(Debug, Default)]
 struct Sequences {
     next: i32,
@@ -46,7 +46,7 @@ impl Partition {
         }
     }
 
-    /// Why a broker refuses a request that was made in this leader epoch, if it does.
+    /// Returns the error code if `broker` must refuse a request with this leader epoch.
     pub(super) fn refusal(&self, broker: u32, leader_epoch: Option<u32>) -> Option<ErrorCode> {
         let asked = leader_epoch.unwrap_or(self.led.epoch);
         match asked.cmp(&self.led.epoch) {
@@ -57,13 +57,13 @@ impl Partition {
         }
     }
 
-    /// Puts bytes at the log's end, whatever they are.
+    /// Appends bytes to the log without validating them.
     pub(super) fn append(&mut self, base: u64, end: u64, bytes: Bytes) {
         self.batches.push((base, bytes));
         self.end = end;
     }
 
-    /// Stores what a producer sent, once and in the order of its sequences (R9); says where.
+    /// Stores a producer's batch exactly once and in sequence order (R9). Returns its base offset.
     pub(super) fn store(&mut self, batch: Batch) -> Result<u64, ErrorCode> {
         let base = self.end;
         if let Some(stamp) = batch.info().producer {
@@ -78,7 +78,7 @@ impl Partition {
         Ok(base)
     }
 
-    /// The offset at which a batch was stored before; `None` if it is the producer's next one.
+    /// Returns the offset of a duplicate batch, or `None` if the batch is the producer's next one.
     fn place(&mut self, stamp: ProducerStamp, record_count: i32) -> Result<Option<u64>, ErrorCode> {
         let sequence = stamp.base_sequence.to_wire();
         let known = self.producers.entry((stamp.id.0, stamp.epoch.0)).or_default();
@@ -93,7 +93,8 @@ impl Partition {
         Ok(None)
     }
 
-    /// The batches from an offset on, at most `max_bytes` of them but for the first.
+    /// Returns the batches from offset `from`, up to `max_bytes`. The first batch may exceed the
+    /// limit.
     pub(super) fn read(&self, from: u64, max_bytes: u32) -> Vec<Bytes> {
         let mut room = max_bytes as usize;
         let mut found: Vec<Bytes> = Vec::new();
@@ -107,7 +108,7 @@ impl Partition {
         found
     }
 
-    /// The values of all records, as text.
+    /// Returns the values of all records, as text.
     pub(super) fn values(&self) -> Vec<String> {
         let mut values = Vec::new();
         for (_, bytes) in &self.batches {

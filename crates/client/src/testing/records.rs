@@ -13,15 +13,15 @@ pub(crate) fn partition(topic: &str, index: u32) -> TopicPartition {
     }
 }
 
-/// The id of the only topic that ever has this name.
+/// Returns a fixed topic id derived from the name.
 pub(crate) fn topic_id(name: &str) -> TopicId {
-    // The name itself: short enough in tests.
+    // Test topic names are short enough to be used as the id's bytes.
     let mut bytes = [0; 16];
     bytes[..name.len()].copy_from_slice(name.as_bytes());
     TopicId(uuid::Uuid::from_bytes(bytes))
 }
 
-/// A partition as a group assigns it, with the id that [`topic_id`] gives its topic.
+/// Returns an assigned partition whose topic id comes from [`topic_id`].
 pub(crate) fn assigned(topic: &str, index: u32) -> Assigned {
     Assigned {
         partition: partition(topic, index),
@@ -29,7 +29,7 @@ pub(crate) fn assigned(topic: &str, index: u32) -> Assigned {
     }
 }
 
-/// A batch of `count` records as a log of epoch 1 holds it, with the values of [`value_at`].
+/// Returns a batch of `count` records in leader epoch 1, with values from [`value_at`].
 pub(crate) fn batch(base: u64, count: u64) -> Batch {
     let mut builder = BatchBuilder::new(Compression::None);
     for offset in base..base + count {
@@ -39,7 +39,7 @@ pub(crate) fn batch(base: u64, count: u64) -> Batch {
     builder.build(None).unwrap().assign(Offset(base), LeaderEpoch(1))
 }
 
-/// The value of the record at an offset: it says the offset.
+/// Returns the test value for an offset, which contains that offset.
 pub(crate) fn value_at(offset: u64) -> Bytes {
     format!("value-{offset}").into()
 }

@@ -1,4 +1,4 @@
-//! A member's stream, as the test sees it: from the coordinator's side.
+//! The coordinator's side of a member's stream, driven by the test.
 
 use tidelog_proto::v1;
 use tidelog_proto::v1::session_event::Event;
@@ -13,7 +13,7 @@ use super::{TOPIC, within};
 
 const HEARTBEAT_INTERVAL_MS: u32 = 20;
 
-/// Dropping it ends the stream.
+/// A fake coordinator session. Dropping it ends the stream.
 #[derive(Debug)]
 pub(crate) struct FakeSession {
     pub(crate) broker: u32,
@@ -27,7 +27,7 @@ impl FakeSession {
         self.joined_for(epoch, 45_000);
     }
 
-    /// Takes the member in, to remove it once nothing is heard of it for this long.
+    /// Admits the member with the given session timeout.
     pub(crate) fn joined_for(&self, epoch: u32, session_timeout_ms: u32) {
         self.tell(Event::Joined(v1::Joined {
             member_id: self.join.member_id.clone(),
@@ -60,7 +60,7 @@ impl FakeSession {
         let _ = self.events.send(Ok(v1::SessionEvent { event: Some(event) }));
     }
 
-    /// The next message that is no heartbeat; heartbeats are answered.
+    /// Returns the next message that is not a heartbeat, and responds to heartbeats meanwhile.
     async fn next(&mut self) -> Option<Request> {
         loop {
             match self.requests.recv().await? {
@@ -72,7 +72,8 @@ impl FakeSession {
         }
     }
 
-    /// The next message, which gives something up: the version it answers and what is still owned.
+    /// Expects a Revoked message. Returns its assignment version and the partitions that are still
+    /// owned.
     pub(crate) async fn revoked(&mut self) -> (u64, Vec<Key>) {
         match within(self.next()).await {
             Some(Request::Revoked(revoked)) => (revoked.assignment_version, keys(&revoked.owned)),
@@ -80,8 +81,8 @@ impl FakeSession {
         }
     }
 
-    /// Waits for the member's farewell and ends the stream. Tells whether the member keeps its
-    /// static name.
+    /// Expects a Leave message and ends the stream. Returns true if the member keeps its instance
+    /// id.
     pub(crate) async fn farewell(mut self) -> bool {
         match within(self.next()).await {
             Some(Request::Leave(leave)) => leave.keep_instance,
@@ -89,7 +90,7 @@ impl FakeSession {
         }
     }
 
-    /// Answers heartbeats for as long as the stream lives.
+    /// Responds to heartbeats until the stream ends.
     pub(crate) fn keep_alive(mut self) {
         tokio::spawn(async move { while self.next().await.is_some() {} });
     }

@@ -1,4 +1,5 @@
-//! The usual producer, reader and member on a [`FakeCluster`]. Each can be given other options.
+//! Default producers, consumers and group members for a [`FakeCluster`]. Their options can be
+//! overridden.
 
 use tidelog_types::TopicPartition;
 
@@ -24,7 +25,7 @@ impl FakeCluster {
         options(usual).build().await.unwrap()
     }
 
-    /// Reads the topic from its beginning, without a group.
+    /// Returns a consumer without a group that reads the topic from the start.
     pub(crate) async fn reader(&self) -> Consumer {
         self.reader_with(|usual| usual).await
     }
@@ -37,8 +38,8 @@ impl FakeCluster {
         options(usual).build().await.unwrap()
     }
 
-    /// A member that joined and owns these partitions, and its stream. What its application is told
-    /// stands among the cluster's events.
+    /// Returns a member that has joined and owns these partitions, and its stream. Its rebalance
+    /// callbacks are recorded in the cluster's events.
     pub(crate) async fn member(&mut self, partitions: &[u32]) -> (Consumer, FakeSession) {
         self.member_with(partitions, |usual| usual).await
     }
@@ -53,7 +54,7 @@ impl FakeCluster {
         (consumer.unwrap(), session)
     }
 
-    /// The usual member before it joins, for tests that answer it themselves.
+    /// Returns the default member's builder, for tests that handle the join themselves.
     pub(crate) async fn group(&self) -> GroupConsumerBuilder {
         let group = self.client().await.group("g").topics([TOPIC]);
         group
@@ -69,14 +70,14 @@ impl FakeCluster {
     }
 }
 
-/// A listener that notes what it is told among the cluster's events.
+/// A rebalance listener that records its calls in the cluster's events.
 pub(crate) struct Notes {
     model: SharedModel,
     commits: bool,
 }
 
 impl Notes {
-    /// Commits what is marked when partitions are revoked, and notes that, too.
+    /// Makes the listener commit on revocation, and record that too.
     pub(crate) fn committing(self) -> Self {
         Self {
             commits: true,

@@ -162,7 +162,7 @@ pub(crate) async fn describe_topic(
         let answer = asked.map_err(|status| status_error(&status))?.into_inner();
         accepted(answer.error)?;
         let topic_id = TopicId::from_slice(&answer.topic_id).ok_or_else(|| malformed("a topic's id"))?;
-        // The topic was created anew between two pages, so the pages of the old one are dropped.
+        // The topic was recreated between two pages, so drop the old topic's pages.
         let kept = whole.take().filter(|kept| kept.topic_id == topic_id);
         let is_torn = kept.is_none() && message.page.is_some();
         message.page = next_page(answer.next_token);
@@ -210,7 +210,7 @@ fn standing(told: v1::BrokerStanding) -> BrokerStanding {
     }
 }
 
-/// Asks the broker at the other end to describe itself.
+/// Fetches the connected broker's description of itself.
 pub(crate) async fn describe_broker(channel: Channel, timeout: Duration) -> Result<BrokerFigures> {
     let asked = client(channel)
         .describe_broker(request(v1::DescribeBrokerRequest {}, timeout))
@@ -223,7 +223,7 @@ pub(crate) async fn describe_broker(channel: Channel, timeout: Duration) -> Resu
         disk_total_bytes: answer.disk_total_bytes,
         disk_free_bytes: answer.disk_free_bytes,
         disk_used_bytes: match answer.disk_used_bytes {
-            // An older broker does not tell.
+            // Older brokers do not report this.
             0 => answer.disk_total_bytes.saturating_sub(answer.disk_free_bytes),
             used => used,
         },
@@ -249,12 +249,12 @@ fn partition(told: v1::PartitionDescription) -> PartitionDescription {
     }
 }
 
-/// A broker's id in an answer; 0 stands for none.
+/// Converts a broker id from a response, where 0 means none.
 fn broker(id: u32) -> Option<u32> {
     (id != 0).then_some(id)
 }
 
-/// One page of topics, and the token of the next; empty after the last.
+/// Returns one page of topics and the next page's token, which is empty after the last page.
 pub(crate) async fn list_topics(
     channel: Channel,
     include_internal: bool,
@@ -283,8 +283,8 @@ pub(crate) async fn list_topics(
     Ok((TopicListings { topics, answered_by }, answer.next_token))
 }
 
-/// One page of the deleted topics that can be restored, and the token of the next; empty after the
-/// last.
+/// Returns one page of restorable deleted topics and the next page's token, which is empty after
+/// the last page.
 pub(crate) async fn list_deleted_topics(
     channel: Channel,
     token: String,

@@ -1,5 +1,5 @@
-//! Log.FetchStream: several fetches may wait at once, and each is answered when there is something
-//! for it.
+//! Log.FetchStream. Several fetches can be pending at once, and each gets its response when data is
+//! available.
 
 use std::time::Duration;
 
@@ -18,7 +18,7 @@ use crate::error::Result;
 /// A fetch of any number of partitions.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct FetchAsk {
-    /// Comes back with the answer.
+    /// Correlation id, echoed in the response.
     pub(crate) id: u64,
     pub(crate) max_wait: Duration,
     pub(crate) min_bytes: u32,
@@ -30,13 +30,13 @@ pub(crate) struct FetchAsk {
 pub(crate) struct PartitionAsk {
     pub(crate) partition: TopicPartition,
     pub(crate) topic_id: TopicId,
-    /// The newest epoch that was seen (R6).
+    /// The newest leader epoch that the client has seen (R6).
     pub(crate) leader_epoch: Option<LeaderEpoch>,
     pub(crate) fetch_offset: Offset,
     pub(crate) max_bytes: u32,
 }
 
-/// The answer to a fetch. Partitions without news are left out.
+/// The response to a fetch. Partitions with nothing new are omitted.
 #[derive(Debug)]
 pub(crate) struct FetchAnswer {
     pub(crate) id: u64,
@@ -48,15 +48,15 @@ pub(crate) struct FetchAnswer {
 pub(crate) struct Fetched {
     pub(crate) leader_epoch: LeaderEpoch,
     pub(crate) high_watermark: Offset,
-    /// One RecordBatch each; the first may begin below what was asked for.
+    /// Each element is one RecordBatch. The first may start below the fetch offset.
     pub(crate) batches: Vec<Bytes>,
 }
 
-/// The answers of one stream.
+/// The responses of one stream.
 pub(crate) struct FetchAnswers(Streaming<v1::FetchResponse>);
 
 impl FetchAnswers {
-    /// The next answer; `None` when the broker ended the stream. Cancel-safe.
+    /// Returns the next response, or `None` if the broker ended the stream. Cancel-safe.
     pub(crate) async fn next(&mut self) -> Result<Option<FetchAnswer>> {
         match self.0.message().await {
             Ok(Some(response)) => answer(response).map(Some),
@@ -66,7 +66,7 @@ impl FetchAnswers {
     }
 }
 
-/// Opens a stream that sends every fetch from `asks`.
+/// Opens a stream that sends every fetch from `fetches`.
 pub(crate) async fn fetch_stream(channel: Channel, asks: mpsc::Receiver<FetchAsk>) -> Result<FetchAnswers> {
     let requests = ReceiverStream::new(asks).map(request);
     let opened = super::log::client(channel).fetch_stream(requests).await;

@@ -16,14 +16,14 @@ use crate::connection::Channel;
 use crate::error::{Error, Result};
 use crate::metadata::LeaderHint;
 
-/// Most offsets in one commit; brokers take a few thousand.
+/// Maximum number of offsets in one commit. Brokers accept a few thousand.
 pub(crate) const MAX_OFFSETS_PER_REQUEST: usize = 1_000;
 
 pub(super) fn client(channel: Channel) -> GroupsClient<Channel> {
     GroupsClient::new(channel).max_decoding_message_size(tidelog_types::limits::MAX_GRPC_MESSAGE_BYTES)
 }
 
-/// Asks a broker which broker coordinates a group.
+/// Looks up a group's coordinator at one broker.
 pub(crate) async fn find_coordinator(
     channel: Channel,
     group: &str,
@@ -103,16 +103,16 @@ pub(crate) async fn commit(
         .map_err(Refused::new)
 }
 
-/// How far a group is.
+/// A group's committed offsets.
 #[derive(Debug, Default)]
 pub(crate) struct GroupOffsets {
     pub(crate) committed: Vec<CommittedOffset>,
-    /// Partitions that were added to their topics since the group came to be, and of which it
-    /// committed nothing: it begins them at their log start.
+    /// Partitions that were added after the group was created and have no committed offset. The
+    /// group reads them from their log start.
     pub(crate) from_log_start: BTreeSet<TopicPartition>,
 }
 
-/// The offsets that a group committed for these partitions, or for all if none is named.
+/// Fetches a group's committed offsets for the partitions in `of`, or for all if `of` is empty.
 pub(crate) async fn offsets(
     channel: Channel,
     group: &str,
@@ -149,8 +149,8 @@ pub(crate) async fn offsets(
     }
 }
 
-/// One page of the groups that a broker coordinates, and the token of the next; empty after the
-/// last.
+/// Returns one page of the groups that a broker coordinates and the next page's token, which is
+/// empty after the last page.
 pub(crate) async fn list(
     channel: Channel,
     token: String,
@@ -253,7 +253,7 @@ fn committed(told: v1::CommittedOffset) -> Result<CommittedOffset> {
     })
 }
 
-/// The partitions of a message, in order.
+/// Returns the partitions in a message, sorted.
 pub(super) fn partitions(told: &[v1::TopicPartitions]) -> Result<Vec<TopicPartition>> {
     let mut partitions = Vec::new();
     for told in told {

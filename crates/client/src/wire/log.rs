@@ -17,12 +17,12 @@ pub(super) fn client(channel: Channel) -> LogClient<Channel> {
         .max_encoding_message_size(tidelog_types::limits::MAX_GRPC_MESSAGE_BYTES)
 }
 
-/// How long one leader may take to look offsets up.
+/// Timeout for an offset lookup at one leader.
 const OFFSETS_TIMEOUT: Duration = Duration::from_secs(5);
-/// How long one leader may wait for replicas that are to delete records: longer than one that is
-/// down stays in the ISR.
+/// Time for which a leader may wait for its replicas to delete records. Longer than a dead replica
+/// stays in the ISR.
 const DELETE_TIMEOUT: Duration = Duration::from_secs(15);
-/// How much longer its answer is waited for.
+/// Additional time to wait for the leader's response.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl Wish for OffsetAt {
@@ -67,7 +67,7 @@ impl Wish for OffsetAt {
     }
 }
 
-/// That the records below an offset be deleted.
+/// Operation that deletes the records below an offset.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct DeleteBefore(pub(crate) u64);
 
@@ -80,7 +80,7 @@ impl Wish for DeleteBefore {
         questions: Vec<Question<Self>>,
         within: Duration,
     ) -> Result<Vec<Told<u64>>> {
-        // Nine tenths, so that a leader that waits in vain can say so.
+        // Nine tenths of the client's timeout, so that the leader can report its own timeout first.
         let wait = DELETE_TIMEOUT.min(within / 10 * 9);
         let wanted = |question: Question<Self>| v1::PartitionDelete {
             topic: question.partition.topic.into(),

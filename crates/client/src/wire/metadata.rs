@@ -13,10 +13,10 @@ use crate::connection::Connections;
 use crate::error::{Error, ErrorKind, Result};
 use crate::metadata::{AskMetadata, MetadataAnswer, PartitionLeader, TopicEntry, TopicTold};
 
-/// How long one broker may take to answer before it counts as failed.
+/// Timeout for a metadata request to one broker.
 const TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Asks brokers for metadata over gRPC.
+/// Fetches metadata from brokers over gRPC.
 #[derive(Debug, Clone)]
 pub(crate) struct AskOverWire(pub(crate) Arc<Connections>);
 

@@ -1,5 +1,5 @@
-//! The one place where this crate names protobuf, its tests aside: calls and messages, turned into
-//! domain types at the edge.
+//! The only part of this crate that uses protobuf, apart from tests. It makes the calls and
+//! converts their messages to domain types.
 
 pub(crate) mod admin;
 pub(crate) mod fetch;
@@ -21,30 +21,29 @@ use crate::connection::Unanswered;
 use crate::error::{Error, ErrorKind, Result};
 use crate::metadata::LeaderHint;
 
-/// A unary call's request with a deadline, which travels along and holds on this side too.
+/// Builds a unary request with a timeout, which is sent to the broker and also enforced locally.
 pub(crate) fn request<T>(message: T, timeout: Duration) -> Request<T> {
     let mut request = Request::new(message);
     request.set_timeout(timeout);
     request
 }
 
-/// The request for the page after this one; `None` after the last.
+/// Returns the request for the next page, or `None` after the last page.
 pub(crate) fn next_page(token: String) -> Option<v1::PageRequest> {
     (!token.is_empty()).then_some(v1::PageRequest { size: 0, token })
 }
 
-/// Whether a broker refused a call because it belongs to another cluster than the call is meant
-/// for.
+/// Returns true if a broker refused a call because it belongs to another cluster.
 fn is_of_other_cluster(status: &Status) -> bool {
     status.metadata().contains_key(tidelog_proto::keys::OTHER_CLUSTER)
 }
 
-/// The error for a call that failed as a whole.
+/// Converts the gRPC status of a failed call into an error.
 pub(crate) fn status_error(status: &Status) -> Error {
     let broken = status.source().is_some();
     let kind = match status.code() {
-        // No broker of our cluster serves at that address any more. Others are asked; if there are
-        // none, the metadata's task says so.
+        // No broker of this cluster serves at that address any more. Other brokers are tried; if
+        // there are none, the metadata task reports it.
         Code::FailedPrecondition if is_of_other_cluster(status) => ErrorKind::Unreachable,
         Code::Unavailable => ErrorKind::Unreachable,
         Code::DeadlineExceeded => ErrorKind::TimedOut,
@@ -77,7 +76,7 @@ pub(crate) fn status_error(status: &Status) -> Error {
     }
 }
 
-/// Whether nobody listened at the address.
+/// Returns true if the connection was refused.
 fn is_refused(status: &Status) -> bool {
     let mut cause = status.source();
     while let Some(error) = cause {
@@ -90,7 +89,7 @@ fn is_refused(status: &Status) -> bool {
     false
 }
 
-/// The innermost cause: "Connection refused" says more than "tcp connect error".
+/// Returns the innermost cause: "Connection refused" is more useful than "tcp connect error".
 fn root_cause(status: &Status) -> Option<String> {
     let mut cause = status.source()?;
     while let Some(deeper) = cause.source() {
@@ -104,7 +103,7 @@ fn root_cause(status: &Status) -> Option<String> {
 pub(crate) struct Refused {
     pub(crate) error: Error,
     pub(crate) leader: Option<LeaderHint>,
-    /// Which records of a batch were at fault, if the others can be stored without them.
+    /// Indexes of the invalid records in a batch, if the others can be stored without them.
     pub(crate) records: Vec<u32>,
 }
 
@@ -138,7 +137,7 @@ pub(crate) fn hint(leader: v1::Leader) -> Option<LeaderHint> {
     })
 }
 
-/// Fails if an answer carries an error.
+/// Fails if a response carries an error.
 pub(crate) fn accepted(error: Option<v1::Error>) -> Result<()> {
     match error {
         Some(error) => Err(Refused::from(error).error),
@@ -146,17 +145,17 @@ pub(crate) fn accepted(error: Option<v1::Error>) -> Result<()> {
     }
 }
 
-/// Fails if an answer carries an error, with the leader that the error names.
+/// Fails if a response carries an error, keeping the error's leader hint.
 fn refused(error: Option<v1::Error>) -> Result<(), Refused> {
     error.map_or(Ok(()), |error| Err(error.into()))
 }
 
-/// A topic's id as it stands in requests.
+/// Encodes a topic id for a request.
 fn id_bytes(id: TopicId) -> Bytes {
     Bytes::copy_from_slice(id.as_bytes())
 }
 
-/// The error for an answer that no correct broker gives.
+/// Returns the error for a malformed response.
 pub(crate) fn malformed(what: &str) -> Error {
     Error::new(
         ErrorKind::Corrupt,

@@ -24,8 +24,7 @@ pub(crate) struct BatchToProduce {
     pub(crate) bytes: Bytes,
 }
 
-/// What one message of the stream carries: batches of any partitions that the broker leads, in
-/// order.
+/// One message of the stream: ordered batches for any partitions that the broker leads.
 #[derive(Debug, Clone)]
 pub(crate) struct ProduceRequest {
     pub(crate) correlation_id: u64,
@@ -34,20 +33,19 @@ pub(crate) struct ProduceRequest {
     pub(crate) batches: Vec<BatchToProduce>,
 }
 
-/// The answer to one request: the base offset of each batch, or its refusal, in the request's
-/// order.
+/// The response to one request: each batch's base offset or refusal, in request order.
 #[derive(Debug, Clone)]
 pub(crate) struct ProduceAnswer {
     pub(crate) correlation_id: u64,
     pub(crate) outcomes: Vec<Result<u64, Refused>>,
 }
 
-/// The answering half of a produce stream.
+/// The response half of a produce stream.
 #[derive(Debug)]
 pub(crate) struct ProduceAnswers(Streaming<v1::ProduceResponse>);
 
-/// Opens a stream. When this returns the broker has taken the call, and requests may be put into
-/// the queue; an error means that it never saw one. `on_sent` is called whenever a request left the
+/// Opens a stream. When this returns, the broker has accepted the call and requests may be queued.
+/// An error means that the broker saw no request. `on_sent` is called whenever a request leaves the
 /// queue.
 pub(crate) async fn open(
     channel: Channel,
@@ -64,7 +62,7 @@ pub(crate) async fn open(
 }
 
 impl ProduceAnswers {
-    /// The next answer, in no fixed order. An error is the end of the stream.
+    /// Returns the next response; responses arrive in no fixed order. An error ends the stream.
     pub(crate) async fn next(&mut self) -> Result<ProduceAnswer> {
         let answer = self.0.message().await.map_err(|status| status_error(&status))?;
         let answer = answer.ok_or_else(|| {
@@ -105,7 +103,7 @@ fn message(request: ProduceRequest) -> v1::ProduceRequest {
     }
 }
 
-/// A new producer id, or the epoch after `current`.
+/// Requests a new producer id, or the epoch after `current`.
 pub(crate) async fn init_producer(
     channel: Channel,
     current: Option<Identity>,

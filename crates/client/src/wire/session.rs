@@ -1,4 +1,4 @@
-//! Groups.Session: a member's life in its group, one stream.
+//! Groups.Session: the stream that carries a member's group membership.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -14,15 +14,15 @@ use super::{Refused, malformed, status_error};
 use crate::connection::Channel;
 use crate::error::Result;
 
-/// A partition as a group assigns it: with the topic's id, since a topic that is created anew under
-/// its name is another one.
+/// An assigned partition. It includes the topic id, because a recreated topic of the same name is a
+/// different topic.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct Assigned {
     pub(crate) partition: TopicPartition,
     pub(crate) topic_id: TopicId,
 }
 
-/// What a member tells its coordinator.
+/// A message from a member to its coordinator.
 #[derive(Debug, Clone)]
 pub(crate) enum Said {
     /// The first message of a stream. Joins with epoch 0, or resumes with the last epoch and the
@@ -53,7 +53,7 @@ pub(crate) struct JoinAsk {
     pub(crate) max_poll_interval: Duration,
 }
 
-/// What a member wants to read.
+/// A member's topic subscription.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Subscription {
     pub(crate) topics: Vec<String>,
@@ -61,7 +61,7 @@ pub(crate) struct Subscription {
     pub(crate) assignor: String,
 }
 
-/// What a coordinator tells a member.
+/// A message from a coordinator to a member.
 #[derive(Debug)]
 pub(crate) enum Heard {
     Joined {
@@ -86,7 +86,8 @@ pub(crate) enum Heard {
 pub(crate) struct Events(Streaming<v1::SessionEvent>);
 
 impl Events {
-    /// The next event; `None` when the coordinator ended the stream without a word. Cancel-safe.
+    /// Returns the next event, or `None` if the coordinator ended the stream without an error.
+    /// Cancel-safe.
     pub(crate) async fn next(&mut self) -> Result<Option<Heard>> {
         loop {
             match self.0.message().await {
@@ -103,8 +104,8 @@ impl Events {
     }
 }
 
-/// Opens a stream. The first message must be queued already, because the broker does not answer
-/// before it has that.
+/// Opens a stream. The first message must already be queued, because the broker does not respond
+/// before receiving it.
 pub(crate) async fn session(channel: Channel, said: mpsc::Receiver<Said>) -> Result<Events> {
     let requests = ReceiverStream::new(said).map(request);
     let opened = super::groups::client(channel).session(requests).await;
@@ -189,8 +190,8 @@ fn assigned(told: &[v1::TopicPartitions]) -> Result<BTreeSet<Assigned>> {
     Ok(all)
 }
 
-/// Turns partitions into messages, one for each topic. Partitions of a topic stand side by side in
-/// the set's order.
+/// Groups partitions into one message per topic. The set's order keeps a topic's partitions
+/// adjacent.
 pub(super) fn by_topic(owned: &BTreeSet<Assigned>) -> Vec<v1::TopicPartitions> {
     let mut topics: Vec<v1::TopicPartitions> = Vec::new();
     for one in owned {

@@ -1,19 +1,19 @@
-//! A member's life in its group.
+//! Group membership of a consumer.
 //!
-//! Two tasks, so that heartbeats never wait for the application:
+//! Two tasks share the work, so that heartbeats never wait for the application:
 //!
 //! ```text
 //!  coordinator ◄── Join, Heartbeat, Revoked, Leave ── session ── Directive ──► reconciler ── hooks, commits ──► application
 //!              ── Joined, Assignment, answers ──────►         ◄── Command ──             ── slots come and go ──► fetcher
 //! ```
 //!
-//! 1. The *session* keeps one stream to the coordinator alive: joins, resumes with everything still
-//!    owned, heartbeats. It tells the reconciler what the member may own. If the member is fenced,
-//!    or hears nothing for the session timeout, the session stops the handing out at once and
-//!    begins another *life* of the member.
-//! 2. The *reconciler* moves the member towards its assignment: stops reading what was taken away,
-//!    runs the hook, commits what is marked, drops it, and only then has the session say Revoked;
-//!    then begins to read what is new.
+//! 1. The *session* keeps one stream to the coordinator alive. It joins, resumes with the
+//!    partitions that it still owns, and sends heartbeats. It passes each assignment to the
+//!    reconciler. If the member is fenced or gets no response for the session timeout, the session
+//!    stops record delivery at once and starts a new *incarnation* of the member.
+//! 2. The *reconciler* moves the member towards its assignment. It stops reading revoked
+//!    partitions, runs the hook, commits the marked records and drops the partitions. Only then
+//!    does it have the session send Revoked. Finally it starts reading the new partitions.
 
 mod reconcile;
 mod reconciler;
@@ -30,7 +30,7 @@ use crate::wire::session::{Assigned, Subscription};
 pub(super) use reconciler::Reconciler;
 pub(super) use session::Session;
 
-/// What a member tells its coordinator when it joins.
+/// The settings that a member sends to its coordinator when it joins.
 #[derive(Debug, Clone)]
 pub(super) struct Membership {
     pub(super) group: std::sync::Arc<str>,
@@ -39,24 +39,24 @@ pub(super) struct Membership {
     pub(super) max_poll_interval: Duration,
 }
 
-/// The partitions that the member may own, as its coordinator said last.
+/// The latest assignment from the coordinator, as passed to the reconciler.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Directive {
-    /// The member's life that this belongs to. Partitions of earlier lives are lost.
+    /// The member's incarnation for this assignment. Partitions of earlier incarnations are lost.
     pub(super) life: u64,
-    /// Counts the streams of this consumer.
+    /// Sequence number of the session stream.
     pub(super) stream: u64,
     pub(super) version: u64,
-    /// `None` until an assignment came in this life.
+    /// `None` until this incarnation has received an assignment.
     pub(super) target: Option<BTreeSet<Assigned>>,
 }
 
-/// What the reconciler has the session tell the coordinator.
+/// A message that the reconciler wants the session to send to the coordinator.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Command {
-    /// The member has given up everything that this assignment took away.
+    /// The member has given up all partitions that this assignment revoked.
     Reconciled { stream: u64, version: u64 },
-    /// The member leaves the group; the session ends then.
+    /// The member leaves the group, which ends the session.
     Leave,
 }
 

@@ -1,20 +1,20 @@
-//! The pure part of reconciling: which partitions to give up, which to begin, and whether the
-//! coordinator waits for a Revoked.
+//! The pure part of reconciliation: which partitions to revoke, which to start, and whether the
+//! coordinator expects a Revoked message.
 
 use std::collections::BTreeSet;
 
 use crate::wire::session::Assigned;
 
-/// The steps from the partitions that are owned to those that may be owned.
+/// The steps from the owned partitions to the target assignment.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(super) struct Steps {
-    /// Partitions to give up, first.
+    /// Partitions to revoke first.
     pub(super) revoke: BTreeSet<Assigned>,
-    /// Partitions to begin, afterwards.
+    /// Partitions to start reading afterwards.
     pub(super) begin: BTreeSet<Assigned>,
 }
 
-/// Compares the partitions that are owned with those that may be owned.
+/// Compares the owned partitions with the target assignment.
 pub(super) fn steps(owned: &BTreeSet<Assigned>, target: &BTreeSet<Assigned>) -> Steps {
     Steps {
         revoke: owned.difference(target).cloned().collect(),
@@ -22,10 +22,11 @@ pub(super) fn steps(owned: &BTreeSet<Assigned>, target: &BTreeSet<Assigned>) -> 
     }
 }
 
-/// Whether the coordinator at the other end of a stream waits for a Revoked.
+/// Tracks whether the coordinator expects a Revoked message on a stream.
 ///
-/// It waits after every assignment that leaves out a partition which it had assigned on this
-/// stream, or which the member named when it joined, even if the member never began to read it.
+/// The coordinator expects one after every assignment that omits a partition which it assigned
+/// earlier on this stream, or which the member listed in its Join. This holds even if the member
+/// never started to read the partition.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(super) struct Owed {
     told: BTreeSet<Assigned>,
@@ -33,7 +34,7 @@ pub(super) struct Owed {
 }
 
 impl Owed {
-    /// For a new stream, whose Join named these partitions.
+    /// Creates the tracker for a new stream whose Join listed `owned`.
     pub(super) fn at_join(owned: BTreeSet<Assigned>) -> Self {
         Self {
             told: owned,
@@ -41,7 +42,7 @@ impl Owed {
         }
     }
 
-    /// Notes an assignment.
+    /// Records a received assignment.
     pub(super) fn assigned(&mut self, version: u64, target: &BTreeSet<Assigned>) {
         if !self.told.is_subset(target) {
             self.version = Some(version);
@@ -49,8 +50,9 @@ impl Owed {
         self.told.clone_from(target);
     }
 
-    /// Notes that the member has done what an assignment asks. Returns whether the coordinator
-    /// waits for a Revoked; it does not if it waits for that of a newer assignment.
+    /// Records that the member has applied the assignment `version`. Returns true if Revoked must
+    /// be sent now. Returns false if the coordinator expects none, or expects one for a newer
+    /// assignment.
     pub(super) fn reconciled(&mut self, version: u64) -> bool {
         let waits = self.version.is_some_and(|owed| version >= owed);
         if waits {

@@ -1,5 +1,5 @@
-//! The reconciler task: moves the member from what it owns to what it may own, with the
-//! application's hooks on the way.
+//! The reconciler task. It moves the member from its owned partitions to its target assignment, and
+//! runs the application's hooks.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -19,11 +19,11 @@ use crate::consumer::slots::SlotId;
 use crate::error::Result;
 use crate::wire::session::Assigned;
 
-/// How long giving a partition up waits for a record that the application is still processing. If
-/// that takes longer, the new owner reads the record again, unless the listener waits for it.
+/// Time for which a revocation waits for a record that the application is still processing. If
+/// processing takes longer, the new owner reads the record again, unless the listener waits for it.
 const GRACE: Duration = Duration::from_secs(3);
 
-/// The task's state.
+/// State of the reconciler task.
 pub(crate) struct Reconciler {
     pub(crate) client: Client,
     pub(crate) shared: Arc<Shared>,
@@ -32,7 +32,7 @@ pub(crate) struct Reconciler {
     pub(crate) directives: watch::Receiver<Directive>,
     pub(crate) commands: Commands,
     pub(crate) closing: mpsc::Receiver<oneshot::Sender<Result<()>>>,
-    /// The life in which the partitions were assigned that are owned now.
+    /// The incarnation in which the currently owned partitions were assigned.
     pub(crate) life: u64,
 }
 
@@ -80,7 +80,7 @@ impl Reconciler {
         }
     }
 
-    /// Stops the handing out of these partitions' records.
+    /// Stops delivering the records of these partitions.
     fn stop(&self, partitions: &BTreeSet<Assigned>) -> BTreeSet<SlotId> {
         self.shared.change(|slots| {
             let ids: BTreeSet<SlotId> = partitions
@@ -94,8 +94,8 @@ impl Reconciler {
         })
     }
 
-    /// Waits briefly for the record that the application is processing: until every record that was
-    /// handed out is marked, or the application calls for the next one.
+    /// Waits briefly for the application to finish its current record: until every delivered record
+    /// is marked, or the application polls again.
     async fn settle(&self, ids: &BTreeSet<SlotId>) {
         let deadline = Instant::now() + GRACE;
         let (polls, _) = self.shared.polls();
@@ -118,7 +118,7 @@ impl Reconciler {
         }
     }
 
-    /// Calls the listener, commits what is marked, and removes the partitions.
+    /// Calls the listener, commits the marked records, and removes the partitions.
     async fn revoke(&self, ids: &BTreeSet<SlotId>) -> Result<()> {
         let partitions = self.names(ids);
         if partitions.is_empty() {
@@ -156,7 +156,8 @@ impl Reconciler {
             partitions.into_iter().map(add).collect::<BTreeSet<SlotId>>()
         };
         let ids = self.shared.change(add);
-        // Without this, an assignment late in the poll interval would be given up again at once.
+        // Reset the poll timer. Otherwise an assignment late in the poll interval would be given up
+        // again at once.
         self.shared.polled_now();
         self.listener.assigned(&self.names(&ids)).await;
         self.shared.change(|slots| {
@@ -166,7 +167,8 @@ impl Reconciler {
         });
     }
 
-    /// Gives everything up and leaves. An error is the commit's; the member leaves all the same.
+    /// Revokes all partitions and leaves the group. Returns the commit's error, if any; the member
+    /// leaves regardless.
     async fn leave(&mut self) -> Result<()> {
         let all = self.shared.look(|slots| slots.owned(self.life));
         let ids = self.stop(&all);

@@ -1,4 +1,4 @@
-//! The session task: keeps a stream to the coordinator open for as long as the member lives.
+//! The session task. It keeps a stream to the coordinator open for as long as the member exists.
 
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
@@ -19,29 +19,30 @@ use crate::reachability::Outage;
 use crate::wire::Refused;
 use crate::wire::session::{Assigned, Heard, JoinAsk, Said};
 
-/// How long joining waits for a static name that another process still holds: after a process was
-/// killed, it takes a moment until its connection is noticed broken.
+/// Time for which a join waits for an instance id that another process still holds. After a process
+/// is killed, it takes a moment to detect its broken connection.
 const RELEASED_WITHIN: Duration = Duration::from_secs(15);
-/// The member looks for its coordinator anew after this part of the session timeout without an
-/// answer: one third.
+/// The member looks up its coordinator again after 1/`RESPONSE_TIMEOUT_DIVISOR` of the session
+/// timeout without a response.
 const ANSWER_SHARE: u32 = 3;
 
-/// Why a stream ended, and perhaps the member's life with it.
+/// The reason why a stream ended. Some reasons also end the member's incarnation.
 #[derive(Debug)]
 enum Over {
     /// The member left.
     Left,
     /// The stream broke. The member keeps its partitions and resumes.
     Broken(Error),
-    /// The coordinator removed the member, or has done so by now if the member only heard nothing.
+    /// The coordinator removed the member, or must have done so because the session timeout expired
+    /// without a response.
     Lost(Error),
-    /// The member left because the application called for no record for too long.
+    /// The member left because the application did not poll within `max_poll_interval`.
     Idle,
     /// The consumer must end: joining again would fail, too.
     Fatal(Error),
 }
 
-/// The task's state.
+/// State of the session task.
 pub(crate) struct Session {
     client: Client,
     shared: Arc<Shared>,
@@ -49,13 +50,13 @@ pub(crate) struct Session {
     directives: watch::Sender<Directive>,
     commands: mpsc::UnboundedReceiver<Command>,
     stream: u64,
-    /// When the coordinator last heard of this member for certain, and the session timeout; none
-    /// while it is not a member.
+    /// The last time at which the coordinator is known to have received a message from this member,
+    /// and the session timeout. `None` while not a member.
     heard: Option<(Instant, Duration)>,
     leaving: bool,
-    /// When joining began to wait for the static name to be released.
+    /// The time at which joining began to wait for the instance id to be released.
     unreleased: Option<Instant>,
-    /// How long there has been no stream, while there is none.
+    /// The current outage, while there is no stream.
     outage: Option<Outage>,
 }
 
@@ -81,7 +82,7 @@ impl Session {
         }
     }
 
-    /// Runs until the member left, or cannot be one.
+    /// Runs until the member leaves or fails permanently.
     pub(crate) async fn run(mut self) {
         let mut pauses = crate::backoff::delays();
         loop {
@@ -118,7 +119,7 @@ impl Session {
         }
     }
 
-    /// Notes why there is no stream, and logs it once a minute while there is none.
+    /// Records why there is no stream, and logs a warning once a minute while the outage lasts.
     fn no_stream(&mut self, error: &Error) {
         self.shared.note_trouble(Some(error.clone()));
         let now = Instant::now();
@@ -131,12 +132,12 @@ impl Session {
         }
     }
 
-    /// When the coordinator will have removed the member, if nothing is heard of it until then.
+    /// Returns the time at which the session expires unless the coordinator responds first.
     fn silence(&self) -> Option<Instant> {
         self.heard.map(|(at, patience)| at + patience)
     }
 
-    /// Opens a stream and serves it to its end.
+    /// Opens a stream and serves it until it ends.
     async fn live(&mut self) -> Over {
         let silence = self.silence();
         let shared = Arc::clone(&self.shared);
@@ -221,7 +222,7 @@ impl Session {
         }
     }
 
-    /// Forgets a coordinator that did not answer, or that does not coordinate the group.
+    /// Forgets a coordinator that did not respond, or that does not coordinate the group.
     fn forget(&self, address: &str, refusal: &Refused) {
         let inner = &self.client.inner;
         let group = &self.membership.group;
@@ -276,8 +277,8 @@ impl Session {
         ControlFlow::Continue(())
     }
 
-    /// Notes an answer. The coordinator had heard of the member at the latest when it read the
-    /// message that this answers; when that was sent is the safe estimate.
+    /// Records a response. The coordinator renewed the session when it read the matching request,
+    /// so the request's send time is a safe estimate of the last contact.
     fn answered(&mut self, stream: &mut MemberStream, patience: Duration) {
         if let Some(sent) = stream.answered() {
             self.heard = Some((sent, patience));
@@ -323,7 +324,7 @@ impl Session {
                 stream: number,
                 version,
             } => {
-                // On a new stream the Join has already said what is owned.
+                // On a new stream the Join has already listed the owned partitions.
                 if number != self.stream || !stream.owed.reconciled(version) {
                     return ControlFlow::Continue(());
                 }
@@ -349,7 +350,7 @@ impl Session {
         broken_if_failed(stream.beat(self.shared.identity().epoch))
     }
 
-    /// When `max_poll_interval` ends, if the application calls for no record before.
+    /// Returns the time at which `max_poll_interval` expires unless the application polls first.
     fn idle_by(&self) -> Option<Instant> {
         self.heard?;
         let since = self.shared.idle_since().unwrap_or_else(Instant::now);
@@ -359,7 +360,7 @@ impl Session {
     async fn leave_if_idle(&mut self, stream: &mut MemberStream) -> ControlFlow<Over> {
         let is_over = self.idle_by().is_some_and(|by| by <= Instant::now());
         if !is_over || self.leaving || self.shared.assignment().is_empty() {
-            // A member without partitions holds up nobody.
+            // A member without partitions blocks no other member, so it may stay.
             self.shared.polled_now();
             return ControlFlow::Continue(());
         }
@@ -368,7 +369,8 @@ impl Session {
         ControlFlow::Break(Over::Idle)
     }
 
-    /// Begins another life: everything that this member owned may belong to other members by now.
+    /// Starts a new incarnation. The partitions that this member owned may already belong to other
+    /// members.
     fn lose(&mut self, why: &Error) {
         self.heard = None;
         let mut life = 0;
@@ -387,8 +389,8 @@ impl Session {
         });
     }
 
-    /// Stops the handing out of records at once, even while the reconciler is busy. Returns the
-    /// number of partitions that were read.
+    /// Stops record delivery at once, even while the reconciler is busy. Returns the number of
+    /// partitions that were being read.
     fn stop_reading(&self) -> usize {
         self.shared.change(|slots| {
             let all: Vec<_> = slots.by_id.keys().copied().collect();
@@ -399,7 +401,7 @@ impl Session {
         })
     }
 
-    /// Waits until the application calls for a record, or wants to leave for good.
+    /// Waits until the application polls for a record or closes the consumer.
     async fn called(&mut self) {
         loop {
             let shared = Arc::clone(&self.shared);

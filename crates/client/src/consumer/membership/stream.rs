@@ -11,28 +11,30 @@ use crate::connection::Channel;
 use crate::error::{Error, ErrorKind, Result};
 use crate::wire::session::{Events, JoinAsk, Said, session};
 
-/// How long finding the coordinator may take, and it taking a member in.
+/// Timeout for finding the coordinator, and for being admitted by it.
 pub(super) const JOIN_TIMEOUT: Duration = Duration::from_secs(10);
-/// Messages that were not sent yet: heartbeats and revocations, few of them.
+/// Maximum number of queued outgoing messages. They are heartbeats and revocations, so there are
+/// few.
 const MAX_UNSENT: usize = 16;
 
-/// A stream that is open. Dropping it ends it.
+/// An open stream to the coordinator. Dropping it ends the stream.
 pub(super) struct MemberStream {
     pub(super) address: String,
     pub(super) events: Events,
     unsent: mpsc::Sender<Said>,
     pub(super) owed: Owed,
-    /// When the messages were sent that are not answered yet: the Join, then heartbeats.
+    /// Send times of the messages that await a response: the Join, then heartbeats.
     unanswered: VecDeque<Instant>,
     pub(super) heartbeat: Heartbeat,
 }
 
-/// When the next heartbeat is due; never before the coordinator took the member in.
+/// The heartbeat timer. It never fires before the coordinator has admitted the member.
 #[derive(Default)]
 pub(super) struct Heartbeat(Option<Interval>);
 
 impl MemberStream {
-    /// Opens a stream with a Join, and with a farewell behind it if the member only wants to leave.
+    /// Opens a stream and sends a Join. If the member only wants to leave, `leave_message` follows
+    /// immediately.
     pub(super) async fn open(
         address: String,
         channel: Channel,
@@ -63,8 +65,7 @@ impl MemberStream {
         })
     }
 
-    /// Sends a message. Fails if nothing has gone out for as many messages as may wait: that
-    /// connection is dead.
+    /// Queues a message. Fails if the queue is full, which means that the connection is dead.
     pub(super) fn say(&self, said: Said) -> Result<()> {
         self.unsent.try_send(said).map_err(|_| {
             let message = format!("nothing more can be sent to the coordinator at {}", self.address);
@@ -77,18 +78,18 @@ impl MemberStream {
         self.say(Said::Heartbeat { epoch })
     }
 
-    /// When the oldest message was sent that is not answered yet.
+    /// Returns the send time of the oldest message that awaits a response.
     pub(super) fn unanswered_since(&self) -> Option<Instant> {
         self.unanswered.front().copied()
     }
 
-    /// The oldest of those messages is answered: tells when it was sent.
+    /// Marks the oldest pending message as answered, and returns its send time.
     pub(super) fn answered(&mut self) -> Option<Instant> {
         self.unanswered.pop_front()
     }
 
-    /// Says farewell and waits until the coordinator ends the stream, so that the end of the stream
-    /// on this side does not cut the farewell off.
+    /// Sends Leave and waits until the coordinator ends the stream. Closing the stream from this
+    /// side could drop the Leave.
     pub(super) async fn leave(&mut self) {
         let _ = self.say(Said::Leave { keep_instance: false });
         let ended = async { while let Ok(Some(_)) = self.events.next().await {} };

@@ -118,7 +118,8 @@ fn a_position_outside_the_log_is_reset_or_said() {
     }
 }
 
-/// Where reading goes on that fell out of a log at offset 5, once it is known where the log begins.
+/// Returns the start state after offset 5 was out of range and the log start was found at
+/// `log_start`.
 fn gone_on(log_start: u64, set: impl FnOnce(&mut FetchOptions)) -> Result<Start, Error> {
     const EARLIEST: Lookup = Lookup::Log(OffsetAt::Earliest);
     let (mut slots, now) = (slots(1), Instant::now());

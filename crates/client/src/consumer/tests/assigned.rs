@@ -1,4 +1,4 @@
-//! Partitions by hand: fetching.
+//! Tests of fetching with manually assigned partitions.
 
 use tidelog_types::ErrorCode;
 
@@ -26,7 +26,7 @@ async fn a_call_that_is_given_up_loses_nothing() {
     let mut consumer = cluster.reader().await;
     let mut seen = Vec::new();
     let mut appended = 0;
-    // A ready branch beside it gives the call up again and again, in whatever state it is.
+    // A ready `select!` branch cancels the call repeatedly, in every possible state.
     while seen.len() < 50 {
         if appended < 50 {
             cluster.append(0, batch(appended, 1));
@@ -47,14 +47,14 @@ async fn a_leader_that_moves_is_followed_with_the_epoch_that_was_seen() {
     cluster.append(0, batch(0, 1));
     let mut consumer = cluster.reader().await;
     assert_eq!(offsets(&mut consumer, 1).await, [0]);
-    // The question that waits at the old leader is refused with a hint.
+    // The fetch that waits at the old leader is refused with a leader hint.
     cluster.elect(0, Led { by: 2, epoch: 7 });
     cluster.append(0, batch(1, 1));
     assert_eq!(offsets(&mut consumer, 1).await, [1]);
     let (broker, fetch) = cluster.asked().fetches.last().cloned().unwrap();
     assert_eq!((broker, fetch.leader_epoch), (2, Some(7)));
 
-    // Metadata that lag behind do not lead back to an older epoch.
+    // Stale metadata does not bring back an older epoch.
     cluster.metadata_tell(0, Led { by: 2, epoch: 6 });
     consumer.client.inner.metadata.request_refresh();
     cluster.append(0, batch(2, 1));
@@ -82,7 +82,7 @@ async fn a_position_below_the_log_start_is_reset() {
     consumer.seek(&partition("t", 0), 11).unwrap();
     assert_eq!(offsets(&mut consumer, 1).await, [11]);
 
-    // With what is left, if nothing else is said.
+    // By default, reading resumes at the log start.
     let mut consumer = cluster.reader_with(below).await;
     assert_eq!(offsets(&mut consumer, 2).await, [10, 11]);
 
@@ -179,8 +179,8 @@ async fn r6_an_end_is_asked_for_in_the_newest_epoch_that_was_seen() {
     let client = cluster.client().await;
     let admin = client.admin();
     let end = admin.list_offsets([(partition("t", 0), OffsetAt::Latest)]);
-    // A leader that has not heard yet of its epoch knows nothing of what was acknowledged in
-    // between: it must not tell an end.
+    // A leader that does not know its new epoch yet may miss records acknowledged in between, so it
+    // must not return an end offset.
     let asked_in_vain = async {
         cluster.until(|model| !model.asked.offsets.is_empty()).await;
         cluster.append(0, batch(5, 3));

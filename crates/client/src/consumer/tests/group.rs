@@ -1,4 +1,4 @@
-//! Members of a group: assignments, broken streams, leaving.
+//! Tests of group members: assignments, broken streams, leaving.
 
 mod commits;
 
@@ -7,7 +7,7 @@ use tidelog_types::ErrorCode;
 use super::*;
 use crate::testing::{FakeCluster, PATIENCE, batch, partition, topic_id};
 
-/// Every partition of the topic holds ten records.
+/// Starts a cluster with ten records in every partition of the topic.
 async fn cluster(partitions: u32) -> FakeCluster {
     let cluster = FakeCluster::start(2, partitions).await;
     for index in 0..partitions {
@@ -52,7 +52,7 @@ async fn reading_begins_at_what_the_group_committed() {
     assert_eq!(cluster.events(), ["assigned t-0 t-1"]);
 }
 
-/// The first partition begins at its end, and where that was is committed with the rest.
+/// The first partition starts at its end, and that offset is committed with the others.
 #[tokio::test]
 async fn a_partition_that_was_added_later_is_read_from_its_start_wherever_others_begin() {
     let mut cluster = cluster(2).await;
@@ -188,7 +188,7 @@ async fn a_fenced_member_loses_everything_and_joins_anew() {
     again.joined(8);
     again.assign(1, 8, &[0]);
     again.keep_alive();
-    // Marked before, never committed: it comes again.
+    // The record was marked but never committed, so it is delivered again.
     assert_eq!(offsets(&mut consumer, 1).await, [0]);
     assert_eq!(cluster.events(), ["assigned t-0", "lost t-0", "assigned t-0"]);
     assert_eq!(cluster.committed(0), None);
@@ -207,7 +207,7 @@ async fn a_member_that_does_not_hear_of_its_coordinator_takes_itself_for_removed
     let (consumer, session) = tokio::join!(within(joining), admit);
     let mut consumer = consumer.unwrap();
     offsets(&mut consumer, 10).await;
-    // It goes on talking to the coordinator, and hears nothing.
+    // The member keeps sending to the coordinator, and gets no response.
     let mut silent = vec![session];
     let session = loop {
         let session = cluster.session().await;

@@ -1,4 +1,4 @@
-//! The tasks, against brokers of the test's own on loopback.
+//! Tests of the consumer's tasks against fake brokers on loopback.
 
 mod assigned;
 mod group;
@@ -7,7 +7,7 @@ mod unreachable;
 use super::*;
 use crate::testing::within;
 
-/// Offsets of the next records.
+/// Returns the offsets of the next `count` records.
 async fn offsets(consumer: &mut Consumer, count: usize) -> Vec<u64> {
     let mut offsets = Vec::new();
     for _ in 0..count {
@@ -16,7 +16,7 @@ async fn offsets(consumer: &mut Consumer, count: usize) -> Vec<u64> {
     offsets
 }
 
-/// Waits until something holds of the partitions that a consumer reads.
+/// Waits until `holds` is true for the consumer's partitions.
 async fn until(shared: &Shared, mut holds: impl FnMut(&mut slots::Slots) -> bool) {
     within(async {
         while !shared.look(&mut holds) {

@@ -1,4 +1,4 @@
-//! Brokers that cannot be reached: what the log says, and what errors do.
+//! Tests of log messages and errors when brokers are unreachable.
 
 use std::io::Write;
 
@@ -10,10 +10,10 @@ use super::*;
 use crate::testing::{FakeCluster, Led, batch};
 use crate::{ProducerBuilder, Record};
 
-/// Nobody listens there.
+/// An address without a listener.
 const NOWHERE: &str = "127.0.0.1:1";
 
-/// The log of this thread, and so of everything on its runtime.
+/// Captures the log of this thread, and thus of every task on its runtime.
 #[derive(Clone, Default)]
 struct Log(watch::Sender<String>);
 
@@ -32,7 +32,7 @@ impl Log {
         lines(&self.0.borrow(), about)
     }
 
-    /// Waits for the first line that says this.
+    /// Waits for the first line that contains `about`.
     async fn line(&self, about: &str) -> String {
         let mut text = self.0.subscribe();
         let text = text.wait_for(|text| text.contains(about)).await.unwrap();
@@ -65,8 +65,8 @@ impl MakeWriter<'_> for Log {
     }
 }
 
-/// Two brokers, of which the second leads and advertises where nobody listens; and where it does
-/// serve.
+/// Starts two brokers. The second is the leader and advertises an unreachable address. Also returns
+/// its real address.
 async fn led_from_nowhere() -> (FakeCluster, String) {
     let cluster = FakeCluster::start(2, 1).await;
     cluster.append(0, batch(0, 1));
@@ -90,7 +90,7 @@ async fn an_advertised_address_that_cannot_be_used_is_told_once_and_that_it_can_
     for what in [NOWHERE, "the address that it advertises", "Connection refused"] {
         assert!(line.contains(what), "no {what:?} in {line}");
     }
-    // What keeps failing is told no more. Each failure has the client ask who leads now.
+    // Repeated failures are not logged again. Each failure triggers a metadata refresh.
     let asked = cluster.asked().metadata;
     tokio::select! {
         record = &mut waiting => panic!("{record:?} from nowhere"),
@@ -121,7 +121,7 @@ async fn what_was_not_delivered_in_time_names_the_address_and_the_cause() {
 
 #[tokio::test(start_paused = true)]
 async fn a_call_that_is_not_answered_names_itself_and_the_address() {
-    // It takes connections, and says nothing.
+    // This listener accepts connections and never responds.
     let mute = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = mute.local_addr().unwrap().to_string();
     let client = Client::builder([address.as_str(), NOWHERE]);
@@ -141,7 +141,8 @@ async fn a_call_that_is_not_answered_names_itself_and_the_address() {
     assert!(!text.contains("--"), "a library knows no command line: {text}");
 }
 
-/// Connections of a broker that runs here end with it, as with a process.
+/// Returns a runtime that simulates a process: dropping it closes the connections of a broker that
+/// runs on it.
 fn process() -> tokio::runtime::Runtime {
     tokio::runtime::Builder::new_multi_thread()
         .worker_threads(1)
@@ -150,7 +151,7 @@ fn process() -> tokio::runtime::Runtime {
         .unwrap()
 }
 
-/// Returns when nothing of the process is left: its listeners and connections are closed.
+/// Drops the runtime, and returns when its listeners and connections are closed.
 async fn kill(process: tokio::runtime::Runtime) {
     tokio::task::spawn_blocking(|| drop(process)).await.unwrap();
 }
@@ -164,7 +165,7 @@ async fn a_loop_that_only_logs_waits_while_all_brokers_are_gone() {
     let mut consumer = cluster.reader().await;
     assert_eq!(offsets(&mut consumer, 1).await, [0]);
     kill(process).await;
-    // From here on nobody answers, so the clock may pass by itself.
+    // No broker responds from here on, so the paused clock can auto-advance.
     tokio::time::pause();
     let lasts = Duration::from_secs(3);
     let mut lines = Vec::new();
@@ -202,7 +203,7 @@ async fn a_member_that_has_no_stream_for_a_minute_says_so() {
     let (_consumer, session) = cluster.member(&[0]).await;
     session.keep_alive();
     kill(process).await;
-    // From here on nobody answers, so the clock may pass by itself.
+    // No broker responds from here on, so the paused clock can auto-advance.
     tokio::time::pause();
     let about = "the member of group g has had no stream to its coordinator for";
     let line = tokio::time::timeout(Duration::from_mins(5), log.line(about)).await;
@@ -210,7 +211,7 @@ async fn a_member_that_has_no_stream_for_a_minute_says_so() {
     assert!(line.contains("it goes on trying"), "{line}");
 }
 
-/// A paused process: its kernel takes connections, and nobody answers on them.
+/// Simulates a paused process: its kernel accepts connections, but nothing responds.
 #[tokio::test]
 async fn a_leader_that_says_nothing_is_left_as_soon_as_there_is_another_one() {
     let _log = Log::capture();
@@ -229,7 +230,7 @@ async fn a_leader_that_says_nothing_is_left_as_soon_as_there_is_another_one() {
     };
     cluster.append(0, batch(1, 1));
     cluster.elect(0, Led { by: 2, epoch: 3 });
-    // Far sooner than the mute one is given up for its silence.
+    // This is much shorter than the timeout for the silent leader's connection.
     let read = tokio::time::timeout(Duration::from_secs(5), waiting).await;
     assert_eq!(read.expect("the next leader is found").unwrap().offset, 1);
 }

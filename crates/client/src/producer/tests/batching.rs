@@ -1,4 +1,4 @@
-//! What goes out together, and when.
+//! Tests of which records are batched together, and when they are sent.
 
 use std::collections::HashSet;
 
@@ -42,7 +42,7 @@ async fn five_batches_are_in_flight() {
     assert_eq!(cluster.values(0).len(), 12);
 }
 
-/// Whether nothing comes of a future in a time that is long on a loopback.
+/// Returns true if the future is still pending after 50 ms, which is long on loopback.
 async fn stays_pending(future: impl Future) -> bool {
     tokio::time::timeout(Duration::from_millis(50), future)
         .await
@@ -79,7 +79,7 @@ async fn flush_sends_what_lingers_and_waits_for_what_was_enqueued_before() {
     });
     cluster.produces(1).await;
     assert!(!flushing.is_finished());
-    // What comes after the flush lingers on.
+    // A record enqueued after the flush keeps lingering.
     let later = producer.enqueue(record("b")).await.unwrap();
     cluster.release();
     flushing.await.unwrap().unwrap();
@@ -129,7 +129,7 @@ async fn who_waits_for_room_too_long_is_told() {
     let producer = cluster.producer_with(hurried).await;
     let value = "x".repeat(1_000);
     let _first = producer.enqueue(record(&value)).await.unwrap();
-    // The first one's time is over no later than this one's wait: either it makes room, or the wait
+    // The first record times out no later than this wait, so either it frees memory or the wait
     // ends.
     match producer.enqueue(record(&value)).await {
         Ok(delivery) => assert_eq!(delivery.await.unwrap_err().kind(), ErrorKind::TimedOut),
@@ -184,7 +184,7 @@ async fn what_can_never_be_sent_is_refused_at_once() {
     let error = producer.send(Record::to("nowhere").value("x")).await.unwrap_err();
     assert_eq!(error.code(), Some(ErrorCode::UnknownTopicOrPartition));
     assert!(error.message().starts_with("topic nowhere: "), "{error}");
-    // Nothing of this hurt.
+    // The producer still works after these errors.
     producer.send(record("x")).await.unwrap();
 }
 

@@ -1,9 +1,9 @@
-//! Records that are packed together do not share one fate.
+//! Tests of batch splitting: one bad record does not fail the others in its batch.
 
 use super::*;
 use crate::testing::within;
 
-/// Everything that is enqueued in one go is one batch.
+/// Sets a long linger, so that records enqueued together form one batch.
 fn packed(usual: ProducerBuilder) -> ProducerBuilder {
     usual.linger(LONG)
 }
@@ -23,7 +23,7 @@ async fn what_is_too_large_together_is_stored_in_smaller_batches() {
     }
     let expected: Vec<_> = (0..1_000).map(|value| value.to_string()).collect();
     assert_eq!(cluster.values(0), expected);
-    // It is known now how much the topic takes.
+    // The producer has now learned the topic's size limit.
     let before = cluster.asked().batches.len();
     for value in 0..500 {
         drop(producer.enqueue(record(value)).await.unwrap());

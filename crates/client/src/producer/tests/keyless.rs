@@ -1,4 +1,4 @@
-//! Where records without a key go while some partitions are not served.
+//! Tests of where keyless records go while some partitions are unavailable.
 
 use super::*;
 use crate::testing::{Led, within};
@@ -7,7 +7,7 @@ fn keyless(value: impl ToString) -> Record {
     Record::to(TOPIC).value(value.to_string())
 }
 
-/// Metadata name a leader for these partitions at whose address nobody is.
+/// Gives these partitions a leader whose advertised address has no listener.
 fn lose_leader(
     cluster: &FakeCluster,
     partitions: impl IntoIterator<Item = u32>,
@@ -43,7 +43,7 @@ async fn no_record_waits_behind_one_that_a_leader_does_not_answer() {
         let stored = within(producer.send(keyless(value))).await.unwrap();
         assert_ne!(stored.partition, silent);
     }
-    // It may have been written, so it stays where it is.
+    // The record may have been written, so it is not moved.
     drop(unanswered);
     assert_eq!(cluster.values(silent).len(), 0);
 }

@@ -1,4 +1,4 @@
-//! A producer over real streams, against brokers that do as a test says.
+//! Tests of the producer over real streams, against scripted brokers.
 
 mod batching;
 mod divided;
@@ -17,12 +17,12 @@ use crate::testing::{FakeCluster, Reply, TOPIC};
 
 const LONG: Duration = Duration::from_mins(1);
 
-/// A record without a key to partition 0.
+/// Returns a keyless record for partition 0.
 fn record(value: impl ToString) -> Record {
     Record::to(TOPIC).partition(0).value(value.to_string())
 }
 
-/// A batch of its own for each record.
+/// Puts each record into its own batch.
 fn one_by_one(usual: ProducerBuilder) -> ProducerBuilder {
     usual.batch_size(0)
 }

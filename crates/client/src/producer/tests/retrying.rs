@@ -1,4 +1,4 @@
-//! Order, retries and what is said of records that fail.
+//! Tests of ordering, retries and the errors of failed records.
 
 use super::*;
 use crate::testing::Led;
@@ -38,7 +38,7 @@ async fn a_lost_stream_is_made_anew_and_what_was_stored_is_not_stored_again() {
     assert!(stamps[0].is_some() && stamps[0] == stamps[1] && stamps[1] == stamps[2]);
 }
 
-/// A paused process: its kernel takes connections, and nobody answers on them.
+/// Simulates a paused process: its kernel accepts connections, but nothing responds.
 #[tokio::test]
 async fn a_leader_that_lets_the_stream_wait_is_left_for_the_next_one() {
     let cluster = FakeCluster::start(2, 1).await;
@@ -51,7 +51,7 @@ async fn a_leader_that_lets_the_stream_wait_is_left_for_the_next_one() {
     let (_held, _) = mute.accept().await.unwrap();
     cluster.answer_produces(Reply::Store);
     cluster.elect(0, Led { by: 2, epoch: 2 });
-    // Far sooner than the mute one is given up for its silence.
+    // This is much shorter than the timeout for the silent leader's stream.
     let delivered = tokio::time::timeout(Duration::from_secs(5), delivery).await;
     assert_eq!(delivered.expect("the next leader is found").unwrap().offset, 1);
     assert_eq!(cluster.asked().batches.last().unwrap().broker, 2);
@@ -76,7 +76,7 @@ async fn a_hint_in_a_refusal_leads_to_the_new_leader() {
     let cluster = FakeCluster::start(2, 1).await;
     let producer = cluster.producer().await;
     producer.send(record("before")).await.unwrap();
-    // Metadata stay behind: only the refusal tells.
+    // Metadata stays stale, so only the refusal names the new leader.
     cluster.metadata_tell(0, Led { by: 1, epoch: 1 });
     cluster.elect(0, Led { by: 2, epoch: 2 });
     let stored = producer.send(record("after")).await.unwrap();

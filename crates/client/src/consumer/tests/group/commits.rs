@@ -1,4 +1,4 @@
-//! What a member commits, and when a commit is tried again.
+//! Tests of which offsets a member commits, and of commit retries.
 
 use tidelog_proto::v1::OffsetToCommit;
 
