@@ -1,5 +1,5 @@
-//! Puts the revision of the sources next to the release in `tidelog --version`. Without git, or
-//! from an archive, there is the release alone.
+//! Adds the git revision to the release number in `tidelog --version`. Without git, or when built
+//! from an archive, only the release number is shown.
 
 use std::process::Command;
 
@@ -11,7 +11,7 @@ fn main() {
 }
 
 fn revision() -> Option<String> {
-    // A repository that merely surrounds these sources does not know their revision.
+    // Ignore an enclosing repository that does not track these sources.
     git(&["ls-files", "--error-unmatch", "build.rs"])?;
     for changes_with_it in ["HEAD", "logs/HEAD"] {
         let path = git(&["rev-parse", "--git-path", changes_with_it])?;
@@ -22,7 +22,7 @@ fn revision() -> Option<String> {
     git(&["rev-parse", "--short=12", "HEAD"])
 }
 
-/// The output of a git command that runs in this package's folder; `None` if it fails.
+/// Runs a git command in this package's directory and returns its output. `None` if it fails.
 fn git(words: &[&str]) -> Option<String> {
     let output = Command::new("git").args(words).output().ok()?;
     let said = String::from_utf8(output.stdout).ok()?;

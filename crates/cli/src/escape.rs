@@ -1,6 +1,7 @@
-//! Escapes in delimiters and formats, which shells do not expand: `\t`, `\n`, `\x1f` …
+//! Escape sequences in delimiters and formats, such as `\t`, `\n` and `\x1f`. Shells do not expand
+//! them.
 
-/// The bytes that a text with escapes stands for.
+/// Expands the escape sequences in a string into bytes.
 pub(crate) fn unescape(text: &str) -> Result<Vec<u8>, String> {
     let mut bytes = Vec::with_capacity(text.len());
     let mut rest = text.chars();

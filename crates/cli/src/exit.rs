@@ -1,4 +1,4 @@
-//! How the program ends: exit codes, and the one line that says why.
+//! Exit codes, and the one-line error message printed on exit.
 
 use std::fmt;
 use std::io;
@@ -11,21 +11,21 @@ use tidelog_types::Printable;
 /// The exit codes, documented in `tidelog --help`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Exit {
-    /// Done.
+    /// The command succeeded.
     Ok = 0,
-    /// Failed.
+    /// A general failure.
     Failed = 1,
-    /// Wrong usage, such as addresses of another cluster.
+    /// Wrong usage, such as addresses of a different cluster.
     Usage = 2,
-    /// Nobody answered, or not in time.
+    /// No broker responded in time.
     Unreachable = 3,
     /// No such topic, group or partition.
     NotFound = 4,
-    /// Unhealthy, or a verification failed.
+    /// The cluster is unhealthy, or a verification failed.
     Unhealthy = 5,
-    /// This client may not do that.
+    /// The client is not authorized.
     NotAllowed = 6,
-    /// A broker cannot use its data directory, and will not the next time either.
+    /// A broker cannot use its data directory, and a restart will not help.
     UnusableDirectory = 7,
     /// A signal ended the program.
     Interrupted = 130,
@@ -37,17 +37,16 @@ impl From<Exit> for ExitCode {
     }
 }
 
-/// A failure with an exit code of its own.
+/// An error with a specific exit code.
 #[derive(Debug)]
 pub(crate) struct Failure {
-    /// The code.
     pub(crate) exit: Exit,
-    /// The cause, and what to do about it; empty if that was printed already.
+    /// The cause and what to do about it. Empty if that was already printed.
     pub(crate) message: String,
 }
 
 impl Failure {
-    /// A failure with this exit code; the message says the cause and what to do about it.
+    /// Creates a failure. The message should state the cause and what to do about it.
     pub(crate) fn new(exit: Exit, message: impl Into<String>) -> Self {
         Self {
             exit,
@@ -55,7 +54,7 @@ impl Failure {
         }
     }
 
-    /// A failure for wrong usage that clap cannot detect.
+    /// Creates a failure for wrong usage that clap cannot detect.
     pub(crate) fn usage(message: impl Into<String>) -> Self {
         Self::new(Exit::Usage, message)
     }
@@ -79,13 +78,13 @@ pub(crate) fn report(error: &anyhow::Error) -> Exit {
     exit
 }
 
-/// The exit code and the message for a failure.
+/// Returns the exit code and the message for an error.
 pub(crate) fn told(error: &anyhow::Error) -> (Exit, String) {
     (classify(error), one_line(&chain(error)))
 }
 
-/// The messages of an error and its causes, without repetitions: many errors include their cause's
-/// message.
+/// Joins the messages of an error and its causes. Repetitions are skipped, because many errors
+/// include their cause's message.
 fn chain(error: &anyhow::Error) -> String {
     let mut text = String::new();
     for cause in error.chain().map(ToString::to_string) {
@@ -100,7 +99,7 @@ fn chain(error: &anyhow::Error) -> String {
 
 fn classify(error: &anyhow::Error) -> Exit {
     if is_broken_pipe(error) {
-        // The reader of our output has closed it, having enough.
+        // The reader has closed our output because it needs no more.
         return Exit::Ok;
     }
     if let Some(failure) = error.downcast_ref::<Failure>() {
@@ -120,7 +119,7 @@ fn of_client(error: &tidelog_client::Error) -> Exit {
     match error.kind() {
         ErrorKind::Unreachable | ErrorKind::TimedOut => Exit::Unreachable,
         ErrorKind::Denied => Exit::NotAllowed,
-        // Another cluster answers at these addresses.
+        // `ForeignCluster` means that the addresses belong to a different cluster.
         ErrorKind::InvalidArgument | ErrorKind::ForeignCluster => Exit::Usage,
         ErrorKind::Refused(
             ErrorCode::UnknownTopicOrPartition | ErrorCode::UnknownTopicId | ErrorCode::GroupIdNotFound,
@@ -138,7 +137,7 @@ fn of_client(error: &tidelog_client::Error) -> Exit {
     }
 }
 
-/// Whether the reader of our output has closed it.
+/// True if the reader has closed our output.
 pub(crate) fn is_broken_pipe(error: &anyhow::Error) -> bool {
     let broken = |cause: &(dyn std::error::Error + 'static)| {
         let direct = cause.downcast_ref::<io::Error>().map(io::Error::kind);
@@ -150,7 +149,7 @@ pub(crate) fn is_broken_pipe(error: &anyhow::Error) -> bool {
     error.chain().any(broken)
 }
 
-/// Options of the client, and the flags by which they are given here.
+/// Client library options and the corresponding command line flags.
 const FLAGS: &[(&str, &str)] = &[
     ("max_request_size", "--max-request-size"),
     ("batch_size", "--batch-size"),
@@ -159,7 +158,7 @@ const FLAGS: &[(&str, &str)] = &[
     ("the bootstrap addresses", "--bootstrap"),
 ];
 
-/// Rewrites a message of the client so that it names flags instead of the library's options.
+/// Rewrites a client error message so that it names flags instead of library options.
 pub(crate) fn in_flags(text: &str) -> String {
     FLAGS
         .iter()

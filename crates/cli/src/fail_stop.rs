@@ -1,5 +1,5 @@
-//! Panics are reported even if standard error is blocked, and end a broker. So does a disk that
-//! hangs for good.
+//! Fail-stop behavior. Panics are reported even if standard error is blocked, and they abort a
+//! broker. A permanently hanging disk also ends it.
 
 use std::backtrace::{Backtrace, BacktraceStatus};
 use std::panic::PanicHookInfo;
@@ -7,24 +7,23 @@ use std::time::Duration;
 
 use crate::{exit, stderr};
 
-/// How long a process whose disk hangs may take to exit.
+/// Time that a process with a hanging disk may take to exit.
 const LAST_WORDS: Duration = Duration::from_secs(2);
 
-/// Reports panics through [`stderr`]. The standard library's report would block if nobody reads
-/// standard error.
+/// Reports panics through [`stderr`]. The default hook would block if standard error is not being
+/// read.
 pub(crate) fn report_panics() {
     std::panic::set_hook(Box::new(report));
 }
 
 /// Reports a panic on any thread or task, and then aborts the process.
 ///
-/// A panic is a broken invariant. Unwinding would end one thread or task and leave a broker that
-/// keeps its session, and so its leaderships, without what it needs to serve them. Ended, it is
-/// fenced within a moment and others take over; what it acknowledged is on stable storage.
+/// A panic means a broken invariant. Unwinding would end only one thread or task. The broker would
+/// keep its session and its leaderships, but be unable to serve them. An aborted broker is fenced
+/// quickly and others take over. Everything that it acknowledged is on stable storage.
 ///
-/// This is a hook and no `panic = "abort"` in a profile: tests are built to unwind whatever a
-/// profile says, so that every dependency would be compiled twice, and the commands that are
-/// clients may unwind.
+/// This is a hook instead of `panic = "abort"` in a profile for two reasons. Tests always unwind,
+/// so every dependency would be compiled twice. And the client commands may unwind.
 pub(crate) fn on_panic() {
     std::panic::set_hook(Box::new(|panic| {
         report(panic);
@@ -32,10 +31,10 @@ pub(crate) fn on_panic() {
     }));
 }
 
-/// Ends the process although its disk hangs, and says why.
+/// Reports the error and exits although the disk hangs.
 ///
-/// Closing a database would wait for the disk, and so may RocksDB's own last words when a process
-/// exits: if that takes long, the process is aborted.
+/// Closing a database would wait for the disk, and so may RocksDB's exit handlers. If the exit
+/// takes too long, the process is aborted.
 pub(crate) fn end_at_once(error: &anyhow::Error) -> ! {
     let exit = exit::report(error);
     stderr::flush(stderr::AT_THE_END);
@@ -65,7 +64,7 @@ mod tests {
     use std::process::{Command, ExitStatus};
     use std::time::{Duration, Instant};
 
-    /// Set in the process that is to panic.
+    /// Environment variable that is set in the child process that must panic.
     const PANIC: &str = "TIDELOG_TEST_PANIC";
     const SIGABRT: i32 = 6;
 
@@ -112,7 +111,7 @@ mod tests {
         assert_eq!(status.signal(), Some(SIGABRT), "{status}");
     }
 
-    /// A full pipe. It stays open as long as the reader is kept.
+    /// Returns a full pipe. It stays open as long as the reader is kept.
     fn full_pipe() -> (PipeReader, PipeWriter) {
         let (reader, writer) = std::io::pipe().unwrap();
         let mut filler = &writer;

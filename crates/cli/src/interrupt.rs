@@ -1,6 +1,6 @@
-//! Signals: the first SIGINT, SIGTERM or SIGHUP (a closed terminal) asks for an orderly end, a
-//! second one ends the program at once. SIGHUP is never the second one: for one closed terminal
-//! both the kernel and the shell send it.
+//! Signal handling. The first SIGINT, SIGTERM or SIGHUP (a closed terminal) starts a graceful
+//! shutdown, and a second signal ends the program at once. SIGHUP never counts as the second,
+//! because both the kernel and the shell send it when a terminal closes.
 
 use std::sync::LazyLock;
 use std::time::Duration;
@@ -13,34 +13,35 @@ use tokio_util::sync::CancellationToken;
 use crate::exit::{Exit, Failure};
 use crate::{stderr, tell};
 
-/// How long a command may take to end after the first signal.
+/// Time that a command may take to end after the first signal.
 const GRACE: Duration = Duration::from_secs(5);
-/// How much of that time a command may wait for brokers; the rest is for its last messages.
+/// The part of that grace period that a command may spend waiting for brokers. The rest is for its
+/// final messages.
 pub(crate) const CLOSE: Duration = Duration::from_secs(4);
-/// How long the last line may take when a second signal ends the program.
+/// Time allowed for flushing standard error when a second signal ends the program.
 const AT_ONCE: Duration = Duration::from_millis(200);
 
-/// One token for all tasks of the process, cancelled by the first signal.
+/// The process-wide token that the first signal cancels.
 static FIRST: LazyLock<CancellationToken> = LazyLock::new(CancellationToken::new);
 
-/// Cancelled by the first signal, in a program that listens.
+/// Returns a token that the first signal cancels, if the program listens for signals.
 pub(crate) fn first() -> CancellationToken {
     FIRST.clone()
 }
 
-/// Listens for signals in a broker, whose orderly end may take any time. Must be called inside the
-/// runtime.
+/// Listens for signals in a broker, whose graceful shutdown has no time limit. Must be called
+/// inside the runtime.
 pub(crate) fn listen() -> Result<CancellationToken> {
     listen_for(None)
 }
 
-/// Listens for signals in a command. It ends a few seconds after the first signal, even if
-/// something blocks it.
+/// Listens for signals in a command. The process exits a few seconds after the first signal, even
+/// if the command is blocked.
 pub(crate) fn listen_for_command() -> Result<CancellationToken> {
     listen_for(Some(GRACE))
 }
 
-/// The failure of a command that a signal has ended; `left` says what was not done.
+/// Builds the error of an interrupted command. `left` describes what was not done.
 pub(crate) fn ended(left: &str) -> anyhow::Error {
     Failure::new(Exit::Interrupted, format!("interrupted: {left}")).into()
 }
@@ -68,12 +69,12 @@ fn listen_for(grace: Option<Duration>) -> Result<CancellationToken> {
     Ok(first())
 }
 
-/// Waits for a signal that ends the program at once.
+/// Waits for a second signal, other than SIGHUP.
 async fn insisted(signals: &mut mpsc::Receiver<SignalKind>) {
     while signals.recv().await == Some(SignalKind::hangup()) {}
 }
 
-/// Every signal that asks the program to end.
+/// Returns a channel that receives every termination signal.
 fn signals() -> Result<mpsc::Receiver<SignalKind>> {
     let (heard, signals) = mpsc::channel(1);
     let hangup = (!ignores_hangup()).then_some((SignalKind::hangup(), "SIGHUP"));
@@ -89,7 +90,7 @@ fn signals() -> Result<mpsc::Receiver<SignalKind>> {
     Ok(signals)
 }
 
-/// Whether the program was started to outlive its terminal, as `nohup` does it.
+/// True if SIGHUP was ignored at startup, as under `nohup`.
 fn ignores_hangup() -> bool {
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
     let ignored = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));

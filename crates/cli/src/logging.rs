@@ -1,7 +1,7 @@
-//! What the program logs: to standard error, which never makes it wait or end.
+//! Logging. It goes to standard error, and never blocks or ends the program.
 //!
-//! A broker logs text on a terminal, and elsewhere one flat JSON object a line. A command shows the
-//! warnings of the client that it uses, as lines for people.
+//! A broker logs text on a terminal, and otherwise one flat JSON object per line. A command shows
+//! the client library's warnings as plain lines.
 
 mod limit;
 
@@ -24,19 +24,19 @@ use crate::exit::Failure;
 use crate::stderr::{self, Stderr};
 use limit::{LeftOut, Limit};
 
-/// The filter for the log of commands, unless the environment sets another.
+/// The default log filter for commands.
 const OF_A_COMMAND: &str = "warn";
-/// The environment variable with the filter for the log.
+/// The environment variable that holds the log filter.
 const VARIABLE: &str = "TIDELOG_LOG";
 
-/// What is never logged unless the filter names it: openraft repeats what it cannot reach ten times
-/// a second, and the broker says the same once.
+/// Targets that are silenced unless the filter names them. openraft logs an unreachable peer ten
+/// times a second, and the broker already logs that once.
 const UNLESS_NAMED: &str = "openraft=off";
 
-/// Words that name a part of the program, all of whose lines are logged then.
+/// Bare words that are valid in a filter as targets. They enable all lines of that crate.
 const PARTS: [&str; 5] = ["axum", "hyper", "openraft", "tonic", "tower"];
 
-/// The filter of a broker's log, from its configuration.
+/// Parses a broker's configured log filter.
 pub(crate) fn filter(text: &str) -> Result<EnvFilter> {
     let refused = |why: &dyn fmt::Display| {
         Failure::usage(format!(
@@ -44,7 +44,7 @@ pub(crate) fn filter(text: &str) -> Result<EnvFilter> {
         ))
     };
     let parts: Vec<&str> = text.split(',').map(str::trim).collect();
-    // The library takes such a word for a part of a program, and logs nothing else.
+    // The library would treat a misspelt level as a target, and then log nothing else.
     let misspelt = parts.iter().find(|part| {
         let is_word = part.bytes().all(|byte| byte.is_ascii_alphabetic());
         is_word && !part.is_empty() && !PARTS.contains(part) && part.parse::<LevelFilter>().is_err()
@@ -59,10 +59,10 @@ pub(crate) fn filter(text: &str) -> Result<EnvFilter> {
     Ok(EnvFilter::try_new(whole).map_err(|error| refused(&error))?)
 }
 
-/// Starts the log of a broker, with the filter from its configuration.
+/// Starts a broker's logging with its configured filter.
 pub(crate) fn start(text: &str) -> Result<()> {
     let filter = filter(text)?;
-    // Where a line comes from is of use to who looks for details.
+    // Show each line's target only at debug and trace levels.
     let with_target = filter
         .max_level_hint()
         .is_none_or(|level| level > LevelFilter::INFO);
@@ -82,7 +82,7 @@ pub(crate) fn start(text: &str) -> Result<()> {
     started.map_err(|error| anyhow!("{error}"))
 }
 
-/// Starts the log of a command: warnings only, unless the environment sets another filter.
+/// Starts a command's logging: warnings only, unless the environment sets another filter.
 pub(crate) fn start_command() -> Result<()> {
     let filter = std::env::var(VARIABLE).unwrap_or_else(|_| OF_A_COMMAND.to_owned());
     let filter = EnvFilter::try_new(&filter).map_err(|error| {
@@ -105,7 +105,7 @@ fn builder(
     let writer: fn() -> Stderr = || Stderr;
     tracing_subscriber::fmt()
         .with_env_filter(filter)
-        // It would use `eprintln!`, which panics if standard error is gone.
+        // Internal errors would be logged with `eprintln!`, which panics if standard error is gone.
         .log_internal_errors(false)
         .with_writer(writer)
 }
@@ -127,7 +127,7 @@ fn json_notice(lost: u64) -> Vec<u8> {
     json_line(&lost_lines(lost), lost)
 }
 
-/// A line of the log that says something of the log itself.
+/// Formats a warning about the log itself.
 fn text_line(message: &str) -> Vec<u8> {
     format!("{}  WARN {message}\n", Timestamp::now()).into_bytes()
 }
@@ -142,8 +142,8 @@ fn json_line(message: &str, lines: u64) -> Vec<u8> {
     format!("{line}\n").into_bytes()
 }
 
-/// `tidelog: warning: what happened (topic: orders, error: …)`, without times and targets: who runs
-/// a command knows both.
+/// Formats events as `tidelog: warning: what happened (topic: orders, error: …)`. Timestamps and
+/// targets are omitted, because the user of a command does not need them.
 struct Plain;
 
 impl<S, N> FormatEvent<S, N> for Plain
@@ -170,7 +170,7 @@ where
     }
 }
 
-/// The parts of an event.
+/// The message and fields of an event.
 #[derive(Default)]
 struct Said {
     message: String,
@@ -183,7 +183,7 @@ impl Said {
             "" => format!("tidelog: {level}: {}", self.message),
             fields => format!("tidelog: {level}: {} ({fields})", self.message),
         };
-        // One event is one line, whatever stands in its fields.
+        // Keep one line per event, whatever its fields contain.
         line.replace(['\n', '\r'], " ")
     }
 }

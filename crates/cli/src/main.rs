@@ -1,17 +1,17 @@
-//! The `tidelog` program: what one does with a broker or its data from a shell.
+//! The `tidelog` binary: the broker and its command line tools.
 //!
-//! | module | what |
+//! | module | purpose |
 //! | --- | --- |
-//! | `args` | the command line, and how values with a syntax of their own are read |
-//! | `commands` | one file a command: parse → options → validate → run |
-//! | `output` | columns for people, JSON for programs, formats |
-//! | `escape` | `\t` and its like in delimiters and formats |
-//! | `exit` | exit codes, and the line that says why |
-//! | `fail_stop` | a panic is told of, and ends a broker |
-//! | `interrupt`, `waiting` | signals, and saying what a command waits for |
-//! | `stderr`, `logging` | what the program says of itself, without ever waiting for a reader |
-//! | `suggest` | names near to one that does not exist |
-//! | `probe` | GET on a broker's HTTP listener |
+//! | `args` | the command line, and parsers for values with their own syntax |
+//! | `commands` | one file per command: parse → options → validate → run |
+//! | `output` | tables, JSON and record formats |
+//! | `escape` | escape sequences such as `\t` in delimiters and formats |
+//! | `exit` | exit codes and the final error message |
+//! | `fail_stop` | reports panics, and aborts a broker after one |
+//! | `interrupt`, `waiting` | signals, and notices about what a command is waiting for |
+//! | `stderr`, `logging` | diagnostics that never block on their reader |
+//! | `suggest` | suggestions for misspelt names |
+//! | `probe` | GET requests to a broker's HTTP listener |
 
 #![deny(clippy::print_stderr, clippy::print_stdout)]
 
@@ -54,7 +54,7 @@ Data goes to standard output, everything else to standard error. JSON of a strea
 #[derive(Debug, Parser)]
 #[command(name = "tidelog", version = args::VERSION, after_help = EXIT_CODES, max_term_width = 120)]
 struct Cli {
-    /// What to do.
+    /// The command to run.
     #[command(subcommand)]
     command: Command,
 }
@@ -76,8 +76,8 @@ fn main() -> ExitCode {
     exit.into()
 }
 
-/// Says what is wrong with the command line. Help and version are such errors too, and go to
-/// standard output.
+/// Prints a command line error. clap also returns help and version output as errors, and those go
+/// to standard output.
 fn usage(error: &clap::Error) -> anyhow::Result<Exit> {
     if !error.use_stderr() {
         return output::printed(error.print()).map(|()| Exit::Ok);

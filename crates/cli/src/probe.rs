@@ -1,5 +1,5 @@
-//! GET on a broker's HTTP listener. The health check of a container runs this every other second,
-//! so it brings no HTTP client along.
+//! A minimal GET for a broker's HTTP listener. A container health check runs this every two
+//! seconds, so it avoids a full HTTP client.
 
 use std::io::{Read, Write};
 use std::net::{TcpStream, ToSocketAddrs};
@@ -9,19 +9,18 @@ use tidelog_types::HostPort;
 
 use crate::exit::{Exit, Failure};
 
-/// Longest answer that is read, bytes.
+/// Maximum number of response bytes that are read.
 const MAX_ANSWER_BYTES: u64 = 64 * 1024;
 
-/// Status and body of an answer.
+/// The status and body of an HTTP response.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Answer {
-    /// E.g. 200.
+    /// The status code, such as 200.
     pub(crate) status: u16,
-    /// What came after the headers.
     pub(crate) body: String,
 }
 
-/// Asks `host:port` for a path; blocks for at most about `timeout`.
+/// Requests a path from `host:port`. Blocks for at most about `timeout`.
 pub(crate) fn get(address: &str, path: &str, timeout: Duration) -> Result<Answer, Failure> {
     if let Err(error) = address.parse::<HostPort>() {
         return Err(Failure::usage(format!("--http: {error}")));

@@ -1,4 +1,4 @@
-//! Whether the answer of a broker may be out of date.
+//! Detects broker responses that may be out of date.
 
 use std::time::Duration;
 
@@ -6,7 +6,7 @@ use tidelog_client::BrokerStanding;
 
 use crate::exit::{Exit, Failure};
 
-/// Why an answer may be out of date, if it may.
+/// Returns the reason why a response may be out of date, if there is one.
 pub(crate) fn stale(answered_by: Option<&BrokerStanding>) -> Option<String> {
     let standing = answered_by.filter(|standing| standing.stale)?;
     let broker = standing.broker_id;
@@ -21,7 +21,7 @@ pub(crate) fn stale(answered_by: Option<&BrokerStanding>) -> Option<String> {
     Some(format!("broker {broker}, which answered, {since}{reasons}"))
 }
 
-/// Fails if the answer that a command has shown may be out of date.
+/// Fails if the response that a command has shown may be out of date.
 pub(crate) fn refuse_stale(answered_by: Option<&BrokerStanding>) -> Result<(), Failure> {
     let Some(why) = stale(answered_by) else {
         return Ok(());

@@ -6,18 +6,18 @@ use tidelog_client::{Admin, Error, ErrorCode};
 
 use crate::exit::{self, Exit, Failure};
 
-/// How long the search for similar names may take; the user waits for the refusal meanwhile.
+/// Timeout for the search for similar names. The error message is delayed meanwhile.
 const LOOK_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The name that was probably meant, if one is similar enough: at most one wrong letter in three,
-/// or another case.
+/// Returns the most similar name, if one is close enough: about one wrong letter in three at most,
+/// ignoring case.
 pub(crate) fn near<'a>(wanted: &str, names: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
     let wanted = wanted.to_lowercase();
     let length = wanted.chars().count();
     let most = (length / 3).clamp(1, 3);
     names
         .into_iter()
-        // Names whose lengths differ by more need not be compared: they cannot be similar enough.
+        // Skip names whose length alone rules them out.
         .filter(|name| name.chars().count().abs_diff(length) <= most)
         .map(|name| (strsim::osa_distance(&wanted, &name.to_lowercase()), name))
         .filter(|(distance, _)| *distance <= most && *distance < length)
@@ -25,7 +25,7 @@ pub(crate) fn near<'a>(wanted: &str, names: impl IntoIterator<Item = &'a str>) -
         .map(|(_, name)| name)
 }
 
-/// The second half of a refusal of `wanted`: a similar name, or which command lists the names.
+/// Returns a hint for an error about `wanted`: a similar name, or the command that lists the names.
 pub(crate) fn hint<'a>(wanted: &str, names: impl IntoIterator<Item = &'a str>, listed_by: &str) -> String {
     near(wanted, names).map_or_else(
         || format!("`{listed_by}` lists those that exist"),
@@ -33,8 +33,7 @@ pub(crate) fn hint<'a>(wanted: &str, names: impl IntoIterator<Item = &'a str>, l
     )
 }
 
-/// Turns an error about a topic into a failure. If the topic does not exist, it suggests a similar
-/// name.
+/// Converts a topic error into a failure. Suggests a similar name if the topic does not exist.
 pub(crate) async fn topic_error(admin: &Admin, name: &str, error: Error) -> anyhow::Error {
     if !matches!(
         error.code(),
@@ -45,7 +44,7 @@ pub(crate) async fn topic_error(admin: &Admin, name: &str, error: Error) -> anyh
     no_topic(admin, name).await.into()
 }
 
-/// The failure for a topic that does not exist.
+/// Builds the failure for a topic that does not exist.
 pub(crate) async fn no_topic(admin: &Admin, name: &str) -> Failure {
     let admin = admin.clone().timeout(LOOK_TIMEOUT);
     let names: Vec<String> = admin.list_topics(true).await.map_or_else(
@@ -56,8 +55,7 @@ pub(crate) async fn no_topic(admin: &Admin, name: &str) -> Failure {
     Failure::new(Exit::NotFound, format!("no topic {name:?}; {hint}"))
 }
 
-/// Turns an error about these configs into a failure. If there is no such config, it suggests a
-/// similar name.
+/// Converts a config error into a failure. Suggests a similar name if a config does not exist.
 pub(crate) fn config_error<'a>(names: impl IntoIterator<Item = &'a str>, error: Error) -> anyhow::Error {
     if error.code() != Some(ErrorCode::InvalidConfig) {
         return error.into();
@@ -71,8 +69,7 @@ pub(crate) fn config_error<'a>(names: impl IntoIterator<Item = &'a str>, error: 
     Failure::new(exit, format!("{text}; did you mean {meant:?}?")).into()
 }
 
-/// Turns an error about a group into a failure. If the group does not exist, it suggests a similar
-/// name.
+/// Converts a group error into a failure. Suggests a similar name if the group does not exist.
 pub(crate) async fn group_error(admin: &Admin, name: &str, error: Error) -> anyhow::Error {
     if error.code() != Some(ErrorCode::GroupIdNotFound) {
         return error.into();

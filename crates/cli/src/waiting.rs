@@ -1,4 +1,4 @@
-//! Tells the user what a command waits for, if nothing else was printed for a second.
+//! Prints what a command is waiting for, if nothing else was printed for a second.
 
 use std::sync::{Mutex, OnceLock};
 use std::time::{Duration, Instant};
@@ -10,27 +10,27 @@ use crate::standing::stale;
 use crate::suggest::near;
 use crate::tell;
 
-/// How long a command waits before it says for what.
+/// Time after which a waiting command prints a notice.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(1);
-/// How long the search for similar names may take.
+/// Timeout for looking up whether a topic exists.
 const LOOK: Duration = Duration::from_secs(2);
 
-/// The brokers that the command asks.
+/// Description of the cluster that the command is waiting for.
 static ASKED: OnceLock<String> = OnceLock::new();
-/// Since when it waits for them; `None` if it does not, or has said so.
+/// Start of the wait. `None` if the command is not waiting, or the notice was already printed.
 static SINCE: Mutex<Option<Instant>> = Mutex::new(None);
 
 fn since() -> std::sync::MutexGuard<'static, Option<Instant>> {
     SINCE.lock().expect("nothing panics while it is held")
 }
 
-/// Notes that a broker has answered. From now on the command waits for the cluster's answer.
+/// Records that the connection is up. From now on the command waits for the cluster's response.
 pub(crate) fn connected(asked: String) {
     let _ = ASKED.set(asked);
     *since() = Some(Instant::now());
 }
 
-/// Asks the user something. That time is no wait for the cluster.
+/// Runs a user prompt. Its duration does not count as waiting for the cluster.
 pub(crate) fn for_the_user<T>(ask: impl FnOnce() -> T) -> T {
     *since() = None;
     let answer = ask();
@@ -38,7 +38,7 @@ pub(crate) fn for_the_user<T>(ask: impl FnOnce() -> T) -> T {
     answer
 }
 
-/// Tells the user when the cluster's answer is late. Never returns.
+/// Prints a notice when the cluster's response is late. Never returns.
 pub(crate) async fn say_when_late() -> ! {
     loop {
         tokio::time::sleep(PATIENCE / 2).await;
@@ -50,7 +50,7 @@ pub(crate) async fn say_when_late() -> ! {
     }
 }
 
-/// Awaits `work`, and after a second tells the user for what.
+/// Awaits `work`, and prints the notice from `what` if it takes more than a second.
 pub(crate) async fn on<T>(what: impl FnOnce() -> String, work: impl Future<Output = T>) -> T {
     let mut work = std::pin::pin!(work);
     tokio::select! {
@@ -61,7 +61,7 @@ pub(crate) async fn on<T>(what: impl FnOnce() -> String, work: impl Future<Outpu
     work.await
 }
 
-/// The partitions of a topic. Waits for the topic if it does not exist yet.
+/// Returns the partitions of a topic. Waits for the topic if it does not exist yet.
 pub(crate) async fn for_topic(
     client: &Client,
     topic: &str,
@@ -71,7 +71,7 @@ pub(crate) async fn for_topic(
     let found = async {
         loop {
             match client.partitions(topic).await {
-                // The client may give up before the time is over that the command line allows.
+                // The client may give up before the command line's timeout has expired.
                 Err(error) if is_unknown(&error) && tokio::time::Instant::now() < deadline => {
                     tokio::time::sleep(PATIENCE / 10).await;
                 }
@@ -114,7 +114,7 @@ async fn not_there(client: &Client, topic: &str, within: Duration) -> Failure {
     }
 }
 
-/// The failure for a partition that the topic does not have.
+/// Builds the failure for a partition that the topic does not have.
 pub(crate) fn no_partition(topic: &str, partitions: usize, wanted: u32) -> Failure {
     let text = format!("topic {topic} has {partitions} partition(s), and none of number {wanted}");
     Failure::new(Exit::NotFound, text)
@@ -124,16 +124,16 @@ fn is_unknown(error: &tidelog_client::Error) -> bool {
     error.code() == Some(ErrorCode::UnknownTopicOrPartition)
 }
 
-/// The answer to whether a topic exists.
+/// The result of looking up whether a topic exists.
 pub(crate) enum Looked {
     There,
     /// The topic does not exist. The message suggests a similar name if there is one.
     Missing(String),
-    /// No broker that answers can be sure. The message says why.
+    /// The lookup was inconclusive. The message gives the reason.
     Unsure(String),
 }
 
-/// Asks the cluster whether a topic exists.
+/// Looks up whether a topic exists.
 pub(crate) async fn look_for(client: &Client, topic: &str) -> Looked {
     let admin = client.admin().timeout(LOOK);
     let listed = match tokio::time::timeout(LOOK, admin.list_topics(false)).await {
@@ -145,7 +145,7 @@ pub(crate) async fn look_for(client: &Client, topic: &str) -> Looked {
     if names.iter().any(|name| name == topic) {
         return Looked::There;
     }
-    // A broker that is cut off may not have heard of the topic yet.
+    // A broker that is cut off may not know about the topic yet.
     if let Some(why) = stale(listed.answered_by.as_ref()) {
         return Looked::Unsure(why);
     }

@@ -1,4 +1,4 @@
-//! The command line as clap gets it, with the settings that all commands share.
+//! Builds the clap command, with the settings that all subcommands share.
 
 use clap::builder::PossibleValue;
 use clap::error::{ContextKind, ContextValue};
@@ -9,17 +9,17 @@ use super::names::with_names;
 use crate::Cli;
 use crate::suggest::near;
 
-/// The whole command line, with its examples.
+/// Builds the whole command line definition, including examples.
 pub(crate) fn command() -> Command {
     everywhere(Cli::command(), "")
 }
 
-/// Reads the command line of this process.
+/// Parses the command line of this process.
 pub(crate) fn parse() -> Result<Cli, clap::Error> {
     parse_from(std::env::args_os())
 }
 
-/// Reads a command line, the program's name first.
+/// Parses a command line that starts with the program name.
 pub(crate) fn parse_from<W>(words: impl IntoIterator<Item = W>) -> Result<Cli, clap::Error>
 where
     W: Into<std::ffi::OsString> + Clone,
@@ -44,7 +44,7 @@ fn everywhere(command: Command, path: &str) -> Command {
 
 fn mended(arg: Arg) -> Arg {
     let arg = with_values_in_its_help(arg);
-    // Else clap would take a negative number for an option, and the refusal would not name the
+    // Otherwise clap would treat a negative number as an option, and the error would not name the
     // argument.
     if arg.get_action().takes_values() && !arg.is_positional() && !arg.is_allow_hyphen_values_set() {
         return arg.allow_negative_numbers(true);
@@ -52,8 +52,8 @@ fn mended(arg: Arg) -> Arg {
     arg
 }
 
-/// Puts the possible values into the argument's sentence. clap's own list of them would make every
-/// help long.
+/// Appends the possible values to the argument's help text. clap's own list would switch every help
+/// page to the long format.
 fn with_values_in_its_help(arg: Arg) -> Arg {
     let values = arg.get_possible_values();
     if !arg.get_action().takes_values() || values.iter().all(PossibleValue::is_hide_set) {
@@ -77,7 +77,7 @@ fn value_in_words(value: &PossibleValue) -> String {
     let help = help.to_string();
     let mut letters = help.chars();
     match (letters.next(), letters.clone().next()) {
-        // Within a sentence; "JSON" stays.
+        // Lowercase the first letter for use inside a sentence, but keep acronyms such as "JSON".
         (Some(first), Some(second)) if second.is_lowercase() || second == ' ' => {
             format!("{name} ({}{})", first.to_lowercase(), letters.as_str())
         }
@@ -85,8 +85,8 @@ fn value_in_words(value: &PossibleValue) -> String {
     }
 }
 
-/// Drops clap's misleading tips. clap suggests names that merely begin alike (`delete` for
-/// `delete-records`), and to pass an option that does not exist as a value.
+/// Drops clap's misleading tips. clap suggests names that only share a prefix (`delete` for
+/// `delete-records`), and suggests passing an unknown option as a value.
 fn without_misleading_tips(mut error: clap::Error) -> clap::Error {
     for (wrong, suggested) in [
         (ContextKind::InvalidSubcommand, ContextKind::SuggestedSubcommand),
@@ -178,8 +178,7 @@ mod tests {
         fn walk(command: &Command, path: &str) {
             let help = refusal(&format!("{path} --help"));
             assert_eq!(help, refusal(&format!("{path} -h")), "{path}");
-            // A line and its option follow each other: no empty line stands between them, as it
-            // does in clap's long form.
+            // Expect the short format. clap's long format puts blank lines between options.
             let options = help.split("Options:\n").nth(1).unwrap();
             let options = options.split("\n\n").next().unwrap();
             assert!(options.contains("Print help"), "{path}: {help}");

@@ -1,4 +1,4 @@
-//! The flags that say where the cluster is, for every command that talks to brokers.
+//! Connection flags, shared by every command that talks to brokers.
 
 use std::time::Duration;
 
@@ -10,18 +10,18 @@ use tokio::net::TcpStream;
 use crate::exit::{Exit, Failure};
 use crate::{interrupt, waiting};
 
-/// How long connecting and each call are tried by default.
+/// Default timeout for connecting and for each call.
 const TIMEOUT: Duration = Duration::from_secs(10);
-/// How long this host may take to refuse a connection.
+/// Time allowed for this host to refuse a connection.
 const LOCAL_DIAL: Duration = Duration::from_millis(100);
 
-/// The first three brokers of `tidelog dev`, any of which may be gone.
+/// The first three brokers of `tidelog dev`. Any of them may be down.
 pub(crate) const DEFAULT_BOOTSTRAP: &str = "127.0.0.1:7171,127.0.0.1:7271,127.0.0.1:7371";
 
-/// How to reach the cluster.
+/// Flags for connecting to the cluster.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct ConnectFlags {
-    /// Brokers to begin with, HOST:PORT separated by commas: one that answers is enough
+    /// Bootstrap brokers, HOST:PORT separated by commas: one that is up is enough
     #[arg(
         long,
         value_name = "ADDRESSES",
@@ -29,17 +29,17 @@ pub(crate) struct ConnectFlags {
         default_value = DEFAULT_BOOTSTRAP
     )]
     bootstrap: String,
-    /// How long to try before giving up, seconds [default: 10, and 120 for a record to be
-    /// acknowledged]
+    /// Timeout in seconds [default: 10, and 120 for a record to be acknowledged]
     #[arg(long, value_name = "SECONDS", value_parser = clap::value_parser!(u64).range(1..=3600))]
     timeout: Option<u64>,
-    /// What brokers call this program in their logs
+    /// Name of this client in the brokers' logs
     #[arg(long, value_name = "NAME", default_value = "tidelog-cli")]
     client_id: String,
 }
 
 impl ConnectFlags {
-    /// Connects, or fails when nobody answers in time. Says after a second that it waits.
+    /// Connects, or fails if no broker responds in time. Prints a notice after one second of
+    /// waiting.
     pub(crate) async fn client(&self) -> Result<Client> {
         let client = tokio::select! {
             biased;
@@ -57,7 +57,7 @@ impl ConnectFlags {
         Ok(client)
     }
 
-    /// The client itself logs which address cannot be reached, and why.
+    /// Connects to the cluster. The client itself logs unreachable addresses and the reasons.
     async fn connect(&self) -> Result<Client> {
         let addresses = if self.bootstrap == DEFAULT_BOOTSTRAP {
             listening(DEFAULT_BOOTSTRAP).await
@@ -77,24 +77,24 @@ impl ConnectFlags {
         Ok(waiting::on(what, client.connect()).await?)
     }
 
-    /// Connects, for topics, groups and the cluster; each call tries as long as connecting does.
+    /// Connects and returns an admin client. Each call has the same timeout as connecting.
     pub(crate) async fn admin(&self) -> Result<Admin> {
         Ok(self.client().await?.admin().timeout(self.timeout()))
     }
 
-    /// How long to try.
+    /// Returns the value of --timeout, or the default.
     pub(crate) fn timeout(&self) -> Duration {
         self.given_timeout().unwrap_or(TIMEOUT)
     }
 
-    /// The value of --timeout, if it was given; for commands with another default.
+    /// Returns the value of --timeout, if it was given. Used by commands with a different default.
     pub(crate) fn given_timeout(&self) -> Option<Duration> {
         self.timeout.map(Duration::from_secs)
     }
 }
 
-/// The local addresses at which something listens, or all if there is none. The default addresses
-/// are guesses, so those of a cluster with fewer brokers are worth no warning.
+/// Returns the local addresses that have a listener, or all of them if none has. The default
+/// addresses are guesses, so a smaller cluster should cause no warnings.
 async fn listening(addresses: &str) -> Vec<&str> {
     let mut found = Vec::new();
     for address in addresses.split(',') {

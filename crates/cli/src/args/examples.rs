@@ -1,6 +1,6 @@
-//! Examples for every command's `--help`. A test reads each of them as the program would.
+//! Examples for every command's `--help`. A test parses each of them.
 
-/// The examples of a command, named by the words that lead to it.
+/// Returns the examples for a subcommand path, such as "topic create".
 pub(super) fn examples(path: &str) -> Option<&'static str> {
     let found = EXAMPLES.iter().find(|(of, _)| *of == path);
     found.map(|(_, text)| *text)
@@ -157,8 +157,7 @@ pub(super) mod tests {
     use super::super::command::{command, parse_from};
     use super::*;
 
-    /// A line as a shell splits it, as far as examples need: blanks, and single quotes around
-    /// words.
+    /// Splits a line like a shell, supporting only blanks and single quotes.
     pub(in super::super) fn words(line: &str) -> Vec<String> {
         let mut words = Vec::new();
         for (index, part) in line.split('\'').enumerate() {
@@ -171,7 +170,7 @@ pub(super) mod tests {
         words
     }
 
-    /// The part of an example that is this program's own.
+    /// Returns the words of an example's `tidelog` invocation.
     fn own(example: &str) -> Vec<String> {
         let from = example.find("tidelog ").unwrap_or_else(|| panic!("{example}"));
         let own = example[from..].split(" > ").next().unwrap_or_default();

@@ -1,5 +1,4 @@
-//! The parts of the command line that commands share. A command's own flags stand beside the
-//! command.
+//! Shared parts of the command line. Each command's own flags are defined next to the command.
 
 mod command;
 mod connect;
@@ -11,7 +10,7 @@ pub(crate) use command::{command, parse};
 pub(crate) use connect::{ConnectFlags, DEFAULT_BOOTSTRAP};
 pub(crate) use moment::{MOMENT_SYNTAX, is_in_seconds, looks_like_moment, moment};
 
-/// The release, and the revision of the sources where it was known when the program was built.
+/// The release number, plus the git revision if it was known at build time.
 pub(crate) const VERSION: &str = env!("TIDELOG_VERSION");
 
 #[cfg(test)]

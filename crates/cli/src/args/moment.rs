@@ -1,37 +1,37 @@
-//! Moments on the command line, written the same way everywhere.
+//! The syntax for points in time, shared by all commands.
 //!
-//! | written | means |
+//! | input | meaning |
 //! | --- | --- |
 //! | `@1772366400`, `@1772366400000` | seconds since 1970, as `date +%s` prints them, or milliseconds |
-//! | `@2026-11-30T14:00:00+01:00`, `@2026-11-30T13:00Z` | that moment |
-//! | `@2026-11-30T13:00`, `@2026-11-30` | the same in UTC; a date is its first moment |
+//! | `@2026-11-30T14:00:00+01:00`, `@2026-11-30T13:00Z` | that instant |
+//! | `@2026-11-30T13:00`, `@2026-11-30` | a time in UTC; a date means its midnight |
 //! | `-1h`, `-2d`, `-1h30m` | that long ago |
 //!
-//! The `@` may be left out, except before a number: alone it is an offset.
+//! The `@` is optional except before a number, because a bare number is an offset.
 
 use jiff::civil::DateTime;
 use jiff::tz::TimeZone;
 use jiff::{Span, Timestamp};
 
-/// How moments are written, for `--help` and refusals.
+/// Description of the time syntax, for `--help` and error messages.
 pub(crate) const MOMENT_SYNTAX: &str =
     "@2026-11-30T14:00Z, @2026-11-30, @ and seconds or milliseconds since 1970, or -1h for an hour ago";
 
-/// Numbers in this range are seconds, of September 2001 to the year 5138. As milliseconds they
-/// would be moments of January 1970 to March 1973.
+/// Numbers in this range are read as seconds: September 2001 to the year 5138. As milliseconds they
+/// would mean January 1970 to March 1973.
 const SECONDS: std::ops::Range<i64> = 1_000_000_000..100_000_000_000;
 
-/// Whether a number that should be milliseconds since 1970 is rather seconds.
+/// True if a number that should be milliseconds since 1970 is more likely seconds.
 pub(crate) fn is_in_seconds(number: i64) -> bool {
     SECONDS.contains(&number)
 }
 
-/// Milliseconds since 1970.
+/// Parses a point in time into milliseconds since 1970.
 pub(crate) fn moment(text: &str) -> Result<i64, String> {
     at(text, Timestamp::now())
 }
 
-/// Whether a text looks like a moment, so that a refusal should explain how moments are written.
+/// True if the text looks like a point in time, so that an error should explain the time syntax.
 pub(crate) fn looks_like_moment(text: &str) -> bool {
     let unmarked = text.strip_prefix('@').unwrap_or(text);
     let unsigned = unmarked.trim_start_matches(['-', '+']);
@@ -76,7 +76,7 @@ fn at(text: &str, now: Timestamp) -> Result<i64, String> {
 }
 
 fn ago(text: &str, span: Span, now: Timestamp) -> Result<i64, String> {
-    // In UTC every day has 24 hours, and months have the lengths of the calendar.
+    // In UTC every day has 24 hours, and months have their calendar lengths.
     let then = now.to_zoned(TimeZone::UTC).checked_add(span);
     let then = then.map_err(|_| format!("{text:?} is longer ago than there are dates"))?;
     Ok(then.timestamp().as_millisecond())

@@ -1,7 +1,7 @@
-//! Completes arguments in a shell with the names of topics and groups.
+//! Shell completion of topic and group names.
 //!
-//! The cluster is asked for the names, for [`NAMES_TIMEOUT`] at most. If that fails the shell
-//! offers none, without a message.
+//! The names are fetched from the cluster within [`NAMES_TIMEOUT`]. On failure the shell offers no
+//! names and shows no message.
 
 use std::ffi::{OsStr, OsString};
 use std::time::Duration;
@@ -12,12 +12,12 @@ use tidelog_client::{Client, Result as ClientResult};
 
 use super::DEFAULT_BOOTSTRAP;
 
-/// How long the cluster may take to answer, while the user waits at the prompt.
+/// Timeout for fetching names while the user waits at the prompt.
 const NAMES_TIMEOUT: Duration = Duration::from_secs(1);
-/// The most names that are offered.
+/// Maximum number of names offered.
 const MAX_NAMES: usize = 1_000;
 
-/// The arguments that name topics: the command, and the argument's id.
+/// Arguments that take topic names, as (command, argument id).
 const TOPICS: &[(&str, &str)] = &[
     ("topic describe", "name"),
     ("topic alter", "name"),
@@ -30,9 +30,9 @@ const TOPICS: &[(&str, &str)] = &[
     ("bench consume", "topic"),
     ("bench latency", "topic"),
 ];
-/// The arguments that name deleted topics: the command, and the argument's id.
+/// Arguments that take names of deleted topics, as (command, argument id).
 const DELETED: &[(&str, &str)] = &[("topic restore", "topic")];
-/// The arguments that name groups: the command, and the argument's id.
+/// Arguments that take group names, as (command, argument id).
 const GROUPS: &[(&str, &str)] = &[
     ("consume", "group"),
     ("group describe", "group"),
@@ -41,7 +41,7 @@ const GROUPS: &[(&str, &str)] = &[
     ("group delete", "groups"),
 ];
 
-/// Gives an argument its completion, if it takes names of topics or groups.
+/// Adds a completer to an argument that takes topic or group names.
 pub(super) fn with_names(arg: Arg, path: &str) -> Arg {
     let is_in = |list: &[(&str, &str)]| list.contains(&(path, arg.get_id().as_str()));
     if is_in(TOPICS) {
@@ -100,7 +100,8 @@ fn candidates(
     fitting.take(MAX_NAMES).map(CompletionCandidate::new).collect()
 }
 
-/// The bootstrap addresses: from the words typed so far, the environment, or the default.
+/// Returns the bootstrap addresses from the words typed so far, the environment or the default, in
+/// that order.
 fn bootstrap(words: impl Iterator<Item = OsString>) -> String {
     let mut words = words.map(|word| word.to_string_lossy().into_owned()).peekable();
     while let Some(word) = words.next() {

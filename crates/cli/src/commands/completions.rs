@@ -1,7 +1,7 @@
-//! `tidelog completions SHELL`, and the answers to the script that it prints.
+//! `tidelog completions SHELL`, and the completion requests from the script that it prints.
 //!
-//! The shell's script calls the program with the words so far and [`VARIABLE`] in its environment.
-//! Which arguments complete with names from the cluster stands in `args/names.rs`.
+//! The script calls this program with the words typed so far, and with [`VARIABLE`] set.
+//! `args/names.rs` lists the arguments that complete with names from the cluster.
 
 use std::path::PathBuf;
 
@@ -13,8 +13,7 @@ use clap_complete::{CompleteEnv, Shell};
 use crate::args::command;
 use crate::output;
 
-/// The environment variable by which a shell's script says that it asks for completions, and which
-/// shell it is.
+/// The environment variable that marks a completion request. Its value names the shell.
 const VARIABLE: &str = "TIDELOG_COMPLETE";
 /// Flags of `tidelog completions`.
 #[derive(Debug, Args)]
@@ -35,8 +34,8 @@ pub(crate) fn run(flags: &Flags) -> Result<()> {
     output::print(&script)
 }
 
-/// How the script calls this program: by the name that finds it in `PATH`, or by its path if it was
-/// called so.
+/// Returns the command by which the script calls this program: the full path if the program was
+/// invoked by a path, otherwise its name in `PATH`.
 fn program() -> String {
     let called = PathBuf::from(std::env::args_os().next().unwrap_or_default());
     match std::env::current_exe() {
@@ -45,13 +44,13 @@ fn program() -> String {
     }
 }
 
-/// Answers if a shell's script calls. Returns whether one does.
+/// Handles a completion request from a shell. Returns false if this invocation is not one.
 pub(crate) fn answered() -> bool {
     if std::env::var_os(VARIABLE).is_none() {
         return false;
     }
     let asked = CompleteEnv::with_factory(command).var(VARIABLE);
-    // A failure counts as an answer without names: an error message would disturb the user at the
+    // Treat a failure as an empty completion. An error message would disturb the user at the
     // prompt.
     asked.try_complete(std::env::args_os(), None).unwrap_or(true)
 }

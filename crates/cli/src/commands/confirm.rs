@@ -1,4 +1,5 @@
-//! Asks before something is deleted. Only on a terminal, so that scripts are not held up.
+//! Confirmation prompts before deletions. They appear only on a terminal, so that scripts do not
+//! block.
 
 use std::io::{self, BufRead, IsTerminal, Write};
 
@@ -7,15 +8,15 @@ use clap::Args;
 
 use crate::exit::{Exit, Failure};
 
-/// The flag that skips the question.
+/// The flag that skips the prompt.
 #[derive(Debug, Clone, Copy, Args)]
 pub(crate) struct ConfirmFlag {
-    /// Do not ask; without a terminal it is never asked
+    /// Do not ask for confirmation; without a terminal there is no prompt anyway
     #[arg(short, long)]
     yes: bool,
 }
 
-/// Asks the question if there is a terminal, and fails unless the answer is yes.
+/// Prompts for confirmation if there is a terminal, and fails unless the user answers yes.
 pub(crate) fn ask(flag: ConfirmFlag, question: &str) -> Result<()> {
     let terminal = io::stdin().is_terminal() && io::stderr().is_terminal();
     if flag.yes || !terminal {
@@ -35,7 +36,7 @@ fn ask_on(question: &str, terminal: &mut impl Write, answers: &mut impl BufRead)
     }
 }
 
-/// The names as a question lists them, after the kind in the singular or plural.
+/// Formats names for a prompt, such as "topic a" or "2 topics (a, b)".
 pub(crate) fn several(kind: &str, names: &[String]) -> String {
     match names {
         [one] => format!("{kind} {one}"),

@@ -1,4 +1,4 @@
-//! Deleting topics or groups by name: the parts that both commands share.
+//! Code shared by the commands that delete topics or groups by name.
 
 use anyhow::Result;
 use clap::Args;
@@ -21,13 +21,13 @@ pub(crate) struct DeleteFlags {
 }
 
 impl DeleteFlags {
-    /// On a terminal, asks whether to delete these things and what belongs to them.
+    /// On a terminal, prompts before deleting the named items and their data.
     pub(crate) fn confirm(&self, kind: &str, names: &[String], belongings: &str) -> Result<()> {
         let question = format!("Delete {} and {belongings}?", confirm::several(kind, names));
         confirm::ask(self.confirm, &question)
     }
 
-    /// Deletes each of these things and prints the outcomes, with how each is undone.
+    /// Deletes each item and prints the outcome, including how to undo it.
     pub(crate) async fn run(
         &self,
         kind: &'static str,

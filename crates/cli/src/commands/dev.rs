@@ -17,7 +17,7 @@ use crate::{fail_stop, interrupt, logging, output};
 
 /// The first broker's port, where commands look for it by default.
 const DEFAULT_PORT: u16 = Config::DEV_PORT;
-/// The largest first port with which nine brokers' ports stay below 65,536.
+/// The highest first port for which the ports of nine brokers stay below 65,536.
 const MAX_PORT: i64 = 65_535 - 803;
 
 /// Flags of `tidelog dev`.
@@ -26,16 +26,15 @@ pub(crate) struct Flags {
     /// How many brokers
     #[arg(long, value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..=9))]
     brokers: u32,
-    /// Where their data is kept, a folder each; without it in a temporary folder that goes away at
-    /// the end
+    /// Data directory, with a subdirectory per broker; by default a temporary directory that is
+    /// removed on exit
     #[arg(long, value_name = "DIR")]
     data_dir: Option<PathBuf>,
-    /// The first broker's port for clients; its peer and HTTP ports are the two after it, and each
-    /// further broker's 100 above. Kafka's clients have 9092, or with another port than 7171 the
-    /// third after it
+    /// The first broker's client port; its peer and HTTP ports are the next two, and each further
+    /// broker adds 100. The Kafka port is 9092, or PORT + 3 if PORT is not 7171
     #[arg(long, value_name = "PORT", default_value_t = DEFAULT_PORT, value_parser = clap::value_parser!(u16).range(1..=MAX_PORT))]
     port: u16,
-    /// What is logged
+    /// The log filter
     #[arg(
         long,
         value_name = "FILTER",
@@ -83,7 +82,7 @@ fn config(index: u32, flags: &Flags, dir: &Path) -> Result<Config> {
 
 async fn serve(configs: Vec<Config>, about: &About<'_>) -> Result<()> {
     let signalled = interrupt::listen()?;
-    // All at once, because a broker may not be ready before most of them run.
+    // Start them concurrently, because a broker may not become ready until a majority is running.
     let servers = start_all(configs).await?;
     tokio::select! {
         _ = join_all(servers.iter().map(Server::ready)) => {
@@ -138,15 +137,15 @@ async fn start(config: Config) -> Result<Server> {
     }
 }
 
-/// The addresses as `--bootstrap` takes them.
+/// Formats the addresses for `--bootstrap`.
 fn bootstrap(addresses: &[&Addresses]) -> String {
     let clients = addresses.iter().flat_map(|addresses| addresses.client.values());
     clients.map(String::as_str).collect::<Vec<_>>().join(",")
 }
 
-/// What the user must know about the cluster.
+/// The information printed for the user at startup.
 struct About<'a> {
-    /// Whether commands find the cluster without `--bootstrap`.
+    /// True if commands find the cluster without `--bootstrap`.
     default_port: bool,
     dir: &'a Path,
     is_temporary: bool,

@@ -1,5 +1,5 @@
-//! One action on several things, such as deleting topics. Each is tried even if others fail, and
-//! each outcome is printed.
+//! Applies one action to several items, such as deleting topics. Every item is tried even if others
+//! fail, and every outcome is printed.
 
 use anyhow::Result;
 use serde::Serialize;
@@ -7,11 +7,11 @@ use serde::Serialize;
 use crate::exit::{self, Failure};
 use crate::output::{self, OutputFormat};
 
-/// The outcomes of several things of one kind.
+/// Collects the outcomes for several items of one kind.
 pub(crate) struct Each {
-    /// The kind of the things, in the singular.
+    /// The kind of item, in the singular.
     kind: &'static str,
-    /// The action, as a participle.
+    /// The action as a past participle, such as "deleted".
     done: &'static str,
     output: OutputFormat,
     results: Vec<Shown>,
@@ -19,32 +19,32 @@ pub(crate) struct Each {
     failed: Option<anyhow::Error>,
 }
 
-/// The outcome for one of them, as programs get it.
+/// The outcome for one item, in the JSON output.
 #[derive(Debug, Serialize)]
 struct Shown {
     name: String,
     done: bool,
-    /// Why the action failed, if it did.
+    /// The error, if the action failed.
     error: Option<String>,
-    /// Until when the action can be undone, if it can.
+    /// Deadline for undoing the action, if it can be undone.
     #[serde(skip_serializing_if = "Option::is_none")]
     restorable_until: Option<String>,
-    /// How it is undone, for people.
+    /// The command that undoes the action. Shown only in text output.
     #[serde(skip)]
     restored_by: Option<String>,
 }
 
-/// How an action is undone.
+/// Describes how to undo an action.
 #[derive(Debug)]
 pub(crate) struct Undo {
-    /// Until when it can be, as text.
+    /// The deadline for undoing it, as text.
     pub(crate) until: String,
-    /// The command that does it.
+    /// The command that undoes it.
     pub(crate) command: String,
 }
 
 impl Each {
-    /// For things of a kind and an action, e.g. "topic" and "deleted".
+    /// Creates a collector for a kind of item and an action, such as "topic" and "deleted".
     pub(crate) fn new(kind: &'static str, done: &'static str, output: OutputFormat) -> Self {
         Self {
             kind,
@@ -55,8 +55,8 @@ impl Each {
         }
     }
 
-    /// Calls `act` for each name, one after another, and prints the outcomes. Fails with the first
-    /// failure's exit code unless all succeeded.
+    /// Calls `act` for each name in turn, and prints the outcomes. If any call fails, returns the
+    /// exit code of the first failure.
     pub(crate) async fn run(
         mut self,
         names: &[String],
@@ -88,8 +88,7 @@ impl Each {
         });
     }
 
-    /// Prints the outcome of each. Fails, with the exit code of the first that failed, unless all
-    /// succeeded.
+    /// Prints all outcomes. If any item failed, returns the exit code of the first failure.
     fn finish(mut self) -> Result<()> {
         let failed = self.failed.take();
         if self.output == OutputFormat::Json {

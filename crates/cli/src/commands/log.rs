@@ -1,4 +1,5 @@
-//! `tidelog log`: looking into a data directory without a broker, even while one has it open.
+//! `tidelog log`: inspects a data directory without a broker. It also works while a broker has the
+//! directory open.
 
 use std::collections::BTreeMap;
 use std::io::Write;
@@ -25,7 +26,7 @@ use crate::output::{
 /// `tidelog log …`
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
-    /// Every batch, with a digest of its bytes: replicas can be compared by it
+    /// Every batch, with a digest of its bytes for comparing replicas
     Dump(DumpFlags),
     /// Check every batch: exit code 5 if one is damaged or missing
     Verify(PlaceFlags),
@@ -33,7 +34,7 @@ pub(crate) enum Command {
     Stats(StatsFlags),
 }
 
-/// The data directory, and which of its partitions to look at.
+/// The data directory, and the partitions to inspect.
 #[derive(Debug, Args)]
 pub(crate) struct PlaceFlags {
     /// A broker's data directory
@@ -72,7 +73,7 @@ pub(crate) struct StatsFlags {
     output: OutputFlag,
 }
 
-/// A batch as it is stored.
+/// A stored batch in the output.
 #[derive(Debug, Serialize)]
 struct ShownBatch {
     topic: Option<String>,
@@ -118,7 +119,7 @@ impl ShownBatch {
     }
 }
 
-/// Runs one of them.
+/// Runs the subcommand.
 pub(crate) fn run(command: &Command) -> Result<()> {
     match command {
         Command::Dump(flags) => dump(flags),
@@ -138,10 +139,10 @@ fn open(dir: &Path) -> Result<ReadOnlyStore> {
     RocksStore::open_read_only(dir).with_context(|| format!("opening {}", dir.display()))
 }
 
-/// The chosen partitions in the order of topic ids and numbers, which is the same in the
-/// directories of all replicas. Each comes with its topic's name, if the metadata has it.
+/// Returns the selected partitions, sorted by topic id and number so that the order is the same on
+/// all replicas. Each comes with its topic's name if the metadata has it.
 fn chosen(store: &ReadOnlyStore, place: &PlaceFlags) -> Result<Vec<(StoredPartition, Option<String>)>> {
-    // Records must stay readable where the metadata is damaged.
+    // Records must stay readable even if the metadata is damaged.
     let names = read_topic_names(&place.dir).unwrap_or_else(|error| {
         crate::tell!("tidelog: topics are shown by id, because their names cannot be read: {error}");
         BTreeMap::new()
@@ -180,7 +181,7 @@ fn dump(flags: &DumpFlags) -> Result<()> {
     let mut columns = batch_columns(wide);
     for (partition, topic) in chosen(&store, &flags.place)? {
         let name = name_or_id(partition, topic.clone());
-        // What lies below is deleted, by each broker when it gets to it.
+        // Skip data below the log start. Each broker removes it at a different time.
         let log_start = store.load(partition.local)?.log_start;
         for bytes in store.batches(partition.local, log_start)? {
             let bytes = bytes.map_err(damaged)?;
@@ -225,8 +226,7 @@ fn batch_columns(wide: bool) -> Columns {
 }
 
 fn cells(batch: &ShownBatch, wide: bool) -> Vec<String> {
-    // The narrow table shows the first digits of the digest, which are enough to tell batches
-    // apart.
+    // The narrow table shows only a prefix of the digest, which is enough to distinguish batches.
     let digest = if wide { &batch.sha256 } else { &batch.sha256[..16] };
     let mut cells = vec![
         batch.topic_id.clone(),
@@ -287,7 +287,7 @@ fn dump_records(
     Ok(())
 }
 
-/// Fails a command that has shown what it found, if that may not be all.
+/// Fails if the store is damaged, because the output may then be incomplete.
 fn check_complete(store: &ReadOnlyStore) -> Result<()> {
     match store.damage() {
         Some(damage) => Err(damaged(format!("records may be missing above: {damage}")).into()),
@@ -326,7 +326,8 @@ fn verify(place: &PlaceFlags) -> Result<()> {
     output::line(&format!("{batches} batches of {partitions} partitions are whole"))
 }
 
-/// The problems of one partition: damaged batches, and gaps between the log start and the log end.
+/// Returns the problems of one partition: damaged batches, and gaps between the log start and the
+/// log end.
 fn problems_of(store: &ReadOnlyStore, partition: StoredPartition, batches: &mut u64) -> Result<Vec<String>> {
     let log = store.load(partition.local)?;
     let mut problems = Vec::new();
@@ -421,7 +422,7 @@ fn stats(flags: &StatsFlags) -> Result<()> {
                     start_offset: entry.start_offset.0,
                 })
                 .collect(),
-            // One without batches is a note that others were forgotten.
+            // An entry without batches only marks that other producers were forgotten.
             producers: log.producers.iter().filter(|one| !one.batches.is_empty()).count(),
             batches,
             bytes: size,

@@ -1,4 +1,4 @@
-//! The commands, one file each.
+//! The commands, one per file.
 
 mod bench;
 mod cluster;
@@ -23,7 +23,7 @@ use crate::{interrupt, logging, waiting};
 
 pub(crate) use completions::answered as answered_a_shell;
 
-/// What the program does.
+/// The top-level subcommands.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
     /// Run a broker
@@ -69,12 +69,13 @@ pub(crate) fn run(command: &Command) -> Result<()> {
     }
 }
 
-/// Keeps what this process writes from other users: records, metadata, and one day keys.
+/// Sets the umask so that other users cannot read this process's files: records, metadata and, in
+/// future, keys.
 pub(crate) fn keep_files_private() {
     rustix::process::umask(rustix::fs::Mode::RWXG | rustix::fs::Mode::RWXO);
 }
 
-/// The runtime of the program: as many threads as cores.
+/// Builds the runtime, with one thread per core.
 pub(crate) fn runtime() -> Result<tokio::runtime::Runtime> {
     tokio::runtime::Builder::new_multi_thread()
         .enable_all()
@@ -82,17 +83,17 @@ pub(crate) fn runtime() -> Result<tokio::runtime::Runtime> {
         .context("starting the runtime")
 }
 
-/// Whether a command changes the cluster. If a signal ends it before the answer came, the last
-/// message depends on that.
+/// Distinguishes commands that change the cluster. This selects the message shown if a signal
+/// arrives before the response.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Effect {
     /// The command only reads.
     Reads,
-    /// The command changes something.
+    /// The command changes the cluster.
     Changes,
 }
 
-/// Runs a command that asks the cluster and shows the answer, until it is done or a signal comes.
+/// Runs a request-response command until it completes or a signal arrives.
 pub(crate) fn until_answered(effect: Effect, work: impl Future<Output = Result<()>>) -> Result<()> {
     let interrupted = match effect {
         Effect::Reads => "interrupted before the cluster answered",
@@ -118,7 +119,7 @@ where
     logging::start_command()?;
     let runtime = runtime()?;
     let result = runtime.block_on(async { work(interrupt::listen_for_command()?).await });
-    // Threads that read standard input or write standard output may block for ever.
+    // Threads that read standard input or write standard output may block forever.
     runtime.shutdown_background();
     result
 }

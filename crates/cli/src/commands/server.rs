@@ -1,4 +1,4 @@
-//! `tidelog server`: one broker.
+//! `tidelog server`: runs one broker.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -17,13 +17,13 @@ use crate::exit::{self, Exit, Failure};
 use crate::output::{self, Columns};
 use crate::{fail_stop, interrupt, logging};
 
-/// How often a broker that waits to be mended says so.
+/// Interval at which a broker with an unusable directory repeats its error message.
 const REMINDER: Duration = Duration::from_mins(10);
-/// How long a broker that failed may take to close its databases.
+/// Timeout for closing the databases of a failed broker.
 const ABANDON: Duration = Duration::from_secs(10);
 
-/// Flags of `tidelog server`. Each is a key of the configuration; a flag wins over the environment,
-/// that over the file.
+/// Flags of `tidelog server`. Each sets a configuration key. A flag overrides the environment,
+/// which overrides the file.
 #[derive(Debug, Default, Args)]
 pub(crate) struct Flags {
     /// The configuration, TOML
@@ -51,21 +51,20 @@ pub(crate) struct Flags {
     /// The listener for health and metrics (listeners.http.bind)
     #[arg(long, value_name = "ADDRESS")]
     http_listen: Option<String>,
-    /// Let other hosts connect although nobody has to say who they are
-    /// (security.allow_open_network)
+    /// Let other hosts connect although there is no authentication (security.allow_open_network)
     #[arg(long)]
     allow_open_network: bool,
-    /// What is logged, e.g. info,tidelog_broker=debug (log.filter)
+    /// The log filter, e.g. info,tidelog_broker=debug (log.filter)
     #[arg(long, value_name = "FILTER")]
     log: Option<String>,
-    /// Where the data directory cannot be used, say so and wait for a signal instead of ending: for
-    /// a supervisor that starts again whatever ends, such as Docker
+    /// If the data directory is unusable, log the error and wait for a signal instead of exiting:
+    /// for supervisors that restart on every exit, such as Docker
     #[arg(long, env = "TIDELOG_STAY_WHEN_UNUSABLE")]
     stay_when_unusable: bool,
-    /// Check the configuration, print each effective value and where it came from, and end
+    /// Check the configuration, print each effective value and where it came from, and exit
     #[arg(long, conflicts_with = "print_config")]
     check_config: bool,
-    /// Print the effective configuration as TOML, and end
+    /// Print the effective configuration as TOML, and exit
     #[arg(long)]
     print_config: bool,
 }
@@ -112,7 +111,7 @@ impl Flags {
     }
 }
 
-/// Runs a broker until a signal or its failure ends it; or shows its configuration.
+/// Runs a broker until a signal arrives or it fails. Some flags print its configuration instead.
 pub(crate) fn run(flags: &Flags) -> Result<()> {
     let mut loaded = Config::load(&flags.sources()).map_err(|error| Failure::usage(error.to_string()))?;
     VERSION.clone_into(&mut loaded.config.version);
@@ -161,7 +160,7 @@ async fn serve(config: Config, stay_when_unusable: bool) -> Result<()> {
             Ok(())
         }
         Some(reason) => {
-            // A disk that hangs must not keep the process from ending.
+            // A hanging disk must not keep the process from exiting.
             if tokio::time::timeout(ABANDON, server.abandon()).await.is_err() {
                 tracing::warn!("the databases do not close; ending without");
             }
@@ -170,7 +169,8 @@ async fn serve(config: Config, stay_when_unusable: bool) -> Result<()> {
     }
 }
 
-/// Returns at once if another start may help, else after a signal.
+/// Waits for a signal if the data directory is unusable. Returns at once for errors that a restart
+/// may fix.
 async fn stay_if_unusable(error: &anyhow::Error, signalled: &CancellationToken) {
     let (exit, message) = exit::told(error);
     if exit != Exit::UnusableDirectory {

@@ -1,7 +1,8 @@
-//! A log that cannot fill a disk: from one place in the code come a few lines a second, and after
-//! that second how many were left out.
+//! Rate-limits the log so that it cannot fill a disk. Each call site may write a few lines per
+//! second. After that second, the number of suppressed lines is reported.
 //!
-//! Lines of the levels *debug* and *trace* pass: who asks for them wants them all.
+//! Lines at the *debug* and *trace* levels are never suppressed, because a user who enables them
+//! wants them all.
 
 use std::collections::HashMap;
 use std::fmt;
@@ -14,22 +15,22 @@ use tracing::{Event, Level, Subscriber};
 use tracing_subscriber::Layer;
 use tracing_subscriber::layer::Context;
 
-/// The most lines from one place within [`WINDOW`].
+/// Maximum number of lines per call site within [`WINDOW`].
 const MAX_LINES: u32 = 10;
 const WINDOW: Duration = Duration::from_secs(1);
 
-/// Lines that were left out.
+/// The lines suppressed at one call site.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct LeftOut {
     pub(super) lines: u64,
-    /// What the first of them said.
+    /// The message of the first suppressed line.
     pub(super) message: String,
 }
 
-/// The limit, as a layer before what writes the lines.
+/// The rate limiter, as a layer in front of the log writer.
 pub(super) struct Limit {
     started: Instant,
-    /// Tells of lines that were left out.
+    /// Callback that reports suppressed lines.
     tell: fn(&LeftOut),
     places: Arc<Mutex<Places>>,
 }
@@ -43,8 +44,8 @@ impl Limit {
         }
     }
 
-    /// Tells what was left out once its second is over, on a thread that lives as long as there is
-    /// something to tell.
+    /// Spawns a thread that reports suppressed lines at the end of their window. It exits once
+    /// nothing is left to report.
     fn tell_later(&self) {
         let (started, tell, places) = (self.started, self.tell, Arc::clone(&self.places));
         let telling = move || loop {
@@ -62,13 +63,13 @@ impl Limit {
         };
         let thread = std::thread::Builder::new().name("log-limit".to_owned());
         if thread.spawn(telling).is_err() {
-            // The next line that is left out tries again.
+            // The next suppressed line tries again.
             lock(&self.places).is_watched = false;
         }
     }
 }
 
-/// A panic elsewhere leaves the places whole: no step under the lock may fail.
+/// Ignores poisoning. No step under the lock can fail, so the state is always consistent.
 fn lock(places: &Mutex<Places>) -> MutexGuard<'_, Places> {
     places.lock().unwrap_or_else(PoisonError::into_inner)
 }
@@ -94,13 +95,13 @@ impl<S: Subscriber> Layer<S> for Limit {
     }
 }
 
-/// What came from each place, lately.
+/// The current window of each call site.
 #[derive(Default)]
 struct Places {
     windows: HashMap<Identifier, Window>,
-    /// Whether any window has left lines out.
+    /// True if any window has suppressed lines.
     is_leaving_out: bool,
-    /// Whether a thread is about to tell of them.
+    /// True while a reporting thread is running.
     is_watched: bool,
 }
 
@@ -112,8 +113,8 @@ struct Window {
 }
 
 impl Places {
-    /// Whether a line from this place is written; its `message` is asked for if it is the first
-    /// that is not.
+    /// Returns true if a line from this call site may be written. `message` is called only for the
+    /// first suppressed line.
     fn take(&mut self, place: Identifier, now: Duration, message: impl FnOnce() -> String) -> bool {
         let window = self.windows.entry(place).or_default();
         if now >= window.began + WINDOW {
@@ -132,7 +133,7 @@ impl Places {
         false
     }
 
-    /// What was left out in windows that are over.
+    /// Takes the suppressed lines of all windows that have ended.
     fn over(&mut self, now: Duration) -> Vec<LeftOut> {
         if !self.is_leaving_out {
             return Vec::new();
@@ -204,7 +205,7 @@ mod tests {
         }
     }
 
-    /// Which place this logs from.
+    /// Returns the call site that `log` logs from.
     fn place_of(log: impl Fn()) -> Identifier {
         struct Seen(Arc<Mutex<Option<Identifier>>>);
         impl<S: Subscriber> Layer<S> for Seen {

@@ -1,16 +1,16 @@
-//! Columns without lines, as kubectl and rpk show them: they can be cut and grepped.
+//! Borderless tables like those of kubectl and rpk, which work with `cut` and `grep`.
 
 use anyhow::Result;
 use comfy_table::{Table, presets};
 use tidelog_types::Printable;
 
-/// Rows under a header. A result without rows shows the header alone.
+/// A table with a header. Without rows, only the header is shown.
 pub(crate) struct Columns {
     table: Table,
 }
 
 impl Columns {
-    /// Columns with these names.
+    /// Creates a table with the given column names.
     pub(crate) fn new(names: &[&str]) -> Self {
         let mut table = Table::new();
         table
@@ -19,14 +19,14 @@ impl Columns {
         Self { table }
     }
 
-    /// Adds a row. What clients named may hold anything: it is escaped.
+    /// Adds a row. Cells are escaped, because names chosen by clients may contain anything.
     pub(crate) fn row(&mut self, cells: impl Into<Vec<String>>) {
         let cells: Vec<String> = cells.into();
         self.table
             .add_row(cells.iter().map(|cell| Printable(cell).to_string()));
     }
 
-    /// The table as text.
+    /// Renders the table as text.
     pub(crate) fn text(&self) -> String {
         let lines: Vec<String> = self.table.lines().map(|line| line.trim().to_owned()).collect();
         lines.join("\n")

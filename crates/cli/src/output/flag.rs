@@ -1,20 +1,20 @@
-//! The flag by which a command is told how to show its result.
+//! The `--output` flag.
 
 use clap::{Args, ValueEnum};
 
-/// How a result is shown.
+/// The output format of a result.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, ValueEnum)]
 pub(crate) enum OutputFormat {
     /// Columns for people
     #[default]
     Table,
-    /// The same with more columns
+    /// With more columns
     Wide,
     /// JSON for programs
     Json,
 }
 
-/// The flag that says how a result is shown.
+/// The flag that selects the output format.
 #[derive(Debug, Clone, Copy, Args)]
 pub(crate) struct OutputFlag {
     /// How the result is shown

@@ -1,4 +1,4 @@
-//! `-f FORMAT`: a record as text, with kcat's and rpk's letters.
+//! `-f FORMAT`: formats a record as text, with the placeholders of kcat and rpk.
 
 use std::io::{self, Write};
 use std::str::FromStr;
@@ -6,7 +6,7 @@ use std::str::FromStr;
 use super::ShownRecord;
 use crate::escape::unescape;
 
-/// What the letters mean, for `--help`.
+/// Description of the placeholders, for `--help`.
 pub(crate) const HELP: &str = "\
 Show each record by this: %t topic, %p partition, %o offset, %e leader epoch, %k key, %v or %s value, %T or %d \
 timestamp in milliseconds since 1970, %h headers as k=v with commas, %K %V or %S lengths of key and value in bytes \

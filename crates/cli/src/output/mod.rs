@@ -1,4 +1,4 @@
-//! Showing results: columns for people, JSON for programs.
+//! Prints results as tables or as JSON.
 
 mod columns;
 mod flag;
@@ -46,8 +46,8 @@ pub(crate) fn show_all<T: Serialize>(
     line(&texts.join("\n\n"))
 }
 
-/// Reports that something was done: as JSON on standard output for programs, or as a sentence on
-/// standard error for people.
+/// Reports a completed action, either as JSON on standard output or as a sentence on standard
+/// error.
 pub(crate) fn done<T: Serialize>(format: OutputFormat, value: &T, sentence: &str) -> Result<()> {
     if format == OutputFormat::Json {
         return json_line(value);
@@ -69,24 +69,24 @@ pub(crate) fn write_json_line<T: Serialize>(out: &mut impl Write, value: &T) -> 
     Ok(out.write_all(b"\n")?)
 }
 
-/// Prints a line of text. Unlike `println!` it does not panic if nobody reads.
+/// Prints a line of text. Unlike `println!`, it does not panic if standard output is closed.
 pub(crate) fn line(text: &str) -> Result<()> {
     print(format!("{text}\n").as_bytes())
 }
 
-/// Prints bytes as they are, and flushes them.
+/// Prints raw bytes and flushes them.
 pub(crate) fn print(bytes: &[u8]) -> Result<()> {
     let mut out = io::stdout().lock();
     printed(out.write_all(bytes).and_then(|()| out.flush()))
 }
 
-/// Adds to an error that it happened while writing to standard output.
+/// Adds the context that an error occurred while writing to standard output.
 pub(crate) fn printed(outcome: io::Result<()>) -> Result<()> {
     outcome.context("cannot write to standard output")
 }
 
-/// A writer to standard output for results that come piece by piece. Its errors name standard
-/// output, too.
+/// Returns a buffered writer to standard output, for streamed results. Its errors also mention
+/// standard output.
 pub(crate) fn pieces() -> impl Write {
     BufWriter::new(Named(io::stdout().lock()))
 }
@@ -110,12 +110,12 @@ fn named(error: io::Error) -> io::Error {
     io::Error::new(error.kind(), format!("cannot write to standard output: {error}"))
 }
 
-/// A value as a cell shows it, if there is one.
+/// Formats an optional value for a table cell, with "-" for `None`.
 pub(crate) fn or_dash<T: ToString>(value: Option<T>) -> String {
     value.map_or_else(|| "-".to_owned(), |value| value.to_string())
 }
 
-/// Numbers as one cell shows them, separated by commas.
+/// Formats numbers for one table cell, separated by commas.
 pub(crate) fn join(numbers: &[u32]) -> String {
     if numbers.is_empty() {
         return "-".to_owned();
@@ -124,7 +124,7 @@ pub(crate) fn join(numbers: &[u32]) -> String {
     numbers.join(",")
 }
 
-/// The hexadecimal digits of bytes.
+/// Formats bytes as hexadecimal digits.
 pub(crate) fn hex(bytes: &[u8]) -> String {
     use std::fmt::Write as _;
     bytes

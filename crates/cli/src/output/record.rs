@@ -1,5 +1,5 @@
-//! A record as programs get it: JSON with text where the bytes are UTF-8, base64 where they are
-//! not.
+//! The JSON form of a record. Bytes are shown as text if they are valid UTF-8, and as base64
+//! otherwise.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -9,19 +9,15 @@ use serde::ser::{SerializeMap, Serializer};
 /// A record to show, borrowed from wherever it was read.
 #[derive(Debug, Clone)]
 pub(crate) struct ShownRecord<'a> {
-    /// The topic's name, or its id where only that is known.
+    /// The topic's name, or its id if the name is unknown.
     pub(crate) topic: &'a str,
-    /// The partition's number.
     pub(crate) partition: u32,
-    /// The offset.
     pub(crate) offset: u64,
-    /// Epoch of the leader that appended it.
+    /// Epoch of the leader that appended the record.
     pub(crate) leader_epoch: u32,
     /// Milliseconds since 1970.
     pub(crate) timestamp_ms: i64,
-    /// The key.
     pub(crate) key: Option<&'a [u8]>,
-    /// The value.
     pub(crate) value: Option<&'a [u8]>,
     /// The headers, in order.
     pub(crate) headers: Vec<ShownHeader<'a>>,
@@ -30,13 +26,12 @@ pub(crate) struct ShownRecord<'a> {
 /// A header to show.
 #[derive(Debug, Clone)]
 pub(crate) struct ShownHeader<'a> {
-    /// The key; a broken producer may have put any bytes there.
+    /// The key. A faulty producer may have written arbitrary bytes here.
     pub(crate) key: &'a [u8],
-    /// The value.
     pub(crate) value: Option<&'a [u8]>,
 }
 
-/// `name` with text or null, or `name_base64` for what is not UTF-8.
+/// Writes a `name` entry with text or null, or a `name_base64` entry for bytes that are not UTF-8.
 fn entry<M: SerializeMap>(
     map: &mut M,
     name: [&'static str; 2],
@@ -79,7 +74,7 @@ impl Serialize for ShownHeader<'_> {
 pub(crate) mod tests {
     use super::*;
 
-    /// A record of topic `flights`, partition 3, offset 41.
+    /// Builds a record of topic `flights`, partition 3, offset 41.
     pub(crate) fn record<'a>(key: Option<&'a [u8]>, value: Option<&'a [u8]>) -> ShownRecord<'a> {
         ShownRecord {
             topic: "flights",

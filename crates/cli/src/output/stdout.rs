@@ -1,5 +1,5 @@
-//! Standard output for commands that must react to signals even if nobody reads it. A thread does
-//! the writing.
+//! Standard output for commands that must react to signals even if the output is not being read. A
+//! separate thread does the writing.
 
 use std::io::{self, Write};
 
@@ -8,7 +8,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use super::printed;
 
-/// Hands bytes to the thread. Dropping the future of a write does not cancel the write.
+/// A handle to the writer thread. Dropping the future of a write does not cancel the write.
 #[derive(Debug)]
 pub(crate) struct Stdout {
     jobs: mpsc::Sender<Job>,
@@ -21,7 +21,7 @@ struct Job {
 }
 
 impl Stdout {
-    /// Starts the thread. It is never joined, because it cannot end while nobody reads.
+    /// Starts the thread. It is never joined, because it cannot exit while a write is blocked.
     pub(crate) fn start() -> Self {
         let (jobs, mut receiver) = mpsc::channel::<Job>(1);
         std::thread::spawn(move || {
@@ -36,7 +36,7 @@ impl Stdout {
         Self { jobs }
     }
 
-    /// Writes and flushes these bytes. Returns the buffer, emptied, for the next ones.
+    /// Writes and flushes the bytes. Returns the emptied buffer for reuse.
     pub(crate) async fn write(&self, bytes: Vec<u8>) -> Result<Vec<u8>> {
         let (done, outcome) = oneshot::channel();
         let gone = |_| io::Error::other("the thread that writes is gone");

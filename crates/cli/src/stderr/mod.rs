@@ -1,9 +1,9 @@
-//! Standard error: every line that the program writes there goes through here.
+//! Standard error. Every line that the program writes there goes through this module.
 //!
-//! Writing a line never blocks and never fails, even if the reader is gone: a broker must not stop
-//! because its log collector did. A thread writes the lines. It counts those that it cannot write,
-//! and reports their number once writing works again. When the program ends, also by a panic, it
-//! waits briefly for the lines that are left.
+//! Writing a line never blocks or fails, even if the reader is gone, because a broker must not stop
+//! when its log collector does. A separate thread writes the lines. It counts those that it cannot
+//! write, and reports their number once writing works again. On exit, including after a panic, the
+//! program waits briefly for the remaining lines.
 
 mod queue;
 
@@ -17,12 +17,12 @@ use tidelog_types::Printable;
 
 use queue::Queue;
 
-/// How long the program's end waits until all lines are written.
+/// Maximum time to wait for the remaining lines on exit.
 pub(crate) const AT_THE_END: Duration = Duration::from_secs(1);
-/// How long a line waits until a progress bar has made room for it.
+/// Maximum time for which a progress bar stays hidden while a line is written.
 const PAST_A_BAR: Duration = Duration::from_millis(100);
 
-/// There is one standard error in a process, as there is one in the standard library.
+/// The process-wide queue, which is global like standard error itself.
 static QUEUE: LazyLock<Queue> = LazyLock::new(|| Queue::start(io::stderr(), plain_notice));
 static BAR: Mutex<Option<ProgressBar>> = Mutex::new(None);
 
@@ -32,8 +32,8 @@ macro_rules! tell {
     ($($text:tt)*) => { $crate::stderr::line(::std::format_args!($($text)*)) };
 }
 
-/// Writes a text to standard error. Names that clients gave may stand in it: what is not printable
-/// is escaped, but for line ends.
+/// Writes text to standard error. Unprintable characters other than newlines are escaped, because
+/// the text may contain names chosen by clients.
 pub(crate) fn line(text: fmt::Arguments<'_>) {
     let mut escaped = String::new();
     for line in text.to_string().split('\n') {
@@ -42,12 +42,12 @@ pub(crate) fn line(text: fmt::Arguments<'_>) {
     emit(escaped.into_bytes());
 }
 
-/// Writes bytes that end with a line end to standard error.
+/// Writes bytes that end with a newline to standard error.
 pub(crate) fn emit(bytes: Vec<u8>) {
     let bar = BAR.lock().unwrap_or_else(PoisonError::into_inner).clone();
     match bar {
         None => QUEUE.push(bytes),
-        // The bar is removed, and drawn again below the line.
+        // Hide the bar, and redraw it below the line.
         Some(bar) => bar.suspend(|| {
             QUEUE.push(bytes);
             QUEUE.flush(PAST_A_BAR);
@@ -55,17 +55,17 @@ pub(crate) fn emit(bytes: Vec<u8>) {
     }
 }
 
-/// Waits until all lines are written, `within` at most.
+/// Waits until all lines are written, for at most `within`.
 pub(crate) fn flush(within: Duration) {
     QUEUE.flush(within);
 }
 
-/// Sets the progress bar above which lines are written; `None` once it is gone.
+/// Sets the progress bar above which lines are written. `None` removes it.
 pub(crate) fn set_bar(bar: Option<ProgressBar>) {
     *BAR.lock().unwrap_or_else(PoisonError::into_inner) = bar;
 }
 
-/// Sets how the number of lost lines is reported.
+/// Sets the function that formats the notice about lost lines.
 pub(crate) fn set_notice(notice: fn(u64) -> Vec<u8>) {
     QUEUE.set_notice(notice);
 }

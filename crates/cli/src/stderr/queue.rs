@@ -12,13 +12,13 @@ use std::time::Duration;
 const MAX_BYTES: usize = 4 * 1024 * 1024;
 /// Maximum number of queued lines. Each counts as at least its share of [`MAX_BYTES`].
 const MAX_LINES: usize = 10_000;
-/// The pause before a non-blocking writer that is full is tried again.
+/// Pause before retrying a non-blocking writer that is full.
 const PAUSE: Duration = Duration::from_millis(20);
 
-/// Makes the line, with its line end, that reports this number of lost lines.
+/// Formats the line, including its newline, that reports a number of lost lines.
 pub(super) type Notice = fn(u64) -> Vec<u8>;
 
-/// A queue that takes lines without blocking.
+/// A queue that accepts lines without blocking.
 pub(super) struct Queue {
     messages: mpsc::Sender<Message>,
     shared: Arc<Shared>,
@@ -54,7 +54,7 @@ impl Queue {
             },
             Arc::clone(&shared),
         );
-        // If no thread can be started, all lines are lost and the process goes on.
+        // If the thread cannot be started, all lines are lost but the process continues.
         let _ = std::thread::Builder::new()
             .name("stderr".to_owned())
             .spawn(move || pump.run(&receiver, &counters, default_notice));
@@ -82,7 +82,7 @@ impl Queue {
         }
     }
 
-    /// Waits until every queued line is written or given up. Returns false after `timeout`.
+    /// Waits until every queued line is written or dropped. Returns false after `timeout`.
     pub(super) fn flush(&self, timeout: Duration) -> bool {
         let (done, flushed) = mpsc::channel();
         let _ = self.messages.send(Message::Flush(done));
@@ -90,12 +90,12 @@ impl Queue {
     }
 }
 
-/// The state of the thread that writes.
+/// State of the writer thread.
 struct Pump<W> {
     out: W,
-    /// Lost lines that were not reported yet.
+    /// Number of lost lines that have not been reported yet.
     lost: u64,
-    /// Whether a line was written in part.
+    /// True if the last line was only partly written.
     torn: bool,
 }
 
@@ -114,7 +114,7 @@ impl<W: Write> Pump<W> {
             if !self.tell_lost(notice) || self.write(&line).is_err() {
                 self.lost += 1;
             }
-            // Lines dropped behind the last queued one are reported without waiting for another.
+            // Report lines dropped after the last queued one now, without waiting for another line.
             let is_last = shared.queued_bytes.fetch_sub(cost(&line), SeqCst) == cost(&line);
             if is_last && let dropped @ 1.. = shared.dropped.swap(0, SeqCst) {
                 self.lost += dropped;
@@ -123,7 +123,7 @@ impl<W: Write> Pump<W> {
         }
     }
 
-    /// Reports lost lines. Returns whether there are none left to report.
+    /// Reports lost lines. Returns true if none are left to report.
     fn tell_lost(&mut self, notice: Notice) -> bool {
         if self.lost == 0 {
             return true;
@@ -135,8 +135,8 @@ impl<W: Write> Pump<W> {
         told
     }
 
-    /// Writes a line. If the last one was written only in part, as on a full disk, it ends that one
-    /// first.
+    /// Writes a line. If the previous line was only partly written, as on a full disk, it is
+    /// terminated first.
     fn write(&mut self, line: &[u8]) -> io::Result<()> {
         if self.torn {
             self.write_all(b"\n")?;
@@ -170,7 +170,7 @@ mod tests {
 
     const SOON: Duration = Duration::from_secs(10);
 
-    /// Takes what it is told to take: each write waits for its order.
+    /// A scripted writer. Each write blocks until the test sends an instruction.
     struct Ordered {
         orders: mpsc::Receiver<Order>,
         written: Arc<Mutex<Vec<u8>>>,
@@ -186,7 +186,7 @@ mod tests {
             let taken = match self.orders.recv() {
                 Ok(Order::Refuse) => return Err(io::ErrorKind::StorageFull.into()),
                 Ok(Order::TakeOneByte) => 1,
-                // The test gives no more orders: every write succeeds.
+                // The test sends no more instructions, so every write succeeds.
                 Err(_) => bytes.len(),
             };
             self.written.lock().unwrap().extend_from_slice(&bytes[..taken]);
@@ -227,7 +227,7 @@ mod tests {
             self.orders.as_ref().unwrap().send(order).unwrap();
         }
 
-        /// Lets every write succeed, and returns all that was written.
+        /// Lets every write succeed, and returns everything that was written.
         fn end(mut self) -> String {
             self.orders = None;
             assert!(self.queue.flush(SOON));
@@ -249,7 +249,7 @@ mod tests {
         for line in ["one", "two", "three"] {
             rig.line(line);
         }
-        // The first; then the notices of it in place of the two others.
+        // Refuse the first line, and then the two notices that precede the other two lines.
         for _ in 0..3 {
             rig.order(Order::Refuse);
         }

@@ -1,4 +1,4 @@
-//! Data directories as brokers leave them.
+//! Fixtures: data directories as a broker would leave them.
 
 use std::path::Path;
 
@@ -21,17 +21,17 @@ impl StoreListener for Nobody {
     }
 }
 
-/// A data directory that is removed when this is dropped.
+/// A data directory that is removed on drop.
 pub(crate) struct Fixture(TempDir);
 
-/// The one topic in it.
+/// Returns the id of the fixture's only topic.
 pub(crate) fn topic_id() -> TopicId {
     TopicId(Uuid::from_u128(0x7465_7374))
 }
 
 impl Fixture {
-    /// The directory of a broker: two batches of two records in partition 0 and one in partition 1,
-    /// of leader epoch 4.
+    /// Creates a broker's directory with two batches in partition 0 and one in partition 1. Each
+    /// has two records and leader epoch 4.
     pub(crate) fn new(broker: u32, value: &[u8]) -> Self {
         Self::with(
             broker,
@@ -39,7 +39,7 @@ impl Fixture {
         )
     }
 
-    /// A directory as from [`Self::new`], with one damaged byte in a batch.
+    /// Creates a directory like [`Self::new`], with one damaged byte in a batch.
     pub(crate) fn damaged(broker: u32) -> Self {
         let mut damaged = batch(0, b"value");
         let mut bytes = damaged.bytes.to_vec();
@@ -53,7 +53,8 @@ impl Fixture {
         let id = BrokerId::new(broker).unwrap();
         let options = RocksOptions::new(id, None, DirectoryId(Uuid::from_u128(broker.into())));
         let store = RocksStore::open(dir.path(), options, std::sync::Arc::new(Nobody)).unwrap();
-        // Local ids differ from replica to replica: a partition that is gone shifts them.
+        // Local ids differ between replicas. Simulate that by creating and deleting partitions
+        // first.
         for gone in 0..broker {
             let local = store.create(partition(100 + gone)).unwrap();
             store.delete(local).unwrap();
@@ -84,7 +85,6 @@ impl Fixture {
         Self(dir)
     }
 
-    /// The path of the directory.
     pub(crate) fn path(&self) -> &Path {
         self.0.path()
     }
@@ -97,7 +97,7 @@ fn partition(index: u32) -> TopicIdPartition {
     }
 }
 
-/// Two records, the second without a key.
+/// Builds a batch of two records, the second without a key.
 fn batch(base: u64, value: &[u8]) -> BatchToAppend {
     let mut builder = BatchBuilder::new(Compression::None);
     let header = |value| {

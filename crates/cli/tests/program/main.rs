@@ -1,4 +1,4 @@
-//! The built program: what it prints where, and how it ends.
+//! End-to-end tests of the binary: its output streams and exit codes.
 
 #![allow(clippy::unwrap_used, reason = "a test fails by it")]
 
@@ -263,7 +263,7 @@ fn nobody_reading_is_no_failure() {
     assert_eq!((code(&output), err(&output)), (0, ""));
 }
 
-/// Answers one request with a status.
+/// Starts a fake broker that responds to one request with `status`. Returns its address.
 fn broker(status: &'static str) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap().to_string();
@@ -327,7 +327,7 @@ fn an_address_that_cannot_be_one_is_2_at_once() {
                 err(&output)
             );
             assert!(err(&output).contains(why), "{bootstrap}: {}", err(&output));
-            // Trying to connect takes ten seconds.
+            // An actual connection attempt would take ten seconds.
             assert!(began.elapsed().as_secs() < 8, "{bootstrap}");
         }
     }

@@ -1,4 +1,5 @@
-//! Signals to commands that find no cluster, and what these say while they look for one.
+//! Signals sent to commands that cannot find a cluster, and the notices that those commands print
+//! while waiting.
 
 use std::io::{BufRead, BufReader};
 use std::process::{Child, Stdio};
@@ -9,9 +10,9 @@ use rustix::process::{Pid, Signal, kill_process};
 use super::streams::{ends, full_pipe};
 use super::tidelog;
 
-/// Nobody listens there.
+/// An address with no listener.
 const NOBODY: &str = "127.0.0.1:1";
-/// How long a command may take to end after the first signal.
+/// Time that a command may take to end after the first signal.
 const GRACE: Duration = Duration::from_secs(5);
 
 /// One command of each kind that talks to a cluster.
@@ -45,7 +46,7 @@ fn signal(child: &Child, signal: Signal) {
     kill_process(pid, signal).unwrap();
 }
 
-/// Reads up to the line that contains these words, and returns all that was read.
+/// Reads up to the line that contains `words`, and returns everything that was read.
 fn until(said: &mut impl BufRead, words: &str) -> String {
     let mut text = String::new();
     while !text.contains(words) {
@@ -90,15 +91,15 @@ fn who_waits_for_a_cluster_says_where_and_why_and_heeds_signals() {
 fn a_signal_is_heeded_although_nobody_reads_standard_error() {
     let (_unread, stderr) = full_pipe();
     let mut child = connecting(&["topic", "list"], stderr);
-    // The command handles signals only some time after its start, so the signal is sent until it
-    // ends.
+    // The command installs its signal handlers some time after it starts, so resend the signal
+    // until it exits.
     let deadline = Instant::now() + GRACE;
     while child.try_wait().unwrap().is_none() && Instant::now() < deadline {
         signal(&child, Signal::INT);
         std::thread::sleep(Duration::from_millis(50));
     }
     let status = ends(&mut child);
-    // Before that, the signal kills it like any program.
+    // Before the handlers are installed, the signal simply kills the process.
     assert!(matches!(status.code(), Some(130) | None), "{status}");
 }
 

@@ -1,5 +1,5 @@
-//! Standard output and standard error that cannot be written to: closed by their reader, full, or
-//! on a full disk.
+//! Behavior when standard output or standard error is not writable: closed by the reader, a full
+//! pipe, or a full disk.
 
 use std::fs::File;
 use std::io::{PipeReader, Read, Write};
@@ -9,12 +9,12 @@ use std::time::{Duration, Instant};
 use super::data::Fixture;
 use super::tidelog;
 
-/// How long a command may take that does nothing.
+/// Maximum time that a trivial command may take.
 const SOON: Duration = Duration::from_secs(30);
-/// Nobody listens there.
+/// An address with no listener.
 const NOBODY: &str = "127.0.0.1:1";
 
-/// Commands that say something on standard error, with their exit codes.
+/// Commands that write to standard error, with their exit codes.
 const TALKING: &[(&[&str], i32)] = &[
     (&["no-such-command"], 2),
     (&["log", "verify", "/no/such/folder"], 4),
@@ -36,7 +36,7 @@ const TALKING: &[(&[&str], i32)] = &[
     ),
 ];
 
-/// Waits until a process has ended. If it takes too long, kills it and fails the test.
+/// Waits for a process to exit. If it takes too long, kills it and fails the test.
 pub(super) fn ends(child: &mut Child) -> ExitStatus {
     let deadline = Instant::now() + SOON;
     loop {
@@ -55,7 +55,7 @@ fn full_disk() -> File {
     File::options().write(true).open("/dev/full").unwrap()
 }
 
-/// A full pipe. It stays open as long as the reader is kept.
+/// Returns a full pipe. It stays open as long as the reader is kept.
 pub(super) fn full_pipe() -> (PipeReader, Stdio) {
     let (reader, writer) = std::io::pipe().unwrap();
     rustix::io::ioctl_fionbio(&writer, true).unwrap();
@@ -65,7 +65,7 @@ pub(super) fn full_pipe() -> (PipeReader, Stdio) {
     (reader, writer.into())
 }
 
-/// A pipe that nobody can read any more.
+/// Returns a pipe whose read end is closed.
 fn closed_pipe() -> Stdio {
     let (reader, writer) = std::io::pipe().unwrap();
     drop(reader);

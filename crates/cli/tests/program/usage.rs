@@ -7,7 +7,7 @@ fn a_tip_names_only_what_is_near_to_what_was_written() {
     let near = run(&["topic", "descrbe", "orders"]);
     assert_eq!(code(&near), 2);
     assert!(err(&near).contains("'describe'"), "{}", err(&near));
-    // A user who wants to delete records must not be told to delete the topic.
+    // A user who wants to delete records must not get a tip to delete the topic.
     for words in [
         &["topic", "delete-records", "orders"][..],
         &["consume", "orders", "--from", "-5"],

@@ -19,7 +19,7 @@ use crate::waiting;
 pub(crate) struct Flags {
     #[command(flatten)]
     common: CommonFlags,
-    /// Stop after this many records, if the topic's end as it is now comes later
+    /// Stop after this many records, or at the topic's current end if that comes first
     #[arg(short = 'n', long, value_name = "N")]
     records: Option<u64>,
 }
@@ -46,7 +46,7 @@ pub(super) async fn run(flags: &Flags, signalled: &CancellationToken) -> Result<
     super::ended(signalled, 0)
 }
 
-/// A consumer at the beginning, and how many records it is to read.
+/// Returns a consumer positioned at the log start, and the number of records to read.
 async fn prepare(flags: &Flags) -> Result<(Consumer, u64)> {
     let common = &flags.common;
     let client = common.connect.client().await?;
@@ -58,8 +58,8 @@ async fn prepare(flags: &Flags) -> Result<(Consumer, u64)> {
     let ends = admin.list_offsets(at(OffsetAt::Latest)).await?;
     let offsets =
         |found: &BTreeMap<_, PartitionOffset>| found.values().map(|found| found.offset).sum::<u64>();
-    // Every offset counts as a record: a topic that this command made has no gaps from transactions
-    // or compaction.
+    // Count every offset as a record. A benchmark topic has no gaps from transactions or
+    // compaction.
     let wanted = (offsets(&ends) - offsets(&starts)).min(flags.records.unwrap_or(u64::MAX));
     let from = StartAt::from(OffsetAt::Earliest);
     let assigned = partitions.into_iter().map(|partition| (partition, from));

@@ -9,13 +9,13 @@ use serde::Serialize;
 use super::CommonFlags;
 use crate::output::{self, Columns};
 
-/// The longest latency that can be recorded, microseconds: ten minutes.
+/// Maximum recordable latency, in microseconds (ten minutes).
 const MAX_US: u64 = 600_000_000;
 
-/// Latencies, with three significant digits.
+/// A latency histogram with three significant digits.
 pub(super) struct Latencies(Histogram<u64>);
 
-/// The figures as programs get them. MB are 10^6 bytes of values.
+/// The results, in the form of the JSON output. An MB is 10^6 bytes of record values.
 #[derive(Debug, Serialize)]
 pub(super) struct Figures {
     pub(super) records: u64,
@@ -28,7 +28,7 @@ pub(super) struct Figures {
     pub(super) latency_ms: Option<LatencyFigures>,
 }
 
-/// Percentiles, milliseconds.
+/// Latency percentiles in milliseconds.
 #[derive(Debug, Serialize)]
 pub(super) struct LatencyFigures {
     p50: f64,
@@ -36,12 +36,12 @@ pub(super) struct LatencyFigures {
     p99: f64,
     p999: f64,
     max: f64,
-    /// How many records were timed.
+    /// Number of records that were timed.
     samples: u64,
 }
 
 impl Latencies {
-    /// No latencies yet.
+    /// Creates an empty histogram.
     pub(super) fn new() -> Result<Self> {
         Ok(Self(Histogram::new_with_bounds(1, MAX_US, 3)?))
     }

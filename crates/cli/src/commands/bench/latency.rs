@@ -16,8 +16,7 @@ use super::payload::Payload;
 use super::progress::Progress;
 use super::topic::{BenchTopic, TopicFlags};
 
-/// The most records that wait between the thread that sends and the task that awaits the
-/// acknowledgements.
+/// Capacity of the channel between the sending thread and the task that awaits acknowledgements.
 const MAX_HANDED_OVER: usize = 100_000;
 
 /// Flags of `tidelog bench latency`.
@@ -27,10 +26,10 @@ pub(crate) struct Flags {
     common: CommonFlags,
     #[command(flatten)]
     new_topic: TopicFlags,
-    /// Records a second
+    /// Records per second
     #[arg(long, value_name = "N", default_value_t = 1000, value_parser = clap::value_parser!(u32).range(1..=10_000_000))]
     rate: u32,
-    /// How long, seconds
+    /// Duration in seconds
     #[arg(long, value_name = "SECONDS", default_value_t = 10, value_parser = clap::value_parser!(u64).range(1..))]
     seconds: u64,
     /// Seconds at the beginning in which records are not timed
@@ -54,8 +53,8 @@ pub(super) async fn run(flags: &Flags, signalled: &CancellationToken) -> Result<
         records: u64::from(flags.rate) * (flags.warmup + flags.seconds),
         stop: signalled.clone(),
     };
-    // On a thread, because the runtime's timers are only accurate to a millisecond, and latencies
-    // are about as long.
+    // Use a thread, because the runtime's timers have only millisecond resolution, which is about
+    // the size of the latencies.
     let pacing = std::thread::spawn(move || schedule.run(&sent));
     let progress = Progress::start("acknowledged", Some(flags.warmup + flags.seconds), None);
     let mut collector = Collector::new(u64::from(flags.rate) * flags.warmup, progress)?;
@@ -74,7 +73,7 @@ pub(super) async fn run(flags: &Flags, signalled: &CancellationToken) -> Result<
     super::ended(signalled, failed)
 }
 
-/// What a run begins with.
+/// The resources that a run needs.
 struct Prepared {
     topic: BenchTopic,
     producer: Producer,
@@ -86,7 +85,7 @@ async fn prepare(flags: &Flags) -> Result<Prepared> {
     let client = common.connect.client().await?;
     let topic = BenchTopic::ensure(&client, common, &flags.new_topic).await?;
     let producer = client.producer().build().await?;
-    // Connections and metadata are there before the first record is due.
+    // Warm up connections and metadata before the first record is due.
     let mut payload = Payload::new(flags.new_topic.record_size);
     producer
         .send(Record::to(&common.topic).value(payload.next()))
@@ -98,7 +97,7 @@ async fn prepare(flags: &Flags) -> Result<Prepared> {
     })
 }
 
-/// A record that was sent, and when it was due.
+/// A sent record and its scheduled send time.
 struct Sent {
     number: u64,
     due: Instant,
@@ -115,8 +114,8 @@ struct Schedule {
 }
 
 impl Schedule {
-    /// Sends each record when it is due, even if earlier ones were late. Returns how many found no
-    /// room in the buffer.
+    /// Sends each record at its scheduled time, even if earlier ones were late. Returns the number
+    /// of records rejected because the buffer was full.
     fn run(mut self, sent: &mpsc::Sender<Sent>) -> u64 {
         let began = Instant::now();
         let mut refused = 0;

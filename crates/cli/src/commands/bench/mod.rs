@@ -1,4 +1,4 @@
-//! `tidelog bench`: how fast a cluster takes and gives records, seen from a client.
+//! `tidelog bench`: measures a cluster's throughput and latency from a client.
 
 mod consume;
 mod figures;
@@ -23,16 +23,16 @@ use crate::output::OutputFlag;
 /// `tidelog bench …`
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
-    /// Closed loop: as many records as the cluster takes, many in flight
+    /// Closed loop: produce as fast as the cluster accepts, with many records in flight
     Produce(produce::Flags),
-    /// As many records as the cluster gives, from the beginning
+    /// Consume from the beginning, as fast as the cluster delivers
     Consume(consume::Flags),
     /// Open loop: records at a fixed rate, each timed from the moment it was due (no coordinated
     /// omission)
     Latency(latency::Flags),
 }
 
-/// The topic, and how to show the figures.
+/// The topic and the output format.
 #[derive(Debug, Args)]
 pub(crate) struct CommonFlags {
     /// The topic; produce and latency create it if there is none
@@ -44,10 +44,10 @@ pub(crate) struct CommonFlags {
     connect: ConnectFlags,
 }
 
-/// How long to wait for open records after a signal. That leaves time to delete the topic.
+/// Time to wait for pending records after a signal. Short enough to leave time to delete the topic.
 const SETTLE: Duration = Duration::from_secs(3);
 
-/// Runs one of them.
+/// Runs the subcommand.
 pub(crate) fn run(command: &Command) -> Result<()> {
     with_cluster(|signalled| async move {
         match command {
@@ -58,7 +58,7 @@ pub(crate) fn run(command: &Command) -> Result<()> {
     })
 }
 
-/// Prepares a run, unless a signal comes first.
+/// Prepares a run, unless a signal arrives first.
 async fn prepared<T>(signalled: &CancellationToken, work: impl Future<Output = Result<T>>) -> Result<T> {
     tokio::select! {
         biased;
@@ -67,7 +67,7 @@ async fn prepared<T>(signalled: &CancellationToken, work: impl Future<Output = R
     }
 }
 
-/// Awaits open records, for [`SETTLE`] at most once a signal has come. Returns whether `work` was
+/// Waits for pending records, for at most [`SETTLE`] after a signal. Returns true if `work`
 /// completed.
 async fn settled(signalled: &CancellationToken, work: impl Future<Output = ()>) -> bool {
     let too_late = async {
@@ -81,7 +81,7 @@ async fn settled(signalled: &CancellationToken, work: impl Future<Output = ()>) 
     }
 }
 
-/// The outcome of a run after its results were printed.
+/// Returns the command's result, after the measurements were printed.
 fn ended(signalled: &CancellationToken, failed: u64) -> Result<()> {
     if signalled.is_cancelled() {
         return Err(interrupt::ended("the figures are of what was done before"));

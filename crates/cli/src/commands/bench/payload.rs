@@ -1,12 +1,12 @@
-//! Values that cannot be compressed.
+//! Incompressible record values.
 
 use bytes::Bytes;
 
-/// The size of the pool, bytes.
+/// Size of the pool in bytes.
 const POOL_BYTES: usize = 4 * 1024 * 1024;
 
-/// A pool of random bytes from which values are cut. They overlap, but no codec looks that far
-/// back.
+/// A pool of random bytes from which values are sliced. The values overlap, but no codec's window
+/// reaches that far back.
 pub(super) struct Payload {
     pool: Bytes,
     size: usize,
@@ -14,10 +14,10 @@ pub(super) struct Payload {
 }
 
 impl Payload {
-    /// A pool for values of this size, bytes.
+    /// Creates a pool for values of `size` bytes.
     pub(super) fn new(size: u32) -> Self {
         let size = size as usize;
-        // xorshift64*: statistics of this quality are all that "incompressible" asks for.
+        // xorshift64* is random enough to be incompressible.
         let mut state = 0x9e37_79b9_7f4a_7c15_u64;
         let mut pool = Vec::with_capacity(POOL_BYTES + size);
         while pool.len() < POOL_BYTES + size {
@@ -33,10 +33,10 @@ impl Payload {
         }
     }
 
-    /// The next value; no copy.
+    /// Returns the next value without copying.
     pub(super) fn next(&mut self) -> Bytes {
         let value = self.pool.slice(self.next..self.next + self.size);
-        // A step that shares no factor with the pool's size, so that values differ for a long time.
+        // The step is coprime to the pool size, so values do not repeat for a long time.
         self.next = (self.next + 4099) % POOL_BYTES;
         value
     }

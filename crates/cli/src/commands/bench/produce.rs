@@ -27,7 +27,7 @@ pub(crate) struct Flags {
     common: CommonFlags,
     #[command(flatten)]
     new_topic: TopicFlags,
-    /// How long, seconds
+    /// Duration in seconds
     #[arg(long, value_name = "SECONDS", default_value_t = 10, value_parser = clap::value_parser!(u64).range(1..))]
     seconds: u64,
     /// Stop after this many records, if that is sooner
@@ -100,8 +100,7 @@ struct Load {
     payload: Payload,
     in_flight: usize,
     producer: Producer,
-    /// Deliveries in the order of sending. One that ends before those ahead of it is counted a
-    /// little late.
+    /// Deliveries in send order. One that completes out of order is counted slightly late.
     awaited: VecDeque<DeliveryFuture>,
     timed: FuturesUnordered<Timed>,
     latencies: Latencies,
@@ -113,7 +112,7 @@ struct Load {
 impl Load {
     async fn send(&mut self, until: Instant, records: u64, signalled: &CancellationToken) -> Result<()> {
         for sent in 0..records {
-            // Looking at the clock for every record would slow the load down.
+            // Reading the clock for every record would slow the load down.
             if sent % 64 == 0 && (Instant::now() >= until || signalled.is_cancelled()) {
                 break;
             }

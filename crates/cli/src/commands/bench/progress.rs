@@ -9,11 +9,11 @@ use indicatif::{ProgressBar, ProgressStyle};
 
 use crate::stderr;
 
-/// How often the bar is drawn.
+/// Interval between redraws.
 const INTERVAL: Duration = Duration::from_millis(250);
 
-/// Counts records and draws the bar on a thread, so that a blocked terminal does not hold up the
-/// load. Draws nothing if there is no terminal.
+/// Counts records and draws the bar on a separate thread, so that a blocked terminal does not stall
+/// the load. Draws nothing without a terminal.
 pub(super) struct Progress {
     shared: Arc<Shared>,
     drawn: Option<JoinHandle<()>>,
@@ -26,7 +26,7 @@ struct Shared {
 }
 
 impl Progress {
-    /// Starts the bar of a run that ends after this many seconds or records.
+    /// Starts the bar for a run that ends after the given seconds or records.
     pub(super) fn start(what: &'static str, seconds: Option<u64>, records: Option<u64>) -> Self {
         let shared = Arc::new(Shared::default());
         let bar = ProgressBar::new(seconds.or(records).unwrap_or(1));
@@ -41,7 +41,7 @@ impl Progress {
         Self { shared, drawn }
     }
 
-    /// Sets the number of records that are done.
+    /// Sets the number of completed records.
     pub(super) fn set(&self, records: u64) {
         self.shared.records.store(records, Ordering::Relaxed);
     }
@@ -51,7 +51,7 @@ impl Progress {
         self.shared.over.store(true, Ordering::Relaxed);
         if let Some(drawn) = self.drawn.take() {
             drawn.thread().unpark();
-            // If the thread has panicked, the results are shown all the same.
+            // The results are shown even if the thread has panicked.
             let _ = drawn.join();
         }
     }

@@ -1,4 +1,5 @@
-//! The topic that a benchmark writes to. It is created if there is none, and deleted at the end.
+//! The topic that a benchmark writes to. If it does not exist, it is created and deleted again at
+//! the end.
 
 use std::time::Duration;
 
@@ -10,9 +11,9 @@ use tokio_util::sync::CancellationToken;
 use super::CommonFlags;
 use crate::tell;
 
-/// How long closing a producer may take that has no open records.
+/// Timeout for closing a producer that has no pending records.
 const CLOSE: Duration = Duration::from_millis(200);
-/// How long deleting the topic may take once a signal has come.
+/// Timeout for deleting the topic after a signal.
 const DELETE: Duration = Duration::from_secs(1);
 
 /// The settings of a topic that is created for a benchmark.
@@ -21,7 +22,7 @@ pub(super) struct TopicFlags {
     /// How many partitions the topic gets if it is created
     #[arg(short, long, value_name = "N", default_value_t = 6, value_parser = clap::value_parser!(u32).range(1..))]
     partitions: u32,
-    /// How many replicas each gets; by default 3, or as many as there are brokers
+    /// Replicas per partition; by default 3, or the number of brokers if that is lower
     #[arg(short, long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     replication_factor: Option<u32>,
     /// Size of a record's value, bytes; incompressible
@@ -37,14 +38,14 @@ pub(super) struct TopicFlags {
 pub(super) struct BenchTopic {
     client: Client,
     name: String,
-    /// Whether this run created the topic.
+    /// True if this run created the topic.
     created: bool,
     keep: bool,
     timeout: Duration,
 }
 
 impl BenchTopic {
-    /// Creates the topic unless it is there.
+    /// Creates the topic unless it exists.
     pub(super) async fn ensure(client: &Client, common: &CommonFlags, flags: &TopicFlags) -> Result<Self> {
         let mut new = NewTopic::new(&common.topic).partitions(flags.partitions);
         if let Some(replicas) = flags.replication_factor {
@@ -66,8 +67,9 @@ impl BenchTopic {
         })
     }
 
-    /// Closes the producer of a run whose deliveries are all known, or given up, and deletes the
-    /// topic if it was made here. Says what is left of the `bytes` that each replica stored.
+    /// Closes the producer, whose deliveries must all be finished or abandoned. Deletes the topic
+    /// if this run created it, unless --keep is set. Reports whether the `bytes` stored per replica
+    /// remain on disk.
     pub(super) async fn leave(self, producer: Producer, bytes: u64, signalled: &CancellationToken) {
         let _ = producer.close(CLOSE).await;
         let name = &self.name;

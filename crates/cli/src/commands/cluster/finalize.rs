@@ -12,7 +12,7 @@ pub(crate) struct Flags {
     connect: ConnectFlags,
 }
 
-/// Runs it.
+/// Runs the command.
 pub(super) async fn run(flags: &Flags) -> Result<()> {
     let level = flags.connect.admin().await?.update_features().await?;
     crate::tell!("the cluster is at feature level {level}: older versions cannot join it");

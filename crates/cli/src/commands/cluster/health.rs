@@ -14,17 +14,17 @@ use crate::output::{self, OutputFlag, OutputFormat};
 use crate::probe;
 use crate::standing::stale;
 
-/// How long the health check waits for each step; the containers' check gives it two seconds in
-/// all.
+/// Timeout for each step of the local health check. The container health check allows two seconds
+/// in total.
 const PROBE_TIMEOUT: Duration = Duration::from_millis(1500);
 
 /// Flags of `tidelog cluster health`.
 #[derive(Debug, Args)]
 pub(crate) struct Flags {
-    /// Ask only this host's broker, by its HTTP listener
+    /// Check only this host's broker, through its HTTP listener
     #[arg(long)]
     pub(super) local: bool,
-    /// Where this host's broker answers HTTP
+    /// HTTP address of this host's broker
     #[arg(
         long,
         value_name = "ADDRESS",
@@ -38,24 +38,24 @@ pub(crate) struct Flags {
     connect: ConnectFlags,
 }
 
-/// What programs get.
+/// The JSON output.
 #[derive(Debug, Serialize)]
 struct Shown<'a> {
     healthy: bool,
     troubles: &'a [String],
 }
 
-/// What a broker's HTTP listener says.
+/// The readiness response of a broker's HTTP listener.
 #[derive(Debug, Default, Deserialize)]
 struct Readiness {
-    /// Why it is not ready.
+    /// Reasons why the broker is not ready.
     reasons: Vec<String>,
-    /// What it refuses although it is ready. Older brokers do not tell.
+    /// Operations that the broker refuses although it is ready. Older brokers omit this.
     #[serde(default)]
     troubles: Vec<String>,
 }
 
-/// Asks the cluster.
+/// Checks the health of the cluster.
 pub(super) async fn run(flags: &Flags) -> Result<()> {
     let admin = flags.connect.admin().await?;
     let cluster = admin.describe_cluster().await?;
@@ -81,7 +81,7 @@ pub(super) async fn run(flags: &Flags) -> Result<()> {
     Err(Failure::new(Exit::Unhealthy, text).into())
 }
 
-/// Asks this host's broker.
+/// Checks the health of this host's broker.
 pub(super) fn local(flags: &Flags) -> Result<()> {
     let answer = probe::get(&flags.http, "/readyz", PROBE_TIMEOUT)?;
     let readiness: Readiness = serde_json::from_str(&answer.body).unwrap_or_default();
@@ -114,10 +114,10 @@ pub(super) fn local(flags: &Flags) -> Result<()> {
     Err(Failure::new(Exit::Unhealthy, text).into())
 }
 
-/// Why the cluster is not healthy.
+/// Returns the reasons why the cluster is unhealthy.
 fn troubles(cluster: &ClusterDescription, figures: &Figures) -> Vec<String> {
     if let Some(why) = stale(cluster.answered_by.as_ref()) {
-        // The rest of the answer may be out of date.
+        // The rest of the response may be out of date.
         return vec![why];
     }
     let mut troubles = Vec::new();

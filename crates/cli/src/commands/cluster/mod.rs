@@ -12,17 +12,17 @@ use super::{Effect, until_answered};
 /// `tidelog cluster …`
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
-    /// Brokers, the metadata leader, partitions in trouble: exit code 5 if no broker knows the
-    /// present
+    /// Brokers, the metadata leader, partitions in trouble: exit code 5 if no broker has current
+    /// metadata
     Status(status::Flags),
-    /// Whether the cluster, or this host's broker, serves as it should: exit code 5 if not
+    /// Check the health of the cluster, or of this host's broker: exit code 5 if unhealthy
     Health(health::Flags),
-    /// End an upgrade: new features work from now on, and no broker can go back to the version
-    /// before. The cluster does so by itself an hour after the last broker was upgraded
+    /// Finish an upgrade: enables the new features, and no broker can be downgraded afterwards. The
+    /// cluster does this by itself an hour after the last broker was upgraded
     Finalize(finalize::Flags),
 }
 
-/// Runs one of them.
+/// Runs the subcommand.
 pub(crate) fn run(command: &Command) -> Result<()> {
     match command {
         Command::Status(flags) => until_answered(Effect::Reads, status::run(flags)),

@@ -14,9 +14,9 @@ use crate::args::ConnectFlags;
 use crate::output::{self, Columns, OutputFlag, OutputFormat, join, or_dash};
 use crate::standing::refuse_stale;
 
-/// How long one broker may take to describe itself. The others are shown without waiting longer.
+/// Timeout for describing one broker. The other brokers are then shown without it.
 const FIGURES_TIMEOUT: Duration = Duration::from_secs(1);
-/// How many brokers are asked at a time.
+/// Maximum number of concurrent broker requests.
 const MAX_QUESTIONS: usize = 16;
 
 /// Flags of `tidelog cluster status`.
@@ -28,7 +28,7 @@ pub(crate) struct Flags {
     connect: ConnectFlags,
 }
 
-/// The cluster as programs get it.
+/// The cluster in the JSON output.
 #[derive(Debug, Serialize)]
 struct ShownCluster {
     cluster_id: Option<String>,
@@ -41,10 +41,10 @@ struct ShownCluster {
     offline: u32,
     /// Voters that have not registered yet.
     missing_voters: Vec<u32>,
-    /// What a newer one brings is refused.
+    /// Features of higher levels are refused.
     feature_level: u32,
-    /// The broker that answered, whether its answer may be out of date, and why it is not ready if
-    /// it is not.
+    /// The broker that responded. The following fields show whether its response may be out of
+    /// date, and why it is not ready, if so.
     answered_by: Option<u32>,
     stale: bool,
     contact_ms_ago: Option<u64>,
@@ -54,8 +54,8 @@ struct ShownCluster {
 #[derive(Debug, Serialize)]
 struct ShownBroker {
     id: u32,
-    /// Whether the cluster is in contact with the broker. If the answer is out of date: whether the
-    /// broker answers now.
+    /// True if the cluster is in contact with the broker. If the metadata is stale, the broker must
+    /// also respond now.
     alive: bool,
     address: String,
     voter: bool,
@@ -63,23 +63,23 @@ struct ShownBroker {
     directory_id: Option<String>,
     leaders: u32,
     replicas: u32,
-    /// Whether it is marked because its disk is far slower than the others'.
+    /// True if the broker is marked because its disk is far slower than the others'.
     slow_disk: bool,
-    // From here on, what only the broker itself can tell; null if it does not answer.
+    // The remaining fields come from the broker itself. They are null if it does not respond.
     version: Option<String>,
-    /// The newest that it speaks.
+    /// The highest feature level that the broker supports.
     feature_level: Option<u32>,
     uptime_ms: Option<u64>,
     disk_used_bytes: Option<u64>,
     disk_free_bytes: Option<u64>,
-    /// What it refuses although it is ready, and why.
+    /// Operations that the broker refuses although it is ready, with the reasons.
     troubles: Vec<String>,
 }
 
-/// What each broker tells of itself, by its id.
+/// Each broker's description of itself, by broker id.
 pub(super) type Figures = BTreeMap<u32, BrokerFigures>;
 
-/// Runs it.
+/// Runs the command.
 pub(super) async fn run(flags: &Flags) -> Result<()> {
     let admin = flags.connect.admin().await?;
     let cluster = admin.describe_cluster().await?;
@@ -96,7 +96,7 @@ pub(super) async fn run(flags: &Flags) -> Result<()> {
     Ok(refuse_stale(answered_by.as_ref())?)
 }
 
-/// What brokers refuse although they are ready, with their names.
+/// Lists the operations that ready brokers refuse, each prefixed with the broker's id.
 pub(super) fn troubles(figures: &Figures) -> Vec<String> {
     let told = |(id, broker): (&u32, &BrokerFigures)| {
         let sentences = broker.troubles.iter();
@@ -107,7 +107,7 @@ pub(super) fn troubles(figures: &Figures) -> Vec<String> {
     figures.iter().flat_map(told).collect()
 }
 
-/// Asks each broker to describe itself. Those that do not answer are left out.
+/// Requests each broker's description of itself. Brokers that do not respond are omitted.
 pub(super) async fn figures(admin: &Admin, cluster: &ClusterDescription) -> Figures {
     let admin = admin.clone().timeout(FIGURES_TIMEOUT);
     let there = cluster
@@ -119,7 +119,7 @@ pub(super) async fn figures(admin: &Admin, cluster: &ClusterDescription) -> Figu
         async move {
             let asked = admin.describe_broker(&broker.address);
             let told = tokio::time::timeout(FIGURES_TIMEOUT, asked).await.ok()?.ok()?;
-            // Another broker may serve at that address by now.
+            // A different broker may be using that address now.
             (told.broker_id == broker.broker_id).then_some((told.broker_id, told))
         }
     });
@@ -176,8 +176,8 @@ impl ShownCluster {
         )
     }
 
-    /// What is left of an upgrade, if one is under way: newer brokers serve, and the cluster does
-    /// not know yet what they can do.
+    /// Returns a note if an upgrade is in progress: some brokers support a higher feature level
+    /// than the cluster has enabled.
     fn upgrade(&self) -> String {
         let spoken = self.brokers.iter().filter_map(|broker| broker.feature_level);
         let at = self.feature_level;

@@ -1,4 +1,5 @@
-//! `--until-end` and `--until`: the offsets at which this run ends, and whether they are reached.
+//! `--until-end` and `--until`: the offsets at which a run ends, and whether they have been
+//! reached.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -8,31 +9,31 @@ use tidelog_client::{Client, ConsumedRecord, Consumer, ErrorCode, OffsetAt, Topi
 
 use crate::tell;
 
-/// How often the group's commits are looked at, for partitions that other members read.
+/// Interval at which the group's commits are polled, for partitions that other members read.
 const COMMITS_INTERVAL: Duration = Duration::from_millis(500);
-/// How long nothing may happen before the command says what it waits for.
+/// Time without progress after which the command reports what it is waiting for.
 const SAY_AFTER: Duration = Duration::from_secs(5);
 
-/// The partitions whose ends to look up.
+/// A query for the end offsets of partitions.
 pub(super) struct Question<'a> {
     pub(super) client: &'a Client,
     pub(super) group: Option<&'a str>,
     pub(super) partitions: &'a [TopicPartition],
-    /// The end, or the first record at a moment or later.
+    /// The log end, or the first record at or after a timestamp.
     pub(super) at: OffsetAt,
     pub(super) timeout: Duration,
 }
 
-/// The ends of partitions as they were when they were looked up.
+/// A snapshot of the partitions' end offsets.
 pub(super) struct Ends {
     client: Client,
     timeout: Duration,
     group: Option<String>,
     snapshot: BTreeMap<TopicPartition, u64>,
-    /// The ends that are not known to be reached yet. Those of empty partitions are.
+    /// Ends that are not yet known to be reached. Empty partitions are left out.
     open: BTreeMap<TopicPartition, u64>,
     looked: Option<Instant>,
-    /// When an end was last reached, or a message printed.
+    /// Time at which an end was last reached.
     quiet_since: Instant,
     told: bool,
 }
@@ -67,13 +68,13 @@ impl Ends {
         })
     }
 
-    /// Whether a record lies beyond the ends.
+    /// True if a record is at or beyond its partition's end.
     pub(super) fn is_beyond(&self, record: &ConsumedRecord) -> bool {
         let end = self.snapshot.get(&record.topic_partition());
         end.is_some_and(|end| record.offset >= *end)
     }
 
-    /// Whether everything up to the ends was read here, or committed by another member of the
+    /// True if all records up to the ends were read here or committed by another member of the
     /// group.
     pub(super) async fn are_reached(&mut self, consumer: &Consumer) -> Result<bool> {
         let before = self.open.len();
@@ -98,8 +99,7 @@ impl Ends {
         Ok(self.open.is_empty())
     }
 
-    /// Tells the user which partitions are still open, because another member may own them and do
-    /// nothing.
+    /// Reports the unfinished partitions of other members, which may be idle.
     fn say_who_is_waited_for(
         &mut self,
         consumer: &Consumer,
@@ -130,7 +130,7 @@ impl Ends {
     }
 }
 
-/// What the group committed, by any of its members.
+/// Returns the group's committed offsets.
 pub(super) async fn committed(
     client: &Client,
     group: &str,

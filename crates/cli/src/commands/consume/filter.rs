@@ -1,22 +1,19 @@
-//! `--filter` and its kin: which records are shown.
+//! `--filter` and related flags, which select the records to show.
 
 use clap::Args;
 use regex::bytes::Regex;
 use tidelog_client::ConsumedRecord;
 
-/// Flags that say which records are shown. All of them must match.
+/// Flags that select the records to show. All of them must match.
 #[derive(Debug, Args)]
 pub(super) struct FilterFlags {
-    /// Show only records whose value holds a match of this regular expression; repeatable: all must
-    /// match
+    /// Show only records whose value matches this regular expression; repeatable: all must match
     #[arg(long, value_name = "REGEX")]
     filter: Vec<Regex>,
-    /// Show only records whose key holds a match of this regular expression; repeatable: all must
-    /// match
+    /// Show only records whose key matches this regular expression; repeatable: all must match
     #[arg(long, value_name = "REGEX")]
     filter_key: Vec<Regex>,
-    /// Show only records with a header of this name whose value holds a match; repeatable: all must
-    /// match
+    /// Show only records with a header of this name whose value matches; repeatable: all must match
     #[arg(long, value_name = "NAME=REGEX", value_parser = of_header)]
     filter_header: Vec<(String, Regex)>,
 }
@@ -31,12 +28,12 @@ fn of_header(text: &str) -> Result<(String, Regex), String> {
 }
 
 impl FilterFlags {
-    /// Whether every record is shown.
+    /// True if no filter is set.
     pub(super) fn is_empty(&self) -> bool {
         self.filter.is_empty() && self.filter_key.is_empty() && self.filter_header.is_empty()
     }
 
-    /// Whether a record is shown. Null matches nothing.
+    /// True if the record passes all filters. A null key or value matches nothing.
     pub(super) fn matches(&self, record: &ConsumedRecord) -> bool {
         let all = |filters: &[Regex], bytes: Option<&[u8]>| {
             filters

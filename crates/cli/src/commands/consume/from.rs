@@ -1,4 +1,4 @@
-//! `--from`: where reading begins.
+//! `--from`: the position at which reading starts.
 
 use std::str::FromStr;
 
@@ -8,15 +8,15 @@ use tidelog_client::{OffsetAt, OffsetReset, StartAt};
 use crate::args::{MOMENT_SYNTAX, looks_like_moment, moment};
 use crate::exit::Failure;
 
-/// Where reading begins.
+/// The position at which reading starts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum From {
     Beginning,
     Latest,
     Offset(u64),
-    /// So many records before the end of each partition.
+    /// This many records before the end of each partition.
     Tail(u64),
-    /// Milliseconds since 1970.
+    /// A time in milliseconds since 1970.
     Timestamp(i64),
 }
 
@@ -36,18 +36,18 @@ impl FromStr for From {
 }
 
 impl From {
-    /// For partitions that are read by hand.
+    /// Returns the start position for manually assigned partitions.
     pub(super) fn start(self) -> StartAt {
         match self {
             Self::Beginning => OffsetAt::Earliest.into(),
-            // How far before the end, only who knows the end can say.
+            // The caller must resolve `Tail` itself, because that needs the end offset.
             Self::Latest | Self::Tail(_) => OffsetAt::Latest.into(),
             Self::Offset(offset) => offset.into(),
             Self::Timestamp(timestamp_ms) => OffsetAt::Timestamp(timestamp_ms).into(),
         }
     }
 
-    /// For a group, where nothing is committed.
+    /// Returns the reset policy for a group's partitions that have no committed offset.
     pub(super) fn reset(self) -> Result<OffsetReset, Failure> {
         match self {
             Self::Beginning => Ok(OffsetReset::Earliest),

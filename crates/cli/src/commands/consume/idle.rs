@@ -1,4 +1,4 @@
-//! Why a consumer has nothing to read.
+//! Explains to the user why a consumer has nothing to read.
 
 use std::time::{Duration, Instant};
 
@@ -7,23 +7,25 @@ use tidelog_client::{Client, Consumer, GroupDescription};
 use crate::tell;
 use crate::waiting::PATIENCE;
 
-/// How long the group may be asked for.
+/// Timeout for describing the group.
 const LOOK: Duration = Duration::from_secs(2);
-/// The most members that are named.
+/// Maximum number of members named in the message.
 const MAX_NAMED: usize = 3;
 
-/// Says once, after a second, who has the partitions of the group or that no record has come.
+/// Prints one notice after a second: which members own the group's partitions, or that no record
+/// has arrived.
 pub(super) struct Idle {
     pub(super) client: Client,
     pub(super) group: Option<String>,
     pub(super) since: Instant,
     pub(super) told: bool,
-    /// Whether the command ends after a number of records.
+    /// True if the command ends after a number of records.
     pub(super) counts: bool,
 }
 
 impl Idle {
-    /// `left` is how many records the command still waits for, if it counts them.
+    /// Prints the notice if it is due. `left` is the number of records still expected, if there is
+    /// a limit.
     pub(super) async fn look(&mut self, consumer: &Consumer, has_read: bool, left: u64) {
         if self.told || self.since.elapsed() < PATIENCE {
             return;

@@ -1,4 +1,4 @@
-//! `tidelog consume`: records to standard output, alone or as a member of a group.
+//! `tidelog consume`: prints records to standard output, standalone or as a member of a group.
 
 mod ends;
 mod filter;
@@ -31,7 +31,7 @@ use printer::Printer;
 use reading::{Membership, Reading, Stop, Until};
 use topics::TopicFlags;
 
-/// How long joining a group may take by default.
+/// Default timeout for joining a group.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Flags of `tidelog consume`.
@@ -43,14 +43,13 @@ pub(crate) struct Flags {
     /// printed is committed
     #[arg(short, long, value_name = "GROUP")]
     group: Option<String>,
-    /// A name of this member that outlives it: started again under it, it gets its partitions back
-    /// without a rebalance
+    /// Static member name: a restart under the same name gets its partitions back without a
+    /// rebalance
     #[arg(long, value_name = "NAME", requires = "group")]
     instance_id: Option<String>,
-    /// Where to begin: beginning, latest, an offset, @2026-11-30T14:00Z, @2026-11-30, @ and
-    /// seconds or milliseconds since 1970, or -1h for an hour ago. A group goes on where it
-    /// committed, and needs this only where it committed nothing: beginning or latest, since an
-    /// offset is one partition's
+    /// Where to begin: beginning, latest, an offset, @2026-11-30T14:00Z, @2026-11-30, @ and seconds
+    /// or milliseconds since 1970, or -1h for an hour ago. A group resumes at its committed offsets
+    /// and needs this only for partitions without one: then only beginning or latest is allowed
     #[arg(
         long,
         value_name = "WHERE",
@@ -64,11 +63,11 @@ pub(crate) struct Flags {
     /// Stop after this many records
     #[arg(short = 'n', long = "records", value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     records: Option<u64>,
-    /// Stop at the end as it is now; in a group when everything up to there is read by this member
-    /// or committed by others
+    /// Stop at the current end; in a group, once all records up to there are read by this member or
+    /// committed by others
     #[arg(long)]
     until_end: bool,
-    /// Stop at the first record of this moment or later, in each partition: written as for --from
+    /// Stop at the first record at or after this time, in each partition: same syntax as --from
     #[arg(
         long,
         value_name = "MOMENT",
@@ -88,7 +87,7 @@ pub(crate) struct Flags {
     connect: ConnectFlags,
 }
 
-/// How records are shown.
+/// The output format for records.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, ValueEnum)]
 pub(crate) enum RecordFormat {
     /// The value and a line end
@@ -100,7 +99,7 @@ pub(crate) enum RecordFormat {
     Raw,
 }
 
-/// Runs until the command line's limit is reached or a signal comes.
+/// Runs until a limit from the command line is reached or a signal arrives.
 pub(crate) fn run(flags: &Flags) -> Result<()> {
     with_cluster(|signalled| consume(flags, signalled))
 }
@@ -154,7 +153,7 @@ async fn consume(flags: &Flags, signalled: CancellationToken) -> Result<()> {
     reading.run(&signalled).await
 }
 
-/// The consumer, and where it stops.
+/// The consumer and its end offsets.
 struct Prepared {
     client: Client,
     partitions: Vec<TopicPartition>,
@@ -209,7 +208,7 @@ impl Flags {
         }
     }
 
-    /// The ends that can be looked up before the reading begins.
+    /// Returns the end position if it can be resolved before reading starts.
     fn stops_at(&self) -> Option<OffsetAt> {
         let now = jiff::Timestamp::now().as_millisecond();
         match self.until {

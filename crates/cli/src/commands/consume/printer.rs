@@ -1,4 +1,4 @@
-//! Records on standard output.
+//! Prints records to standard output.
 
 use std::io::Write;
 
@@ -8,12 +8,12 @@ use tidelog_client::ConsumedRecord;
 use super::RecordFormat;
 use crate::output::{Format, ShownHeader, ShownRecord, Stdout, write_json_line};
 
-/// The most records that are printed before a flush.
+/// Maximum number of records buffered before a flush.
 pub(super) const MAX_UNFLUSHED: usize = 1_000;
-/// The most bytes that are printed before a flush.
+/// Maximum number of bytes buffered before a flush.
 const MAX_BYTES: usize = 256 * 1024;
 
-/// Prints records as the flags say.
+/// Prints records in the selected format.
 pub(super) struct Printer {
     out: Stdout,
     buffer: Vec<u8>,
@@ -45,13 +45,13 @@ impl Printer {
         Ok(())
     }
 
-    /// Whether enough bytes wait for a flush.
+    /// True if the buffer should be flushed.
     pub(super) fn is_full(&self) -> bool {
         self.buffer.len() >= MAX_BYTES
     }
 
-    /// Returns once everything printed has left this process. If the future is dropped before that,
-    /// nobody knows how much has.
+    /// Returns once all printed records have left this process. If the future is dropped earlier,
+    /// an unknown part has been written.
     pub(super) async fn flush(&mut self) -> Result<()> {
         if !self.buffer.is_empty() {
             self.buffer = self.out.write(std::mem::take(&mut self.buffer)).await?;

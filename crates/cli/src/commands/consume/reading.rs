@@ -1,4 +1,4 @@
-//! Reads records and prints them until the run ends. In a group, what was printed is committed.
+//! Reads and prints records until the run ends. In a group, the printed records are committed.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -15,12 +15,12 @@ use super::printer::{MAX_UNFLUSHED, Printer};
 use crate::exit::{Exit, Failure, is_broken_pipe};
 use crate::{interrupt, tell};
 
-/// How often to check whether the end is reached, while no records come.
+/// Interval between checks for the end while no records arrive.
 const LOOK_INTERVAL: Duration = Duration::from_millis(100);
-/// How long after a signal printed records may take to leave this process. Later they count as not
+/// Time after a signal within which printed records must be flushed. After that they count as not
 /// written.
 const WRITE_GRACE: Duration = Duration::from_millis(500);
-/// How long committing and leaving the group may take.
+/// Timeout for committing and leaving the group.
 const CLOSE: Duration = Duration::from_secs(30);
 
 /// A run of `tidelog consume`.
@@ -29,47 +29,48 @@ pub(super) struct Reading<'a> {
     pub(super) printer: Printer,
     pub(super) filter: &'a FilterFlags,
     pub(super) stop: Stop<'a>,
-    /// How many records may still be shown.
+    /// Number of records that may still be shown.
     pub(super) left: u64,
-    /// Records that may not have left this process yet, and so must not be committed.
+    /// Records that may not have been flushed yet, and so must not be committed.
     pub(super) unmarked: Vec<ConsumedRecord>,
-    /// How many of these records are printed.
+    /// Number of the `unmarked` records that were printed.
     pub(super) unwritten: u64,
     pub(super) group: Option<Membership>,
     pub(super) idle: Idle,
-    /// How many records were read, and whether one of them was shown.
+    /// Number of records read, including those that were filtered out.
     pub(super) read: u64,
     pub(super) is_shown: bool,
 }
 
-/// Where reading stops, besides a number of records.
+/// Stop conditions other than the record limit.
 pub(super) struct Stop<'a> {
     pub(super) ends: Option<Ends>,
-    /// For `--until` with a moment to come.
+    /// Set if `--until` is in the future.
     pub(super) until: Option<Until<'a>>,
 }
 
-/// A moment to come.
+/// An `--until` time that is still in the future.
 pub(super) struct Until<'a> {
     pub(super) moment_ms: i64,
-    /// The ends to look up when the moment has come.
+    /// The query to run once that time has come.
     pub(super) question: Question<'a>,
-    /// Partitions with a record of that moment or later: timestamps may lie in the future.
+    /// Partitions that already had a record at or after that time. Record timestamps may be in the
+    /// future.
     pub(super) passed: BTreeSet<TopicPartition>,
 }
 
-/// What a run needs if it is a member of a group.
+/// State of a run that is a member of a group.
 #[derive(Debug, Default)]
 pub(super) struct Membership {
-    /// Whether to commit where the reading begins. If that is the end of the log, no other member
-    /// could find the same place.
+    /// If true, the start positions are committed. When reading starts at the log end, no other
+    /// member could find the same position.
     pub(super) commits_starts: bool,
-    /// Partitions of which something was read here, or whose start is committed.
+    /// Partitions that were read here, or whose start position is committed.
     pub(super) begun: BTreeSet<TopicPartition>,
 }
 
 impl Reading<'_> {
-    /// Reads until the run ends or a signal comes, then leaves the group.
+    /// Reads until the run ends or a signal arrives, then leaves the group.
     pub(super) async fn run(mut self, signalled: &CancellationToken) -> Result<()> {
         let too_late = async {
             signalled.cancelled().await;
@@ -83,7 +84,7 @@ impl Reading<'_> {
         self.finish(read, signalled).await
     }
 
-    /// What was read before an error of the cluster is printed too.
+    /// Reads and flushes. Records read before a cluster error are still printed.
     async fn read_and_flush(&mut self, signalled: &CancellationToken) -> Result<()> {
         match self.read(signalled).await {
             // After a failed write, a second attempt could mark records that were never printed.
@@ -94,7 +95,7 @@ impl Reading<'_> {
 
     async fn read(&mut self, signalled: &CancellationToken) -> Result<()> {
         while self.left > 0 && !signalled.is_cancelled() {
-            // Buffered records are printed before this waits for more.
+            // Flush the buffered records before waiting for more.
             let at_hand = self.consumer.recv().now_or_never();
             let record = match at_hand {
                 Some(record) => record?,
@@ -114,8 +115,8 @@ impl Reading<'_> {
                 }
             };
             if self.stop.is_beyond(&record) {
-                // If the topic is written to all the time there is always a next record, so the end
-                // must be checked here, too.
+                // A topic under constant writes always has a next record, so the end must be
+                // checked here too.
                 self.flush().await?;
                 if self.at_end().await? {
                     break;
@@ -165,9 +166,8 @@ impl Reading<'_> {
         Ok(())
     }
 
-    /// Commits the positions at which this member began, for partitions without a committed offset.
-    /// Otherwise a later member would begin at another place, and one with `--until-end` would wait
-    /// for ever.
+    /// Commits this member's start positions for partitions without a committed offset. Otherwise a
+    /// later member would start elsewhere, and one with `--until-end` would wait forever.
     async fn commit_starts(&mut self) {
         let Some(group) = self.group.as_mut().filter(|group| group.commits_starts) else {
             return;
@@ -217,7 +217,7 @@ impl Reading<'_> {
             );
         }
         match read {
-            // Our output was closed by its reader. What it got is committed.
+            // The reader closed our output. The records written until then are committed.
             Err(error) if is_broken_pipe(&error) => {}
             read => read?,
         }
@@ -253,7 +253,7 @@ impl Stop<'_> {
             || until.is_some_and(|until| until.is_passed_by(record))
     }
 
-    /// Looks up the ends once their moment has come.
+    /// Resolves the end offsets once the `--until` time has come.
     async fn look(&mut self) -> Result<()> {
         let now = jiff::Timestamp::now().as_millisecond();
         if let Some(mut until) = self.until.take_if(|until| now >= until.moment_ms) {

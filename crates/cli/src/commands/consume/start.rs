@@ -1,5 +1,4 @@
-//! The offsets at which the reading begins: those that the group committed, or what the command
-//! line says.
+//! The start offsets: the group's committed offsets, or the position from the command line.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -12,11 +11,11 @@ use super::from::From;
 use crate::exit::Failure;
 use crate::tell;
 
-/// The first and the next offset of each partition.
+/// The log start and end offset of each partition.
 type Bounds = BTreeMap<TopicPartition, (u64, u64)>;
 
-/// Where a member begins in partitions without a committed offset. Without `--from` this fails if
-/// there is one with records.
+/// Returns the reset policy for a member without `--from`. Fails if a partition has records but no
+/// committed offset.
 pub(super) async fn of_group(
     client: &Client,
     group: &str,
@@ -42,8 +41,8 @@ pub(super) async fn of_group(
     }
 }
 
-/// Where each partition begins without a group. If a partition does not hold the wanted offset, the
-/// nearest is taken and the user is told.
+/// Returns the start position of each partition when there is no group. An offset outside a
+/// partition's range is clamped, with a notice to the user.
 pub(super) async fn of_partitions(
     client: &Client,
     partitions: &[TopicPartition],

@@ -1,4 +1,4 @@
-//! The topics to read, by name or by a regular expression.
+//! Selects the topics to read, by name or by regular expression.
 
 use std::collections::BTreeSet;
 
@@ -12,14 +12,14 @@ use crate::args::ConnectFlags;
 use crate::exit::{Exit, Failure};
 use crate::{tell, waiting};
 
-/// Flags that say what is read.
+/// Flags that select the topics and partitions.
 #[derive(Debug, Args)]
 pub(super) struct TopicFlags {
     /// The topics
     #[arg(required_unless_present = "topic_regex")]
     pub(super) topics: Vec<String>,
-    /// Also every topic whose whole name matches; in a group those that come later, too, else those
-    /// that are there now
+    /// Also every topic whose whole name matches; a group also picks up topics that are created
+    /// later
     #[arg(long, value_name = "REGEX", value_parser = topic_regex)]
     pub(super) topic_regex: Option<Subscription>,
     /// Only these partitions; repeatable
@@ -28,7 +28,7 @@ pub(super) struct TopicFlags {
 }
 
 impl TopicFlags {
-    /// The partitions to read. Fails if a topic does not exist.
+    /// Returns the partitions to read. Fails if a topic does not exist.
     pub(super) async fn partitions(
         &self,
         client: &Client,
@@ -70,13 +70,13 @@ impl TopicFlags {
     }
 }
 
-/// Parses a regular expression for topics' names by the rules of a group's coordinator.
+/// Parses a topic regular expression by the same rules as the group coordinator.
 fn topic_regex(source: &str) -> Result<Subscription, String> {
     let subscribed = Subscription::new(BTreeSet::new(), Some(source.to_owned()), AssignorName::default());
     subscribed.map_err(|error| error.message)
 }
 
-/// The topics that a subscription covers now.
+/// Returns the topics that a subscription currently covers.
 async fn matching(client: &Client, connect: &ConnectFlags, subscribed: &Subscription) -> Result<Vec<String>> {
     let admin = client.admin().timeout(connect.timeout());
     let listed = waiting::on(

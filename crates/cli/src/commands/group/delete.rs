@@ -18,12 +18,12 @@ pub(crate) struct Flags {
     delete: DeleteFlags,
 }
 
-/// Asks whether to go on, on a terminal.
+/// Prompts for confirmation on a terminal.
 pub(super) fn confirm(flags: &Flags) -> Result<()> {
     flags.delete.confirm("group", &flags.groups, "its offsets")
 }
 
-/// Runs it.
+/// Runs the command.
 pub(super) async fn run(flags: &Flags) -> Result<()> {
     flags.delete.run("group", &flags.groups, delete).await
 }

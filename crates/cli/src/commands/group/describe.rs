@@ -24,7 +24,7 @@ pub(crate) struct Flags {
     connect: ConnectFlags,
 }
 
-/// A group as programs get it.
+/// A group in the JSON output.
 #[derive(Debug, Serialize)]
 struct ShownGroup {
     group: String,
@@ -62,7 +62,7 @@ struct ShownPartition {
     partition: u32,
 }
 
-/// How far a group is with a partition.
+/// A group's progress in one partition.
 #[derive(Debug, Serialize)]
 pub(super) struct ShownOffset {
     pub(super) topic: String,
@@ -72,7 +72,7 @@ pub(super) struct ShownOffset {
     pub(super) lag: Option<u64>,
 }
 
-/// Runs it.
+/// Runs the command.
 pub(super) async fn run(flags: &Flags) -> Result<()> {
     let admin = flags.connect.admin().await?;
     let group = match admin.describe_group(&flags.group).await {
@@ -83,7 +83,7 @@ pub(super) async fn run(flags: &Flags) -> Result<()> {
         readable(&admin, concerned(&group)),
         admin.group_coordinator(&flags.group)
     );
-    // An error means that the coordinator has just moved; then none is shown.
+    // An error means that the coordinator has just moved. No coordinator is shown then.
     let shown = ShownGroup::new(group, coordinator.ok(), &readable);
     output::show_all(flags.output.output, &shown, |wide| {
         vec![summary(&shown), members(&shown, wide), offsets(&shown)]
@@ -134,7 +134,8 @@ impl ShownGroup {
     }
 }
 
-/// The committed offset and the lag of every partition that the group committed or owns.
+/// Returns the committed offset and the lag of every partition that the group has committed or
+/// owns.
 pub(super) fn progress(
     group: &GroupDescription,
     readable: &BTreeMap<TopicPartition, Range<u64>>,
@@ -150,7 +151,7 @@ pub(super) fn progress(
         ShownOffset {
             committed,
             end: readable.map(|readable| readable.end),
-            // Records that were deleted do not count as lag.
+            // Deleted records do not count as lag.
             lag: committed
                 .zip(readable)
                 .map(|(committed, readable)| readable.end.saturating_sub(committed.max(readable.start))),
@@ -207,7 +208,7 @@ fn members(group: &ShownGroup, wide: bool) -> Columns {
 }
 
 impl ShownMember {
-    /// The subscription in one cell: names, and a pattern between slashes.
+    /// Formats the subscription for one table cell: topic names, and a pattern between slashes.
     fn subscription(&self) -> String {
         let pattern = self.topic_regex.iter().map(|regex| format!("/{regex}/"));
         let all: Vec<String> = self.topics.iter().cloned().chain(pattern).collect();

@@ -26,7 +26,7 @@ pub(crate) struct Flags {
     connect: ConnectFlags,
 }
 
-/// A group as programs get it.
+/// A group's lag in the JSON output.
 #[derive(Debug, Serialize)]
 struct ShownLag {
     group: String,
@@ -36,11 +36,11 @@ struct ShownLag {
     partitions: Vec<ShownOffset>,
 }
 
-/// Runs it.
+/// Runs the command.
 pub(super) async fn run(flags: &Flags) -> Result<()> {
     let admin = flags.connect.admin().await?;
     let groups = described(&admin, &flags.groups).await?;
-    // Groups share topics: each partition is asked once.
+    // Groups share topics, so query each partition only once.
     let partitions: BTreeSet<TopicPartition> = groups.iter().flat_map(concerned).collect();
     let readable = readable(&admin, partitions).await;
     let shown: Vec<ShownLag> = groups
@@ -89,8 +89,8 @@ impl ShownLag {
     }
 }
 
-/// A row for each topic: its partitions, how many of them have an unknown lag, and the lag of the
-/// others.
+/// Builds one row per topic: its partition count, the number of partitions with unknown lag, and
+/// the total lag of the rest.
 fn by_topic(groups: &[ShownLag]) -> Columns {
     let mut columns = Columns::new(&["GROUP", "STATE", "TOPIC", "PARTITIONS", "UNKNOWN", "LAG"]);
     for group in groups {

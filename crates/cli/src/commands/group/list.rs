@@ -25,7 +25,7 @@ struct ShownListing {
     members: u32,
 }
 
-/// Runs it.
+/// Runs the command.
 pub(super) async fn run(flags: &Flags) -> Result<()> {
     let admin = flags.connect.admin().await?;
     let listed = admin.list_groups().await?;

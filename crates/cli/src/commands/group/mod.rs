@@ -19,16 +19,15 @@ pub(crate) enum Command {
     List(list::Flags),
     /// Show a group's members, committed offsets and lag
     Describe(describe::Flags),
-    /// Show how far groups are behind the ends of what they read
+    /// Show how far groups are behind the ends of their partitions
     Lag(lag::Flags),
-    /// Set where a group without members goes on reading; only shows what it would do unless told
-    /// to --execute
+    /// Set the committed offsets of a group without members; a dry run unless --execute is given
     ResetOffsets(reset::Flags),
     /// Delete groups without members, and their offsets; asks first on a terminal
     Delete(delete::Flags),
 }
 
-/// Runs one of them.
+/// Runs the subcommand.
 pub(crate) fn run(command: &Command) -> Result<()> {
     if let Command::Delete(flags) = command {
         delete::confirm(flags)?;

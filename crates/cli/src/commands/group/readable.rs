@@ -1,4 +1,4 @@
-//! The partitions that groups read, and what there is in them.
+//! The partitions that groups read, and their offset ranges.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -7,13 +7,13 @@ use std::time::Duration;
 use futures::StreamExt;
 use tidelog_client::{Admin, GroupDescription, OffsetAt, TopicPartition};
 
-/// How long looking up one partition may take.
+/// Timeout for looking up one partition.
 const TIMEOUT: Duration = Duration::from_secs(2);
-/// How many partitions are asked at a time.
+/// Maximum number of partitions queried concurrently.
 const MAX_QUESTIONS: usize = 64;
 
-/// Looks up which offsets of partitions can be read. A partition that does not answer is left out:
-/// its topic may be gone.
+/// Looks up the readable offset range of each partition. A partition whose lookup fails is omitted,
+/// because its topic may have been deleted.
 pub(super) async fn readable(
     admin: &Admin,
     partitions: impl IntoIterator<Item = TopicPartition>,
@@ -35,7 +35,7 @@ pub(super) async fn readable(
     found.filter_map(futures::future::ready).collect().await
 }
 
-/// The partitions that a group committed or owns, in order.
+/// Returns the partitions that a group has committed or owns, sorted.
 pub(super) fn concerned(group: &GroupDescription) -> Vec<TopicPartition> {
     let committed = group.offsets.iter().map(|offset| &offset.partition);
     let owned = group.members.iter().flat_map(|member| &member.assigned);

@@ -1,4 +1,4 @@
-//! `-o json`: a line for each record that is acknowledged.
+//! `-o json`: prints one line per acknowledged record.
 
 use anyhow::Result;
 use serde::Serialize;
@@ -7,28 +7,28 @@ use tidelog_client::RecordMetadata;
 use crate::exit::is_broken_pipe;
 use crate::output::{Stdout, write_json_line};
 
-/// How many bytes are printed before a flush.
+/// Number of buffered bytes that triggers a flush.
 const ENOUGH_BYTES: usize = 32 * 1024;
 
-/// The place of a stored record, as programs get it.
+/// The position of a stored record, in the JSON output.
 #[derive(Debug, Serialize)]
 struct ShownAck<'a> {
-    /// The record's number within this run, from 1.
+    /// The record's number within this run, starting at 1.
     record: u64,
     topic: &'a str,
     partition: u32,
-    /// Null with acks=0, since the broker does not tell it.
+    /// Null with acks=0, because the broker sends no response.
     offset: Option<u64>,
     timestamp: i64,
 }
 
-/// Prints acknowledgements, in the order in which they come.
+/// Prints acknowledgements in the order in which they arrive.
 #[derive(Debug)]
 pub(super) struct Acks {
     out: Stdout,
     buffer: Vec<u8>,
     tells_offsets: bool,
-    /// Whether our output was closed by its reader. Records are sent all the same.
+    /// True if the reader closed our output. Records are still sent.
     unread: bool,
 }
 
@@ -57,7 +57,7 @@ impl Acks {
         self.buffer.len() >= ENOUGH_BYTES
     }
 
-    /// Prints the acknowledgements that were noted.
+    /// Writes the buffered acknowledgements.
     pub(super) async fn flush(&mut self) -> Result<()> {
         if self.buffer.is_empty() {
             return Ok(());

@@ -1,9 +1,9 @@
-//! The encoding of text files: what editors and spreadsheets save is UTF-8 with a mark at its
-//! beginning, or UTF-16. Both are read as the text that they hold.
+//! Decodes text files. Editors and spreadsheets often save UTF-8 with a byte order mark, or UTF-16.
+//! Both are converted to plain UTF-8.
 
 use std::io::{self, BufRead, BufReader, Cursor, Read};
 
-/// The marks at the beginning of a file, the longest first.
+/// The byte order marks, longest first.
 const MARKS: [(&[u8], Encoding); 5] = [
     (b"\xff\xfe\0\0", Encoding::Utf32),
     (b"\0\0\xfe\xff", Encoding::Utf32),
@@ -15,12 +15,13 @@ const MARKS: [(&[u8], Encoding); 5] = [
 #[derive(Clone, Copy)]
 enum Encoding {
     Utf8,
-    /// With what makes a number of two bytes.
+    /// Holds the function that reads a code unit in the file's byte order.
     Utf16(fn([u8; 2]) -> u16),
     Utf32,
 }
 
-/// The text of a file as UTF-8, without its mark. What has no mark stays as it is.
+/// Returns a reader for the text as UTF-8, without its byte order mark. Input without a mark is
+/// passed through.
 pub(super) fn decoded(mut input: impl BufRead + Send + 'static) -> io::Result<Box<dyn Read + Send>> {
     let begun = beginning(&mut input)?;
     let found = MARKS.iter().find(|(mark, _)| begun.starts_with(mark));
@@ -39,7 +40,7 @@ pub(super) fn decoded(mut input: impl BufRead + Send + 'static) -> io::Result<Bo
     }
 }
 
-/// Takes as much as may belong to a mark, and waits for no more than that.
+/// Reads the bytes that could belong to a byte order mark, without blocking for any more.
 fn beginning(input: &mut impl BufRead) -> io::Result<Vec<u8>> {
     let mut begun = Vec::new();
     loop {
@@ -59,11 +60,11 @@ fn invalid(why: &str) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, why)
 }
 
-/// UTF-16, read as UTF-8.
+/// A reader that converts UTF-16 to UTF-8.
 struct Utf16<R> {
     input: BufReader<R>,
     number: fn([u8; 2]) -> u16,
-    /// What was decoded and not read yet.
+    /// Decoded text that has not been read yet.
     text: Cursor<Vec<u8>>,
 }
 
@@ -78,7 +79,8 @@ impl<R: Read> Utf16<R> {
         Ok(Some((self.number)(unit)))
     }
 
-    /// Decodes what is at hand, and at least a character; nothing at the end.
+    /// Decodes the buffered input, and at least one character. Returns nothing at the end of the
+    /// input.
     fn decode(&mut self) -> io::Result<Vec<u8>> {
         let mut text = String::new();
         while let Some(first) = self.unit()? {
@@ -109,7 +111,7 @@ mod tests {
     use super::*;
 
     fn read(bytes: Vec<u8>) -> io::Result<String> {
-        // Byte by byte, as from a pipe.
+        // Read byte by byte, as from a pipe.
         let input = BufReader::with_capacity(1, Cursor::new(bytes));
         let mut text = String::new();
         decoded(input)?.read_to_string(&mut text)?;
@@ -132,7 +134,7 @@ mod tests {
             assert_eq!(read(utf16(text, u16::to_le_bytes)).unwrap(), text);
             assert_eq!(read(utf16(text, u16::to_be_bytes)).unwrap(), text);
         }
-        // A mark within the text is the text's.
+        // A byte order mark inside the text is kept.
         assert_eq!(read("a\u{feff}".into()).unwrap(), "a\u{feff}");
     }
 

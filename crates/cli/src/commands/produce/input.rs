@@ -10,23 +10,23 @@ use super::lines::Cut;
 use crate::args::{is_in_seconds, moment};
 use crate::escape::unescape;
 
-/// Flags that say what the input means.
+/// Flags that control how the input is parsed.
 #[derive(Debug, Args)]
 pub(super) struct InputFlags {
-    /// What a line of the input is
+    /// Format of the input lines
     #[arg(short, long, value_enum, value_name = "FORMAT", default_value_t)]
     input: InputFormat,
     /// Each file, or all of standard input, is the value of one record
     #[arg(long, conflicts_with_all = ["input", "key_delimiter", "header_delimiter"])]
     pub(super) whole_file: bool,
-    /// A key for every record that brings none
+    /// Key for every record that has none
     #[arg(short, long, value_name = "KEY", conflicts_with = "key_delimiter")]
     key: Option<String>,
-    /// What stands between key and value in a line, e.g. '\t' or ':'; a line without it has no key
+    /// Delimiter between key and value, e.g. '\t' or ':'; a line without it has no key
     #[arg(short = 'K', long, value_name = "TEXT", value_parser = delimiter, conflicts_with = "input")]
     key_delimiter: Option<Bytes>,
-    /// What stands between a line's headers and the rest, e.g. '\t': headers are
-    /// KEY=VALUE,KEY=VALUE as %h shows them, or nothing
+    /// Delimiter between a line's headers and the rest, e.g. '\t': headers are KEY=VALUE,KEY=VALUE
+    /// as %h shows them, or empty
     #[arg(long, value_name = "TEXT", value_parser = delimiter, conflicts_with = "input")]
     header_delimiter: Option<Bytes>,
     /// A header for every record; repeatable
@@ -38,29 +38,29 @@ pub(super) struct InputFlags {
     /// A key or a value that is exactly this text is null
     #[arg(long, value_name = "TEXT", value_parser = delimiter, conflicts_with = "input")]
     null_marker: Option<Bytes>,
-    /// The partition, instead of the one that a line of JSON names or that the key chooses
+    /// The partition; overrides the one from a JSON line or from the key
     #[arg(short, long, value_name = "N")]
     pub(super) partition: Option<u32>,
-    /// The timestamp of every record instead of a line's or the present: milliseconds since 1970,
-    /// @2026-11-30T14:00Z, @2026-11-30, or -1h for an hour ago
+    /// The timestamp of every record, instead of the line's or the current time: milliseconds since
+    /// 1970, @2026-11-30T14:00Z, @2026-11-30, or -1h for an hour ago
     #[arg(long, value_name = "TIME", allow_hyphen_values = true, value_parser = timestamp)]
     timestamp: Option<i64>,
 }
 
-/// What a line is.
+/// The format of the input lines.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, ValueEnum)]
 pub(super) enum InputFormat {
-    /// A record's value, or what the delimiters make of it
+    /// A record's value, or its parts if delimiters are given
     #[default]
     Text,
     /// {partition, timestamp, key, value, headers} as `consume -o json` shows it, bytes as
-    /// `key_base64` and `value_base64`; all may be left out. One a line, over several lines, or all
-    /// in one array
+    /// `key_base64` and `value_base64`; all are optional. One object per line, over several lines,
+    /// or all in one array
     Json,
 }
 
 impl InputFlags {
-    /// How the input is cut into records.
+    /// Returns how the input is split into records.
     pub(super) fn cut(&self) -> Cut {
         match self.input {
             _ if self.whole_file => Cut::Whole,
@@ -69,8 +69,7 @@ impl InputFlags {
         }
     }
 
-    /// The record of a line; `None` for a line that holds none. An error says what is wrong with
-    /// the line.
+    /// Parses a line into a record. Returns `None` for a blank line of JSON input.
     pub(super) fn record(&self, topic: &str, line: Bytes) -> Result<Option<Record>, NoRecord> {
         let mut record = match self.input {
             InputFormat::Json if line.iter().all(u8::is_ascii_whitespace) => return Ok(None),
@@ -123,7 +122,7 @@ fn of_json(topic: &str, line: &[u8]) -> Result<Record, NoRecord> {
     })
 }
 
-/// Splits a line at the first delimiter. Without one, all of it is the rest.
+/// Splits a line at the first delimiter. Without a delimiter, the whole line is the second part.
 fn split(line: Bytes, delimiter: &[u8]) -> (Option<Bytes>, Bytes) {
     match line
         .windows(delimiter.len())
@@ -150,8 +149,8 @@ fn delimiter(text: &str) -> Result<Bytes, String> {
     Ok(bytes.into())
 }
 
-/// Parses a timestamp: a plain number is milliseconds since 1970, anything else a moment as in all
-/// commands.
+/// Parses a timestamp. A plain number is milliseconds since 1970, and anything else uses the common
+/// time syntax.
 fn timestamp(text: &str) -> Result<i64, String> {
     match text.parse() {
         Ok(number) if is_in_seconds(number) => Err(format!(
@@ -162,7 +161,8 @@ fn timestamp(text: &str) -> Result<i64, String> {
     }
 }
 
-/// Parses a header, KEY=VALUE. A key without `=` has null for its value, as `%h` shows it.
+/// Parses a header of the form KEY=VALUE. A key without `=` has a null value, as in the output of
+/// `%h`.
 fn header(text: &str) -> Result<Header, String> {
     let (key, value) = match text.split_once('=') {
         Some((key, value)) => (key, Some(Bytes::from(value.to_owned()))),

@@ -1,4 +1,4 @@
-//! Reads a record from JSON: as `tidelog consume -o json` prints it, and as people write it.
+//! Parses a record from JSON, either as printed by `tidelog consume -o json` or written by hand.
 
 use std::fmt;
 
@@ -12,7 +12,8 @@ use tidelog_client::Header;
 use super::line::NoRecord;
 use crate::args::{is_in_seconds, moment};
 
-/// The record that a line describes. Its former topic and offset are accepted and ignored.
+/// A record parsed from JSON. The fields `topic` and `offset` are accepted but not used for
+/// producing.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct JsonRecord {
     pub(super) partition: Option<u32>,
@@ -22,7 +23,8 @@ pub(super) struct JsonRecord {
     pub(super) headers: Vec<Header>,
 }
 
-/// Unknown names are an error: with a misspelt "value", every record would be a tombstone.
+/// Unknown fields are an error. Otherwise a misspelt "value" would turn every record into a
+/// tombstone.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Line {
@@ -56,7 +58,7 @@ struct LineHeader {
     value_base64: Option<String>,
 }
 
-/// A moment as a number or as text.
+/// A timestamp given as a number or as a string.
 struct Timestamp {
     ms: i64,
     is_number: bool,
@@ -131,13 +133,13 @@ impl<'de> Deserialize<'de> for Headers {
     }
 }
 
-/// What is wrong with a value, and in which of its lines.
+/// Converts a JSON error into its message and its line within the value.
 fn misread(error: &serde_json::Error) -> NoRecord {
     let text = error.to_string();
     let place = format!(" at line {} column {}", error.line(), error.column());
     NoRecord {
         why: text.strip_suffix(&place).unwrap_or(&text).to_owned(),
-        // What lacks its end is told where it begins.
+        // Report an unterminated value at its first line.
         after: if error.is_eof() {
             0
         } else {
@@ -147,9 +149,9 @@ fn misread(error: &serde_json::Error) -> NoRecord {
 }
 
 impl Line {
-    /// Milliseconds since 1970. A number of seconds, as many programs write it, would be a moment
-    /// of January 1970. That is believed only where a record's offset says that it comes from a
-    /// log.
+    /// Returns the timestamp in milliseconds since 1970. Many programs write seconds, which would
+    /// mean January 1970. Such a number is accepted only if the record has an offset, which shows
+    /// that it came from a log.
     fn timestamp_ms(&self) -> Result<Option<i64>, String> {
         let Some(Timestamp { ms, is_number }) = self.timestamp else {
             return Ok(None);
@@ -164,7 +166,7 @@ impl Line {
 }
 
 impl JsonRecord {
-    /// Reads a value.
+    /// Parses one JSON value.
     pub(super) fn parse(line: &[u8]) -> Result<Self, NoRecord> {
         let line: Line = serde_json::from_slice(line).map_err(|error| misread(&error))?;
         let timestamp_ms = line.timestamp_ms()?;
@@ -189,7 +191,7 @@ impl JsonRecord {
     }
 }
 
-/// Text, bytes in base64, or null.
+/// Decodes a field that is given as text, as base64, or as null.
 fn bytes(what: &str, text: Option<String>, base64: Option<String>) -> Result<Option<Bytes>, String> {
     match (text, base64) {
         (Some(_), Some(_)) => Err(format!("{what} is given as text and as base64")),
@@ -269,7 +271,7 @@ mod tests {
         assert_eq!(read(r#"{"headers":{"b":"2","a":null}}"#), read(list));
         let stamped = read(r#"{"timestamp":"2026-11-30T15:00:00+01:00"}"#);
         assert_eq!(stamped.timestamp_ms, Some(1_796_047_200_000));
-        // What `consume` printed is taken as it is.
+        // The output of `consume` is accepted unchanged.
         let copied = read(r#"{"offset":4,"timestamp":1796047200}"#);
         assert_eq!(copied.timestamp_ms, Some(1_796_047_200));
     }

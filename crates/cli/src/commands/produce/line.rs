@@ -1,21 +1,21 @@
-//! A part of the input that stands for one record, and why it may be none.
+//! The input for one record, and the error for invalid input.
 
 use bytes::Bytes;
 
-/// What stands for one record.
+/// The raw input for one record.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Line {
-    /// The line in which it begins, from 1.
+    /// The line on which the record starts, counted from 1.
     pub(super) number: u64,
-    /// Without its line end.
+    /// The bytes, without the line ending.
     pub(super) bytes: Bytes,
 }
 
-/// Why a part of the input is no record.
+/// Error for input that is not a valid record.
 #[derive(Debug)]
 pub(super) struct NoRecord {
     pub(super) why: String,
-    /// How many lines after the first one it is wrong.
+    /// Offset of the faulty line from the record's first line.
     pub(super) after: u64,
 }
 

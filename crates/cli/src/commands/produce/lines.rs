@@ -1,4 +1,5 @@
-//! Reads a file or standard input on a thread, since both block, and cuts it into records.
+//! Reads a file or standard input on a separate thread, because both block, and splits it into
+//! records.
 
 use std::collections::VecDeque;
 use std::fs::File;
@@ -15,33 +16,33 @@ use super::line::Line;
 use super::values::Values;
 use crate::exit::{Exit, Failure};
 
-/// The longest line, bytes: no topic accepts a larger record.
+/// Maximum line length in bytes. No topic accepts a larger record.
 const MAX_LINE_BYTES: usize = MAX_MAX_MESSAGE_BYTES as usize;
-/// The most lines that are handed over together.
+/// Maximum number of lines per channel message.
 const MAX_LINES: usize = 512;
-/// The most groups of lines that wait to be sent.
+/// Capacity of the channel, in groups of lines.
 const MAX_WAITING: usize = 8;
 
-/// How an input is cut.
+/// The way in which input is split into records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Cut {
-    /// Into lines of text.
+    /// One record per line of text.
     Lines,
-    /// Into values of JSON.
+    /// One record per JSON value.
     Values,
-    /// Not at all, and not decoded.
+    /// The whole input is one record, and is not decoded.
     Whole,
 }
 
-/// As many lines as could be read without blocking.
+/// The lines that could be read without blocking.
 pub(super) type Lines = Result<Vec<Line>>;
 
 /// A file, or standard input.
 #[derive(Debug)]
 pub(super) struct Source {
-    /// The name for messages.
+    /// The name to use in messages.
     pub(super) name: String,
-    /// The lines. The channel closes after the last one or an error.
+    /// Receives the lines. The channel closes after the last line or an error.
     pub(super) lines: mpsc::Receiver<Lines>,
 }
 
@@ -67,11 +68,12 @@ fn open(path: &Path, cut: Cut) -> Result<Source> {
 fn spawn(name: String, input: BufReader<impl Read + Send + 'static>, cut: Cut) -> Source {
     let (lines, receiver) = mpsc::channel(MAX_WAITING);
     let what = name.clone();
-    // The thread is never joined, because it cannot be stopped while it waits for standard input.
+    // The thread is never joined, because it cannot be stopped while it is blocked on standard
+    // input.
     std::thread::spawn(move || {
         let read = match cut {
             Cut::Whole => everything(input, &what).map(|bytes| {
-                // Nobody listens any more if this fails.
+                // The send fails only if the receiver is gone.
                 let _ = lines.blocking_send(Ok(vec![Line { number: 1, bytes }]));
             }),
             Cut::Lines => text(input).and_then(|input| pump(input, &lines)),
@@ -121,7 +123,7 @@ fn pump(mut input: BufReader<impl Read>, lines: &mpsc::Sender<Lines>) -> Result<
             Ok(None) => Ok(()),
             Err(error) => Err(error),
         };
-        // The next read may block, so the lines that are there are handed over first.
+        // The next read may block, so send the available lines first.
         let more_at_hand = input.buffer().contains(&b'\n') && ready.len() < MAX_LINES;
         if !ready.is_empty()
             && (over || !more_at_hand)

@@ -1,4 +1,4 @@
-//! `tidelog produce`: one record a line.
+//! `tidelog produce`: sends one record per input line.
 
 mod acks;
 mod encoding;
@@ -26,7 +26,7 @@ use crate::{interrupt, waiting};
 use input::InputFlags;
 use run::{Run, Sending};
 
-/// How long sending a record is retried by default.
+/// Default time for which a record is retried.
 const DELIVERY_TIMEOUT: Duration = Duration::from_mins(2);
 
 /// Flags of `tidelog produce`.
@@ -34,12 +34,11 @@ const DELIVERY_TIMEOUT: Duration = Duration::from_mins(2);
 pub(crate) struct Flags {
     /// The topic
     topic: String,
-    /// Files to read instead of standard input, one record a line
+    /// Files to read instead of standard input, one record per line
     files: Vec<PathBuf>,
     #[command(flatten)]
     input: InputFlags,
-    /// Print where each acknowledged record stands; the figures of the run go to standard error in
-    /// any case
+    /// Print the position of each acknowledged record; the summary always goes to standard error
     #[arg(short, long, value_enum, value_name = "FORMAT", default_value_t)]
     output: AckFormat,
     #[command(flatten)]
@@ -51,18 +50,18 @@ pub(crate) struct Flags {
     connect: ConnectFlags,
 }
 
-/// How acknowledgements are shown.
+/// The output format for acknowledgements.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, ValueEnum)]
 enum AckFormat {
     /// Not at all
     #[default]
     None,
-    /// {record, topic, partition, offset, timestamp}, an object a line, in the order of
+    /// {record, topic, partition, offset, timestamp}, one object per line, in the order of
     /// acknowledgements; record counts from 1
     Json,
 }
 
-/// How records are sent.
+/// Flags that configure the producer.
 #[derive(Debug, Args)]
 struct ProducerFlags {
     /// How batches are compressed
@@ -72,7 +71,7 @@ struct ProducerFlags {
     /// sent
     #[arg(long, value_enum, default_value_t)]
     acks: AcksFlag,
-    /// Do not number records: one that is retried may be stored twice
+    /// Disable idempotence: a retried record may be stored twice
     #[arg(long)]
     no_idempotence: bool,
     /// How long a batch waits for more records, milliseconds
@@ -87,7 +86,7 @@ struct ProducerFlags {
     max_request_size: ByteSize,
 }
 
-/// A codec by its name.
+/// A compression codec.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Codec {
     #[default]
@@ -98,7 +97,7 @@ pub(crate) enum Codec {
     Zstd,
 }
 
-/// Kafka's acks.
+/// Kafka's `acks` setting.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, ValueEnum)]
 pub(crate) enum AcksFlag {
     #[default]
@@ -131,7 +130,7 @@ impl From<AcksFlag> for Acks {
     }
 }
 
-/// Produces until the input ends or a signal comes.
+/// Produces until the input ends or a signal arrives.
 pub(crate) fn run(flags: &Flags) -> Result<()> {
     with_cluster(|signalled| produce(flags, signalled))
 }
@@ -156,7 +155,7 @@ async fn produce(flags: &Flags, signalled: CancellationToken) -> Result<()> {
     Run::new(sending).run(&signalled).await
 }
 
-/// Connects. Fails if the topic or the partition does not exist, before a line is read.
+/// Connects. Fails before any input is sent if the topic or the partition does not exist.
 async fn prepare(flags: &Flags) -> Result<(Client, Producer)> {
     let client = flags.connect.client().await?;
     let partitions = waiting::for_topic(&client, &flags.topic, flags.connect.timeout()).await?;

@@ -1,4 +1,4 @@
-//! Sends the input's lines and counts the acknowledgements. After a signal it says what was not
+//! Sends the input lines and counts the acknowledgements. After a signal, reports what was not
 //! sent.
 
 use std::collections::VecDeque;
@@ -22,9 +22,9 @@ use crate::exit::{Exit, Failure};
 use crate::waiting::{self, Looked};
 use crate::{interrupt, tell};
 
-/// The most records whose acknowledgement is awaited at a time.
+/// Maximum number of records awaiting acknowledgement.
 const MAX_AWAITED: usize = 10_000;
-/// How long closing a producer may take that has no open records.
+/// Timeout for closing a producer that has no pending records.
 const END: Duration = Duration::from_millis(200);
 
 /// The settings of a run.
@@ -34,7 +34,7 @@ pub(super) struct Sending<'a> {
     pub(super) rate: Option<u32>,
     pub(super) producer: Producer,
     pub(super) client: Client,
-    /// Prints acknowledgements, if the command line asks for them.
+    /// Prints acknowledgements, if the command line requests them.
     pub(super) acks: Option<Acks>,
     pub(super) sources: VecDeque<Source>,
 }
@@ -45,15 +45,15 @@ pub(super) struct Run<'a> {
     began: Instant,
     awaited: FuturesUnordered<Awaited>,
     sent: u64,
-    /// Lines that were read and not handed to the producer yet.
+    /// Lines that were read but not yet handed to the producer.
     unsent: u64,
     tally: Tally,
-    /// Whether a record failed because its topic is gone, and nobody has checked yet whether
-    /// another topic has the name now.
+    /// True if a record failed with an unknown-topic error, and the topic has not been looked up
+    /// again yet.
     topic_in_doubt: bool,
 }
 
-/// A record on its way.
+/// A record that awaits its acknowledgement.
 struct Awaited {
     record: u64,
     bytes: u64,
@@ -67,10 +67,10 @@ struct Settled {
     outcome: tidelog_client::Result<RecordMetadata>,
 }
 
-/// What was not done when a signal came.
+/// The work that was unfinished when a signal arrived.
 #[derive(Debug, Default)]
 struct Left {
-    /// Records that were sent and may be stored.
+    /// Records that were sent and may have been stored.
     unacknowledged: u64,
     unsent: u64,
     failed: u64,
@@ -123,7 +123,7 @@ impl<'a> Run<'a> {
         }
     }
 
-    /// Sends until the input ends or a signal comes, and waits for what was sent.
+    /// Sends until the input ends or a signal arrives, then waits for the acknowledgements.
     pub(super) async fn run(mut self, signalled: &CancellationToken) -> Result<()> {
         let input = tokio::select! {
             biased;
@@ -183,8 +183,8 @@ impl<'a> Run<'a> {
         Ok(())
     }
 
-    /// The next lines of the first source, or `None` at its end. Counts acknowledgements while it
-    /// waits.
+    /// Returns the next lines of the first source, or `None` at its end. Counts acknowledgements
+    /// while waiting.
     async fn next_lines(&mut self) -> Result<Option<Vec<Line>>> {
         loop {
             let Some(source) = self.sending.sources.front_mut() else {
@@ -233,12 +233,12 @@ impl<'a> Run<'a> {
         self.ends_without_topic().await
     }
 
-    /// Fails if the topic is gone, because each further record would only wait until it times out.
+    /// Fails if the topic no longer exists, because every further record would only time out.
     async fn ends_without_topic(&mut self) -> Result<()> {
         if !std::mem::take(&mut self.topic_in_doubt) {
             return Ok(());
         }
-        // The topic exists: it lacks a partition that a record named, or it was created anew.
+        // If the topic exists, a record named a missing partition or the topic was recreated.
         // Further records may succeed.
         match waiting::look_for(&self.sending.client, self.sending.topic).await {
             Looked::Missing(missing) => {
@@ -249,7 +249,7 @@ impl<'a> Run<'a> {
         }
     }
 
-    /// Counts acknowledgements until a record is due.
+    /// Counts acknowledgements until the next record is due.
     async fn until(&mut self, due: Instant) -> Result<()> {
         loop {
             let settled = tokio::select! {
@@ -262,7 +262,7 @@ impl<'a> Run<'a> {
         }
     }
 
-    /// Waits until everything that was sent is acknowledged or has failed.
+    /// Waits until every sent record is acknowledged or has failed.
     async fn settle(&mut self) -> Result<()> {
         let mut shown = Ok(());
         while let Some(settled) = self.awaited.next().await {
@@ -274,12 +274,13 @@ impl<'a> Run<'a> {
         shown.and(self.show().await)
     }
 
-    /// Ends the run after a signal: waits briefly for open records, then says what was not sent.
+    /// Ends the run after a signal: waits briefly for pending records, then reports what was not
+    /// sent.
     async fn leave(mut self) -> Result<()> {
         let waited = tokio::time::timeout(interrupt::CLOSE, self.settle()).await;
         let mut unacknowledged = 0;
         if waited.is_err() {
-            // Records without an outcome fail now, and their errors say whether they were sent.
+            // Fail the pending records now. Their errors show whether they were sent.
             let _ = tokio::time::timeout(END, self.sending.producer.close(Duration::ZERO)).await;
             while let Some(Some(settled)) = self.awaited.next().now_or_never() {
                 match settled.outcome {
@@ -298,7 +299,7 @@ impl<'a> Run<'a> {
         Err(left.error())
     }
 
-    /// Counts the lines that were not sent and the records that failed. Empties the queue of lines.
+    /// Counts the unsent lines and the failed records. Drains the queued lines.
     fn left(&mut self) -> Left {
         for source in &mut self.sending.sources {
             while let Ok(Ok(lines)) = source.lines.try_recv() {
@@ -325,7 +326,7 @@ impl<'a> Run<'a> {
         Ok(())
     }
 
-    /// Counts a failure. Returns it as the run's error if all further records would fail, too.
+    /// Counts a failure. Returns it as the run's error if all further records would fail too.
     fn fail(&mut self, error: &Error) -> Result<()> {
         if let Some(told) = self.tally.fail(error) {
             tell!(
@@ -355,7 +356,7 @@ impl<'a> Run<'a> {
     }
 }
 
-/// Whether a record failed for good because its topic or partition does not exist any more.
+/// True if a record failed permanently because its topic or partition no longer exists.
 fn says_topic_is_gone(error: &Error) -> bool {
     let codes = [ErrorCode::UnknownTopicOrPartition, ErrorCode::UnknownTopicId];
     !error.is_retriable() && error.code().is_some_and(|code| codes.contains(&code))

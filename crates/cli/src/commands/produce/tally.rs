@@ -4,25 +4,25 @@ use std::time::Duration;
 
 use tidelog_client::Error;
 
-/// The most kinds of failures that are counted apart.
+/// Maximum number of failure kinds that are counted separately.
 const MAX_KINDS: usize = 16;
 
 /// The counts of one run.
 #[derive(Debug, Default)]
 pub(super) struct Tally {
     pub(super) acknowledged: u64,
-    /// Bytes of keys and values of acknowledged records.
+    /// Total size of the keys and values of acknowledged records, in bytes.
     pub(super) bytes: u64,
     pub(super) failed: u64,
     kinds: Vec<Kind>,
-    /// Failures of all further kinds.
+    /// Number of failures of all further kinds.
     others: u64,
 }
 
 #[derive(Debug)]
 struct Kind {
-    /// The message without its numbers, so that errors about other partitions or offsets are of the
-    /// same kind.
+    /// The message without its numbers, so that errors for different partitions or offsets count as
+    /// one kind.
     pattern: String,
     first: String,
     count: u64,
@@ -56,7 +56,7 @@ impl Tally {
         Some(text)
     }
 
-    /// How often each kind of failure came, if there were several kinds.
+    /// Returns one line per kind of failure, with its count. Empty unless there are several kinds.
     pub(super) fn kinds(&self) -> Vec<String> {
         if self.kinds.len() < 2 {
             return Vec::new();
@@ -72,7 +72,7 @@ impl Tally {
         lines
     }
 
-    /// A line with the numbers of the run.
+    /// Returns the summary line of the run.
     pub(super) fn figures(&self, elapsed: Duration) -> String {
         let seconds = elapsed.as_secs_f64();
         format!(

@@ -1,34 +1,34 @@
-//! Where the records of a JSON input begin and end: one a line, over several lines, or all of them
-//! in one array.
+//! Finds the record boundaries in JSON input. Records may be one per line, span several lines, or
+//! be elements of one array.
 
 use super::line::Line;
 
-/// Splits text into values as it comes.
+/// Splits text into JSON values incrementally.
 #[derive(Debug, Default)]
 pub(super) struct Values {
-    /// How many lines have ended.
+    /// Number of complete lines so far.
     lines: u64,
     value: Value,
 }
 
-/// What has come of the value that has begun.
+/// The partly read current value.
 #[derive(Debug, Default)]
 struct Value {
     bytes: Vec<u8>,
-    /// The line in which it began.
+    /// The line on which the value started.
     line: u64,
-    /// How many objects and lists are open in it.
+    /// Nesting depth of open objects and arrays.
     depth: usize,
     in_text: bool,
-    /// Whether the next byte of a text stands for itself.
+    /// True if the next byte of a string is escaped.
     escaped: bool,
-    /// The last byte that was no blank.
+    /// The last byte that was not whitespace.
     last: u8,
 }
 
 impl Values {
-    /// Takes in what came next, and gives the values that end in it. An array around them and the
-    /// commas between them are passed over. What is no object ends with its line.
+    /// Consumes more input and appends the completed values to `into`. An enclosing array and the
+    /// commas between values are skipped. Anything that is not an object ends with its line.
     pub(super) fn take(&mut self, text: &[u8], into: &mut Vec<Line>) {
         for byte in text {
             let value = &mut self.value;
@@ -46,7 +46,8 @@ impl Values {
         }
     }
 
-    /// The value that has begun and did not end, if there is one: at the end of the input.
+    /// Takes the current value, if one has started. Also used for an unfinished value at the end of
+    /// the input.
     pub(super) fn end(&mut self) -> Option<Line> {
         let Value { bytes, line, .. } = std::mem::take(&mut self.value);
         (!bytes.is_empty()).then(|| Line {
@@ -55,17 +56,17 @@ impl Values {
         })
     }
 
-    /// How much there is of a value that has begun, bytes, and in which line it began.
+    /// Returns the size in bytes and the first line of the current value.
     pub(super) fn begun(&self) -> (usize, u64) {
         (self.value.bytes.len(), self.value.line)
     }
 }
 
 impl Value {
-    /// Whether a value ends with this byte.
+    /// Consumes a byte. Returns true if it ends the value.
     fn ends(&mut self, byte: u8) -> bool {
         if self.in_text {
-            // A text with a line end in it is none: it lacks its end.
+            // A string cannot contain a newline, so this one is unterminated.
             if byte == b'\n' {
                 return true;
             }
@@ -79,8 +80,8 @@ impl Value {
         }
         match byte {
             b'"' => self.in_text = true,
-            // Here no object can begin: the one before it lacks its end. What it has is told as
-            // broken at once, rather than after everything that follows.
+            // No object can start here, so the previous one is unterminated. End it now, so that
+            // the error is reported before the rest of the input is read.
             b'{' if self.depth > 0 && !matches!(before, b':' | b',' | b'[') => return true,
             b'\n' => return self.depth == 0,
             b'{' | b'[' => self.depth += 1,

@@ -14,11 +14,11 @@ use crate::suggest;
 pub(crate) struct Flags {
     /// The topic
     name: String,
-    /// How many partitions it shall have in all; more than it has
+    /// The new total number of partitions; must be higher than the current one
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     to: u32,
-    /// Also a compacted topic: keys that go to another partition keep their last record in the one
-    /// before, for ever
+    /// Allow this for a compacted topic: keys that move to another partition keep their last record
+    /// in the old one forever
     #[arg(long)]
     force: bool,
     /// Check everything, change nothing
@@ -30,7 +30,7 @@ pub(crate) struct Flags {
     connect: ConnectFlags,
 }
 
-/// What programs get.
+/// The JSON output.
 #[derive(Debug, Serialize)]
 struct Shown<'a> {
     name: &'a str,
@@ -39,7 +39,7 @@ struct Shown<'a> {
     added: bool,
 }
 
-/// Runs it.
+/// Runs the command.
 pub(super) async fn run(flags: &Flags) -> Result<()> {
     let admin = flags.connect.admin().await?;
     let (name, partitions) = (flags.name.as_str(), flags.to);

@@ -26,7 +26,7 @@ pub(crate) struct Flags {
         required_unless_present = "delete_config"
     )]
     config: Vec<(String, String)>,
-    /// A config to go back to its default; repeatable
+    /// A config to reset to its default; repeatable
     #[arg(long, value_name = "NAME")]
     delete_config: Vec<String>,
     /// Check everything, change nothing
@@ -38,7 +38,7 @@ pub(crate) struct Flags {
     connect: ConnectFlags,
 }
 
-/// What programs get.
+/// The JSON output.
 #[derive(Debug, Serialize)]
 struct Shown<'a> {
     name: &'a str,
@@ -48,7 +48,7 @@ struct Shown<'a> {
     deleted: &'a [String],
 }
 
-/// Runs it.
+/// Runs the command.
 pub(super) async fn run(flags: &Flags) -> Result<()> {
     let mut change = ConfigChange::default().validate_only(flags.dry_run);
     for (name, value) in &flags.config {
@@ -76,7 +76,8 @@ pub(super) async fn run(flags: &Flags) -> Result<()> {
     } else {
         "altered"
     };
-    // What depends on the topic's policy its description tells.
+    // Report only configs that have no effect under any policy. `topic describe` shows the
+    // policy-dependent ones.
     let set = flags.config.iter().map(|(name, _)| name.as_str());
     let idle = in_words(&without_effect(set, "compact,delete"));
     output::done(

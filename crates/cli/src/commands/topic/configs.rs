@@ -1,9 +1,9 @@
-//! Topic configs as people write them, and which of them do nothing.
+//! Parses topic configs with units, and finds configs that have no effect.
 
 use jiff::{Span, SpanRelativeTo};
 use tidelog_broker::has_no_effect;
 
-/// Units of sizes, as they are written behind a number, in bytes.
+/// Size suffixes and their values in bytes.
 const SIZES: [(&str, u64); 11] = [
     ("B", 1),
     ("KiB", 1 << 10),
@@ -18,8 +18,8 @@ const SIZES: [(&str, u64); 11] = [
     ("", 1),
 ];
 
-/// A config to set: `retention.ms=7d` is 604800000, `max.message.bytes=4MiB` 4194304. What is
-/// written in no unit stays as it is.
+/// Parses NAME=VALUE and converts units: `retention.ms=7d` becomes 604800000, and
+/// `max.message.bytes=4MiB` 4194304. A value without a unit is left unchanged.
 pub(super) fn name_and_value(text: &str) -> Result<(String, String), String> {
     let (name, value) = text
         .split_once('=')
@@ -35,7 +35,7 @@ pub(super) fn name_and_value(text: &str) -> Result<(String, String), String> {
     Ok((name.to_owned(), value))
 }
 
-/// Of these configs, those that nothing acts upon in a topic of this `cleanup.policy`.
+/// Returns those of `names` that have no effect under the given `cleanup.policy`.
 pub(super) fn without_effect<'a>(
     names: impl IntoIterator<Item = &'a str>,
     cleanup_policy: &str,
@@ -44,7 +44,8 @@ pub(super) fn without_effect<'a>(
     names.filter(|name| has_no_effect(name, cleanup_policy)).collect()
 }
 
-/// The sentence about them, behind what was done; empty if there are none.
+/// Formats the note about configs without effect, to append to a result message. Empty if there are
+/// none.
 pub(super) fn in_words(without_effect: &[&str]) -> String {
     match without_effect {
         [] => String::new(),
@@ -57,7 +58,7 @@ fn millis(value: &str) -> Option<u64> {
         return None;
     }
     let span: Span = value.parse().ok()?;
-    // A day is 24 hours here, and months have no length.
+    // A day counts as 24 hours. Months are rejected, because they have no fixed length.
     let length = span.to_duration(SpanRelativeTo::days_are_24_hours()).ok()?;
     u64::try_from(length.as_millis()).ok()
 }
@@ -86,7 +87,7 @@ mod tests {
             ("max.message.bytes=4MiB", "max.message.bytes 4194304"),
             ("retention.bytes=10 GB", "retention.bytes 10000000000"),
             ("retention.bytes=-1", "retention.bytes -1"),
-            // The broker says what is wrong with these.
+            // These are passed through, for the broker to reject.
             ("retention.ms=soon", "retention.ms soon"),
             ("retention.ms=-1d", "retention.ms -1d"),
             ("max.message.bytes=4 loaves", "max.message.bytes 4 loaves"),

@@ -19,7 +19,7 @@ pub(crate) struct Flags {
     /// How many partitions; by default what the brokers are configured with (3)
     #[arg(short, long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     partitions: Option<u32>,
-    /// How many replicas of each; by default 3, or as many as there are brokers
+    /// Replicas per partition; by default 3, or the number of brokers if that is lower
     #[arg(short, long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     replication_factor: Option<u32>,
     /// A topic config by Kafka's name, e.g. retention.ms=1d or max.message.bytes=4MiB; repeatable
@@ -37,7 +37,7 @@ pub(crate) struct Flags {
     connect: ConnectFlags,
 }
 
-/// What programs get.
+/// The JSON output.
 #[derive(Debug, Serialize)]
 struct Shown {
     name: String,
@@ -47,12 +47,12 @@ struct Shown {
     created: bool,
     partitions: Option<u32>,
     replication_factor: Option<u32>,
-    /// Configs that were set and do nothing.
+    /// Configs that were set but have no effect.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     without_effect: Vec<String>,
 }
 
-/// Runs it.
+/// Runs the command.
 pub(super) async fn run(flags: &Flags) -> Result<()> {
     if let Some(flag) = flags.config.iter().find_map(|(name, value)| flag_of(name, value)) {
         return Err(flag.into());
@@ -89,7 +89,7 @@ fn new_topic(flags: &Flags) -> NewTopic {
     topic
 }
 
-/// The failure for a setting that has a flag of its own and was given as a config.
+/// Returns an error if a setting that has its own flag was given as a config.
 fn flag_of(name: &str, value: &str) -> Option<Failure> {
     let flag = match name {
         "partitions" | "num.partitions" => "--partitions",

@@ -15,15 +15,15 @@ pub(crate) struct Flags {
     /// The topics
     #[arg(required = true)]
     names: Vec<String>,
-    /// Free their disk space soon: nothing can be restored. Takes the names and ids of deleted
-    /// topics, too
+    /// Free their disk space soon: nothing can be restored. Also accepts names and ids of deleted
+    /// topics
     #[arg(long)]
     now: bool,
     #[command(flatten)]
     delete: DeleteFlags,
 }
 
-/// Asks whether to go on, on a terminal.
+/// Prompts for confirmation on a terminal.
 pub(super) fn confirm(flags: &Flags) -> Result<()> {
     let belongings = if flags.now {
         "every record in it, for good"
@@ -33,7 +33,7 @@ pub(super) fn confirm(flags: &Flags) -> Result<()> {
     flags.delete.confirm("topic", &flags.names, belongings)
 }
 
-/// Runs it.
+/// Runs the command.
 pub(super) async fn run(flags: &Flags) -> Result<()> {
     let delete = async |admin: &Admin, topic: &str| delete(admin, topic, flags.now).await;
     flags.delete.run("topic", &flags.names, delete).await

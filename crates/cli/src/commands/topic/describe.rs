@@ -26,7 +26,7 @@ pub(crate) struct Flags {
     connect: ConnectFlags,
 }
 
-/// A topic as programs get it.
+/// A topic in the JSON output.
 #[derive(Debug, Serialize)]
 struct ShownTopic {
     name: String,
@@ -35,11 +35,11 @@ struct ShownTopic {
     /// The configs that were set for the topic.
     configs: BTreeMap<String, String>,
     effective_configs: Vec<ShownConfig>,
-    /// What the topic keeps, in words.
+    /// The topic's retention, in words.
     kept: String,
-    /// The sum over all partitions whose leaders answered.
+    /// The sum over all partitions whose leaders responded.
     records: u64,
-    /// The sum over all partitions whose leaders told their size.
+    /// The sum over all partitions whose leaders reported a size.
     size_bytes: u64,
     partitions: Vec<ShownPartition>,
 }
@@ -49,7 +49,7 @@ struct ShownConfig {
     name: String,
     value: String,
     source: &'static str,
-    /// Nothing acts upon it in this topic.
+    /// True if the config has no effect on this topic.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     without_effect: bool,
 }
@@ -66,13 +66,13 @@ struct ShownPartition {
     elr: Vec<u32>,
     hw: Option<u64>,
     start: Option<u64>,
-    /// The number of readable offsets; null if the leader did not answer.
+    /// The number of readable offsets. Null if the leader did not respond.
     records: Option<u64>,
-    /// The size of the leader's log; null if the leader did not tell it.
+    /// The size of the leader's log. Null if the leader did not report it.
     size_bytes: Option<u64>,
 }
 
-/// Runs it.
+/// Runs the command.
 pub(super) async fn run(flags: &Flags) -> Result<()> {
     let admin = flags.connect.admin().await?;
     let topic = match admin.describe_topic(&flags.name).await {

@@ -1,9 +1,9 @@
-//! What a topic keeps, in words.
+//! Describes a topic's retention in words.
 
 use indicatif::BinaryBytes;
 use tidelog_client::TopicConfig;
 
-/// Units of time from the longest on, milliseconds.
+/// Units of time in milliseconds, longest first.
 const UNITS: [(&str, u64); 5] = [
     ("day", 24 * 60 * 60 * 1000),
     ("hour", 60 * 60 * 1000),
@@ -12,8 +12,8 @@ const UNITS: [(&str, u64); 5] = [
     ("millisecond", 1),
 ];
 
-/// "7 days", "10 GiB a partition", "for ever", by the configs that are in force. "-" if a broker
-/// does not tell them.
+/// Describes the effective retention, such as "7 days", "10 GiB a partition" or "for ever". Returns
+/// "-" if the broker did not report the configs.
 pub(super) fn kept(configs: &[TopicConfig]) -> String {
     let value = |name: &str| {
         let config = configs.iter().find(|config| config.name == name)?;
@@ -24,13 +24,13 @@ pub(super) fn kept(configs: &[TopicConfig]) -> String {
     };
     let policy = value("cleanup.policy").unwrap_or("delete");
     let is_compacted = policy.contains("compact");
-    // Limits that were set for another policy are taken, and say nothing.
+    // Retention limits can be set without the `delete` policy, but then have no effect.
     let (ms, bytes) = if policy.contains("delete") {
         (ms, bytes)
     } else {
         ("-1", "-1")
     };
-    // -1 is no such number: without limit.
+    // -1 does not parse as an unsigned number, and so means no limit.
     let limits = [
         ms.parse().ok().map(time),
         bytes
@@ -47,7 +47,7 @@ pub(super) fn kept(configs: &[TopicConfig]) -> String {
     }
 }
 
-/// In the longest unit that gives a whole number.
+/// Formats a duration in the longest unit that gives a whole number.
 fn time(ms: u64) -> String {
     let fits = |(_, unit): &&(&str, u64)| ms >= *unit && ms.is_multiple_of(*unit);
     let (name, unit) = UNITS.iter().find(fits).unwrap_or(&("second", 1000));

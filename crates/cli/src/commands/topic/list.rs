@@ -16,15 +16,15 @@ use crate::output::{self, Columns, OutputFlag, OutputFormat, or_dash};
 use crate::standing::{refuse_stale, stale};
 use crate::waiting;
 
-/// How often a cluster that is forming is asked again.
+/// Interval between retries while the cluster is forming.
 const LOOK_AGAIN: Duration = Duration::from_millis(200);
-/// How many topics are asked about at a time.
+/// Maximum number of topics described concurrently.
 const TOPICS_AT_ONCE: usize = 16;
 
 /// Flags of `tidelog topic list`.
 #[derive(Debug, Args)]
 pub(crate) struct Flags {
-    /// The cluster's own topics too
+    /// Include the cluster's internal topics
     #[arg(long)]
     internal: bool,
     /// Deleted topics that can still be restored, and until when
@@ -45,7 +45,8 @@ struct ShownListing {
     internal: bool,
 }
 
-/// What a wide list tells of a topic besides; nothing of one that was deleted meanwhile.
+/// A topic's size and retention, for the wide listing. `None` if the topic was deleted in the
+/// meantime.
 type Content = Option<(u64, String)>;
 
 #[derive(Debug, Serialize)]
@@ -57,7 +58,7 @@ struct ShownDeleted {
     restorable_until: String,
 }
 
-/// Runs it.
+/// Runs the command.
 pub(super) async fn run(flags: &Flags) -> Result<()> {
     let admin = flags.connect.admin().await?;
     if flags.deleted {
@@ -82,8 +83,7 @@ pub(super) async fn run(flags: &Flags) -> Result<()> {
     Ok(refuse_stale(listed.answered_by.as_ref())?)
 }
 
-/// The topics. While the cluster has not formed there are none, and that says nothing: it is waited
-/// for.
+/// Lists the topics. Waits while the cluster is forming, because an empty list means nothing then.
 async fn listed(admin: &Admin, flags: &Flags) -> Result<TopicListings> {
     let deadline = Instant::now() + flags.connect.timeout();
     let forming = async {

@@ -24,7 +24,7 @@ use super::{Effect, until_answered};
 pub(crate) enum Command {
     /// Create a topic; done when every partition has a leader
     Create(create::Flags),
-    /// List topics; with `-o wide` how large they are, and what they keep
+    /// List topics; with `-o wide` also their size and retention
     List(list::Flags),
     /// Show a topic's configs and partitions: leaders, replicas, offsets, sizes
     Describe(describe::Flags),
@@ -40,7 +40,7 @@ pub(crate) enum Command {
     Restore(restore::Flags),
 }
 
-/// Runs one of them.
+/// Runs the subcommand.
 pub(crate) fn run(command: &Command) -> Result<()> {
     if let Command::Delete(flags) = command {
         delete::confirm(flags)?;
@@ -68,13 +68,13 @@ pub(crate) fn run(command: &Command) -> Result<()> {
     })
 }
 
-/// A topic as a user names it: by its id, or else by its name.
+/// Interprets an argument as a topic id if it is a UUID, and otherwise as a name.
 fn key(text: &str) -> TopicKey {
     let id = text.parse::<Uuid>().ok();
     id.map_or_else(|| text.into(), |id| TopicKey::Id(TopicId(id)))
 }
 
-/// A moment as people and programs read it, to the second.
+/// Formats a timestamp as RFC 3339, to the second.
 fn moment(ms: i64) -> String {
     let moment = Timestamp::from_second(ms.div_euclid(1000));
     moment.map_or_else(|_| ms.to_string(), |moment| moment.to_string())

@@ -25,14 +25,14 @@ pub(crate) struct Flags {
     connect: ConnectFlags,
 }
 
-/// What programs get.
+/// The JSON output.
 #[derive(Debug, Serialize)]
 struct Shown {
     name: String,
     restored: bool,
 }
 
-/// Runs it.
+/// Runs the command.
 pub(super) async fn run(flags: &Flags) -> Result<()> {
     let admin = flags.connect.admin().await?;
     let restored = admin

@@ -26,7 +26,7 @@ pub(crate) struct Flags {
     /// Only this partition; repeatable. By default all of them
     #[arg(short, long, value_name = "N")]
     partition: Vec<u32>,
-    /// Show what would go, delete nothing
+    /// Show what would be deleted, delete nothing
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]
@@ -37,11 +37,11 @@ pub(crate) struct Flags {
     connect: ConnectFlags,
 }
 
-/// The first record that stays.
+/// The first record to keep.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum To {
     Offset(u64),
-    /// Milliseconds since 1970.
+    /// A time in milliseconds since 1970.
     Timestamp(i64),
     End,
 }
@@ -62,11 +62,11 @@ impl FromStr for To {
     }
 }
 
-/// What programs get.
+/// The JSON output.
 #[derive(Debug, Serialize)]
 struct Shown<'a> {
     topic: &'a str,
-    /// Whether any record was deleted.
+    /// True if any record was deleted.
     trimmed: bool,
     partitions: Vec<Trimmed>,
 }
@@ -74,27 +74,27 @@ struct Shown<'a> {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 struct Trimmed {
     partition: u32,
-    /// How many offsets go.
+    /// Number of offsets deleted.
     records: u64,
-    /// About how much of the log goes, bytes: as if its records were of one size. `None` if its
-    /// leader did not tell.
+    /// Estimated size of the deleted records in bytes, assuming that all records have the same
+    /// size. `None` if the leader reported no size.
     about_bytes: Option<u64>,
-    /// Where the log begins from then on.
+    /// The new log start offset.
     log_start: u64,
     end: u64,
 }
 
-/// Where a log begins and ends, and the first offset that is to stay.
+/// A log's start and end, and the first offset to keep.
 #[derive(Debug, Clone, Copy)]
 struct Known {
     start: u64,
     end: u64,
     before: u64,
-    /// Length of all of it, bytes.
+    /// Size of the whole log in bytes.
     size_bytes: Option<u64>,
 }
 
-/// Runs it.
+/// Runs the command.
 pub(super) async fn run(flags: &Flags) -> Result<()> {
     let client = flags.connect.client().await?;
     let admin = client.admin().timeout(flags.connect.timeout());
@@ -122,7 +122,7 @@ pub(super) async fn run(flags: &Flags) -> Result<()> {
     if !flags.dry_run && records > 0 {
         let question = format!("Delete {records} records of topic {} for good?", flags.name);
         let confirm = flags.confirm;
-        // Somebody may think it over for long, or press Ctrl-C.
+        // The prompt blocks, and the user may take long or press Ctrl-C.
         tokio::task::spawn_blocking(move || confirm::ask(confirm, &question)).await??;
         let before = known
             .iter()
@@ -167,7 +167,7 @@ fn chosen(flags: &Flags, all: Vec<TopicPartition>) -> Result<Vec<TopicPartition>
     Ok(all.into_iter().filter(is_meant).collect())
 }
 
-/// How large the logs of partitions are, bytes, as far as anybody tells: it is only shown.
+/// Returns the known log sizes by partition, in bytes. They are used only for display.
 fn sizes(described: Option<TopicDescription>) -> BTreeMap<u32, u64> {
     let partitions = described.into_iter().flat_map(|topic| topic.partitions);
     partitions
@@ -208,7 +208,8 @@ fn offset_of(partition: &TopicPartition, found: &BTreeMap<TopicPartition, Partit
     found.get(partition).map(|at| at.offset)
 }
 
-/// What goes of each partition. Fails if one of them ends before the offset.
+/// Computes what to delete from each partition. Fails if any partition ends before the target
+/// offset.
 fn plan(known: &BTreeMap<TopicPartition, Known>) -> Result<BTreeMap<TopicPartition, Trimmed>, Failure> {
     if let Some((partition, known)) = known.iter().find(|(_, known)| known.before > known.end) {
         let text = format!(

@@ -31,7 +31,7 @@ pub(crate) struct Flags {
     topic: Vec<Scope>,
     #[command(flatten)]
     to: TargetFlags,
-    /// Do it. Without this the command only shows what it would do
+    /// Apply the new offsets. Without this flag the command only shows them
     #[arg(long)]
     execute: bool,
     #[command(flatten)]
@@ -40,11 +40,11 @@ pub(crate) struct Flags {
     connect: ConnectFlags,
 }
 
-/// What programs get.
+/// The JSON output.
 #[derive(Debug, Serialize)]
 struct Shown {
     group: String,
-    /// Whether it was done.
+    /// False after a dry run.
     executed: bool,
     partitions: Vec<ShownPartition>,
 }
@@ -53,15 +53,15 @@ struct Shown {
 struct ShownPartition {
     topic: String,
     partition: u32,
-    /// The offset that was committed before.
+    /// The previously committed offset.
     before: Option<u64>,
-    /// The offset at which the group goes on.
+    /// The offset at which the group will resume.
     committed: u64,
     end: u64,
     lag: u64,
 }
 
-/// Runs it.
+/// Runs the command.
 pub(super) async fn run(flags: &Flags) -> Result<()> {
     let target = flags.to.target()?;
     let client = flags.connect.client().await?;
@@ -91,8 +91,8 @@ pub(super) async fn run(flags: &Flags) -> Result<()> {
     Ok(())
 }
 
-/// The number of members. A group that does not exist has none: offsets may be set before its first
-/// member joins.
+/// Returns the number of members. A group that does not exist has none, so offsets can be set
+/// before its first member joins.
 async fn members(admin: &Admin, flags: &Flags) -> Result<usize> {
     match admin.describe_group(&flags.group).await {
         Ok(group) => Ok(group.members.len()),

@@ -1,4 +1,4 @@
-//! Computes the new offset of each partition. Pure.
+//! Computes the new offset of each partition, without I/O.
 
 use std::collections::BTreeMap;
 
@@ -6,7 +6,7 @@ use tidelog_client::TopicPartition;
 
 use super::target::Target;
 
-/// The offsets of a partition from which the new one is computed.
+/// The offsets of a partition from which its new offset is computed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Known {
     pub(super) committed: Option<u64>,
@@ -14,7 +14,7 @@ pub(super) struct Known {
     pub(super) start: u64,
     /// The high watermark.
     pub(super) end: u64,
-    /// The first offset at or after the wanted moment, for a reset by time.
+    /// For a reset by time, the first offset at or after that time.
     pub(super) by_time: Option<u64>,
 }
 
@@ -22,11 +22,11 @@ pub(super) struct Known {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct New {
     pub(super) offset: u64,
-    /// Why the offset differs from the wanted one, if it does.
+    /// An explanation, if the offset differs from the requested one.
     pub(super) note: Option<String>,
 }
 
-/// The offset to commit for each partition. Fails if there is none for one of them.
+/// Computes the offset to commit for each partition. Fails if that is impossible for any of them.
 pub(super) fn plan(
     target: Target,
     partitions: &BTreeMap<TopicPartition, Known>,

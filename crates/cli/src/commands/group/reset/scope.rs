@@ -40,7 +40,8 @@ impl FromStr for Scope {
 }
 
 impl Scope {
-    /// Selects from all partitions of the topic. Fails if a named one does not exist.
+    /// Selects the scope's partitions from all partitions of the topic. Fails if a named partition
+    /// does not exist.
     pub(super) fn of(&self, all: Vec<TopicPartition>) -> Result<Vec<TopicPartition>, Failure> {
         if self.partitions.is_empty() {
             return Ok(all);

@@ -5,25 +5,25 @@ use clap::Args;
 use crate::args::moment;
 use crate::exit::Failure;
 
-/// The position to which a group is set.
+/// The position to which a group is reset.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Target {
     Earliest,
     Latest,
     Offset(u64),
-    /// Milliseconds since 1970.
+    /// A time in milliseconds since 1970.
     Time(i64),
     Shift(i64),
 }
 
-/// The flags, of which one must be given.
+/// The target flags. Exactly one must be given.
 #[derive(Debug, Clone, Args)]
 #[group(required = true, multiple = false)]
 pub(super) struct TargetFlags {
     /// To the first record that is still there
     #[arg(long)]
     to_earliest: bool,
-    /// To the end: only what comes from now on
+    /// To the end: only new records are read
     #[arg(long)]
     to_latest: bool,
     /// To this offset in every partition
@@ -33,13 +33,13 @@ pub(super) struct TargetFlags {
     /// +02:00), @2026-03-01, @ and seconds or milliseconds since 1970, or -1h for an hour ago
     #[arg(long, value_name = "MOMENT", value_parser = moment, allow_hyphen_values = true)]
     to_datetime: Option<i64>,
-    /// This many records on from what is committed, or back if negative
+    /// Move the committed offset forward by this many records, or back if negative
     #[arg(long, value_name = "N", allow_negative_numbers = true)]
     shift_by: Option<i64>,
 }
 
 impl TargetFlags {
-    /// The target from the flag that was given.
+    /// Returns the target from the flag that was given.
     pub(super) fn target(&self) -> Result<Target, Failure> {
         let flags = [
             self.to_earliest.then_some(Target::Earliest),
