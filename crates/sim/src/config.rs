@@ -1,4 +1,4 @@
-//! What a run is of: drawn from its seed.
+//! The configuration of a run, drawn from its seed.
 
 use std::time::Duration;
 
@@ -17,50 +17,50 @@ pub(crate) struct TopicSpec {
     pub(crate) partitions: u32,
     pub(crate) replication_factor: u32,
     pub(crate) min_insync_replicas: u32,
-    /// `retention.ms`; `None` where nothing grows old in a run.
+    /// `retention.ms`. `None` if records do not expire during the run.
     pub(crate) retention_ms: Option<u64>,
     /// `retention.bytes`.
     pub(crate) retention_bytes: Option<u64>,
-    /// Whether of each key only the newest record stays.
+    /// True if the topic keeps only the latest record of each key.
     pub(crate) is_compacted: bool,
-    /// `delete.retention.ms`, where that is so.
+    /// `delete.retention.ms`, for a compacted topic.
     pub(crate) delete_retention_ms: u64,
 }
 
-/// What the topic of groups is in a run; the rest of it is as it ships.
+/// The run's settings for the offsets topic. All others have their defaults.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct OffsetsTopic {
     pub(crate) id: TopicId,
     pub(crate) partitions: u32,
 }
 
-/// How many times in a thousand a coordinator meets what no fault of a machine brings about.
+/// Per-mille probabilities of coordinator errors that machine faults do not cause.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Mishaps {
-    /// The session of its broker lapses for a moment before a command.
+    /// The broker's session lapses briefly before a command.
     pub(crate) lapse: u64,
-    /// Its log refuses the first records of a decision.
+    /// The log refuses the first records of a decision.
     pub(crate) full_log: u64,
-    /// Its log refuses the rest of a decision of which it took a part.
+    /// The log refuses the rest of a partly appended decision.
     pub(crate) cut_decision: u64,
-    /// A member does not read what it is told.
+    /// A member stops reading its stream.
     pub(crate) deaf_member: u64,
 }
 
-/// Everything that is drawn before a run begins.
+/// All parameters that are drawn before a run starts.
 #[derive(Debug, Clone)]
 pub(crate) struct Config {
     pub(crate) brokers: u32,
-    /// What the cluster is at when a run begins, and what its programs speak then.
+    /// Initial feature level of the cluster and of its binaries.
     pub(crate) feature_level: FeatureLevel,
     pub(crate) topics: Vec<TopicSpec>,
     pub(crate) offsets_topic: OffsetsTopic,
     pub(crate) replica: Settings,
-    /// Small, so that its limits are met.
+    /// Kept small, so that the limits are reached.
     pub(crate) feed: Limits,
-    /// How many of a thousand fetches of followers need the disk.
+    /// Per-mille share of follower fetches that need a disk read.
     pub(crate) cold_per_mille: u64,
-    /// Most partitions that one message to a leader speaks of.
+    /// Maximum number of partitions in one message to a leader.
     pub(crate) link_message_partitions: usize,
     pub(crate) session: Duration,
     pub(crate) heartbeat: Duration,
@@ -71,20 +71,20 @@ pub(crate) struct Config {
     pub(crate) plain_producers: u32,
     pub(crate) readers: u32,
     pub(crate) members: u32,
-    /// How long a producer waits between sends, at most.
+    /// Maximum pause between a producer's sends.
     pub(crate) send_interval: Duration,
-    /// How long a producer tries.
+    /// Time for which a producer retries a batch.
     pub(crate) delivery_timeout: Duration,
-    /// How long faults go on.
+    /// Duration of the fault phase.
     pub(crate) faulty: Duration,
-    /// How many there are at least.
+    /// Minimum number of faults.
     pub(crate) faults: u32,
-    /// How long after its deletion a topic is restored.
+    /// Time between a topic's deletion and its restoration.
     pub(crate) restored_after: Duration,
-    /// Whether what was acknowledged is on two disks at least, so that one may be lost.
+    /// True if acknowledged records are on at least two disks, so that one disk may be lost.
     pub(crate) survives_disk_loss: bool,
     pub(crate) mishaps: Mishaps,
-    /// Whether clients do only what a scenario tells them, until it ends.
+    /// True if clients act only on a scenario's instructions until the scenario ends.
     pub(crate) is_directed: bool,
 }
 
@@ -163,8 +163,8 @@ impl Config {
         }
     }
 
-    /// What a scenario begins with: nothing is drawn, nothing goes wrong by itself, and sessions
-    /// are short. It has no topic and no member yet.
+    /// Returns the base configuration for scenarios: no random parameters, no random faults, and
+    /// short sessions. It has no topics or members yet.
     pub(crate) fn directed(brokers: u32) -> Self {
         let session = Duration::from_secs(2);
         Self {
@@ -209,19 +209,19 @@ impl Config {
         self.topics.push(topic);
     }
 
-    /// The brokers, by id.
+    /// Returns the broker ids in order.
     pub(crate) fn broker_ids(&self) -> impl Iterator<Item = BrokerId> + use<> {
         (1..=self.brokers).filter_map(BrokerId::new)
     }
 
-    /// Every partition of the users' topics.
+    /// Returns all partitions of the user topics.
     pub(crate) fn partitions(&self) -> Vec<TopicIdPartition> {
         self.topics.iter().flat_map(TopicSpec::iter).collect()
     }
 }
 
 impl TopicSpec {
-    /// The partitions of the topic.
+    /// Returns the topic's partitions.
     pub(crate) fn iter(&self) -> impl Iterator<Item = TopicIdPartition> + use<> {
         let topic_id = self.id;
         (0..self.partitions).map(move |index| TopicIdPartition {

@@ -1,4 +1,4 @@
-//! What everything in a run shares: time, chance, the network, the history.
+//! State shared by everything in a run: time, randomness, the network and the history.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -15,16 +15,17 @@ use crate::random::Random;
 use crate::recorder::Recorder;
 use crate::schedule::Schedule;
 
-/// What can happen.
+/// An event in the simulation's schedule.
 #[derive(Debug)]
 pub(crate) enum Happening {
-    /// Something arrives at an end of a connection.
+    /// An item arrives at one end of a connection.
     Wire {
         connection: u64,
         side: usize,
         item: Item,
     },
-    /// A message without a connection arrives, for one life of a process or for whichever runs.
+    /// A connectionless message arrives, for a specific incarnation of a process or for whichever
+    /// is running.
     Datagram {
         from: Address,
         to: Site,
@@ -37,33 +38,33 @@ pub(crate) enum Happening {
         to: BrokerId,
         id: u64,
     },
-    /// The answer to one does.
+    /// The result of a dial arrives.
     Dialled {
         from: Site,
         to: Address,
         id: u64,
         refused: bool,
     },
-    /// A connection may have been stuck for too long.
+    /// Checks whether a connection has been stuck for too long.
     Patience {
         connection: u64,
     },
-    /// Something that a broker's process planned.
+    /// A timer of a broker process fires.
     Broker {
         broker: BrokerId,
         life: Life,
         timer: Timer,
     },
-    /// A client's turn.
+    /// A client's periodic tick.
     Client(u32),
-    /// A process that was paused works off some of what came meanwhile.
+    /// A resumed process handles part of the backlog from its pause.
     CatchUp(BrokerId),
     Fault,
-    /// Something that broke is mended.
+    /// A fault is repaired, or takes its next step.
     Relief(Relief),
 }
 
-/// What everything shares.
+/// State shared by all parts of a run.
 pub(crate) struct Context {
     pub(crate) now: Duration,
     pub(crate) random: Random,
@@ -73,17 +74,17 @@ pub(crate) struct Context {
     pub(crate) config: Config,
     next_id: u64,
     next_value: u64,
-    /// The newest leader epoch of an acknowledgement, by partition: what a client that saw all of
-    /// them carries.
+    /// Highest leader epoch of any acknowledgement, per partition. A client that saw all
+    /// acknowledgements would send this epoch.
     acknowledged: BTreeMap<TopicIdPartition, LeaderEpoch>,
-    /// Partitions in which nothing was acknowledged since faults were over.
+    /// Partitions with no acknowledgement since the faults ended.
     pub(crate) awaiting: BTreeSet<TopicIdPartition>,
-    /// The number that sends begun since then are above.
+    /// Sends that began after the faults ended have ids above this.
     pub(crate) healed: u64,
 }
 
 impl Context {
-    /// At the beginning of time.
+    /// Creates the context at time zero.
     pub(crate) fn new(random: Random, config: Config, history: Recorder) -> Self {
         Self {
             now: Duration::ZERO,
@@ -100,24 +101,24 @@ impl Context {
         }
     }
 
-    /// The wall clock, milliseconds since 1970. That of every broker tells the same.
+    /// Returns the true wall clock time, in milliseconds since 1970.
     pub(crate) fn wall_ms(&self) -> i64 {
         1_700_000_000_000 + self.now.as_millis() as i64
     }
 
-    /// A number that was not given before.
+    /// Returns a new unique id.
     pub(crate) fn fresh(&mut self) -> u64 {
         self.next_id += 1;
         self.next_id
     }
 
-    /// The identity of a record that brokers write for themselves.
+    /// Returns a unique value for a record that a broker writes itself.
     pub(crate) fn internal_value(&mut self) -> Value {
         self.next_value += 1;
         Value(self.next_value)
     }
 
-    /// A client was told that a produce is stored.
+    /// Records that a client received a produce acknowledgement.
     pub(crate) fn saw_acknowledgement(
         &mut self,
         partition: TopicIdPartition,
@@ -131,12 +132,12 @@ impl Context {
         }
     }
 
-    /// The newest leader epoch of an acknowledgement.
+    /// Returns the highest leader epoch of any acknowledgement for the partition.
     pub(crate) fn acknowledged_epoch(&self, partition: TopicIdPartition) -> Option<LeaderEpoch> {
         self.acknowledged.get(&partition).copied()
     }
 
-    /// Plans something for later.
+    /// Schedules an event after a delay.
     pub(crate) fn later(&mut self, after: Duration, what: Happening) {
         self.schedule.plan(self.now + after, what);
     }

@@ -1,5 +1,5 @@
-//! The disk of a broker's record store: the model that every store is held to, with chance in its
-//! crashes.
+//! The disk of a broker's record store. Wraps the model that every store is tested against, and
+//! adds random crashes.
 
 use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
@@ -16,21 +16,21 @@ use crate::random::Random;
 #[derive(Debug, Clone)]
 pub(crate) struct Batch {
     pub(crate) info: BatchInfo,
-    /// The same as histories name it.
+    /// The batch in the form that histories use.
     pub(crate) entry: Arc<Entry>,
-    /// What a coordinator wrote in it.
+    /// The group records, if a coordinator wrote the batch.
     pub(crate) records: Option<Arc<Vec<Record>>>,
-    /// When its leader appended it, by the wall clock.
+    /// Wall clock time at which the leader appended the batch.
     pub(crate) append_ms: i64,
 }
 
 impl Batch {
-    /// Whether none of its records is left.
+    /// True if compaction has removed all of the batch's records.
     pub(crate) fn is_emptied(&self) -> bool {
         self.entry.records().next().is_none()
     }
 
-    /// A header that says this, in the place of this batch and perhaps others.
+    /// Returns an empty batch with this header, which replaces this batch and possibly others.
     pub(crate) fn emptied(&self, header: BatchInfo) -> Self {
         let offsets = header.end_offset().distance_from(header.base_offset);
         let entry = Entry {
@@ -54,7 +54,7 @@ impl disk::Stored for Batch {
     }
 }
 
-/// A change of one partition's log, on its way to the disk.
+/// A pending write to one partition's log.
 pub(crate) type Write = disk::Write<Batch>;
 
 /// One data directory.
@@ -65,7 +65,7 @@ pub(crate) struct Disk {
 }
 
 impl Disk {
-    /// An empty directory.
+    /// Creates an empty directory.
     pub(crate) fn new(directory: DirectoryId) -> Self {
         Self {
             directory,
@@ -73,14 +73,14 @@ impl Disk {
         }
     }
 
-    /// Everything in a partition's log, oldest first.
+    /// Returns all entries of a partition's log, oldest first.
     pub(crate) fn entries(&self, partition: TopicIdPartition) -> Vec<Arc<Entry>> {
         let batches = self.model.batches(partition);
         batches.map(|batch| Arc::clone(&batch.entry)).collect()
     }
 
-    /// Whole written batches from the one that holds `from` on, at most `max`, that begin below
-    /// `until`.
+    /// Reads up to `max` written batches, starting with the one that contains `from`. Only batches
+    /// that begin below `until` are returned.
     pub(crate) fn read(
         &self,
         partition: TopicIdPartition,
@@ -92,7 +92,7 @@ impl Disk {
         batches.take(max).cloned().collect()
     }
 
-    /// Writes at most `max` steps. Gives what is reported of them.
+    /// Writes at most `max` steps, and returns the resulting progress reports.
     pub(crate) fn write(&mut self, max: usize) -> Vec<Progress<TopicIdPartition>> {
         let mut written = Vec::new();
         for _ in 0..max {
@@ -102,7 +102,7 @@ impl Disk {
         written
     }
 
-    /// Loses what was not synced, except for a prefix of it that made it to the disk.
+    /// Loses the unsynced writes, except for a random prefix that reached the disk.
     pub(crate) fn crash(&mut self, random: &mut Random) {
         let kept = random.below(self.model.unsynced_writes() as u64 + 1) as usize;
         self.model.crash(kept);
@@ -113,7 +113,7 @@ impl Disk {
         self.model.crash(0);
     }
 
-    /// Writes and syncs everything, as an orderly stop does.
+    /// Writes and syncs everything, as a graceful stop does.
     pub(crate) fn close(&mut self) {
         self.model
             .close()

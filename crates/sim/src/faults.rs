@@ -1,14 +1,15 @@
-//! What breaks, how often, and for how long; never more at once than the promises cover.
+//! Fault injection: which faults occur, how often and for how long. Concurrent faults never exceed
+//! what the guarantees cover.
 //!
-//! Every run has its own weights, and some kinds of faults do not occur in it at all: what two
-//! kinds hide together, one of them alone may show. One disk may be lost at a time, and no other
-//! before its broker is back in every ISR and its node votes, if it did.
+//! Every run has its own weights and omits some kinds of fault entirely, because one kind can mask
+//! a bug that another exposes. Only one disk is lost at a time. No other is lost until its broker
+//! is back in every ISR and, if it was a voter, votes again.
 //!
-//! With every fault one broker lies to the metadata leader besides ([`forgery`]).
+//! With every fault, one broker also sends a forged command to the metadata leader ([`forgery`]).
 //!
-//! What would break nothing, a crash of a broker that is down, is no fault and is not counted as
-//! one. Healing ends all of it: what was planned is called off, and what is under way has come to
-//! its end before the cluster is said to be whole.
+//! An action that would break nothing, such as crashing a broker that is down, is not counted as a
+//! fault. Healing cancels all scheduled faults and waits for those in progress before it declares
+//! the cluster healthy.
 
 use std::time::Duration;
 
@@ -57,7 +58,7 @@ enum Kind {
     Upgrade,
 }
 
-/// Every kind, with its weight.
+/// Every kind of fault, with its weight.
 const KINDS: [(Kind, u64); 27] = [
     (Kind::Crash, 10),
     (Kind::CrashBriefly, 8),
@@ -88,56 +89,56 @@ const KINDS: [(Kind, u64); 27] = [
     (Kind::Upgrade, 30),
 ];
 
-/// How long what is under way may take to come to its end once everything is mended: by far longer
-/// than an orderly stop.
+/// Time allowed for operations in progress to finish once everything is repaired. Much longer than
+/// a graceful stop.
 const WHOLE_WITHIN: Duration = Duration::from_secs(30);
-/// How often it is looked whether it has.
+/// Interval between checks of whether the cluster is healthy.
 const LOOK: Duration = Duration::from_millis(20);
-/// How often it is looked whether a broker is still marked for its disk.
+/// Interval between checks of whether a broker is still marked for its disk.
 const LOOK_AT_DISKS: Duration = Duration::from_millis(500);
 
-/// Something that broke is mended.
+/// A scheduled follow-up to a fault, usually its repair.
 #[derive(Debug)]
 pub(crate) enum Relief {
     Restart(BrokerId),
     Resume(BrokerId),
     Heal(Vec<Cut>),
     FastDisk(BrokerId),
-    /// A wall clock tells the true time again.
+    /// Resets a wall clock to the true time.
     RightClock(BrokerId),
-    /// A broker's disk that was marked is looked at again, and then again and again.
+    /// Clears a broker's disk mark. Repeats periodically.
     Unmark(BrokerId),
     Crash(BrokerId),
-    /// Not mended but broken further, as a fault in several steps goes on.
+    /// Not a repair, but the next step of a multi-step fault.
     Pause(BrokerId, Duration),
-    /// Leaderships go back to the preferred leaders.
+    /// Moves leaderships back to the preferred leaders.
     Balance,
 }
 
 impl Relief {
-    /// Whether it is a step of a fault, and no end of one.
+    /// True if this continues a fault instead of ending it.
     fn breaks(&self) -> bool {
         matches!(self, Self::Crash(_) | Self::Pause(..) | Self::Balance)
     }
 }
 
-/// Breaks machines, disks and the network, and mends them.
+/// Injects and repairs machine, disk and network faults.
 #[derive(Debug)]
 pub(crate) struct Nemesis {
     kinds: Vec<(Kind, u64)>,
     left: u32,
-    /// Nothing breaks any more.
+    /// True once no new faults are injected.
     is_over: bool,
-    /// Nor is anything broken.
+    /// True once all faults are also repaired.
     is_healed: bool,
-    /// Whose disk was lost, until everything is back on the new one.
+    /// The broker whose disk was lost, until the new disk has caught up.
     lost: Option<BrokerId>,
-    /// Until then the metadata leader may take a clock for wrong that is right again.
+    /// Until this time the metadata leader may still distrust a clock that has been corrected.
     clock_in_doubt_until: Duration,
 }
 
 impl Nemesis {
-    /// The one of a run.
+    /// Draws the fault mix for a run.
     pub(crate) fn draw(config: &Config, random: &mut Random) -> Self {
         let is_possible = |kind: Kind| match kind {
             Kind::DiskLoss => config.survives_disk_loss,
@@ -163,12 +164,12 @@ impl Nemesis {
         }
     }
 
-    /// Whether faults are over, and brokers that come to an end start again at once.
+    /// True once faults have ended. Brokers that exit are then restarted at once.
     pub(crate) fn is_over(&self) -> bool {
         self.is_over
     }
 
-    /// Whether every broker is up, and none goes down any more.
+    /// True once every broker is up and none will go down again.
     pub(crate) fn is_healed(&self) -> bool {
         self.is_healed
     }
@@ -187,7 +188,7 @@ impl Nemesis {
 }
 
 impl World {
-    /// The first fault, and from it the others.
+    /// Schedules the first fault. Each fault schedules the next.
     pub(crate) fn begin_faults(&mut self) {
         self.next_fault();
     }
@@ -196,19 +197,19 @@ impl World {
         let config = &self.context.config;
         let mean = config.faulty.as_micros() as u64 / u64::from(config.faults);
         let after = match self.context.random.below(4) {
-            // Now and then one upon the other.
+            // Sometimes faults follow each other closely.
             0 => self.context.random.micros(0, mean / 6),
             _ => self.context.random.micros(mean / 3, mean * 2),
         };
         self.context.later(after, Happening::Fault);
     }
 
-    /// Whether every fault has happened.
+    /// True once all faults have been injected.
     pub(crate) fn is_through(&self) -> bool {
         self.nemesis.left == 0
     }
 
-    /// Inflicts a fault that is drawn now, and plans the next.
+    /// Injects a random fault and schedules the next one.
     pub(crate) fn fault(&mut self) {
         if self.nemesis.left == 0 {
             return;
@@ -226,9 +227,9 @@ impl World {
         }
     }
 
-    /// Something is mended.
+    /// Runs a scheduled repair or fault step.
     pub(crate) fn relieve(&mut self, relief: Relief) {
-        // Every cut was mended then; one that is there was made on purpose since.
+        // Healing has removed all cuts. Any cut that exists now was made deliberately afterwards.
         let is_late = relief.breaks() || matches!(relief, Relief::Heal(_));
         if self.nemesis.is_over && is_late {
             return;
@@ -269,8 +270,8 @@ impl World {
         }
     }
 
-    /// Everything is mended and stays so: what was planned is called off, and what is under way
-    /// comes to its end.
+    /// Repairs everything for good. Cancels scheduled faults and waits for those in progress to
+    /// end.
     pub(crate) fn heal_everything(&mut self) {
         self.nemesis.is_over = true;
         self.nemesis.left = 0;
@@ -302,7 +303,7 @@ impl World {
         }
     }
 
-    /// Whether every broker runs, and none is paused or about to stop.
+    /// True if every broker is running and none is paused or stopping.
     fn is_whole(&self) -> bool {
         self.hosts.iter().all(|host| {
             let stays = |process: &Process| !process.is_stopping();
@@ -402,7 +403,7 @@ impl World {
         !up.is_empty()
     }
 
-    /// One after the other.
+    /// Crashes and restarts all brokers, one after another.
     fn roll(&mut self) -> bool {
         let mut after = Duration::ZERO;
         for broker in self.context.config.broker_ids() {
@@ -439,7 +440,7 @@ impl World {
         self.context.later(after, Happening::Relief(Relief::Heal(cuts)));
     }
 
-    /// A broker that is likely to be missed.
+    /// Picks a random broker, with a bias towards leaders.
     fn some_important_broker(&mut self) -> Option<BrokerId> {
         match self.context.random.below(3) {
             0 => self.some_broker(),
@@ -453,7 +454,7 @@ impl World {
         brokers.filter(move |other| *other != broker)
     }
 
-    /// From now on a broker reaches the others, and is not reached by them.
+    /// Permanently cuts all dials to one broker. It can still dial the others.
     pub(crate) fn deafen_one(&mut self) -> Option<BrokerId> {
         let broker = self.some_important_broker()?;
         for other in self.others(broker) {
@@ -463,7 +464,8 @@ impl World {
         Some(broker)
     }
 
-    /// A broker reaches the others, and is not reached by them, or by one of them.
+    /// Temporarily cuts the dials to one broker, from one or all of the others. It can still dial
+    /// them.
     fn cut_dials(&mut self) -> bool {
         let Some(broker) = self.some_important_broker() else {
             return false;
@@ -559,14 +561,14 @@ impl World {
         true
     }
 
-    /// Whether every topic of the run is there.
+    /// True if all topics of the run exist.
     pub(crate) fn has_topics(&self) -> bool {
         let count = self.context.config.topics.len() + 1;
         self.newest_image()
             .is_some_and(|image| image.topics().len() == count)
     }
 
-    /// Whether nothing is missing of a disk that was lost.
+    /// True if no lost disk is still recovering.
     pub(crate) fn has_recovered_disks(&mut self) -> bool {
         self.note_recovered_disk();
         self.nemesis.lost.is_none()
@@ -615,8 +617,9 @@ impl World {
         true
     }
 
-    /// A wall clock jumps, by an hour or by years. The others tell the true time, and have told it:
-    /// two that were wrong by as much within a session are most of three, and believed.
+    /// Makes one wall clock jump, by an hour or by years. All other clocks must be correct and have
+    /// been so for a while. Two clocks with the same error within one session would be a majority
+    /// of three, and would be trusted.
     fn jump_clock(&mut self) -> bool {
         const HOUR_MS: i64 = 60 * 60 * 1000;
         const JUMPS_MS: [i64; 4] = [-24 * HOUR_MS, -HOUR_MS, HOUR_MS, 87_600 * HOUR_MS];
@@ -646,7 +649,7 @@ impl World {
         }
     }
 
-    /// A broker's disk is found to hold the others up, and healthy again some time later.
+    /// Marks a broker's disk as slow, and as healthy again some time later.
     fn mark_some(&mut self) -> bool {
         let Some(broker) = self.some_broker() else {
             return false;
@@ -676,9 +679,9 @@ impl World {
         is_marked
     }
 
-    /// Has a broker marked as healthy once its time is over. As the product does, it looks again
-    /// for as long as the run lasts: a word can be lost with the metadata leader that took it, and
-    /// the mark itself can be decided late.
+    /// Marks a broker as healthy once its slow period has ended. Like the real broker, this keeps
+    /// checking for the rest of the run. The proposal can be lost with the metadata leader, and the
+    /// slow mark itself can commit late.
     fn unmark(&mut self, broker: BrokerId) {
         let image = self.newest_image();
         let known = image.as_ref().and_then(|image| image.broker(broker));
@@ -691,7 +694,7 @@ impl World {
             .later(LOOK_AT_DISKS, Happening::Relief(Relief::Unmark(broker)));
     }
 
-    /// Has the metadata leader mark a broker, if there is one.
+    /// Has the metadata leader, if there is one, mark a broker's disk.
     fn mark(&mut self, broker: BrokerId, disk: DiskPace) -> bool {
         let leader = self.metadata_leader();
         let process = leader.and_then(|leader| self.hosts[Self::index_of(leader)].process.as_mut());
@@ -728,9 +731,9 @@ impl World {
         true
     }
 
-    /// A leadership hops away from a leader that does not see it, to a replica that lacks its
-    /// newest records, and back when that one dies: what a third replica had said to the leader
-    /// before is heard only then.
+    /// Moves a leadership away from a paused leader to a replica that lacks its latest records, and
+    /// back when that replica crashes. Only then does the old leader receive a third replica's
+    /// earlier messages.
     fn hop(&mut self) -> bool {
         let Some(image) = self.newest_image() else {
             return false;
@@ -774,7 +777,7 @@ impl World {
         true
     }
 
-    /// Every partition of the users' topics.
+    /// Returns all partitions of the user topics.
     pub(crate) fn partitions(&self) -> Vec<TopicIdPartition> {
         self.context.config.partitions()
     }

@@ -1,5 +1,6 @@
-//! What notices each mutant. `tidelog-sim --all-mutants` looks for it afresh and prints these
-//! lines, and those of the table in `docs/replication.md`; `--known-mutants` runs them.
+//! The seeds and invariants that catch each mutant. `tidelog-sim --all-mutants` searches for them
+//! again, and prints the lines for this file and for the table in `docs/replication.md`.
+//! `--known-mutants` runs them.
 
 use std::fmt::Display;
 
@@ -9,7 +10,8 @@ use tidelog_types::mutant::Mutant;
 use crate::recorder::Broken;
 use crate::recorder::Broken::Invariant as By;
 
-/// The first seed that notices each, and by what. A run that panics notices, too.
+/// The first seed that catches each mutant, and the resulting failure. A panic also counts as
+/// caught.
 pub const KNOWN: [(Mutant, u64, Broken); 51] = [
     (Mutant::AcknowledgeBeforeSync, 0, By(Invariant::P18)),
     (Mutant::CountUnsyncedLeader, 0, By(Invariant::P18)),
@@ -64,10 +66,12 @@ pub const KNOWN: [(Mutant, u64, Broken); 51] = [
     (Mutant::LeadOnAfterRestart, 8, By(Invariant::M26)),
 ];
 
-/// About what is not simulated, and where they are noticed, by these invariants: the storage of the
-/// real Raft and the log files in the crash tests of their crates, topics that are made anew under
-/// their names and classic groups in the random schedules of the group crate; topics that are
-/// purged, and a disk that forgets what one other voter alone has, in directed scenarios.
+/// Mutants that random runs do not cover, with the kind of test and the invariant that catch them.
+///
+/// - The storage of the real Raft, and the log files: crash tests of their crates.
+/// - Recreated topics and classic groups: random schedules of the group crate.
+/// - Purged topics, and a disk that loses entries which only one other voter has: directed
+///   scenarios.
 pub const ELSEWHERE: [(Mutant, &str, &str); 15] = [
     (Mutant::AnswerVoteBeforeSync, "crash test", Invariant::M30.name()),
     (
@@ -106,8 +110,8 @@ pub const ELSEWHERE: [(Mutant, &str, &str); 15] = [
     (Mutant::KeepTornFrames, "crash test", Invariant::C2.name()),
 ];
 
-/// The invariant by which a mutant must be noticed, where others notice it, too, and it is the one
-/// that looks at the rule itself.
+/// Returns the invariant that must catch a mutant. Set for mutants that several invariants catch,
+/// to select the one that checks the broken rule directly.
 pub const fn own(mutant: Mutant) -> Option<Invariant> {
     match mutant {
         Mutant::AnswerDuplicateEarly => Some(Invariant::P24),
@@ -117,7 +121,7 @@ pub const fn own(mutant: Mutant) -> Option<Invariant> {
     }
 }
 
-/// Those that the simulation must notice.
+/// Returns the mutants that the simulation must catch.
 pub fn simulated() -> impl Iterator<Item = Mutant> {
     let is_elsewhere = |mutant| ELSEWHERE.iter().any(|(other, ..)| *other == mutant);
     Mutant::ALL
@@ -125,7 +129,7 @@ pub fn simulated() -> impl Iterator<Item = Mutant> {
         .filter(move |mutant| !is_elsewhere(*mutant))
 }
 
-/// A line of [`KNOWN`].
+/// Formats one line of [`KNOWN`].
 pub fn line(mutant: Mutant, seed: u64, broken: Broken) -> String {
     let by = match broken {
         Broken::Invariant(invariant) => format!("By(Invariant::{invariant})"),

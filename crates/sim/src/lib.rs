@@ -1,48 +1,48 @@
-//! Deterministic simulation of whole clusters: the shipped code of `replica`, `cluster`,
+//! Deterministic simulation of whole clusters: the production code of `replica`, `cluster`,
 //! `coordinator`, `group` and `producer` on simulated disks, network and time.
 //!
-//! [`run()`] draws a cluster, its clients and what breaks from a seed, and lets them live for some
-//! minutes of virtual time on one thread. The history of that is checked while it is written, by
-//! [`tidelog_history`]. The same seed gives the same history.
+//! [`run()`] derives a cluster, its clients and its faults from a seed, and runs them for a few
+//! minutes of virtual time on one thread. [`tidelog_history`] checks the history as it is written.
+//! The same seed always gives the same history.
 //!
-//! - `schedule`, `random`, `context`: virtual time, chance, and what everything shares
-//! - `disk`, `network`: what forgets, delays and breaks
+//! - `schedule`, `random`, `context`: virtual time, randomness and shared state
+//! - `disk`, `network`: data loss, delays and broken connections
 //! - `raft`: the metadata log
-//! - `broker`: a broker's process, the drivers around the pure crates
-//! - `clients`: producers, readers, members of a group
-//! - `config`, `faults`, `world`: what a run is of, what breaks in it, and the loop of events
-//! - [`mod@run`], `recorder`, `panics`: a run from its seed to its verdict
-//! - [`report`]: many runs, and what is said of them
-//! - [`scenario`]: stories that are told on such a cluster, in which nothing is drawn
-//! - `known`, in a build with mutants: what notices each
+//! - `broker`: a broker process, that is, the drivers around the pure crates
+//! - `clients`: producers, readers and group members
+//! - `config`, `faults`, `world`: a run's configuration, its faults, and the event loop
+//! - [`mod@run`], `recorder`, `panics`: one run, from seed to verdict
+//! - [`report`]: many runs and their summary
+//! - [`scenario`]: scripted tests on a simulated cluster, without random faults
+//! - `known` (only in builds with mutants): the seeds that catch each mutant
 //!
-//! # What is a model, and what is not there
+//! # What is modelled, and what is missing
 //!
-//! What decides is what ships: the crates `replica`, `cluster`, `coordinator`, `group` and
-//! `producer`, and `history` that judges. What drives them in a broker or a client is not:
-//! `broker`, `clients`, `raft` and `disk` stand for it, and a bug of the real drivers is for the
-//! tests of those, the torture and the crash tests to find.
+//! All decision logic is production code: the crates `replica`, `cluster`, `coordinator`, `group`
+//! and `producer`, and the checker in `history`. The drivers are not. `broker`, `clients`, `raft`
+//! and `disk` replace them. Bugs in the real drivers are left to their own tests, the torture tests
+//! and the crash tests.
 //!
-//! - **openraft** and its storage: `raft` is a small Raft of its own that keeps the same promises.
-//!   Every node has the whole log, nothing is purged and no snapshot is sent; a node that starts
-//!   builds its image from its own snapshot and the entries behind that. The real ones are tested
-//!   in the crate `metadata`.
-//! - **RocksDB**: `disk` is [`tidelog_log::disk`], the model that passes the suite of every store:
-//!   one log for all partitions, of which a crash leaves a prefix. It never
-//!   returns damaged bytes, and frees no space. It never runs full; coordinators are refused now
-//!   and then as if it did.
-//! - **gRPC**, protobuf and the encoding of records: messages are values, batches are headers with
-//!   numbered records, of which each is its own. A stream has no flow control, so no back-pressure
-//!   is met. Of the limits of bytes those of a follower's stream are, which are drawn small.
-//! - **Time**: each process has a clock that starts anywhere and is off by up to 1 % (the Raft's
-//!   timers go by the true time). Their time of day is the same, unless one jumps. Some topics keep
-//!   their records for seconds; the expiry of offsets and of producers is not simulated.
-//! - **Administration**: random runs delete topics and restore them, add partitions, and upgrade
-//!   brokers. They never purge a topic, make one anew under its name, or go back to an older
-//!   program; stories do ([`scenario`]). Without a committed offset members begin at the log start.
-//!   Unclean elections, and produces of `acks=1` and `acks=0`, do not occur.
-//! - **Threads**: a driver's turn is not interrupted. What a broker reads or writes beside it
-//!   happens in turns of its own, at random later times.
+//! - **openraft** and its storage: `raft` is a small, separate Raft with the same guarantees. Every
+//!   node has the whole log. Nothing is purged, and no snapshot is sent. A starting node builds its
+//!   image from its own snapshot and the entries after it. The real implementation is tested in the
+//!   crate `metadata`.
+//! - **RocksDB**: `disk` is [`tidelog_log::disk`], the model that passes the same test suite as
+//!   every store. It has one log for all partitions, and a crash leaves a prefix of it. It never
+//!   returns corrupt bytes, frees no space and never fills up. Coordinators occasionally get an
+//!   injected disk-full error.
+//! - **gRPC**, protobuf and record encoding: messages are plain values, and batches are headers
+//!   with uniquely numbered records. Streams have no flow control, so there is no back-pressure.
+//!   The only byte limits are those of a follower's stream, and they are drawn small.
+//! - **Time**: each process has a clock with an arbitrary origin and up to 1 % drift. Raft timers
+//!   use the true time. Wall clocks agree unless one jumps. Some topics retain records for only
+//!   seconds. Expiry of offsets and producers is not simulated.
+//! - **Administration**: random runs delete and restore topics, add partitions and upgrade brokers.
+//!   Only scenarios ([`scenario`]) purge a topic, recreate it under the same name, or downgrade a
+//!   broker. Members without a committed offset start at the log start. There are no unclean
+//!   elections, and no produces with `acks=1` or `acks=0`.
+//! - **Threads**: a driver's step is never interrupted. A broker's background reads and writes run
+//!   as separate steps at random later times.
 
 mod broker;
 mod clients;

@@ -1,4 +1,4 @@
-//! `tidelog-sim`: runs seeds, and says what came of them. Exit code 1 if one of them breaks an
+//! `tidelog-sim` runs seeds and reports the results. It exits with code 1 if a run violates an
 //! invariant.
 
 use std::ops::Range;
@@ -10,41 +10,41 @@ use clap::Parser;
 use tidelog_sim::report::{Report, describe, run_seeds};
 use tidelog_sim::{Options, run};
 
-/// How often figures are shown while seeds are run.
+/// Interval between progress reports.
 const PROGRESS: Duration = Duration::from_secs(10);
-/// Which seeds are run unless others are asked for.
+/// The seeds that are run by default.
 const SEEDS: Range<u64> = 0..200;
-/// How many seeds are run between two notes of where to go on.
+/// Number of seeds between two updates of the resume file.
 const NOTED: u64 = 200;
 
 /// Deterministic simulation of whole clusters.
 #[derive(Debug, Parser)]
 #[command(name = "tidelog-sim", version)]
 struct Arguments {
-    /// The seeds to run: from the first to before the last. By default 0..200; 0..500 to look for
+    /// The seeds to run, excluding the upper bound. Default: 0..200, or 0..500 when searching for
     /// mutants
     #[arg(long, value_name = "A..B", value_parser = seeds)]
     seeds: Option<Range<u64>>,
-    /// Run this seed alone.
+    /// Run only this seed.
     #[arg(long, value_name = "N", conflicts_with = "seeds")]
     seed: Option<u64>,
     /// Print every event of the run.
     #[arg(long, requires = "seed")]
     trace: bool,
-    /// How many runs at a time.
+    /// Number of parallel runs.
     #[arg(long, default_value_t = 2)]
     jobs: usize,
-    /// A file that holds the next seed to run; it is kept up to date, so that a long search may be
-    /// interrupted.
+    /// A file that holds the next seed to run. It is kept up to date, so that a long search can be
+    /// resumed.
     #[arg(long, value_name = "FILE")]
     resume: Option<PathBuf>,
     /// Break this rule on purpose; only in a build with the feature `mutants`.
     #[arg(long, value_name = "NAME")]
     mutant: Option<String>,
-    /// Every mutant: exit code 1 if one of them is not noticed within the seeds.
+    /// Test every mutant. Exits with code 1 if one is not caught within the seeds.
     #[arg(long, conflicts_with_all = ["mutant", "seed"])]
     all_mutants: bool,
-    /// Every mutant, each with a seed that is known to notice it: exit code 1 if one does not.
+    /// Test every mutant with the seed known to catch it. Exits with code 1 if one is not caught.
     #[arg(long, conflicts_with_all = ["mutant", "seed", "seeds", "all_mutants"])]
     known_mutants: bool,
 }
@@ -103,7 +103,7 @@ fn begin(arguments: &Arguments) -> Result<bool, String> {
     Ok(conclude(arguments, &report))
 }
 
-/// Says what came of it; whether all is as it should be.
+/// Prints the result. Returns true if no run failed.
 fn conclude(arguments: &Arguments, report: &Report) -> bool {
     let Some(failed) = &report.failed else {
         print!("{}", report.figures());
@@ -140,7 +140,7 @@ fn seeds(text: &str) -> Result<Range<u64>, String> {
     Ok(range)
 }
 
-/// The seeds that are left.
+/// Returns the seeds that remain to be run.
 fn resumed(arguments: &Arguments) -> Result<Range<u64>, String> {
     let seeds = arguments.seeds.clone().unwrap_or(SEEDS);
     let Some(file) = arguments.resume.as_deref().filter(|file| file.exists()) else {
@@ -193,7 +193,7 @@ mod mutants {
 
     use super::Arguments;
 
-    /// Each mutant must be noticed within these seeds.
+    /// Every mutant must be caught within these seeds.
     const SEEDS: Range<u64> = 0..500;
 
     pub(crate) fn by_name(name: Option<&str>) -> Result<Option<Mutant>, String> {
@@ -209,7 +209,7 @@ mod mutants {
         switch_here(mutant);
     }
 
-    /// Runs the seed that is known to notice each mutant: by the same invariant.
+    /// Runs each mutant's known seed, and checks that the same invariant still catches it.
     pub(crate) fn run_known() -> Result<bool, String> {
         let mut all_noticed = true;
         for (mutant, seed, known) in KNOWN {
@@ -234,7 +234,7 @@ mod mutants {
         Ok(all_noticed)
     }
 
-    /// Looks for the first seed that notices each mutant, and prints what is to be known of them.
+    /// Searches for the first seed that catches each mutant, and prints the resulting tables.
     pub(crate) fn hunt_all(arguments: &Arguments) -> Result<bool, String> {
         if arguments.jobs == 0 {
             return Err("--jobs 0 runs nothing".to_owned());
@@ -259,7 +259,8 @@ mod mutants {
         Ok(all_noticed)
     }
 
-    /// The first seed that notices a mutant, by the invariant that must, and by what it does.
+    /// Returns the first seed that catches a mutant, and the failure. If the mutant has a required
+    /// invariant, only that one counts.
     fn hunt(mutant: Mutant, mut seeds: Range<u64>, jobs: usize) -> Option<(u64, Broken)> {
         while !seeds.is_empty() {
             let report = run_seeds(seeds.clone(), jobs, || switch_here(Some(mutant)), |_| ());

@@ -1,4 +1,4 @@
-//! What brokers and clients say to each other.
+//! Messages between brokers and clients.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -26,7 +26,7 @@ pub(crate) enum Site {
     Client(u32),
 }
 
-/// A process on a machine. What was meant for one life of it never reaches another.
+/// A process on a machine. A message for one incarnation never reaches another.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Address {
     pub(crate) site: Site,
@@ -34,7 +34,7 @@ pub(crate) struct Address {
 }
 
 impl Address {
-    /// The broker whose process it is, if it is one's.
+    /// Returns the broker id, or `None` for a client.
     pub(crate) fn broker(self) -> Option<BrokerId> {
         match self.site {
             Site::Broker(broker) => Some(broker),
@@ -43,7 +43,7 @@ impl Address {
     }
 }
 
-/// What a connection is for.
+/// The purpose of a connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Lane {
     /// A broker's session with the metadata leader.
@@ -72,10 +72,10 @@ pub(crate) enum Message {
     HeartbeatAnswer {
         sequence: u64,
         answer: HeartbeatAnswer,
-        /// The cluster's, if enough brokers agree on it.
+        /// The cluster time, if enough brokers agree on it.
         time: Option<ClusterTime>,
     },
-    /// Of a follower. Empty: a sign of life.
+    /// A follower's request. An empty one is a keepalive.
     ReplicaFetch(Request),
     ReplicaAnswer {
         answers: Vec<FollowerAnswer<Vec<Batch>>>,
@@ -94,7 +94,7 @@ pub(crate) enum Message {
         partition: TopicIdPartition,
         leader_epoch: Option<LeaderEpoch>,
         payload: Arc<Payload>,
-        /// How long the answer may take.
+        /// Maximum time that the broker may take to respond.
         timeout: Duration,
     },
     Produced {
@@ -106,8 +106,8 @@ pub(crate) enum Message {
 }
 
 impl Message {
-    /// Whether it answers one that the other side had sent without a connection: it comes back the
-    /// way that the question took.
+    /// True for a response to a connectionless request. It returns over the path that the request
+    /// took.
     pub(crate) fn is_answer(&self) -> bool {
         match self {
             Self::Raft(message) => message.is_answer(),
@@ -117,22 +117,22 @@ impl Message {
     }
 }
 
-/// What a broker says on its session with the metadata leader.
+/// A broker's heartbeat to the metadata leader.
 #[derive(Debug, Clone)]
 pub(crate) struct Heartbeat {
     pub(crate) epoch: BrokerEpoch,
     pub(crate) sequence: u64,
-    /// Whom it cannot reach.
+    /// The brokers that the sender cannot reach.
     pub(crate) unreachable: Vec<BrokerId>,
-    /// How far it is with removing what was purged.
+    /// The metadata index up to which the sender has removed purged topics.
     pub(crate) acted: MetadataIndex,
-    /// What its wall clock tells.
+    /// The sender's wall clock time.
     pub(crate) wall_ms: i64,
-    /// The feature level of its program.
+    /// The feature level that the sender's binary supports.
     pub(crate) speaks: FeatureLevel,
 }
 
-/// What came of a proposal.
+/// The result of a proposal.
 #[derive(Debug, Clone)]
 pub(crate) enum Proposed {
     Applied(Outcome),
@@ -140,14 +140,14 @@ pub(crate) enum Proposed {
     Indeterminate,
 }
 
-/// What a producer's batch holds.
+/// The contents of a producer's batch.
 #[derive(Debug)]
 pub(crate) struct Payload {
     pub(crate) values: Vec<Value>,
     pub(crate) stamp: Option<ProducerStamp>,
 }
 
-/// A client's question.
+/// A client's request.
 #[derive(Debug, Clone)]
 pub(crate) enum Ask {
     Metadata,
@@ -159,15 +159,15 @@ pub(crate) enum Ask {
         max_batches: usize,
         max_wait: Duration,
     },
-    /// Where the log begins and where it ends for consumers.
+    /// Queries the log start and the end offset visible to consumers.
     Ends {
         partition: TopicIdPartition,
         leader_epoch: Option<LeaderEpoch>,
     },
-    /// Deletes old records: all that are committed but the newest.
+    /// Deletes all committed records except the latest `back`.
     DeleteRecords {
         partition: TopicIdPartition,
-        /// How many offsets below the high watermark stay.
+        /// Number of offsets below the high watermark to keep.
         back: u64,
     },
     Commit {
@@ -183,17 +183,17 @@ pub(crate) enum Ask {
     },
 }
 
-/// A broker's answer.
+/// A broker's response.
 #[derive(Debug, Clone)]
 pub(crate) enum Answer {
-    /// Every partition with its leader, as this broker knows.
+    /// Every partition and its leader, as known to this broker.
     Metadata(Vec<(TopicIdPartition, Option<BrokerId>, LeaderEpoch)>),
     Producer(ProducerId),
     Fetched {
         batches: Vec<Batch>,
         log_start: Offset,
         leader_epoch: LeaderEpoch,
-        /// Where to read on.
+        /// The next offset to fetch.
         next: Offset,
     },
     Ends {
@@ -207,7 +207,7 @@ pub(crate) enum Answer {
     Refused(Refusal),
 }
 
-/// What a member says on its stream.
+/// A message from a member on its stream.
 #[derive(Debug, Clone)]
 pub(crate) enum MemberSays {
     Join(Box<Join>),

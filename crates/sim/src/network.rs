@@ -1,8 +1,8 @@
-//! The network: connections that keep order, datagrams that do not, cuts, and what breaks by them.
+//! The simulated network: ordered connections, unordered datagrams, and cuts.
 //!
-//! What is sent over a cut path is held back, as a transport that sends again would: it arrives
-//! when the path heals, unless an end has lost patience with the connection before that. A process
-//! that dies closes its connections, after what it had sent.
+//! Data sent over a cut path is held back, as with a retransmitting transport. It arrives when the
+//! path heals, unless the connection times out first. When a process dies, its connections close
+//! after the data that it has already sent.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -19,7 +19,7 @@ pub(crate) struct Handle {
     side: usize,
 }
 
-/// What travels on a connection.
+/// An item in transit on a connection.
 #[derive(Debug, Clone)]
 pub(crate) enum Item {
     Open,
@@ -28,29 +28,29 @@ pub(crate) enum Item {
     Close,
 }
 
-/// What a process or a client hears of the network.
+/// A network event delivered to a process or client.
 #[derive(Debug, Clone)]
 pub(crate) enum Heard {
-    /// Somebody opened a connection to this process.
+    /// A peer opened a connection to this process.
     Accepted {
         handle: Handle,
         from: Address,
         lane: Lane,
     },
-    /// A connection that this one opened is open.
+    /// An outgoing connection has been established.
     Opened(Handle),
     /// A message on a connection.
     Said(Handle, Message),
-    /// A connection is gone, or never came about.
+    /// A connection was closed, or could not be established.
     Closed(Handle),
     /// A message without a connection.
     Datagram(Address, Message),
-    /// A dial came to its end: whether something listens.
+    /// The result of a dial. `refused` is true if nothing was listening.
     Dialled { id: u64, refused: bool },
 }
 
 impl Heard {
-    /// The connection that it belongs to.
+    /// Returns the connection that the event belongs to.
     pub(crate) fn handle(&self) -> Option<Handle> {
         match self {
             Self::Accepted { handle, .. }
@@ -72,9 +72,9 @@ struct Connection {
 struct End {
     address: Address,
     is_open: bool,
-    /// Nothing that was sent later arrives before then.
+    /// Earliest arrival time for the next item. Keeps the items in order.
     clear_at: Duration,
-    /// What waits for the path to this end to heal.
+    /// Items waiting for the path to this end to heal.
     held: VecDeque<Item>,
 }
 
@@ -83,31 +83,32 @@ struct End {
 pub(crate) struct Network {
     connections: BTreeMap<u64, Connection>,
     cut: BTreeSet<(Site, Site)>,
-    /// Which broker cannot dial which other one, and since when.
+    /// Pairs of brokers in which the first cannot dial the second, with the time of the cut.
     cut_dials: BTreeMap<(BrokerId, BrokerId), Duration>,
     next: u64,
 }
 
-/// What is cut, and can be mended.
+/// A network cut that can be healed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Cut {
     /// Nothing gets from one site to the other.
     Path(Site, Site),
-    /// What the first broker says to the second is lost with the answers, on connections that the
-    /// first one opened and without any. The second reaches the first.
+    /// The first broker cannot dial the second. This affects both directions of the connections
+    /// that it opened, and its datagrams and their responses. The second broker can still dial the
+    /// first.
     Dials(BrokerId, BrokerId),
 }
 
-/// Whether somebody listens at a broker's address, and who.
+/// The process that listens at a broker's address, if any.
 pub(crate) type Listener = Option<Address>;
 
 impl Network {
-    /// Whether nothing gets from one site to the other.
+    /// True if nothing gets from one site to the other.
     pub(crate) fn is_cut(&self, from: Site, to: Site) -> bool {
         self.cut.contains(&(from, to))
     }
 
-    /// Whether what one site asks of the other is lost, or the answer to it.
+    /// True if requests from `dialler` to `callee`, and their responses, are lost.
     pub(crate) fn is_dial_cut(&self, dialler: Site, callee: Site) -> bool {
         match (dialler, callee) {
             (Site::Broker(from), Site::Broker(to)) if !self.cut_dials.is_empty() => {
@@ -117,12 +118,12 @@ impl Network {
         }
     }
 
-    /// Whether one broker could not dial the other at any time since a moment.
+    /// True if `from` has been unable to dial `to` for the whole time since `since`.
     pub(crate) fn has_cut_dials(&self, from: BrokerId, to: BrokerId, since: Duration) -> bool {
         self.cut_dials.get(&(from, to)).is_some_and(|cut| *cut <= since)
     }
 
-    /// Cuts a way.
+    /// Applies a cut.
     pub(crate) fn cut(&mut self, cut: Cut, now: Duration) {
         match cut {
             Cut::Path(from, to) => {
@@ -141,7 +142,7 @@ impl Network {
 }
 
 impl Context {
-    /// How long a message takes.
+    /// Draws the latency of a message.
     pub(crate) fn delay(&mut self, from: Site, to: Site) -> Duration {
         let random = &mut self.random;
         if from == to {
@@ -154,7 +155,8 @@ impl Context {
         }
     }
 
-    /// Opens a connection to a broker. The end of it says `Opened` or `Closed`, or nothing at all.
+    /// Opens a connection to a broker. The caller later receives `Opened`, `Closed`, or nothing at
+    /// all.
     pub(crate) fn open(&mut self, from: Address, to: BrokerId, lane: Lane) -> Handle {
         let connection = self.network.next;
         self.network.next += 1;
@@ -176,7 +178,7 @@ impl Context {
         Handle { connection, side: 0 }
     }
 
-    /// Says something on a connection; into the void if that is gone.
+    /// Sends a message on a connection. It is dropped if the connection is gone.
     pub(crate) fn say(&mut self, handle: Handle, message: Message) {
         self.put(handle.connection, 1 - handle.side, Item::Message(message));
     }
@@ -189,7 +191,7 @@ impl Context {
         }
     }
 
-    /// Sends a message without a connection: it may be lost.
+    /// Sends a datagram, which may be lost.
     pub(crate) fn send(
         &mut self,
         from: Address,
@@ -209,7 +211,7 @@ impl Context {
         );
     }
 
-    /// Looks whether something listens at a broker's address.
+    /// Probes whether a process is listening at a broker's address.
     pub(crate) fn dial(&mut self, from: Address, to: BrokerId, id: u64) {
         let at = self.now + self.delay(from.site, Site::Broker(to));
         self.schedule.plan(at, Happening::Dial { from, to, id });
@@ -236,7 +238,8 @@ impl Context {
         }
     }
 
-    /// Something arrives at an end of a connection: says who hears what.
+    /// Handles an item that arrives at one end of a connection. Returns the recipient and its
+    /// event.
     pub(crate) fn arrive(
         &mut self,
         id: u64,
@@ -290,7 +293,7 @@ impl Context {
         }
     }
 
-    /// A process is gone: its connections close.
+    /// Closes all connections of a process that has died.
     pub(crate) fn die(&mut self, address: Address) {
         let ends: Vec<_> = self
             .network
@@ -307,8 +310,7 @@ impl Context {
         }
     }
 
-    /// Breaks a connection that is still stuck: an end that waits at it lost patience. Gives who
-    /// then hears of it.
+    /// Breaks a connection that is still stuck after its timeout. Returns the resulting events.
     pub(crate) fn lose_patience(&mut self, id: u64) -> Vec<(Address, Heard)> {
         let stuck = self
             .network
@@ -318,7 +320,7 @@ impl Context {
         if stuck { self.sever(id) } else { Vec::new() }
     }
 
-    /// Breaks every connection between two sites; what is on its way is lost.
+    /// Breaks every connection between two sites. Items in transit are lost.
     pub(crate) fn sever_between(&mut self, one: Site, other: Site) -> Vec<(Address, Heard)> {
         let between = |connection: &Connection| {
             let sites = connection.ends.each_ref().map(|end| end.address.site);
@@ -344,7 +346,7 @@ impl Context {
             .collect()
     }
 
-    /// Mends a way, or all: what was held back arrives.
+    /// Heals one cut, or all cuts for `None`. Held items are then delivered.
     pub(crate) fn heal(&mut self, cut: Option<Cut>) {
         let network = &mut self.network;
         match cut {

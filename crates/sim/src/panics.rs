@@ -1,7 +1,7 @@
-//! Panics of runs: caught, with what was said and where.
+//! Catches panics in runs, with their message and location.
 //!
-//! Where a program panics only its hook is told, and there is one for the whole process. Ours takes
-//! what a run says and leaves everything else to the hook that was there before.
+//! Only the panic hook receives the location, and the hook is process-wide. Our hook captures
+//! panics of runs and passes all others to the previous hook.
 
 use std::backtrace::{Backtrace, BacktraceStatus};
 use std::cell::{Cell, RefCell};
@@ -9,13 +9,14 @@ use std::panic::{AssertUnwindSafe, catch_unwind, set_hook, take_hook};
 use std::sync::Once;
 
 thread_local! {
-    /// Whether this thread is in a run.
+    /// True while this thread is in a run.
     static RUNNING: Cell<bool> = const { Cell::new(false) };
-    /// What its panic said.
+    /// The message of the run's panic.
     static SAID: RefCell<Option<String>> = const { RefCell::new(None) };
 }
 
-/// Does something; an error says how it panicked. What it had changed by then is as it left it.
+/// Runs `act` and returns the panic message as an error if it panics. Changes made before the panic
+/// are not rolled back.
 pub(crate) fn caught(act: impl FnOnce()) -> Result<(), String> {
     hook();
     RUNNING.set(true);

@@ -1,13 +1,13 @@
-//! The one source of chance of a run.
+//! The only source of randomness in a run.
 
 use std::time::Duration;
 
-/// A SplitMix64 generator: the same numbers for the same seed, on every machine and for ever.
+/// A SplitMix64 generator. A seed gives the same numbers on every machine and in every version.
 #[derive(Debug, Clone)]
 pub(crate) struct Random(u64);
 
 impl Random {
-    /// The numbers of a seed.
+    /// Creates a generator from a seed.
     pub(crate) const fn new(seed: u64) -> Self {
         Self(seed.wrapping_mul(0x9E37_79B9_7F4A_7C15) ^ 0x5851_F42D_4C95_7F2D)
     }
@@ -21,32 +21,32 @@ impl Random {
         mixed ^ (mixed >> 31)
     }
 
-    /// A number below `bound`, which is at least 1.
+    /// Draws a number below `bound`, which must be at least 1.
     pub(crate) fn below(&mut self, bound: u64) -> u64 {
         ((u128::from(self.next()) * u128::from(bound)) >> 64) as u64
     }
 
-    /// A number from `low` to `high`, both included.
+    /// Draws a number from `low` to `high` inclusive.
     pub(crate) fn between(&mut self, low: u64, high: u64) -> u64 {
         low + self.below(high - low + 1)
     }
 
-    /// True `chance` times in a thousand.
+    /// Returns true with a probability of `chance` per thousand.
     pub(crate) fn per_mille(&mut self, chance: u64) -> bool {
         self.below(1000) < chance
     }
 
-    /// A time from `low` to `high` microseconds.
+    /// Draws a duration from `low` to `high` microseconds.
     pub(crate) fn micros(&mut self, low: u64, high: u64) -> Duration {
         Duration::from_micros(self.between(low, high))
     }
 
-    /// A time from `low` to `high` milliseconds.
+    /// Draws a duration from `low` to `high` milliseconds.
     pub(crate) fn millis(&mut self, low: u64, high: u64) -> Duration {
         self.micros(low * 1000, high * 1000)
     }
 
-    /// One of several; `None` of none.
+    /// Picks a random element. `None` if the slice is empty.
     pub(crate) fn pick<T: Copy>(&mut self, from: &[T]) -> Option<T> {
         (!from.is_empty()).then(|| from[self.below(from.len() as u64) as usize])
     }

@@ -1,5 +1,5 @@
-//! The history of a run as it is written: handed to the checker, counted, and its newest part kept
-//! to be shown.
+//! Records a run's history: passes events to the checker, counts them, and keeps the latest for
+//! display.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt::{self, Debug};
@@ -9,31 +9,31 @@ use tidelog_history::event::Name;
 use tidelog_history::{Checker, Digest, Event, Invariant, Violation, What};
 use tidelog_types::{LeaderEpoch, Offset, PartitionIndex};
 
-/// Events that are kept to be shown with a violation.
+/// Number of events kept for display with a violation.
 const KEPT: usize = 400;
 
-/// What a run got to: a run that never gets somewhere proves nothing about it.
+/// Coverage counters of a run. A run proves nothing about situations that it never reached.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Seen {
-    /// Events of the history.
+    /// Events in the history.
     pub events: u64,
-    /// Things that broke.
+    /// Faults that were injected.
     pub faults: u64,
-    /// Answered requests of clients.
+    /// Client requests that got a response.
     pub operations: u64,
     /// Records whose produce was acknowledged.
     pub acknowledged: u64,
-    /// Produces whose fate their producer never learned.
+    /// Produces whose outcome the producer never learned.
     pub unknown: u64,
-    /// Produces that were answered as duplicates.
+    /// Produces that were recognized as duplicates.
     pub duplicates: u64,
-    /// Log tails that were cut off.
+    /// Log tails that were truncated.
     pub truncations: u64,
-    /// Producers' states that were rebuilt from a log.
+    /// Producer states that were rebuilt from a log.
     pub rebuilds: u64,
-    /// Followers' fetches that waited for a turn to read the disk.
+    /// Follower fetches that had to wait for their turn to read the disk.
     pub deferred_fetches: u64,
-    /// Leaderships that began.
+    /// Partition leaderships that began.
     pub leaderships: u64,
     /// Leaders that came from the eligible leader replicas.
     pub elected_from_elr: u64,
@@ -43,66 +43,66 @@ pub struct Seen {
     pub fencings: u64,
     /// Brokers that fenced themselves.
     pub self_fencings: u64,
-    /// Logs of coordinators that were cut after a snapshot.
+    /// Coordinator logs that were trimmed after a snapshot.
     pub cut_logs: u64,
-    /// Proposals of a broker about another one that the metadata leader refused.
+    /// Forged proposals that the metadata leader refused.
     pub forgeries: u64,
     /// Leaderships of the metadata log.
     pub metadata_leaders: u64,
-    /// Metadata leaders that gave their office up because nobody reached them.
+    /// Metadata leaders that stepped down because they were unreachable.
     pub resignations: u64,
-    /// Runs in which one broker ceased to be reached by the others, and they went on.
+    /// Runs in which one broker became unreachable and the others carried on.
     pub deafened: u64,
-    /// Voters whose disk was lost and whose place another directory took.
+    /// Voters that lost their disk and were replaced by a new directory.
     pub voters_replaced: u64,
     /// Coordinators that began to serve.
     pub coordinators: u64,
-    /// Members that were removed for their silence.
+    /// Members that were removed after a timeout.
     pub members_removed: u64,
     /// Commits that were acknowledged.
     pub commits: u64,
-    /// Commits of members that were no longer what they took themselves for, refused.
+    /// Commits from zombie members that were refused.
     pub zombie_commits: u64,
-    /// Coordinators that loaded anew in the same leadership.
+    /// Coordinators that reloaded within the same leadership.
     pub interrupted_coordinators: u64,
-    /// Decisions of coordinators of which the log took a part and refused the rest.
+    /// Coordinator decisions that were only partly appended.
     pub cut_decisions: u64,
-    /// Members that were cut off because they did not read what they were told.
+    /// Members that were disconnected for not reading their stream.
     pub slow_members: u64,
     /// Groups that were deleted.
     pub deleted_groups: u64,
-    /// Produces refused for too small an ISR.
+    /// Produces refused because the ISR was too small.
     pub under_min_isr: u64,
     /// Log starts that were moved.
     pub trims: u64,
-    /// Answered, once they could not come back.
+    /// Record deletions that were committed and acknowledged.
     pub deletions: u64,
-    /// Logs that retention took something of.
+    /// Logs that were trimmed by retention.
     pub expiries: u64,
-    /// Batches that lost records to newer ones of their keys.
+    /// Batches that lost records to compaction.
     pub compacted_batches: u64,
-    /// Headers that took the place of several batches.
+    /// Empty headers that replaced several batches.
     pub merged_batches: u64,
-    /// Followers' logs that ended within one of them.
+    /// Merged headers that were sent in part, because the follower's log ended inside them.
     pub cut_batches: u64,
-    /// Batches with records that were sent to a follower whose log starts inside of them.
+    /// Batches with records that were sent to a follower whose log starts inside them.
     pub trimmed_batches: u64,
     /// Changes of min.insync.replicas.
     pub alterations: u64,
     /// Topics that were restored after their deletion.
     pub restored_topics: u64,
-    /// Partitions that topics were given.
+    /// Partitions that were added to topics.
     pub added_partitions: u64,
-    /// Clusters that rose to a higher feature level.
+    /// Clusters that moved to a higher feature level.
     pub upgrades: u64,
-    /// Metadata disks that forgot what they had synced.
+    /// Metadata disks that lost synced entries.
     pub forgetful_disks: u64,
-    /// Longest time from healing to an acknowledgement everywhere, milliseconds.
+    /// Longest time from healing until every partition had an acknowledgement, in milliseconds.
     pub recovery_ms: u64,
 }
 
 impl Seen {
-    /// Adds another run's: figures are summed, of times the worst is kept.
+    /// Adds another run's counters. For times, the maximum is kept.
     pub fn add(&mut self, other: &Self) {
         for ((_, sum), (_, more)) in self.fields().into_iter().zip(other.figures()) {
             *sum += more;
@@ -110,7 +110,7 @@ impl Seen {
         self.recovery_ms = self.recovery_ms.max(other.recovery_ms);
     }
 
-    /// Every figure with its name.
+    /// Returns every counter with its name.
     pub fn figures(&self) -> Vec<(&'static str, u64)> {
         let mut copy = *self;
         let mut figures: Vec<_> = copy
@@ -122,7 +122,7 @@ impl Seen {
         figures
     }
 
-    /// The figures that are summed.
+    /// Returns the counters that are summed.
     fn fields(&mut self) -> Vec<(&'static str, &mut u64)> {
         vec![
             ("events", &mut self.events),
@@ -170,22 +170,22 @@ impl Seen {
     }
 }
 
-/// How a run is looked at.
+/// Options for observing a run.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Options {
     /// Print every event.
     pub trace: bool,
     /// Keep a digest of every event's text.
     pub digest: bool,
-    /// Keep every event, not only the newest.
+    /// Keep all events, not only the latest.
     pub keep: bool,
 }
 
-/// What a run broke.
+/// The way in which a run failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Broken {
     Invariant(Invariant),
-    /// An assertion, or something else that makes a program panic.
+    /// A failed assertion or any other panic.
     Panic,
 }
 
@@ -198,44 +198,44 @@ impl fmt::Display for Broken {
     }
 }
 
-/// The first thing that is wrong in a run.
+/// The first violation in a run.
 #[derive(Debug, Clone)]
 pub(crate) struct Breach {
     pub(crate) broken: Broken,
     pub(crate) what: String,
 }
 
-/// Writes a history.
+/// Records the history of a run.
 pub(crate) struct Recorder {
     options: Options,
     checker: Checker,
     kept: VecDeque<Event>,
     digest: Digest,
     pub(crate) seen: Seen,
-    /// The first thing that was wrong.
+    /// The first violation, if any.
     pub(crate) violation: Option<Breach>,
-    /// The newest metadata index whose changes stand in the history.
+    /// The highest metadata index whose changes are in the history.
     pub(crate) metadata_index: u64,
-    /// The offset, in each partition of the offsets topic, up to which the history has what records
-    /// say of members.
+    /// For each partition of the offsets topic, the offset up to which membership events are in the
+    /// history.
     members: BTreeMap<PartitionIndex, Offset>,
-    /// What coordinators appended of members for their silence.
+    /// Records that coordinators appended because of member timeouts.
     silent: BTreeSet<Place>,
 }
 
-/// Where a record of a coordinator stands.
+/// The position of a coordinator's record in the log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Place {
-    /// In which partition of the offsets topic.
+    /// The partition of the offsets topic.
     pub(crate) partition: PartitionIndex,
-    /// Appended in which epoch.
+    /// The leader epoch in which the record was appended.
     pub(crate) epoch: LeaderEpoch,
-    /// The offset after it.
+    /// The offset after the record.
     pub(crate) end: Offset,
 }
 
 impl Recorder {
-    /// An empty one.
+    /// Creates an empty recorder.
     pub(crate) fn new(options: Options) -> Self {
         Self {
             options,
@@ -250,7 +250,7 @@ impl Recorder {
         }
     }
 
-    /// Writes an event.
+    /// Records an event and checks it.
     pub(crate) fn record(&mut self, at: Duration, what: What) {
         let event = Event { at, what };
         self.seen.events += 1;
@@ -263,7 +263,7 @@ impl Recorder {
         if self.kept.len() == KEPT && !self.options.keep {
             self.kept.pop_front();
         }
-        // Kept before it is judged: also of a check that panics the event is shown.
+        // Keep the event before checking it, so that it is shown even if the check panics.
         self.kept.push_back(event);
         if self.violation.is_none()
             && let Some(event) = self.kept.back()
@@ -273,7 +273,7 @@ impl Recorder {
         }
     }
 
-    /// The history is at its end.
+    /// Runs the final checks at the end of the history.
     pub(crate) fn finish(&mut self) {
         if self.violation.is_none()
             && let Err(violation) = std::mem::take(&mut self.checker).finish()
@@ -282,13 +282,13 @@ impl Recorder {
         }
     }
 
-    /// An invariant is broken in a way that no event shows.
+    /// Reports an invariant violation that no event shows.
     pub(crate) fn fail(&mut self, invariant: Invariant, why: &str) {
         let what = format!("{invariant}: {why}");
         self.break_off(Broken::Invariant(invariant), what);
     }
 
-    /// Something is wrong, in words. What comes after the first thing counts no more.
+    /// Records a failure. Only the first one is kept.
     pub(crate) fn break_off(&mut self, broken: Broken, what: String) {
         self.violation.get_or_insert(Breach { broken, what });
     }
@@ -298,28 +298,28 @@ impl Recorder {
         self.break_off(broken, violation.to_string());
     }
 
-    /// The digest of the history so far.
+    /// Returns the digest of the history so far.
     pub(crate) fn digest(&self) -> u64 {
         self.digest.value()
     }
 
-    /// The newest events; all of them if that was asked for.
+    /// Returns the latest events, or all of them if `Options::keep` is set.
     pub(crate) fn events(&self) -> &VecDeque<Event> {
         &self.kept
     }
 
-    /// The newest events, as lines.
+    /// Returns the latest events as lines of text.
     pub(crate) fn tail(&self) -> Vec<String> {
         self.kept.iter().map(ToString::to_string).collect()
     }
 
-    /// A coordinator appended this of a member for its silence.
+    /// Marks a coordinator's record as caused by a member timeout.
     pub(crate) fn was_silent(&mut self, place: Place) {
         self.silent.insert(place);
     }
 
-    /// Writes down what a replicated record says of a member, unless it stands in the history
-    /// already. A removal of a member that left is not written down: its own events say that.
+    /// Records the membership event of a replicated record, unless it is already in the history.
+    /// The removal of a member that left is skipped, because the member records that itself.
     pub(crate) fn became(&mut self, at: Duration, place: Place, what: What) {
         let known = self.members.entry(place.partition).or_default();
         if place.end <= *known {
@@ -335,17 +335,17 @@ impl Recorder {
     }
 }
 
-/// A member, a group, in a history.
+/// Converts a member or group id to a history name.
 pub(crate) fn name(text: &str) -> Name {
     text.into()
 }
 
-/// A digest of what a value prints as.
+/// Returns a digest of a value's debug output.
 pub(crate) fn digest_of(value: &impl Debug) -> u64 {
     Digest::of_value(value)
 }
 
-/// The digest of a value on top of another.
+/// Folds a value into an existing digest.
 pub(crate) fn digest_onto(before: u64, value: &impl Debug) -> u64 {
     Digest::of_value(&(before, value))
 }

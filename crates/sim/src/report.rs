@@ -1,4 +1,4 @@
-//! Many runs, and what is said of them.
+//! Runs many seeds and summarizes the results.
 
 use std::fmt::Write as _;
 use std::ops::Range;
@@ -9,25 +9,25 @@ use std::time::{Duration, Instant};
 use crate::recorder::{Broken, Options, Seen};
 use crate::run::{Verdict, run};
 
-/// How many lines of a history are shown with a violation.
+/// Number of history lines shown with a violation.
 const SHOWN: usize = 60;
 
-/// What many runs came to.
+/// The combined result of many runs.
 #[derive(Debug, Clone, Default)]
 pub struct Report {
-    /// How many runs there were.
+    /// Number of runs.
     pub runs: u64,
-    /// What they got to, all together.
+    /// Combined counters of all runs.
     pub seen: Seen,
-    /// The first run that was wrong, by seed.
+    /// The failed run with the lowest seed.
     pub failed: Option<Verdict>,
-    /// How long it took.
+    /// Total elapsed time.
     pub elapsed: Duration,
 }
 
-/// Runs seeds on `jobs` threads, each run on one of them, until all are run or one is wrong.
-/// `prepare` is called on each thread before its first run; `progress` now and then with the report
-/// so far.
+/// Runs the seeds on `jobs` threads until all are done or one fails. Each run stays on one thread.
+/// `prepare` is called on each thread before its first run. `progress` is called after each run
+/// with the report so far.
 pub fn run_seeds(
     seeds: Range<u64>,
     jobs: usize,
@@ -76,7 +76,7 @@ impl Report {
         }
     }
 
-    /// The figures, as lines.
+    /// Formats the counters, one per line.
     pub fn figures(&self) -> String {
         let minutes = self.elapsed.as_secs_f64() / 60.0;
         let mut text = String::new();
@@ -95,7 +95,7 @@ impl Report {
     }
 }
 
-/// A failed run in words: what is wrong, what happened before, and how to see it again.
+/// Describes a failed run: the violation, the preceding events, and the command to reproduce it.
 pub fn describe(verdict: &Verdict, mutant: Option<&str>) -> String {
     let mut text = String::new();
     if let Some(violation) = &verdict.violation {

@@ -1,4 +1,4 @@
-//! One run, from a seed to a verdict.
+//! One run, from seed to verdict.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -12,43 +12,43 @@ use crate::panics;
 use crate::recorder::{Breach, Broken, Options, Recorder, Seen};
 use crate::world::World;
 
-/// How long a healed cluster may take to be written and read everywhere (L31).
+/// Time within which a healed cluster must accept writes and reads on every partition (L31).
 const ALIVE_WITHIN: Duration = Duration::from_secs(30);
-/// How long the others may take to serve what a broker led that nobody reaches any more (L31).
+/// Time within which other brokers must take over the partitions of an unreachable leader (L31).
 const SUCCEEDED_WITHIN: Duration = Duration::from_secs(12);
-/// How long clients may take to find out.
+/// Time allowed for clients to find the new leaders.
 const FOUND_WITHIN: Duration = Duration::from_secs(5);
-/// In how many of a thousand runs that happens to a cluster that is whole.
+/// Per-mille share of runs in which a broker of the healed cluster is made unreachable.
 const DEAFENED_PER_MILLE: u64 = 150;
-/// How long what is left to do may take after that.
+/// Time allowed for the cluster and the clients to settle afterwards.
 const SETTLED_WITHIN: Duration = Duration::from_secs(90);
-/// How often it is looked whether it is done.
+/// Interval between checks of a wait condition.
 const LOOK: Duration = Duration::from_millis(50);
 
-/// What a run came to.
+/// The result of a run.
 #[derive(Debug, Clone)]
 pub struct Verdict {
     pub seed: u64,
-    /// What it got to.
+    /// The run's coverage counters.
     pub seen: Seen,
-    /// A digest of its whole history, if that was asked for.
+    /// A digest of the whole history, if `Options::digest` was set.
     pub digest: u64,
-    /// What was wrong, if anything was.
+    /// The failure, if there was one.
     pub violation: Option<Violation>,
 }
 
-/// What was wrong in a run.
+/// The failure of a run.
 #[derive(Debug, Clone)]
 pub struct Violation {
-    /// What is broken.
+    /// The kind of failure.
     pub broken: Broken,
-    /// And how, in words.
+    /// A description of the failure.
     pub what: String,
-    /// The newest events of the history, as lines.
+    /// The latest events of the history, as lines of text.
     pub tail: Vec<String>,
 }
 
-/// What did not happen in time: the invariant that promises it, and the rest in words.
+/// A missed deadline: the invariant that promises it, and a description.
 pub(crate) type Late = (Invariant, String);
 
 /// Runs a seed.
@@ -56,7 +56,7 @@ pub fn run(seed: u64, options: Options) -> Verdict {
     run_with(seed, options, World::live)
 }
 
-/// Lets the world of a seed live as told. If that panics, it is what the run came to.
+/// Runs `live` on the world of a seed. A panic becomes the run's failure.
 fn run_with(seed: u64, options: Options, live: impl FnOnce(&mut World) -> Result<(), Late>) -> Verdict {
     let mut world = None;
     let lived = panics::caught(|| {
@@ -83,13 +83,13 @@ fn run_with(seed: u64, options: Options, live: impl FnOnce(&mut World) -> Result
     }
 }
 
-/// What L31 says is due.
+/// Builds a liveness violation (L31).
 fn late(why: impl Into<String>) -> Late {
     (Invariant::L31, why.into())
 }
 
 impl World {
-    /// The whole life of a run. An error says what did not happen in time.
+    /// Drives a whole run. Fails if something does not happen in time.
     fn live(&mut self) -> Result<(), Late> {
         self.wait(Duration::from_secs(20), |world| world.has_topics())
             .ok_or_else(|| late("the cluster did not come about"))?;
@@ -105,8 +105,8 @@ impl World {
         self.end_well()
     }
 
-    /// In a cluster that is whole, one broker ceases to be reached by the others, though it reaches
-    /// them. They must serve all that they can without it.
+    /// Heals the cluster, then makes one broker unreachable while it can still dial the others. The
+    /// others must serve every partition that they can without it.
     fn go_on_without_one(&mut self) -> Result<(), Late> {
         self.heal_everything();
         self.wait(ALIVE_WITHIN, |world| {
@@ -123,7 +123,8 @@ impl World {
         let can_do_without = |id: &TopicIdPartition| {
             let known = image.as_ref().and_then(|image| image.partition(*id));
             known.is_some_and(|known| {
-                // With short sessions it may have fenced the others before it gave its office up.
+                // With short sessions, the unreachable broker may have fenced the others before it
+                // stepped down as metadata leader.
                 let has_member = known
                     .isr
                     .iter()
@@ -147,8 +148,8 @@ impl World {
         Ok(())
     }
 
-    /// Everything is mended. From there on every partition must be served, and what clients and
-    /// brokers know must come to be the same.
+    /// Heals everything. From then on every partition must be served, and clients and brokers must
+    /// converge.
     pub(crate) fn end_well(&mut self) -> Result<(), Late> {
         self.heal_everything();
         let owed = self.partitions().into_iter().map(|partition| Owed {
@@ -171,7 +172,8 @@ impl World {
         self.settle()
     }
 
-    /// What was sent comes to its end, everything is read, the group is handed everything.
+    /// Waits until all sends have ended, all records have been read, and the group has consumed
+    /// everything.
     fn settle(&mut self) -> Result<(), Late> {
         let until = self.context.now + Duration::from_secs(1);
         self.run_until(until);
@@ -205,14 +207,14 @@ impl World {
                 process.note_everything_derived(&mut self.context);
             }
         }
-        // All of them: one that goes down after healing is a violation.
+        // All brokers are up, because going down after healing is a violation.
         let up = self.hosts.iter().map(|host| host.broker).collect();
         self.context.record(What::Ended { up });
         Ok(())
     }
 
-    /// Whether nothing is left in any replica of a topic whose records grow old, to which nothing
-    /// is written any more.
+    /// True if all replicas of topics with time-based retention are empty. Writes must have
+    /// stopped.
     fn has_expired(&self) -> bool {
         let topics = self.context.config.topics.iter();
         let expiring = topics.filter(|topic| topic.retention_ms.is_some());
@@ -221,15 +223,15 @@ impl World {
         partitions.all(|id| processes().all(|process| process.log(id).is_empty()))
     }
 
-    /// Whether every broker that runs knows the same metadata.
+    /// True if all running brokers have applied the same metadata index.
     pub(crate) fn have_applied_the_same(&self) -> bool {
         let processes = self.hosts.iter().filter_map(|host| host.process.as_ref());
         let indices: BTreeSet<_> = processes.map(|process| process.applied().index).collect();
         indices.len() == 1
     }
 
-    /// Lets time pass until something is so; `None` if it is not within that time. A violation ends
-    /// the wait, too.
+    /// Advances time until the condition holds. Returns `None` on timeout. A violation also ends
+    /// the wait.
     fn wait(&mut self, within: Duration, mut is_so: impl FnMut(&mut Self) -> bool) -> Option<()> {
         let until = self.context.now + within;
         while !is_so(self) {

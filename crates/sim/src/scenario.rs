@@ -1,9 +1,9 @@
-//! Directed scenarios: a story of ten lines on the simulated cluster.
+//! Directed scenarios: short scripted tests on the simulated cluster.
 //!
-//! [`Scenario`] says what the cluster is of, [`Cluster`] what happens in it. Brokers, disks,
-//! network, clients and the checker of the history are those of the random runs; but nothing breaks
-//! by itself, and clients do only what they are told, until [`Cluster::ends_well`]. Then everything
-//! is mended, clients go on as in every run, and the checker looks at all invariants.
+//! [`Scenario`] configures the cluster, and [`Cluster`] drives it. Brokers, disks, network, clients
+//! and the history checker are the same as in random runs. However, no random faults occur, and
+//! clients act only on instructions until [`Cluster::ends_well`]. That call heals everything, lets
+//! the clients run freely, and checks all invariants.
 //!
 //! ```
 //! use tidelog_sim::Scenario;
@@ -17,15 +17,15 @@
 //! cluster.ends_well();
 //! ```
 //!
-//! What waits does so in virtual time, for half a minute at most, and fails with what is seen
-//! instead. How long messages and disks take is still drawn, from a seed that is the same in every
-//! run; [`SEED`] names another one. A scenario is to hold with any.
+//! All waits use virtual time. They time out after 30 seconds and then print the cluster's state.
+//! Message and disk latencies are still random, from a fixed seed that [`SEED`] can override. A
+//! scenario must pass with any seed.
 //!
-//! - `clients`: what producers, consumers and members do
-//! - `faults`: what breaks, and is mended
-//! - `look`: what is seen of the cluster
-//! - `topics`: what an operator does with topics
-//! - `upgrades`: brokers that run programs of several versions
+//! - `clients`: actions of producers, consumers and members
+//! - `faults`: injecting and repairing faults
+//! - `inspect`: queries of the cluster's state
+//! - `topics`: operator actions on topics
+//! - `upgrades`: brokers with binaries of different versions
 
 mod clients;
 mod faults;
@@ -46,45 +46,45 @@ use crate::random::Random;
 use crate::recorder::Options;
 use crate::world::World;
 
-/// The environment variable that names another seed.
+/// The environment variable that overrides the seed.
 pub const SEED: &str = "TIDELOG_SCENARIO_SEED";
 
-/// How long anything may take.
+/// Default timeout for every wait.
 const PATIENCE: Duration = Duration::from_secs(30);
-/// How often it is looked.
+/// Interval between checks of a wait condition.
 const LOOK: Duration = Duration::from_millis(2);
-/// How many of the newest events are shown with a failure.
+/// Number of recent events shown with a failure.
 const SHOWN: usize = 60;
 
-/// What the cluster of a story is of.
+/// Builder for a scenario's cluster.
 #[must_use]
 pub struct Scenario {
     config: Config,
 }
 
 impl Scenario {
-    /// `count` brokers, of which the first three vote on metadata. Of three brokers, the leader of
-    /// the partition does not lead the metadata; of six, none of its three replicas votes on them.
+    /// Starts with `count` brokers, of which the first three are metadata voters. With three
+    /// brokers, the partition's leader is not the metadata leader. With six, none of its three
+    /// replicas is a voter.
     pub fn of_brokers(count: u32) -> Self {
         Self {
             config: Config::directed(count),
         }
     }
 
-    /// With a topic, which by default is written with two replicas in sync, or with one if it has
-    /// fewer than three.
+    /// Adds a topic. Its min.insync.replicas is 2, or 1 if it has fewer than three replicas.
     pub fn topic(self, partitions: u32, replicas: u32) -> Self {
         let min_insync_replicas = if replicas >= 3 { 2 } else { 1 };
         self.topic_with_min_insync(partitions, replicas, min_insync_replicas)
     }
 
-    /// With a topic of this min.insync.replicas.
+    /// Adds a topic with the given min.insync.replicas.
     pub fn topic_with_min_insync(mut self, partitions: u32, replicas: u32, min_insync: u32) -> Self {
         self.config.add_topic(partitions, replicas, min_insync);
         self
     }
 
-    /// With topics that keep records for this long.
+    /// Sets the retention time of all topics added so far.
     pub fn keeping(mut self, time: Duration) -> Self {
         for topic in &mut self.config.topics {
             topic.retention_ms = Some(time.as_millis() as u64);
@@ -92,7 +92,7 @@ impl Scenario {
         self
     }
 
-    /// With topics that keep of each key the newest record.
+    /// Enables compaction for all topics added so far.
     pub fn compacted(mut self) -> Self {
         for topic in &mut self.config.topics {
             topic.is_compacted = true;
@@ -100,29 +100,30 @@ impl Scenario {
         self
     }
 
-    /// Made by programs of the first feature level, which its brokers still run.
+    /// Starts the cluster and its binaries at the first feature level.
     pub fn of_the_first_level(mut self) -> Self {
         self.config.feature_level = FeatureLevel::FIRST;
         self
     }
 
-    /// With members of a group that reads all topics.
+    /// Adds members of a group that reads all topics.
     pub fn members(mut self, count: u32) -> Self {
         self.config.members = count;
         self
     }
 
-    /// With leaderships that go back to their preferred leaders after each such time. Without it
-    /// they stay where they are.
+    /// Moves leaderships back to the preferred leaders at this interval. By default they stay where
+    /// they are.
     pub fn balanced_every(mut self, time: Duration) -> Self {
         self.config.balance_interval = time;
         self
     }
 
-    /// The cluster once every broker serves and knows the time, and every replica is in sync.
+    /// Starts the cluster and waits until every broker serves and knows the cluster time, and every
+    /// replica is in sync.
     ///
     /// # Panics
-    /// If that does not come about.
+    /// If the cluster does not reach that state.
     #[track_caller]
     pub fn build(self) -> Cluster {
         let seed = std::env::var(SEED).map_or(1, |seed| seed.parse().expect("a seed is a number"));
@@ -141,21 +142,21 @@ impl Scenario {
     }
 }
 
-/// A simulated cluster in which a story happens. Questions about partitions are about the first one
-/// of the first topic.
+/// A simulated cluster that a scenario drives. "The partition" always means the first partition of
+/// the first topic.
 pub struct Cluster {
     world: World,
-    /// What the story calls the records that it sent.
+    /// The scenario's names for the records that it sent.
     values: BTreeMap<Value, String>,
     sends: BTreeMap<String, SendId>,
     has_ended: bool,
 }
 
 impl Cluster {
-    /// Lets time pass.
+    /// Advances virtual time.
     ///
     /// # Panics
-    /// If an invariant is broken meanwhile.
+    /// If an invariant is violated in the meantime.
     #[track_caller]
     pub fn pass(&mut self, time: Duration) {
         let until = self.world.context.now + time;
@@ -164,16 +165,16 @@ impl Cluster {
         }
     }
 
-    /// Lets time pass until something is so. Gives how long that took.
+    /// Advances time until the condition holds. Returns the time that took.
     ///
     /// # Panics
-    /// If it is not so within half a minute, or an invariant is broken.
+    /// If the condition does not hold within 30 seconds, or an invariant is violated.
     #[track_caller]
     pub fn until(&mut self, is_so: impl FnMut(&Self) -> bool) -> Duration {
         self.within(PATIENCE, is_so)
     }
 
-    /// As [`Self::until`], with less patience.
+    /// Like [`Self::until`], with an explicit timeout.
     #[track_caller]
     pub fn within(&mut self, time: Duration, mut is_so: impl FnMut(&Self) -> bool) -> Duration {
         let began = self.world.context.now;
@@ -186,10 +187,10 @@ impl Cluster {
         self.world.context.now.saturating_sub(began)
     }
 
-    /// Lets time pass, all along which something is so.
+    /// Advances time and checks that the condition holds throughout.
     ///
     /// # Panics
-    /// If it is not so at any moment, or an invariant is broken.
+    /// If the condition is false at any point, or an invariant is violated.
     #[track_caller]
     pub fn throughout(&mut self, time: Duration, mut is_so: impl FnMut(&Self) -> bool) {
         let until = self.world.context.now + time;
@@ -201,11 +202,11 @@ impl Cluster {
         }
     }
 
-    /// The end of every story: all that is broken is mended, every partition must be served again,
-    /// the brokers must come to know the same, and no invariant may be broken in the whole history.
+    /// Ends a scenario by healing all faults. Every partition must then be served again, the
+    /// brokers must converge, and the whole history must satisfy all invariants.
     ///
     /// # Panics
-    /// If it does not end well.
+    /// If any of these checks fails.
     #[track_caller]
     pub fn ends_well(mut self) {
         self.has_ended = true;

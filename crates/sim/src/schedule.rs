@@ -1,14 +1,13 @@
-//! Virtual time: what happens when.
+//! The event queue of virtual time.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 use std::time::Duration;
 
-/// What is going to happen, in the order of time; at one moment, in the order in which it was
-/// planned.
+/// Future events in time order. Events with the same time keep their insertion order.
 ///
-/// What happens is large, and a heap moves its entries often: it holds places, and what is to
-/// happen stays in its own.
+/// Events are large and a heap moves its entries often, so the heap holds only indices into
+/// `places`.
 #[derive(Debug)]
 pub(crate) struct Schedule<T> {
     heap: BinaryHeap<Reverse<Planned>>,
@@ -17,7 +16,7 @@ pub(crate) struct Schedule<T> {
     free: Vec<usize>,
 }
 
-/// Ordered by its fields from the first on.
+/// A heap entry, ordered by time and then by sequence number.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Planned {
     at: Duration,
@@ -26,7 +25,7 @@ struct Planned {
 }
 
 impl<T> Schedule<T> {
-    /// A schedule with nothing planned.
+    /// Creates an empty schedule.
     pub(crate) fn new() -> Self {
         Self {
             heap: BinaryHeap::new(),
@@ -36,7 +35,7 @@ impl<T> Schedule<T> {
         }
     }
 
-    /// Plans `what` for the time `at`.
+    /// Schedules `what` for the time `at`.
     pub(crate) fn plan(&mut self, at: Duration, what: T) {
         let place = if let Some(place) = self.free.pop() {
             self.places[place] = Some(what);
@@ -53,7 +52,7 @@ impl<T> Schedule<T> {
         self.next_sequence += 1;
     }
 
-    /// Takes what happens next, if that is no later than `until`.
+    /// Removes and returns the next event, unless it is later than `until`.
     pub(crate) fn pop(&mut self, until: Duration) -> Option<(Duration, T)> {
         if self.heap.peek()?.0.at > until {
             return None;

@@ -1,4 +1,4 @@
-//! A whole cluster with its clients: machines that run processes, and the loop of events.
+//! A whole cluster with its clients: the machines, their processes, and the event loop.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,37 +20,37 @@ use crate::raft::{LogEntry, MetadataDisk, Payload, node_id};
 use crate::random::Random;
 use crate::recorder::{Options, Recorder};
 
-/// How many brokers vote on metadata.
+/// Number of metadata voters.
 pub(crate) const VOTERS: usize = 3;
 
 /// A broker's machine.
 pub(crate) struct Host {
     pub(crate) broker: BrokerId,
     pub(crate) process: Option<Process>,
-    /// While no process runs.
+    /// Holds the disks while no process is running.
     pub(crate) disks: Option<Disks>,
     pub(crate) is_paused: bool,
-    /// It goes on, and works off what came meanwhile.
+    /// True while a resumed process works through its backlog.
     is_catching_up: bool,
     stalled: Vec<Stalled>,
     pub(crate) is_slow: bool,
-    /// How far its wall clock is ahead, milliseconds.
+    /// Offset of the wall clock from the true time, in milliseconds.
     pub(crate) ahead_ms: i64,
-    /// The feature level that the program on it speaks.
+    /// The feature level that the installed binary supports.
     pub(crate) speaks: FeatureLevel,
-    /// Until when its broker is marked for a disk that holds the others up, if it ever was.
+    /// End of the period for which the broker's disk is marked as slow, if it ever was.
     pub(crate) marked_until: Option<Duration>,
 }
 
-/// What waits for a paused process.
+/// An event queued for a paused process.
 enum Stalled {
     Heard(Heard),
     Timer(Timer),
 }
 
 impl Stalled {
-    /// Whether one of the two is worked off in the order in which they came: what stands on one
-    /// connection, and what was planned.
+    /// True if the two events must be handled in arrival order: they are on the same connection, or
+    /// both are timers.
     fn is_ordered_with(&self, other: &Self) -> bool {
         match (self, other) {
             (Self::Heard(one), Self::Heard(other)) => {
@@ -72,14 +72,14 @@ pub(crate) struct World {
 }
 
 impl World {
-    /// The world of a seed, at its beginning: a formed cluster that has never done anything.
+    /// Creates the world of a seed: a formed cluster that has not done anything yet.
     pub(crate) fn new(seed: u64, options: Options) -> Self {
         let mut random = Random::new(seed);
         let config = Config::draw(&mut random);
         Self::of(config, random, options)
     }
 
-    /// A world that is not drawn itself, with chance in what happens in it.
+    /// Creates a world with a given configuration. `random` drives its events.
     pub(crate) fn of(config: Config, mut random: Random, options: Options) -> Self {
         let nemesis = Nemesis::draw(&config, &mut random);
         let mut context = Context::new(random, config, Recorder::new(options));
@@ -98,7 +98,7 @@ impl World {
         world
     }
 
-    /// Lets time pass until a moment, or until something is wrong. Says whether all is well.
+    /// Runs events until the given time or the first violation. Returns false after a violation.
     pub(crate) fn run_until(&mut self, until: Duration) -> bool {
         while self.context.history.violation.is_none() {
             let Some((at, what)) = self.context.schedule.pop(until) else {
@@ -111,19 +111,19 @@ impl World {
         false
     }
 
-    /// The host of a broker.
+    /// Returns the index of a broker's host.
     pub(crate) fn index_of(broker: BrokerId) -> usize {
         broker.get() as usize - 1
     }
 
-    /// The newest image of any process, and who leads the metadata by it.
+    /// Returns the newest image of any process.
     pub(crate) fn newest_image(&self) -> Option<Arc<ClusterImage>> {
         let processes = self.hosts.iter().filter_map(|host| host.process.as_ref());
         let newest = processes.max_by_key(|process| process.applied().index)?;
         Some(Arc::clone(&newest.applied().image))
     }
 
-    /// The broker that leads the metadata, in the newest term that any process leads in.
+    /// Returns the metadata leader with the highest term.
     pub(crate) fn metadata_leader(&self) -> Option<BrokerId> {
         let leading = self.hosts.iter().filter_map(|host| {
             let process = host.process.as_ref()?;
@@ -132,7 +132,7 @@ impl World {
         leading.max().map(|(_, broker)| broker)
     }
 
-    /// Whether every broker serves, and every replica is in sync.
+    /// True if every broker serves and every replica is in sync.
     pub(crate) fn is_in_sync(&self) -> bool {
         let Some(image) = self.newest_image() else {
             return false;
@@ -146,7 +146,7 @@ impl World {
             && partitions.all(|known| known.leader.is_some() && known.isr.len() == known.replicas.len())
     }
 
-    /// Starts the process of a machine, if none runs.
+    /// Starts a machine's process unless it is running.
     pub(crate) fn start(&mut self, index: usize) {
         let Some(disks) = self.hosts[index].disks.take() else {
             return;
@@ -169,7 +169,7 @@ impl World {
         }
     }
 
-    /// Takes the power from a machine, and nothing is kept that was not synced.
+    /// Cuts a machine's power. All unsynced writes are lost.
     pub(crate) fn cut_power(&mut self, index: usize) {
         if let Some(mut disks) = self.end(index) {
             disks.records.lose_unsynced();
@@ -178,7 +178,7 @@ impl World {
         }
     }
 
-    /// Kills the process of a machine, and its disks are gone.
+    /// Kills a machine's process and replaces its disks with empty ones.
     pub(crate) fn lose_disk(&mut self, index: usize) {
         self.crash(index);
         let host = &mut self.hosts[index];
@@ -192,15 +192,15 @@ impl World {
         self.context.record(What::DiskLost { broker, node });
     }
 
-    /// Stops a process where it is.
+    /// Freezes a machine's process.
     pub(crate) fn pause(&mut self, index: usize) {
         let host = &mut self.hosts[index];
         host.is_paused = host.process.is_some();
         host.is_catching_up = false;
     }
 
-    /// Lets it go on: what came meanwhile is worked off little by little, in an order that only
-    /// each connection keeps.
+    /// Resumes a paused process. Its backlog is handled gradually and in random order, but the
+    /// order within each connection is kept.
     pub(crate) fn resume(&mut self, index: usize) {
         let host = &mut self.hosts[index];
         if host.is_paused && !host.is_catching_up {
@@ -236,7 +236,7 @@ impl World {
         self.context.later(after, Happening::CatchUp(broker));
     }
 
-    /// Tells those who heard something of the network.
+    /// Delivers network events to their recipients.
     pub(crate) fn tell_all(&mut self, heard: Vec<(Address, Heard)>) {
         for (address, heard) in heard {
             self.tell(address, heard);

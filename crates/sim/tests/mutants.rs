@@ -1,5 +1,4 @@
-//! Every rule that can be broken on purpose is noticed when it is. Runs in a build with the feature
-//! `mutants` alone.
+//! Checks that the simulation catches every mutant. Runs only in builds with the `mutants` feature.
 
 #![cfg(feature = "mutants")]
 

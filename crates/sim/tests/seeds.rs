@@ -1,10 +1,10 @@
-//! Seeds that must hold, that must give the same history twice, and that must get to what a
-//! simulation is for.
+//! Runs a fixed range of seeds. They must pass, be deterministic, and reach the situations that the
+//! simulation exists to test.
 
 use tidelog_sim::report::{describe, run_seeds};
 use tidelog_sim::{Options, Seen, run};
 
-/// How many seeds a test run looks at; `cargo xtask sim` looks at as many as it is told.
+/// Number of seeds in a test run. `cargo xtask sim` can run any number.
 const SEEDS: u64 = 200;
 
 #[test]

@@ -1,4 +1,4 @@
-//! The metadata that a process has applied: the image, how far it is, and a digest of all of it.
+//! The metadata that a process has applied: the image, its index, and a digest of its contents.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,10 +12,10 @@ use crate::context::Context;
 use crate::raft::{Saved, Snapshot};
 use crate::recorder::{digest_of, digest_onto};
 
-/// Fewest and most entries that are applied between two snapshots.
+/// Minimum and maximum number of entries applied between two snapshots.
 const SNAPSHOT_EVERY: (u64, u64) = (10, 80);
 
-/// The state after an index.
+/// The metadata state as of an index.
 #[derive(Debug)]
 pub(crate) struct Applied {
     pub(crate) image: Arc<ClusterImage>,
@@ -24,7 +24,7 @@ pub(crate) struct Applied {
     digests: Digests,
 }
 
-/// Digests of an image's parts, so that only what changed is looked at anew.
+/// Cached digests of an image's parts, so that only changed parts are hashed again.
 #[derive(Debug, Default)]
 struct Digests {
     brokers: BTreeMap<BrokerId, (Arc<BrokerImage>, u64)>,
@@ -33,7 +33,7 @@ struct Digests {
 }
 
 impl Applied {
-    /// What a snapshot on the disk holds. The entries behind it are applied like any others.
+    /// Restores the state from the snapshot on disk. Later entries are applied as usual.
     pub(super) fn restored(saved: &Saved, context: &mut Context) -> Self {
         let mut image = ClusterImage::default();
         image.feature_level = context.config.feature_level;
@@ -46,7 +46,7 @@ impl Applied {
         }
     }
 
-    /// A snapshot of the image, now and then.
+    /// Returns a snapshot of the image if one is due.
     pub(super) fn snapshot_if_due(&mut self, context: &mut Context) -> Option<Snapshot> {
         if self.index < self.snapshot_at {
             return None;
@@ -58,7 +58,7 @@ impl Applied {
         })
     }
 
-    /// A digest of the whole image (M26).
+    /// Returns a digest of the whole image (M26).
     pub(super) fn digest(&mut self) -> u64 {
         let image = &*self.image;
         let mut digest = digest_of(&(
@@ -78,8 +78,8 @@ impl Applied {
     }
 }
 
-/// The digest of parts on top of another. What is known of a part holds for as long as it is the
-/// very same.
+/// Folds the digests of `parts` into `before`. A cached digest is valid while the part is the same
+/// `Arc`.
 fn parts<K: Ord + Copy, V: std::fmt::Debug>(
     before: u64,
     known: &mut BTreeMap<K, (Arc<V>, u64)>,
@@ -148,7 +148,7 @@ mod tests {
             after,
             "what comes behind the snapshot is replayed"
         );
-        // The same change upon another image: what it leaves as it was counts, too.
+        // Apply the same change to a different image. The unchanged parts affect the digest too.
         let mut changes = saved.snapshot.changes.iter_mut();
         let known = changes.find(|change| matches!(change, Change::Broker(_)));
         *known.unwrap() = broker(1, true);

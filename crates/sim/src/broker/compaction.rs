@@ -1,4 +1,4 @@
-//! Logs that keep of each key the newest record, as the driver in the broker has them do it.
+//! Log compaction, driven as in the real broker.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,34 +14,35 @@ use super::{Process, Timer};
 use crate::context::Context;
 use crate::disk::{Batch, Write};
 
-/// How often it is looked whether a log is due.
+/// Interval between checks for a log that needs compaction.
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);
-/// Most keys that a pass notes: fewer than there are, so that some passes have no room for all.
+/// Maximum number of keys in a pass's offset map. Smaller than the key space, so that some passes
+/// run out of room.
 const MOST_KEYS: usize = 10;
 
-/// What the passes over the logs of this process come to. One is under way at a time.
+/// Compaction state of this process's logs. At most one pass runs at a time.
 #[derive(Debug, Default)]
 pub(super) struct Compaction {
     logs: BTreeMap<TopicIdPartition, Cleaned>,
     look_at: Duration,
     is_under_way: bool,
-    /// A pass whose last write is this one, and may not be durable yet.
+    /// A finished pass and the number of its last write, which may not be durable yet.
     written: Option<(u64, Pass)>,
 }
 
-/// A pass that has read its log, and is about to write what is left of it.
+/// A compaction pass that has read its log and is about to write the result.
 #[derive(Debug)]
 pub(crate) struct Pass {
     partition: TopicIdPartition,
     settled: Settled,
     newest: Newest,
     left: Left,
-    /// What is left of batches that lose something.
+    /// Replacements for the batches that lose records.
     batches: Vec<Batch>,
 }
 
 impl Process {
-    /// Begins a pass over the first log that is worth it.
+    /// Starts a pass over the first log that is worth compacting.
     pub(super) fn tick_compaction(&mut self, context: &mut Context) {
         if let Some((writes, pass)) = self.compaction.written.take() {
             if !self.disk.has_synced(writes) {
@@ -51,7 +52,7 @@ impl Process {
             let cleaned = self.compaction.logs.entry(pass.partition).or_default();
             cleaned.done(&pass.settled, &pass.newest, pass.left);
         }
-        // What the pass before has replaced is written: this one reads what is on the disk.
+        // A pass reads from the disk, so the previous pass's replacements must have been written.
         let is_written = !self.disk.may_write() && !self.disk.is_held_up();
         if self.compaction.look_at > context.now || self.compaction.is_under_way || !is_written {
             return;
@@ -69,7 +70,7 @@ impl Process {
         }
     }
 
-    /// Tells the replica up to where its log has been compacted for long enough.
+    /// Reports to the replica the offset below which its log has been compacted for long enough.
     fn age_compacted(&mut self, id: TopicIdPartition, context: &mut Context) {
         let (Some(policy), Some(now_ms)) = (self.compaction_of(id), self.expiry_ms(context)) else {
             return;
@@ -94,7 +95,7 @@ impl Process {
         })
     }
 
-    /// What a pass over a log reads, if the log is due and a pass worth it.
+    /// Runs the read phase of a pass, if the log is due and worth compacting.
     fn read_pass(&mut self, id: TopicIdPartition, now_ms: Option<i64>) -> Option<Pass> {
         let policy = self.compaction_of(id)?;
         let size_bytes = self.disk.size_bytes(id);
@@ -133,7 +134,8 @@ impl Process {
         })
     }
 
-    /// A pass has read its log a while ago: what it leaves takes the place of what still stands.
+    /// Runs the write phase of a pass, some time after the read. Only batches that are still in the
+    /// log are replaced.
     pub(super) fn compact(&mut self, mut pass: Pass, context: &mut Context) {
         self.compaction.is_under_way = false;
         let id = pass.partition;
@@ -169,7 +171,7 @@ impl Process {
     }
 }
 
-/// What takes the place of batches that lose something, or become one.
+/// Returns the replacements for batches that lose records or are merged.
 fn rewritten(read: &[Batch], newest: &Newest, mut neighbours: Neighbours<'_>, all: &mut Left) -> Vec<Batch> {
     let (mut rewritten, mut emptied) = (Vec::new(), Vec::new());
     for batch in read {
@@ -199,7 +201,7 @@ fn rewritten(read: &[Batch], newest: &Newest, mut neighbours: Neighbours<'_>, al
     rewritten
 }
 
-/// What is left of a batch that loses something.
+/// Returns the batch without its obsolete records. `None` if it is unchanged.
 fn retain(batch: &Batch, newest: &Newest) -> Option<Batch> {
     let mut values = batch.entry.values.clone();
     for (value, offset) in values.iter_mut().zip((batch.info.base_offset.0..).map(Offset)) {

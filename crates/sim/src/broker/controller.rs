@@ -1,4 +1,4 @@
-//! Drives the metadata leader's duties and its upkeep, and makes the topics of the run.
+//! Drives the metadata leader's failure detector and upkeep, and creates the run's topics.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -29,16 +29,16 @@ use crate::network::Handle;
 use crate::raft::ELECTION_MAX;
 use crate::world::VOTERS;
 
-/// How long a proposal of the controller may take.
+/// Timeout for the controller's proposals.
 const PROPOSE_TIMEOUT: Duration = Duration::from_secs(5);
-/// How often the operator of the run asks for a topic that is missing.
+/// Interval at which the simulated operator requests a missing topic.
 const ORDER_INTERVAL: Duration = Duration::from_millis(200);
 
-/// One metadata leadership.
+/// Controller state for one term of metadata leadership.
 pub(super) struct Controller {
     term: u64,
     duties: Duties,
-    /// What is under way, by the number of the dial.
+    /// Dials in flight, by dial id.
     dials: BTreeMap<u64, DialOf>,
     upkeep: Upkeep,
     acted: Acted,
@@ -62,7 +62,7 @@ impl Process {
         self.operate(context);
     }
 
-    /// The image changed: sessions follow it.
+    /// Updates the broker sessions after an image change.
     pub(super) fn follow_sessions(&mut self, context: &Context) {
         let now = self.local(context);
         let image = &self.applied.image;
@@ -71,7 +71,8 @@ impl Process {
         }
     }
 
-    /// A broker's heartbeat. Its answer waits for a dial if the broker was not reached lately.
+    /// Handles a broker's heartbeat. If the broker was not reached recently, the response waits for
+    /// a dial.
     pub(super) fn heartbeat(
         &mut self,
         handle: Handle,
@@ -102,13 +103,13 @@ impl Process {
         }
     }
 
-    /// It is known now whether the broker is reached.
+    /// Responds to a heartbeat once the broker's reachability is known.
     pub(super) fn answer_heartbeat(&mut self, beat: Beat, is_reached: bool, context: &mut Context) {
         let since_quorum_ack = self.raft.since_quorum_ack(context).unwrap_or(Duration::MAX);
         let image = &self.applied.image;
         let answer = HeartbeatAnswer::of(image, beat.incarnation, is_reached, since_quorum_ack);
         let now = self.local(context);
-        // Those that vote count before they are registered.
+        // Voters count even before they are registered.
         let brokers = self.applied.image.unfenced().max(VOTERS);
         let mut time = None;
         if let Some(controller) = self.controller.as_mut().filter(|_| answer.keeps_session()) {
@@ -126,7 +127,7 @@ impl Process {
         context.say(beat.handle, answer);
     }
 
-    /// A broker's stream broke.
+    /// Handles the loss of a broker's session stream.
     pub(super) fn session_broken(&mut self, handle: Handle, context: &Context) {
         let now = self.local(context);
         let broken = self.registrations_of_sessions.remove(&handle);
@@ -135,7 +136,7 @@ impl Process {
         }
     }
 
-    /// A dial came to its end.
+    /// Handles the result of a dial.
     pub(super) fn dialled(&mut self, id: u64, refused: bool, context: &mut Context) {
         if self.raft.dialled(id, !refused, context) || self.reach_dialled(id, !refused, context) {
             return;
@@ -149,7 +150,7 @@ impl Process {
         }
     }
 
-    /// A command of the upkeep came to its end.
+    /// Handles the outcome of an upkeep command.
     pub(super) fn upkeep_fated(&mut self, term: u64, is_accepted: bool, context: &Context) {
         let now = self.local(context);
         if let Some(controller) = self.controller.as_mut().filter(|known| known.term == term) {
@@ -178,7 +179,7 @@ impl Process {
             match duty {
                 Duty::Dial(dial) => {
                     let id = context.fresh();
-                    // What was not answered by now was given up.
+                    // Earlier dials to this broker have been abandoned.
                     controller.dials.retain(|_, known| known.broker != dial.broker);
                     controller.dials.insert(id, dial);
                     context.dial(self.address, dial.broker.broker, id);
@@ -191,7 +192,7 @@ impl Process {
         }
     }
 
-    /// A fencing came to its end, whatever that is.
+    /// Handles the end of a fencing proposal, whatever its outcome.
     pub(super) fn fencing_fated(
         &mut self,
         term: u64,
@@ -226,9 +227,9 @@ impl Process {
         }
     }
 
-    /// The operator of the run asks for the users' topics, one after the other, once all brokers
-    /// serve: a run is about replicas on every broker. Then it has deleted topics restored, and
-    /// asks for the newest feature level, which brokers may speak by now.
+    /// Plays the operator. Once all brokers are active, it creates the user topics one by one, so
+    /// that every broker gets replicas. It then restores deleted topics and requests the newest
+    /// feature level, which the brokers may support by then.
     fn operate(&mut self, context: &mut Context) {
         let Some(controller) = &mut self.controller else {
             return;
@@ -257,7 +258,7 @@ impl Process {
     }
 }
 
-/// The internal topics as they ship, but for how many partitions hold groups.
+/// Returns the default internal topics, with the run's partition count for the offsets topic.
 fn topics_of(config: &Config) -> Vec<InternalTopic> {
     let mut topics = internal_topics();
     for topic in &mut topics {
@@ -275,7 +276,7 @@ fn missing_topic<'a>(image: &ClusterImage, config: &'a Config) -> Option<&'a Top
     config.topics.iter().find(|topic| !exists(topic.id))
 }
 
-/// A topic that was deleted long enough ago.
+/// Returns a topic that was deleted long enough ago to be restored.
 fn topic_to_restore(image: &ClusterImage, context: &Context) -> Option<TopicId> {
     let after_ms = context.config.restored_after.as_millis() as i64;
     let until_ms = context.wall_ms() - after_ms;
@@ -286,8 +287,8 @@ fn topic_to_restore(image: &ClusterImage, context: &Context) -> Option<TopicId> 
     image.deleted_topics().find(is_over).map(|topic| topic.id)
 }
 
-/// Where placement starts so that metadata and records break apart from each other: the leader of
-/// the first partition does not lead the metadata, and as few of its replicas as may be vote there.
+/// Chooses the placement start so that metadata and data fail independently. The first partition's
+/// leader is not the metadata leader, and as few of its replicas as possible are voters.
 fn apart_from_metadata(topic: &TopicSpec, metadata_leader: BrokerId, config: &Config) -> u64 {
     let brokers: Vec<_> = config.broker_ids().collect();
     let voters = &brokers[..VOTERS.min(brokers.len())];
@@ -311,7 +312,7 @@ fn create(topic: &TopicSpec, placement_start: u64) -> CreateTopic {
         "compact"
     };
     let policy = (CLEANUP_POLICY.to_owned(), policy.to_owned());
-    // Whatever is new makes a log due.
+    // With a dirty ratio of 0, any new record makes the log due for compaction.
     let compacted = topic.is_compacted.then(|| {
         let told_ms = set(DELETE_RETENTION_MS, topic.delete_retention_ms);
         [policy, set(MIN_CLEANABLE_DIRTY_RATIO, 0), told_ms]

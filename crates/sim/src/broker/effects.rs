@@ -1,4 +1,4 @@
-//! What a replica's effects mean.
+//! Performs the effects that a replica returns.
 
 use std::time::Duration;
 
@@ -19,16 +19,16 @@ use crate::context::Context;
 use crate::disk::Write;
 use crate::message::{Answer, Message};
 
-/// How long an ISR change may take to commit before its fate counts as unknown.
+/// Time after which the outcome of an uncommitted ISR change counts as unknown.
 const PROPOSE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// A scan of a log for its producers that a truncation waits for.
+/// A log scan that rebuilds the producer state for a pending truncation.
 #[derive(Debug)]
 pub(crate) struct Rebuild {
     partition: TopicIdPartition,
     from: Offset,
     until: Offset,
-    /// What the scan found, once it was made.
+    /// The result of the scan, once it has run.
     found: Option<Vec<ProducerState>>,
 }
 
@@ -193,7 +193,7 @@ impl Process {
         self.shard_soon(id, context);
     }
 
-    /// Tells every follower how far this leader is.
+    /// Sends the leader's progress to every follower.
     fn tell_progress(&mut self, id: TopicIdPartition, context: &mut Context) {
         let partition = self.replicas.get(&id);
         let streams: Option<Vec<_>> =
@@ -218,7 +218,8 @@ impl Process {
         }
     }
 
-    /// Another replica leads, or none: who deletes records asks again there.
+    /// Fails pending `DeleteRecords` requests after the loss of leadership. Clients retry at the
+    /// new leader.
     fn refuse_deletions(&mut self, id: TopicIdPartition, context: &mut Context) {
         let partition = self.replicas.get_mut(&id);
         let waiting = partition.map(|partition| std::mem::take(&mut partition.deletions));
@@ -228,7 +229,8 @@ impl Process {
         }
     }
 
-    /// Nothing below an offset comes back: tells who waits for that.
+    /// The log start is committed, so no record below it can reappear. Responds to the deletions
+    /// waiting for that.
     fn start_committed(&mut self, id: TopicIdPartition, log_start: Offset, context: &mut Context) {
         let Some(partition) = self.replicas.get_mut(&id) else {
             return;
@@ -288,8 +290,8 @@ impl Process {
         }
     }
 
-    /// Replays a stretch of the log into the producers that it makes (P25), and hands them over
-    /// later: a thread reads beside the replica, which goes on meanwhile.
+    /// Rebuilds the producer state from a range of the log (P25). The result is delivered later, to
+    /// model a thread that reads while the replica keeps running.
     pub(super) fn rebuild(&mut self, mut rebuild: Rebuild, context: &mut Context) {
         let Some(states) = rebuild.found.take() else {
             rebuild.found = Some(self.scan(rebuild.partition, rebuild.from, rebuild.until));
@@ -313,7 +315,7 @@ impl Process {
         table.states()
     }
 
-    /// Writes down which members a leader waits for, where that changed.
+    /// Records the leader's maximal ISR in the history, if it has changed.
     fn note_counts(&mut self, id: TopicIdPartition, context: &mut Context) {
         let Some(partition) = self.replicas.get_mut(&id) else {
             return;
@@ -331,7 +333,7 @@ impl Process {
         }
     }
 
-    /// Writes down what a replica has derived from its log.
+    /// Records in the history the state that a replica has derived from its log.
     pub(super) fn note_derived(&self, id: TopicIdPartition, context: &mut Context) {
         if let Some(partition) = self.replicas.get(&id) {
             let log = partition.replica.log();
@@ -345,7 +347,7 @@ impl Process {
     }
 }
 
-/// An answer to a produce that was appended and may or may not stay.
+/// Returns the error for a produce that was appended but may or may not survive.
 pub(super) fn indeterminate(what: &str) -> Refusal {
     Refusal::new(ErrorCode::NotEnoughReplicasAfterAppend, what)
 }

@@ -1,4 +1,4 @@
-//! Drives the leader's side of one follower's stream.
+//! Drives the leader's side of a follower's stream.
 
 use std::time::Duration;
 
@@ -14,17 +14,17 @@ use crate::disk::Batch;
 use crate::message::Message;
 use crate::network::Handle;
 
-/// One follower's stream.
+/// The leader's state for one follower's stream.
 #[derive(Debug)]
 pub(super) struct FollowerSession {
     broker: BrokerId,
     epoch: BrokerEpoch,
     feed: Feed<Vec<Batch>>,
-    /// When it is looked at next, at the latest.
+    /// Time of the earliest scheduled flush.
     planned: Option<Duration>,
 }
 
-/// A read of the disk for a follower.
+/// A disk read in progress for a follower.
 #[derive(Debug)]
 pub(crate) struct LateRead {
     handle: Handle,
@@ -44,7 +44,7 @@ impl FollowerSession {
 }
 
 impl Process {
-    /// A follower's message.
+    /// Handles a follower's request.
     pub(super) fn replica_fetch(&mut self, handle: Handle, request: Request, context: &mut Context) {
         let Some(session) = self.followers.get_mut(&handle) else {
             return;
@@ -79,7 +79,7 @@ impl Process {
             let Some(partition) = self.replicas.get_mut(&id) else {
                 continue;
             };
-            // A stale word is no error worth an answer.
+            // A stale report is ignored without an error response.
             if let Ok(effects) = partition.replica.follower_durable(&durable, now) {
                 self.perform(id, effects, context);
             }
@@ -87,7 +87,7 @@ impl Process {
         self.flush_session_soon(handle, context);
     }
 
-    /// Followers whose fetches wait at a partition can be answered.
+    /// Wakes the followers whose fetches are parked at a partition.
     pub(super) fn wake_followers(&mut self, id: TopicIdPartition, context: &mut Context) {
         let Some(partition) = self.replicas.get_mut(&id) else {
             return;
@@ -101,7 +101,7 @@ impl Process {
         }
     }
 
-    /// A partition's high watermark moved.
+    /// Schedules a progress message after a partition's high watermark moved.
     pub(super) fn progressed(&mut self, handle: Handle, id: TopicIdPartition, context: &mut Context) {
         if let Some(session) = self.followers.get_mut(&handle) {
             session.feed.progressed(id, context.now);
@@ -126,7 +126,7 @@ impl Process {
         }
     }
 
-    /// Answers what can be answered.
+    /// Responds to all fetches that are ready.
     pub(super) fn flush_session(&mut self, handle: Handle, context: &mut Context) {
         while let Some(session) = self.followers.get_mut(&handle) {
             session.planned = None;
@@ -222,7 +222,7 @@ impl Process {
         batches
     }
 
-    /// A follower's batches are read from the disk.
+    /// Completes a disk read for a follower.
     pub(super) fn follower_read(&mut self, late: LateRead, context: &mut Context) {
         let LateRead { handle, read } = late;
         let batches = self.read_for_follower(read.partition, read.range, context);

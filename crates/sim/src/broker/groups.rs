@@ -1,4 +1,4 @@
-//! The coordinators of this broker, and what members and committers say to them.
+//! This broker's group coordinators, and the handling of member and commit requests.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,10 +15,10 @@ use crate::context::Context;
 use crate::message::{Address, Answer, MemberSays, Message};
 use crate::network::Handle;
 
-/// How long a commit may wait for replication.
+/// Maximum time that a commit waits for replication.
 const REPLICATE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The shards of the partitions of the offsets topic that are led here.
+/// One shard for each partition of the offsets topic that this broker leads.
 #[derive(Default)]
 pub(super) struct Groups {
     pub(super) shards: BTreeMap<PartitionIndex, Shard>,
@@ -27,13 +27,14 @@ pub(super) struct Groups {
     next_request: u64,
 }
 
-/// The partition of the offsets topic that a group belongs to.
+/// Returns the partition of the offsets topic that a group belongs to.
 pub(crate) fn partition_of(group: &GroupId, partitions: u32) -> PartitionIndex {
     PartitionIndex(murmur2(group.as_str().as_bytes()) % partitions)
 }
 
 impl Process {
-    /// This broker leads a partition since its log ended at `start`.
+    /// Starts a shard for an offsets partition that this broker has begun to lead at offset
+    /// `start`.
     pub(super) fn lead_groups(
         &mut self,
         id: TopicIdPartition,
@@ -55,7 +56,7 @@ impl Process {
         self.shard_soon(id, context);
     }
 
-    /// It does not lead it any more.
+    /// Stops the shard of a partition that this broker no longer leads.
     pub(super) fn resign(&mut self, id: TopicIdPartition, context: &mut Context) {
         if id.topic_id == context.config.offsets_topic.id
             && let Some(mut shard) = self.groups.shards.remove(&id.partition)
@@ -64,7 +65,8 @@ impl Process {
         }
     }
 
-    /// The groups' view of topics is as new as every leadership that the same image brings.
+    /// Updates the groups' view of the topics. The view must be as recent as any leadership from
+    /// the same image.
     pub(super) fn note_topics(&mut self, image: &ClusterImage, context: &mut Context) {
         let deleted = image
             .deleted_topics()
@@ -97,7 +99,7 @@ impl Process {
         }
     }
 
-    /// A member says something on its stream.
+    /// Handles a message on a member's stream.
     pub(super) fn member_says(&mut self, handle: Handle, says: MemberSays, context: &mut Context) {
         let known = self.stream_of(handle);
         let (partition, command) = match (says, known) {
@@ -136,7 +138,7 @@ impl Process {
         self.shard_takes(partition, command, context);
     }
 
-    /// A member's stream broke.
+    /// Handles the loss of a member's stream.
     pub(super) fn member_gone(&mut self, handle: Handle, context: &mut Context) {
         if let Some((partition, stream)) = self.stream_of(handle) {
             if let Some(shard) = self.groups.shards.get_mut(&partition) {
@@ -146,7 +148,7 @@ impl Process {
         }
     }
 
-    /// Commits offsets; answers when they are replicated.
+    /// Commits offsets. Responds once they are replicated.
     pub(super) fn commit(
         &mut self,
         asker: Address,
@@ -171,7 +173,7 @@ impl Process {
         self.shard_takes(partition, command, context);
     }
 
-    /// Deletes a group; answers when that is replicated.
+    /// Deletes a group. Responds once the deletion is replicated.
     pub(super) fn delete_group(&mut self, asker: Address, id: u64, group: GroupId, context: &mut Context) {
         let partition = partition_of(&group, context.config.offsets_topic.partitions);
         if let Err(error) = self.serving_shard(partition) {
@@ -191,7 +193,7 @@ impl Process {
         request
     }
 
-    /// A committed offset; for a member fenced as a commit is.
+    /// Returns a committed offset. A member is fenced as it is for a commit.
     pub(super) fn committed(
         &mut self,
         group: &GroupId,

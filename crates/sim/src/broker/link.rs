@@ -24,14 +24,14 @@ pub(super) struct LeaderStream {
 }
 
 impl LeaderStream {
-    /// Whether a stream is open, or will be.
+    /// True if the stream is open or will be opened.
     pub(super) fn is_needed(&self) -> bool {
         self.link.next_wake().is_some()
     }
 }
 
 impl Process {
-    /// A partition that follows has something for its leader.
+    /// Queues work for a followed partition on the link to its leader.
     pub(super) fn tell_leader(&mut self, id: TopicIdPartition, work: LinkWork, context: &mut Context) {
         let partition = self.replicas.get(&id);
         let Some(leader) = partition.and_then(|partition| partition.replica.follows()) else {
@@ -47,7 +47,7 @@ impl Process {
         self.advance_link(leader, context);
     }
 
-    /// Does what is due on every stream.
+    /// Runs the due work on every link.
     pub(super) fn advance_links(&mut self, context: &mut Context) {
         let leaders: Vec<_> = self.links.keys().copied().collect();
         for leader in leaders {
@@ -96,7 +96,7 @@ impl Process {
         }
     }
 
-    /// As much as there is to say, in one message.
+    /// Sends everything that is pending in one message.
     pub(super) fn flush_link(&mut self, leader: BrokerId, context: &mut Context) {
         let Some(stream) = self.links.get_mut(&leader) else {
             return;
@@ -134,7 +134,7 @@ impl Process {
         }
     }
 
-    /// A leader's answers.
+    /// Handles a leader's fetch responses and progress reports.
     pub(super) fn take_answers(
         &mut self,
         leader: BrokerId,
@@ -159,7 +159,7 @@ impl Process {
             }
         }
         for (id, progress) in progress {
-            // It answers no fetch: the one that waits at the leader still does.
+            // A progress report is not a fetch response. The fetch stays parked at the leader.
             if self.follows_on(leader, id) {
                 let _ = self.take_fetched(id, progress.leader_epoch, progress.into(), context);
             }
@@ -167,7 +167,7 @@ impl Process {
         self.flush_link_soon(leader, context);
     }
 
-    /// Whether what a leader says of a partition concerns it.
+    /// True if the partition is still fetched over the link to this leader.
     fn follows_on(&self, leader: BrokerId, id: TopicIdPartition) -> bool {
         let stream = self.links.get(&leader);
         stream.is_some_and(|stream| stream.link.has(id))

@@ -1,4 +1,4 @@
-//! Proposals to the metadata log, and the log applied.
+//! Proposes commands to the metadata log, and applies the log.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,10 +20,10 @@ use crate::raft::Payload;
 use crate::recorder::digest_of;
 use tidelog_cluster::duties::Ground;
 
-/// How long to wait before a leader that did not take the proposal is asked again.
+/// Pause before a proposal is retried after the leader did not accept it.
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
 
-/// What a proposal of this broker is for: who is told of its outcome.
+/// The purpose of a proposal, which determines the handler for its outcome.
 #[derive(Debug, Clone)]
 pub(super) enum Purpose {
     Register,
@@ -32,35 +32,35 @@ pub(super) enum Purpose {
     Leave,
     Isr(TopicIdPartition, IsrProposal),
     ProducerIds,
-    /// The metadata leader's own, in a term.
+    /// The metadata leader's upkeep, in the given term.
     Upkeep(u64),
-    /// Its too: made again while the ground for it lasts.
+    /// A fencing by the metadata leader. It is proposed again while the reason persists.
     Fencing(u64, BrokerIncarnation, Ground),
-    /// An operator's, who looks again.
+    /// An operator's command. The outcome is ignored, because the operator checks the state again.
     Operator,
 }
 
-/// The outcome of a proposal. `None`: nobody knows.
+/// The outcome of a proposal. `None` if it is unknown.
 pub(super) type Fate = Option<Outcome>;
 
 struct Waiting {
     command: Arc<Command>,
     purpose: Purpose,
     deadline: Duration,
-    /// When to hand it to a leader, while it is not on its way.
+    /// Time of the next attempt to send the proposal. `None` while it is in flight.
     retry_at: Option<Duration>,
-    /// When the one that it was handed to must have answered.
+    /// Deadline for the leader's response.
     answer_by: Duration,
 }
 
-/// Who is told the outcome of an entry.
+/// The recipient of an entry's outcome.
 #[derive(Debug, Clone, Copy)]
 enum Origin {
     Here(u64),
     There(Address, u64),
 }
 
-/// The proposals of this broker, and those of others that it took as the leader.
+/// This broker's own proposals, and those that it accepted as the leader.
 #[derive(Default)]
 pub(super) struct Proposals {
     own: BTreeMap<u64, Waiting>,
@@ -68,7 +68,7 @@ pub(super) struct Proposals {
 }
 
 impl Process {
-    /// Proposes a command; its fate is told to [`Process::fated`].
+    /// Proposes a command. [`Process::finish_proposal`] receives the outcome.
     pub(super) fn propose(
         &mut self,
         command: Command,
@@ -88,7 +88,7 @@ impl Process {
         self.hand_over(id, context);
     }
 
-    /// An operator asks this broker to change a topic's min.insync.replicas.
+    /// Proposes an operator's change to a topic's min.insync.replicas.
     pub(crate) fn alter_min_insync(&mut self, topic_id: TopicId, replicas: u32, context: &mut Context) {
         let set = BTreeMap::from([(MIN_INSYNC_REPLICAS.to_owned(), replicas.to_string())]);
         let command = Command::AlterTopicConfigs(AlterTopicConfigs {
@@ -99,12 +99,12 @@ impl Process {
         self.propose(command, Purpose::Operator, Duration::from_secs(5), context);
     }
 
-    /// An operator asks this broker for a change of topics.
+    /// Proposes an operator's topic command.
     pub(crate) fn order(&mut self, command: Command, context: &mut Context) {
         self.propose(command, Purpose::Operator, Duration::from_secs(5), context);
     }
 
-    /// An operator asks for leaderships to go back to the preferred leaders.
+    /// Proposes an operator's preferred leader election.
     pub(crate) fn elect_preferred(&mut self, context: &mut Context) {
         let timeout = Duration::from_secs(5);
         self.propose(
@@ -115,7 +115,7 @@ impl Process {
         );
     }
 
-    /// The metadata leader marks a broker for its disk, if it knows it.
+    /// Proposes to mark a broker's disk state. Returns false if the broker is unknown.
     pub(crate) fn mark_disk(&mut self, broker: BrokerId, disk: DiskPace, context: &mut Context) -> bool {
         let Some(epoch) = self.applied.image.broker(broker).map(|known| known.epoch) else {
             return false;
@@ -170,7 +170,7 @@ impl Process {
         }
     }
 
-    /// Another broker proposes here.
+    /// Handles a proposal forwarded by another broker.
     pub(super) fn propose_for(
         &mut self,
         from: Address,
@@ -183,7 +183,8 @@ impl Process {
         }
     }
 
-    /// Puts another broker's command into the log, if this one leads and the other may propose it.
+    /// Appends another broker's command, if this broker leads and the sender is allowed to propose
+    /// it.
     pub(crate) fn take_proposal(
         &mut self,
         from: Address,
@@ -197,8 +198,9 @@ impl Process {
         self.propose_here(command, Origin::There(from, id), context)
     }
 
-    /// Puts a command into the log, if this broker leads it. What another broker would not
-    /// understand is an operator's wish or the leader's own: both look again.
+    /// Appends a command if this broker is the leader. A command that another broker does not
+    /// support is dropped. It came from an operator or from the leader itself, and both will check
+    /// again.
     fn propose_here(
         &mut self,
         command: &Arc<Command>,
@@ -214,7 +216,7 @@ impl Process {
         Ok(())
     }
 
-    /// The leader says what came of a proposal.
+    /// Handles the leader's response to a proposal.
     pub(super) fn proposed(&mut self, id: u64, result: Proposed, context: &mut Context) {
         match result {
             Proposed::Applied(outcome) => self.fated(id, Some(outcome), context),
@@ -228,7 +230,7 @@ impl Process {
         }
     }
 
-    /// A proposal came to its end.
+    /// Passes a proposal's outcome to its handler.
     fn fated(&mut self, id: u64, fate: Fate, context: &mut Context) {
         let Some(waiting) = self.proposals.own.remove(&id) else {
             return;
@@ -264,7 +266,7 @@ impl Process {
         }
     }
 
-    /// Applies what a former life knew to be committed, from its snapshot on.
+    /// Applies the entries after the snapshot that the previous incarnation knew to be committed.
     pub(super) fn restore(&mut self, context: &mut Context) {
         let index = self.applied.index;
         let last = self.raft.committed(index);
@@ -280,7 +282,7 @@ impl Process {
         self.apply_committed(context);
     }
 
-    /// Applies what is committed and was not applied yet.
+    /// Applies the committed entries that are not applied yet.
     pub(super) fn apply_committed(&mut self, context: &mut Context) {
         let before = self.applied.index;
         while let Some(entry) = self.raft.committed(self.applied.index + 1) {
@@ -340,7 +342,8 @@ impl Process {
         outcome
     }
 
-    /// The other broker whose command this one took as the leader, and put there.
+    /// Returns the broker that forwarded the command at `index`, if this broker appended it as the
+    /// leader.
     fn proposer_of(&self, index: u64) -> Option<BrokerId> {
         let (term, origin) = self.proposals.taken.get(&index)?;
         let entry = self.raft.committed(index).filter(|entry| entry.term == *term);
@@ -350,7 +353,8 @@ impl Process {
         }
     }
 
-    /// What everybody will see of a command, written once, when the first broker applies it.
+    /// Records a command's changes in the history. Called once, by the first broker that applies
+    /// it.
     fn record_changes(&self, index: u64, command: &Command, changes: &[Change], context: &mut Context) {
         let seen = &mut context.history.seen;
         if matches!(command, Command::FenceBroker(_)) && !changes.is_empty() {

@@ -1,17 +1,22 @@
-//! A broker's process: the drivers that a broker runs around the pure crates, on simulated disk,
-//! network and time.
+//! A simulated broker process: the drivers around the pure crates, running on a simulated disk,
+//! network and clock.
 //!
-//! Every driver does what its namesake in the broker does, in the same order; only the waiting is
-//! turned into events. A process lives from a start to a crash or a stop; its disks outlive it.
+//! Each driver takes the same steps, in the same order, as its namesake in the real broker. Only
+//! the waiting is replaced by events. A process lives from a start to a crash or stop. Its disks
+//! outlive it.
 //!
-//! - `metadata`: proposals, and applying the metadata log; `applied`: what was
-//! - `registration`: the broker's own session; `controller`: the metadata leader's duties; `reach`:
-//!   whom the broker reaches
-//! - `replicas`: images applied to replicas; `effects`: what their effects mean; `storage`: the
-//!   disk's steps
-//! - `retention`: logs that lose their beginning for their age or size
-//! - `produce`, `serve`: clients; `link`, `follower_session`: replication from both ends
-//! - `groups`, `shard`: coordinators
+//! - `metadata`: proposals, and applying the metadata log
+//! - `applied`: the applied metadata state
+//! - `registration`: the broker's own session
+//! - `controller`: the metadata leader's duties
+//! - `reach`: reachability of other brokers
+//! - `replicas`: applying images to replicas
+//! - `effects`: performing replica effects
+//! - `storage`: disk writes and syncs
+//! - `retention`: deletion by age or size
+//! - `produce`, `serve`: client requests
+//! - `link`, `follower_session`: the follower's and the leader's side of replication
+//! - `groups`, `shard`: group coordinators
 
 mod applied;
 mod compaction;
@@ -64,32 +69,32 @@ use reach::Reach;
 use registration::Registration;
 use replicas::Manager;
 
-/// What a process planned for itself.
+/// An event that a process has scheduled for itself.
 #[derive(Debug)]
 pub(crate) enum Timer {
-    /// Everything that only time moves.
+    /// Runs all periodic work.
     Tick,
     MetadataSynced,
     Write,
     Synced,
-    /// The newest image, and this broker's standing, go to the replicas.
+    /// Applies the latest image and this broker's serving state to the replicas.
     Follow,
     FlushLink(BrokerId),
     FlushSession(Handle),
-    /// A follower's read of the disk is done.
+    /// A disk read for a follower completes.
     FollowerRead(Box<LateRead>),
-    /// Parked fetches of a partition are looked at.
+    /// Rechecks a partition's parked fetches.
     WakeReaders(TopicIdPartition),
-    /// A consumer's read of the disk is done.
+    /// A disk read for a consumer completes.
     Read(Box<PendingRead>),
-    /// A stretch of a log is scanned for its producers, or what was found is handed over.
+    /// Scans a log range for its producers, or delivers the result of the scan.
     Rebuild(Box<Rebuild>),
-    /// A pass over a compacted log has read it.
+    /// A compaction pass finishes its read phase.
     Compact(Box<Pass>),
     Shard(PartitionIndex),
 }
 
-/// A consumer's read that is under way.
+/// A disk read in progress for a consumer.
 #[derive(Debug)]
 pub(crate) struct PendingRead {
     pub(crate) asker: Address,
@@ -97,25 +102,25 @@ pub(crate) struct PendingRead {
     pub(crate) partition: TopicIdPartition,
     pub(crate) read: ConsumerRead,
     pub(crate) max_batches: usize,
-    /// What was read, once it was.
+    /// The batches, once they have been read.
     pub(crate) batches: Option<Vec<Batch>>,
 }
 
-/// What a connection is used for, at its broker's end.
+/// The purpose of a connection, from this broker's side.
 #[derive(Debug, Clone, Copy)]
 enum Use {
     /// This broker's session with the metadata leader.
     OwnSession,
     /// This broker's stream to a leader.
     Link(BrokerId),
-    /// A session with this broker as the metadata leader.
+    /// Another broker's session, with this broker as the metadata leader.
     Session(BrokerId),
     Follower,
     Producer,
     Member,
 }
 
-/// A clock that only runs forward, from anywhere, at nearly the right pace.
+/// A monotonic clock with an arbitrary origin and a slight drift.
 #[derive(Debug, Clone, Copy)]
 struct Clock {
     started: Duration,
@@ -130,7 +135,7 @@ pub(crate) struct Disks {
     pub(crate) metadata: MetadataDisk,
 }
 
-/// One life of a broker.
+/// One incarnation of a broker.
 pub(crate) struct Process {
     pub(crate) address: Address,
     broker: BrokerId,
@@ -143,7 +148,7 @@ pub(crate) struct Process {
     reach: Reach,
     controller: Option<Controller>,
     manager: Manager,
-    /// When led logs are looked at for retention.
+    /// Schedule of retention checks for the logs that this broker leads.
     agenda: Agenda,
     compaction: Compaction,
     replicas: BTreeMap<TopicIdPartition, Partition>,
@@ -152,25 +157,25 @@ pub(crate) struct Process {
     groups: Groups,
     producer_ids: ProducerIds,
     uses: BTreeMap<Handle, Use>,
-    /// Whose heartbeats came last by a session with this broker.
+    /// The broker incarnation that last sent a heartbeat on each session stream.
     registrations_of_sessions: BTreeMap<Handle, BrokerIncarnation>,
     is_writing: bool,
-    /// The disk is slow for now, or the next sync fails.
+    /// True while the disk is slow.
     pub(crate) is_slow: bool,
-    /// How far its wall clock is ahead of the true time, milliseconds.
+    /// Offset of the wall clock from the true time, in milliseconds.
     pub(crate) ahead_ms: i64,
-    /// The feature level of its program.
+    /// The feature level that this process's binary supports.
     speaks: FeatureLevel,
-    /// Those that others said to speak.
+    /// The feature levels that other brokers have reported.
     spoken: Spoken,
     cluster_clock: ClusterClock,
     pub(crate) fails_next_sync: bool,
-    /// The process must end, its disk having failed or its orderly stop being done.
+    /// Set when the process must exit, after a disk failure or a completed graceful stop.
     pub(crate) ended: Option<Ended>,
     stopping: Option<Duration>,
 }
 
-/// Why a process ends by itself.
+/// The reason for a process to exit by itself.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Ended {
     DiskFailed,
@@ -178,7 +183,7 @@ pub(crate) enum Ended {
 }
 
 impl Process {
-    /// A process that comes up on its disks.
+    /// Starts a process on existing disks.
     pub(crate) fn start(
         broker: BrokerId,
         life: Life,
@@ -235,7 +240,7 @@ impl Process {
         process
     }
 
-    /// The disks, as a process leaves them that ended.
+    /// Returns the disks of a process that has ended.
     pub(crate) fn into_disks(self) -> Disks {
         Disks {
             records: self.disk,
@@ -243,7 +248,7 @@ impl Process {
         }
     }
 
-    /// What another process says, or the network does.
+    /// Handles a network event.
     pub(crate) fn hear(&mut self, heard: Heard, context: &mut Context) {
         match heard {
             Heard::Accepted { handle, from, lane } => self.accepted(handle, from, lane, context),
@@ -256,7 +261,7 @@ impl Process {
         self.after(context);
     }
 
-    /// Something that this process planned.
+    /// Handles a timer that this process scheduled.
     pub(crate) fn fire(&mut self, timer: Timer, context: &mut Context) {
         match timer {
             Timer::Tick => self.tick(context),
@@ -276,13 +281,13 @@ impl Process {
         self.after(context);
     }
 
-    /// The operator asks the process to stop in order (R11).
+    /// Begins a graceful stop (R11).
     pub(crate) fn stop(&mut self, context: &mut Context) {
         self.stopping.get_or_insert(context.now);
         self.drain(context);
     }
 
-    /// Whether it is about to stop.
+    /// True once a graceful stop has begun.
     pub(crate) fn is_stopping(&self) -> bool {
         self.stopping.is_some()
     }
@@ -292,44 +297,44 @@ impl Process {
         self.raft.leads()
     }
 
-    /// The node of the metadata log that it runs.
+    /// Returns this process's node id in the metadata quorum.
     pub(crate) fn node(&self) -> NodeId {
         self.raft.node()
     }
 
-    /// Its data directory.
+    /// Returns the id of the data directory.
     pub(crate) fn directory(&self) -> DirectoryId {
         self.disk.directory
     }
 
-    /// Whether a node is one of the voters, and nobody else is about to be.
+    /// True if the node is a voter and no membership change is in progress.
     pub(crate) fn has_settled_voter(&self, node: NodeId) -> bool {
         self.raft.has_settled_voter(node)
     }
 
-    /// Writes down what every replica has derived from its log.
+    /// Records the derived state of every replica in the history.
     pub(crate) fn note_everything_derived(&self, context: &mut Context) {
         for id in self.replicas.keys() {
             self.note_derived(*id, context);
         }
     }
 
-    /// What a partition's log holds on its disk, synced or not.
+    /// Returns a partition's entries on disk, synced or not.
     pub(crate) fn log(&self, partition: TopicIdPartition) -> Vec<Arc<Entry>> {
         self.disk.entries(partition)
     }
 
-    /// Whether anything of a topic is on this broker's disk.
+    /// True if this broker's disk has any data of the topic.
     pub(crate) fn holds(&self, topic: TopicId) -> bool {
         self.disk.partitions().any(|id| id.topic_id == topic)
     }
 
-    /// Whether a stream to a leader is open, or will be.
+    /// True if the stream to a leader is open or will be opened.
     pub(crate) fn keeps_link_to(&self, leader: BrokerId) -> bool {
         self.links.get(&leader).is_some_and(LeaderStream::is_needed)
     }
 
-    /// What metadata this process has applied.
+    /// Returns the metadata that this process has applied.
     pub(crate) fn applied(&self) -> &Applied {
         &self.applied
     }
@@ -344,18 +349,18 @@ impl Process {
         context.later(after, Happening::Broker { broker, life, timer });
     }
 
-    /// The time on this process's own clock.
+    /// Returns the time on this process's monotonic clock.
     fn local(&self, context: &Context) -> Duration {
         let elapsed = context.now.saturating_sub(self.clock.started);
         self.clock.base + elapsed * self.clock.per_mille / 1000
     }
 
-    /// What this machine's wall clock tells.
+    /// Returns the time on this machine's wall clock.
     fn wall_ms(&self, context: &Context) -> i64 {
         context.wall_ms().saturating_add(self.ahead_ms)
     }
 
-    /// The time with which this broker stamps what is kept for so long.
+    /// Returns the timestamp that this broker puts on data with a retention time.
     fn stamp_ms(&self, context: &Context) -> i64 {
         let clock = &self.cluster_clock;
         clock.stamp_ms(self.wall_ms(context), self.local(context))
@@ -366,7 +371,7 @@ impl Process {
         clock.append_ms(self.wall_ms(context), self.local(context))
     }
 
-    /// The time by which it deletes, if it knows it.
+    /// Returns the time against which this broker checks expiry, if it is known.
     pub(crate) fn expiry_ms(&self, context: &Context) -> Option<i64> {
         let clock = &self.cluster_clock;
         clock.expiry_ms(self.wall_ms(context), self.local(context))

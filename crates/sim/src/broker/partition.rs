@@ -1,4 +1,4 @@
-//! One replica with everybody who waits for it.
+//! A replica and the requests that wait on it.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,46 +13,46 @@ use crate::network::Handle;
 /// A replica of this broker.
 pub(super) struct Partition {
     pub(super) replica: Replica,
-    /// Produces that wait for the high watermark, by end.
+    /// Produces that wait for the high watermark, sorted by end offset.
     pub(super) waiters: Vec<Waiter>,
-    /// Who waits for a log start to be committed.
+    /// Deletions that wait for their log start to be committed.
     pub(super) deletions: Vec<Deletion>,
-    /// Consumers' fetches that wait for it to move.
+    /// Consumer fetches that wait for the high watermark to move.
     pub(super) parked: Vec<ParkedFetch>,
     /// The followers' streams.
     pub(super) followers: Subscriptions<Handle>,
-    /// Whether it is on the list of those that time must look after.
+    /// True if the partition is on the list for periodic ticks.
     pub(super) is_ticking: bool,
     pub(super) to_checkpoint: bool,
-    /// The members that the history last says it counts.
+    /// The maximal ISR as last recorded in the history.
     pub(super) counts: Vec<BrokerId>,
     pub(super) is_waking: bool,
 }
 
-/// A produce that was appended and is not answered.
+/// A produce that has been appended but not acknowledged.
 #[derive(Debug)]
 pub(super) struct Waiter {
     pub(super) end: Offset,
     pub(super) handle: Handle,
     pub(super) attempt: u64,
     pub(super) base_offset: Offset,
-    /// What its producer asked to store.
+    /// The payload that the producer sent.
     pub(super) payload: Arc<Payload>,
     pub(super) leader_epoch: LeaderEpoch,
     pub(super) deadline: Duration,
 }
 
-/// A client that deletes records.
+/// A pending `DeleteRecords` request.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Deletion {
     pub(super) asker: Address,
     pub(super) id: u64,
-    /// Everything below is to be gone.
+    /// All records below this offset are to be deleted.
     pub(super) log_start: Offset,
     pub(super) leader_epoch: LeaderEpoch,
 }
 
-/// A consumer's fetch that found nothing.
+/// A consumer fetch that is waiting for records.
 #[derive(Debug, Clone)]
 pub(super) struct ParkedFetch {
     pub(super) asker: Address,
@@ -83,7 +83,7 @@ impl Partition {
         self.waiters.insert(at, waiter);
     }
 
-    /// The produces that the high watermark covers.
+    /// Removes and returns the produces that the high watermark covers.
     pub(super) fn reached(&mut self, end: Offset) -> Vec<Waiter> {
         let count = self.waiters.partition_point(|waiter| waiter.end <= end);
         self.waiters.drain(..count).collect()

@@ -1,4 +1,4 @@
-//! Appending, and answering for it.
+//! Handles produce requests: appends and acknowledgements.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,7 +17,7 @@ use crate::disk::{Batch, Write};
 use crate::message::{Address, Answer, Message, Payload};
 use crate::network::Handle;
 
-/// A produce as it came in.
+/// An incoming produce request.
 #[derive(Debug)]
 pub(super) struct Produce {
     pub(super) handle: Handle,
@@ -28,7 +28,7 @@ pub(super) struct Produce {
     pub(super) timeout: Duration,
 }
 
-/// The producer ids that this broker may give away.
+/// The block of producer ids that this broker may hand out.
 #[derive(Debug, Default)]
 pub(super) struct ProducerIds {
     next: u64,
@@ -37,7 +37,7 @@ pub(super) struct ProducerIds {
 }
 
 impl Process {
-    /// A client's batch: appended, or found there already.
+    /// Appends a client's batch, or recognizes it as a duplicate.
     pub(super) fn produce(&mut self, produce: Produce, context: &mut Context) {
         let request = AppendRequest {
             leader_epoch: produce.leader_epoch,
@@ -120,7 +120,7 @@ impl Process {
         }
     }
 
-    /// Enqueues what was appended with what changed by it.
+    /// Enqueues the disk write for an appended batch, with its epoch and producer changes.
     fn store(
         &mut self,
         id: TopicIdPartition,
@@ -159,7 +159,7 @@ impl Process {
         });
     }
 
-    /// Appends a coordinator's records, in the epoch that it serves in. Answers where they end.
+    /// Appends a coordinator's records in its leader epoch. Returns their end offset.
     pub(super) fn append_records(
         &mut self,
         id: TopicIdPartition,
@@ -194,7 +194,7 @@ impl Process {
         Ok(info.end_offset())
     }
 
-    /// Answers a produce that is stored.
+    /// Acknowledges a committed produce.
     pub(super) fn acknowledge(&mut self, id: TopicIdPartition, waiter: &Waiter, context: &mut Context) {
         context.record(What::Acknowledges {
             broker: self.broker,
@@ -209,7 +209,7 @@ impl Process {
         context.say(waiter.handle, answer);
     }
 
-    /// Answers produces that waited for too long.
+    /// Fails the produces that have timed out.
     pub(super) fn expire_produces(&mut self, context: &mut Context) {
         for partition in self.replicas.values_mut() {
             let late: Vec<_> = partition
@@ -224,7 +224,7 @@ impl Process {
         }
     }
 
-    /// Gives a producer an id.
+    /// Allocates a producer id for a client.
     pub(super) fn init_producer(&mut self, asker: Address, id: u64, context: &mut Context) {
         self.producer_ids.asking.push((asker, id));
         if self.producer_ids.next < self.producer_ids.end {

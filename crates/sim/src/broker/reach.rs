@@ -1,5 +1,5 @@
-//! Whom this broker reaches: drives [`tidelog_cluster::reaching`] for its own calls, and for the
-//! sessions that it keeps as the metadata leader.
+//! Reachability of other brokers. Drives [`tidelog_cluster::reachability`] for this broker's own
+//! calls, and for the sessions that it keeps as the metadata leader.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -13,27 +13,27 @@ use super::Process;
 use crate::context::Context;
 use crate::network::Handle;
 
-/// A heartbeat that is to be answered.
+/// A heartbeat that awaits its response.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Beat {
     pub(super) handle: Handle,
     pub(super) incarnation: BrokerIncarnation,
     pub(super) sequence: u64,
-    /// How far the broker is with removing what was purged.
+    /// The metadata index up to which the broker has removed purged topics.
     pub(super) acted: MetadataIndex,
-    /// What its wall clock tells.
+    /// The broker's wall clock time.
     pub(super) wall_ms: i64,
 }
 
-/// What a process knows of its reach.
+/// A process's reachability state.
 #[derive(Debug, Default)]
 pub(super) struct Reach {
-    /// When a dial of a broker last connected.
+    /// Time of the last successful dial to each broker.
     reached: BTreeMap<BrokerId, Duration>,
     doubts: Doubts,
     look_at: Duration,
     reports: Reports,
-    /// What is under way, by the number of the dial.
+    /// Dials in flight, by dial id.
     dials: BTreeMap<u64, Dialling>,
 }
 
@@ -41,25 +41,25 @@ pub(super) struct Reach {
 struct Dialling {
     broker: BrokerId,
     by: Duration,
-    /// The heartbeat that waits for it; none if this broker called the other one in vain.
+    /// The heartbeat that waits for this dial. `None` if the dial follows a failed call.
     beat: Option<Beat>,
 }
 
 impl Reach {
-    /// Whom heartbeats name.
+    /// Returns the brokers that heartbeats report as unreachable.
     pub(super) fn unreachable(&self) -> Vec<BrokerId> {
         self.doubts.unreachable()
     }
 
-    /// A call to a broker came to nothing.
+    /// Records a failed call to a broker.
     pub(super) fn missed(&mut self, broker: BrokerId) {
         self.doubts.missed(broker);
     }
 }
 
 impl Process {
-    /// Whether the broker of a heartbeat is reached, by this one and by most others. `None` if it
-    /// is dialled first.
+    /// Returns whether this broker and most others can reach the heartbeat's sender. `None` if the
+    /// sender must be dialled first.
     pub(super) fn is_reached(
         &mut self,
         beat: Beat,
@@ -88,7 +88,7 @@ impl Process {
         context.dial(self.address, broker, id);
     }
 
-    /// A dial came to its end. Says whether it was one of these.
+    /// Handles the result of a dial. Returns false if it was not a reachability dial.
     pub(super) fn reach_dialled(&mut self, id: u64, is_reached: bool, context: &mut Context) -> bool {
         let Some(dialling) = self.reach.dials.remove(&id) else {
             return false;
@@ -110,7 +110,7 @@ impl Process {
         }
     }
 
-    /// Gives up dials that take too long, and dials whom this broker called in vain.
+    /// Times out slow dials, and dials the brokers to which calls have failed.
     pub(super) fn tick_reach(&mut self, context: &mut Context) {
         let now = context.now;
         while let Some(entry) = self.reach.dials.first_entry()

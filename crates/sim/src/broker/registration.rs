@@ -1,4 +1,4 @@
-//! Drives this broker's own session with the metadata leader, and the stream of its heartbeats.
+//! Drives this broker's session with the metadata leader, and its heartbeat stream.
 
 use std::time::Duration;
 
@@ -16,18 +16,18 @@ use crate::context::Context;
 use crate::message::{Heartbeat, Lane, Message};
 use crate::network::Handle;
 
-/// How long a stream may take to come about.
+/// Timeout for opening a stream.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Where this broker stands.
+/// This broker's registration state.
 #[derive(Debug)]
 pub(super) struct Registration {
-    /// By this process's own clock.
+    /// Runs on this process's own clock.
     session: BrokerSession,
-    /// The leader that it was last told of.
+    /// The last known metadata leader.
     leader: Option<BrokerId>,
     stream: Option<Stream>,
-    /// No stream is opened before then, unless somebody else leads than did.
+    /// Earliest time for the next stream to this leader. A different leader may be tried at once.
     open_at: Option<(BrokerId, Duration)>,
     draining: bool,
     leaving: bool,
@@ -40,7 +40,7 @@ struct Stream {
     leader: BrokerId,
     open_by: Duration,
     is_open: bool,
-    /// By this process's own clock.
+    /// Runs on this process's own clock.
     heartbeats: Heartbeats,
 }
 
@@ -57,24 +57,24 @@ impl Registration {
         }
     }
 
-    /// The newest registration; `None` before the first, and from the loss of one to the next.
+    /// Returns the epoch of the current registration. `None` while the broker is not registered.
     pub(super) fn epoch(&self) -> Option<BrokerEpoch> {
         self.session.epoch()
     }
 }
 
 impl Process {
-    /// Whether this broker's session lasts, by its own clock.
+    /// True if this broker's session is still valid by its own clock.
     pub(super) fn session_lasts(&self, context: &Context) -> bool {
         !self.registration.leaving && self.local(context) < self.registration.session.serves_until()
     }
 
-    /// Whether an orderly stop is through.
+    /// True once a graceful stop is complete.
     pub(super) fn has_left(&self) -> bool {
         self.registration.left
     }
 
-    /// Whether an image has this life of the broker unfenced, and not one before it.
+    /// True if the image shows this incarnation of the broker, not an earlier one, as unfenced.
     pub(crate) fn is_unfenced_in(&self, image: &ClusterImage) -> bool {
         let incarnation = self.incarnation();
         incarnation.is_some_and(|incarnation| image.is_unfenced_as(incarnation))
@@ -89,7 +89,7 @@ impl Process {
         if std::mem::replace(&mut self.registration.leader, leader) != leader {
             self.registration.session.leader_changed();
         }
-        // Who stops and is not registered need not be any more.
+        // A stopping broker that is not registered does not register again.
         while !(self.registration.draining && self.registration.epoch().is_none()) {
             let local = self.local(context);
             let step = self.registration.session.advance(local, &self.applied.image);
@@ -130,7 +130,7 @@ impl Process {
         }
     }
 
-    /// Moves every leadership away that another broker can take (R11).
+    /// Moves away every leadership that another broker can take (R11).
     pub(super) fn drain(&mut self, context: &mut Context) {
         if self.registration.draining {
             return;
@@ -255,8 +255,8 @@ impl Process {
         }
     }
 
-    /// A metadata leader without a quorum ends every stream at once: the next one is opened after a
-    /// pause.
+    /// Pauses before the next stream is opened, because a metadata leader without a quorum closes
+    /// every stream at once.
     pub(super) fn session_closed(&mut self, context: &Context) {
         if let Some(stream) = self.registration.stream.take() {
             self.registration.open_at = Some((stream.leader, context.now + RETRY));

@@ -1,4 +1,4 @@
-//! What this broker holds: replicas recovered, images applied to them, fenced and served.
+//! This broker's replicas: recovery, applying images, fencing and serving.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,28 +20,27 @@ const TICK_INTERVAL: Duration = Duration::from_millis(500);
 const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(5);
 const DERIVED_INTERVAL: Duration = Duration::from_secs(10);
 
-/// The standing of all replicas together.
+/// State shared by all replicas of the broker.
 #[derive(Debug, Default)]
 pub(super) struct Manager {
-    /// Whether acknowledgements and reads go out (R3).
+    /// Determines whether acknowledgements and reads are served (R3).
     standing: Standing,
     pub(super) applied: Applied,
-    /// The registration that the replicas were last told of.
+    /// The broker epoch that was last passed to the replicas.
     noted: Option<BrokerEpoch>,
     is_following: bool,
     tick_at: Duration,
     checkpoint_at: Duration,
     derived_at: Duration,
-    /// When each broker last gave a sign of life on its replication stream, by this process's
-    /// clock.
+    /// Time of the last message on each broker's replication stream, by this process's clock.
     heard: BTreeMap<BrokerId, Duration>,
     silence: Silence,
-    /// Partitions that time must look after.
+    /// Partitions that need periodic ticks.
     ticking: Vec<TopicIdPartition>,
 }
 
 impl Process {
-    /// Takes over what the disk holds: every replica is offline until cluster metadata is applied.
+    /// Loads the replicas from disk. Each stays offline until cluster metadata is applied.
     pub(super) fn recover(&mut self, context: &mut Context) {
         let now = self.local(context);
         for id in self.disk.partitions() {
@@ -70,7 +69,7 @@ impl Process {
         self.manager.derived_at = context.now + DERIVED_INTERVAL;
     }
 
-    /// Whether nothing may be acknowledged or read here.
+    /// Fails if this broker must not acknowledge writes or serve reads.
     pub(super) fn check_serving(&self, context: &Context) -> Result<(), Refusal> {
         if !self.manager.standing.serves() || !self.session_lasts(context) {
             let message = "this broker is cut off from the cluster";
@@ -79,7 +78,7 @@ impl Process {
         Ok(())
     }
 
-    /// A partition to serve from, or the refusal that a client gets.
+    /// Returns the local partition, or the error for a client if there is none.
     pub(super) fn target(&self, id: TopicIdPartition) -> Result<&Partition, Refusal> {
         self.replicas.get(&id).ok_or_else(|| {
             let message = "this broker has no replica of the partition";
@@ -87,7 +86,8 @@ impl Process {
         })
     }
 
-    /// The metadata or this broker's standing changed: the replicas hear of it a little later.
+    /// Schedules an update of the replicas after the metadata or this broker's registration
+    /// changed.
     pub(super) fn follow_soon(&mut self, context: &mut Context) {
         if self.manager.is_following {
             return;
@@ -122,7 +122,7 @@ impl Process {
         self.apply_image(&image, context);
     }
 
-    /// From now on nothing is acknowledged and nothing read, until this broker is registered anew.
+    /// Stops all acknowledgements and reads until this broker has registered again.
     pub(super) fn fence_replicas(&mut self, context: &mut Context) {
         self.manager.standing.fence();
         self.fail_what_waits(context);
@@ -144,13 +144,13 @@ impl Process {
         }
     }
 
-    /// Up to which metadata index this broker has removed what was purged.
+    /// Returns the metadata index up to which this broker has removed purged topics.
     pub(super) fn acted(&self) -> MetadataIndex {
         let applied = self.manager.applied.image();
         applied.map_or(MetadataIndex(0), |image| image.index)
     }
 
-    /// The epoch of this broker's registration, as its replicas know it.
+    /// Returns the broker epoch as the replicas know it.
     pub(super) fn broker_epoch(&self) -> Option<BrokerEpoch> {
         self.manager.standing.broker_epoch()
     }
@@ -181,7 +181,7 @@ impl Process {
         self.manager.standing.applied(plan.broker_epoch);
     }
 
-    /// Shows a replica its registration, if it is here and the image has one.
+    /// Applies a partition's registration from the image to the local replica, if both exist.
     fn show(&mut self, id: TopicIdPartition, image: &ClusterImage, plan: &Plan, context: &mut Context) {
         let now = self.local(context);
         let (Some(partition), Some(registration)) = (self.replicas.get_mut(&id), image.kept_partition(id))
@@ -261,7 +261,7 @@ impl Process {
         }
     }
 
-    /// Puts a partition on the list that the timer visits, if time has something to do with it.
+    /// Adds a partition to the tick list if its replica needs ticks.
     pub(super) fn tick_later(&mut self, id: TopicIdPartition) {
         if let Some(partition) = self.replicas.get_mut(&id)
             && !partition.is_ticking
@@ -272,7 +272,7 @@ impl Process {
         }
     }
 
-    /// Whether it is to be looked at again.
+    /// Ticks a replica. Returns true if it needs further ticks.
     fn tick_replica(&mut self, id: TopicIdPartition, context: &mut Context) -> bool {
         let now = self.local(context);
         let Some(partition) = self.replicas.get_mut(&id) else {
@@ -289,7 +289,7 @@ impl Process {
         partition.is_ticking
     }
 
-    /// Notes the high watermarks that moved.
+    /// Checkpoints the high watermarks that have moved.
     fn checkpoint(&mut self) {
         for (id, partition) in &mut self.replicas {
             if std::mem::take(&mut partition.to_checkpoint) {

@@ -1,5 +1,4 @@
-//! Logs that lose their beginning for their age or size, as the driver in the broker has them do
-//! it.
+//! Retention by age or size, driven as in the real broker.
 
 use std::time::Duration;
 
@@ -11,11 +10,11 @@ use tidelog_types::TopicIdPartition;
 use super::Process;
 use crate::context::Context;
 
-/// When a log is looked at again that could not be cut, milliseconds.
+/// Delay before a log that could not be trimmed is checked again, in milliseconds.
 const RETRY_MS: i64 = 1_000;
 
 impl Process {
-    /// Looks at the logs that are due.
+    /// Checks the logs that are due.
     pub(super) fn tick_retention(&mut self, context: &mut Context) {
         let Some(now_ms) = self.expiry_ms(context) else {
             return;
@@ -26,7 +25,8 @@ impl Process {
         }
     }
 
-    /// Puts the logs of topics on the agenda that ask for something else than in the image before.
+    /// Schedules a check for the logs of topics whose retention settings differ from the previous
+    /// image.
     pub(super) fn note_retention(&mut self, image: &ClusterImage) {
         let Some(before) = self.manager.applied.image() else {
             return;

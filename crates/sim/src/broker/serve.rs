@@ -1,4 +1,4 @@
-//! Clients' questions: consumers' reads above all.
+//! Handles client requests other than produce, mainly consumer reads.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ use crate::context::Context;
 use crate::message::{Address, Answer, Ask, Message};
 
 impl Process {
-    /// A client asks something.
+    /// Dispatches a client's request.
     pub(super) fn ask(&mut self, from: Address, id: u64, ask: Ask, context: &mut Context) {
         match ask {
             Ask::Metadata => {
@@ -115,7 +115,8 @@ impl Process {
         self.read_later(pending, context);
     }
 
-    /// A read of memory is done at once, one of the disk later, and looked at later still.
+    /// A read from memory completes at once. A disk read completes later, and its result may be
+    /// handled later still.
     fn read_later(&mut self, read: PendingRead, context: &mut Context) {
         let random = &mut context.random;
         let after = match random.below(100) {
@@ -140,8 +141,7 @@ impl Process {
             }
         }
         let batches = read.batches.unwrap_or_default();
-        // A deposed or fenced leader that noticed only while it read does not serve the past as the
-        // present.
+        // A leader that was deposed or fenced during the read must not serve the stale result.
         let checked = self.target(read.partition).and_then(|partition| {
             self.check_serving(context)?;
             let epoch = Some(bounds.leader_epoch);
@@ -193,7 +193,7 @@ impl Process {
         })
     }
 
-    /// Answered at once only if nothing has to be waited for.
+    /// Handles `DeleteRecords`. Responds at once only if the new log start is already committed.
     fn delete_records(
         &mut self,
         id: TopicIdPartition,
@@ -230,7 +230,7 @@ impl Process {
         Ok(())
     }
 
-    /// Something changed for consumers that wait: they look again.
+    /// Schedules a retry of the parked consumer fetches after a change.
     pub(super) fn wake_readers_soon(&mut self, id: TopicIdPartition, context: &mut Context) {
         let Some(partition) = self.replicas.get_mut(&id) else {
             return;

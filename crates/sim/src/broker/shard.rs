@@ -1,4 +1,4 @@
-//! One coordinator at work: the log, the time and the streams of a [`Turn`].
+//! Runs one group coordinator: provides the log, clock and streams for its [`Executor`].
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -17,14 +17,14 @@ use crate::message::{Address, Answer, Message};
 use crate::network::Handle;
 use crate::recorder::{Place, name};
 
-/// Most batches that are read at a time.
+/// Maximum number of batches per read.
 const BATCHES_AT_ONCE: usize = 4;
-/// Small, so that logs are cut often.
+/// Kept small, so that logs are trimmed often.
 const SHORTEST_LOG_BYTES: usize = 6 * 1024;
-/// Most records of a decision that may be cut in one batch.
+/// Maximum number of records per batch when a decision is split.
 const RECORDS_AT_ONCE: u64 = 3;
 
-/// A coordinator of one leadership.
+/// The coordinator of one offsets partition, for one leadership.
 pub(super) struct Shard {
     pub(super) id: TopicIdPartition,
     pub(super) epoch: LeaderEpoch,
@@ -32,26 +32,26 @@ pub(super) struct Shard {
     pub(super) phase: Phase,
     pub(super) streams: BTreeMap<StreamId, Handle>,
     pub(super) waiters: BTreeMap<RequestId, (Address, u64, Duration)>,
-    /// Commands that came while the log had no room for the rest of a decision.
+    /// Commands that arrived while the rest of a decision was waiting for room in the log.
     queue: VecDeque<Command>,
-    /// What is appended of members and not replicated.
+    /// Membership events that are appended but not yet replicated.
     members: VecDeque<(Place, What)>,
     is_planned: bool,
 }
 
-/// How far a shard is.
+/// Lifecycle state of a shard.
 pub(super) enum Phase {
     Loading(Box<Load>),
     Serving(Box<Turn<Coordinator>>),
     Ended,
 }
 
-/// A replay of the log.
+/// A log replay in progress.
 pub(super) struct Load {
     coordinator: Coordinator,
     loading: Loading,
     step: LoadStep,
-    /// Up to where the log was replayed.
+    /// The next offset to replay.
     next: Offset,
     replayed_bytes: usize,
     not_before: Duration,
@@ -99,7 +99,7 @@ impl Shard {
         }
     }
 
-    /// Its coordinator, once it serves.
+    /// Returns the shard's executor, or an error unless the shard is serving.
     pub(super) fn turn(&self) -> Result<&Turn<Coordinator>, Refusal> {
         match &self.phase {
             Phase::Serving(turn) => Ok(turn),
@@ -117,13 +117,13 @@ impl Shard {
     }
 }
 
-/// The refusal of a broker that does not lead.
+/// Returns the error for a broker that does not lead the group's partition.
 pub(super) fn not_here() -> Refusal {
     Coordinator::refusal(NotServed::NotHere)
 }
 
 impl Process {
-    /// The shard of a partition, if there is one, looks at its log soon.
+    /// Schedules the partition's shard, if there is one, to check its log.
     pub(super) fn shard_soon(&mut self, id: TopicIdPartition, context: &mut Context) {
         if id.topic_id != context.config.offsets_topic.id {
             return;
@@ -162,8 +162,8 @@ impl Process {
         }
     }
 
-    /// Whether this broker still serves as the leader of the shard's epoch, and up to where its log
-    /// is committed.
+    /// Returns the high watermark. Fails if this broker no longer serves as the leader in the
+    /// shard's epoch.
     pub(super) fn check_shard(
         &self,
         partition: PartitionIndex,
@@ -176,7 +176,7 @@ impl Process {
         Ok(replica.consumer_read(Some(shard.epoch), start)?.until)
     }
 
-    /// Replays everything that belongs to the state, once the high watermark is there.
+    /// Replays the log into the coordinator, as far as the high watermark allows.
     fn load(&mut self, partition: PartitionIndex, context: &mut Context) {
         let checked = self.check_shard(partition, context);
         let topics = Arc::clone(&self.groups.topics);
@@ -239,7 +239,8 @@ impl Process {
         self.work(partition, context);
     }
 
-    /// A command that somebody gave: worked off now, or once there is room for what came before it.
+    /// Queues a client's command. It runs at once unless an earlier decision is waiting for room in
+    /// the log.
     pub(super) fn shard_takes(&mut self, partition: PartitionIndex, command: Command, context: &mut Context) {
         if let Some(shard) = self.groups.shards.get_mut(&partition)
             && shard.turn().is_ok()
@@ -256,7 +257,7 @@ impl Process {
         }
     }
 
-    /// Performs steps and takes commands, until something has to come first.
+    /// Performs steps and runs queued commands until the queue is empty or the shard must wait.
     fn work(&mut self, partition: PartitionIndex, context: &mut Context) {
         loop {
             if !self.perform_steps(partition, context) {
@@ -282,8 +283,8 @@ impl Process {
         }
     }
 
-    /// Performs steps. Whether all are done; else the rest of a decision waits for room in the log,
-    /// or the shard does not serve.
+    /// Performs the executor's steps. Returns false if the rest of a decision is waiting for room
+    /// in the log, or if the shard is not serving.
     fn perform_steps(&mut self, partition: PartitionIndex, context: &mut Context) -> bool {
         loop {
             let now = self.group_now(context);
@@ -311,7 +312,8 @@ impl Process {
                         context.random.between(1, RECORDS_AT_ONCE) as usize
                     };
                     let records = records[..most.min(records.len())].to_vec();
-                    // Computing is for nothing here; a large group's targets take a while.
+                    // Computation takes no simulated time, so model the cost of a large group's
+                    // assignment.
                     let took = if context.config.is_directed {
                         Duration::ZERO
                     } else {
@@ -442,7 +444,7 @@ impl Process {
         };
         match &effect {
             Effect::Reply { request, reply } => {
-                // An asker that gave up waiting is not told.
+                // The caller may have timed out.
                 let Some((asker, id, _)) = shard.waiters.remove(request) else {
                     return;
                 };
@@ -470,7 +472,7 @@ impl Process {
                 let Some(handle) = shard.streams.get(stream).copied() else {
                     return;
                 };
-                // Now and then a stream is full: its member does not read it.
+                // Occasionally simulate a full stream, whose member has stopped reading.
                 if !context.random.per_mille(context.config.mishaps.deaf_member) {
                     return context.say(handle, Message::Coordinator(effect));
                 }
@@ -500,7 +502,7 @@ impl Process {
         }
     }
 
-    /// The log refused: the shard loads anew, or is at its end.
+    /// Handles an error from the log: the shard reloads or ends.
     fn shard_refused(&mut self, partition: PartitionIndex, error: Refusal, context: &mut Context) {
         let Some(mut shard) = self.groups.shards.remove(&partition) else {
             return;
@@ -518,7 +520,8 @@ impl Process {
         self.groups.shards.insert(partition, next);
     }
 
-    /// It serves no more: everybody who waits is told, and may find what it asked for done or not.
+    /// Stops a shard and fails all its streams and pending requests. Those requests may or may not
+    /// have taken effect.
     pub(super) fn end_shard(&mut self, shard: &mut Shard, why: &Refusal, context: &mut Context) {
         for (stream, handle) in std::mem::take(&mut shard.streams) {
             self.end_stream(handle, Some(stream), why.clone(), context);
@@ -528,7 +531,7 @@ impl Process {
         }
     }
 
-    /// Now and then: what a coordinator holds is what a replay of its log gives.
+    /// Occasionally checks that the coordinator's state equals a replay of its log.
     fn compare_with_log(&self, partition: PartitionIndex, context: &mut Context) {
         if !context.random.per_mille(10) {
             return;
@@ -568,7 +571,7 @@ impl Process {
     }
 }
 
-/// What a record says of a member, once it is replicated.
+/// Returns the membership event for a record, to be recorded once the record is replicated.
 fn of_member(record: &Record) -> Option<What> {
     let Record::Member { group, member, value } = record else {
         return None;

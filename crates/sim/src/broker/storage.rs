@@ -1,4 +1,4 @@
-//! The disk's steps, and what the replicas are told of them.
+//! Drives disk writes and syncs, and reports their progress to the replicas.
 
 use tidelog_history::What;
 use tidelog_log::Progress;
@@ -7,11 +7,11 @@ use tidelog_types::TopicIdPartition;
 use super::{Ended, Process, Timer};
 use crate::context::Context;
 
-/// Most steps that are written at once.
+/// Maximum number of steps written at once.
 const STEPS_AT_ONCE: u64 = 8;
 
 impl Process {
-    /// Plans the disk's next steps, where there is something to do.
+    /// Schedules the next disk write and sync, if there is work to do.
     pub(super) fn disk_later(&mut self, context: &mut Context) {
         if self.disk.may_write() && !self.is_writing {
             self.is_writing = true;
@@ -50,7 +50,8 @@ impl Process {
 
     pub(super) fn synced(&mut self, context: &mut Context) {
         if self.fails_next_sync {
-            // Never tried again: the process ends, and what is on the disk is what a restart finds.
+            // A failed sync is never retried. The process exits, and a restart recovers from
+            // whatever is on disk.
             self.ended = Some(Ended::DiskFailed);
             return;
         }

@@ -1,5 +1,5 @@
-//! A client that asks where logs end, carrying the newest leader epoch of any acknowledgement; and
-//! now and then one that trims them.
+//! A client that queries log end offsets, using the highest leader epoch of any acknowledgement. In
+//! some runs it also trims logs occasionally.
 
 use std::time::Duration;
 
@@ -12,21 +12,21 @@ use crate::context::Context;
 use crate::message::{Address, Answer, Ask, Message};
 use crate::network::Heard;
 
-/// What is asked.
+/// The purpose of a pending request.
 #[derive(Debug, Clone, Copy)]
 enum About {
     End(TopicIdPartition, Request),
     Trim(TopicIdPartition),
 }
 
-/// Asks for ends.
+/// Queries log end offsets and trims logs.
 pub(super) struct Asker {
     address: Address,
     leaders: Leaders,
     asked: Option<Question<About>>,
     ask_at: Duration,
     trims: bool,
-    /// A log that it is told to trim, and how many of its newest records to leave.
+    /// A log that a scenario wants trimmed, and the number of its latest records to keep.
     pub(super) to_trim: Option<(TopicIdPartition, u64)>,
     pub(super) is_stopping: bool,
 }

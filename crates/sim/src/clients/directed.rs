@@ -1,4 +1,4 @@
-//! What a scenario has clients do, which do nothing by themselves until it ends.
+//! Client actions for scripted scenarios. Until a scenario ends, clients do nothing on their own.
 
 use tidelog_history::event::{ReadRecord, SendId, Value};
 use tidelog_types::TopicIdPartition;
@@ -10,7 +10,7 @@ use super::{Client, Clients};
 use crate::context::Context;
 
 impl Clients {
-    /// From now on clients do what they do in every run.
+    /// Lets the clients act on their own, as in a random run.
     pub(crate) fn set_free(&mut self) {
         for slot in &mut self.slots {
             match &mut slot.client {
@@ -21,7 +21,7 @@ impl Clients {
         }
     }
 
-    /// The producer sends a batch, unless it cannot now.
+    /// Has a producer send a batch. Returns `None` if no producer can send now.
     pub(crate) fn send(
         &mut self,
         partition: TopicIdPartition,
@@ -34,7 +34,7 @@ impl Clients {
         })
     }
 
-    /// The asker trims a log to its newest records.
+    /// Has the prober trim a log to its latest `back` records.
     pub(crate) fn trim(&mut self, partition: TopicIdPartition, back: u64) {
         for slot in &mut self.slots {
             if let Client::Asker(asker) = &mut slot.client {
@@ -43,7 +43,7 @@ impl Clients {
         }
     }
 
-    /// It asks for that no more.
+    /// Cancels the pending trim.
     pub(crate) fn stop_trimming(&mut self) {
         for slot in &mut self.slots {
             if let Client::Asker(asker) = &mut slot.client {
@@ -52,7 +52,7 @@ impl Clients {
         }
     }
 
-    /// The consumer that is no member gets an errand.
+    /// Gives the standalone consumer a task.
     pub(crate) fn send_out(&mut self, errand: Errand) {
         for slot in &mut self.slots {
             if let Client::Keeper(keeper) = &mut slot.client {
@@ -61,7 +61,7 @@ impl Clients {
         }
     }
 
-    /// What came of the errand, once it is done.
+    /// Returns the outcome of the task, once it is done.
     pub(crate) fn told(&self) -> Option<Told> {
         self.slots.iter().find_map(|slot| match &slot.client {
             Client::Keeper(keeper) => keeper.told(),
@@ -69,7 +69,7 @@ impl Clients {
         })
     }
 
-    /// Begins to read every partition to its end; gives the reader's number.
+    /// Starts a reader that reads every partition to its end. Returns the reader's number.
     pub(crate) fn read(&mut self, context: &mut Context) -> u32 {
         let id = self.slots.len() as u32;
         let reader = Reader::auditing(self.next(), false, context);
@@ -77,7 +77,7 @@ impl Clients {
         id
     }
 
-    /// What a reader read, partition by partition, once it has read everything.
+    /// Returns a reader's records in partition order, once it has read everything.
     pub(crate) fn have_read(&self, reader: u32) -> Option<Vec<ReadRecord>> {
         let audit = self.reader(Some(reader))?.audit.as_ref()?;
         audit
@@ -85,7 +85,7 @@ impl Clients {
             .then(|| audit.read.values().flatten().copied().collect())
     }
 
-    /// What a member owns.
+    /// Returns the partitions that a member owns.
     pub(crate) fn owned_by(&self, member: u32) -> Vec<TopicIdPartition> {
         let owned = self.member(member).map(Member::positions);
         owned
@@ -95,7 +95,7 @@ impl Clients {
             .collect()
     }
 
-    /// A member leaves its group.
+    /// Has a member leave its group.
     pub(crate) fn leave(&mut self, member: u32, context: &mut Context) {
         let slot = self.slots.get_mut(member as usize);
         if let Some(Client::Member(member)) = slot.map(|slot| &mut slot.client) {
@@ -103,7 +103,7 @@ impl Clients {
         }
     }
 
-    /// Whether a member has delivered what it has not committed.
+    /// True if a member has delivered records that it has not committed.
     pub(crate) fn owes_commit(&self, member: u32) -> bool {
         self.member(member).is_some_and(Member::owes_commit)
     }

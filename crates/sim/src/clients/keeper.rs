@@ -1,5 +1,5 @@
-//! A consumer that is no member: it commits offsets of several partitions at once, asks for them,
-//! and deletes its group.
+//! A consumer that is not a group member. It commits offsets for several partitions at once,
+//! fetches them, and deletes its group.
 
 use std::time::Duration;
 
@@ -16,37 +16,38 @@ use crate::network::Heard;
 use crate::recorder::name;
 
 const GROUP: &str = "keeper";
-/// How long a commit or deletion may wait for replication.
+/// Maximum time that a commit or deletion may wait for replication.
 const WAIT: Duration = Duration::from_secs(3);
 
-/// What it is to do next.
+/// The consumer's next action.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Errand {
-    /// Commits this offset for every partition; without one, offsets that rise for some of them.
+    /// Commits this offset for every partition. With `None`, commits increasing offsets for a
+    /// random subset.
     Commit(Option<Offset>),
     Delete,
-    /// Asks what is committed for this partition, or for any.
+    /// Fetches the committed offset of this partition, or of a random one.
     AskOffset(Option<TopicIdPartition>),
 }
 
-/// What came of an errand.
+/// The outcome of a task.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Told {
-    /// Of a commit, or a deletion.
+    /// Result of a commit or a deletion.
     Settled(CommitResult),
-    /// What is committed.
+    /// The committed offset.
     Offset(Option<Offset>),
     Refused,
 }
 
-/// What is asked.
+/// The purpose of a pending request.
 enum About {
     Commit(Vec<Request>),
     Delete(Vec<Request>),
     Offset(Request),
 }
 
-/// The consumer, with one request at a time.
+/// The standalone consumer. It has at most one request in flight.
 pub(super) struct Keeper {
     address: Address,
     group: GroupId,
@@ -56,7 +57,7 @@ pub(super) struct Keeper {
     next_offset: u64,
     errand: Option<Errand>,
     told: Option<Told>,
-    /// It does nothing but errands that it is given.
+    /// If true, the consumer runs only the tasks that it is given.
     pub(super) is_quiet: bool,
 }
 
@@ -75,13 +76,13 @@ impl Keeper {
         }
     }
 
-    /// Gives it an errand.
+    /// Sets the next task.
     pub(super) fn send_out(&mut self, errand: Errand) {
         self.errand = Some(errand);
         self.told = None;
     }
 
-    /// What came of its errand, once it is done.
+    /// Returns the outcome of the task, once it is done.
     pub(super) fn told(&self) -> Option<Told> {
         self.told
     }
@@ -236,11 +237,11 @@ fn answered(about: &About, answer: Answer, context: &mut Context) -> Told {
             context.history.seen.deleted_groups += 1;
             settle(about, CommitResult::Acknowledged, context)
         }
-        // There is no such group: nothing was deleted.
+        // The group does not exist, so nothing was deleted.
         (About::Delete(_), Answer::Refused(error)) if error.code == ErrorCode::GroupIdNotFound => {
             settle(about, CommitResult::Refused, context)
         }
-        // A part of a group may be deleted when the rest is refused.
+        // A deletion may have removed part of the group before it was refused.
         _ => settle(about, CommitResult::Unknown, context),
     }
 }

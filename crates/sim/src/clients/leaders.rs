@@ -1,4 +1,4 @@
-//! Who leads what, as far as a client knows; and questions that may never be answered.
+//! A client's cache of partition leaders, and requests that may time out.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -8,12 +8,12 @@ use tidelog_types::{BrokerId, LeaderEpoch, Refusal, TopicIdPartition};
 use crate::context::Context;
 use crate::message::{Address, Answer, Ask, Message, Site};
 
-/// How long a client waits between questions about leaders.
+/// Minimum and maximum pause between metadata requests, in milliseconds.
 const REFRESH: (u64, u64) = (30, 250);
-/// How long an answer may take that waits for nothing.
+/// Timeout for a response that the broker can send immediately.
 const ANSWER_TIMEOUT: Duration = Duration::from_millis(1500);
 
-/// A client's picture of the cluster.
+/// A client's cache of partition leaders.
 #[derive(Debug, Default)]
 pub(super) struct Leaders {
     known: BTreeMap<TopicIdPartition, (BrokerId, LeaderEpoch)>,
@@ -23,14 +23,15 @@ pub(super) struct Leaders {
 }
 
 impl Leaders {
-    /// The leader of a partition. If none is known, one is asked for.
+    /// Returns a partition's leader. If none is known, marks the cache for a refresh.
     pub(super) fn of(&mut self, partition: TopicIdPartition) -> Option<(BrokerId, LeaderEpoch)> {
         let known = self.known.get(&partition).copied();
         self.is_old |= known.is_none();
         known
     }
 
-    /// A broker refused, or did not answer: its successor may be named, or is asked for.
+    /// Handles an error or timeout from a leader. Marks the cache for a refresh, and adopts the new
+    /// leader if the error names one.
     pub(super) fn refused(&mut self, partition: TopicIdPartition, error: Option<&Refusal>) {
         self.is_old = true;
         if let Some((leader, epoch)) = error.and_then(|error| error.leader) {
@@ -38,7 +39,7 @@ impl Leaders {
         }
     }
 
-    /// Asks some broker, if that is due.
+    /// Sends a metadata request to a random broker, if one is due.
     pub(super) fn refresh(&mut self, from: Address, context: &mut Context) {
         if self.asking.is_some_and(|(_, by)| by <= context.now) {
             self.asking = None;
@@ -58,7 +59,7 @@ impl Leaders {
         context.send(from, Site::Broker(broker), None, Message::Ask { id, ask });
     }
 
-    /// Takes an answer, if it is one to a question about leaders.
+    /// Consumes a metadata response. Returns false for any other response.
     pub(super) fn take(&mut self, id: u64, answer: &Answer) -> bool {
         let Answer::Metadata(partitions) = answer else {
             return false;
@@ -85,7 +86,7 @@ impl Leaders {
     }
 }
 
-/// A question to a broker that waits for its answer.
+/// A request that awaits a broker's response.
 #[derive(Debug)]
 pub(super) struct Question<T> {
     id: u64,
@@ -94,7 +95,7 @@ pub(super) struct Question<T> {
 }
 
 impl<T> Question<T> {
-    /// Asks. `wait` is how long the broker may take over it.
+    /// Sends the request. `wait` is the time that the broker may take to handle it.
     pub(super) fn ask(
         from: Address,
         to: BrokerId,
@@ -112,12 +113,12 @@ impl<T> Question<T> {
         }
     }
 
-    /// Whether this answers it.
+    /// True if a response with this id belongs to the request.
     pub(super) fn is_answered_by(&self, id: u64) -> bool {
         self.id == id
     }
 
-    /// Whether no answer is waited for any more.
+    /// True if the request has timed out.
     pub(super) fn is_over(&self, context: &Context) -> bool {
         self.by <= context.now
     }

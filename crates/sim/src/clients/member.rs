@@ -1,5 +1,5 @@
-//! A member of a group: it joins, takes partitions on, delivers, commits, gives up, leaves, dies,
-//! stalls, and comes back.
+//! A group member. It joins, takes partitions, delivers records, commits and releases partitions.
+//! It also leaves, crashes, stalls and returns.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -20,7 +20,7 @@ use crate::message::{Address, Answer, Ask, Lane, MemberSays, Message};
 use crate::network::{Handle, Heard};
 use crate::recorder::name;
 
-/// How long finding the coordinator may take, and it taking a member in.
+/// Timeout for opening the stream to the coordinator.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// A member of the consumer group.
@@ -34,14 +34,14 @@ pub(super) struct Member {
     epoch: MemberEpoch,
     stream: Option<Stream>,
     owned: BTreeMap<TopicIdPartition, Owned>,
-    /// An assignment that is to be acted on, and when.
+    /// An assignment that has yet to be applied, with its due time.
     directive: Option<Directive>,
-    /// When the coordinator last heard of this member for certain.
+    /// Send time of the last message that the coordinator is known to have received.
     heard: Option<Duration>,
     connect_at: Duration,
-    /// It was stalled: what it does first, it does as what it took itself for.
+    /// True after a stall. The member's next action is based on its outdated state.
     was_stalled: bool,
-    /// It neither leaves nor dies by itself.
+    /// If true, the member does not leave or crash on its own.
     pub(super) is_calm: bool,
 }
 
@@ -58,12 +58,12 @@ struct Stream {
     handle: Handle,
     is_open: bool,
     by: Duration,
-    /// When what is not answered yet was sent.
+    /// Send times of the messages that await a response.
     unanswered: Vec<Duration>,
     beat_at: Duration,
 }
 
-/// A partition that a member owns.
+/// State of a partition that the member owns.
 #[derive(Debug, Default)]
 struct Owned {
     position: Option<Offset>,
@@ -97,24 +97,24 @@ impl Member {
         }
     }
 
-    /// The group's name.
+    /// Returns the group's name.
     pub(super) fn group() -> Name {
         name("group")
     }
 
-    /// What it owns, and up to where it has delivered each.
+    /// Returns each owned partition with its delivery position.
     pub(super) fn positions(&self) -> impl Iterator<Item = (TopicIdPartition, Option<Offset>)> {
         self.owned.iter().map(|(id, owned)| (*id, owned.position))
     }
 
-    /// Whether it has delivered what it has not committed, nor is about to.
+    /// True if the member has delivered records for which it has not sent a commit.
     pub(super) fn owes_commit(&self) -> bool {
         self.owned
             .values()
             .any(|owned| owned.position != owned.committed && owned.committing.is_none())
     }
 
-    /// It did nothing for a while and goes on as if it knew better.
+    /// Marks the member as resuming from a stall that it has not noticed.
     pub(super) fn wake(&mut self) {
         self.was_stalled = true;
     }
@@ -122,7 +122,7 @@ impl Member {
     pub(super) fn tick(&mut self, context: &mut Context) {
         self.leaders.refresh(self.address, context);
         if std::mem::take(&mut self.was_stalled) {
-            // A zombie's work: what it still holds it commits, before it looks at the time.
+            // Act as a zombie: commit for all held partitions before checking the session timeout.
             for id in self.partitions() {
                 self.commit(id, context);
             }
@@ -174,7 +174,7 @@ impl Member {
         }
     }
 
-    /// Now and then it leaves in order, or its process dies.
+    /// Occasionally leaves gracefully or crashes.
     fn behave(&mut self, context: &mut Context) {
         if self.is_calm || self.epoch == MemberEpoch::NONE || !context.random.per_mille(2) {
             return;
@@ -186,7 +186,7 @@ impl Member {
         }
     }
 
-    /// It leaves in order, and another one comes in its place.
+    /// Leaves the group gracefully. A new member joins in its place.
     pub(super) fn leave(&mut self, context: &mut Context) {
         self.give_up(&self.owned.keys().copied().collect(), context);
         if let Some(stream) = self.stream.as_ref().filter(|stream| stream.is_open) {
@@ -195,7 +195,7 @@ impl Member {
         self.end(context);
     }
 
-    /// This member is no more. Another one comes in its place.
+    /// Ends this member. A new member with a new id joins in its place.
     fn end(&mut self, context: &mut Context) {
         context.record(What::MemberEnded {
             group: Self::group(),
@@ -209,12 +209,12 @@ impl Member {
         self.connect_at = context.now + context.random.millis(50, 4000);
     }
 
-    /// It was thrown out, or must take itself for thrown out.
+    /// Handles removal from the group, whether reported or assumed after a timeout.
     fn lose(&mut self, context: &mut Context) {
         if context.random.per_mille(500) {
             return self.end(context);
         }
-        // The same member joins again, owning nothing.
+        // Rejoin under the same member id, with no partitions.
         context.record(What::MemberEnded {
             group: Self::group(),
             member: self.name(),
@@ -236,7 +236,7 @@ impl Member {
         }
     }
 
-    /// A commit that nobody waits for any more has an unknown fate.
+    /// Abandons a pending commit and records its outcome as unknown.
     fn settle_questions(&mut self, id: TopicIdPartition, context: &mut Context) {
         let committing = self.owned.get_mut(&id).and_then(|owned| owned.committing.take());
         if let Some(asked) = committing {
@@ -366,7 +366,7 @@ impl Member {
         }
     }
 
-    /// Gives up first, then takes on, then says so.
+    /// Applies a due assignment: releases partitions, takes the new ones, then acknowledges.
     fn act(&mut self, context: &mut Context) {
         let is_due = |directive: &mut Directive| directive.at <= context.now;
         let Some(directive) = self.directive.take_if(is_due) else {
@@ -607,7 +607,7 @@ impl Member {
         }
     }
 
-    /// What it would read next was trimmed: it goes on where the log begins.
+    /// Moves to the log start after the next record to read was trimmed.
     fn find_start(&mut self, id: TopicIdPartition, context: &mut Context) {
         let Some((leader, _)) = self.leaders.of(id) else {
             return;
@@ -685,7 +685,7 @@ impl Member {
     }
 }
 
-/// A refusal that says that nothing happened.
+/// True if the error guarantees that the request had no effect.
 fn is_definite(error: &Refusal) -> bool {
     matches!(
         error.code,

@@ -1,4 +1,4 @@
-//! The clients of a run, each a machine of its own.
+//! The clients of a run. Each runs on its own simulated machine.
 
 mod asker;
 mod directed;
@@ -36,7 +36,7 @@ pub(crate) struct Clients {
 
 struct Slot {
     client: Client,
-    /// It does nothing until then.
+    /// The client is paused until this time.
     paused_until: Option<Duration>,
     stash: VecDeque<Heard>,
 }
@@ -50,7 +50,7 @@ enum Client {
 }
 
 impl Clients {
-    /// Those that a run begins with.
+    /// Creates the initial clients of a run.
     pub(crate) fn start(context: &mut Context) -> Self {
         let mut clients = Self::default();
         let config = context.config.clone();
@@ -74,12 +74,12 @@ impl Clients {
         clients
     }
 
-    /// The sites of all clients.
+    /// Returns the sites of all clients.
     pub(crate) fn sites(&self) -> Vec<Site> {
         (0..self.slots.len() as u32).map(Site::Client).collect()
     }
 
-    /// Members, by number.
+    /// Returns the client numbers of the group members.
     pub(crate) fn members(&self) -> Vec<u32> {
         let numbered = self.slots.iter().zip(0..);
         numbered
@@ -88,7 +88,7 @@ impl Clients {
             .collect()
     }
 
-    /// A client's turn.
+    /// Runs one tick of a client.
     pub(crate) fn tick(&mut self, id: u32, context: &mut Context) {
         let Some(slot) = self.slots.get_mut(id as usize) else {
             return;
@@ -116,7 +116,7 @@ impl Clients {
         }
     }
 
-    /// A client hears something.
+    /// Delivers a network event to a client.
     pub(crate) fn hear(&mut self, id: u32, heard: Heard, context: &mut Context) {
         if let Some(slot) = self.slots.get_mut(id as usize) {
             if slot.paused_until.is_some() {
@@ -127,14 +127,14 @@ impl Clients {
         }
     }
 
-    /// A client does nothing for a while.
+    /// Pauses a client until the given time.
     pub(crate) fn pause(&mut self, id: u32, until: Duration) {
         if let Some(slot) = self.slots.get_mut(id as usize) {
             slot.paused_until = Some(until);
         }
     }
 
-    /// Producers send much to one partition for a while.
+    /// Has all producers send to one partition at a high rate until the given time.
     pub(crate) fn hurry(&mut self, partition: TopicIdPartition, until: Duration) {
         for slot in &mut self.slots {
             if let Client::Producer(producer) = &mut slot.client {
@@ -143,7 +143,7 @@ impl Clients {
         }
     }
 
-    /// Faults are over: nobody is paused, members stay.
+    /// Ends client faults: paused clients resume, and members stop leaving or crashing.
     pub(crate) fn calm(&mut self, context: &Context) {
         for slot in &mut self.slots {
             if slot.paused_until.is_some() {
@@ -155,7 +155,7 @@ impl Clients {
         }
     }
 
-    /// No more is sent.
+    /// Stops all new produces and trims.
     pub(crate) fn stop_sending(&mut self) {
         for slot in &mut self.slots {
             match &mut slot.client {
@@ -166,7 +166,7 @@ impl Clients {
         }
     }
 
-    /// Whether everything that was sent came to its end.
+    /// True if every send has completed or failed.
     pub(crate) fn are_done_sending(&self) -> bool {
         self.slots.iter().all(|slot| match &slot.client {
             Client::Producer(producer) => producer.is_idle(),
@@ -174,33 +174,33 @@ impl Clients {
         })
     }
 
-    /// Begins to read something in every partition.
+    /// Starts a reader that reads some records from every partition.
     pub(crate) fn visit(&mut self, context: &mut Context) {
         let reader = Reader::visiting(self.next(), context);
         self.visitor = Some(self.slots.len() as u32);
         self.add(Client::Reader(reader), context);
     }
 
-    /// Whether something was read in every partition since.
+    /// True once that reader has read from every partition.
     pub(crate) fn have_visited(&self) -> bool {
         self.reader(self.visitor).is_some_and(Reader::has_visited)
     }
 
-    /// Begins to read everything to its end.
+    /// Starts a reader that reads every partition to its end.
     pub(crate) fn audit(&mut self, context: &mut Context) {
         let reader = Reader::auditing(self.next(), true, context);
         self.auditor = Some(self.slots.len() as u32);
         self.add(Client::Reader(reader), context);
     }
 
-    /// Where every partition ends, once everything is read.
+    /// Returns the end offset of every partition, once the audit has read them all.
     pub(crate) fn audited(&self) -> Option<BTreeMap<TopicIdPartition, Offset>> {
         let reader = self.reader(self.auditor)?;
         let audit = reader.audit.as_ref().filter(|audit| audit.is_done)?;
         Some(audit.ends.clone())
     }
 
-    /// Whether the group has been handed everything below these ends; if so, it is written down.
+    /// True if the group has consumed everything below `ends`. If so, records that in the history.
     pub(crate) fn are_settled(
         &self,
         ends: &BTreeMap<TopicIdPartition, Offset>,

@@ -1,4 +1,4 @@
-//! A producer: idempotent or plain, `acks=all`, retrying until its time is over.
+//! An idempotent or plain producer with `acks=all`. It retries until its delivery timeout.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,10 +16,11 @@ use crate::context::Context;
 use crate::message::{Address, Answer as Told, Ask, Lane, Message, Payload};
 use crate::network::{Handle, Heard};
 
-/// How many batches may span a line: as many as a broker remembers (R9).
+/// Maximum number of batches in flight per partition. Equals the number that a broker remembers
+/// (R9).
 const MAX_IN_FLIGHT: u64 = 5;
 
-/// A producer of the workload. Its lines are those of the client.
+/// A workload producer. It uses the same send queues as the real client.
 pub(super) struct Producer {
     address: Address,
     sender: Sender,
@@ -27,7 +28,7 @@ pub(super) struct Producer {
     settings: LineSettings,
     leaders: Leaders,
     lines: BTreeMap<TopicIdPartition, Line<Refusal>>,
-    /// The leader that each line's last attempt went to.
+    /// The leader that received the last attempt for each partition.
     led_by: BTreeMap<TopicIdPartition, (BrokerId, LeaderEpoch)>,
     streams: BTreeMap<BrokerId, Stream>,
     attempts: BTreeMap<u64, Attempt>,
@@ -35,13 +36,13 @@ pub(super) struct Producer {
     sends: BTreeMap<SendId, Sent>,
     request_timeout: Duration,
     send_at: Duration,
-    /// Where it sends without pause, and until when.
+    /// A partition to send to at a high rate, and the time to stop.
     hurry: Option<(TopicIdPartition, Duration)>,
-    /// It sends nothing by itself.
+    /// If true, the producer sends nothing on its own.
     pub(super) is_quiet: bool,
 }
 
-/// A batch that is not settled.
+/// A batch whose outcome is not known yet.
 #[derive(Debug)]
 struct Sent {
     values: Vec<Value>,
@@ -96,13 +97,13 @@ impl Producer {
         producer
     }
 
-    /// Sends without pause to one partition until then.
+    /// Sends to one partition at a high rate until the given time.
     pub(super) fn hurry(&mut self, partition: TopicIdPartition, until: Duration) {
         self.hurry = Some((partition, until));
         self.send_at = Duration::ZERO;
     }
 
-    /// Whether nothing of it is under way.
+    /// True if no batch is pending.
     pub(super) fn is_idle(&self) -> bool {
         self.lines.values().all(Line::is_empty)
     }
@@ -173,7 +174,7 @@ impl Producer {
         gone.sort_unstable();
         gone.dedup();
         for broker in gone {
-            // No answer for so long: the stream is given up.
+            // The broker did not respond in time, so close the stream.
             if let Some(stream) = self.streams.get(&broker) {
                 context.close(stream.handle);
             }
@@ -189,7 +190,7 @@ impl Producer {
         self.push_on(context);
     }
 
-    /// There is a line for each partition, also for those that were added since.
+    /// Creates a send queue for each partition, including newly added ones.
     fn note_partitions(&mut self, context: &Context) {
         let count: u32 = context.config.topics.iter().map(|topic| topic.partitions).sum();
         if self.lines.len() < count as usize {
@@ -232,7 +233,7 @@ impl Producer {
         }
     }
 
-    /// Sends a batch, unless too many are under way or nobody is known to lead.
+    /// Sends a batch. Returns `None` if too many are in flight or no leader is known.
     pub(super) fn send(
         &mut self,
         partition: TopicIdPartition,
@@ -266,7 +267,7 @@ impl Producer {
         Some(send)
     }
 
-    /// Whatever may be sent again is.
+    /// Resends every batch that is ready for a retry.
     fn push_on(&mut self, context: &mut Context) {
         let partitions: Vec<_> = self.lines.keys().copied().collect();
         for partition in partitions {
@@ -379,7 +380,8 @@ impl Producer {
         context: &mut Context,
     ) {
         let Some((leader, epoch)) = self.leaders.of(partition) else {
-            // Nobody to send to: as good as lost, but certainly not appended by this attempt.
+            // No leader is known. Treat the attempt as lost, although it certainly appended
+            // nothing.
             let attempt = Attempt {
                 partition,
                 send,
@@ -429,7 +431,7 @@ impl Producer {
         }
     }
 
-    /// A stream is gone: nothing that was asked on it is answered.
+    /// Handles a lost stream by failing all attempts in flight on it.
     fn lost(&mut self, broker: BrokerId, context: &mut Context) {
         self.streams.remove(&broker);
         let lost: Vec<_> = self

@@ -1,5 +1,6 @@
-//! Readers: they start from anywhere, carry the newest leader epoch they have seen, and start anew.
-//! After healing one of them visits every partition, and one reads everything to its end.
+//! Readers. They start at a random offset, send the highest leader epoch they have seen, and
+//! occasionally restart. After healing, one reader visits every partition and another reads
+//! everything to the end.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -22,29 +23,29 @@ pub(super) struct Reader {
     id: ReaderId,
     epoch: Option<LeaderEpoch>,
     position: Option<Offset>,
-    /// Where the log begins, by the broker that was asked for its ends. The next leader may not
-    /// have heard of that trim yet.
+    /// The log start as reported in the last offsets response. The next leader may not know about
+    /// that trim yet.
     begins: Offset,
     asked: Option<Question<()>>,
     ask_at: Duration,
-    /// What is left to be visited, the next one last, by a reader that visits.
+    /// For a visiting reader, the partitions still to visit. The next one is last.
     visit: Option<Vec<TopicIdPartition>>,
-    /// What is left to be read to the end, by a reader that does.
+    /// Progress of an auditing reader.
     pub(super) audit: Option<Audit>,
 }
 
-/// A read of everything.
+/// A read of all partitions to their ends.
 #[derive(Debug, Default)]
 pub(super) struct Audit {
     left: Vec<TopicIdPartition>,
-    /// Whether a run ends with it, and the history is told what it read. Else it reads in the
-    /// middle of a story, and carries the newest epoch of any acknowledgement.
+    /// True for the final audit of a run, whose records are added to the history. Otherwise the
+    /// audit is part of a scenario, and uses the highest epoch of any acknowledgement.
     is_last: bool,
     bounds: Option<(Offset, Offset)>,
     records: Vec<ReadRecord>,
-    /// Where each partition ended.
+    /// End offset of each partition.
     pub(super) ends: BTreeMap<TopicIdPartition, Offset>,
-    /// What was read in each.
+    /// Records read from each partition.
     pub(super) read: BTreeMap<TopicIdPartition, Vec<ReadRecord>>,
     pub(super) is_done: bool,
 }
@@ -68,8 +69,8 @@ impl Reader {
         }
     }
 
-    /// One that reads something in every partition. The first comes twice: what a reader is
-    /// answered first it may have asked for at any time, as far as the history shows.
+    /// Creates a reader that reads some records from every partition. The first partition is
+    /// visited twice, because the history does not show when a reader's first request was sent.
     pub(super) fn visiting(address: Address, context: &mut Context) -> Self {
         let mut left = context.config.partitions();
         left.extend(left.first().copied());
@@ -81,7 +82,7 @@ impl Reader {
         reader
     }
 
-    /// Whether it has visited every partition.
+    /// True once the reader has visited every partition.
     pub(super) fn has_visited(&self) -> bool {
         self.visit.as_ref().is_some_and(Vec::is_empty)
     }
@@ -90,7 +91,7 @@ impl Reader {
         self.has_visited() || self.audit.as_ref().is_some_and(|audit| audit.is_done)
     }
 
-    /// One that reads all partitions from start to end.
+    /// Creates a reader that reads all partitions from start to end.
     pub(super) fn auditing(address: Address, is_last: bool, context: &mut Context) -> Self {
         let left = context.config.partitions();
         let mut reader = Self::new(address, context);
@@ -229,7 +230,7 @@ impl Reader {
         self.ask_at = context.now + context.random.micros(200, 60_000);
     }
 
-    /// Something was read in the partition: a reader that visits goes on to the next one.
+    /// Moves a visiting reader to the next partition after a successful read.
     fn visit_next(&mut self) {
         let Some(left) = &mut self.visit else { return };
         left.pop();
@@ -286,7 +287,7 @@ impl Reader {
     }
 }
 
-/// The records of batches.
+/// Returns the records of the batches.
 pub(super) fn records_of(batches: &[Batch]) -> impl Iterator<Item = ReadRecord> {
     batches.iter().flat_map(|batch| batch.entry.records())
 }

@@ -1,5 +1,5 @@
-//! A broker that speaks in another's name: what it proposes is not its business, and must come to
-//! nothing (M32).
+//! Forged proposals: a broker proposes a command on behalf of another. It must have no effect
+//! (M32).
 
 use std::sync::Arc;
 
@@ -12,11 +12,11 @@ use crate::message::Address;
 use crate::world::World;
 
 impl World {
-    /// Lets a broker ask the metadata leader to fence another one, or to register the liar's own
-    /// directory as the other's; which of the brokers it is, and what it asks, goes round by turns.
+    /// Has a broker propose to fence another broker, or to register its own directory under the
+    /// other's id. `turn` rotates through the brokers and the two commands.
     ///
-    /// A refused lie changes nothing at all: no chance is drawn for it, and nobody waits for its
-    /// answer. So a run is the same with and without lies, unless one is believed.
+    /// A refused forgery changes nothing: it draws no random numbers, and nothing waits for its
+    /// response. A run is therefore identical with and without forgeries, unless one is accepted.
     pub(super) fn forge(&mut self, turn: usize) {
         let Some(leader) = self.metadata_leader() else {
             return;

@@ -1,15 +1,16 @@
-//! A disk that forgets: the power goes everywhere, and the metadata leader comes back without its
-//! last moment. What it forgets is on the other voters' disks, as the guarantees have it.
+//! Loss of synced data: after a cluster-wide power loss, the metadata leader's disk lacks its
+//! latest entries. As the guarantees require, those entries are on the other voters' disks.
 
 use tidelog_types::BrokerId;
 
 use crate::world::{VOTERS, World};
 
-/// Most entries that a disk forgets.
+/// Maximum number of entries that a disk loses.
 const MAX_FORGOTTEN: u64 = 40;
 
 impl World {
-    /// Has the metadata leader's disk forget, if every other voter has all that it has.
+    /// Cuts the power, and rolls back the metadata leader's disk if all other voters have its
+    /// entire log.
     pub(super) fn forget(&mut self) -> bool {
         let Some(leader) = self.metadata_leader() else {
             return false;
@@ -25,7 +26,7 @@ impl World {
         let Some((_, own)) = own.copied() else {
             return true;
         };
-        // A log that ends later in the same term holds this one.
+        // A log that is at least as long and ends in the same term contains the leader's log.
         let has_all = |(_, (term, index)): &(BrokerId, (u64, u64))| *term == own.0 && *index >= own.1;
         if ends.len() == VOTERS && ends.iter().all(has_all) {
             let count = self.context.random.between(1, MAX_FORGOTTEN);
@@ -34,7 +35,7 @@ impl World {
         true
     }
 
-    /// A broker that is down finds its metadata log as it was when it ended at an index.
+    /// Rolls back the metadata log of a stopped broker so that it ends at `index`.
     pub(crate) fn go_back(&mut self, broker: BrokerId, index: u64) {
         let disks = self.hosts[Self::index_of(broker)].disks.as_mut();
         if let Some(disks) = disks

@@ -1,7 +1,7 @@
 use super::*;
 use crate::recorder::Options;
 
-/// A cluster that has come about, and in which nothing breaks by itself.
+/// Returns a formed cluster with no faults scheduled.
 fn formed(seed: u64) -> World {
     let mut world = World::new(seed, Options::default());
     for _ in 0..200 {

@@ -1,16 +1,15 @@
-//! What operators do while everything else breaks: they change topics and upgrade brokers.
+//! Operator actions during the fault phase: topic changes and broker upgrades.
 
 use tidelog_cluster::command::{AddPartitions, DeleteTopic};
 use tidelog_cluster::{Command, FeatureLevel};
 
 use crate::world::World;
 
-/// Most partitions that a topic comes to have.
+/// Maximum number of partitions that a topic can grow to.
 const MOST_PARTITIONS: u32 = 4;
 
 impl World {
-    /// A topic asks for more or fewer replicas in sync; never for fewer than what may be lost
-    /// leaves.
+    /// Changes a topic's min.insync.replicas. It stays at 2 or more in runs that may lose a disk.
     pub(super) fn alter(&mut self) -> bool {
         let config = &self.context.config;
         let topic = self.context.random.below(config.topics.len() as u64) as usize;
@@ -30,7 +29,7 @@ impl World {
         true
     }
 
-    /// A topic is deleted. The operator of the run restores it some time later.
+    /// Deletes a topic. The simulated operator restores it later.
     pub(super) fn delete_topic(&mut self) -> bool {
         if !self.has_topics() || !self.is_of_newest_level() {
             return false;
@@ -48,7 +47,7 @@ impl World {
         }))
     }
 
-    /// A topic gets one more partition.
+    /// Adds one partition to a topic.
     pub(super) fn add_partition(&mut self) -> bool {
         let topics = self.context.config.topics.iter();
         let growing = topics.filter(|topic| topic.partitions < MOST_PARTITIONS);
@@ -68,7 +67,7 @@ impl World {
         }))
     }
 
-    /// Clients learn of the partitions that topics have now.
+    /// Updates the clients' view of the topics' partition counts.
     pub(super) fn note_partitions(&mut self) {
         let Some(image) = self.newest_image() else { return };
         for known in &mut self.context.config.topics {
@@ -78,7 +77,7 @@ impl World {
         }
     }
 
-    /// A broker is started with the newest program.
+    /// Restarts a broker with the newest binary.
     pub(super) fn upgrade(&mut self) -> bool {
         let old = self
             .hosts
@@ -100,7 +99,7 @@ impl World {
         image.is_some_and(|image| image.feature_level == FeatureLevel::NEWEST)
     }
 
-    /// Asks the metadata leader for something, if there is one.
+    /// Submits an operator's command to the metadata leader, if there is one.
     fn order(&mut self, command: Command) -> bool {
         let leader = self.metadata_leader();
         let process = leader.and_then(|leader| self.hosts[Self::index_of(leader)].process.as_mut());

@@ -1,5 +1,5 @@
-//! The metadata database of a broker: vote, log and snapshots of the state, each durable only once
-//! it is synced.
+//! A broker's metadata database: vote, log and state snapshots. Writes are durable only once
+//! synced.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -9,21 +9,21 @@ use tidelog_cluster::Change;
 use super::{LogEntry, NodeId};
 use crate::random::Random;
 
-/// The state after an index, as the changes that build it from nothing.
+/// The state as of an index, as the changes that build it from scratch.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Snapshot {
     pub(crate) index: u64,
     pub(crate) changes: Vec<Change>,
 }
 
-/// What survives a crash.
+/// The state that survives a crash.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Saved {
     pub(crate) term: u64,
     pub(crate) vote: Option<NodeId>,
-    /// The entry of index 1 first.
+    /// The log, starting at index 1.
     pub(crate) log: Vec<Arc<LogEntry>>,
-    /// Up to where the log was known to be committed, some time.
+    /// The last persisted commit index. It may lag behind.
     pub(crate) commit: u64,
     pub(crate) snapshot: Snapshot,
 }
@@ -32,7 +32,7 @@ pub(crate) struct Saved {
 #[derive(Debug)]
 pub(crate) enum Save {
     Vote(u64, Option<NodeId>),
-    /// Entries from an index on; what stood there goes.
+    /// Replaces the entries from an index onwards.
     Entries(u64, Vec<Arc<LogEntry>>),
     Commit(u64),
     Snapshot(Snapshot),
@@ -48,7 +48,7 @@ pub(crate) struct MetadataDisk {
 }
 
 impl MetadataDisk {
-    /// One that a formed cluster has left.
+    /// Creates a disk that holds the log of an already formed cluster.
     pub(crate) fn formed(log: Vec<Arc<LogEntry>>) -> Self {
         Self {
             saved: Saved {
@@ -65,18 +65,18 @@ impl MetadataDisk {
         self.enqueued += 1;
     }
 
-    /// How many writes were ever enqueued.
+    /// Total number of writes enqueued so far.
     pub(crate) fn enqueued(&self) -> u64 {
         self.enqueued
     }
 
-    /// How many of them are durable.
+    /// Number of enqueued writes that are durable.
     pub(crate) fn synced(&self) -> u64 {
         self.enqueued - self.pending.len() as u64
     }
 
-    /// Begins a sync of everything that is enqueued, unless one is under way or there is nothing.
-    /// Says whether it did.
+    /// Starts a sync of all enqueued writes. Returns false if a sync is in progress or there is
+    /// nothing to sync.
     pub(crate) fn begin_sync(&mut self) -> bool {
         let begins = self.syncing.is_none() && !self.pending.is_empty();
         if begins {
@@ -85,13 +85,13 @@ impl MetadataDisk {
         begins
     }
 
-    /// A sync is done.
+    /// Completes the sync in progress.
     pub(crate) fn end_sync(&mut self) {
         let count = self.syncing.take().unwrap_or(0);
         self.harden(count);
     }
 
-    /// Loses what was not synced, except for a prefix of it.
+    /// Loses the unsynced writes, except for a random prefix.
     pub(crate) fn crash(&mut self, random: &mut Random) {
         let kept = random.below(self.pending.len() as u64 + 1) as usize;
         self.harden(kept);
@@ -104,17 +104,17 @@ impl MetadataDisk {
         self.syncing = None;
     }
 
-    /// The term and the index of the last entry.
+    /// Returns the term and index of the last entry.
     pub(crate) fn last(&self) -> (u64, u64) {
         let term = self.saved.log.last().map_or(0, |entry| entry.term);
         (term, self.saved.log.len() as u64)
     }
 
-    /// Forgets what it synced after an index, except for votes and snapshots. Says whether there
-    /// was anything.
+    /// Discards the synced entries after `index`. Votes and snapshots are kept. Returns true if any
+    /// entry was discarded.
     pub(crate) fn go_back(&mut self, index: u64) -> bool {
         let saved = &mut self.saved;
-        // The first entry says who votes.
+        // Keep the first entry, which defines the voters.
         let index = index.max(saved.snapshot.index).max(1);
         let forgets = index < saved.log.len() as u64;
         saved.log.truncate(index as usize);
@@ -122,7 +122,7 @@ impl MetadataDisk {
         forgets
     }
 
-    /// Syncs all that was written.
+    /// Syncs all writes.
     pub(crate) fn close(&mut self) {
         self.harden(self.pending.len());
         self.syncing = None;

@@ -1,5 +1,5 @@
-//! What the leader of the metadata log does: replicate, commit, and put new directories in the
-//! place of lost ones.
+//! The leader of the metadata log: replication, commitment, and replacement of voters that lost
+//! their directory.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,10 +15,10 @@ use crate::context::Context;
 use crate::recorder::digest_of;
 
 const HEARTBEAT: Duration = Duration::from_millis(200);
-/// Most entries in a message.
+/// Maximum number of entries per message.
 const ENTRIES_AT_ONCE: usize = 64;
 
-/// Another broker's node, as the leader sees it.
+/// The leader's view of another broker's node.
 #[derive(Debug)]
 pub(super) struct Peer {
     node: Option<NodeId>,
@@ -26,12 +26,12 @@ pub(super) struct Peer {
     matched: u64,
     sent: Duration,
     is_answered: bool,
-    /// When the newest message that it answered was sent.
+    /// Send time of the latest message that the peer acknowledged.
     acked: Option<Duration>,
 }
 
 impl Raft {
-    /// Puts a command into the log, if this node leads; answers its index and the term.
+    /// Appends a command if this node is the leader. Returns its index and term.
     pub(crate) fn propose(&mut self, command: &Arc<Command>, context: &mut Context) -> Option<(u64, u64)> {
         self.leads()?;
         let payload = Payload::Command(Arc::clone(command), digest_of(command));
@@ -40,8 +40,8 @@ impl Raft {
         Some((index, self.term))
     }
 
-    /// How long ago a majority of the voters answered, on a leader: counted from when it asked, as
-    /// a lease is.
+    /// On a leader, returns the time since a majority of voters last acknowledged a message. As for
+    /// a lease, it is measured from when the message was sent.
     pub(crate) fn since_quorum_ack(&self, context: &Context) -> Option<Duration> {
         let Role::Leader(peers) = &self.role else {
             return None;
@@ -64,7 +64,7 @@ impl Raft {
         Some(context.now.saturating_sub(oldest))
     }
 
-    /// How long ago a broker was asked something that it answered, on a leader.
+    /// On a leader, returns the time since the last message that a broker acknowledged was sent.
     pub(crate) fn since_answer(&self, broker: BrokerId, context: &Context) -> Option<Duration> {
         let Role::Leader(peers) = &self.role else {
             return None;
@@ -102,7 +102,7 @@ impl Raft {
         let now = context.now;
         if let Role::Leader(peers) = &mut self.role {
             for peer in peers.values_mut() {
-                // What was sent may be lost.
+                // The last message may have been lost.
                 if !peer.is_answered && now.saturating_sub(peer.sent) >= HEARTBEAT && peer.matched > 0 {
                     peer.next = peer.matched + 1;
                 }
@@ -115,7 +115,7 @@ impl Raft {
         self.replicate_if(context, Duration::MAX);
     }
 
-    /// Sends what is new, and to those to whom nothing was said for so long, that nothing is.
+    /// Sends new entries, and a heartbeat to each peer that was sent nothing for `silence`.
     fn replicate_if(&mut self, context: &mut Context, silence: Duration) {
         let end = self.last().0;
         let (now, mut messages) = (context.now, Vec::new());
@@ -150,7 +150,7 @@ impl Raft {
         }
     }
 
-    /// A node's log agrees with this one's up to there, or does not.
+    /// Handles an append response: the matched index, or the index to retry from.
     pub(super) fn appended(
         &mut self,
         node: NodeId,
@@ -179,7 +179,7 @@ impl Raft {
         let before = self.commit;
         self.advance();
         if self.commit > before {
-            // Everybody is told at once, whatever else is to be said.
+            // Send the new commit index to all peers at once.
             self.replicate_if(context, Duration::ZERO);
         } else {
             self.replicate(context);
@@ -209,8 +209,7 @@ impl Raft {
         }
     }
 
-    /// A directory that took a lost one's place takes its vote, too: first both sets decide, then
-    /// the new one.
+    /// Transfers a lost directory's vote to its replacement, through a joint configuration.
     fn replace_lost(&mut self, context: &mut Context) {
         let is_settled = self
             .log

@@ -1,12 +1,15 @@
-//! The metadata log: a small Raft that elects, delays, partitions and forgets what it did not sync.
+//! The metadata log: a small Raft that is subject to elections, delays, partitions and the loss of
+//! unsynced writes.
 //!
-//! It is no model of the library that the broker uses, but of what that promises: one log, in which
-//! what was committed stays, and of whose proposals some are committed later or by somebody else.
-//! Terms, votes that are synced before they are answered, commitment by majority, and changes of
-//! membership through a joint configuration. Who stands for election and who leaves the office is
-//! decided by the rules that ship (`polls`). Every broker has a node; the first three vote. A node
-//! is a broker's data directory: an emptied one comes back as another node, which takes the old
-//! one's place by a change of membership.
+//! It models the guarantees of the broker's Raft library, not the library itself. There is one log,
+//! committed entries stay, and some proposals are committed late or by another leader. It has
+//! terms, votes that are synced before the response, commitment by majority, and membership changes
+//! through a joint configuration. The production rules decide when a node campaigns or steps down
+//! (`pre_vote`).
+//!
+//! Every broker has a node, and the first three are voters. A node is identified by the broker's
+//! data directory. A wiped directory returns as a new node, which replaces the old one through a
+//! membership change.
 
 mod disk;
 mod leader;
@@ -23,17 +26,17 @@ use tidelog_types::{BrokerId, DirectoryId};
 pub(crate) use disk::{MetadataDisk, Saved, Snapshot};
 pub(crate) use node::{ELECTION_MAX, Raft};
 
-/// A Raft node: broker id in the high half, 32 bits of the directory id in the low.
+/// A Raft node id: the broker id in the high half, and 32 bits of the directory id in the low half.
 pub(crate) type NodeId = u64;
 
-/// The node that a directory of a broker is.
+/// Returns the node id for a broker's directory.
 pub(crate) fn node_id(broker: BrokerId, directory: DirectoryId) -> NodeId {
     let bytes = directory.as_bytes();
     let low = u32::from_be_bytes([bytes[12], bytes[13], bytes[14], bytes[15]]);
     u64::from(broker.get()) << 32 | u64::from(low)
 }
 
-/// Whose node it is.
+/// Returns the broker that a node belongs to.
 pub(crate) fn broker_of(node: NodeId) -> Option<BrokerId> {
     BrokerId::new((node >> 32) as u32)
 }
@@ -45,10 +48,10 @@ pub(crate) struct LogEntry {
     pub(crate) payload: Payload,
 }
 
-/// What it carries.
+/// The contents of a log entry.
 #[derive(Debug)]
 pub(crate) enum Payload {
-    /// A new leader's first.
+    /// The first entry of a new leader.
     Blank,
     /// The sets of voters; a majority of each is needed.
     Membership(Vec<Vec<NodeId>>),
@@ -56,7 +59,7 @@ pub(crate) enum Payload {
     Command(Arc<Command>, u64),
 }
 
-/// What nodes say to each other.
+/// A message between Raft nodes.
 #[derive(Debug, Clone)]
 pub(crate) enum RaftMessage {
     AskVote {
@@ -75,18 +78,18 @@ pub(crate) enum RaftMessage {
         previous: (u64, u64),
         entries: Vec<Arc<LogEntry>>,
         commit: u64,
-        /// When, by the leader's clock.
+        /// Send time by the leader's clock.
         sent: Duration,
     },
-    /// Up to where the log agrees with the leader's, or where to try again.
+    /// Append response: the matched index, or the index to retry from.
     Appended {
         term: u64,
         node: NodeId,
         matched: Result<u64, u64>,
-        /// When the message that this answers was sent.
+        /// Send time of the corresponding request.
         sent: Duration,
     },
-    /// What others think of the node, the log of which ends there, as the leader.
+    /// Requests a pre-vote for the sender, whose log ends at `last`.
     AskOpinion {
         poll: u64,
         last: (u64, u64),
@@ -101,7 +104,7 @@ pub(crate) enum RaftMessage {
 }
 
 impl RaftMessage {
-    /// Whether it answers a message of the other side, which has to reach this one for it.
+    /// True for a response. It is delivered only if the requester can dial the responder.
     pub(crate) fn is_answer(&self) -> bool {
         match self {
             Self::Vote { .. } | Self::Appended { .. } | Self::Opinion { .. } | Self::Leads(_) => true,

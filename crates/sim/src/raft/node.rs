@@ -1,4 +1,4 @@
-//! One node: follower, candidate or leader.
+//! A Raft node: follower, candidate or leader.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -17,9 +17,9 @@ use crate::broker::Timer;
 use crate::context::{Context, Happening};
 use crate::message::{Address, Message, Site};
 
-/// Shortest time without a leader after which a node stands for election.
+/// Minimum time without a leader before a node starts an election.
 const ELECTION_MIN: Duration = Duration::from_millis(500);
-/// The longest election timeout.
+/// Maximum election timeout.
 pub(crate) const ELECTION_MAX: Duration = Duration::from_secs(1);
 
 /// A node of the metadata log.
@@ -31,21 +31,21 @@ pub(crate) struct Raft {
     vote: Option<NodeId>,
     pub(super) log: Vec<Arc<LogEntry>>,
     pub(super) commit: u64,
-    /// On a leader, up to where the log is on its own disk.
+    /// On a leader, the last index that is durable on its own disk.
     pub(super) durable: u64,
     pub(super) role: Role,
-    /// Whom it heard as the leader of this term.
+    /// The leader of this term, if this node knows it first-hand.
     pub(super) leader: Option<BrokerId>,
-    /// When it last heard that one.
+    /// Time of the last message from that leader.
     pub(super) heard: Option<Duration>,
-    /// It was started, and has neither heard a leader since nor stood for election.
+    /// True from startup until the node first follows a leader or campaigns.
     pub(super) is_new: bool,
     election_at: Duration,
     after: VecDeque<(u64, After)>,
     pub(super) polls: Polls,
 }
 
-/// What a node is.
+/// The Raft role of a node.
 #[derive(Debug)]
 pub(super) enum Role {
     Follower,
@@ -53,7 +53,7 @@ pub(super) enum Role {
     Leader(BTreeMap<BrokerId, Peer>),
 }
 
-/// What is done once everything enqueued before it is durable.
+/// An action that runs once all earlier writes are durable.
 #[derive(Debug)]
 enum After {
     AskVotes(u64),
@@ -62,7 +62,7 @@ enum After {
 }
 
 impl Raft {
-    /// The node of a directory, as it was left.
+    /// Restores a node from its disk.
     pub(crate) fn new(node: NodeId, address: Address, disk: MetadataDisk, context: &mut Context) -> Self {
         let saved = disk.saved.clone();
         let led = saved.vote == Some(node) && saved.log.last().is_some_and(|last| last.term == saved.term);
@@ -72,7 +72,7 @@ impl Raft {
             disk,
             term: saved.term,
             vote: saved.vote,
-            // What is in a snapshot was committed.
+            // Entries in a snapshot were committed.
             commit: saved.commit.max(saved.snapshot.index),
             durable: 0,
             log: saved.log,
@@ -96,7 +96,7 @@ impl Raft {
         matches!(self.role, Role::Leader(_)).then_some(self.term)
     }
 
-    /// The committed entry at an index.
+    /// Returns the entry at an index if it is committed.
     pub(crate) fn committed(&self, index: u64) -> Option<Arc<LogEntry>> {
         if index == 0 || index > self.commit {
             return None;
@@ -104,7 +104,7 @@ impl Raft {
         self.log.get(index as usize - 1).cloned()
     }
 
-    /// Notes up to where the log is applied, and with a snapshot what came of it, some time.
+    /// Enqueues a write of the applied index, and of a snapshot if one is given.
     pub(crate) fn save_applied(&mut self, index: u64, snapshot: Option<Snapshot>, context: &mut Context) {
         self.disk.save(Save::Commit(index));
         if let Some(snapshot) = snapshot {
@@ -113,7 +113,7 @@ impl Raft {
         self.sync_later(context);
     }
 
-    /// The sets of voters that this node goes by: the newest in its log, committed or not.
+    /// Returns the voter sets in effect: the latest in the log, committed or not.
     pub(crate) fn voters(&self) -> Vec<Vec<NodeId>> {
         let membership = self.log.iter().rev().find_map(|entry| match &entry.payload {
             Payload::Membership(sets) => Some(sets.clone()),
@@ -122,13 +122,12 @@ impl Raft {
         membership.unwrap_or_default()
     }
 
-    /// The id of this node.
     pub(crate) fn node(&self) -> NodeId {
         self.node
     }
 
-    /// Whether a node is one of the voters by what is committed, and no change of them is under
-    /// way.
+    /// True if the node is a voter in the committed membership, and no membership change is in
+    /// progress.
     pub(crate) fn has_settled_voter(&self, node: NodeId) -> bool {
         let newest = self
             .log
@@ -139,7 +138,7 @@ impl Raft {
         is_settled && sets.len() == 1 && sets.iter().all(|set| set.contains(&node))
     }
 
-    /// Does what is due by now.
+    /// Runs the timers that are due.
     pub(crate) fn tick(&mut self, context: &mut Context) {
         self.tick_polls(context);
         if let Role::Leader(_) = self.role {
@@ -153,7 +152,7 @@ impl Raft {
         }
     }
 
-    /// A sync of the metadata database is done.
+    /// Handles a completed sync of the metadata database.
     pub(crate) fn synced(&mut self, context: &mut Context) {
         self.disk.end_sync();
         let synced = self.disk.synced();
@@ -163,7 +162,7 @@ impl Raft {
         self.sync_later(context);
     }
 
-    /// Another node says something.
+    /// Handles a message from another node.
     pub(crate) fn receive(&mut self, from: Address, message: RaftMessage, context: &mut Context) {
         match message {
             RaftMessage::AskOpinion { poll, last } => self.asked_for_opinion(from, poll, last, context),
@@ -229,7 +228,7 @@ impl Raft {
         self.sync_later(context);
     }
 
-    /// Appends entries of this term, as its leader.
+    /// Appends an entry in this term, as the leader.
     pub(super) fn push(&mut self, payload: Payload, context: &mut Context) -> u64 {
         let entry = Arc::new(LogEntry {
             term: self.term,
@@ -246,7 +245,7 @@ impl Raft {
         context.send(self.address, Site::Broker(to), None, Message::Raft(message));
     }
 
-    /// Answers a node of which no promise is kept by it, so that no sync is waited for.
+    /// Sends a response immediately, without waiting for a sync.
     pub(super) fn reply(&self, to: Address, message: RaftMessage, context: &mut Context) {
         context.send(self.address, to.site, Some(to.life), Message::Raft(message));
     }
@@ -401,7 +400,7 @@ impl Raft {
         self.leader = broker_of(leader);
         self.heard = Some(context.now);
         self.is_new = false;
-        // Before that nobody votes for another one.
+        // No node would vote for another candidate before then.
         self.election_at = context.now + ELECTION_MAX + context.random.millis(10, 500);
     }
 

@@ -1,5 +1,6 @@
-//! What a node asks the others before it stands for election, and while it leads and hears too few
-//! of them. The rules are the broker's: [`tidelog_cluster::voting`], [`tidelog_cluster::hearing`].
+//! Pre-votes, which a node requests before it campaigns, or as a leader that too few peers contact.
+//! The rules are the real broker's: [`tidelog_cluster::voting`],
+//! [`tidelog_cluster::inbound_monitor`].
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -17,41 +18,41 @@ use super::{NodeId, RaftMessage, broker_of};
 use crate::context::Context;
 use crate::message::Address;
 
-/// How long after a leader's last word nobody votes for another one.
+/// Time after a leader's last message during which no node votes for another candidate.
 const LEASE: Duration = ELECTION_MAX;
-/// How often a node that hears no leader asks who leads.
+/// Interval at which a node without a leader asks its peers for the current leader.
 const ASK_INTERVAL: Duration = Duration::from_millis(500);
-/// For how long a node may have been out of reach when it stands: others found that it is not a
-/// moment ago.
+/// Time for which a campaigning node may already have been unreachable, because the pre-votes
+/// reflect a slightly earlier state.
 const FOUND_WITHIN: Duration = Duration::from_secs(1);
 
-/// The questions of one node, and those that it is to answer.
+/// A node's pre-vote state: its own round, and the requests that it must respond to.
 #[derive(Debug, Default)]
 pub(super) struct Polls {
-    /// Counts the polls of this node.
+    /// Number of this node's current pre-vote round.
     round: u64,
     under_way: Option<UnderWay>,
-    /// Since when a majority is for it, while it hears no leader.
+    /// Time since which a majority has supported this node while it has no leader.
     for_it_since: Option<Duration>,
-    /// What others asked, by the number of the dial that it waits for.
+    /// Pre-vote requests that wait for a dial back, by dial id.
     asked: BTreeMap<u64, Question>,
     hearing: Hearing,
     look_at: Duration,
-    /// Since when it leads, if it does.
+    /// Start of this node's leadership, if it leads.
     leads_since: Duration,
-    /// It stands for no election before then.
+    /// The node does not campaign before this time.
     aside_until: Duration,
-    /// Who leads, as others say.
+    /// The leader as reported by other nodes.
     told: Option<MetadataLeader>,
     ask_at: Duration,
 }
 
-/// What a poll is to show.
+/// The purpose of a pre-vote round.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Purpose {
-    /// That this node would be elected.
+    /// Checks that this node would win an election.
     Stand,
-    /// That nobody reaches this node, which leads.
+    /// Checks whether this node, the leader, is unreachable.
     Resign,
 }
 
@@ -59,7 +60,7 @@ enum Purpose {
 struct UnderWay {
     purpose: Purpose,
     poll: Poll,
-    /// Answers that come later count for nothing.
+    /// Later responses are ignored.
     until: Duration,
 }
 
@@ -68,29 +69,30 @@ struct Question {
     from: Address,
     poll: u64,
     last: (u64, u64),
-    /// When the dial has failed.
+    /// Time at which the dial counts as failed.
     by: Duration,
 }
 
 impl Raft {
-    /// The broker that leads the metadata, as far as this node knows.
+    /// Returns the metadata leader, as far as this node knows.
     pub(crate) fn leader(&self) -> Option<BrokerId> {
         let leader = believed_leader(self.heard_leader(), self.polls.told, self.term);
         leader.map(|leader| leader.broker)
     }
 
-    /// The leader that this node heard itself, or is.
+    /// Returns the leader that this node knows first-hand, which may be itself.
     fn heard_leader(&self) -> Option<MetadataLeader> {
         let term = self.term;
         self.leader.map(|broker| MetadataLeader { term, broker })
     }
 
-    /// A broker called this one, for whatever it was.
+    /// Records an inbound call of any kind from a broker.
     pub(crate) fn called_by(&mut self, broker: BrokerId, context: &Context) {
         self.polls.hearing.heard(broker, context.now);
     }
 
-    /// Answers questions whose dials failed, and looks whether a leader still hears the others.
+    /// Responds to pre-vote requests whose dial back timed out, and checks that a leader still
+    /// receives calls from its peers.
     pub(super) fn tick_polls(&mut self, context: &mut Context) {
         let now = context.now;
         while let Some(entry) = self.polls.asked.first_entry()
@@ -99,7 +101,7 @@ impl Raft {
             let question = entry.remove();
             self.give_opinion(&question, false, context);
         }
-        // Whose turn it is depends on time.
+        // A node defers to a better candidate only for a limited time, so count again.
         if self
             .polls
             .under_way
@@ -137,8 +139,8 @@ impl Raft {
         }
     }
 
-    /// Asks the voters whether they would elect this node, unless it leaves the office to others.
-    /// Gives when to ask again.
+    /// Starts a pre-vote round, unless this node has recently stepped down. Returns the time of the
+    /// next attempt.
     pub(super) fn ask_to_stand(&mut self, context: &mut Context) -> Duration {
         if context.now >= self.polls.aside_until {
             self.begin_poll(Purpose::Stand, context);
@@ -177,7 +179,7 @@ impl Raft {
         }
     }
 
-    /// Another node asks what this one thinks of it: it is called back first.
+    /// Handles a pre-vote request by first dialling the sender back.
     pub(super) fn asked_for_opinion(
         &mut self,
         from: Address,
@@ -193,7 +195,7 @@ impl Raft {
         context.dial(self.address, broker, dial);
     }
 
-    /// A dial came to its end. Says whether this node had made it.
+    /// Handles the result of a dial. Returns false if it was not a pre-vote dial.
     pub(crate) fn dialled(&mut self, dial: u64, is_reached: bool, context: &mut Context) -> bool {
         let Some(question) = self.polls.asked.remove(&dial) else {
             return false;
@@ -221,7 +223,7 @@ impl Raft {
         self.reply(question.from, answer, context);
     }
 
-    /// What another node thinks of this one.
+    /// Handles a pre-vote response.
     pub(super) fn opinion(&mut self, poll: u64, node: NodeId, opinion: Opinion, context: &mut Context) {
         if let Some(under_way) = &mut self.polls.under_way
             && poll == self.polls.round
@@ -259,7 +261,7 @@ impl Raft {
         }
     }
 
-    /// Gives the office up, as the broker's node does: by a vote for nobody in the next term.
+    /// Steps down by moving to the next term without a vote, as the real node does.
     fn resign(&mut self, context: &mut Context) {
         self.polls.aside_until = context.now + ELECTIONS_ASIDE * ELECTION_MAX;
         self.give_up(context);
@@ -270,7 +272,7 @@ impl Raft {
         context.history.seen.resignations += 1;
     }
 
-    /// A leadership begins: what was heard before it counts for nothing.
+    /// Resets the inbound monitor at the start of a leadership.
     pub(super) fn begin_to_listen(&mut self, context: &Context) {
         self.polls.hearing = Hearing::default();
         self.polls.look_at = context.now + LOOK_INTERVAL;
@@ -278,7 +280,7 @@ impl Raft {
         self.polls.told = None;
     }
 
-    /// This node is about to stand for election.
+    /// Checks before a campaign that a majority of voters can reach this node (L31).
     fn check_reach(&self, voters: &[Vec<NodeId>], context: &mut Context) {
         let Some(me) = broker_of(self.node) else { return };
         let since = context.now.saturating_sub(FOUND_WITHIN);
@@ -295,7 +297,7 @@ impl Raft {
         }
     }
 
-    /// Whether a leader is in office, as far as this node knows: then it votes for no other.
+    /// True if this node knows of an active leader. It then votes for no other candidate.
     pub(super) fn has_leader(&self, context: &Context) -> bool {
         match self.role {
             Role::Leader(_) => keeps_office(self.since_quorum_ack(context), LEASE),
@@ -303,14 +305,14 @@ impl Raft {
         }
     }
 
-    /// Whether a leader called within its lease.
+    /// True if a message from the leader arrived within the lease.
     fn hears_leader(&self, context: &Context) -> bool {
         let since = self.heard.map(|heard| context.now.saturating_sub(heard));
         is_in_office(since, false, LEASE)
     }
 
-    /// This node is about to vote for another one. A leader that a majority answers has no reason
-    /// to.
+    /// Checks before a vote for another node that this node is not a leader with a valid lease
+    /// (L31).
     pub(super) fn check_vote(&self, candidate: NodeId, context: &mut Context) {
         let since = self.since_quorum_ack(context);
         if self.leads().is_some() && since.is_some_and(|since| since <= LEASE) {
@@ -328,17 +330,17 @@ impl Raft {
         }
     }
 
-    /// Another node hears no leader.
+    /// Responds to a node that is looking for the leader.
     pub(super) fn asked_who_leads(&mut self, from: Address, context: &mut Context) {
         let Some(broker) = from.broker() else { return };
         self.called_by(broker, context);
-        // What it was told itself it does not hand on: that may be long ago.
+        // Pass on only first-hand knowledge. A report from another node may be old.
         if let Some(leader) = self.heard_leader() {
             self.reply(from, RaftMessage::Leads(leader), context);
         }
     }
 
-    /// Another node says who leads.
+    /// Records the leader that another node reported.
     pub(super) fn told(&mut self, leader: MetadataLeader) {
         let is_newer = self.polls.told.is_none_or(|told| told.term < leader.term);
         if is_newer && Some(leader.broker) != broker_of(self.node) {

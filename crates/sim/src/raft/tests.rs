@@ -29,7 +29,7 @@ fn node(broker: u32) -> NodeId {
     node_id(BrokerId::new(broker).unwrap(), directory)
 }
 
-/// The first of three voters, elected by the second.
+/// Returns the first of three voters, elected with the vote of the second.
 fn leader(context: &mut Context) -> Raft {
     let voters = Payload::Membership(vec![(1..=3).map(node).collect()]);
     let first = Arc::new(LogEntry {
@@ -37,7 +37,7 @@ fn leader(context: &mut Context) -> Raft {
         payload: voters,
     });
     let mut raft = Raft::new(node(1), address(1), MetadataDisk::formed(vec![first]), context);
-    // One that was started anew skips terms.
+    // A restarted node would skip terms.
     raft.is_new = false;
     context.now = Duration::from_secs(10);
     raft.tick(context);

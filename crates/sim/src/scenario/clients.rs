@@ -1,4 +1,4 @@
-//! What producers, consumers and members do.
+//! Scenario actions of producers, consumers and members.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -10,21 +10,21 @@ use tidelog_types::Offset;
 use super::{Cluster, LOOK, PATIENCE};
 use crate::clients::{Errand, Told};
 
-/// A record that was sent.
+/// A handle for asserting the outcome of a sent record.
 pub struct Sent<'a> {
     cluster: &'a mut Cluster,
     name: String,
     send: SendId,
 }
 
-/// What a producer learned of a record.
+/// The outcome of a send, as its producer knows it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Fate {
     UnderWay,
     Acknowledged,
-    /// It is certainly not stored.
+    /// The record is certainly not stored.
     Refused,
-    /// It may be stored.
+    /// The record may be stored.
     Unknown,
 }
 
@@ -35,19 +35,19 @@ impl Sent<'_> {
         self.has(Fate::Acknowledged);
     }
 
-    /// Waits until the producer gives the record up, and knows that it is not stored.
+    /// Waits until the send fails and the producer knows that the record is not stored.
     #[track_caller]
     pub fn is_refused(self) {
         self.has(Fate::Refused);
     }
 
-    /// Waits until the producer gives the record up, and knows that it may be stored.
+    /// Waits until the send fails with an unknown outcome.
     #[track_caller]
     pub fn is_in_doubt(self) {
         self.has(Fate::Unknown);
     }
 
-    /// Lets time pass, in which the record is not acknowledged.
+    /// Advances time and checks that the record stays unacknowledged.
     #[track_caller]
     pub fn is_not_acknowledged_for(self, time: Duration) {
         let send = self.send;
@@ -68,11 +68,11 @@ impl Sent<'_> {
 }
 
 impl Cluster {
-    /// Sends a record to the partition, idempotently and with `acks=all`, of another key than those
-    /// before while there is one.
+    /// Sends a record to the partition, idempotently and with `acks=all`. It gets an unused key as
+    /// long as one is left.
     ///
     /// # Panics
-    /// If the producer cannot, as too much is under way or nobody leads.
+    /// If the producer cannot send, because too many batches are in flight or there is no leader.
     #[track_caller]
     pub fn produce(&mut self, name: &str) -> Sent<'_> {
         let used: BTreeSet<_> = self.values.keys().map(|value| value.key()).collect();
@@ -81,10 +81,10 @@ impl Cluster {
         self.send(name, value)
     }
 
-    /// Sends a record without a value, by the key of a record that was sent before.
+    /// Sends a tombstone for the key of an earlier record.
     ///
     /// # Panics
-    /// As [`Self::produce`], and if no record was by that name.
+    /// Like [`Self::produce`], and if no record has that name.
     #[track_caller]
     pub fn delete_key_of(&mut self, sent: &str, name: &str) -> Sent<'_> {
         let of_name = self.values.iter().find(|(_, known)| *known == sent);
@@ -93,7 +93,7 @@ impl Cluster {
         self.send(name, value)
     }
 
-    /// A new record of which this is true.
+    /// Returns a new record value that satisfies `fits`.
     fn fresh(&mut self, fits: impl Fn(Value) -> bool) -> Value {
         loop {
             let value = Value(self.world.context.fresh());
@@ -122,10 +122,10 @@ impl Cluster {
         self.sent(name)
     }
 
-    /// A record that was sent before.
+    /// Returns the handle of an earlier record.
     ///
     /// # Panics
-    /// If none was by that name.
+    /// If no record has that name.
     #[track_caller]
     pub fn sent(&mut self, name: &str) -> Sent<'_> {
         let send = self.sends.get(name).copied();
@@ -136,18 +136,18 @@ impl Cluster {
         }
     }
 
-    /// Removes all records of the partition but the newest `left`. Replicas follow their leader in
-    /// that.
+    /// Deletes all records of the partition except the latest `left`. The followers trim after
+    /// their leader.
     #[track_caller]
     pub fn trim_to(&mut self, left: u64) {
         let (partition, before) = (self.partition(), self.seen().trims);
         self.world.clients.trim(partition, left);
         self.until(|now| now.seen().trims > before);
-        // It may wait for an answer until a replica that is down has left the ISR.
+        // The response may be delayed until a stopped replica has left the ISR.
         self.world.clients.stop_trimming();
     }
 
-    /// Reads all partitions from their beginning to their end, and gives the records by name.
+    /// Reads all partitions from start to end, and returns the names of the records.
     #[track_caller]
     pub fn read_all(&mut self) -> Vec<String> {
         let world = &mut self.world;
@@ -157,21 +157,21 @@ impl Cluster {
         records.iter().map(|record| self.name_of(record.value)).collect()
     }
 
-    /// Commits an offset for every partition, for a group without members; tries until that is
-    /// acknowledged.
+    /// Commits an offset for every partition, in a group without members. Retries until the commit
+    /// is acknowledged.
     #[track_caller]
     pub fn commit(&mut self, offset: u64) {
         let errand = Errand::Commit(Some(Offset(offset)));
         self.run_until(errand, |told| *told == Told::Settled(CommitResult::Acknowledged));
     }
 
-    /// Deletes that group; gives whether that is acknowledged.
+    /// Deletes the group without members. Returns true if the deletion was acknowledged.
     #[track_caller]
     pub fn delete_group(&mut self) -> bool {
         self.run(Errand::Delete) == Told::Settled(CommitResult::Acknowledged)
     }
 
-    /// What is committed for the partition in that group.
+    /// Returns the partition's committed offset in the group without members.
     #[track_caller]
     pub fn committed(&mut self) -> Option<u64> {
         let errand = Errand::AskOffset(Some(self.partition()));
@@ -181,10 +181,10 @@ impl Cluster {
         }
     }
 
-    /// The members of the group that reads all topics, the owner of the partition first.
+    /// Returns the members of the group that reads all topics. The partition's owner comes first.
     ///
     /// # Panics
-    /// If it has another number of them.
+    /// If the group does not have `COUNT` members.
     #[track_caller]
     pub fn members<const COUNT: usize>(&self) -> [u32; COUNT] {
         let mut members = self.world.clients.members();
@@ -195,22 +195,22 @@ impl Cluster {
             .unwrap_or_else(|_| self.fail(&format!("the group has not {COUNT} members")))
     }
 
-    /// A member leaves the group in order. Another one comes in its place a while later.
+    /// Has a member leave the group gracefully. A new member joins in its place some time later.
     pub fn leave(&mut self, member: u32) {
         self.world.clients.leave(member, &mut self.world.context);
     }
 
-    /// Whether a member has delivered records whose offsets it has not committed.
+    /// True if a member has delivered records whose offsets it has not committed.
     pub fn owes_commit(&self, member: u32) -> bool {
         self.world.clients.owes_commit(member)
     }
 
-    /// How many partitions a member owns.
+    /// Returns the number of partitions that a member owns.
     pub fn owned_by(&self, member: u32) -> usize {
         self.world.clients.owned_by(member).len()
     }
 
-    /// Tries an errand until it ends as wanted.
+    /// Repeats a task until it has the wanted outcome.
     #[track_caller]
     fn run_until(&mut self, errand: Errand, is_wanted: impl Fn(&Told) -> bool) -> Told {
         let until = self.world.context.now + PATIENCE;

@@ -1,4 +1,4 @@
-//! What breaks, by name and moment, and is mended.
+//! Scenario actions that inject and repair faults.
 
 use std::time::Duration;
 
@@ -13,27 +13,26 @@ use crate::network::Cut;
 use crate::world::World;
 
 impl Cluster {
-    /// Kills a broker's process. Of what was not synced any part may be kept.
+    /// Kills a broker's process. A random prefix of its unsynced writes survives.
     pub fn kill(&mut self, broker: BrokerId) {
         self.world.crash(World::index_of(broker));
     }
 
-    /// Takes the power from these brokers at once: what was not synced is gone.
+    /// Cuts the power of these brokers at once. All unsynced writes are lost.
     pub fn cut_power(&mut self, brokers: &[BrokerId]) {
         for broker in brokers {
             self.world.cut_power(World::index_of(*broker));
         }
     }
 
-    /// Has a broker that is down find its metadata log no longer than another one's, which is down,
-    /// too.
+    /// Rolls back a broker's metadata log to the length of another's. Both brokers must be down.
     pub fn forget_what_lacks(&mut self, broker: BrokerId, other: BrokerId) {
         let disks = self.world.hosts[World::index_of(other)].disks.as_ref();
         let (_, end) = disks.map_or((0, 0), |disks| disks.metadata.last());
         self.world.go_back(broker, end);
     }
 
-    /// Starts a broker that is down, on the disk that it has.
+    /// Starts a stopped broker on its existing disk.
     pub fn start(&mut self, broker: BrokerId) {
         self.world.start(World::index_of(broker));
     }
@@ -44,28 +43,28 @@ impl Cluster {
         self.start(broker);
     }
 
-    /// Stops a broker's process where it is.
+    /// Freezes a broker's process.
     pub fn pause(&mut self, broker: BrokerId) {
         self.world.pause(World::index_of(broker));
     }
 
-    /// Lets a paused process go on.
+    /// Resumes a paused process.
     pub fn resume(&mut self, broker: BrokerId) {
         self.world.resume(World::index_of(broker));
     }
 
-    /// Asks a broker to stop in order.
+    /// Begins a graceful stop of a broker.
     pub fn stop(&mut self, broker: BrokerId) {
         self.with(broker, Process::stop);
     }
 
-    /// From now on nothing gets from one broker to the other.
+    /// Cuts the path from one broker to another, in that direction only.
     pub fn cut(&mut self, from: BrokerId, to: BrokerId) {
         self.break_way(Cut::Path(Site::Broker(from), Site::Broker(to)));
     }
 
-    /// From now on all others call a broker in vain: what they ask of it is lost, and so are its
-    /// answers. It reaches them, and clients reach it.
+    /// Makes a broker unreachable for all other brokers: their requests and its responses are lost.
+    /// It can still call them, and clients still reach it.
     pub fn deafen(&mut self, broker: BrokerId) {
         for other in self.world.context.config.broker_ids() {
             if other != broker {
@@ -74,7 +73,7 @@ impl Cluster {
         }
     }
 
-    /// One broker reaches the other again.
+    /// Lets one broker dial the other again.
     pub fn mend_dials(&mut self, from: BrokerId, to: BrokerId) {
         self.world.context.heal(Some(Cut::Dials(from, to)));
     }
@@ -94,33 +93,33 @@ impl Cluster {
         }
     }
 
-    /// From now on nothing gets from a broker to clients, though it hears them.
+    /// Cuts the path from a broker to all clients. It still receives their messages.
     pub fn silence_to_clients(&mut self, broker: BrokerId) {
         for client in self.world.clients.sites() {
             self.break_way(Cut::Path(Site::Broker(broker), client));
         }
     }
 
-    /// Mends one direction between two brokers: what was held back arrives, unless an end has
-    /// given the connection up.
+    /// Heals the path from one broker to another. Held messages arrive unless their connection has
+    /// timed out.
     pub fn mend(&mut self, from: BrokerId, to: BrokerId) {
         let path = Cut::Path(Site::Broker(from), Site::Broker(to));
         self.world.context.heal(Some(path));
     }
 
-    /// Mends every path.
+    /// Heals every path.
     pub fn heal(&mut self) {
         self.world.context.heal(None);
     }
 
-    /// Breaks every connection between two brokers, with what is on its way.
+    /// Breaks every connection between two brokers. Messages in transit are lost.
     pub fn sever(&mut self, one: BrokerId, other: BrokerId) {
         let (one, other) = (Site::Broker(one), Site::Broker(other));
         let heard = self.world.context.sever_between(one, other);
         self.world.tell_all(heard);
     }
 
-    /// Breaks every connection between a broker and clients, with what is on its way.
+    /// Breaks every connection between a broker and the clients. Messages in transit are lost.
     pub fn sever_clients(&mut self, broker: BrokerId) {
         for client in self.world.clients.sites() {
             let heard = self.world.context.sever_between(Site::Broker(broker), client);
@@ -128,25 +127,24 @@ impl Cluster {
         }
     }
 
-    /// From now on each sync of a broker's disk takes a tenth of a second at least, and a second
-    /// and a half at most.
+    /// Makes each sync of a broker's disk take between 100 ms and 1.5 s.
     pub fn slow_disk(&mut self, broker: BrokerId) {
         let host = &mut self.world.hosts[World::index_of(broker)];
         host.is_slow = true;
         self.with(broker, |process, _| process.is_slow = true);
     }
 
-    /// The next sync of a broker's disk fails.
+    /// Makes the next sync of a broker's disk fail.
     pub fn fail_sync(&mut self, broker: BrokerId) {
         self.with(broker, |process, _| process.fails_next_sync = true);
     }
 
-    /// An operator has leaderships go back to the preferred leaders.
+    /// Triggers a preferred leader election.
     pub fn elect_preferred_leaders(&mut self) {
         self.world.relieve(Relief::Balance);
     }
 
-    /// An operator asks a broker to change the min.insync.replicas of the topic.
+    /// Changes the topic's min.insync.replicas through the broker `by`.
     pub fn set_min_insync(&mut self, by: BrokerId, replicas: u32) {
         let topic = self.partition().topic_id;
         self.with(by, |process, context| {
@@ -154,30 +152,28 @@ impl Cluster {
         });
     }
 
-    /// From now on a coordinator's log refuses the rest of every decision that may be cut, or no
-    /// longer.
+    /// While enabled, a coordinator's log accepts only the first part of every splittable decision.
     pub fn cut_decisions(&mut self, is_so: bool) {
         self.world.context.config.mishaps.cut_decision = always(is_so);
     }
 
-    /// From now on a coordinator finds that the session of its broker lapses before each command,
-    /// or no longer.
+    /// While enabled, a coordinator finds its broker's session lapsed before each command.
     pub fn interrupt_coordinators(&mut self, is_so: bool) {
         self.world.context.config.mishaps.lapse = always(is_so);
     }
 
-    /// From now on members read nothing of what coordinators tell them, or do again.
+    /// While enabled, members do not read their streams.
     pub fn deafen_members(&mut self, is_so: bool) {
         self.world.context.config.mishaps.deaf_member = always(is_so);
     }
 
-    /// A member does nothing for a while, and goes on as if no time had passed.
+    /// Stalls a member. It later continues as if no time had passed.
     pub fn stall(&mut self, member: u32, time: Duration) {
         let until = self.world.context.now + time;
         self.world.clients.pause(member, until);
     }
 
-    /// A member that is stalled goes on.
+    /// Resumes a stalled member.
     pub fn wake(&mut self, member: u32) {
         self.stall(member, Duration::ZERO);
     }

@@ -1,4 +1,4 @@
-//! What is seen of the cluster.
+//! Scenario queries of the cluster's state.
 
 use std::fmt::Write as _;
 
@@ -10,10 +10,10 @@ use crate::recorder::Seen;
 use crate::world::{Host, VOTERS, World};
 
 impl Cluster {
-    /// The replicas of the partition, its leader first.
+    /// Returns the partition's replicas, with the leader first.
     ///
     /// # Panics
-    /// If it has another number of them.
+    /// If the partition does not have `COUNT` replicas.
     #[track_caller]
     pub fn replicas<const COUNT: usize>(&self) -> [BrokerId; COUNT] {
         let mut replicas = self.registration().replicas;
@@ -23,7 +23,7 @@ impl Cluster {
             .unwrap_or_else(|_| self.fail(&format!("the partition has not {COUNT} replicas")))
     }
 
-    /// The leader of the partition, as the newest metadata of any broker have it.
+    /// Returns the partition's leader according to the newest metadata on any broker.
     ///
     /// # Panics
     /// If there is none.
@@ -33,38 +33,38 @@ impl Cluster {
         leader.unwrap_or_else(|| self.fail("the partition has no leader"))
     }
 
-    /// Whether the partition has a leader, and another one than this.
+    /// True if the partition has a leader other than `broker`.
     pub fn has_another_leader_than(&self, broker: BrokerId) -> bool {
         self.registration().leader.is_some_and(|leader| leader != broker)
     }
 
-    /// Whether this broker leads the partition.
+    /// True if `broker` leads the partition.
     pub fn is_led_by(&self, broker: BrokerId) -> bool {
         self.registration().leader == Some(broker)
     }
 
-    /// Whether nobody leads the partition.
+    /// True if the partition has no leader.
     pub fn has_no_leader(&self) -> bool {
         self.registration().leader.is_none()
     }
 
-    /// Whether a broker is in sync.
+    /// True if `broker` is in the partition's ISR.
     pub fn is_in_sync(&self, broker: BrokerId) -> bool {
         self.registration().isr.contains(&broker)
     }
 
-    /// How many replicas the partition asks for in sync.
+    /// Returns the partition's min.insync.replicas.
     pub fn min_insync(&self) -> u32 {
         self.registration().min_insync_replicas
     }
 
-    /// Whether the metadata have a broker fenced.
+    /// True if `broker` is fenced in the metadata.
     pub fn is_fenced(&self, broker: BrokerId) -> bool {
         let image = self.world.newest_image();
         image.is_some_and(|image| !image.is_unfenced(broker))
     }
 
-    /// The broker that leads the metadata.
+    /// Returns the metadata leader.
     ///
     /// # Panics
     /// If there is none.
@@ -74,10 +74,10 @@ impl Cluster {
         leader.unwrap_or_else(|| self.fail("nobody leads the metadata"))
     }
 
-    /// In which term somebody leads the metadata: each election raises it.
+    /// Returns the metadata leader's term. Each election increases it.
     ///
     /// # Panics
-    /// If nobody does.
+    /// If there is no metadata leader.
     #[track_caller]
     pub fn metadata_term(&self) -> u64 {
         let leader = self.host(self.metadata_leader()).process.as_ref();
@@ -85,10 +85,10 @@ impl Cluster {
         term.unwrap_or_else(|| self.fail("nobody leads the metadata"))
     }
 
-    /// The brokers that vote on metadata and do not lead them.
+    /// Returns the metadata voters other than the leader.
     ///
     /// # Panics
-    /// If nobody leads them.
+    /// If there is no metadata leader.
     #[track_caller]
     pub fn other_voters(&self) -> [BrokerId; VOTERS - 1] {
         let leader = self.metadata_leader();
@@ -97,7 +97,7 @@ impl Cluster {
         others.try_into().expect("one of the voters leads")
     }
 
-    /// The broker that coordinates all groups.
+    /// Returns the broker that coordinates all groups.
     ///
     /// # Panics
     /// If there is none.
@@ -107,24 +107,24 @@ impl Cluster {
         coordinator.unwrap_or_else(|| self.fail("nobody coordinates groups"))
     }
 
-    /// Whether another broker than this coordinates all groups.
+    /// True if a broker other than `broker` coordinates all groups.
     pub fn has_another_coordinator_than(&self, broker: BrokerId) -> bool {
         self.newest_coordinator().is_some_and(|leader| leader != broker)
     }
 
-    /// Whether another broker than this leads the metadata.
+    /// True if a broker other than `broker` leads the metadata.
     pub fn has_another_metadata_leader_than(&self, broker: BrokerId) -> bool {
         self.world
             .metadata_leader()
             .is_some_and(|leader| leader != broker)
     }
 
-    /// Whether nobody leads the metadata.
+    /// True if there is no metadata leader.
     pub fn has_no_metadata_leader(&self) -> bool {
         self.world.metadata_leader().is_none()
     }
 
-    /// Whether a broker votes on metadata with the disk that it has now.
+    /// True if `broker` is a metadata voter with its current disk.
     pub fn votes(&self, broker: BrokerId) -> bool {
         let process = |broker: BrokerId| self.host(broker).process.as_ref();
         let leader = self.world.metadata_leader().and_then(process);
@@ -134,18 +134,18 @@ impl Cluster {
             .is_some_and(|(leader, node)| leader.has_settled_voter(node))
     }
 
-    /// Whether a broker runs.
+    /// True if `broker` is running.
     pub fn is_up(&self, broker: BrokerId) -> bool {
         self.host(broker).process.is_some()
     }
 
-    /// Whether a broker keeps a stream to a leader, or tries to.
+    /// True if a follower has a stream to the leader, or is trying to open one.
     pub fn keeps_link(&self, follower: BrokerId, leader: BrokerId) -> bool {
         let process = self.host(follower).process.as_ref();
         process.is_some_and(|process| process.keeps_link_to(leader))
     }
 
-    /// The records in a broker's log of the partition, by name; synced or not.
+    /// Returns the names of the records in a broker's log of the partition, synced or not.
     pub fn log_of(&self, broker: BrokerId) -> Vec<String> {
         let host = self.host(broker);
         let log = match (&host.process, &host.disks) {
@@ -157,17 +157,17 @@ impl Cluster {
         records.map(|record| self.name_of(record.value)).collect()
     }
 
-    /// What happened so far, in figures.
+    /// Returns the counters so far.
     pub fn seen(&self) -> Seen {
         self.world.context.history.seen
     }
 
-    /// Whether every broker serves, every replica is in sync, and members own all partitions.
+    /// True if every broker serves, every replica is in sync, and the members own all partitions.
     pub(super) fn is_whole(&self) -> bool {
         let config = &self.world.context.config;
         let members = self.world.clients.members();
         let share = config.partitions().len() / members.len().max(1);
-        // What a broker appends before it is told the time has no known age.
+        // Records that a broker appends before it knows the cluster time have no known age.
         let mut processes = self.world.hosts.iter().filter_map(|host| host.process.as_ref());
         processes.all(|process| process.expiry_ms(&self.world.context).is_some())
             && self.world.has_topics()
@@ -197,7 +197,7 @@ impl Cluster {
         &self.world.hosts[World::index_of(broker)]
     }
 
-    /// The cluster in a few lines.
+    /// Summarizes the cluster's state in a few lines.
     pub(super) fn picture(&self) -> String {
         let mut text = String::new();
         // Writing to a string does not fail.
@@ -229,7 +229,7 @@ impl Cluster {
     }
 }
 
-/// Brokers as people write them.
+/// Formats a list of broker ids.
 fn list(brokers: impl IntoIterator<Item = BrokerId>) -> String {
     let brokers: Vec<_> = brokers.into_iter().map(|broker| broker.to_string()).collect();
     if brokers.is_empty() {

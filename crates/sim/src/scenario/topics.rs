@@ -1,4 +1,4 @@
-//! What an operator does with topics.
+//! Scenario actions of an operator on topics.
 
 use tidelog_cluster::Command;
 use tidelog_cluster::command::{DeleteTopic, RestoreTopic};
@@ -7,7 +7,7 @@ use tidelog_types::{BrokerId, TopicId};
 use super::Cluster;
 
 impl Cluster {
-    /// Deletes the topic so that it can be restored, and waits until no broker leads it.
+    /// Deletes the topic restorably, and waits until all running brokers have applied that.
     #[track_caller]
     pub fn delete_topic(&mut self) {
         let topic = self.partition().topic_id;
@@ -15,7 +15,7 @@ impl Cluster {
         self.until(|now| now.is_known_by_all(|image| image.deleted_topic(topic).is_some()));
     }
 
-    /// Restores the topic, and waits until it is led again.
+    /// Restores the topic, and waits until it has a leader again.
     #[track_caller]
     pub fn restore_topic(&mut self) {
         let (topic_id, name) = (self.partition().topic_id, None);
@@ -29,7 +29,7 @@ impl Cluster {
         });
     }
 
-    /// The last topic of the story.
+    /// Returns the scenario's last topic.
     ///
     /// # Panics
     /// If there is none.
@@ -38,10 +38,10 @@ impl Cluster {
         topics.last().expect("a story has a topic").id
     }
 
-    /// Deletes the last topic at once. It is no part of the story from then on.
+    /// Purges the last topic immediately, and removes it from the scenario.
     ///
     /// # Panics
-    /// If it is the only one.
+    /// If it is the only topic.
     #[track_caller]
     pub fn purge_last_topic(&mut self) {
         let topics = &mut self.world.context.config.topics;
@@ -54,12 +54,12 @@ impl Cluster {
         });
     }
 
-    /// Every broker, by id.
+    /// Returns all broker ids in order.
     pub fn brokers(&self) -> Vec<BrokerId> {
         self.world.context.config.broker_ids().collect()
     }
 
-    /// Whether a broker has anything of a topic on its disk.
+    /// True if a broker has any data of the topic on its disk.
     pub fn holds(&self, broker: BrokerId, topic: TopicId) -> bool {
         let host = self.host(broker);
         match (&host.process, &host.disks) {
@@ -69,13 +69,13 @@ impl Cluster {
         }
     }
 
-    /// Whether the metadata still list purged topics.
+    /// True if the metadata still lists purged topics.
     pub fn lists_purged_topics(&self) -> bool {
         let image = self.world.newest_image();
         image.is_some_and(|image| !image.purged().is_empty())
     }
 
-    /// Asks for the topic to be deleted so that it can be restored, whatever comes of it.
+    /// Requests a restorable deletion of the topic, without waiting for the outcome.
     #[track_caller]
     pub fn ask_to_delete_topic(&mut self) {
         let topic = self.partition().topic_id;
@@ -99,7 +99,7 @@ impl Cluster {
         self.with(leader, |process, context| process.order(command, context));
     }
 
-    /// Whether every broker that runs has applied metadata of which this is true.
+    /// True if the condition holds for the image of every running broker.
     fn is_known_by_all(&self, is_so: impl Fn(&tidelog_cluster::ClusterImage) -> bool) -> bool {
         let mut processes = self.world.hosts.iter().filter_map(|host| host.process.as_ref());
         processes.all(|process| is_so(&process.applied().image))

@@ -1,4 +1,4 @@
-//! Brokers that run programs of several versions.
+//! Scenario actions for clusters with binaries of different versions.
 
 use std::time::Duration;
 
@@ -9,24 +9,24 @@ use super::Cluster;
 use crate::world::World;
 
 impl Cluster {
-    /// Stops a broker and starts it with a program that speaks this feature level, on the disk that
-    /// it has.
+    /// Kills a broker and restarts it on the same disk, with a binary that supports the given
+    /// feature level.
     pub fn replace_program(&mut self, broker: BrokerId, speaks: FeatureLevel) {
         self.kill(broker);
         self.world.hosts[World::index_of(broker)].speaks = speaks;
         self.start(broker);
     }
 
-    /// Asks for the newest feature level.
+    /// Requests the newest feature level.
     #[track_caller]
     pub fn finalize(&mut self) {
         self.order(Command::RaiseFeatureLevel(FeatureLevel::NEWEST));
     }
 
-    /// Asks for the newest feature level, once a second, until the cluster is at it.
+    /// Requests the newest feature level once a second until the cluster has reached it.
     ///
     /// # Panics
-    /// If that does not come about within half a minute.
+    /// If that takes more than 30 seconds.
     #[track_caller]
     pub fn rise(&mut self) {
         for _ in 0..30 {
@@ -39,7 +39,7 @@ impl Cluster {
         self.fail("the cluster does not rise to the newest feature level");
     }
 
-    /// The feature level that the cluster is at.
+    /// Returns the cluster's current feature level.
     pub fn feature_level(&self) -> Option<FeatureLevel> {
         self.world.newest_image().map(|image| image.feature_level)
     }

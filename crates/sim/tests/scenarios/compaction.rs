@@ -1,10 +1,10 @@
-//! Logs that keep of each key the newest record.
+//! Log compaction scenarios.
 
 use std::time::Duration;
 
 use tidelog_sim::{Cluster, Scenario};
 
-/// How many keys the records of these stories have.
+/// Number of distinct record keys in these scenarios.
 const KEYS: usize = 12;
 
 #[test]
@@ -38,7 +38,7 @@ pub(crate) fn a_key_that_is_deleted_while_a_replica_is_down_stays_deleted() {
     cluster.produce("of another key").is_acknowledged();
     let told = |now: &Cluster, broker| now.log_of(broker) == ["none any more", "of another key"];
     cluster.until(|now| told(now, leader) && told(now, follower));
-    // Longer than anybody else needs it.
+    // The tombstone is kept for longer than the other replicas need it.
     cluster.throughout(Duration::from_secs(10), |now| {
         told(now, leader) && told(now, follower)
     });

@@ -1,4 +1,4 @@
-//! Who leads, who is fenced, and what those may still say who are.
+//! Leader election and fencing, and what a fenced broker may still do.
 
 use tidelog_sim::{Cluster, Scenario};
 
@@ -43,7 +43,7 @@ pub(crate) fn a_metadata_leader_without_a_majority_fences_itself_too() {
     cluster.ends_well();
 }
 
-/// It reaches the others, so that for a Raft of its own it would be a candidate in good health.
+/// The voter can still call the others, so plain Raft would treat it as a healthy candidate.
 #[test]
 pub(crate) fn a_voter_that_nobody_reaches_changes_no_metadata_leader_and_others_lead_its_partition() {
     let mut cluster = Scenario::of_brokers(3).topic(1, 3).build();
@@ -110,7 +110,7 @@ pub(crate) fn a_voter_that_nobody_reaches_is_not_elected_even_if_nobody_else_can
     cluster.ends_well();
 }
 
-/// The metadata leader reaches it. What it leads cannot be replicated all the same.
+/// The metadata leader can still reach the broker, but its partitions cannot be replicated.
 #[test]
 pub(crate) fn a_leader_that_most_brokers_call_in_vain_is_fenced_too() {
     let mut cluster = Scenario::of_brokers(5).topic(20, 3).build();
@@ -132,7 +132,7 @@ pub(crate) fn a_dead_broker_is_fenced_before_its_session_is_over() {
     cluster.ends_well();
 }
 
-/// Its stream broke with the metadata leader that it had, so the next one never sees it break.
+/// The broker's stream was to the old metadata leader, so the new one never sees it break.
 #[test]
 pub(crate) fn a_broker_that_dies_with_its_metadata_leader_is_fenced_soon_by_the_next() {
     let mut cluster = Scenario::of_brokers(6).topic(1, 3).build();

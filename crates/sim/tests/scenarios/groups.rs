@@ -1,4 +1,4 @@
-//! Consumer groups: who owns a partition, and what is committed.
+//! Consumer groups: partition ownership and committed offsets.
 
 use tidelog_sim::Scenario;
 
@@ -56,7 +56,7 @@ pub(crate) fn a_member_that_does_not_read_is_cut_off_and_joins_again() {
 #[test]
 pub(crate) fn committed_offsets_are_kept_when_the_coordinator_moves() {
     let mut cluster = Scenario::of_brokers(3).topic(1, 3).build();
-    // More than the next coordinator reads at once.
+    // Commit more batches than the next coordinator reads at once.
     (1..=7).for_each(|offset| cluster.commit(offset));
     let coordinator = cluster.coordinator();
     cluster.kill(coordinator);
@@ -87,7 +87,7 @@ pub(crate) fn a_deleted_group_has_no_offsets() {
     cluster.ends_well();
 }
 
-/// The log takes the first records of the deletion and refuses the rest.
+/// The log accepts the first records of the deletion and refuses the rest.
 #[test]
 pub(crate) fn a_deletion_that_the_log_cuts_is_not_acknowledged_and_can_be_made_again() {
     let mut cluster = Scenario::of_brokers(3).topic(6, 3).build();

@@ -1,5 +1,5 @@
-//! Stories of what breaks and what must hold, told on the simulated cluster
-//! (`sim/src/scenario.rs`). A bug that a seed found becomes one of them.
+//! Scripted fault scenarios on the simulated cluster (`sim/src/scenario.rs`). Each bug found by a
+//! random seed is added as a scenario.
 
 mod compaction;
 mod elections;
@@ -16,12 +16,10 @@ mod upgrades;
 
 use std::time::Duration;
 
-/// A time in milliseconds.
 const fn ms(ms: u64) -> Duration {
     Duration::from_millis(ms)
 }
 
-/// A time in seconds.
 const fn seconds(seconds: u64) -> Duration {
     Duration::from_secs(seconds)
 }

@@ -1,4 +1,4 @@
-//! The metadata log, and what follows from it.
+//! Scenarios for the metadata log.
 
 use tidelog_sim::Scenario;
 
@@ -39,11 +39,11 @@ pub(crate) fn a_metadata_leader_that_forgot_is_succeeded_by_the_voter_that_knows
     cluster.cut_power(&[leader, knows, lacks]);
     cluster.forget_what_lacks(leader, lacks);
     cluster.heal();
-    // What was held back finds nobody.
+    // The held messages are dropped, because no broker is running.
     cluster.pass(std::time::Duration::from_millis(100));
     cluster.start(leader);
     cluster.start(lacks);
-    // These two are a majority, and hold no trace of what was acknowledged.
+    // These two form a majority, but neither has the acknowledged entry.
     cluster.pass(std::time::Duration::from_millis(700));
     cluster.start(knows);
     cluster.until(|now| !now.has_no_metadata_leader());

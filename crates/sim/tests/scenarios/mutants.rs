@@ -1,5 +1,5 @@
-//! Scenarios can fail: a rule that a story rests on is broken on purpose, and the story ends
-//! otherwise. Runs in a build with the feature `mutants` alone.
+//! Checks that scenarios can fail: each must fail when a rule that it depends on is deliberately
+//! broken. Runs only in builds with the `mutants` feature.
 
 use std::panic::catch_unwind;
 
@@ -7,7 +7,7 @@ use tidelog_types::mutant::{Mutant, switch_here};
 
 use crate::{compaction, elections, groups, metadata, producers, replication, retention, topics};
 
-/// A rule by how it is broken, and a story that fails then.
+/// Each mutant, with a scenario that must fail under it.
 #[rustfmt::skip]
 const NOTICED: [(Mutant, fn()); 41] = [
     (Mutant::AcknowledgeBeforeSync, replication::a_leader_waits_for_its_own_disk_too),

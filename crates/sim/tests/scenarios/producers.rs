@@ -1,4 +1,4 @@
-//! Idempotent producers: a record is stored once, and its sender is told nothing untrue.
+//! Idempotent producers: a record is stored once, and its reported outcome is never wrong.
 
 use tidelog_sim::Scenario;
 
@@ -61,7 +61,8 @@ pub(crate) fn a_producer_that_never_hears_of_a_stored_record_does_not_call_it_re
     cluster.ends_well();
 }
 
-/// Its state came from disk with the tail, so nothing in memory says how to undo it.
+/// The producer state was loaded from disk and includes the tail, so there is no undo information
+/// in memory.
 #[test]
 pub(crate) fn a_restarted_replica_that_loses_its_tail_forgets_what_a_producer_wrote_in_it() {
     let mut cluster = Scenario::of_brokers(6).topic(1, 3).build();

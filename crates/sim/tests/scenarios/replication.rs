@@ -1,4 +1,4 @@
-//! Records on several disks: what is acknowledged stays, what is not may go.
+//! Replication: acknowledged records survive, and unacknowledged ones may be lost.
 
 use tidelog_sim::Scenario;
 
@@ -81,7 +81,7 @@ pub(crate) fn a_follower_that_lost_its_disk_leaves_the_isr_and_is_caught_up() {
     cluster.ends_well();
 }
 
-/// The leader remembers how far the disk was that is gone.
+/// The leader still remembers the position of the lost disk.
 #[test]
 pub(crate) fn a_follower_that_lost_its_disk_is_not_in_sync_before_it_says_what_it_has() {
     let mut cluster = Scenario::of_brokers(6).topic(1, 3).build();
@@ -112,14 +112,14 @@ pub(crate) fn a_follower_that_the_leader_no_longer_hears_leaves_the_isr_until_it
     cluster.ends_well();
 }
 
-/// Both streams that a follower opened meanwhile wait for it, and now and then it hears the older
-/// one last.
+/// Both streams that the follower opened during the pause are queued, and the leader sometimes
+/// handles the older one last.
 #[test]
 pub(crate) fn a_leader_that_was_paused_answers_the_newest_stream_of_a_follower() {
     let mut cluster = Scenario::of_brokers(6).topic_with_min_insync(1, 2, 2).build();
     let [leader, follower] = cluster.replicas();
     for round in 0..50 {
-        // Streams that do not last are opened more and more seldom.
+        // Short-lived streams are reopened with a growing backoff.
         cluster.pass(seconds(2));
         cluster.pause(leader);
         for _ in 0..2 {
@@ -205,8 +205,8 @@ pub(crate) fn a_deposed_leader_cuts_off_what_it_alone_has() {
     cluster.ends_well();
 }
 
-/// A follower's fetch arrives when its leader leads for the second time, and the record that it
-/// speaks of was cut off in between. Random seeds meet this by luck.
+/// A follower's delayed fetch arrives during the leader's second leadership, after the record that
+/// it reports was truncated. Random seeds rarely hit this.
 #[test]
 pub(crate) fn what_a_follower_said_of_its_log_in_an_older_epoch_counts_no_more() {
     let mut cluster = Scenario::of_brokers(6).topic(1, 3).build();
@@ -222,13 +222,13 @@ pub(crate) fn what_a_follower_said_of_its_log_in_an_older_epoch_counts_no_more()
     cluster.produce("b");
     cluster.until(|now| now.log_of(third) == ["a", "b"]);
     cluster.pass(ms(30));
-    // Its next fetch, which says that b is on its disk, is held back.
+    // Hold back the follower's next fetch, which reports b as durable.
     cluster.cut(third, leader);
     cluster.produce("c");
     cluster.until(|now| now.log_of(third) == ["a", "b", "c"]);
     cluster.elect_preferred_leaders();
     cluster.until(|now| now.log_of(third) == ["a"]);
-    // It is not to say anything newer before that.
+    // The follower must not send a newer position first.
     cluster.cut(metadata, third);
     cluster.kill(preferred);
     cluster.until(|now| now.is_led_by(leader));
@@ -240,7 +240,7 @@ pub(crate) fn what_a_follower_said_of_its_log_in_an_older_epoch_counts_no_more()
     cluster.ends_well();
 }
 
-/// The successor has every record and does not know yet that they are committed.
+/// The successor has every record, but does not yet know that they are committed.
 #[test]
 pub(crate) fn a_replica_that_lacks_what_the_former_leader_acknowledged_does_not_join_early() {
     let mut cluster = Scenario::of_brokers(6).topic(1, 3).build();
@@ -258,7 +258,7 @@ pub(crate) fn a_replica_that_lacks_what_the_former_leader_acknowledged_does_not_
     cluster.ends_well();
 }
 
-/// It has one record too many, and was never told that the one before is committed.
+/// The follower has one extra record, and does not know that the one before it is committed.
 #[test]
 pub(crate) fn a_follower_cuts_off_no_more_than_its_next_leader_lacks() {
     let mut cluster = Scenario::of_brokers(6).topic(1, 3).build();
@@ -292,7 +292,7 @@ pub(crate) fn a_successor_tells_no_end_before_it_knows_what_is_committed() {
     cluster.cut(successor, third);
     cluster.kill(leader);
     cluster.until(|now| now.is_led_by(successor));
-    // Clients ask for the end all the time.
+    // Clients query the end offset continuously.
     cluster.pass(seconds(3));
     cluster.heal();
     assert_eq!(cluster.read_all(), ["a", "b"]);

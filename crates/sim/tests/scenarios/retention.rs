@@ -1,13 +1,13 @@
-//! Logs whose records grow old.
+//! Time-based retention scenarios.
 
 use tidelog_sim::{Cluster, Scenario};
 
 use crate::seconds;
 
-/// How long the topics of these stories keep their records, seconds.
+/// Retention time of the topics in these scenarios, in seconds.
 const KEPT: u64 = 6;
 
-/// One topic on three of six brokers, none of which votes on the metadata.
+/// Builds a cluster with one topic on three of six brokers. None of the three is a metadata voter.
 fn short_lived() -> Cluster {
     Scenario::of_brokers(6).topic(1, 3).keeping(seconds(KEPT)).build()
 }
@@ -23,7 +23,7 @@ pub(crate) fn an_idle_log_is_emptied_on_every_replica_and_goes_on() {
     cluster.ends_well();
 }
 
-/// Its leader has nothing to send it but where the log begins.
+/// The leader has nothing to send except the log start.
 #[test]
 pub(crate) fn a_replica_that_comes_back_to_an_idle_log_is_emptied_too() {
     let mut cluster = short_lived();
@@ -79,7 +79,7 @@ pub(crate) fn what_is_not_committed_stays_however_old_it_is() {
     cluster.ends_well();
 }
 
-/// Or a topic whose replicas move is never emptied.
+/// Otherwise a topic whose replicas keep moving would never expire.
 #[test]
 pub(crate) fn a_log_that_is_copied_is_as_old_as_it_was() {
     let mut cluster = Scenario::of_brokers(6).topic(1, 3).keeping(seconds(60)).build();

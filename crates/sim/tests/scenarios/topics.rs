@@ -1,4 +1,4 @@
-//! Topics that are deleted while brokers come and go.
+//! Topic deletion while brokers stop and start.
 
 use tidelog_sim::Scenario;
 
@@ -24,7 +24,7 @@ pub(crate) fn a_restored_topic_has_every_record_though_all_brokers_started_anew_
     cluster.ends_well();
 }
 
-/// What it held was acknowledged by all three: each of the others has it.
+/// All three replicas acknowledged the lost disk's records, so both others have them.
 #[test]
 pub(crate) fn a_topic_is_restored_though_a_disk_was_lost_meanwhile() {
     let mut cluster = Scenario::of_brokers(3).topic(1, 3).build();

@@ -1,10 +1,11 @@
-//! Logs that begin later than they did, and replicas that were away meanwhile.
+//! Trimmed logs, and replicas that missed the trim.
 
 use tidelog_sim::Scenario;
 
 use crate::seconds;
 
-/// What it still holds may never have been committed, and nothing is left to compare it with.
+/// The replica's remaining records may never have been committed, and the leader has nothing left
+/// to compare them with.
 #[test]
 pub(crate) fn a_replica_that_shares_nothing_with_its_leaders_trimmed_log_begins_anew() {
     let mut cluster = Scenario::of_brokers(6).topic(1, 3).build();
@@ -23,7 +24,7 @@ pub(crate) fn a_replica_that_shares_nothing_with_its_leaders_trimmed_log_begins_
     cluster.ends_well();
 }
 
-/// Its newest record is of an epoch of which the leader has nothing left.
+/// The leader has no records left from the epoch of the replica's last record.
 #[test]
 pub(crate) fn a_replica_that_ends_just_where_the_trimmed_log_begins_fetches_on() {
     let mut cluster = Scenario::of_brokers(6).topic(1, 3).build();

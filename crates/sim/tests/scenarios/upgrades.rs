@@ -1,11 +1,11 @@
-//! Brokers that are upgraded one after the other.
+//! Rolling upgrade scenarios.
 
 use tidelog_sim::{FeatureLevel, Scenario};
 
 use crate::seconds;
 
-/// LC17: an old program is handed nothing that it does not know, which the simulation checks at
-/// each command that a broker applies.
+/// LC17: an old binary never receives a command that it does not know. The simulation checks this
+/// for every applied command.
 #[test]
 pub(crate) fn an_upgrade_may_be_taken_back_until_all_brokers_speak_the_new_level() {
     let (old, new) = (FeatureLevel::FIRST, FeatureLevel::NEWEST);
