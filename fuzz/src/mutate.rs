@@ -1,10 +1,10 @@
-//! Damage to bytes, drawn from a seed: the same inputs on every machine and in every run.
+//! Seeded mutation of bytes, with the same inputs on every machine and in every run.
 //!
-//! The crates' own tests include this file (`#[path]`), so that every fuzz target also runs in
-//! ordinary tests: over what is committed, and over many damaged variants of it. It must not depend
-//! on anything.
+//! The crates' own tests include this file with `#[path]`, so that every fuzz target also runs in
+//! ordinary tests, on the committed fixtures and on many damaged variants. The file must have no
+//! dependencies.
 
-/// A generator that needs no crate: xorshift64*.
+/// A random generator without dependencies: xorshift64*.
 struct Noise(u64);
 
 impl Noise {
@@ -24,13 +24,13 @@ impl Noise {
     }
 }
 
-/// Bytes that lengths, counts and varints break on.
+/// Boundary values for lengths, counts and varints.
 const LOADED: [u8; 8] = [0, 1, 0x7f, 0x80, 0xfe, 0xff, 0x40, 0x0a];
-/// Most edits of one variant.
+/// Maximum number of edits per variant.
 const MAX_EDITS: usize = 6;
 
-/// Calls a target with every seed, with every prefix of it, and with `variants` damaged mixtures of
-/// the seeds.
+/// Calls `target` with every seed, with the prefixes of each seed, and with `variants` mutated
+/// mixtures of the seeds.
 pub(crate) fn run(seeds: &[Vec<u8>], variants: usize, mut target: impl FnMut(&[u8])) {
     assert!(!seeds.is_empty(), "nothing to begin with");
     target(&[]);

@@ -1,8 +1,8 @@
-//! The compose file as it is shipped: three containers form a cluster, serve the host alone, may do
-//! nothing else, and survive the loss of one of them.
+//! Tests the shipped compose file: three containers form a cluster, are reachable only from the
+//! host, run without privileges, and survive the loss of one container.
 //!
-//! `cargo xtask test` makes the image of the program under test and names it in `TIDELOG_IMAGE`,
-//! wherever a Docker engine answers.
+//! If a Docker engine is available, `cargo xtask test` builds an image of the program under test
+//! and passes its name in `TIDELOG_IMAGE`.
 
 #![allow(clippy::unwrap_used, reason = "a test fails by it")]
 
@@ -14,7 +14,7 @@ use tidelog_tests::compose::{BOOTSTRAP, Compose, SERVICES};
 use tidelog_tests::scenario::in_sync;
 
 const TOPIC: &str = "orders";
-/// How long each step may take: what is asserted is that it happens, not how fast.
+/// Timeout for each step. The test checks that a step happens, not how fast.
 const PATIENCE: Duration = Duration::from_secs(90);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -61,14 +61,14 @@ async fn three_containers_form_a_cluster_and_survive_the_loss_of_one() -> Result
     compose.wait_healthy(&["tidelog-2"], PATIENCE).await?;
     in_sync(&client, TOPIC, 3, PATIENCE).await?;
     producer.close(PATIENCE).await?;
-    // A container that had to be killed would say 137.
+    // A container that had to be killed would exit with 137.
     let codes = compose.stop(&SERVICES)?;
     ensure!(codes == ["0"; 3], "they ended with {codes:?}");
     compose.down()
 }
 
-/// A broker is no root, changes nothing but its data, which nobody else reads, and is reached from
-/// this host alone.
+/// Checks that a broker does not run as root, can write only its data, keeps that data private, and
+/// is reachable only from this host.
 fn is_confined(compose: &Compose, service: &str) -> Result<()> {
     let look = "id -u; touch /here 2>/dev/null || echo read-only; \
                 find /var/lib/tidelog ! -user 10001 -o -perm /077; tidelog topic list";
@@ -86,7 +86,7 @@ fn record(number: u32) -> Record {
         .value(number.to_string())
 }
 
-/// The numbers that a group reads, in order.
+/// Reads `enough` records as a group, and returns their numbers, sorted.
 async fn read_all(client: &Client, enough: usize) -> Result<Vec<u32>> {
     let mut consumer = client
         .group("inventory")

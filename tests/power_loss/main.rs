@@ -1,11 +1,11 @@
-//! Power is lost on all three brokers at once: the processes are killed, and what they never synced
-//! is really gone. What was acknowledged, records and metadata, is there (C1, P24, M27).
+//! Simulates a power loss on all three brokers at once: the processes are killed, and their
+//! unsynced data is discarded. All acknowledged records and metadata must survive (C1, P24, M27).
 //!
-//! Killing a process takes nothing that it has written: the kernel keeps it. So the brokers run
-//! under a library that keeps what of their files is on stable storage (`shim.c`, compiled here),
-//! and after the kill their folders are made anew out of that (`replay.rs`). That the library bites
-//! is shown by a program that forgets to sync (`control.c`), and by a disk that lies about its
-//! syncs.
+//! Killing a process loses none of its writes, because the kernel keeps them. So the brokers run
+//! under a preloaded library that tracks which file contents are on stable storage (`shim.c`,
+//! compiled here). After the kill, their folders are rebuilt from that state (`replay.rs`). Two
+//! controls prove that the library is effective: a program that forgets to sync (`control.c`), and
+//! a disk that fakes its syncs.
 
 mod replay;
 
@@ -29,17 +29,18 @@ use tokio::task::JoinHandle;
 const TOPIC: &str = "ledger";
 const PARTITIONS: u32 = 3;
 const PATIENCE: Duration = Duration::from_mins(1);
-/// How long a sync takes before it counts: long enough for the kill to find much that is not
-/// synced.
+/// Duration of a sync in microseconds. It is long enough that the kill finds plenty of unsynced
+/// data.
 const SYNC_US: &str = "3000";
 /// Records acknowledged before the power is lost.
 const ROUND_RECORDS: usize = 1500;
 const VALUE_BYTES: usize = 3000;
-/// The first round loses everything that was not synced, the others what their seed says.
+/// Number of power losses. The first loses all unsynced data, the others a part that depends on
+/// their seed.
 const ROUNDS: u64 = 6;
 
-/// Memtables that nothing fills: only the logs have the records, and no flushed file says how long
-/// those were.
+/// Makes the memtables too large to fill. The records are then only in the logs, and no flushed
+/// file records the logs' lengths.
 const NO_FLUSH: (&str, &str) = ("TIDELOG__BROKER__MEMORY_BUDGET", "1GiB");
 
 /// The shim, compiled into a folder of its own.
@@ -112,7 +113,7 @@ impl Watched {
             broker.set_env("POWER_LOSS_STATE", state);
             broker.set_env("POWER_LOSS_LIE_ABOUT", ".log");
             broker.set_env("POWER_LOSS_LIE_FROM", lie_of(&folder, id));
-            // Small memtables: flushes and compactions are under way as well.
+            // Small memtables, so that flushes and compactions also run during the test.
             broker.set_env("TIDELOG__BROKER__MEMORY_BUDGET", "32MiB");
             for (name, value) in settings {
                 broker.set_env(name, value);
@@ -146,7 +147,7 @@ impl Watched {
         self.client.as_ref().context("the cluster runs")
     }
 
-    /// Sends records until it is aborted, and notes which are acknowledged.
+    /// Sends records until the task is aborted, and records which ones are acknowledged.
     async fn load(&mut self) -> Result<JoinHandle<()>> {
         let producer = self.client()?.producer().build().await?;
         let acknowledged = Arc::clone(&self.acknowledged);
@@ -187,7 +188,7 @@ impl Watched {
         (1..=3).try_for_each(|id| self.lie_on(id))
     }
 
-    /// The same on one broker alone.
+    /// Fakes the syncs of broker `id` only.
     fn lie_on(&self, id: u32) -> Result<()> {
         std::fs::write(lie_of(self.cluster.folder(), id), "").context("beginning to lie")
     }
@@ -206,7 +207,7 @@ impl Watched {
         Ok(lost_bytes)
     }
 
-    /// Every acknowledged record is where it was acknowledged.
+    /// Checks that every acknowledged record is at its acknowledged offset.
     async fn check(&self) -> Result<()> {
         let expected = self.acknowledged.lock().clone();
         let reading = async {
@@ -242,17 +243,17 @@ impl Watched {
     }
 }
 
-/// Where the shim keeps what is durable of a broker's files.
+/// Returns the folder in which the shim keeps the durable state of a broker's files.
 fn state_of(cluster: &Cluster, id: u32) -> PathBuf {
     cluster.folder().join(format!("stable-storage-{id}"))
 }
 
-/// The file whose existence makes a broker's syncs lies.
+/// Returns the path of the file whose existence makes the shim fake a broker's syncs.
 fn lie_of(folder: &Path, id: u32) -> PathBuf {
     folder.join(format!("syncs-are-lies-{id}"))
 }
 
-/// The value of a record, which depends only on its number.
+/// Returns the value of a record, which depends only on its number.
 fn value(number: u64) -> Bytes {
     let mut bytes = vec![(number % 251) as u8; VALUE_BYTES];
     bytes[..8].copy_from_slice(&number.to_be_bytes());
@@ -267,7 +268,7 @@ async fn what_was_acknowledged_survives_a_power_loss_on_all_brokers_at_once() ->
     for round in 0..ROUNDS {
         let load = watched.load().await?;
         watched.wait_acknowledged(ROUND_RECORDS).await?;
-        // An acknowledged change of the metadata survives as well.
+        // An acknowledged metadata change must survive as well.
         let made = format!("made-in-round-{round}");
         let topic = NewTopic::new(&made).partitions(1).replication_factor(3);
         watched.client()?.admin().create_topic(topic).await?;
@@ -316,8 +317,8 @@ async fn a_disk_that_lies_about_its_syncs_is_noticed() -> Result<()> {
     let load = watched.load().await?;
     watched.wait_acknowledged(100).await?;
     load.abort();
-    // The brokers note that what is acknowledged from now on is synced. It is too little to be
-    // flushed.
+    // The brokers' sync marks now claim that newly acknowledged records are synced. There are too
+    // few of them to trigger a flush.
     let before = read_marks()?;
     let producer = watched.client()?.producer().build().await?;
     wait::until("every mark to be brought up to date", PATIENCE, async || {
@@ -340,8 +341,8 @@ async fn a_disk_that_lies_about_its_syncs_is_noticed() -> Result<()> {
     Ok(())
 }
 
-/// All of one disk goes back to an earlier moment, so that nothing in it contradicts the rest. That
-/// broker led the metadata, and the others know more.
+/// One whole disk rolls back to an earlier moment, so its contents stay consistent with each other.
+/// Its broker was the metadata leader, and the other brokers have newer state.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_the_metadata_leaders_disk_forgets_is_known_to_its_successor() -> Result<()> {
     let every_file = ("POWER_LOSS_LIE_ABOUT", "");
@@ -371,8 +372,8 @@ async fn what_the_metadata_leaders_disk_forgets_is_known_to_its_successor() -> R
     Ok(())
 }
 
-/// Breaks the rule: the broker acknowledges before it syncs. The same load and the same check as
-/// above find it out.
+/// Negative control: the broker acknowledges before it syncs. The load and the check of the main
+/// test must detect that.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_acknowledgement_before_the_sync_is_found_out() -> Result<()> {
     let mut watched = Watched::begin(&[NO_FLUSH]).await?;
@@ -381,7 +382,8 @@ async fn an_acknowledgement_before_the_sync_is_found_out() -> Result<()> {
     watched.wait_acknowledged(200).await?;
     honest.abort();
     watched.lie()?;
-    // Only what was sent since then counts: what was on its way may have been synced.
+    // Count only records sent from now on: records that were already in flight may have been
+    // synced.
     let load = watched.load().await?;
     let first = watched.next;
     wait::until("acknowledgements", PATIENCE, async || {
@@ -401,7 +403,8 @@ async fn an_acknowledgement_before_the_sync_is_found_out() -> Result<()> {
     let Err(error) = survived.await else {
         bail!("records that no disk ever had were found");
     };
-    // Either a sync mark was written in between, and the start notices; or the records are missing.
+    // Either a sync mark was written in between and startup detects the loss, or the records are
+    // missing.
     let refused = watched
         .cluster
         .brokers()
@@ -450,7 +453,7 @@ fn a_program_that_forgets_to_sync_loses_what_it_wrote() -> Result<()> {
         let name = entry.file_name().to_string_lossy().into_owned();
         left.insert(name, std::fs::read_to_string(entry.path())?);
     }
-    // It may not exist at all, where the filesystem knows no O_DIRECT.
+    // The file may not exist at all if the filesystem does not support O_DIRECT.
     assert_eq!(left.remove("o-direct").unwrap_or_default(), "");
     let stays = [
         "synced",

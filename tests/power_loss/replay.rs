@@ -1,4 +1,4 @@
-//! What is left of a folder after a power loss: made anew out of what shim.c kept.
+//! Rebuilds a folder as a power loss would leave it, from the state that shim.c recorded.
 
 use std::collections::HashMap;
 use std::fs::{self, File};
@@ -8,10 +8,10 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
 
-/// How many bytes a disk writes at once.
+/// Number of bytes that a disk writes atomically.
 const PAGE_BYTES: usize = 4096;
 
-/// Numbers from a seed, the same every time.
+/// A deterministic random number generator.
 #[derive(Debug)]
 pub(crate) struct Draw(u64);
 
@@ -33,16 +33,16 @@ impl Draw {
     }
 }
 
-/// How much of what was never synced reached the disk all the same.
+/// The amount of unsynced data that still reached the disk.
 #[derive(Debug)]
 pub(crate) enum Unsynced {
     Lost,
-    /// Some of it: of each file any of the pages that were written over, and some beginning of what
-    /// was appended; of each folder either the names that were synced or those of the last moment.
+    /// Part of the data survives. Each file keeps any of its overwritten pages, and a prefix of its
+    /// appended bytes. Each folder keeps either its synced entries or its latest entries.
     ///
-    /// No file is longer than what was written to it: ext4 (in its ordered mode, the default) and
-    /// XFS write the bytes before the length. RocksDB counts on that: to it a MANIFEST that ends in
-    /// zeros is a damaged one.
+    /// No file is longer than the data written to it: ext4 (in its default ordered mode) and XFS
+    /// write the bytes before the length. RocksDB relies on that, and treats a MANIFEST that ends
+    /// in zeros as corrupt.
     Partly(Draw),
 }
 
@@ -50,15 +50,15 @@ pub(crate) enum Unsynced {
 pub(crate) struct PowerLoss<'a> {
     state: &'a Path,
     unsynced: Unsynced,
-    /// The files as they were at the end, by inode, including those without a name.
+    /// The files at the time of the kill, by inode, including unlinked ones.
     last: HashMap<u64, PathBuf>,
     /// The number of bytes that were written and are lost.
     lost_bytes: u64,
 }
 
 impl<'a> PowerLoss<'a> {
-    /// Makes the folder what a power loss left of it, and the shim's notes empty. Gives how many
-    /// bytes were lost.
+    /// Replaces the folder with what a power loss would leave of it, and clears the shim's state.
+    /// Returns the number of bytes lost.
     pub(crate) fn strike(root: &Path, state: &'a Path, unsynced: Unsynced) -> Result<u64> {
         let mut loss = Self {
             state,
@@ -114,7 +114,7 @@ impl<'a> PowerLoss<'a> {
     }
 
     fn names_synced(&self, inode: u64) -> Result<Vec<(String, u64, bool)>> {
-        // A folder that was never synced has no names.
+        // A folder that was never synced has no entries.
         let lines = fs::read_to_string(self.state.join(format!("folder-{inode}"))).unwrap_or_default();
         let parse = |line: &str| {
             let mut parts = line.splitn(3, ' ');
@@ -154,7 +154,7 @@ fn names_now(folder: &Path) -> Result<Vec<(String, u64, bool)>> {
         .collect()
 }
 
-/// A file between what was synced and what was written last.
+/// Returns file contents somewhere between the synced state and the last written state.
 fn mix(synced: Vec<u8>, last: &[u8], draw: &mut Draw) -> Vec<u8> {
     let mut left = synced;
     if last.len() < left.len() && draw.coin() {

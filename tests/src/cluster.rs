@@ -1,4 +1,4 @@
-//! Brokers as real processes: started, killed, paused and started again.
+//! Runs brokers as real processes, which tests can start, kill, pause and restart.
 
 use std::ffi::OsString;
 use std::fs::File;
@@ -16,9 +16,9 @@ use tempfile::TempDir;
 use crate::ports::{self, ReservedPort};
 use crate::wait;
 
-/// How long a cluster may take to serve.
+/// Time allowed for a cluster to become ready.
 pub const READY: Duration = Duration::from_secs(30);
-/// How long an orderly stop may take.
+/// Time allowed for a graceful stop.
 const STOP: Duration = Duration::from_secs(30);
 
 /// A cluster of broker processes on this machine. Dropping it kills them and removes their data.
@@ -29,14 +29,14 @@ pub struct Cluster {
     temporary: Option<TempDir>,
 }
 
-/// How a cluster is laid out.
+/// The layout of a cluster.
 #[derive(Debug, Clone, Default)]
 pub struct Layout<'a> {
-    /// How many brokers.
+    /// Number of brokers.
     pub brokers: u32,
-    /// How many of them vote on the metadata and are named by `--cluster`; 0 for all.
+    /// Number of brokers that are metadata voters and are listed in `--cluster`; 0 means all.
     pub voters: u32,
-    /// Whether the data stays when the cluster is dropped.
+    /// True to keep the data when the cluster is dropped.
     pub keep: bool,
     /// More arguments for every broker's command line.
     pub extra: &'a [&'a str],
@@ -46,7 +46,7 @@ pub struct Layout<'a> {
 }
 
 impl Layout<'_> {
-    /// A cluster of this many brokers, with nothing special.
+    /// Returns the default layout with this many brokers.
     pub fn of(brokers: u32) -> Self {
         Self {
             brokers,
@@ -57,12 +57,12 @@ impl Layout<'_> {
 
 /// One broker: its ports and data, and its process while it runs.
 pub struct Broker {
-    /// Its id, from 1.
+    /// The broker's id, starting at 1.
     pub id: u32,
     client: ReservedPort,
     peer: ReservedPort,
     http: ReservedPort,
-    /// Where it serves Kafka's clients, if it does so at a port that stays.
+    /// The fixed port for Kafka clients, if the broker has one.
     kafka: Option<ReservedPort>,
     /// The port to which other brokers connect.
     advertised_peer: u16,
@@ -72,18 +72,18 @@ pub struct Broker {
     extra: Vec<String>,
     environment: Vec<(String, OsString)>,
     open_files: Option<u32>,
-    /// The program that it runs, if not the one under test.
+    /// The program to run, if it is not the one under test.
     program: Option<PathBuf>,
     child: Option<Child>,
 }
 
-/// The address of this machine at which a broker finds the test's proxies for all brokers, if there
-/// are any. It is another one for each, so that a proxy knows who connects.
+/// Returns the loopback address at which `broker` reaches the test's proxies, if there are any.
+/// Each broker has its own address, so that a proxy knows which broker is connecting.
 pub fn proxies_of(broker: u32) -> Ipv4Addr {
     Ipv4Addr::new(127, 0, 1, broker as u8)
 }
 
-/// The path of the program under test.
+/// Returns the path of the program under test.
 pub fn binary() -> Result<PathBuf> {
     std::env::var_os("TIDELOG_BIN")
         .map(PathBuf::from)
@@ -176,7 +176,7 @@ impl Cluster {
         self.folder.clone()
     }
 
-    /// Where data and logs lie.
+    /// Returns the folder that holds the data and logs.
     pub fn folder(&self) -> &Path {
         &self.folder
     }
@@ -186,10 +186,11 @@ impl Cluster {
         &self.brokers
     }
 
-    /// One broker.
+    /// Returns the broker with this id.
     ///
     /// # Panics
-    /// If there is none of that id.
+    ///
+    /// If there is no such broker.
     pub fn broker(&mut self, id: u32) -> &mut Broker {
         self.brokers
             .iter_mut()
@@ -197,12 +198,12 @@ impl Cluster {
             .expect("a broker of this cluster")
     }
 
-    /// Where every broker serves clients, running or not.
+    /// Returns the client addresses of all brokers, running or not.
     pub fn bootstrap(&self) -> Vec<String> {
         self.brokers.iter().map(Broker::client_address).collect()
     }
 
-    /// Starts every broker that does not run.
+    /// Starts every broker that is not running.
     pub fn start_all(&mut self) -> Result<()> {
         self.brokers
             .iter_mut()
@@ -232,17 +233,17 @@ impl Cluster {
 }
 
 impl Broker {
-    /// Where it serves clients.
+    /// Returns the address for clients.
     pub fn client_address(&self) -> String {
         format!("127.0.0.1:{}", self.client.get())
     }
 
-    /// Where it answers health and metrics.
+    /// Returns the address for health checks and metrics.
     pub fn http_address(&self) -> String {
         format!("127.0.0.1:{}", self.http.get())
     }
 
-    /// Where it serves other brokers.
+    /// Returns the address for other brokers.
     pub fn peer_address(&self) -> String {
         format!("127.0.0.1:{}", self.peer.get())
     }
@@ -252,12 +253,12 @@ impl Broker {
         &self.data_dir
     }
 
-    /// Its process id while it runs.
+    /// Returns the process id while the broker is running.
     pub fn pid(&self) -> Option<u32> {
         self.child.as_ref().map(Child::id)
     }
 
-    /// The command that runs it, for tests that change it.
+    /// Returns the command that runs the broker, for tests that modify it.
     pub fn command(&self) -> Result<Command> {
         let program = self.program.clone().map_or_else(binary, Ok)?;
         let mut command = match self.open_files {
@@ -289,18 +290,18 @@ impl Broker {
         Ok(command)
     }
 
-    /// Has it run this program from its next start on; `None` for the one under test.
+    /// Sets the program for the broker's next starts; `None` means the one under test.
     pub fn run_program(&mut self, program: Option<&Path>) {
         self.program = program.map(Path::to_path_buf);
     }
 
-    /// Sets a variable of its environment from its next start on.
+    /// Sets an environment variable for the broker's next starts.
     pub fn set_env(&mut self, name: &str, value: impl Into<OsString>) {
         self.environment.retain(|(known, _)| known != name);
         self.environment.push((name.to_owned(), value.into()));
     }
 
-    /// Has it serve Kafka's clients from its next start on, at a port that stays.
+    /// Enables a Kafka listener on a fixed port for the broker's next starts.
     pub fn serve_kafka(&mut self) -> Result<()> {
         let port = self.kafka.insert(ports::reserve()?);
         let address = format!("127.0.0.1:{}", port.get());
@@ -308,25 +309,26 @@ impl Broker {
         Ok(())
     }
 
-    /// Gives it another port for other brokers, from its next start on: it comes back as from
-    /// another host. For a broker that does not vote, the others learn of it when it registers.
+    /// Gives the broker a new peer port for its next starts, as if it came back on another host. If
+    /// the broker is not a voter, the others learn the new port when it registers.
     pub fn move_peer(&mut self) -> Result<()> {
         self.peer = ports::reserve()?;
         self.advertised_peer = self.peer.get();
         Ok(())
     }
 
-    /// Has it tell other brokers this port, from its next start on, whatever it listens on.
+    /// Sets the peer port that the broker advertises from its next start, regardless of the port it
+    /// listens on.
     pub fn advertise_peer(&mut self, port: u16) {
         self.advertised_peer = port;
     }
 
-    /// Lets its process hold at most so many files open, from its next start on.
+    /// Limits the broker's open files from its next start.
     pub fn limit_open_files(&mut self, limit: u32) {
         self.open_files = Some(limit);
     }
 
-    /// Waits until its process ends by itself, and gives its exit code.
+    /// Waits until the process exits by itself, and returns its exit code.
     pub async fn wait_ended(&mut self, deadline: Duration) -> Result<Option<i32>> {
         let child = self.child.as_mut().context("the broker does not run")?;
         let status = wait::until("a broker's end", deadline, async || {
@@ -337,7 +339,7 @@ impl Broker {
         Ok(status.code())
     }
 
-    /// Whether its process is still there.
+    /// Returns true if the process is still running.
     pub fn is_running(&mut self) -> Result<bool> {
         match &mut self.child {
             Some(child) => Ok(child.try_wait()?.is_none()),
@@ -345,7 +347,7 @@ impl Broker {
         }
     }
 
-    /// Starts it; its output goes to its log.
+    /// Starts the broker, with its output going to its log file.
     pub fn start(&mut self) -> Result<()> {
         ensure!(self.child.is_none(), "broker {} runs already", self.id);
         let log = File::options()
@@ -359,7 +361,7 @@ impl Broker {
         Ok(())
     }
 
-    /// Sends it a signal.
+    /// Sends a signal to the broker.
     pub fn signal(&self, signal: Signal) -> Result<()> {
         let pid = self
             .pid()
@@ -368,7 +370,7 @@ impl Broker {
         rustix::process::kill_process(pid, signal).with_context(|| format!("signalling broker {}", self.id))
     }
 
-    /// SIGKILL, and waits for its end.
+    /// Sends SIGKILL, and waits for the process to exit.
     pub fn kill(&mut self) -> Result<()> {
         if let Some(mut child) = self.child.take() {
             child.kill().context("killing a broker")?;
@@ -377,13 +379,13 @@ impl Broker {
         Ok(())
     }
 
-    /// SIGTERM, and waits for an orderly end.
+    /// Sends SIGTERM, and waits for a graceful exit.
     pub async fn stop(&mut self) -> Result<()> {
         self.signal(Signal::TERM)?;
         self.stopped().await
     }
 
-    /// Waits for the orderly end that a signal asked for.
+    /// Waits for a graceful exit after a signal has been sent.
     pub async fn stopped(&mut self) -> Result<()> {
         let id = self.id;
         let child = self.child.as_mut().context("a running broker")?;
@@ -400,7 +402,7 @@ impl Broker {
         Ok(())
     }
 
-    /// Waits until `/readyz` says so.
+    /// Waits until `/readyz` reports ready.
     pub async fn wait_ready(&mut self, deadline: Duration) -> Result<()> {
         let address = self.http_address();
         let child = self.child.as_mut().context("the broker does not run")?;
@@ -420,16 +422,16 @@ impl Broker {
         }
     }
 
-    /// The lines of its log so far.
+    /// Returns the broker's log lines so far, parsed as JSON.
     pub fn log_lines(&self) -> Result<Vec<Value>> {
         let text = std::fs::read_to_string(&self.log).context("reading a broker's log")?;
-        // The last line may be under way.
+        // The last line may be incomplete.
         let whole = text.rsplit_once('\n').map_or("", |(whole, _)| whole);
         let parse = |line| serde_json::from_str(line).with_context(|| format!("the line {line:?}"));
         whole.lines().map(parse).collect()
     }
 
-    /// The end of its log, for messages.
+    /// Returns the end of the broker's log, for error messages.
     pub fn log_tail(&self) -> String {
         let text = std::fs::read_to_string(&self.log).unwrap_or_default();
         let lines: Vec<&str> = text.lines().collect();
@@ -446,7 +448,7 @@ impl Drop for Cluster {
     }
 }
 
-/// GET over HTTP/1.0: status and body.
+/// Sends a GET request over HTTP/1.0. Returns the status and the body.
 pub fn http_get(address: &str, path: &str) -> Result<(u16, String)> {
     let timeout = Duration::from_secs(2);
     let mut stream = TcpStream::connect_timeout(&address.parse()?, timeout)?;

@@ -1,4 +1,4 @@
-//! Driving `docker compose`, or the older `docker-compose`.
+//! A wrapper for `docker compose`, or the older `docker-compose`.
 
 use std::ffi::{OsStr, OsString};
 use std::path::{Path, PathBuf};
@@ -11,12 +11,12 @@ use crate::wait;
 
 /// The services of brokers 1, 2 and 3.
 pub const SERVICES: [&str; 3] = ["tidelog-1", "tidelog-2", "tidelog-3"];
-/// Where the brokers serve the host, as the compose file says.
+/// The brokers' client addresses on the host, as set in the compose file.
 pub const BOOTSTRAP: [&str; 3] = ["localhost:17171", "localhost:17271", "localhost:17371"];
-/// Where they serve the host's Kafka clients.
+/// The brokers' Kafka addresses on the host.
 pub const KAFKA_BOOTSTRAP: &str = "localhost:19092,localhost:19192,localhost:19292";
 
-/// A project of containers. Dropping it removes them and their volumes.
+/// A Compose project. Dropping it removes its containers and their volumes.
 pub struct Compose {
     /// The program and its first arguments, before the verb.
     program: Vec<OsString>,
@@ -26,7 +26,8 @@ pub struct Compose {
 }
 
 impl Compose {
-    /// Starts the shipped compose file under a name of its own, by the path that the README uses.
+    /// Starts the shipped compose file under a unique project name, from the path that the README
+    /// uses.
     pub fn up(image: &OsStr) -> Result<Self> {
         let compose = Self {
             program: program()?,
@@ -38,7 +39,7 @@ impl Compose {
         Ok(compose)
     }
 
-    /// Takes everything down.
+    /// Removes all containers and volumes.
     pub fn down(&self) -> Result<()> {
         self.run(&["down", "--volumes", "--timeout", "30"]).map(drop)
     }
@@ -48,8 +49,8 @@ impl Compose {
         self.run(&["kill", service]).map(drop)
     }
 
-    /// Kills a service, and returns when the engine sent the signal. The compose program's own
-    /// start is no part of a failover.
+    /// Kills a service, and returns the time at which the engine sent the signal. This excludes the
+    /// compose program's startup from the measured failover.
     pub fn kill_timed(&self, service: &str) -> Result<SystemTime> {
         let id = self.inspect(service, "{{.Id}}")?;
         self.kill(service)?;
@@ -69,18 +70,18 @@ impl Compose {
         Ok(UNIX_EPOCH + Duration::from_nanos(last.parse()?))
     }
 
-    /// Starts a container that was killed, on the data that it had.
+    /// Restarts a killed container with its existing data.
     pub fn start(&self, service: &str) -> Result<()> {
         self.run(&["start", service]).map(drop)
     }
 
-    /// Runs a command in a service's container: what it printed.
+    /// Runs a command in a service's container, and returns its output.
     pub fn exec(&self, service: &str, words: &[&str]) -> Result<String> {
         let output = self.run(&[&["exec", "-T", service], words].concat())?;
         Ok(text(&output))
     }
 
-    /// Stops every service in order: their exit codes.
+    /// Stops all services gracefully, and returns their exit codes.
     pub fn stop(&self, services: &[&str]) -> Result<Vec<String>> {
         self.run(&["stop"])?;
         let code = |service: &&str| self.inspect(service, "{{.State.ExitCode}}");
@@ -103,9 +104,9 @@ impl Compose {
         .await
     }
 
-    /// What the engine says of a service's container.
+    /// Returns the output of `docker inspect` for a service's container.
     pub fn inspect(&self, service: &str, format: &str) -> Result<String> {
-        // In some versions `ps` leaves out what does not run, unless it is asked for all.
+        // In some versions `ps` omits stopped containers without `-a`.
         let id = text(&self.run(&["ps", "-a", "-q", service])?);
         let mut inspect = Command::new("docker");
         inspect.args(["inspect", "--format", format, &id]);
@@ -132,7 +133,7 @@ impl Compose {
 
 impl Drop for Compose {
     fn drop(&mut self) {
-        // After a failed test; after a good one there is nothing left to take down.
+        // Cleans up after a failed test. After a successful test nothing is left.
         let _ = self.run(&["down", "--volumes", "--timeout", "1"]);
     }
 }

@@ -1,10 +1,8 @@
-//! The commands of a Markdown document, made into a script that runs them in the order in which
-//! they stand there.
+//! Turns the commands of a Markdown document into a script that runs them in document order.
 //!
-//! A block that begins with three backticks and `sh` is run. `sh config-only` is for brokers on
-//! hosts that a test does not have: of its commands of `tidelog`, `server` only checks its
-//! configuration and the others are only parsed (`--help`). Other blocks are what is printed, code,
-//! or configuration.
+//! A fenced block marked `sh` is run. A block marked `sh config-only` is for brokers on hosts that
+//! a test does not have: `tidelog server` only checks its configuration, and other `tidelog`
+//! commands are only parsed (`--help`). All other blocks are output, code or configuration.
 
 use std::fmt::Write as _;
 use std::path::Path;
@@ -38,9 +36,9 @@ impl Document {
         })
     }
 
-    /// A script for bash. It names the place of each block before it runs it, and ends at the first
-    /// command that fails. After a command that goes on in the background it waits until the
-    /// cluster there serves, as a person does who reads what it prints.
+    /// Returns a bash script. It prints each block's location before running it, and stops at the
+    /// first failing command. After a background command it waits until the cluster serves, as a
+    /// person reading the output would.
     pub fn script(&self) -> String {
         let mut script = String::from(BEGIN);
         for block in &self.blocks {

@@ -10,21 +10,21 @@ use flate2::read::MultiGzDecoder;
 /// One departure: a line of the table, and the key it is produced with.
 #[derive(Debug, Clone)]
 pub struct Flight {
-    /// The tail number; `None` where the table says `NA`.
+    /// The tail number; `None` if the table has `NA`.
     pub key: Option<String>,
-    /// The line as it stands in the table.
+    /// The unmodified line from the table.
     pub line: String,
 }
 
 /// Column of the tail number.
 const TAIL_NUMBER: usize = 11;
 
-/// The first week's table, which lies in the repository.
+/// Returns the path of the first week's table, which is in the repository.
 pub fn week_file() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("data/flights-week.csv")
 }
 
-/// Every departure of a table, without its header.
+/// Reads all departures from a table, skipping its header.
 pub fn read(path: &Path) -> Result<Vec<Flight>> {
     let text = text_of(path).with_context(|| format!("reading {}", path.display()))?;
     let mut flights = Vec::new();
@@ -42,7 +42,7 @@ pub fn read(path: &Path) -> Result<Vec<Flight>> {
     Ok(flights)
 }
 
-/// The file's text, unpacked if its name ends in `.gz`.
+/// Reads the file's text, decompressing it if its name ends in `.gz`.
 fn text_of(path: &Path) -> Result<String> {
     if path.extension().is_none_or(|extension| extension != "gz") {
         return Ok(std::fs::read_to_string(path)?);

@@ -1,4 +1,4 @@
-//! HTTP/2 by hand, for what no client library says.
+//! A minimal HTTP/2 client for sending frames that no client library would send.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 pub const POST_TO_ROOT: [u8; 3] = [0x83, 0x86, 0x84];
 
 const DATA: u8 = 0;
-/// Kinds of frames (RFC 9113, 6).
+/// Frame types (RFC 9113, 6).
 pub const HEADERS: u8 = 1;
 pub const RST_STREAM: u8 = 3;
 const SETTINGS: u8 = 4;
@@ -25,13 +25,13 @@ pub const END_STREAM: u8 = 1;
 pub const END_HEADERS: u8 = 4;
 const ACK: u8 = 1;
 
-/// Reasons of GOAWAY and RST_STREAM.
+/// Error codes of GOAWAY and RST_STREAM.
 pub const NO_ERROR: u32 = 0;
 pub const PROTOCOL_ERROR: u32 = 1;
-/// The other side asks for too much.
+/// The peer generates excessive load.
 pub const ENHANCE_YOUR_CALM: u32 = 11;
 
-/// A frame, as it came.
+/// A received frame.
 #[derive(Debug, Clone)]
 pub struct Frame {
     pub kind: u8,
@@ -41,7 +41,8 @@ pub struct Frame {
 }
 
 impl Frame {
-    /// The number in a GOAWAY, RST_STREAM or WINDOW_UPDATE; 0 in a frame that is too short.
+    /// Returns the error code or increment in a GOAWAY, RST_STREAM or WINDOW_UPDATE; 0 if the frame
+    /// is too short.
     pub fn number(&self) -> u32 {
         let at = if self.kind == GOAWAY { 4 } else { 0 };
         let bytes = self.payload.get(at..).and_then(|rest| rest.first_chunk());
@@ -49,40 +50,41 @@ impl Frame {
     }
 }
 
-/// Why a connection was ended.
+/// The contents of the GOAWAY that ended a connection.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Goodbye {
     pub reason: u32,
-    /// What was said about it.
+    /// The frame's debug text.
     pub text: String,
 }
 
 /// A connection on which any frame can be sent.
 pub struct ByHand {
     io: TcpStream,
-    /// How much data the broker takes on all streams together.
+    /// The connection's remaining flow-control window, in bytes.
     window: usize,
 }
 
 impl ByHand {
-    /// Connects, and says what every client says first.
+    /// Connects, and sends the client preface.
     pub async fn connect(address: &str) -> Result<Self> {
         let io = TcpStream::connect(address).await.context("connecting")?;
         Self::on(io).await
     }
 
-    /// The same on a connection that has come about.
+    /// Sends the client preface on an established connection.
     pub async fn on(mut io: TcpStream) -> Result<Self> {
         io.write_all(&first_words(&[])).await?;
         Ok(Self { io, window: 65_535 })
     }
 
-    /// Sends bytes; false if the broker has closed.
+    /// Sends raw bytes. Returns false if the broker has closed the connection.
     pub async fn send(&mut self, bytes: &[u8]) -> bool {
         self.io.write_all(bytes).await.is_ok()
     }
 
-    /// Sends data of a stream when the broker has room for it; false if it closes instead.
+    /// Sends a DATA frame once the flow-control window allows it. Returns false if the broker
+    /// closes the connection first.
     pub async fn send_data(&mut self, stream: u32, data: &[u8]) -> bool {
         while self.window < data.len() {
             match self.next().await {
@@ -94,7 +96,8 @@ impl ByHand {
         self.send(&frame(DATA, 0, stream, data)).await
     }
 
-    /// The next frame, `None` at the connection's end. Settings and pings are answered.
+    /// Returns the next frame, or `None` at the end of the connection. Acknowledges settings and
+    /// pings.
     pub async fn next(&mut self) -> Option<Frame> {
         loop {
             let mut head = [0; 9];
@@ -123,7 +126,7 @@ impl ByHand {
         }
     }
 
-    /// Reads until the connection ends: why it did, as it was told last.
+    /// Reads until the connection ends, and returns the last GOAWAY.
     pub async fn goodbye(&mut self, patience: Duration) -> Result<Goodbye> {
         let reading = async {
             let mut last = None;
@@ -145,15 +148,16 @@ impl ByHand {
     }
 }
 
-/// What every client says first, and then these frames.
+/// Returns the client preface followed by `frames`.
 pub fn first_words(frames: &[u8]) -> Vec<u8> {
     [PREFACE, &frame(SETTINGS, 0, 0, &[]), frames].concat()
 }
 
-/// A frame to send.
+/// Encodes a frame.
 ///
 /// # Panics
-/// If the payload is larger than any frame may be.
+///
+/// If the payload exceeds the maximum frame size.
 pub fn frame(kind: u8, flags: u8, stream: u32, payload: &[u8]) -> Vec<u8> {
     let length = u32::try_from(payload.len()).expect("a frame has less than 16 MiB");
     let [0, length @ ..] = length.to_be_bytes() else {
@@ -165,17 +169,17 @@ pub fn frame(kind: u8, flags: u8, stream: u32, payload: &[u8]) -> Vec<u8> {
     bytes
 }
 
-/// A header that is not put into the table.
+/// Encodes a header that is not added to the HPACK table.
 pub fn header(name: &str, value: &str) -> Vec<u8> {
     literal(0, name, value)
 }
 
-/// A header that the receiver is to keep in its table, as the newest entry ([`NEWEST`]).
+/// Encodes a header that the receiver adds to its HPACK table as the newest entry ([`NEWEST`]).
 pub fn kept_header(name: &str, value: &str) -> Vec<u8> {
     literal(0x40, name, value)
 }
 
-/// The newest entry of the table, once more.
+/// An HPACK reference to the newest table entry.
 pub const NEWEST: u8 = 0x80 + 62;
 
 fn literal(kind: u8, name: &str, value: &str) -> Vec<u8> {
@@ -187,7 +191,7 @@ fn literal(kind: u8, name: &str, value: &str) -> Vec<u8> {
     [vec![kind], text(name), text(value)].concat()
 }
 
-/// The headers of a call, of which the last frame is yet to come.
+/// Encodes the request headers of a gRPC call to `path`.
 pub fn call(path: &str) -> Vec<u8> {
     [
         &POST_TO_ROOT[..2],
@@ -198,7 +202,7 @@ pub fn call(path: &str) -> Vec<u8> {
     .concat()
 }
 
-/// HPACK's integers (RFC 7541, 5.1), with the bits before the prefix given.
+/// Encodes an HPACK integer (RFC 7541, 5.1). `before` holds the bits in front of the prefix.
 fn number(number: usize, prefix: u32, before: u8) -> Vec<u8> {
     let most = (1 << prefix) - 1;
     if number < most {

@@ -1,9 +1,9 @@
-//! Which rows were acknowledged, and how often each was stored and delivered: what "nothing lost,
-//! nothing twice" is counted with.
+//! Tracks which rows were acknowledged, and how often each was stored and delivered. Tests use it
+//! to check that nothing is lost or duplicated.
 
 use std::collections::HashMap;
 
-/// A position in a topic.
+/// A partition and an offset in a topic.
 pub type Position = (u32, u64);
 
 /// Counts rows. A row is known by its number, which travels in the record's `row` header.
@@ -14,7 +14,7 @@ pub struct Ledger {
     deliveries: HashMap<Position, u32>,
 }
 
-/// Counts of what the ledger holds.
+/// The totals of a ledger.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Sums {
     /// Rows whose produce was acknowledged.
@@ -23,9 +23,9 @@ pub struct Sums {
     pub read: usize,
     /// Rows found at more than one offset.
     pub stored_twice: usize,
-    /// Records handed over again.
+    /// Records that were redelivered.
     pub delivered_again: usize,
-    /// Acknowledged rows that no reader saw, or saw elsewhere than where they were acknowledged.
+    /// Acknowledged rows that no reader saw at their acknowledged position.
     pub lost: usize,
 }
 
@@ -35,7 +35,7 @@ impl Ledger {
         self.acknowledged.insert(row, position);
     }
 
-    /// Notes that a record was handed to a reader.
+    /// Notes that a record was delivered to a reader.
     pub fn deliver(&mut self, row: u64, position: Position) {
         let deliveries = self.deliveries.entry(position).or_default();
         *deliveries += 1;
@@ -44,17 +44,17 @@ impl Ledger {
         }
     }
 
-    /// How many distinct rows were read so far.
+    /// Returns the number of distinct rows read so far.
     pub fn rows_read(&self) -> usize {
         self.stored.len()
     }
 
-    /// How many rows were acknowledged so far.
+    /// Returns the number of rows acknowledged so far.
     pub fn rows_acknowledged(&self) -> usize {
         self.acknowledged.len()
     }
 
-    /// Adds up what the ledger holds.
+    /// Computes the ledger's totals.
     pub fn sums(&self) -> Sums {
         let found = |row: &u64, position: &Position| {
             self.stored
@@ -95,7 +95,7 @@ mod tests {
         ledger.deliver(1, (0, 9));
         ledger.deliver(2, (1, 2));
         let sums = ledger.sums();
-        // Row 2 was read, but not where it was acknowledged; row 3 never.
+        // Row 2 was read, but not at its acknowledged position. Row 3 was never read.
         let expected = Sums {
             acknowledged: 4,
             read: 3,

@@ -1,23 +1,23 @@
-//! What whole-cluster tests, the demo and the measurements share.
+//! Shared code of the whole-cluster tests, the demo and the measurements.
 //!
-//! - [`cluster`]: brokers as real processes, to be killed, paused and started again
+//! - [`cluster`]: brokers as real processes, to be killed, paused and restarted
 //! - [`compose`]: brokers as the containers of the shipped compose file
-//! - [`disks`]: disks that hang or are slow; [`clocks`]: wall clocks that are wrong; both by
-//!   libraries that `preload` compiles
-//! - [`documented`]: the commands of a document, to be run as they stand there
+//! - [`disks`]: hanging or slow disks; [`clocks`]: wrong wall clocks; both use libraries that
+//!   `preload` compiles
+//! - [`documented`]: runs the commands of a document verbatim
 //! - [`python`]: an interpreter with gRPC
 //! - [`program`]: the `tidelog` program as a user runs it
 //! - [`flights`]: the real data
-//! - [`ledger`]: which rows were acknowledged, stored and read
-//! - [`group`]: members of a group as processes, and what they did
-//! - [`kafka`]: a client of Kafka's protocol, and members by Kafka's own
+//! - [`ledger`]: tracks acknowledged, stored and read rows
+//! - [`group`]: group members as processes, and their event logs
+//! - [`kafka`]: a raw Kafka protocol client, and members that use Kafka's own libraries
 //! - [`http2`]: frames that no client library sends
-//! - [`links`]: proxies between brokers, to cut each way apart
-//! - [`replicas`]: brokers' logs on disk, compared
-//! - [`small_disk`]: filesystems that are soon full
-//! - [`streams`]: standard streams that do not take what is written
-//! - [`scenario`]: loads and readers that several of them run
-//! - [`torture`]: a load and a nemesis, judged by the checker of histories
+//! - [`links`]: proxies between brokers, which can cut each direction separately
+//! - [`replicas`]: compares the brokers' logs on disk
+//! - [`small_disk`]: small filesystems that fill up quickly
+//! - [`streams`]: standard streams that reject or block writes
+//! - [`scenario`]: loads and readers that several tests share
+//! - [`torture`]: a load and a nemesis, verified by the history checker
 //! - [`wait`]: conditions with a deadline
 
 pub mod clocks;
@@ -48,7 +48,8 @@ pub use tidelog_ports as ports;
 
 use std::process::ExitCode;
 
-/// How a program of this package ends: what went wrong is one line on standard error.
+/// Converts a program's result into its exit code, and prints any error as one line on standard
+/// error.
 pub fn report(result: anyhow::Result<()>) -> ExitCode {
     match result {
         Ok(()) => ExitCode::SUCCESS,

@@ -1,9 +1,9 @@
-//! Proxies between brokers, so that each way between two of them can be cut apart: what one says to
-//! the other, or the connections that one opens to the other. A cut holds bytes back, as a network
-//! that drops packets does, and delivers them when it is mended.
+//! Proxies between brokers, for network partitions. A test can cut the traffic from one broker to
+//! another, or the connections that one broker opens to another. A cut holds bytes back, like a
+//! network that drops packets, and delivers them when it is healed.
 //!
-//! Every broker is told addresses of its own for the others ([`proxies_of`]): where a connection
-//! arrives says who opened it.
+//! Each broker gets its own addresses for the other brokers ([`proxies_of`]), so the address at
+//! which a connection arrives identifies the broker that opened it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -19,10 +19,10 @@ use tokio_util::sync::CancellationToken;
 use crate::cluster::{Cluster, Layout, READY, proxies_of};
 use crate::ports::{self, ReservedPort};
 
-/// Most bytes that one direction of a connection holds.
+/// Maximum number of bytes buffered in one direction of a connection.
 const CHUNK: usize = 64 * 1024;
 
-/// A way from one broker to another.
+/// A direction between two brokers, as (from, to).
 pub type Way = (u32, u32);
 
 /// The proxies of a cluster.
@@ -31,27 +31,28 @@ pub struct Links {
     doors: BTreeMap<u32, Door>,
 }
 
-/// What is cut.
+/// The active cuts.
 #[derive(Debug, Default)]
 struct Cuts {
-    /// Nothing gets from the first broker to the second.
+    /// No traffic gets from the first broker to the second.
     ways: BTreeSet<Way>,
     /// Nothing passes on connections that the first broker opened to the second.
     dials: BTreeSet<Way>,
 }
 
 impl Cuts {
-    /// Whether bytes get through on a connection that was opened on this way.
+    /// Returns true if bytes may travel in the direction `way` on a connection that was opened in
+    /// the direction `opened`.
     fn passes(&self, opened: Way, way: Way) -> bool {
         !self.ways.contains(&way) && !self.dials.contains(&opened)
     }
 }
 
-/// The proxy before one broker.
+/// The proxy in front of one broker.
 struct Door {
     port: ReservedPort,
     target: SocketAddr,
-    /// While it is open.
+    /// The proxy's shutdown token and tasks, while it is listening.
     open: Option<(CancellationToken, JoinSet<()>)>,
 }
 
@@ -61,7 +62,7 @@ pub async fn start_cluster(brokers: u32, keep: bool) -> Result<(Cluster, Links)>
     Ok((cluster, links))
 }
 
-/// The same with something done to the cluster before its brokers start.
+/// Like `start_cluster`, but calls `prepare` on the cluster before its brokers start.
 pub async fn start_prepared<T>(
     brokers: u32,
     keep: bool,
@@ -83,7 +84,7 @@ pub async fn start_prepared<T>(
 }
 
 impl Links {
-    /// Proxies on these ports, one a broker in the order of their ids.
+    /// Starts one proxy per broker on these ports, in order of broker id.
     fn start(cluster: &Cluster, ports: Vec<ReservedPort>) -> Result<Self> {
         let mut doors = BTreeMap::new();
         for (broker, port) in cluster.brokers().iter().zip(ports) {
@@ -99,7 +100,7 @@ impl Links {
         Ok(links)
     }
 
-    /// The proxy before a broker listens. If it does already, nothing happens.
+    /// Makes the proxy in front of `broker` listen. Does nothing if it already does.
     pub fn open(&mut self, broker: u32) -> Result<()> {
         let diallers: Vec<u32> = self.doors.keys().copied().collect();
         let door = self.doors.get_mut(&broker).context("a broker of the cluster")?;
@@ -125,7 +126,7 @@ impl Links {
         Ok(())
     }
 
-    /// The proxy before a broker refuses connections, as the port of a process that died does.
+    /// Makes the proxy in front of `broker` refuse connections, like the port of a dead process.
     pub fn close(&mut self, broker: u32) {
         if let Some(door) = self.doors.get_mut(&broker)
             && let Some((closed, _)) = door.open.take()
@@ -134,30 +135,31 @@ impl Links {
         }
     }
 
-    /// Cuts these ways.
+    /// Cuts the traffic in these directions.
     pub fn cut(&self, ways: impl IntoIterator<Item = Way>) {
         self.cuts.send_modify(|cut| cut.ways.extend(ways));
     }
 
-    /// Cuts the connections that were or will be opened on these ways, in both directions. Who is
-    /// called on them still reaches the caller.
+    /// Cuts all traffic on existing and future connections opened in these directions. Connections
+    /// opened the other way still work.
     pub fn cut_dials(&self, ways: impl IntoIterator<Item = Way>) {
         self.cuts.send_modify(|cut| cut.dials.extend(ways));
     }
 
-    /// No other broker reaches this one from now on; it reaches them, and itself.
+    /// Blocks all connections from other brokers to `broker`. It can still connect to them and to
+    /// itself.
     pub fn deafen(&self, broker: u32) {
         let others = self.doors.keys().filter(|id| **id != broker);
         self.cut_dials(others.map(|id| (*id, broker)));
     }
 
-    /// Mends every way.
+    /// Heals all cuts.
     pub fn mend(&self) {
         self.cuts.send_replace(Cuts::default());
     }
 }
 
-/// The connections that one broker opens to another.
+/// The route for connections that one broker opens to another.
 #[derive(Clone)]
 struct Carried {
     opened: Way,
@@ -187,7 +189,7 @@ async fn carry(stream: TcpStream, carried: Carried) {
         mut cuts,
     } = carried;
     let (there, back) = (opened, (opened.1, opened.0));
-    // The handshake goes both ways.
+    // A TCP handshake needs both directions.
     let mended = |cuts: &Cuts| cuts.passes(opened, there) && cuts.passes(opened, back);
     if cuts.wait_for(mended).await.is_err() || is_given_up(&stream).await {
         return;
@@ -198,21 +200,21 @@ async fn carry(stream: TcpStream, carried: Carried) {
     let (ours_in, ours_out) = stream.into_split();
     let (theirs_in, theirs_out) = other.into_split();
     let passes = |way: Way| move |cuts: &Cuts| cuts.passes(opened, way);
-    // An end of one side is an end of the other.
+    // When one side closes, close the other too.
     tokio::select! {
         () = pass(ours_in, theirs_out, passes(there), cuts.clone()) => {}
         () = pass(theirs_in, ours_out, passes(back), cuts.clone()) => {}
     }
 }
 
-/// Whether who opened a connection has closed it since. Without the proxy nothing would ever have
-/// arrived of it.
+/// Returns true if the dialler has already closed the connection. Without the proxy, such a
+/// connection would never have arrived.
 async fn is_given_up(stream: &TcpStream) -> bool {
     let ready = tokio::time::timeout(Duration::ZERO, stream.ready(Interest::READABLE));
     matches!(ready.await, Ok(Ok(ready)) if ready.is_read_closed())
 }
 
-/// Passes bytes on one way of a connection, while that way is not cut.
+/// Forwards bytes in one direction of a connection, pausing while that direction is cut.
 async fn pass(
     mut from: impl AsyncRead + Unpin,
     mut to: impl AsyncWrite + Unpin,
@@ -228,7 +230,7 @@ async fn pass(
             return;
         }
     }
-    // Not even an end is noticed across a cut.
+    // A cut also hides the end of the connection.
     let _ = cut.wait_for(&passes).await;
 }
 

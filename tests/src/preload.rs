@@ -1,4 +1,4 @@
-//! Libraries in C that change what the system tells a broker, or does for it.
+//! Preloaded C libraries that change the behaviour of a broker's system calls.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;

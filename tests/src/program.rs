@@ -9,7 +9,7 @@ use serde_json::Value;
 
 use crate::cluster::{Cluster, binary};
 
-/// The folder of the client's example programs.
+/// Returns the folder of the client's example programs.
 pub fn examples() -> Result<PathBuf> {
     std::env::var_os("TIDELOG_EXAMPLES")
         .map(PathBuf::from)
@@ -23,19 +23,19 @@ pub struct Program {
 }
 
 impl Program {
-    /// For a cluster.
+    /// Creates a runner for a cluster.
     pub fn of(cluster: &Cluster) -> Self {
         Self::at(&cluster.bootstrap().join(","))
     }
 
-    /// For brokers at these addresses, with commas between them.
+    /// Creates a runner for brokers at these comma-separated addresses.
     pub fn at(bootstrap: &str) -> Self {
         Self {
             bootstrap: bootstrap.to_owned(),
         }
     }
 
-    /// The command, to be changed before it runs.
+    /// Returns the command, so that the caller can modify it before running it.
     pub fn command(&self, words: &[&str]) -> Result<Command> {
         let mut command = Command::new(binary()?);
         command
@@ -45,14 +45,14 @@ impl Program {
         Ok(command)
     }
 
-    /// Runs it to its end, however that is.
+    /// Runs the program to completion, whether it succeeds or not.
     pub fn run(&self, words: &[&str]) -> Result<Output> {
         self.command(words)?
             .output()
             .with_context(|| format!("running tidelog {words:?}"))
     }
 
-    /// The same with something on its standard input.
+    /// Runs the program to completion, with `input` on its standard input.
     pub fn run_with_input(&self, words: &[&str], input: &str) -> Result<Output> {
         let mut child = self
             .command(words)?
@@ -68,7 +68,7 @@ impl Program {
         Ok(child.wait_with_output()?)
     }
 
-    /// Runs it; it must succeed. Its standard output.
+    /// Runs the program, which must succeed, and returns its standard output.
     pub fn ok(&self, words: &[&str]) -> Result<String> {
         let output = self.run(words)?;
         ensure!(
@@ -80,12 +80,12 @@ impl Program {
         Ok(String::from_utf8(output.stdout)?)
     }
 
-    /// The same, its output one JSON value.
+    /// Runs the program, which must succeed, and parses its output as one JSON value.
     pub fn json(&self, words: &[&str]) -> Result<Value> {
         serde_json::from_str(&self.ok(words)?).with_context(|| format!("the output of tidelog {words:?}"))
     }
 
-    /// The same, its output one JSON value a line.
+    /// Runs the program, which must succeed, and parses its output as one JSON value per line.
     pub fn json_lines(&self, words: &[&str]) -> Result<Vec<Value>> {
         let text = self.ok(words)?;
         text.lines()
@@ -94,13 +94,13 @@ impl Program {
     }
 }
 
-/// What a program said on standard error.
+/// Returns a program's standard error as text.
 pub fn stderr(output: &Output) -> String {
     String::from_utf8_lossy(&output.stderr).into_owned()
 }
 
-/// Fails unless the program ended with this code, and its last line on standard error holds all of
-/// these words: what stands before says what it waited for.
+/// Fails unless the program exited with `code` and its last message on standard error contains all
+/// of `words`. Earlier messages only report what it was waiting for.
 pub fn refused(output: &Output, code: i32, words: &[&str]) -> Result<()> {
     let said = stderr(output);
     ensure!(

@@ -1,35 +1,36 @@
-//! Python with what client programs need, installed once for every test.
+//! Python environments with the client programs' dependencies, installed once for all tests.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 
-/// The folder of the programs that speak gRPC.
+/// Returns the folder of the programs that speak gRPC.
 pub fn programs() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("clients/python")
 }
 
-/// The folder of the program that runs Kafka's client libraries.
+/// Returns the folder of the program that runs Kafka's client libraries.
 pub fn kafka_programs() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("clients/kafka")
 }
 
-/// Where programs of this package keep such environments. `cargo xtask` names it to them.
+/// Returns the folder in which this package's programs keep their environments. `cargo xtask`
+/// passes it in `TIDELOG_SCRATCH`.
 pub fn scratch() -> Result<PathBuf> {
     let folder = std::env::var_os("TIDELOG_SCRATCH").map(PathBuf::from);
     folder.context("TIDELOG_SCRATCH is not set: run this by `cargo xtask`, or name a folder in it")
 }
 
-/// An interpreter that has Kafka's client libraries, in the versions of a file beside
+/// Returns an interpreter with Kafka's client libraries, in the versions of a requirements file in
 /// [`kafka_programs`].
 pub fn with_kafka_libraries(scratch: &Path, requirements: &str) -> Result<PathBuf> {
     let made = environment(scratch, &kafka_programs().join(requirements))?;
     Ok(made.join("bin/python"))
 }
 
-/// A virtual environment with what a file of requirements names; its interpreter is `bin/python`.
-/// Made in `scratch`, which tests name by `CARGO_TARGET_TMPDIR`, and kept there.
+/// Returns a virtual environment with the packages of a requirements file; its interpreter is
+/// `bin/python`. It is created and cached in `scratch`, for which tests pass `CARGO_TARGET_TMPDIR`.
 pub fn environment(scratch: &Path, requirements: &Path) -> Result<PathBuf> {
     let name = [
         requirements.parent().and_then(Path::file_name),
@@ -44,7 +45,7 @@ pub fn environment(scratch: &Path, requirements: &Path) -> Result<PathBuf> {
     let wanted = std::fs::read_to_string(requirements)?;
     let installed = folder.join("installed.txt");
     std::fs::create_dir_all(scratch)?;
-    // Tests run side by side, each in a process of its own: one makes it.
+    // Tests run concurrently in separate processes, and only one may create the environment.
     let one_at_a_time = std::fs::File::create(folder.with_extension("lock"))?;
     one_at_a_time.lock()?;
     if std::fs::read_to_string(&installed).is_ok_and(|text| text == wanted) {

@@ -1,4 +1,4 @@
-//! Comparing brokers' logs on disk, offline.
+//! Compares the brokers' logs on disk, offline.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -10,10 +10,10 @@ use tidelog_types::TopicId;
 
 use crate::cluster::binary;
 
-/// One replica: its batches, as `tidelog log dump` digests them.
+/// One replica's batches, as digested by `tidelog log dump`.
 pub type Replica = Vec<String>;
 
-/// Every partition replica of a stopped broker's data directory, by topic id and partition.
+/// Dumps every replica in a stopped broker's data directory, keyed by topic id and partition.
 pub fn dump(data_dir: &Path) -> Result<BTreeMap<(String, u64), Replica>> {
     let output = Command::new(binary()?)
         .args(["log", "dump"])
@@ -46,7 +46,7 @@ pub fn dump(data_dir: &Path) -> Result<BTreeMap<(String, u64), Replica>> {
     Ok(replicas)
 }
 
-/// Whether a data directory has partitions of a topic. Its broker may run.
+/// Returns true if a data directory has partitions of `topic`. The broker may be running.
 pub fn holds(data_dir: &Path, topic: TopicId) -> Result<bool> {
     let mut stats = Command::new(binary()?);
     stats.args(["log", "stats", "--topic-id", &topic.to_string()]);
@@ -60,7 +60,7 @@ pub fn holds(data_dir: &Path, topic: TopicId) -> Result<bool> {
     Ok(!is_missing)
 }
 
-/// Fails if `tidelog log verify` finds fault with a stopped broker's data directory.
+/// Fails if `tidelog log verify` finds an error in a stopped broker's data directory.
 pub fn verify(data_dir: &Path) -> Result<()> {
     let mut verify = Command::new(binary()?);
     let output = verify.args(["log", "verify"]).arg(data_dir).output()?;
@@ -73,13 +73,13 @@ pub fn verify(data_dir: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Fails unless every broker that holds a partition holds the same bytes of it. Says how many
-/// batches were compared.
+/// Fails unless all replicas of each partition are byte-identical. Returns the number of batches
+/// compared.
 pub fn compare(data_dirs: &[&Path]) -> Result<usize> {
     compare_but(data_dirs, None)
 }
 
-/// The same, but for the partitions of a compacted topic: each broker compacts by itself.
+/// Like `compare`, but skips the topic `compacted`, because each broker compacts independently.
 pub fn compare_but(data_dirs: &[&Path], compacted: Option<TopicId>) -> Result<usize> {
     let compacted = compacted.map(|topic| topic.to_string());
     let dump = |dir: &&Path| {

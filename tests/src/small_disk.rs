@@ -1,16 +1,15 @@
-//! Filesystems of a few hundred megabytes, to be filled.
+//! Small filesystems of a few hundred megabytes, for full-disk tests.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 
-/// How much of a disk is taken at once: less than others must be left with, so that what they write
-/// meanwhile does not meet a full disk.
+/// Size of each allocation while filling a disk. It is smaller than the space left for other
+/// writers, so that their concurrent writes do not hit a full disk.
 const STEP_BYTES: u64 = 32 * 1024 * 1024;
 
-/// A filesystem of its own in memory, mounted at a folder until this is dropped. Only root may
-/// mount.
+/// An in-memory filesystem, mounted at a folder until this is dropped. Mounting requires root.
 #[derive(Debug)]
 pub struct SmallDisk {
     at: PathBuf,
@@ -20,13 +19,12 @@ pub struct SmallDisk {
 impl SmallDisk {
     /// Mounts a filesystem of this size at a folder, which it creates.
     ///
-    /// Where nothing can be mounted this is an error: what a full disk does would go untested
-    /// otherwise.
+    /// Fails if mounting is not possible, because full-disk behaviour would otherwise go untested.
     pub fn mount(at: &Path, size_mib: u32) -> Result<Self> {
         Self::mount_with(at, &format!("size={size_mib}m"))
     }
 
-    /// The same for a filesystem that can hold no more than so many files.
+    /// Like `mount`, but the filesystem holds at most `files` files.
     pub fn mount_for_files(at: &Path, size_mib: u32, files: u32) -> Result<Self> {
         Self::mount_with(at, &format!("size={size_mib}m,nr_inodes={files}"))
     }
@@ -50,10 +48,9 @@ impl SmallDisk {
         })
     }
 
-    /// Fills the disk until no more than this many bytes are free. [`Self::make_room`] undoes it.
+    /// Fills the disk until at most `leave_bytes` are free. [`Self::make_room`] undoes it.
     ///
-    /// What else writes there sees the room shrink step by step, and finds as much as is to be left
-    /// until the last of them.
+    /// Other writers see the free space shrink step by step, and never below `leave_bytes`.
     pub fn fill(&self, leave_bytes: u64) -> Result<()> {
         let file = std::fs::File::create(self.filler()).context("making the file that fills it")?;
         let mut taken = 0;
@@ -79,7 +76,7 @@ impl SmallDisk {
         Ok(())
     }
 
-    /// Creates empty files until the disk can hold no more than so many others.
+    /// Creates empty files until the disk has room for at most `leave_files` more.
     /// [`Self::make_room`] undoes it.
     pub fn fill_with_files(&self, leave_files: u64) -> Result<()> {
         let folder = self.filler().with_extension("files");
@@ -120,7 +117,7 @@ impl SmallDisk {
         self.at.join("of-another-program")
     }
 
-    /// The free space, bytes.
+    /// Returns the free space, in bytes.
     pub fn free_bytes(&self) -> Result<u64> {
         let space = rustix::fs::statvfs(&self.at)?;
         Ok(space.f_bavail * space.f_frsize)
@@ -132,7 +129,7 @@ impl Drop for SmallDisk {
         if self.is_kept {
             return;
         }
-        // Lazily, because brokers that still run, or were just killed, hold files there.
+        // Unmount lazily, because running or just-killed brokers may still have files open there.
         let unmounted = Command::new("umount").arg("--lazy").arg(&self.at).status();
         if !unmounted.is_ok_and(|status| status.success()) {
             eprintln!("{} stays mounted", self.at.display());

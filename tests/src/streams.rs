@@ -6,7 +6,7 @@ use std::process::Stdio;
 
 use anyhow::Result;
 
-/// A full pipe. It stays open as long as the reader is kept.
+/// Returns a full pipe. It stays open as long as the reader is kept.
 pub fn full_pipe() -> Result<(PipeReader, PipeWriter)> {
     let (reader, writer) = std::io::pipe()?;
     rustix::io::ioctl_fionbio(&writer, true)?;
@@ -16,14 +16,14 @@ pub fn full_pipe() -> Result<(PipeReader, PipeWriter)> {
     Ok((reader, writer))
 }
 
-/// A pipe that nobody can read any more.
+/// Returns a pipe whose read end is closed.
 pub fn closed_pipe() -> Result<Stdio> {
     let (reader, writer) = std::io::pipe()?;
     drop(reader);
     Ok(writer.into())
 }
 
-/// A disk without any room.
+/// Returns a stream that fails like a full disk.
 pub fn full_disk() -> Result<Stdio> {
     Ok(File::options().write(true).open("/dev/full")?.into())
 }

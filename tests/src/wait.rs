@@ -4,11 +4,11 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, anyhow};
 
-/// How often a condition is looked at again.
+/// Interval between two checks of a condition.
 const INTERVAL: Duration = Duration::from_millis(20);
 
-/// Waits until `probe` gives a value; its last error says what was missing when the deadline
-/// passes.
+/// Retries `probe` until it returns a value. If the deadline passes, fails with the probe's last
+/// error.
 pub async fn until<T>(
     what: &str,
     deadline: Duration,

@@ -1,5 +1,5 @@
-//! Three brokers, a week of real flights, a group that grows, and a broker killed on the way; then
-//! every record is counted. Run by `cargo xtask demo`.
+//! Demo: sends a week of real flights through three brokers while a group grows and a broker is
+//! killed, then counts every record. Run by `cargo xtask demo`.
 
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -21,17 +21,17 @@ const TOPIC: &str = "flights";
 const GROUP: &str = "demo";
 const PARTITIONS: u32 = 6;
 const REPLICATION_FACTOR: u32 = 3;
-/// About how many records are sent a second. The week's flights are repeated until the load ends.
+/// Approximate number of records per second. The week's flights are repeated until the load ends.
 const RATE: usize = 6_000;
-/// When things happen, as parts of the load: the second member joins, a broker is killed, the third
-/// member joins, the broker comes back.
+/// Event times as fractions of the load: the second member joins, a broker is killed, the third
+/// member joins, the broker is restarted.
 const SECOND_MEMBER: f64 = 0.2;
 const KILL: f64 = 0.4;
 const THIRD_MEMBER: f64 = 0.6;
 const RESTART: f64 = 0.7;
-/// How often the progress is drawn.
+/// Interval between progress bar updates.
 const LOOK: Duration = Duration::from_millis(100);
-/// How long the group may take to read the rest.
+/// Time allowed for the group to read the remaining records.
 const CATCH_UP: Duration = Duration::from_mins(1);
 
 #[derive(Parser)]
@@ -39,7 +39,7 @@ struct Args {
     /// Leave the brokers' data where it is
     #[arg(long)]
     keep: bool,
-    /// How long the load lasts, seconds
+    /// Duration of the load, in seconds
     #[arg(long, default_value_t = 20)]
     seconds: u64,
 }
@@ -179,7 +179,7 @@ impl Demo {
         self.say(&format!("member {name} joined"));
     }
 
-    /// Waits until this part of the load is acknowledged.
+    /// Waits until the fraction `part` of the load is acknowledged.
     async fn acknowledged(&self, total: usize, part: f64) -> Result<()> {
         let enough = (total as f64 * part) as usize;
         wait::until("acknowledgements", self.pace * 2 + CATCH_UP, async || {
@@ -212,8 +212,7 @@ impl Demo {
         Ok(leader)
     }
 
-    /// Shows how the load goes on to its end, and says when the killed broker serves again and
-    /// holds everything.
+    /// Shows progress until the load ends, and reports when the killed broker is back in sync.
     async fn watch(&self, loading: JoinHandle<Result<LoadReport>>, victim: u32) -> Result<LoadReport> {
         let restarted = Instant::now();
         let back = in_sync(&self.client, TOPIC, REPLICATION_FACTOR, CATCH_UP);

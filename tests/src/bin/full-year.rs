@@ -20,18 +20,18 @@ const TOPIC: &str = "flights";
 const GROUP: &str = "year";
 const PARTITIONS: u32 = 6;
 const REPLICATION_FACTOR: u32 = 3;
-/// How long any one step may take.
+/// Timeout for each step.
 const PATIENCE: Duration = Duration::from_mins(3);
-/// The parts of the load in which the two kills happen, at a random moment each.
+/// The ranges of the load, as fractions, in which the two kills happen at a random moment.
 const KILLS: [std::ops::Range<f64>; 2] = [0.1..0.4, 0.55..0.85];
-/// When, as parts of the load, the group grows to three.
+/// The fraction of the load at which the group grows to three members.
 const GROW: f64 = 0.45;
 
 #[derive(Parser)]
 struct Args {
     /// The table of a year's departures: flights.csv or flights.csv.gz of nycflights13
     file: PathBuf,
-    /// Over how long the load is spread, seconds
+    /// Duration of the load, in seconds
     #[arg(long, default_value_t = 60)]
     seconds: u64,
     /// Leave the brokers' data where it is

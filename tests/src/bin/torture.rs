@@ -1,4 +1,5 @@
-//! Three brokers under load, and a nemesis, for minutes: run by `cargo xtask torture`.
+//! Runs three brokers under load with a nemesis that injects faults, for minutes. Run by `cargo
+//! xtask torture`.
 
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
@@ -10,11 +11,10 @@ use tidelog_tests::torture::{self, ByKind, Kind, Plan, Report};
 
 #[derive(Parser)]
 struct Args {
-    /// For how many minutes faults go on; settling comes on top
+    /// Duration of the faults in minutes; settling takes additional time
     #[arg(long, default_value_t = 3.0, value_parser = minutes)]
     minutes: f64,
-    /// What faults are drawn from; by default another every time. It chooses the faults and does
-    /// not replay a run
+    /// Seed for choosing the faults; random by default. It does not replay a run
     #[arg(long)]
     seed: Option<u64>,
     /// Leave the brokers' data and logs where they are
@@ -80,7 +80,7 @@ fn by_client(counts: &ByKind) -> String {
     by_kind(&named.collect::<Vec<_>>())
 }
 
-/// How many there are in all, and of each kind.
+/// Formats the total count, followed by the count of each kind.
 fn by_kind(counts: &[(&str, usize)]) -> String {
     let total: usize = counts.iter().map(|(_, count)| count).sum();
     let kinds: Vec<_> = counts

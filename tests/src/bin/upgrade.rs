@@ -1,7 +1,7 @@
-//! Upgrades three brokers of an earlier feature level one after the other while records are
-//! produced and read, takes them back to the program before, and forward again. Once the cluster
-//! has risen to its new level the old program must refuse to start. In the end every record is
-//! there once. Run by `cargo xtask upgrade --from PROGRAM`.
+//! Tests a rolling upgrade under load. Three brokers of an earlier feature level are upgraded one
+//! at a time, rolled back, and upgraded again. Once the cluster has moved to the new level, the old
+//! program must refuse to start. In the end every record must be stored exactly once. Run by `cargo
+//! xtask upgrade --from PROGRAM`.
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -20,11 +20,11 @@ use tidelog_tests::wait;
 const BROKERS: u32 = 3;
 /// The load is a week of flights, sent this many times.
 const ROUNDS: usize = 10;
-/// How many records are produced before the next broker is upgraded.
+/// Number of records produced before the next broker is upgraded.
 const BETWEEN: usize = 1000;
-/// How long reading may take once all records are sent.
+/// Time allowed for reading after all records are sent.
 const PATIENCE: Duration = Duration::from_mins(1);
-/// What the old program says of a data directory at the new level.
+/// The old program's error message for a data directory at the new level.
 const TOO_NEW: &str = "has format 2, this program knows 1; run the version that wrote it";
 /// A topic config that only the new level has.
 const NEW_CONFIG: (&str, &str) = ("compression.type", "zstd");
@@ -34,7 +34,7 @@ struct Args {
     /// The `tidelog` program that the brokers ran before, of feature level 1 or 2
     #[arg(long, value_name = "PROGRAM")]
     from: PathBuf,
-    /// Over how long the load is spread, seconds: the brokers must be upgraded by then
+    /// Duration of the load, in seconds; the brokers must be upgraded by then
     #[arg(long, default_value_t = 60)]
     seconds: u64,
 }
@@ -118,8 +118,8 @@ async fn run() -> Result<()> {
     Ok(())
 }
 
-/// Stops a broker in order if it runs, and starts this program on its data. Returns when it has
-/// caught up, and the load has gone on for a while.
+/// Gracefully stops a broker if it is running, and starts `program` on its data. Returns when the
+/// broker has caught up and the load has continued for a while.
 async fn replace(run: &mut Run, id: u32, program: Option<&Path>) -> Result<()> {
     let broker = run.cluster.broker(id);
     if broker.is_running()? {
@@ -144,8 +144,8 @@ async fn replace_all(run: &mut Run, program: Option<&Path>) -> Result<()> {
     Ok(())
 }
 
-/// What the old program does not know is refused until the cluster has risen, and changes nothing.
-/// Gives the refusal. An old broker that passes it on may not know its code.
+/// Checks that a config of the new level is refused without any effect while the cluster is at the
+/// old level. Returns the refusal. An old broker that forwards the refusal may not know its code.
 async fn keeps_level(run: &Run) -> Result<Error> {
     let admin = run.client.admin();
     let before = admin.describe_topic(Run::TOPIC).await?.configs;
@@ -163,7 +163,8 @@ async fn keeps_level(run: &Run) -> Result<Error> {
     Ok(refused)
 }
 
-/// The topic's `retention.ms`. Programs of the first level tell none, and keep every record.
+/// Returns the topic's `retention.ms`. Programs of the first level report none, and keep every
+/// record.
 async fn retention(run: &Run) -> Result<Option<String>> {
     let topic = run.client.admin().describe_topic(Run::TOPIC).await?;
     let mut configs = topic.effective_configs.into_iter();
@@ -171,7 +172,7 @@ async fn retention(run: &Run) -> Result<Option<String>> {
     Ok(retention.map(|config| config.value))
 }
 
-/// The program ends by itself on this broker's data, and says why.
+/// Checks that `program` refuses to start on this broker's data, and logs the reason.
 async fn is_refused(broker: &mut Broker, program: Option<&Path>) -> Result<()> {
     broker.stop().await?;
     broker.run_program(program);

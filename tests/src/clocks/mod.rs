@@ -1,5 +1,5 @@
-//! Brokers whose wall clocks are wrong, when a test says so: they run under a library that tells
-//! them another time (`clock.c`, compiled here).
+//! Wall-clock faults for brokers. The brokers run under a preloaded library that shifts their time
+//! on request (`clock.c`, compiled here).
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -16,7 +16,7 @@ pub struct WrongClocks {
 }
 
 impl WrongClocks {
-    /// Gives such a clock to every broker of a cluster that does not run yet.
+    /// Installs the library in every broker of a cluster that has not been started yet.
     pub fn under(cluster: &mut Cluster) -> Result<Self> {
         let folder = tempfile::tempdir()?;
         let library = preload::compiled("src/clocks/clock.c", folder.path())?;
@@ -30,7 +30,7 @@ impl WrongClocks {
         Ok(Self { _folder: folder })
     }
 
-    /// From now on this broker's clock is so far ahead.
+    /// Sets this broker's clock ahead by `by` from now on.
     pub fn put_forward(&self, broker: &Broker, by: Duration) -> Result<()> {
         let aside = broker.data_dir().with_extension("new");
         std::fs::write(&aside, by.as_secs().to_string())?;
@@ -38,7 +38,7 @@ impl WrongClocks {
     }
 }
 
-/// The file that says how far a broker's clock is ahead.
+/// Returns the path of the file that holds a broker's clock offset.
 fn signal_of(broker: &Broker) -> PathBuf {
     broker.data_dir().with_extension("clock")
 }

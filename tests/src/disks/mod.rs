@@ -1,5 +1,5 @@
-//! Brokers whose disks hang or are slow, when a test says so: they run under a library that holds
-//! their syncs up (`syncs.c`, compiled here).
+//! Disk faults for brokers. The brokers run under a preloaded library that delays or blocks their
+//! syncs on request (`syncs.c`, compiled here).
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -16,7 +16,7 @@ pub struct SlowDisks {
 }
 
 impl SlowDisks {
-    /// Puts every broker of a cluster that does not run yet on such a disk.
+    /// Installs the library in every broker of a cluster that has not been started yet.
     pub fn under(cluster: &mut Cluster) -> Result<Self> {
         let folder = tempfile::tempdir()?;
         let library = preload::compiled("src/disks/syncs.c", folder.path())?;
@@ -30,17 +30,17 @@ impl SlowDisks {
         Ok(Self { folder })
     }
 
-    /// From now on no sync of this broker returns.
+    /// Makes all further syncs of this broker hang.
     pub fn hang(&self, broker: &Broker) -> Result<()> {
         self.signal(broker, "")
     }
 
-    /// From now on each sync of this broker takes so much longer.
+    /// Adds `delay` to each further sync of this broker.
     pub fn slow_down(&self, broker: &Broker, delay: Duration) -> Result<()> {
         self.signal(broker, &delay.as_millis().to_string())
     }
 
-    /// The disk works as before. If it does already, nothing happens.
+    /// Restores normal disk behaviour. Does nothing if the disk is already normal.
     pub fn mend(&self, broker: &Broker) -> Result<()> {
         match std::fs::remove_file(signal_of(broker)) {
             Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
@@ -51,7 +51,7 @@ impl SlowDisks {
     }
 
     fn signal(&self, broker: &Broker, text: &str) -> Result<()> {
-        // Whole at once: an empty file says something else than the number that follows.
+        // Replace the file atomically, because an empty file would mean "hang".
         let aside = self.folder.path().join(format!("signal-{}", broker.id));
         std::fs::write(&aside, text)?;
         std::fs::copy(&aside, signal_of(broker).with_extension("new"))?;
@@ -60,7 +60,7 @@ impl SlowDisks {
     }
 }
 
-/// The file that says what a broker's disk does.
+/// Returns the path of the file that controls a broker's disk.
 fn signal_of(broker: &Broker) -> PathBuf {
     broker.data_dir().with_extension("disk")
 }

@@ -1,11 +1,11 @@
-//! Whether a group did what it promises, from what its members wrote down.
+//! Checks a group's guarantees against its members' event logs.
 //!
-//! 1. A partition goes to a new owner only after the old one gave it up, left, or was silent for
-//!    its session: G14, by the checker of histories.
-//! 2. A new owner begins at or behind everything that was committed before (G12), and leaves
-//!    nothing out: what is delivered again was not committed, and nothing else is.
-//! 3. Within one ownership every record comes once, in order.
-//! 4. Who has lost a partition to another commits it no more (G13).
+//! 1. A partition goes to a new owner only after the old owner gave it up, left, or was silent for
+//!    its session timeout. The history checker verifies this (G14).
+//! 2. A new owner starts at or after every earlier commit (G12), and skips nothing. Only
+//!    uncommitted records are redelivered.
+//! 3. Within one ownership every record is delivered once, in order.
+//! 4. A member that has lost a partition to another member no longer commits it (G13).
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -17,7 +17,7 @@ use tidelog_types::{PartitionIndex, TopicId, TopicIdPartition};
 
 use super::told::{Happened, Told};
 
-/// One line of one member.
+/// One logged event, with the member that logged it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Line {
     pub member: String,
@@ -25,8 +25,9 @@ pub struct Line {
 }
 
 impl Line {
-    /// When it counts. A member that was paused after it had asked for a commit reads the answer
-    /// later, when another one may own the partition: what it asked for before counts from then.
+    /// Returns the time at which the event takes effect. A member that is paused after sending a
+    /// commit reads the response later, when another member may own the partition. Such a commit
+    /// counts from the time it was sent.
     fn counts_at_us(&self, silent: &Silent) -> u64 {
         match (&self.told.what, silent.get(&self.member)) {
             (Happened::Committed { asked_us, .. }, Some(since_us))
@@ -39,39 +40,39 @@ impl Line {
     }
 }
 
-/// Members that fell silent: since when, microseconds since 1970.
+/// For each member that went silent, the time at which it did, in microseconds since 1970.
 pub type Silent = BTreeMap<String, u64>;
 
-/// What a group did.
+/// Statistics of a group's run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Summary {
-    /// Records handed out, each as often as that was.
+    /// Number of deliveries, including repeated ones.
     pub delivered: usize,
-    /// Records handed out again.
+    /// Number of redeliveries.
     pub again: usize,
-    /// How often a partition got an owner.
+    /// Number of times that a partition got an owner.
     pub ownerships: usize,
-    /// Commits acknowledged, a partition each.
+    /// Number of acknowledged commits, counted per partition.
     pub commits: usize,
 }
 
 #[derive(Debug, Default)]
 struct Partition {
     owner: Option<String>,
-    /// Who owned it last, while nobody does.
+    /// The previous owner, while the partition has none.
     former: Option<String>,
-    /// The next offset that the owner is handed; `None` until the first.
+    /// The next offset that the owner must receive; `None` before its first record.
     next: Option<u64>,
-    /// The highest offset acknowledged to be committed.
+    /// The highest acknowledged committed offset.
     committed: u64,
-    /// The same when the owner took it on.
+    /// The value of `committed` when the current owner got the partition.
     committed_then: u64,
-    /// Up to where anything was handed out.
+    /// The offset after the highest record delivered so far.
     handed: u64,
 }
 
-/// Judges lines in the order of their moments. `patience_us`: how long a silent member keeps its
-/// partitions at the least.
+/// Checks the events in time order. `session_timeout_us` is the minimum time for which a silent
+/// member keeps its partitions.
 pub fn judge(mut lines: Vec<Line>, silent: &Silent, patience_us: u64) -> Result<Summary> {
     lines.sort_by_key(|line| line.counts_at_us(silent));
     check(&ownerships(&lines, silent, patience_us))?;
@@ -86,8 +87,8 @@ pub fn judge(mut lines: Vec<Line>, silent: &Silent, patience_us: u64) -> Result<
     Ok(judge.summary)
 }
 
-/// Who owned what, as a history. That a silent member was removed nobody wrote down: it may have
-/// been from the end of its session on.
+/// Builds the ownership history. A silent member's removal is not logged, so it is placed at the
+/// earliest possible time: the end of its session.
 fn ownerships(lines: &[Line], silent: &Silent, patience_us: u64) -> Vec<Event> {
     let mut events: Vec<(u64, What)> = Vec::new();
     for line in lines {
@@ -117,7 +118,7 @@ fn ownerships(lines: &[Line], silent: &Silent, patience_us: u64) -> Vec<Event> {
                     },
                 ));
             }
-            // Who hears that it was removed begins anew.
+            // A member that learns of its removal starts over.
             Happened::Lost(_) | Happened::Left => events.push((at, What::MemberEnded { group, member })),
             Happened::Joined
             | Happened::Delivered { .. }
@@ -159,8 +160,8 @@ impl Partition {
         }
     }
 
-    /// Whether a commit of this member may be written down now. The answer to one that it asked for
-    /// as the owner may be written down after it gave the partition up.
+    /// Returns true if this member may log a commit now. The response to a commit that it sent as
+    /// the owner may be logged after it gave the partition up.
     fn is_committed_by(&self, member: &str) -> bool {
         self.owner
             .as_ref()
@@ -219,7 +220,8 @@ impl Judge<'_> {
         self.summary.delivered += 1;
         self.summary.again += usize::from(offset < known.handed);
         if known.owner.as_deref() != Some(member) {
-            // One that was silent may hand out what it had fetched before it learns of its removal.
+            // A member that was silent may deliver prefetched records before it learns of its
+            // removal.
             ensure!(
                 self.silent.contains_key(member),
                 "{member} is handed {partition}@{offset} without owning the partition"

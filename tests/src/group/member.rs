@@ -1,4 +1,4 @@
-//! A member's program: reads, commits now and then, and writes everything down.
+//! The member program: it consumes, commits periodically, and logs every event.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -15,30 +15,30 @@ use tokio::signal::unix::{SignalKind, signal};
 use super::told::{Diary, Happened, now_us};
 use crate::scenario::RowHeader;
 
-/// How often a member commits.
+/// Interval between a member's commits.
 const COMMIT_INTERVAL: Duration = Duration::from_millis(250);
-/// How long leaving may take.
+/// Timeout for leaving the group.
 const CLOSE: Duration = Duration::from_secs(30);
 
-/// What a member is told when it starts.
+/// The command-line options of a member.
 #[derive(Debug, Clone, clap::Args)]
 pub struct Order {
-    /// Brokers to begin with.
+    /// The bootstrap brokers.
     #[arg(long)]
     pub bootstrap: String,
     #[arg(long)]
     pub group: String,
     #[arg(long)]
     pub topic: String,
-    /// Where to write everything down.
+    /// Path of the member's event log.
     #[arg(long)]
     pub diary: PathBuf,
-    /// Its name for people, by which tests find it among the members.
+    /// The member's name, by which tests find it in the group.
     #[arg(long)]
     pub name: String,
 }
 
-/// The offset to go on from, by partition owned: what was handed out.
+/// The offset after the last delivered record, for each owned partition.
 type Positions = Arc<Mutex<BTreeMap<TopicPartition, u64>>>;
 
 /// Reads until SIGTERM.
@@ -77,7 +77,7 @@ pub async fn run(order: Order) -> Result<()> {
                     offset: record.offset,
                     row,
                 });
-                // Of a partition that was given up meanwhile nothing is committed.
+                // Do not commit a partition that was revoked in the meantime.
                 if let Some(position) = positions.lock().get_mut(&record.topic_partition()) {
                     *position = record.offset + 1;
                 }

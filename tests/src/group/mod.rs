@@ -1,9 +1,10 @@
-//! Members of a group as processes of their own, to be killed and paused, and what they did.
+//! Runs group members as separate processes that tests can kill and pause, and checks their
+//! behaviour.
 //!
-//! - [`told`]: what a member writes down, line by line, as it happens
-//! - [`member`]: the member's program
-//! - [`process`]: its process, as a test holds it
-//! - [`judge`]: whether it all went right
+//! - [`event_log`]: the events that a member logs, one line each
+//! - [`member`]: the member program
+//! - [`process`]: a test's handle to a member process
+//! - [`checker`]: checks the logged events against the group's guarantees
 
 pub mod judge;
 pub mod member;

@@ -1,4 +1,4 @@
-//! A member's process, as a test holds it.
+//! A test's handle to a member process.
 
 use std::collections::BTreeSet;
 use std::fs::File;
@@ -12,24 +12,24 @@ use rustix::process::{Pid, Signal};
 use super::told::{self, Happened, Told, now_us};
 use crate::wait;
 
-/// How long an orderly end may take.
+/// Time allowed for a graceful exit.
 const END: Duration = Duration::from_secs(45);
 
-/// How a member's process came to its end.
+/// The state of a member process: running, or the way it ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum End {
     Running,
-    /// It was killed at this moment, microseconds since 1970.
+    /// Killed at this time, in microseconds since 1970.
     Killed(u64),
-    /// It left in order.
+    /// Left the group gracefully.
     Left,
 }
 
-/// One member's process. Dropped, it is killed.
+/// One member's process, which is killed on drop.
 pub struct MemberProcess {
-    /// Its name, by which its coordinator knows it as the client's id.
+    /// The member's name, which is also its client id at the coordinator.
     pub name: String,
-    /// How it ended.
+    /// The way the process ended, if it has.
     pub end: End,
     diary: PathBuf,
     output: PathBuf,
@@ -37,7 +37,7 @@ pub struct MemberProcess {
 }
 
 impl MemberProcess {
-    /// Starts one whose diary and output go to a folder. `program` is the `member` binary.
+    /// Starts a member whose event log and output go to `folder`. `program` is the `member` binary.
     pub fn start(
         program: &Path,
         folder: &Path,
@@ -76,12 +76,12 @@ impl MemberProcess {
         })
     }
 
-    /// What it wrote down so far.
+    /// Returns the events that the member has logged so far.
     pub fn told(&self) -> Result<Vec<Told>> {
         told::read(&self.diary)
     }
 
-    /// What it owns, as it knows.
+    /// Returns the partitions that the member believes it owns.
     pub fn owned(&self) -> Result<BTreeSet<u32>> {
         let mut owned = BTreeSet::new();
         for told in self.told()? {
@@ -96,7 +96,7 @@ impl MemberProcess {
         Ok(owned)
     }
 
-    /// Fails if it ended by itself.
+    /// Fails if the process has exited unexpectedly.
     pub fn check_alive(&mut self) -> Result<()> {
         let ended = self.child.try_wait()?;
         ensure!(
@@ -108,7 +108,7 @@ impl MemberProcess {
         Ok(())
     }
 
-    /// Sends it a signal.
+    /// Sends a signal to the process.
     pub fn signal(&self, signal: Signal) -> Result<()> {
         let pid = Pid::from_raw(i32::try_from(self.child.id())?).context("a process id above 0")?;
         rustix::process::kill_process(pid, signal).with_context(|| format!("signalling member {}", self.name))
@@ -122,7 +122,7 @@ impl MemberProcess {
         Ok(())
     }
 
-    /// SIGTERM, and waits until it has committed and left.
+    /// Sends SIGTERM, and waits until the member has committed and left.
     pub async fn leave(&mut self) -> Result<()> {
         self.signal(Signal::TERM)?;
         let child = &mut self.child;
@@ -140,7 +140,7 @@ impl MemberProcess {
         Ok(())
     }
 
-    /// What it printed, for messages.
+    /// Returns the member's output, for error messages.
     pub fn log(&self) -> String {
         std::fs::read_to_string(&self.output).unwrap_or_default()
     }
@@ -149,7 +149,7 @@ impl MemberProcess {
 impl Drop for MemberProcess {
     fn drop(&mut self) {
         if self.end == End::Running {
-            // Nothing is left to be done about a process that cannot be killed.
+            // If the process cannot be killed, there is nothing more to do.
             let _ = self.child.kill();
             let _ = self.child.wait();
         }

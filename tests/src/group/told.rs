@@ -1,5 +1,5 @@
-//! What a member writes down. A line is written in one piece before anything builds on it, so that
-//! a killed member's lines are true.
+//! A member's event log. Each line is written in one piece before the member acts on the event, so
+//! that a killed member's log is accurate.
 
 use std::fs::File;
 use std::io::Write;
@@ -10,7 +10,7 @@ use anyhow::{Context, Result};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
-/// A line that a member told.
+/// One line of a member's event log.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Told {
     /// Microseconds since 1970: all processes of a test share one clock.
@@ -18,50 +18,51 @@ pub struct Told {
     pub what: Happened,
 }
 
-/// What happened to a member.
+/// An event in a member's life cycle.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Happened {
-    /// It is in the group.
+    /// The member joined the group.
     Joined,
-    /// Partitions are its own from now on.
+    /// The member owns these partitions from now on.
     Assigned(Vec<u32>),
-    /// It gave partitions up, and is about to say so.
+    /// The member gave up these partitions, and is about to report that to the coordinator.
     Revoked(Vec<u32>),
-    /// Partitions were taken away.
+    /// The member lost these partitions.
     Lost(Vec<u32>),
-    /// A record was handed to it.
+    /// The member received a record.
     Delivered { partition: u32, offset: u64, row: u64 },
     /// A commit was acknowledged.
     Committed {
-        /// When it was asked for, microseconds since 1970.
+        /// The time at which the commit was sent, in microseconds since 1970.
         asked_us: u64,
         /// Partitions and offsets.
         offsets: Vec<(u32, u64)>,
     },
     /// A commit was refused or failed.
     NotCommitted(String),
-    /// It left in order.
+    /// The member left the group gracefully.
     Left,
 }
 
-/// Writes lines down.
+/// Writer for a member's event log.
 #[derive(Debug)]
 pub struct Diary(Mutex<File>);
 
 impl Diary {
-    /// A new one.
+    /// Creates the log file.
     pub fn begin(path: &Path) -> Result<Self> {
         let file = File::create(path).with_context(|| format!("making {}", path.display()))?;
         Ok(Self(Mutex::new(file)))
     }
 
-    /// Writes one line.
+    /// Writes one event.
     ///
     /// # Panics
-    /// If it cannot be written: a member that lost its diary cannot be judged.
+    ///
+    /// If the write fails, because a member without its log cannot be checked.
     pub fn note(&self, what: Happened) {
         let mut file = self.0.lock();
-        // Within the lock, so that lines stand in the order of their moments.
+        // Take the timestamp under the lock, so that lines are in time order.
         let line = serde_json::to_string(&Told {
             at_us: now_us(),
             what,
@@ -72,11 +73,11 @@ impl Diary {
     }
 }
 
-/// Every whole line of a diary. What was being written when its writer was killed is none.
+/// Reads all complete lines of an event log. A partial line left by a killed writer is ignored.
 pub fn read(path: &Path) -> Result<Vec<Told>> {
     let text = match std::fs::read_to_string(path) {
         Ok(text) => text,
-        // Its writer has not come to it yet.
+        // The member has not created the file yet.
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(Vec::new()),
         Err(error) => return Err(error).with_context(|| format!("reading {}", path.display())),
     };
@@ -85,7 +86,7 @@ pub fn read(path: &Path) -> Result<Vec<Told>> {
     whole.lines().map(line).collect()
 }
 
-/// Microseconds since 1970.
+/// Returns the current time in microseconds since 1970.
 pub fn now_us() -> u64 {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     since.as_micros() as u64

@@ -14,7 +14,7 @@ use super::java::{ClassPath, QUICK};
 use crate::ports::{self, ReservedPort};
 use crate::wait;
 
-/// How long a node may take to serve, on a busy machine.
+/// Time allowed for a node to become ready, even on a busy machine.
 const READY: Duration = Duration::from_mins(3);
 /// Any 16 bytes in Base64.
 const CLUSTER_ID: &str = "dGlkZWxvZy1jb21wYXJlZA";
@@ -26,10 +26,10 @@ pub struct ApacheKafka {
     folder: TempDir,
 }
 
-/// How a cluster is started.
+/// Options for starting a cluster.
 #[derive(Debug, Clone, Copy)]
 pub struct Options<'a> {
-    /// How many nodes.
+    /// Number of nodes.
     pub nodes: u32,
     /// More lines for each node's `server.properties`. They override the defaults.
     pub properties: &'a [&'a str],
@@ -91,18 +91,18 @@ impl ApacheKafka {
         Ok(kafka)
     }
 
-    /// The value of `bootstrap.servers`.
+    /// Returns the value for `bootstrap.servers`.
     pub fn bootstrap(&self) -> String {
         self.nodes.iter().map(Node::address).collect::<Vec<_>>().join(",")
     }
 
-    /// The process ids of the nodes.
+    /// Returns the process ids of the nodes.
     pub fn pids(&self) -> Vec<u32> {
         let children = self.nodes.iter().filter_map(|node| node.child.as_ref());
         children.map(Child::id).collect()
     }
 
-    /// Writes a node's properties, and returns their file.
+    /// Writes a node's properties file, and returns its path.
     fn configure(&self, node: &Node, more: &[&str]) -> Result<PathBuf> {
         let voter = |node: &Node| format!("{}@127.0.0.1:{}", node.id, node.controller.get());
         let data = self.folder.path().join(format!("node-{}", node.id));

@@ -15,17 +15,19 @@ pub const QUICK: &[&str] = &["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Xs
 pub struct ClassPath(OsString);
 
 impl ClassPath {
-    /// Kafka's broker, clients, tools and Streams. The jars are kept in `scratch`.
+    /// Returns the class path of Kafka's broker, clients, tools and Streams. The jars are kept in
+    /// `scratch`.
     pub fn kafka(scratch: &Path) -> Result<Self> {
         Self::fetch(scratch, "kafka")
     }
 
-    /// Kafka's clients alone, which are a far smaller download. The jars are kept in `scratch`.
+    /// Returns the class path of Kafka's clients only, which are a much smaller download. The jars
+    /// are kept in `scratch`.
     pub fn clients(scratch: &Path) -> Result<Self> {
         Self::fetch(scratch, "clients")
     }
 
-    /// MirrorMaker 2. The jars are kept in `scratch`.
+    /// Returns the class path of MirrorMaker 2. The jars are kept in `scratch`.
     pub fn mirror_maker(scratch: &Path) -> Result<Self> {
         Self::fetch(scratch, "mirror-maker")
     }
@@ -52,7 +54,8 @@ impl ClassPath {
         Ok(self)
     }
 
-    /// `java` with this class path and these JVM options. The caller adds the main class.
+    /// Returns a `java` command with this class path and these JVM options. The caller adds the
+    /// main class.
     pub fn java(&self, options: &[&str]) -> Command {
         let logging = programs().join("log4j2.properties");
         let mut java = Command::new("java");
@@ -85,7 +88,7 @@ impl ClassPath {
     }
 }
 
-/// The folder of the pom, which names the versions.
+/// Returns the folder of the pom, which pins the versions.
 pub fn programs() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("clients/java")
 }
@@ -99,7 +102,7 @@ fn make(folder: &Path, inputs: &[PathBuf], command: &mut Command) -> Result<()> 
     let inputs = inputs.iter().map(std::fs::read_to_string);
     let wanted = inputs.collect::<Result<String, _>>()?;
     std::fs::create_dir_all(folder)?;
-    // Tests run side by side, each in a process of its own.
+    // Tests run concurrently, each in its own process.
     let one_at_a_time = File::create(folder.with_extension("lock"))?;
     one_at_a_time.lock()?;
     let made_from = folder.join("made-from.txt");

@@ -1,5 +1,5 @@
-//! A member of a group as a process that prints what it reads: one of Kafka's libraries
-//! (`clients/kafka/member.py`), or the `tidelog` program.
+//! A group member process that prints the records it reads. It uses one of Kafka's client libraries
+//! (`clients/kafka/member.py`) or the `tidelog` program.
 
 use std::io::{BufRead as _, BufReader};
 use std::path::Path;
@@ -10,17 +10,17 @@ use anyhow::{Context, Result, ensure};
 
 use crate::python;
 
-/// A member, which reads until this is told to stop. Dropping it kills it.
+/// A member process that reads until it is stopped. Dropping this kills it.
 pub struct Member {
     name: String,
     child: Child,
 }
 
-/// Something that was read: by whom, and its value.
+/// A consumed record: the member's name, and the value.
 pub type Read = (String, String);
 
-/// The command for a member of a library that this interpreter has, named as `member.py` does.
-/// Topics may be followed by settings.
+/// Returns the command for a member that uses `library`, named as in `member.py` and installed for
+/// `python`. `topics` may be followed by settings.
 pub fn command(python: &Path, library: &str, address: &str, group: &str, topics: &[&str]) -> Command {
     let mut command = Command::new(python);
     command
@@ -31,7 +31,7 @@ pub fn command(python: &Path, library: &str, address: &str, group: &str, topics:
 }
 
 impl Member {
-    /// Starts one that sends what it reads.
+    /// Starts a member, and sends each record that it reads to `read`.
     pub fn start(name: &str, mut command: Command, read: &Sender<Read>) -> Result<Self> {
         let mut child = command
             .stdin(Stdio::piped())
@@ -51,12 +51,12 @@ impl Member {
         })
     }
 
-    /// Tells it to commit and leave.
+    /// Signals the member to commit and leave, without waiting.
     pub fn tell_to_stop(&mut self) {
         drop(self.child.stdin.take());
     }
 
-    /// Has it commit and leave.
+    /// Makes the member commit and leave, and waits for its exit.
     pub fn stop(&mut self) -> Result<()> {
         self.tell_to_stop();
         let ended = self.child.wait()?;
@@ -67,7 +67,7 @@ impl Member {
 
 impl Drop for Member {
     fn drop(&mut self) {
-        // It may have ended in order.
+        // The process may already have exited.
         let _ = self.child.kill();
         let _ = self.child.wait();
     }

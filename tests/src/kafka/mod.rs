@@ -1,6 +1,6 @@
-//! A client of Kafka's protocol that sends what it is told to, in whatever version; and a
-//! [`member`] of a group by one of Kafka's own libraries. [`java`] fetches the jars of Apache
-//! Kafka, and [`apache`] starts a cluster of it.
+//! A raw Kafka protocol client that sends any request in any version, and a group [`member`] that
+//! uses one of Kafka's own libraries. [`java`] fetches Apache Kafka's jars, and [`apache`] starts
+//! an Apache Kafka cluster.
 
 pub mod apache;
 pub mod java;
@@ -21,12 +21,12 @@ use tokio::time::timeout;
 
 use crate::cluster::{Broker, Cluster};
 
-/// The arguments of a broker that serves Kafka's clients, wherever there is a port.
+/// Broker arguments that enable a Kafka listener on any free port.
 pub const LISTEN: [&str; 2] = ["--kafka-listen", "127.0.0.1:0"];
-/// How long an answer may take that nothing holds up.
+/// Timeout for a response that the broker has no reason to delay.
 const PATIENCE: Duration = Duration::from_secs(30);
 
-/// Where a broker that was started with [`LISTEN`] serves Kafka's clients.
+/// Returns the Kafka address of a broker that was started with [`LISTEN`].
 pub fn address(broker: &Broker) -> Result<String> {
     let addresses = std::fs::read_to_string(broker.data_dir().join("addresses.json"))?;
     let addresses: Value = serde_json::from_str(&addresses)?;
@@ -34,19 +34,19 @@ pub fn address(broker: &Broker) -> Result<String> {
     Ok(address.context("a listener for Kafka's clients")?.to_owned())
 }
 
-/// Where all brokers that were started so serve Kafka's clients, with commas between them.
+/// Returns the Kafka addresses of all brokers, separated by commas.
 pub fn addresses(cluster: &Cluster) -> Result<String> {
     let addresses = cluster.brokers().iter().map(address);
     Ok(addresses.collect::<Result<Vec<_>>>()?.join(","))
 }
 
-/// A connection to one broker. Answers are read in the order in which they come.
+/// A connection to one broker. Responses are read in order of arrival.
 pub struct KafkaClient {
     io: TcpStream,
     asked: i32,
 }
 
-/// A request that was sent.
+/// A sent request that awaits its response.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Sent {
     number: i32,
@@ -54,14 +54,14 @@ pub struct Sent {
 }
 
 impl KafkaClient {
-    /// Connects, and says nothing yet.
+    /// Connects without sending anything.
     pub async fn connect(address: &str) -> Result<Self> {
         let io = TcpStream::connect(address).await?;
         io.set_nodelay(true)?;
         Ok(Self { io, asked: 0 })
     }
 
-    /// Asks, and waits for the answer.
+    /// Sends a request, and waits for its response.
     pub async fn ask<R: Request>(&mut self, version: i16, request: &R) -> Result<R::Response> {
         let sent = self.send(version, request).await?;
         self.answer::<R>(sent).await
@@ -88,12 +88,12 @@ impl KafkaClient {
         })
     }
 
-    /// Sends bytes that may be anything.
+    /// Sends arbitrary bytes.
     pub async fn send_raw(&mut self, bytes: &[u8]) -> Result<()> {
         Ok(self.io.write_all(bytes).await?)
     }
 
-    /// Reads the next answer, which has to be that of this request.
+    /// Reads the next response, which must belong to the request `sent`.
     pub async fn answer<R: Request>(&mut self, sent: Sent) -> Result<R::Response> {
         let api = ApiKey::try_from(R::KEY).ok().context("an API of Kafka")?;
         let mut frame = self
@@ -117,7 +117,8 @@ impl KafkaClient {
         Ok(answer)
     }
 
-    /// The next answer as it came, without its length; `None` if the broker closed the connection.
+    /// Returns the next raw response without its length prefix, or `None` if the broker closed the
+    /// connection.
     pub async fn next(&mut self) -> Result<Option<Bytes>> {
         timeout(PATIENCE, self.read())
             .await

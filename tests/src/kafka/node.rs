@@ -6,7 +6,7 @@ use anyhow::Result;
 
 use super::sources;
 
-/// A folder with the scripts of `clients/node` and their packages. npm runs again only when
+/// Returns a folder with the scripts of `clients/node` and their packages. npm runs again only if
 /// `package.json` has changed.
 pub async fn scripts() -> Result<PathBuf> {
     let folder = sources::folder()?.join("node");

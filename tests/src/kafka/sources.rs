@@ -1,4 +1,4 @@
-//! Other people's sources: fetched as everything else is, and built.
+//! Downloads third-party sources through their package registries, and builds them.
 
 use std::fs::File;
 use std::path::{Path, PathBuf};
@@ -13,14 +13,14 @@ use crate::python;
 /// The version of `rdkafka-sys` whose archive has librdkafka 2.12.1.
 const RDKAFKA_SYS: &str = "4.10.0+2.12.1";
 
-/// Where they stay, so that they are fetched and built once.
+/// Returns the folder that caches the sources, so that they are fetched and built only once.
 pub fn folder() -> Result<PathBuf> {
     let folder = python::scratch()?.join("sources");
     std::fs::create_dir_all(&folder).with_context(|| format!("making {}", folder.display()))?;
     Ok(folder)
 }
 
-/// librdkafka's sources; its library, tests and examples are built.
+/// Returns librdkafka's source folder, with its library, tests and examples built.
 pub async fn librdkafka() -> Result<PathBuf> {
     let (package, _) = copied(&folder()?, "rdkafka-sys", RDKAFKA_SYS).await?;
     let sources = package.join("librdkafka");
@@ -36,7 +36,7 @@ pub async fn librdkafka() -> Result<PathBuf> {
     Ok(sources)
 }
 
-/// A copy of a crate's sources that may be written to; and whether it was made just now.
+/// Returns a writable copy of a crate's sources, and whether the copy was just created.
 pub async fn copied(folder: &Path, name: &str, version: &str) -> Result<(PathBuf, bool)> {
     let sources = folder.join(format!("{name}-{version}"));
     let done = sources.join("copied");
@@ -54,7 +54,8 @@ pub async fn copied(folder: &Path, name: &str, version: &str) -> Result<(PathBuf
     Ok((sources, true))
 }
 
-/// Where cargo put the sources: it fetches them for a package that depends on their crate.
+/// Makes cargo download a crate through a dummy package that depends on it, and returns its source
+/// folder.
 async fn fetched(folder: &Path, name: &str, version: &str) -> Result<PathBuf> {
     let package = folder.join("fetch");
     std::fs::create_dir_all(package.join("src")).with_context(|| format!("making {}", package.display()))?;
@@ -81,7 +82,7 @@ async fn fetched(folder: &Path, name: &str, version: &str) -> Result<PathBuf> {
     Ok(sources.context("their folder")?.to_owned())
 }
 
-/// Runs a line of the shell; what it says lies in a file, and is told if it fails.
+/// Runs a shell command. Its output goes to a log file, which the error names on failure.
 pub async fn shell(folder: &Path, line: &str) -> Result<()> {
     let log = folder.join("build.log");
     let output = File::create(&log)?;

@@ -1,4 +1,4 @@
-//! A producer that numbers what it sends.
+//! A producer that numbers the records it sends.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use tokio::sync::Semaphore;
 use super::SharedLedger;
 use crate::flights::Flight;
 
-/// Most records whose acknowledgement is awaited at a time.
+/// Maximum number of unacknowledged records.
 const MAX_AWAITED: usize = 20_000;
 
 /// The header that numbers a record.
@@ -22,22 +22,22 @@ impl RowHeader {
     /// The name of the header.
     pub const NAME: &'static str = "row";
 
-    /// The number in a header's value.
+    /// Parses the row number from a header's value.
     pub fn parse(value: &[u8]) -> Result<u64> {
         Ok(std::str::from_utf8(value)?.parse()?)
     }
 }
 
-/// What to send.
+/// The definition of a load.
 pub struct Load {
     pub topic: String,
     /// The rows of one round.
     pub flights: Arc<Vec<Flight>>,
-    /// How many rounds.
+    /// Number of rounds.
     pub rounds: usize,
-    /// Over how long the whole is spread; zero for as fast as it goes.
+    /// Duration of the whole load; zero means as fast as possible.
     pub pace: Duration,
-    /// When a broker was killed, and the partitions it led.
+    /// The time at which a broker was killed, and the partitions that it led.
     pub disturbance: Arc<Mutex<Option<Disturbance>>>,
 }
 
@@ -45,20 +45,21 @@ pub struct Load {
 #[derive(Debug, Clone)]
 pub struct Disturbance {
     pub at: Instant,
-    /// What it led.
+    /// The partitions that the broker led.
     pub partitions: Vec<u32>,
 }
 
-/// The figures of a load that was sent in full.
+/// The results of a completed load.
 #[derive(Debug, Clone, Copy)]
 pub struct LoadReport {
     /// Records handed to the producer.
     pub produced: usize,
     /// Bytes of their keys and values.
     pub bytes: usize,
-    /// From the first send to the last acknowledgement.
+    /// Time from the first send to the last acknowledgement.
     pub elapsed: Duration,
-    /// From the disturbance until every partition concerned acknowledged a record sent after it.
+    /// Time from the disturbance until every affected partition acknowledged a record sent after
+    /// it.
     pub recovered_in: Option<Duration>,
 }
 
@@ -68,7 +69,7 @@ struct Recovery {
 }
 
 impl Load {
-    /// How many records it is.
+    /// Returns the total number of records.
     pub fn total(&self) -> usize {
         self.rounds * self.flights.len()
     }
@@ -112,7 +113,7 @@ impl Load {
                 bail!("a record was not acknowledged: {failure}");
             }
         }
-        // Every permit back means every delivery is known.
+        // Once all permits are back, every delivery has completed.
         let _all = room.acquire_many(MAX_AWAITED as u32).await?;
         let elapsed = began.elapsed();
         producer
@@ -132,7 +133,7 @@ impl Load {
     }
 
     async fn wait_for_turn(&self, began: Instant, row: usize, total: usize) {
-        // One look at the clock a hundred rows keeps the pace smooth enough.
+        // Checking the clock every hundred rows keeps the pace smooth enough.
         if self.pace.is_zero() || !row.is_multiple_of(100) {
             return;
         }

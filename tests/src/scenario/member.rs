@@ -1,4 +1,4 @@
-//! A member of a group that notes what it reads.
+//! A group member that enters the records it reads into a ledger.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -11,30 +11,30 @@ use tokio_util::sync::CancellationToken;
 
 use super::{RowHeader, SharedLedger};
 
-/// How often a member commits what it processed.
+/// Interval between a member's commits.
 const COMMIT_INTERVAL: Duration = Duration::from_millis(500);
-/// How long leaving may take.
+/// Timeout for leaving the group.
 const CLOSE: Duration = Duration::from_secs(20);
 
 /// A running member.
 pub struct Member {
-    /// Its name, for people.
+    /// The member's name, for messages.
     pub name: String,
     read: Arc<AtomicUsize>,
     stop: CancellationToken,
     task: JoinHandle<Result<()>>,
 }
 
-/// What a member did.
+/// The result of a member's run.
 #[derive(Debug, Clone)]
 pub struct MemberReport {
     pub name: String,
-    /// Records handed to it.
+    /// Number of records that the member received.
     pub read: usize,
 }
 
 impl Member {
-    /// Joins a group, and reads until it is told to leave.
+    /// Joins a group, and reads until `leave` is called.
     pub fn join(client: Client, group: &str, topic: &str, name: &str, ledger: SharedLedger) -> Self {
         let read = Arc::new(AtomicUsize::new(0));
         let stop = CancellationToken::new();
@@ -54,12 +54,12 @@ impl Member {
         }
     }
 
-    /// How many records it was handed so far.
+    /// Returns the number of records received so far.
     pub fn read(&self) -> usize {
         self.read.load(Ordering::Relaxed)
     }
 
-    /// Commits, leaves the group, and says what it did.
+    /// Commits, leaves the group, and returns the member's report.
     pub async fn leave(self) -> Result<MemberReport> {
         self.stop.cancel();
         self.task
@@ -96,8 +96,8 @@ impl Reading {
             tokio::select! {
                 () = self.stop.cancelled() => break,
                 _ = commit.tick() => {
-                    // A commit that fails is made good by the next one, or its records come again:
-                    // at least once.
+                    // After a failed commit, either the next commit covers its records or they are
+                    // redelivered (at-least-once).
                     if let Err(error) = consumer.commit().await && !error.is_retriable() {
                         return Err(error).context("committing");
                     }

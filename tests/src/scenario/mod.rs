@@ -1,5 +1,6 @@
-//! Loads that tests, the demo and the full-year run share: a producer of numbered flights, members
-//! of a group that read them, probes of every partition, and a run in which brokers go and come.
+//! Loads shared by the tests, the demo and the full-year run: a producer of numbered flights, group
+//! members that read them, probes of every partition, and a run during which brokers stop and
+//! restart.
 
 mod load;
 mod member;
@@ -35,5 +36,5 @@ pub async fn in_sync(client: &Client, topic: &str, replicas: u32, deadline: Dura
     .await
 }
 
-/// A ledger that producers and readers write together.
+/// A ledger that producers and readers share.
 pub type SharedLedger = Arc<Mutex<Ledger>>;

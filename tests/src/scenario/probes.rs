@@ -1,5 +1,5 @@
-//! A record every few milliseconds to every partition of a topic: how long each goes without an
-//! acknowledgement.
+//! Sends a record to every partition of a topic every few milliseconds, and measures how long each
+//! partition goes without an acknowledgement.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,7 +16,7 @@ use crate::cluster::READY;
 /// Time between two records of a partition.
 const PACE: Duration = Duration::from_millis(5);
 
-/// The producers, one a partition.
+/// The probe producers, one per partition.
 pub struct Probes {
     partitions: u32,
     acknowledged: Arc<Mutex<BTreeMap<u32, Acknowledged>>>,
@@ -26,11 +26,11 @@ pub struct Probes {
 
 #[derive(Debug)]
 struct Acknowledged {
-    /// When the newest record that is acknowledged was sent.
+    /// The send time of the newest acknowledged record.
     sent_at: Instant,
-    /// When the last acknowledgement came.
+    /// The time of the last acknowledgement.
     at: Instant,
-    /// The longest time between two of them.
+    /// The longest time between two acknowledgements.
     longest_wait: Duration,
 }
 
@@ -67,15 +67,15 @@ impl Probes {
         Ok(probes)
     }
 
-    /// Waits until every partition acknowledges what is sent from now on.
+    /// Waits until every partition has acknowledged a record sent from now on.
     pub async fn all_acknowledge(&self, deadline: Duration) -> Result<()> {
         let all: Vec<u32> = (0..self.partitions).collect();
         let since = Instant::now();
         self.acknowledged_since(&all, since, deadline).await.map(drop)
     }
 
-    /// Waits until each of these partitions has acknowledged a record sent after `since`. Says how
-    /// long that took.
+    /// Waits until each of these partitions has acknowledged a record sent after `since`. Returns
+    /// the time that took.
     pub async fn acknowledged_since(
         &self,
         partitions: &[u32],
@@ -98,13 +98,13 @@ impl Probes {
                 since.elapsed() < deadline,
                 "{open} partition(s) do not acknowledge within {deadline:?}"
             );
-            // Shorter than anything that is measured here.
+            // Poll faster than any interval that is measured here.
             tokio::time::sleep(Duration::from_millis(1)).await;
         }
     }
 
-    /// The longest that one of these partitions went without an acknowledgement since this was last
-    /// asked, until now.
+    /// Returns the longest time that one of these partitions went without an acknowledgement since
+    /// the last call.
     pub fn longest_wait(&self, partitions: &[u32]) -> Duration {
         let mut acknowledged = self.acknowledged.lock();
         let waits = partitions.iter().filter_map(|partition| {

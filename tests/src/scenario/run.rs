@@ -1,5 +1,5 @@
-//! A load on a cluster to which much happens meanwhile: in the end nothing acknowledged is lost,
-//! nothing is stored twice, and the replicas agree to the byte.
+//! A load on a cluster that is disrupted meanwhile. In the end no acknowledged record may be lost
+//! or duplicated, and the replicas must be byte-identical.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,14 +14,14 @@ use crate::cluster::{Broker, Cluster};
 use crate::ledger::Ledger;
 use crate::{flights, replicas, wait};
 
-/// How long the load may stand still, and how long replicas may take to catch up.
+/// Timeout for progress of the load, and for replicas to catch up.
 const PATIENCE: Duration = Duration::from_secs(90);
 
 /// A cluster of three brokers, and the load on it.
 pub struct Run {
     pub cluster: Cluster,
     pub client: Client,
-    /// How many records the load is.
+    /// Total number of records in the load.
     pub total: usize,
     ledger: SharedLedger,
     loading: JoinHandle<Result<LoadReport>>,
@@ -56,7 +56,7 @@ impl Run {
         })
     }
 
-    /// How many records are acknowledged so far.
+    /// Returns the number of records acknowledged so far.
     pub fn acknowledged(&self) -> usize {
         self.ledger.lock().rows_acknowledged()
     }
@@ -71,7 +71,7 @@ impl Run {
         .await
     }
 
-    /// The broker that leads the first partition.
+    /// Returns the leader of the first partition.
     pub async fn leader_of_first(&self) -> Result<u32> {
         let topic = self.client.admin().describe_topic(Self::TOPIC).await?;
         topic.partitions[0].leader.context("partition 0 has no leader")
@@ -82,8 +82,8 @@ impl Run {
         in_sync(&self.client, Self::TOPIC, 3, PATIENCE).await
     }
 
-    /// Waits for the load's end, reads everything, and holds it against what was acknowledged. Then
-    /// stops the brokers and compares their replicas.
+    /// Waits for the load to end, reads everything, and checks it against the acknowledgements.
+    /// Then stops the brokers and compares their replicas.
     pub async fn settle(mut self) -> Result<()> {
         let report = self.loading.await??;
         ensure!(report.produced == self.total, "{report:?}");

@@ -1,7 +1,6 @@
-//! A topic beside the one under load that changes all the while: its first records are deleted, it
-//! gets more partitions, it is deleted and restored, or deleted and made anew. After each change a
-//! reader finds every record that was acknowledged and not deleted, and none that is not of this
-//! topic.
+//! A second topic that changes constantly during the torture run: its first records are deleted, it
+//! gets more partitions, or it is deleted and then restored or recreated. After each change a
+//! reader must find every acknowledged record that was not deleted, and no record of another topic.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -23,20 +22,21 @@ use crate::{replicas, wait};
 
 const TOPIC: &str = "torture-changes";
 const FIRST_PARTITIONS: u32 = 2;
-/// A topic with as many gets no more.
+/// Maximum number of partitions of the topic.
 const MOST_PARTITIONS: u32 = 8;
-/// How many records are written between two changes.
+/// Number of records written between two changes.
 const RECORDS: u64 = 200;
-/// The least time between two changes.
+/// Minimum time between two changes.
 const PACE: Duration = Duration::from_secs(1);
-/// How long any one step is tried. Faults last for up to 12 s, and may follow upon each other.
+/// Time for which each step is retried. Faults last up to 12 s, and may follow one another.
 const PATIENCE: Duration = Duration::from_mins(2);
-/// A deletion that takes less was answered by the first attempt.
+/// A deletion that is faster than this succeeded on its first attempt.
 const AT_ONCE: Duration = Duration::from_secs(2);
-/// How many deleted topics are looked for on the disks: the last ones, as others are gone longer.
+/// Number of most recently deleted topics to look for on the disks. Older ones have had more time
+/// to be removed.
 const LOOKED_FOR: usize = 10;
 
-/// What is done to the topic.
+/// A change to the topic.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Change {
     DeleteRecords,
@@ -63,13 +63,13 @@ impl Change {
     }
 }
 
-/// Changes the topic until it is told to stop.
+/// Changes the topic until it is stopped.
 pub struct Changes {
     task: JoinHandle<Result<Operator>>,
 }
 
 impl Changes {
-    /// Creates the topic and begins.
+    /// Creates the topic and starts changing it.
     pub async fn start(client: &Client, seed: u64, stop: &CancellationToken) -> Result<Self> {
         let created = client.admin().create_topic(new_topic()).await?;
         let operator = Operator {
@@ -83,12 +83,12 @@ impl Changes {
             counts: BTreeMap::new(),
         };
         let stop = stop.clone();
-        // The compiler cannot tell that `wait::until` may move between threads.
+        // The compiler cannot prove that the future of `wait::until` is `Send`.
         let task = spawn_blocking(move || Handle::current().block_on(operator.run(stop)));
         Ok(Self { task })
     }
 
-    /// Waits until something is wrong.
+    /// Waits until the task fails, and returns the error.
     pub async fn failed(&mut self) -> Error {
         match (&mut self.task).await {
             Ok(Err(error)) => error,
@@ -97,8 +97,8 @@ impl Changes {
         }
     }
 
-    /// Waits until it has stopped, its replicas are in sync, and no broker has anything of the
-    /// topics that were deleted. Says how often each change was made.
+    /// Waits until the task has stopped, the topic's replicas are in sync, and no broker has data
+    /// of the deleted topics. Returns how often each change was made.
     pub async fn settle(&mut self, data_dirs: &[&Path]) -> Result<Vec<(&'static str, usize)>> {
         let operator = (&mut self.task).await??;
         in_sync(&operator.client, TOPIC, BROKERS, PATIENCE).await?;
@@ -129,9 +129,9 @@ struct Operator {
     topic: TopicId,
     partitions: u32,
     expected: Expected,
-    /// Of the next record. No two records have the same one, whatever their topics.
+    /// The number of the next record. Numbers are unique across all topics.
     next_number: u64,
-    /// Topics that had the name before, and are gone for good.
+    /// Earlier topics of this name, which were deleted permanently.
     deleted: Vec<TopicId>,
     counts: BTreeMap<Change, usize>,
 }
@@ -187,7 +187,7 @@ impl Operator {
         Ok(())
     }
 
-    /// Everything in the topic is as expected.
+    /// Reads the whole topic, and checks it against the expected records.
     async fn look(&self) -> Result<()> {
         let (mut consumer, ends) = wait::until("a reader", PATIENCE, async || {
             let consumer = self.reader().await?;
@@ -232,7 +232,7 @@ impl Operator {
         }
         let admin = self.client.admin();
         wait::until("another partition", PATIENCE, async || {
-            // The answer to an attempt that succeeded may be lost.
+            // The response to a successful attempt may be lost.
             let added = admin.add_partitions(TOPIC, wanted).await;
             let found = admin.describe_topic(TOPIC).await?;
             ensure!(found.topic_id == self.topic, "an earlier topic is described");
@@ -264,14 +264,15 @@ impl Operator {
         })
         .await?;
         if began.elapsed() >= AT_ONCE {
-            // An attempt may still be on its way to the metadata leader, over a link that is cut.
-            // It would delete the restored topic again.
+            // An earlier attempt may still be in flight to the metadata leader over a cut link, and
+            // would delete the restored topic again.
             return self.make_anew().await;
         }
         wait::until("the topic to be restored", PATIENCE, async || {
             if let Err(error) = admin.restore_topic(self.topic, None).await {
-                // The answer to an attempt that succeeded may be lost. This client knows of the
-                // deletion and asks anew, so there is a topic to read only if it did.
+                // The response to a successful attempt may be lost. This client knows of the
+                // deletion and refreshes its metadata, so a reader can be built only if the restore
+                // succeeded.
                 self.reader().await.context(error)?;
             }
             Ok(())
@@ -290,7 +291,7 @@ impl Operator {
             if let Ok(created) = created {
                 return created.topic_id.context("a created topic has an id");
             }
-            // The answer to an attempt that succeeded may be lost.
+            // The response to a successful attempt may be lost.
             let found = admin.describe_topic(TOPIC).await?.topic_id;
             let is_new = found != old && !self.deleted.contains(&found);
             ensure!(is_new, "{deleted:?}, {created:?}");

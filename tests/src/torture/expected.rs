@@ -1,4 +1,5 @@
-//! What a reader must find in a topic whose first records are deleted now and then.
+//! The records that a reader must find in a topic whose first records are deleted from time to
+//! time.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
@@ -14,22 +15,23 @@ pub struct Expected {
     acknowledged: BTreeMap<Place, u64>,
     /// Numbers of records that may be stored.
     unknown: BTreeSet<u64>,
-    /// Where partitions begin whose first records were deleted.
+    /// Log start offsets of the partitions whose first records were deleted.
     starts: BTreeMap<u32, u64>,
 }
 
 impl Expected {
-    /// A record is stored there.
+    /// Notes that a record was acknowledged at `place`.
     pub fn acknowledged(&mut self, place: Place, number: u64) {
         self.acknowledged.insert(place, number);
     }
 
-    /// A record may be stored.
+    /// Notes that a record may or may not be stored.
     pub fn unknown(&mut self, number: u64) {
         self.unknown.insert(number);
     }
 
-    /// Up to where records of a partition may be deleted: from its first to behind its last.
+    /// Returns the valid offsets for deleting records: from the partition's start to just after its
+    /// last record.
     pub fn bounds(&self, partition: u32) -> RangeInclusive<u64> {
         let start = self.start(partition);
         let last = self
@@ -39,8 +41,8 @@ impl Expected {
         start..=last.map_or(start, |((_, offset), _)| offset + 1)
     }
 
-    /// Records below `to` were to be deleted, and the partition begins at `start` now: exactly
-    /// there, also inside a batch.
+    /// Notes a deletion of the records below `to`, after which the partition starts at `start`.
+    /// Fails unless the start is exact, even inside a batch.
     pub fn deleted(&mut self, partition: u32, start: u64, to: u64) -> Result<()> {
         let before = self.start(partition);
         ensure!(
@@ -51,7 +53,7 @@ impl Expected {
         Ok(())
     }
 
-    /// Fails unless these are its records, all of them.
+    /// Fails unless `found` holds exactly the expected records.
     pub fn check(&self, found: &BTreeMap<Place, u64>) -> Result<()> {
         for (place, number) in found {
             let (partition, offset) = place;

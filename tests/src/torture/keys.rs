@@ -1,8 +1,8 @@
-//! A compacted topic beside the one under load: whatever happened on the way, a reader finds the
-//! last value of each key, and none of a key that was deleted.
+//! A compacted topic that is written during the torture run. Whatever faults occur, a reader must
+//! find the last value of each key, and no value for a deleted key.
 //!
-//! Most keys are written for a while and then left alone, one after the other: what a fault takes
-//! from them later, no newer record hides.
+//! Most keys are written for a while and then left alone, one after another. If a later fault loses
+//! their data, no newer record hides the loss.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,19 +21,19 @@ const TOPIC: &str = "torture-keys";
 const KEYS: usize = 50;
 /// Every seventh record of a key has no value, and so deletes it.
 const DELETED_EVERY: u64 = 7;
-/// Every tenth key is written until the end; the others rest at some time.
+/// Every tenth key is written until the end; the others stop at some point.
 const NEVER_RESTS: usize = 10;
 /// Time between two records of a key.
 const PACE: Duration = Duration::from_millis(250);
-/// How long sending a record is retried, and how long reading may wait for the next one.
+/// Timeout for sending a record, and for receiving the next one.
 const PATIENCE: Duration = Duration::from_mins(1);
 
-/// The fates of a key's records, which are numbered from 1 on.
+/// The send outcomes of one key's records, which are numbered from 1.
 #[derive(Debug, Clone, Default)]
 struct Fates {
     sent: u64,
     acknowledged: u64,
-    /// Those may be stored, or may be yet.
+    /// Records that may have been stored, or may still be stored later.
     unknown: Vec<u64>,
 }
 
@@ -46,14 +46,15 @@ impl Fates {
         }
     }
 
-    /// Whether a reader may be left with this value of the key, or with none.
+    /// Returns true if `found` is a valid final value of the key. `None` means that the key has no
+    /// value.
     fn allow(&self, found: Option<u64>) -> bool {
         let last = (self.acknowledged..=self.sent).chain(self.unknown.iter().copied());
         last.map(value_of).any(|value| value == found)
     }
 }
 
-/// The number of a key's last record. Half of them delete their keys.
+/// Returns the number of a key's last record. For half of the keys, that record is a tombstone.
 fn last_of(key: usize) -> u64 {
     if key.is_multiple_of(NEVER_RESTS) {
         return u64::MAX;
@@ -62,12 +63,13 @@ fn last_of(key: usize) -> u64 {
     rounds + u64::from(key.is_multiple_of(2))
 }
 
-/// A record's value; `None` if it deletes its key. Before the first record there is none either.
+/// Returns a record's value, or `None` for a tombstone. Number 0, before the first record, also
+/// gives `None`.
 fn value_of(number: u64) -> Option<u64> {
     (!number.is_multiple_of(DELETED_EVERY)).then_some(number)
 }
 
-/// Writes to the topic until it is told to stop.
+/// Writes to the topic until it is stopped.
 pub struct Keys {
     /// The topic's id.
     pub topic: TopicId,
@@ -76,7 +78,7 @@ pub struct Keys {
 }
 
 impl Keys {
-    /// Creates the topic and begins.
+    /// Creates the topic and starts writing.
     pub async fn start(client: &Client, stop: &CancellationToken) -> Result<Self> {
         let topic = NewTopic::new(TOPIC)
             .partitions(1)
@@ -94,8 +96,8 @@ impl Keys {
         })
     }
 
-    /// Waits until it has stopped, and reads what is left of each key. Says how many records were
-    /// acknowledged.
+    /// Waits until the writer has stopped, and checks each key's final value. Returns the number of
+    /// acknowledged records.
     pub async fn check(&mut self, client: &Client) -> Result<u64> {
         (&mut self.task).await??;
         let found = read(client).await?;
@@ -128,7 +130,7 @@ async fn write(client: Client, fates: Arc<Mutex<Vec<Fates>>>, stop: Cancellation
     Ok(())
 }
 
-/// Sends the next record of a key. Says whether it is stored.
+/// Sends the next record of a key. Returns true if it was acknowledged.
 async fn send(producer: &Producer, key: usize, fates: &Mutex<Vec<Fates>>) -> bool {
     let number = {
         let fates = &mut fates.lock()[key];
@@ -145,7 +147,7 @@ async fn send(producer: &Producer, key: usize, fates: &Mutex<Vec<Fates>>) -> boo
     is_stored
 }
 
-/// The last value of each key.
+/// Reads the last value of each key.
 async fn read(client: &Client) -> Result<BTreeMap<usize, u64>> {
     let mut consumer = client.consumer().topic(TOPIC, OffsetAt::Earliest).build().await?;
     let ends = consumer.end_offsets().await?;

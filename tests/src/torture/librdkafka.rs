@@ -1,5 +1,6 @@
-//! librdkafka beside Tidelog's own client: the C client on which those of Python, Go, Node and .NET
-//! are built. It works in processes that tell what happens (`clients/kafka/recorded.py`).
+//! Runs librdkafka alongside Tidelog's own client. It is the C client underlying those of Python,
+//! Go, Node and .NET. It runs in child processes that report their events
+//! (`clients/kafka/recorded.py`).
 
 use std::path::PathBuf;
 use std::process::Stdio;
@@ -12,24 +13,24 @@ use super::TOPIC;
 use crate::cluster::Cluster;
 use crate::{kafka, python};
 
-/// Starts such processes.
+/// Starts librdkafka processes.
 #[derive(Debug, Clone)]
 pub struct Librdkafka {
     python: PathBuf,
     brokers: String,
 }
 
-/// What a process is told.
+/// The standard input of a librdkafka process.
 pub struct Told(ChildStdin);
 
-/// What a process tells. Dropping this kills it.
+/// The standard output of a librdkafka process. Dropping this kills the process.
 pub struct Tells {
     lines: Lines<BufReader<ChildStdout>>,
     process: Child,
 }
 
 impl Librdkafka {
-    /// For a cluster that runs and serves Kafka's clients.
+    /// Creates a launcher for a running cluster with Kafka listeners.
     pub fn with(cluster: &Cluster) -> Result<Self> {
         Ok(Self {
             python: python::with_kafka_libraries(&python::scratch()?, "requirements.txt")?,
@@ -37,7 +38,7 @@ impl Librdkafka {
         })
     }
 
-    /// Starts one that sends, reads or joins.
+    /// Starts a process in the given role: `send`, `read` or `join`.
     pub fn start(&self, role: &str, words: &[String]) -> Result<(Told, Tells)> {
         let mut process = Command::new(&self.python)
             .arg(python::kafka_programs().join("recorded.py"))
@@ -55,7 +56,7 @@ impl Librdkafka {
 }
 
 impl Told {
-    /// Tells it something.
+    /// Sends one line to the process.
     pub async fn tell(&mut self, line: &str) -> Result<()> {
         let line = format!("{line}\n");
         let written = self.0.write_all(line.as_bytes()).await;
@@ -64,8 +65,8 @@ impl Told {
 }
 
 impl Tells {
-    /// The next line; `None` when it has ended in order. An error is one that it wrote to standard
-    /// error.
+    /// Returns the next line, or `None` after a clean exit. If the process fails, the reason is on
+    /// standard error.
     pub async fn next(&mut self) -> Result<Option<String>> {
         let line = self.lines.next_line().await?;
         if line.is_none() {
@@ -79,7 +80,7 @@ impl Tells {
     }
 }
 
-/// The numbers of a line.
+/// Parses a line of `N` numbers.
 pub fn numbers<const N: usize>(line: &str) -> Result<[u64; N]> {
     let numbers = line.split(' ').map(str::parse).collect::<Result<Vec<u64>, _>>();
     let numbers = numbers.ok().and_then(|numbers| numbers.try_into().ok());

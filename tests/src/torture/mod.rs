@@ -1,19 +1,21 @@
-//! A cluster of real processes under a load and a nemesis, judged by the checker of
+//! A cluster of real processes under a load and a nemesis, verified by the checker of
 //! `tidelog-history`.
 //!
-//! 1. Three brokers start behind [`crate::links`]: proxies through which brokers reach each other,
-//!    so that each way between two of them can be cut.
-//! 2. [`senders`], [`readers`] and [`members`] of a group work, with Tidelog's own client and with
-//!    [`librdkafka`], and tell every send, acknowledgement, record, assignment and commit to the
-//!    [`recorder`], which shows each event to the checker at once.
-//!    Beside them a compacted topic is written to, which has only its [`keys`] to lose. A third
-//!    topic [`changes`]: it is trimmed, grown, deleted, restored and made anew.
-//! 3. The [`nemesis`] kills, pauses, cuts off and stops brokers, fills the disk of one of them,
-//!    has their disks hang, and rolls the metadata leader's disk back, one fault after another.
-//! 4. [`settle`] heals everything, waits until the cluster lives, reads every partition to its end,
-//!    lets the group finish, and compares the replicas byte by byte.
+//! 1. Three brokers start behind [`crate::links`]: proxies between the brokers, which can cut each
+//!    direction separately.
+//! 2. [`senders`], [`readers`] and group [`members`] generate load with Tidelog's own client and
+//!    with [`librdkafka`]. They report every send, acknowledgement, record, assignment and commit
+//!    to the [`recorder`], which passes each event to the checker at once. A second, compacted
+//!    topic is checked for the last values of its [`keys`]. A third topic [`changes`]: it is
+//!    trimmed, extended, deleted, restored and recreated.
+//! 3. The [`nemesis`] injects one fault after another. It kills, pauses, isolates and stops
+//!    brokers, fills one broker's disk, makes disks hang, and rolls back the metadata leader's
+//!    disk.
+//! 4. [`settle`] heals all faults, waits until the cluster recovers, reads every partition to its
+//!    end, lets the group finish, and compares the replicas byte by byte.
 //!
-//! What no client can see (ISR, high watermarks, epochs) is the simulation's matter.
+//! State that clients cannot see (ISR, high watermarks, epochs) is checked by the simulation
+//! instead.
 
 pub mod changes;
 pub mod expected;
@@ -52,33 +54,33 @@ use senders::Senders;
 
 /// The topic under load.
 pub const TOPIC: &str = "torture";
-/// How many partitions it has.
+/// Number of partitions of the topic under load.
 pub const PARTITIONS: u32 = 4;
-/// How many brokers there are.
+/// Number of brokers.
 pub const BROKERS: u32 = 3;
 
-/// What to do.
+/// The parameters of a torture run.
 #[derive(Debug, Clone, Copy)]
 pub struct Plan {
-    /// How long faults go on.
+    /// Duration of the fault phase.
     pub faults_for: Duration,
-    /// What the nemesis' choices and the load's are drawn from. The processes' own timing is not: a
-    /// seed chooses the faults, and does not replay a run.
+    /// Seed for the random choices of the nemesis and the load. It does not control process timing,
+    /// so it chooses the faults but does not replay a run.
     pub seed: u64,
-    /// Whether the brokers' data and logs are left where they are.
+    /// True to keep the brokers' data and logs.
     pub keep: bool,
-    /// The one kind of fault that strikes; `None` for all kinds.
+    /// The only kind of fault to inject; `None` for all kinds.
     pub only: Option<Fault>,
 }
 
-/// The clients that make the load.
+/// The clients that generate the load.
 #[derive(Debug, Clone)]
 pub struct Clients {
     pub tidelog: Client,
     pub librdkafka: Librdkafka,
 }
 
-/// One of [`Clients`].
+/// Identifies one of the [`Clients`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Kind {
     Tidelog,
@@ -91,13 +93,13 @@ pub type ByKind = BTreeMap<Kind, usize>;
 /// The topic under load, by name and by id.
 #[derive(Debug, Clone)]
 pub struct Topic {
-    /// Its partitions as clients name them.
+    /// The topic's partitions, by topic name.
     pub partitions: Vec<TopicPartition>,
     id: tidelog_types::TopicId,
 }
 
 impl Topic {
-    /// A partition as histories name it.
+    /// Returns a partition by topic id, as used in histories.
     pub fn named(&self, partition: u32) -> TopicIdPartition {
         TopicIdPartition {
             topic_id: self.id,
@@ -105,7 +107,7 @@ impl Topic {
         }
     }
 
-    /// All of them as histories name them.
+    /// Returns all partitions by topic id.
     pub fn all_named(&self) -> Vec<TopicIdPartition> {
         (0..PARTITIONS).map(|number| self.named(number)).collect()
     }
@@ -116,24 +118,25 @@ impl Topic {
 pub struct Report {
     /// Faults by kind.
     pub faults: Vec<(&'static str, usize)>,
-    /// Events that the checker saw.
+    /// Number of events that the checker saw.
     pub events: usize,
     pub acknowledged: ByKind,
     /// Records whose sender does not know whether they were stored.
     pub unknown: usize,
-    /// Records handed to the group, as often as they were.
+    /// Records delivered to the group, including redeliveries.
     pub delivered: ByKind,
     /// Acknowledged records of the compacted topic.
     pub keyed: u64,
-    /// Changes of the topic that changes all the while, by kind.
+    /// Number of changes to the constantly changing topic, by kind.
     pub changes: Vec<(&'static str, usize)>,
-    /// The longest that a partition took to acknowledge a record sent after a fault was healed.
+    /// The longest time that a partition took to acknowledge a record sent after a fault was
+    /// healed.
     pub slowest_recovery: Duration,
-    /// Batches of which the replicas' bytes were compared.
+    /// Number of batches that were compared across replicas.
     pub batches_compared: usize,
 }
 
-/// Runs it all. If an invariant is violated, the error shows the events around it.
+/// Runs the torture test. If an invariant is violated, the error shows the surrounding events.
 pub async fn run(plan: Plan) -> Result<Report> {
     let prepare = |cluster: &mut Cluster| {
         (1..=BROKERS).try_for_each(|id| cluster.broker(id).serve_kafka())?;

@@ -1,5 +1,5 @@
-//! Strikes the brokers with one fault after another. Each is healed before the next, except for a
-//! few that overlap.
+//! Injects one fault after another into the brokers. Each is healed before the next, though a few
+//! kinds combine two faults.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -20,26 +20,26 @@ use crate::disks::SlowDisks;
 use crate::links::{Links, Way};
 use crate::small_disk::SmallDisk;
 
-/// How long a broker is away or cut off, milliseconds: from less than its session's length (6 s) to
-/// well above.
+/// Duration of a fault in milliseconds, from below a broker's session timeout (6 s) to well above
+/// it.
 const AWAY_MS: std::ops::Range<u64> = 300..12_000;
-/// How long it is calm after a fault, milliseconds.
+/// Duration of the calm after a fault, in milliseconds.
 const CALM_MS: std::ops::Range<u64> = 500..5_000;
 
-/// The broker whose disk may run full.
+/// The id of the broker whose disk can be filled.
 const SMALL: u32 = 1;
-/// Its disk: a filesystem in memory, of which only what is written counts.
+/// Size of that broker's in-memory disk. Only written data uses memory.
 const SMALL_DISK_MIB: u32 = 6 * 1024;
-/// Its reserve. Below it clients' records are refused, below half of it they are not copied, and
-/// then commits are refused.
+/// That broker's disk reserve. With less free space it refuses clients' records. Below half of the
+/// reserve it stops replicating them, and with even less it refuses commits.
 const RESERVE_MIB: u64 = 512;
 /// The free space of a filled disk: enough for the broker to go on running.
 const LEFT_BYTES: std::ops::Range<u64> = 100 * MIB..500 * MIB;
 const MIB: u64 = 1024 * 1024;
-/// How much longer a sync of a slow disk takes.
+/// Extra delay of each sync on a slow disk.
 const SLOW_SYNC: Duration = Duration::from_millis(150);
 
-/// Puts the data of one broker on a disk that may run full.
+/// Puts one broker's data on a disk that can be filled.
 pub fn give_a_small_disk(cluster: &mut Cluster) -> Result<SmallDisk> {
     let broker = cluster.broker(SMALL);
     broker.set_env("TIDELOG__BROKER__RESERVE", format!("{RESERVE_MIB}MiB"));
@@ -59,25 +59,25 @@ pub enum Fault {
     RollBack,
     /// SIGSTOP, then SIGCONT.
     Pause,
-    /// An orderly stop.
+    /// A graceful stop.
     Stop,
-    /// One way between two brokers.
+    /// Cuts one direction between two brokers.
     CutOneWay,
-    /// Both ways between two brokers.
+    /// Cuts both directions between two brokers.
     CutBothWays,
-    /// Everything to and from one broker.
+    /// Cuts all traffic to and from one broker.
     Isolate,
-    /// Everything to one broker, which still speaks.
+    /// Cuts all traffic to one broker, which can still send.
     Deafen,
-    /// Every connection that others open to one broker, which opens its own.
+    /// Cuts every connection that others open to one broker; its own connections work.
     CutInbound,
     /// A pause of one broker while another is killed.
     PauseAndKill,
-    /// The disk of one broker, up to somewhere in its reserve.
+    /// Fills one broker's disk to a random point within its reserve.
     FillDisk,
-    /// No sync of one broker returns.
+    /// All syncs of one broker hang.
     HangDisk,
-    /// Each sync of one broker takes a while.
+    /// Each sync of one broker is delayed.
     SlowDisk,
 }
 
@@ -120,7 +120,7 @@ impl Fault {
         }
     }
 
-    /// Draws by weight, but none strikes twice before each has struck once.
+    /// Picks a fault by weight, but repeats none until each has been used once.
     fn draw(struck: &BTreeMap<Self, usize>, random: &mut StdRng) -> Self {
         let mut choices = Self::ALL.to_vec();
         if struck.len() < choices.len() {
@@ -138,9 +138,9 @@ impl Fault {
     }
 }
 
-/// Strikes a cluster.
+/// Injects faults into a cluster.
 pub struct Nemesis {
-    // Before the cluster, which can only then remove its folders.
+    // Must be dropped before the cluster, which can remove its folders only after the unmount.
     disk: SmallDisk,
     cluster: Cluster,
     links: Links,
@@ -150,8 +150,8 @@ pub struct Nemesis {
 }
 
 impl Nemesis {
-    /// For a cluster behind these links, one broker of which may run out of disk, and all of which
-    /// may wait for theirs.
+    /// Creates a nemesis for a cluster behind `links`. `disk` is one broker's small disk, and
+    /// `syncs` controls the syncs of all brokers.
     pub fn new(
         cluster: Cluster,
         links: Links,
@@ -168,7 +168,7 @@ impl Nemesis {
         }
     }
 
-    /// One fault, its healing, and a little calm. The fault is drawn unless `only` names it.
+    /// Injects one fault, heals it, and waits briefly. The fault is random unless `only` names it.
     pub async fn strike(&mut self, client: &Client, only: Option<Fault>, random: &mut StdRng) -> Result<()> {
         let fault = only.unwrap_or_else(|| Fault::draw(&self.counts, random));
         *self.counts.entry(fault).or_default() += 1;
@@ -236,7 +236,7 @@ impl Nemesis {
                 self.cluster.broker(one).signal(Signal::STOP)?;
                 self.kill(&[other])
             }
-            // It was filled before this, to a mark that was drawn.
+            // The disk was already filled to a random level before this call.
             Fault::FillDisk => Ok(()),
             Fault::HangDisk => self.syncs.hang(self.cluster.broker(one)),
             Fault::SlowDisk => self.syncs.slow_down(self.cluster.broker(one), SLOW_SYNC),
@@ -255,7 +255,7 @@ impl Nemesis {
         Ok(())
     }
 
-    /// Everything runs and hears each other again. A broker that does not come up is an error.
+    /// Heals all faults, and restarts stopped brokers. Fails if a broker does not come up.
     pub async fn heal(&mut self) -> Result<()> {
         self.links.mend();
         self.disk.make_room()?;
@@ -271,7 +271,7 @@ impl Nemesis {
         self.cluster.wait_ready(READY).await
     }
 
-    /// How often each kind of fault struck.
+    /// Returns how often each kind of fault was injected.
     pub fn counts(&self) -> Vec<(&'static str, usize)> {
         self.counts
             .iter()
@@ -279,12 +279,12 @@ impl Nemesis {
             .collect()
     }
 
-    /// The cluster that is tormented.
+    /// Returns the cluster under test.
     pub fn cluster(&mut self) -> &mut Cluster {
         &mut self.cluster
     }
 
-    /// Leaves data and logs where they are, and says where.
+    /// Keeps the data and logs, and returns their folder.
     pub fn keep(&mut self) -> PathBuf {
         self.disk.keep();
         self.cluster.keep()

@@ -1,5 +1,5 @@
-//! Readers without a group, of Tidelog's own client and of librdkafka: they ask where the log ends,
-//! begin anywhere, read on for a while, and begin anew elsewhere.
+//! Readers without a group, using Tidelog's own client or librdkafka. Each queries the log ends,
+//! starts at a random offset, reads for a while, and restarts elsewhere.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -19,18 +19,18 @@ use super::recorder::Recorder;
 use super::senders::{EPOCH, number_of};
 use super::{Clients, Kind, PARTITIONS, Topic};
 
-/// The clients of the readers that there are at a time.
+/// The client of each concurrent reader.
 const READERS: [Kind; 2] = [Kind::Tidelog, Kind::Librdkafka];
-/// How long one reads before it begins anew.
+/// Time for which a reader runs before it restarts, in seconds.
 const LIFE: std::ops::Range<u64> = 2..15;
 
-/// The readers at work.
+/// The running readers.
 pub struct Readers {
     tasks: JoinSet<Result<()>>,
 }
 
 impl Readers {
-    /// Starts them; they read until `stop`.
+    /// Starts the readers, which run until `stop` is cancelled.
     pub fn start(
         clients: &Clients,
         topic: &Topic,
@@ -53,7 +53,7 @@ impl Readers {
         Self { tasks }
     }
 
-    /// Waits for their end, after they were told to stop.
+    /// Waits for the readers to end after `stop` was cancelled.
     pub async fn done(&mut self) -> Result<()> {
         while let Some(done) = self.tasks.join_next().await {
             done??;
@@ -68,7 +68,7 @@ struct Reading {
     topic: Topic,
     recorder: Recorder,
     random: StdRng,
-    /// How far each partition was read.
+    /// The highest offset read in each partition.
     furthest: BTreeMap<u32, u64>,
 }
 
@@ -93,9 +93,9 @@ impl Reading {
         Ok(())
     }
 
-    /// Asks where the partitions end. The client carries the newest epoch that it knows, and all
-    /// senders are of the same client: whatever was acknowledged before, in any epoch, must be
-    /// before the end. No answer within the client's timeout is none.
+    /// Queries and records the partitions' end offsets. Tidelog's senders share this client, and it
+    /// sends the newest epoch that it knows. So every record acknowledged to it earlier, in any
+    /// epoch, must lie before the end. A query that times out records no response.
     async fn ask_ends(&self) {
         for partition in &self.topic.partitions {
             let request = self.recorder.ask(|request| What::EndAsked {
@@ -116,8 +116,8 @@ impl Reading {
         }
     }
 
-    /// Reads from somewhere on, until an error. That a leader is away is no error of a consumer: it
-    /// waits.
+    /// Reads from random offsets until an error occurs. An unavailable leader is not an error: the
+    /// consumer waits.
     async fn read(&mut self, reader: Reader) -> Result<()> {
         let mut next = BTreeMap::new();
         for partition in 0..PARTITIONS {
@@ -166,12 +166,12 @@ impl Reading {
 
 enum Source {
     Tidelog(Consumer),
-    /// It reads as long as somebody could tell it something.
+    /// The process reads for as long as its standard input is open.
     Librdkafka(Box<(Told, Tells)>),
 }
 
 impl Source {
-    /// The next record: its partition, offset and number.
+    /// Returns the next record's partition, offset and number.
     async fn next(&mut self) -> Result<(u32, u64, Value)> {
         match self {
             Self::Tidelog(consumer) => {

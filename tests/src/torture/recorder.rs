@@ -1,4 +1,4 @@
-//! Records what happens, in one order, and shows it to the checker at once.
+//! Records events in one total order, and passes each to the checker at once.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -9,10 +9,10 @@ use tidelog_history::event::Request;
 use tidelog_history::{Checker, Event, What};
 use tokio::sync::watch;
 
-/// How many of the newest events are kept for a message.
+/// Number of recent events kept for error messages.
 const KEPT: usize = 60;
 
-/// Takes events. Cheap to clone.
+/// Collects the events of a run. Cheap to clone.
 #[derive(Clone)]
 pub struct Recorder(Arc<Inner>);
 
@@ -36,7 +36,7 @@ impl Default for Recorder {
 }
 
 impl Recorder {
-    /// An empty history that begins now.
+    /// Creates an empty history that starts now.
     pub fn new() -> Self {
         let state = State {
             checker: Checker::new(),
@@ -51,12 +51,12 @@ impl Recorder {
         }))
     }
 
-    /// Takes an event.
+    /// Records an event.
     pub fn note(&self, what: What) {
         self.take(&mut self.0.state.lock(), what);
     }
 
-    /// Takes the event that a request is sent, which its answer will name.
+    /// Records the start of a request. Returns the id by which its response refers to it.
     pub fn ask(&self, what: impl FnOnce(Request) -> What) -> Request {
         let mut state = self.0.state.lock();
         state.next_request += 1;
@@ -65,24 +65,25 @@ impl Recorder {
         request
     }
 
-    /// How many events there were.
+    /// Returns the number of events so far.
     pub fn count(&self) -> usize {
         self.0.state.lock().count
     }
 
-    /// Waits until an invariant is violated, and tells which and how. Never answers in a good run.
+    /// Waits until an invariant is violated, and returns a description. Never resolves in a correct
+    /// run.
     pub async fn violated(&self) -> String {
         let mut violation = self.0.violation.subscribe();
         let seen = violation.wait_for(Option::is_some).await;
         seen.ok().and_then(|seen| seen.clone()).unwrap_or_default()
     }
 
-    /// The violation there was, if any.
+    /// Returns the first violation, if any.
     pub fn violation(&self) -> Option<String> {
         self.0.violation.borrow().clone()
     }
 
-    /// The history is at its end: what holds only at the end is looked at.
+    /// Ends the history, and checks the invariants that hold only at the end.
     pub fn finish(&self) {
         let mut state = self.0.state.lock();
         if let Err(violation) = state.checker.finish() {

@@ -1,8 +1,8 @@
-//! A metadata leader whose metadata folder goes back to an earlier state while all brokers are
-//! down. The other voters hold what it forgot, so nothing may be lost.
+//! Rolls the metadata leader's metadata folder back to an earlier state while all brokers are down.
+//! The other voters still have the newer entries, so nothing may be lost.
 //!
-//! Its partition logs stay as they are: the guarantees on records assume that a replica keeps what
-//! it synced.
+//! Its partition logs are not touched, because the guarantees for records assume that a replica
+//! keeps what it synced.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -26,7 +26,7 @@ pub(super) struct Rollback {
 }
 
 impl Rollback {
-    /// Takes the snapshot, then commits a change that it lacks.
+    /// Takes the snapshot, then commits a change that the snapshot lacks.
     pub(super) async fn prepare(cluster: &mut Cluster, client: &Client) -> Result<Self> {
         let admin = client.admin();
         let leader = wait::until("a metadata leader", READY, async || {
@@ -45,7 +45,7 @@ impl Rollback {
         wait::until("every thread to stop", READY, async || check_stopped(pid)).await?;
         copy(&rollback.folder, &rollback.snapshot.path().join("metadata"))?;
         broker.signal(Signal::CONT)?;
-        // A broker may still be fenced after the fault before.
+        // A broker may still be fenced after the previous fault.
         wait::until("a new topic", READY, async || {
             if admin.describe_topic(&rollback.witness).await.is_err() {
                 let topic = NewTopic::new(&rollback.witness).partitions(1);
@@ -57,13 +57,13 @@ impl Rollback {
         Ok(rollback)
     }
 
-    /// Puts the snapshot in the folder's place. The broker must be down.
+    /// Replaces the folder with the snapshot. The broker must be down.
     pub(super) fn restore(&self) -> Result<()> {
         std::fs::remove_dir_all(&self.folder)?;
         copy(&self.snapshot.path().join("metadata"), &self.folder)
     }
 
-    /// Checks, once the brokers run again, that all of them replicate the forgotten topic.
+    /// Checks that all brokers replicate the witness topic once they run again.
     pub(super) async fn check(self, client: &Client) -> Result<()> {
         in_sync(client, &self.witness, BROKERS, READY)
             .await
@@ -73,7 +73,8 @@ impl Rollback {
     }
 }
 
-/// SIGSTOP takes effect thread by thread, and a copy of files that still change is no snapshot.
+/// Fails unless all threads of the process have stopped. SIGSTOP takes effect thread by thread, and
+/// files that still change cannot be copied consistently.
 fn check_stopped(pid: u32) -> Result<()> {
     for thread in std::fs::read_dir(format!("/proc/{pid}/task"))? {
         let status = std::fs::read_to_string(thread?.path().join("status"))?;

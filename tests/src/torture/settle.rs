@@ -1,4 +1,5 @@
-//! The end of a run: everything is healed, lives again, is read to its end and compared.
+//! The end of a run: heals all faults, waits for recovery, reads everything and compares the
+//! replicas.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -23,21 +24,20 @@ use crate::cluster::Broker;
 use crate::scenario::in_sync;
 use crate::{replicas, wait};
 
-/// How long any one step may take. A member that died without a word holds its partitions for a
-/// session of 45 s.
+/// Timeout for each step. A member that died without leaving holds its partitions for its session
+/// of 45 s.
 const PATIENCE: Duration = Duration::from_mins(2);
-/// How long the load goes on after healing, at the least: within this every partition must live
-/// again (L31).
+/// Time after healing within which every partition must serve the load again (L31).
 const LIVES_WITHIN: Duration = Duration::from_secs(30);
 
-/// Everything that runs.
+/// All running parts of a torture run.
 pub struct Running {
     /// The nemesis, which holds the brokers.
     pub nemesis: Nemesis,
     pub client: Client,
     /// The topic under load.
     pub topic: Topic,
-    /// Where events go.
+    /// The recorder of all events.
     pub recorder: Recorder,
     pub senders: Senders,
     /// The compacted topic.
@@ -47,11 +47,11 @@ pub struct Running {
     pub readers: Readers,
     /// Members of the group.
     pub members: Members,
-    /// Ends producers and readers.
+    /// Stops the producers and readers.
     pub stop: CancellationToken,
 }
 
-/// Settles everything. What is wrong is an error that says where the brokers' logs are.
+/// Runs the final checks. On failure the error names the folder with the brokers' logs.
 pub async fn settle(mut running: Running) -> Result<Report> {
     let settled = running.settle().await;
     let violated = running.recorder.violation();
@@ -120,8 +120,8 @@ impl Running {
         })
     }
 
-    /// L31: every partition acknowledges again. The checker looks at reads and writes; this waits
-    /// for them.
+    /// Waits until every partition acknowledges again (L31). The history checker verifies the reads
+    /// and writes.
     async fn lives(&self, recovery: &Recovery) -> Result<()> {
         wait::until("every partition to acknowledge again", LIVES_WITHIN, async || {
             ensure!(recovery.is_over(), "not every partition did");
@@ -162,8 +162,8 @@ impl Running {
         Ok(reached)
     }
 
-    /// P16, of everything: the logs on disk are whole, and agree to the byte but for the topic that
-    /// each broker compacts by itself.
+    /// Checks P16 for all topics: the logs on disk are intact and byte-identical, except for the
+    /// topic that each broker compacts independently.
     async fn compare_replicas(&mut self) -> Result<usize> {
         let cluster = self.nemesis.cluster();
         for id in 1..=BROKERS {

@@ -1,5 +1,5 @@
-//! What a user, a client or a mistaken deployment may do wrong: each is a clear line with the
-//! remedy, and nothing is lost by it.
+//! Mistakes by users, clients or deployments. Each must produce a clear message with the remedy,
+//! and lose nothing.
 
 use std::path::Path;
 use std::process::{Command, Output, Stdio};
@@ -95,8 +95,8 @@ async fn a_damaged_batch_is_refused_by_itself() -> Result<()> {
     let damaged = with(&good, |bytes| {
         *bytes.last_mut().expect("a batch is not empty") ^= 1;
     });
-    // Record count and last offset delta say a thousand, in front of one record; or they contradict
-    // each other.
+    // The header claims a thousand records although there is one, or its record count and last
+    // offset delta contradict each other.
     let boasting = with_counts(&good, 1000, 999);
     let lying = with_counts(&good, 1, 7);
     let truncated = good.slice(..good.len() - 1);
@@ -136,7 +136,7 @@ async fn a_damaged_batch_is_refused_by_itself() -> Result<()> {
     Ok(())
 }
 
-/// The checksum is right, and what it is right for is no batch that anybody could read.
+/// The checksum is correct, but the batch's contents are unreadable.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_poisoned_batch_is_refused_and_its_partition_stays_readable() -> Result<()> {
     let cluster = Cluster::start(1).await?;
@@ -197,8 +197,8 @@ async fn a_poisoned_batch_is_refused_and_its_partition_stays_readable() -> Resul
     Ok(())
 }
 
-/// A large compressed batch takes long to be walked; what was sent after it on the stream is
-/// appended after it all the same.
+/// A large compressed batch takes long to validate, but later batches on the stream must still be
+/// appended after it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn batches_of_a_stream_keep_their_order_whatever_they_take_to_be_checked() -> Result<()> {
     let cluster = Cluster::start(1).await?;
@@ -220,7 +220,7 @@ async fn batches_of_a_stream_keep_their_order_whatever_they_take_to_be_checked()
         .await?
         .into_inner();
     let mut offsets = std::collections::BTreeMap::new();
-    // It ends when everything is answered, since the client's half has ended.
+    // The stream ends after the last response, because the client's half has ended.
     let told = async {
         while let Some(answer) = answers.message().await? {
             assert_eq!(answer.partitions[0].error, None);
@@ -236,7 +236,8 @@ async fn batches_of_a_stream_keep_their_order_whatever_they_take_to_be_checked()
     Ok(())
 }
 
-/// Producer fields out of their ranges are no producer's, and no reason to store a record twice.
+/// Out-of-range producer fields identify no producer, and must not cause a record to be stored
+/// twice.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn producer_ids_out_of_range_are_refused() -> Result<()> {
     let cluster = Cluster::start(1).await?;
@@ -274,7 +275,7 @@ async fn producer_ids_out_of_range_are_refused() -> Result<()> {
             ensure!(error.message.contains("InitProducer"), "{}", error.message);
         }
     }
-    // A stamp that nobody filled in: the second record would pass for the first.
+    // With an all-zero stamp, the second record would look like a duplicate of the first.
     for _ in 0..2 {
         let error = plain(0, 0, 0).await?.error.context("it was taken")?;
         assert_eq!(error.code, 59, "{}", error.message);
@@ -305,7 +306,7 @@ async fn producer_ids_out_of_range_are_refused() -> Result<()> {
     Ok(())
 }
 
-/// A zstd batch of as many records of this value.
+/// Returns a zstd batch of `records` records with this value.
 fn compressed(records: usize, value: &[u8]) -> Result<Bytes> {
     let mut builder = BatchBuilder::new(Compression::Zstd);
     for _ in 0..records {
@@ -356,7 +357,7 @@ fn produce(partition: u32, batch: Bytes) -> v1::PartitionProduce {
     }
 }
 
-/// A broker's command line with some of it exchanged.
+/// A broker's command line, with parts that a test replaces.
 struct Server<'a> {
     id: &'a str,
     data_dir: &'a Path,
@@ -380,7 +381,7 @@ impl Server<'_> {
         Ok(command)
     }
 
-    /// Starts it and waits for its end, which must come by itself.
+    /// Starts the broker, and waits for it to exit by itself.
     async fn ends(&self) -> Result<Output> {
         let mut child = self.command()?.spawn()?;
         let ended = wait::until("the broker to refuse", READY, async || {
@@ -455,7 +456,7 @@ async fn a_broker_that_cannot_be_what_it_is_told_refuses_with_the_remedy() -> Re
     .await?;
     refused(&output, 1, &["another cluster", "--cluster"])?;
 
-    // None of it did any harm: the directory is as good as before.
+    // None of these attempts harmed the directory.
     ours.broker(3).start()?;
     ours.broker(3).wait_ready(Duration::from_secs(30)).await
 }

@@ -1,5 +1,5 @@
-//! The command line against three brokers: the spellings that scripts depend on, where output goes,
-//! and how programs end.
+//! Tests the command line against three brokers: the spellings that scripts depend on, the output
+//! streams, and the exit codes.
 
 use std::fs::File;
 use std::io::{BufRead, BufReader};
@@ -18,8 +18,8 @@ use tidelog_tests::streams;
 
 const FLIGHTS: usize = 6_099;
 
-/// Tail number and line of each departure, as `produce --key-delimiter` takes them. Without a tail
-/// number there is no delimiter.
+/// Returns each departure's tail number and line, in the format of `produce --key-delimiter`.
+/// Without a tail number there is no delimiter.
 fn lines() -> Result<String> {
     let flights = flights::read(&flights::week_file())?;
     let line = |flight: &flights::Flight| match &flight.key {
@@ -121,7 +121,7 @@ fn reads_in_a_group(program: &Program) -> Result<()> {
     ] {
         assert!(fits, "{field}: {record}");
     }
-    // What was printed is committed, and nothing more: the next member goes on exactly there.
+    // Exactly the printed records are committed, so the next member resumes right after them.
     let described = program.json(&["group", "describe", "g", "-o", "json"])?;
     assert_eq!(described["members"], json!([]));
     assert_eq!(sum(&described, "committed"), 1000, "{described}");
@@ -141,7 +141,8 @@ fn reads_in_a_group(program: &Program) -> Result<()> {
     Ok(())
 }
 
-/// The group is where it ends, and has no members. It ends there again.
+/// Tests the group commands. The group must be at the end of the topic and have no members, and is
+/// left in that state.
 fn looks_after_the_group(program: &Program, cluster: &Cluster) -> Result<()> {
     let reset = ["group", "reset-offsets", "g"];
     let would = program.json(&[&reset[..], &["--to-earliest", "-o", "json"]].concat())?;
@@ -199,7 +200,8 @@ fn looks_after_the_group(program: &Program, cluster: &Cluster) -> Result<()> {
             stderr(&refused)
         );
     }
-    // A group may be made to begin somewhere before its first member comes; and deleted again.
+    // A group's offsets can be set before its first member joins, and the group can then be
+    // deleted.
     program.ok(&[
         "group",
         "reset-offsets",
@@ -226,7 +228,7 @@ fn looks_after_the_group(program: &Program, cluster: &Cluster) -> Result<()> {
     Ok(())
 }
 
-/// The group's coordinator tells of its lag, and no other broker does.
+/// Checks that the group's coordinator, and no other broker, reports the group's lag.
 fn lag_is_a_metric(cluster: &Cluster, lag: u64) -> Result<()> {
     let (mut sums, mut partitions) = (Vec::new(), 0);
     for broker in cluster.brokers() {
@@ -445,8 +447,8 @@ fn dev_is_a_cluster_in_one_process_that_keeps_its_data() -> Result<()> {
     let folder = tempfile::tempdir()?;
     let ports = ports::reserve_together(&[0, 1, 2, 3, 100, 101, 102, 103, 200, 201, 202, 203])?;
     let port = ports[0].get().to_string();
-    // A broker that cannot start: those that did are closed first, else a database that closes on
-    // its own thread would abort the process.
+    // If one broker cannot start, the started ones must be closed first. Otherwise a database that
+    // closes on its own thread would abort the process.
     let blocked = folder.path().join("broker-2");
     std::fs::write(&blocked, "not a folder")?;
     let output = Command::new(binary()?)

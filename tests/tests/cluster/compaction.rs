@@ -1,5 +1,5 @@
-//! Compacted topics on real brokers: the last value of each key is read from the beginning,
-//! whichever broker leads, the older ones give their space back, and deleted keys stay deleted.
+//! Compacted topics on real brokers. Each key's last value can be read from any leader, older
+//! values free their space, and deleted keys stay deleted.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -15,9 +15,9 @@ const TOPIC: &str = "prices";
 const KEYS: usize = 500;
 const ROUNDS: usize = 20;
 const VALUE_BYTES: usize = 200;
-/// How long anything may take that is bound to come.
+/// Timeout for anything that must eventually happen.
 const SOON: Duration = Duration::from_mins(1);
-/// Most that one value of each key may take on a broker's disk, bytes.
+/// Maximum disk usage on one broker with one value per key, in bytes.
 const MOST_BYTES: u64 = (KEYS * VALUE_BYTES * 3 / 2) as u64;
 
 async fn start(configs: &[(&str, &str)]) -> Result<(Cluster, Client)> {
@@ -33,7 +33,7 @@ async fn start(configs: &[(&str, &str)]) -> Result<(Cluster, Client)> {
     Ok((cluster, client))
 }
 
-/// Writes a value of every key, all of them at once.
+/// Writes one value for every key, all concurrently.
 async fn write(client: &Client, round: usize) -> Result<()> {
     let producer = client.producer().build().await?;
     let value = format!("{round:VALUE_BYTES$}");
@@ -47,7 +47,7 @@ async fn described(client: &Client) -> Result<PartitionDescription> {
     topic.partitions.into_iter().next().context("a partition")
 }
 
-/// The last value of each key that a reader finds from the beginning on, and how many records.
+/// Reads the topic from the start. Returns each key's last value, and the number of records.
 async fn read(client: &Client) -> Result<(BTreeMap<String, usize>, usize)> {
     let end = described(client).await?.high_watermark.context("an end")?;
     let mut consumer = client.consumer().topic(TOPIC, OffsetAt::Earliest).build().await?;
@@ -149,7 +149,7 @@ async fn what_a_compacted_topic_cannot_do_is_refused_with_the_reason() -> Result
     Ok(())
 }
 
-/// The records of these keys that a broker's disk has, oldest first, each as KEY=VALUE.
+/// Returns the records with these keys on a broker's disk, oldest first, each as KEY=VALUE.
 fn on_disk(cluster: &Cluster, broker: u32, keys: &[&str]) -> Result<Vec<String>> {
     let mut brokers = cluster.brokers().iter();
     let broker = brokers.find(|known| known.id == broker).context("a broker")?;
@@ -203,7 +203,7 @@ async fn a_key_that_is_deleted_while_a_broker_is_down_stays_deleted() -> Result<
         have(&cluster, &isr, &["kept=2"]).await
     })
     .await?;
-    // The one that did not hear of it is the only one left.
+    // Leave only the broker that missed the deletion.
     for other in others {
         cluster.broker(other).kill()?;
     }

@@ -1,6 +1,6 @@
-//! Brokers whose files are damaged while they are stopped: nobody is served wrong bytes, and the
-//! operator's way back works as it is told. An offset keeps its one value (C2), replicas are the
-//! same to the byte (P16), and a damaged disk comes back as another one (P18).
+//! Brokers whose files are corrupted while they are stopped. No client gets wrong bytes, and the
+//! recovery steps in the error message work. An offset keeps its one value (C2), replicas are
+//! byte-identical (P16), and a replaced disk comes back with a new identity (P18).
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -16,9 +16,9 @@ use tidelog_types::{DirectoryId, ErrorCode};
 const TOPIC: &str = "records";
 const VALUE_BYTES: usize = 20_000;
 const PATIENCE: Duration = Duration::from_mins(1);
-/// The exit code that says that starting again does not help.
+/// The exit code that means that restarting will not help.
 const UNUSABLE: i32 = 7;
-/// What the error of a damaged directory tells the operator to do.
+/// The remedy in the error message for a damaged directory.
 const REMEDY: &str = "move the directory aside and start with an empty one";
 
 fn value(number: u64) -> Vec<u8> {
@@ -42,8 +42,8 @@ async fn send(client: &Client, numbers: std::ops::Range<u64>) -> Result<()> {
     Ok(producer.close(PATIENCE).await?)
 }
 
-/// Flips one bit in a broker's first log file. `place` chooses the byte from the file's bytes and
-/// from where the value of a record begins in them.
+/// Flips one bit in a broker's first log file. `place` picks the byte, given the file's bytes and
+/// the position of the value of record `number`.
 fn flip(data_dir: &Path, number: u64, place: fn(&[u8], usize) -> Option<usize>) -> Result<PathBuf> {
     let path = data_dir.join("batches/00000001.log");
     let mut bytes = std::fs::read(&path)?;
@@ -100,11 +100,11 @@ async fn a_damaged_follower_refuses_to_start_and_is_replaced_as_its_error_says()
 
     let mut next = 200;
     cluster.broker(follower).kill()?;
-    // Later frames say that this one was synced.
+    // Later frames prove that this frame was synced.
     let damaged_file = flip_in_frame(&data_dir, 50)?;
     let evidence = std::fs::read(&damaged_file)?;
 
-    // It refuses, however often it is asked, and says what to do.
+    // The broker refuses every start, and prints the remedy.
     for _ in 0..2 {
         let broker = cluster.broker(follower);
         broker.start()?;
@@ -121,11 +121,11 @@ async fn a_damaged_follower_refuses_to_start_and_is_replaced_as_its_error_says()
     }
     wait_isr(&client, 2).await?;
 
-    // The others go on.
+    // The other brokers keep working.
     send(&client, next..next + 50).await?;
     next += 50;
 
-    // As it says: the directory is moved aside, an empty one takes its place.
+    // Follow the remedy: move the directory aside, and start with an empty one.
     let aside = data_dir.with_extension("damaged");
     std::fs::rename(&data_dir, &aside)?;
     cluster.broker(follower).start()?;
@@ -140,7 +140,7 @@ async fn a_damaged_follower_refuses_to_start_and_is_replaced_as_its_error_says()
         .join(damaged_file.file_name().context("a file name")?);
     ensure!(std::fs::read(moved)? == evidence, "the evidence was changed");
 
-    // It holds what its leader holds, to the byte; and serves it when it leads.
+    // The follower now has the same bytes as its leader, and serves them when it leads.
     for id in 1..=3 {
         cluster.broker(id).stop().await?;
     }
@@ -159,8 +159,8 @@ async fn damage_that_a_read_meets_is_named_and_nothing_behind_it_is_handed_out()
     let topic = NewTopic::new(TOPIC).partitions(1).replication_factor(1);
     client.admin().create_topic(topic).await?;
     send(&client, 0..RECORDS).await?;
-    // In order: its last checkpoint is the end of the log, so that the start does not look at what
-    // lies before.
+    // Stop gracefully, so that the last checkpoint is at the end of the log and startup does not
+    // scan earlier data.
     cluster.broker(1).stop().await?;
     let data_dir = cluster.broker(1).data_dir().to_owned();
     flip_in_record(&data_dir, RECORDS / 2)?;
@@ -207,7 +207,8 @@ async fn damage_that_a_read_meets_is_named_and_nothing_behind_it_is_handed_out()
         "{lines} of {read} are printed"
     );
 
-    // Asked from before it again, it says the same; the broker goes on, and writes.
+    // A second read from before the damage gets the same error. The broker keeps running and
+    // accepts writes.
     let mut consumer = client.consumer().partition(TOPIC, 0, read - 1).build().await?;
     ensure!(consumer.recv().await?.offset == read - 1);
     match tokio::time::timeout(PATIENCE, consumer.recv()).await? {
@@ -254,8 +255,8 @@ async fn a_metric_tells_of_a_damaged_log_that_is_not_compacted_as_others_are() -
     all_are_compacted_but(&cluster, None, most_bytes).await
 }
 
-/// Waits until the logs of all brokers but one are that small, and that one says that its log
-/// cannot be compacted.
+/// Waits until the log of every broker except `damaged` is at most `max_bytes`, and `damaged`
+/// reports that its log cannot be compacted.
 async fn all_are_compacted_but(cluster: &Cluster, damaged: Option<u32>, most_bytes: u64) -> Result<()> {
     wait::until("logs to be compacted", PATIENCE, async || {
         for broker in cluster.brokers() {
@@ -279,7 +280,7 @@ fn figure(broker: &Broker, name: &str) -> Result<u64> {
     Ok(line.with_context(|| format!("no {name}"))?.trim().parse()?)
 }
 
-/// The file of a folder whose name begins so.
+/// Returns the file in `folder` whose name starts with `with`.
 fn beginning(folder: &Path, with: &str) -> Result<PathBuf> {
     for entry in std::fs::read_dir(folder)? {
         let path = entry?.path();
@@ -325,8 +326,8 @@ async fn a_supervisor_learns_from_the_exit_code_that_a_directory_is_damaged() ->
         );
         std::fs::write(&path, good)?;
     }
-    // One that starts again whatever ends would go on for ever: there the broker stays, and says
-    // why.
+    // A supervisor that restarts on every exit would loop forever. In that case the broker stays up
+    // and reports the reason.
     let path = data_dir.join("mark");
     let good = std::fs::read(&path)?;
     std::fs::write(&path, [0; 8])?;
@@ -343,7 +344,7 @@ async fn a_supervisor_learns_from_the_exit_code_that_a_directory_is_damaged() ->
     ensure!(broker.wait_ended(READY).await? == Some(UNUSABLE));
     std::fs::write(&path, good)?;
 
-    // Nothing was made worse by trying.
+    // The failed starts caused no further damage.
     broker.start()?;
     broker.wait_ready(READY).await?;
     send(&client, 20..21).await

@@ -1,4 +1,4 @@
-//! Records that somebody deletes, on real brokers: once that is answered, nobody brings them back.
+//! Record deletion on real brokers. Once a deletion is acknowledged, the records never come back.
 
 use std::time::Duration;
 
@@ -10,9 +10,9 @@ use tidelog_tests::replicas;
 use tidelog_tests::scenario::in_sync;
 
 const TOPIC: &str = "orders";
-/// How long any one step may take.
+/// Timeout for each step.
 const PATIENCE: Duration = Duration::from_secs(30);
-/// How often the leader dies right after its answer.
+/// Number of times that the leader is killed right after its response.
 const KILLS: u64 = 6;
 
 async fn start() -> Result<(Cluster, Client, TopicPartition)> {
@@ -25,7 +25,7 @@ async fn start() -> Result<(Cluster, Client, TopicPartition)> {
     Ok((cluster, client, partition))
 }
 
-/// Each in a batch of its own.
+/// Sends `count` records, each in its own batch.
 async fn send(client: &Client, count: u64) -> Result<()> {
     let producer = client.producer().build().await?;
     for number in 0..count {

@@ -1,8 +1,8 @@
-//! Every command of README and docs, run in the order in which it stands there.
+//! Runs every command of the README and the docs, in document order.
 //!
-//! The documents' own ports and folders are used: brokers at 127.0.0.1:7171 and so on, files below
-//! an empty folder that stands for the repository. What takes minutes is not run here but named in
-//! [`ELSEWHERE`], with who runs it.
+//! The test uses the documents' own ports and folders: brokers at 127.0.0.1:7171 and so on, and
+//! files in an empty folder that replaces the repository. Commands that take minutes are not run
+//! here. [`ELSEWHERE`] lists them with the place that tests them.
 
 use std::fmt::Write as _;
 use std::fs::Permissions;
@@ -17,7 +17,7 @@ use tidelog_tests::documented::Document;
 use tidelog_tests::program::examples;
 use tidelog_tests::{ports, python};
 
-/// In the order in which a newcomer reads them.
+/// The documents, in the order in which a newcomer reads them.
 const DOCUMENTS: [&str; 6] = [
     "README.md",
     "docs/kafka.md",
@@ -27,7 +27,7 @@ const DOCUMENTS: [&str; 6] = [
     "docs/operations.md",
 ];
 
-/// Commands that are not run here, and what shows that they work.
+/// Commands that are not run here, each with the place that tests it.
 const ELSEWHERE: &[(&str, &str)] = &[
     ("cargo xtask demo", ".ci/run"),
     ("cargo xtask test", ".ci/run, which runs this test by it"),
@@ -51,9 +51,9 @@ const ELSEWHERE: &[(&str, &str)] = &[
     ("docker-compose up -d", "tests/compose"),
 ];
 
-/// How long the commands of one document may take.
+/// Timeout for the commands of one document, in seconds.
 const PATIENCE_S: &str = "300";
-/// Where the documents' brokers listen.
+/// The ports on which the documents' brokers listen.
 const PORTS: [u16; 12] = [
     7171, 7172, 7173, 7271, 7272, 7273, 7371, 7372, 7373, 9092, 9192, 9292,
 ];
@@ -108,8 +108,8 @@ struct Stage {
 impl Stage {
     fn set(root: &Path) -> Result<Self> {
         let folder = tempfile::tempdir()?;
-        // The repository without its build folder: `target/release` must not hide the program under
-        // test.
+        // Link the repository without its build folder, so that `target/release` cannot shadow the
+        // program under test.
         for entry in ["crates", "deploy", "docs", "proto", "tests"] {
             symlink(root.join(entry), folder.path().join(entry))?;
         }
@@ -148,7 +148,7 @@ impl Stage {
                 stand_in.display()
             ),
         )?;
-        // An environment that is made already: registries of packages are not asked twice.
+        // Reuse the existing virtual environment, to avoid downloading the packages twice.
         program(
             &bin.join("python3"),
             &format!(
@@ -164,7 +164,8 @@ impl Stage {
 
     fn run(&self, name: &str, script: &str) -> Result<()> {
         let file = self.folder.path().join("script.sh");
-        // Brokers that a document starts, it stops: the last wait ends when they have.
+        // A document must stop the brokers that it starts. The final `wait` returns when they have
+        // exited.
         std::fs::write(&file, format!("{script}wait\n"))?;
         let output = Command::new("timeout")
             .args(["--kill-after", "10", PATIENCE_S, "bash"])

@@ -1,4 +1,4 @@
-//! The client's examples, run as their documentation says.
+//! Runs the client's examples as their documentation describes.
 
 use std::path::PathBuf;
 use std::process::{Command, Output, Stdio};
@@ -10,7 +10,7 @@ use tidelog_tests::cluster::Cluster;
 use tidelog_tests::program::examples;
 use tokio::io::{AsyncBufReadExt, BufReader};
 
-/// How long an example may take to say what it is waited for to say.
+/// Timeout for an example's expected output.
 const PATIENCE: Duration = Duration::from_mins(1);
 
 fn example(name: &str) -> Result<PathBuf> {
@@ -19,7 +19,7 @@ fn example(name: &str) -> Result<PathBuf> {
     Ok(program)
 }
 
-/// Runs an example to its end, which must be a good one, and says what it printed.
+/// Runs an example, which must succeed, and returns its output.
 fn run(name: &str, cluster: &Cluster) -> Result<String> {
     let Output {
         status,
@@ -124,7 +124,7 @@ async fn the_readmes_worker_says_what_it_waits_for() -> Result<()> {
     Ok(())
 }
 
-/// Twice, since the second start finds what the first one left: the topic and the group.
+/// Runs twice, because the second run finds the topic and the group that the first one created.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_readmes_worker_reads_what_it_published_and_ends_in_order() -> Result<()> {
     let cluster = Cluster::start(1).await?;
@@ -207,7 +207,7 @@ async fn a_service_that_is_asked_to_end_commits_what_it_did() -> Result<()> {
     let group = client.admin().describe_group("invoices").await?;
     ensure!(group.members.is_empty(), "it left: {group:?}");
     let committed: Vec<u64> = group.offsets.iter().map(|offset| offset.offset).collect();
-    // The last invoice was read before its order was marked, perhaps.
+    // The last invoice may have been read before its order was marked.
     ensure!(committed == [10] || committed == [9], "{committed:?}");
     Ok(())
 }

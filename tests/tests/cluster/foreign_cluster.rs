@@ -1,5 +1,5 @@
-//! Clients and clusters that are not theirs: one that came to the same address, and two that are
-//! named in one breath.
+//! Clients that meet a foreign cluster: another cluster takes over their address, or their
+//! bootstrap list names two clusters.
 
 use std::io::{BufRead, BufReader, Write};
 use std::process::{Child, Stdio};
@@ -57,7 +57,7 @@ async fn a_client_whose_cluster_is_gone_joins_no_other_that_came_to_its_address(
     tokio::time::timeout(PATIENCE, member.recv()).await??;
     tokio::time::timeout(PATIENCE, reader.recv()).await??;
 
-    // Another cluster at the same address, with a topic of the same name.
+    // Start another cluster at the same address, with a topic of the same name.
     let broker = cluster.broker(1);
     broker.kill()?;
     std::fs::remove_dir_all(broker.data_dir())?;
@@ -81,12 +81,12 @@ async fn a_client_whose_cluster_is_gone_joins_no_other_that_came_to_its_address(
     is_foreign(&listed.expect_err("another cluster's topic"), &names)?;
     let joined = client.group("others").topics([TOPIC]).build().await;
     is_foreign(&joined.expect_err("another cluster's group"), &names)?;
-    // A stream of its own, which no answer of metadata stands before.
+    // A new producer opens its own stream, without a metadata response before it.
     let another = client.producer().build().await?;
     let sent = tokio::time::timeout(PATIENCE, another.send(Record::to(TOPIC).value("stray"))).await?;
     is_foreign(&sent.expect_err("a record for another cluster"), &names)?;
 
-    // Nothing of it came to the other cluster.
+    // Nothing reached the other cluster.
     let partitions = theirs.partitions(TOPIC).await?;
     let ends = partitions
         .into_iter()
@@ -98,7 +98,7 @@ async fn a_client_whose_cluster_is_gone_joins_no_other_that_came_to_its_address(
     Ok(())
 }
 
-/// A program that pipes a log into `tidelog produce` must learn that nothing arrives any more.
+/// A program that pipes a log into `tidelog produce` must notice that its records no longer arrive.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn produce_ends_when_another_cluster_is_at_its_address() -> Result<()> {
     let mut cluster = Cluster::start(1).await?;
@@ -129,7 +129,7 @@ async fn until_another_cluster(cluster: &mut Cluster, running: &mut Child) -> Re
     broker.start()?;
     cluster.wait_ready(READY).await?;
     wait::until("the program to end", PATIENCE, async || {
-        // A pipe that nobody reads any more is what is waited for.
+        // A write error is expected once the program has exited.
         let _ = writeln!(input, "stray");
         running.try_wait()?.context("it runs")?;
         Ok(())
@@ -159,14 +159,14 @@ async fn bootstrap_addresses_of_two_clusters_are_refused_by_name() -> Result<()>
     ] {
         refused(&program.run(words)?, 2, &[&names[0], &names[1], "two clusters"])?;
     }
-    // One that is down is no reason to refuse the other.
+    // An unreachable address is no reason to refuse the other one.
     drop(two);
     Client::builder(both).connect().await?;
     Ok(())
 }
 
-/// A broker advertises addresses where another cluster's client, peer and HTTP listeners answer.
-/// Commands name the broker, the address, and what answers there.
+/// A broker advertises the addresses of another cluster's client, peer and HTTP listeners. Commands
+/// must name the broker, the address, and the listener that responded.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_advertised_address_where_somebody_else_answers_is_named() -> Result<()> {
     let mut other = Cluster::start(1).await?;
@@ -203,7 +203,7 @@ async fn an_advertised_address_where_somebody_else_answers_is_named() -> Result<
     Ok(())
 }
 
-/// Runs a command until a line of its standard error holds all of these parts.
+/// Runs a command until a line of its standard error contains all of `parts`.
 fn says(program: &Program, words: &[&str], parts: &[&str]) -> Result<()> {
     let mut command = program.command(words)?;
     command
@@ -212,7 +212,7 @@ fn says(program: &Program, words: &[&str], parts: &[&str]) -> Result<()> {
         .stderr(Stdio::piped());
     let mut running = command.spawn()?;
     let mut input = running.stdin.take().context("no input")?;
-    // Who needs no input may have ended.
+    // A command that needs no input may already have exited.
     let _ = writeln!(input, "a line");
     drop(input);
     let said = BufReader::new(running.stderr.take().context("no standard error")?);
@@ -232,7 +232,7 @@ fn says(program: &Program, words: &[&str], parts: &[&str]) -> Result<()> {
     }
     let _ = running.kill();
     running.wait()?;
-    // It ended: nobody holds the other end of the pipe.
+    // The reader thread ends, because the pipe's write end is closed.
     let _ = reader.join();
     let heard_it = heard.last().is_some_and(says_all);
     ensure!(heard_it, "{words:?} did not say {parts:?}: {}", heard.join("\n"));

@@ -1,6 +1,6 @@
-//! Brokers whose disks fill up: produces are refused by name, everything else goes on, and deleting
-//! a topic is all it takes to recover. Nothing acknowledged is lost on the way (C1), and what was
-//! read stays readable (C9).
+//! Brokers whose disks fill up. Produce requests are refused with `DISK_FULL`, everything else
+//! keeps working, and deleting a topic is enough to recover. No acknowledged record is lost (C1),
+//! and records that were read stay readable (C9).
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -19,12 +19,11 @@ const DELETED: &str = "deleted";
 /// The size of a record's value: large enough for blob files, small enough for many to share a
 /// batch.
 const VALUE_BYTES: usize = 16 * 1024;
-/// Records that are sent and not answered, at most: more than a disk of the tests has as its
-/// reserve.
+/// Maximum number of unacknowledged records. Together they exceed the reserve of a test disk.
 const IN_FLIGHT: usize = 2000;
 const PATIENCE: Duration = Duration::from_secs(90);
 
-/// The value of a record, which depends only on its number and does not compress.
+/// Returns an incompressible value that depends only on the record's number.
 fn value(number: u64) -> Bytes {
     let mut noise = number.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1;
     let mut bytes = Vec::with_capacity(VALUE_BYTES);
@@ -38,11 +37,11 @@ fn value(number: u64) -> Bytes {
     bytes.into()
 }
 
-/// Where every acknowledged record stands, by topic and place.
+/// The number of every acknowledged record, by topic, partition and offset.
 type Acknowledged = HashMap<(String, u32, u64), u64>;
 
 struct Filling {
-    // Before the cluster, which can only then remove its folders.
+    // Must be dropped before the cluster, which can remove its folders only after the unmount.
     disks: Vec<SmallDisk>,
     cluster: Cluster,
     client: Client,
@@ -51,8 +50,8 @@ struct Filling {
 }
 
 impl Filling {
-    /// A cluster of three on disks of these sizes, with two topics. Without a reserve that is told,
-    /// a twentieth of the disk is one.
+    /// Starts three brokers on disks of these sizes, with two topics. Without `reserve`, the
+    /// reserve is a twentieth of the disk.
     async fn begin(sizes_mib: [u32; 3], reserve: Option<&str>) -> Result<Self> {
         let mut cluster = Cluster::prepare(3, false, &[])?;
         let disks = cluster
@@ -89,8 +88,8 @@ impl Filling {
     }
 
     async fn producer(&self) -> Result<Producer> {
-        // Short enough for a refusal to come out soon, long enough for a follower to leave the ISR
-        // meanwhile.
+        // Short enough for a refusal to surface soon, but long enough for a follower to leave the
+        // ISR meanwhile.
         let producer = self
             .client
             .producer()
@@ -99,8 +98,8 @@ impl Filling {
         Ok(producer.build().await?)
     }
 
-    /// Sends to both topics in turn, as fast as it goes, until a record is not taken or `enough`
-    /// are. Every answer is awaited.
+    /// Sends to both topics as fast as possible, until a record is refused or `enough` have been
+    /// sent. Waits for every outcome, and returns the first refusal.
     async fn fill(&mut self, partitions: &[u32], enough: usize) -> Result<Option<String>> {
         let producer = self.producer().await?;
         let mut in_flight = FuturesUnordered::new();
@@ -129,7 +128,7 @@ impl Filling {
         }
     }
 
-    /// Fills until a record is refused for want of room.
+    /// Sends records until one is refused because the disk is full.
     async fn fill_up(&mut self, partitions: &[u32]) -> Result<()> {
         let refused = self.fill(partitions, usize::MAX).await?;
         let refused = refused.context("records without end are taken")?;
@@ -146,8 +145,7 @@ impl Filling {
         Ok(())
     }
 
-    /// Reads a topic to its end: every acknowledged record is where it was acknowledged, with its
-    /// value.
+    /// Reads a topic to its end, and checks the offset and value of every acknowledged record.
     async fn check(&self, topic: &str) -> Result<()> {
         let reading = async {
             let mut consumer = self
@@ -178,7 +176,7 @@ impl Filling {
             .context("reading takes too long")?
     }
 
-    /// A member of a group reads some and commits, which writes a little.
+    /// Lets a group member read some records and commit, which writes a little to disk.
     async fn a_group_reads_and_commits(&self, group: &str) -> Result<()> {
         let reading = async {
             let mut member = self
@@ -201,7 +199,7 @@ impl Filling {
             .context("the group takes too long")?
     }
 
-    /// Waits until records are taken again.
+    /// Waits until records are accepted again.
     async fn wait_taken(&mut self, partitions: &[u32]) -> Result<()> {
         for _ in 0..20 {
             if self.fill(partitions, 3 * partitions.len()).await?.is_none() {
@@ -211,7 +209,8 @@ impl Filling {
         bail!("nothing is taken, with {:?} bytes free", self.free())
     }
 
-    /// Waits until every broker keeps room for its next start: it does when it has freed some.
+    /// Waits until every broker has reserved space for its next start, which it does after freeing
+    /// space.
     async fn wait_for_ballast(&self) -> Result<()> {
         let admin = self.client.admin();
         let topic = NewTopic::new("gone").partitions(1).replication_factor(3);
@@ -235,7 +234,7 @@ impl Filling {
             .collect()
     }
 
-    /// The ends of the brokers' logs.
+    /// Returns the ends of the brokers' logs.
     fn logs(&self) -> String {
         let tails = self.cluster.brokers().iter().map(Broker::log_tail);
         tails.collect::<Vec<_>>().join("\n")
@@ -269,7 +268,7 @@ async fn a_full_disk_refuses_produces_and_recovers_when_a_topic_is_deleted() -> 
     let all = [0, 1, 2];
     filling.fill_up(&all).await?;
 
-    // The cluster says so, and reads and admin go on.
+    // The health check reports the problem, and reads and admin calls keep working.
     let health = Program::of(&filling.cluster).run(&["cluster", "health"])?;
     let told = stderr(&health);
     ensure!(health.status.code() == Some(5), "{:?}: {told}", health.status);
@@ -278,8 +277,8 @@ async fn a_full_disk_refuses_produces_and_recovers_when_a_topic_is_deleted() -> 
     for topic in [KEPT, DELETED] {
         filling.check(topic).await?;
     }
-    // An eighth of this reserve is less than the memtables take: groups may be refused as well, and
-    // are told why.
+    // An eighth of this reserve is less than the memtables use, so groups may be refused as well.
+    // The error must then name the reason.
     if let Err(error) = filling.a_group_reads_and_commits("while-full").await {
         let refused = format!("{error:#}");
         ensure!(refused.contains("DISK_FULL"), "not refused by name: {refused}");
@@ -287,7 +286,7 @@ async fn a_full_disk_refuses_produces_and_recovers_when_a_topic_is_deleted() -> 
     let more = NewTopic::new("more").partitions(1).replication_factor(3);
     filling.client.admin().create_topic(more).await?;
 
-    // A broker that dies at this moment comes back: replaying its WAL has the room that it needs.
+    // A broker that dies now can restart, because there is enough space to replay its WAL.
     filling.cluster.broker(2).kill()?;
     filling.cluster.broker(2).start()?;
     filling.cluster.broker(2).wait_ready(READY).await?;
@@ -315,8 +314,8 @@ async fn a_full_disk_refuses_produces_and_recovers_when_a_topic_is_deleted() -> 
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn groups_go_on_while_clients_are_refused() -> Result<()> {
-    // Half of it is twice what is in flight: what followers still fetch when leaders refuse does
-    // not reach it.
+    // Half of the reserve is twice the data in flight, so followers do not reach it with what they
+    // still fetch after the leaders start refusing.
     let mut filling = Filling::begin([450, 450, 450], Some("128MiB")).await?;
     filling.fill_up(&[0, 1, 2]).await?;
     let grouped = filling.a_group_reads_and_commits("while-full").await;
@@ -346,7 +345,7 @@ async fn a_disk_that_can_hold_no_more_files_is_a_full_one() -> Result<()> {
     }
     let patient = client.producer().delivery_timeout(PATIENCE).build().await?;
     patient.send(Record::to(KEPT).value("before")).await?;
-    // After a deletion the broker looks what it can keep for its next start.
+    // After a deletion the broker checks what it can reserve for its next start.
     client.admin().delete_topic_at_once(DELETED).await?;
     let kept = cluster.brokers()[0].data_dir().join("ballast-files");
     wait::until("files to be kept", PATIENCE, async || {
@@ -380,7 +379,7 @@ async fn a_disk_that_can_hold_no_more_files_is_a_full_one() -> Result<()> {
     })
     .await?;
 
-    // Without one file to spare it starts all the same, and serves again once there is room.
+    // The broker starts even without a free inode, and serves again once there is room.
     cluster.kill_all()?;
     disk.fill_with_files(0)?;
     cluster.start_all()?;
@@ -391,13 +390,13 @@ async fn a_disk_that_can_hold_no_more_files_is_a_full_one() -> Result<()> {
     Ok(())
 }
 
-/// Other programs may fill a disk to its last byte, where no database can be opened. The brokers
-/// start all the same, and a topic that is deleted makes room for new records.
+/// Other programs may fill a disk to its last byte, so that no database can be opened. The brokers
+/// still start, and deleting a topic makes room for new records.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn brokers_start_on_disks_without_a_free_byte_and_delete_topics_there() -> Result<()> {
     let mut filling = Filling::begin([800, 800, 800], Some("200MiB")).await?;
     let all = [0, 1, 2];
-    // 260 MB of it are to be deleted.
+    // 260 MB of this data go to the topic that will be deleted.
     let refused = filling.fill(&all, 24_000).await?;
     ensure!(refused.is_none(), "there is room: {refused:?}");
     filling.wait_for_ballast().await?;
@@ -425,7 +424,8 @@ async fn brokers_start_on_disks_without_a_free_byte_and_delete_topics_there() ->
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_follower_with_a_full_disk_leaves_the_isr_and_returns() -> Result<()> {
     let mut filling = Filling::begin([500, 500, 250], None).await?;
-    // Only what the two larger brokers lead: the small one has the reserve of a follower alone.
+    // Use only partitions led by the two larger brokers, so that only the follower's reserve
+    // applies on the small one.
     let topic = filling.client.admin().describe_topic(KEPT).await?;
     let other = filling.client.admin().describe_topic(DELETED).await?;
     let led_elsewhere: Vec<u32> = (0..3)
@@ -439,12 +439,12 @@ async fn a_follower_with_a_full_disk_leaves_the_isr_and_returns() -> Result<()> 
         .collect();
     ensure!(!led_elsewhere.is_empty(), "{topic:?} {other:?}");
 
-    // 240 MB: more than the small disk holds, less than the others do.
+    // 240 MB: more than the small disk can hold, but less than the others can.
     let refused = filling.fill(&led_elsewhere, 15_000).await?;
     ensure!(refused.is_none(), "the others have room: {refused:?}");
     eprintln!("bytes free: {:?}", filling.free());
     filling.everybody_runs()?;
-    // It may have all of one partition, and then lacks others.
+    // The small broker may have one partition completely, but then lacks data of others.
     let mut is_short = false;
     for topic in [KEPT, DELETED] {
         let topic = filling.client.admin().describe_topic(topic).await?;
@@ -463,11 +463,12 @@ async fn a_follower_with_a_full_disk_leaves_the_isr_and_returns() -> Result<()> 
     filling.check(KEPT).await
 }
 
-/// The topic that stays shares its log file with the one that goes, and has no room to be moved.
+/// The remaining topic shares its log file with the deleted one, and there is no room to move its
+/// batches.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_deletion_without_room_to_move_batches_stops_no_broker() -> Result<()> {
     let mut cluster = Cluster::prepare(1, false, &[])?;
-    // Its log files have 24 MiB.
+    // With this disk size, log files are 24 MiB.
     let disk = SmallDisk::mount(cluster.brokers()[0].data_dir(), 6000)?;
     cluster.start_all()?;
     cluster.wait_ready(READY).await?;
@@ -484,7 +485,7 @@ async fn a_deletion_without_room_to_move_batches_stops_no_broker() -> Result<()>
             [KEPT, DELETED].map(|topic| producer.send(Record::to(topic).value(value(number))));
         tokio::try_join!(kept, deleted)?;
     }
-    // Each start leaves a small file in which nothing lives.
+    // Each start leaves a small file without live data.
     for _ in 0..2 {
         cluster.broker(1).stop().await?;
         cluster.start_all()?;

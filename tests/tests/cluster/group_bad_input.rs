@@ -1,5 +1,5 @@
-//! What members and operators of groups may do wrong: each gets its own typed error, nothing is
-//! lost by it, and other groups go on.
+//! Mistakes by group members and operators. Each gets its own typed error, loses nothing, and does
+//! not affect other groups.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -23,14 +23,15 @@ use tonic::transport::Channel;
 
 const TOPIC: &str = "orders";
 const PARTITIONS: u32 = 3;
-/// How long any one step may take.
+/// Timeout for each step.
 const PATIENCE: Duration = Duration::from_secs(30);
-/// How often a member joins and dies.
+/// Number of times that a member joins and dies.
 const DEATHS: usize = 200;
-/// Kafka's limit of a commit's metadata, bytes.
+/// Kafka's limit for a commit's metadata, in bytes.
 const MAX_METADATA: usize = 4096;
 
-/// A member that speaks the protocol by itself, so that it may say what the library would not.
+/// A member that speaks the protocol directly, so that it can send requests that the library would
+/// not.
 struct Raw {
     say: mpsc::Sender<v1::SessionRequest>,
     events: Streaming<v1::SessionEvent>,
@@ -43,7 +44,7 @@ struct Bench {
 }
 
 impl Bench {
-    /// One broker: it coordinates every group.
+    /// Starts one broker, which coordinates every group.
     async fn start() -> Result<Self> {
         let cluster = Cluster::start(1).await?;
         let client = Client::builder(cluster.bootstrap()).connect().await?;
@@ -196,7 +197,7 @@ async fn a_subscription_that_cannot_be_is_refused_by_itself() -> Result<()> {
         "no refusal made a group"
     );
 
-    // The library says it in its own error, and at once.
+    // The library reports it immediately, with its own error.
     let bad = bench
         .client
         .group("g")
@@ -270,7 +271,8 @@ async fn a_commit_is_refused_for_what_is_wrong_with_it_alone() -> Result<()> {
     assert_eq!(committed.len(), 1);
     assert_eq!((committed[0].offset, committed[0].metadata.len()), (7, 10));
 
-    // A caller that is not a member, while there are members; an unknown member; an unknown group.
+    // Three cases: a non-member while the group has members, an unknown member, and an unknown
+    // group.
     let nobody = bench
         .commit(&v1::Joined::default(), "g", vec![offset(0, 9, 0)])
         .await?;
@@ -334,7 +336,8 @@ async fn a_commit_beyond_the_end_is_out_of_range_for_the_next_reader() -> Result
     Ok(())
 }
 
-/// A group that the same coordinator's task serves: in the same partition of the offsets topic.
+/// Returns a group in the same offsets partition as `group`, so that the same coordinator task
+/// serves both.
 fn beside(group: &str) -> Result<String> {
     let partition = |group: &str| Ok::<_, anyhow::Error>(coordinator_partition(&group.parse()?));
     let wanted = partition(group)?;
@@ -386,7 +389,7 @@ async fn a_group_takes_a_thousand_members_and_refuses_the_next() -> Result<()> {
     for _ in 0..MOST {
         let mut member = bench.join("crowd", topics(&[TOPIC])).await?;
         member.joined().await?;
-        // Each hears of every change, to the end of the test.
+        // Each member keeps receiving events until the end of the test.
         members.spawn(member.listen());
     }
     let refused = bench.join("crowd", topics(&[TOPIC])).await?.refused().await?;
@@ -401,8 +404,7 @@ async fn a_group_takes_a_thousand_members_and_refuses_the_next() -> Result<()> {
     Ok(())
 }
 
-/// A line break, an escape sequence that clears the screen, and a mark that turns the writing
-/// round.
+/// A line break, an escape sequence that clears the screen, and a right-to-left override.
 const FORGED: [&str; 3] = ["quiet\nbilling  stable", "\u{1b}[2J", "abc\u{202e}fed"];
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -439,7 +441,7 @@ async fn an_id_that_would_forge_a_line_is_refused_and_a_name_is_shown_as_what_it
     }
     ensure!(bench.client.admin().list_groups().await?.groups.is_empty());
 
-    // What a client calls itself is for people, and may be anything.
+    // A client id is only informational, and may be anything.
     let mut members = Vec::new();
     for name in FORGED {
         let mut member = bench

@@ -1,5 +1,5 @@
-//! A group under load that grows, shrinks, and loses members and coordinators: nothing is lost,
-//! nothing comes twice that was committed, and a removed member commits nothing any more.
+//! A group under load that grows, shrinks, and loses members and coordinators. No record is lost,
+//! no committed record is redelivered, and a removed member can no longer commit.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -26,13 +26,14 @@ const TOPIC: &str = "scaled";
 const GROUP: &str = "scaled-readers";
 const PARTITIONS: u32 = 6;
 const BROKERS: u32 = 3;
-/// A member's session and heartbeat here, so that a silent one is not waited for as long as in real
-/// life.
+/// Session timeout and heartbeat interval. They are shorter than in production, so that a silent
+/// member is removed sooner.
 const SESSION: Duration = Duration::from_secs(6);
 const HEARTBEAT: Duration = Duration::from_secs(1);
-/// How long any one step may take.
+/// Timeout for each step.
 const PATIENCE: Duration = Duration::from_secs(90);
-/// How often the week's flights are sent, and over what time: longer than all changes take.
+/// Number of times that the week's flights are sent, and the load's duration, which outlasts all
+/// changes.
 const ROUNDS: usize = 6;
 const PACE: Duration = Duration::from_mins(1);
 
@@ -170,7 +171,7 @@ impl Scene {
         self.settled().await
     }
 
-    /// Waits until the running members share all partitions, each its part.
+    /// Waits until the running members share all partitions among them.
     async fn settled(&mut self) -> Result<()> {
         wait::until("the members to share all partitions", PATIENCE, async || {
             let mut all = BTreeSet::new();
@@ -207,7 +208,7 @@ impl Scene {
         Ok(())
     }
 
-    /// SIGKILL of the broker that coordinates the group; it is started again at once.
+    /// Kills the group's coordinator with SIGKILL, and restarts it at once.
     async fn kill_coordinator(&mut self) -> Result<()> {
         in_sync(&self.client, TOPIC, BROKERS, PATIENCE).await?;
         in_sync(&self.client, "__consumer_offsets", BROKERS, PATIENCE).await?;
@@ -218,7 +219,7 @@ impl Scene {
         broker.wait_ready(READY).await
     }
 
-    /// Who coordinates the group: id and address.
+    /// Returns the id and address of the group's coordinator.
     async fn coordinator(&self) -> Result<(u32, String)> {
         wait::until("a coordinator", PATIENCE, async || {
             let address = self.cluster.bootstrap()[0].clone();
@@ -234,7 +235,7 @@ impl Scene {
         .await
     }
 
-    /// The group's member with this process' name, if it has it.
+    /// Returns the group's member with this process's name, if there is one.
     async fn known(&self, name: &str) -> Result<Option<GroupMember>> {
         let group = self.client.admin().describe_group(GROUP).await?;
         Ok(group.members.into_iter().find(|member| member.client_id == name))
@@ -264,7 +265,8 @@ impl Scene {
         self.settled().await
     }
 
-    /// The commit that the paused member would send, had it not noticed anything.
+    /// Sends the commit that the paused member would send if it had not noticed its removal, and
+    /// expects a refusal.
     async fn zombie_commit_is_refused(&self, member: &GroupMember, owned: &BTreeSet<u32>) -> Result<()> {
         let offset = |partition: &u32| v1::OffsetToCommit {
             topic: TOPIC.to_owned(),
@@ -291,7 +293,7 @@ impl Scene {
         Ok(())
     }
 
-    /// Waits until every acknowledged record was handed to some member.
+    /// Waits until every acknowledged record was delivered to some member.
     async fn have_read(&mut self, ledger: &Mutex<Ledger>) -> Result<()> {
         let rows = ledger.lock().rows_acknowledged();
         wait::until("everything to be read", PATIENCE, async || {

@@ -1,6 +1,6 @@
-//! A disk that hangs returns no error: its broker must notice by itself and step aside, so that the
-//! others lead. If the disk comes back, so does the broker; if not, the process ends and says why.
-//! One that is far slower than the others' is found by the metadata leader.
+//! A hanging disk returns no error, so its broker must notice the hang itself and give up its
+//! leaderships. If the disk recovers, so does the broker. Otherwise the process exits and logs the
+//! reason. A disk that is far slower than the others is detected by the metadata leader.
 
 use std::time::{Duration, Instant};
 
@@ -14,16 +14,17 @@ use tidelog_tests::wait;
 const TOPIC: &str = "ledger";
 const PARTITIONS: u32 = 6;
 const PATIENCE: Duration = Duration::from_mins(1);
-/// How long a write or a sync may take, milliseconds.
+/// Time after which a write or sync counts as stalled, in milliseconds.
 const STALL_MS: &str = "3000";
-/// By when everything is acknowledged by other brokers.
+/// Deadline for other brokers to acknowledge all partitions.
 const ELSEWHERE: Duration = Duration::from_secs(12);
-/// By when a broker has ended whose disk hangs for good: twelve times the limit, and the limit.
+/// Deadline for the exit of a broker whose disk hangs permanently: the stall limit plus twelve
+/// times that limit.
 const ENDED: Duration = Duration::from_secs(50);
 
-/// How much longer each sync takes on the slow disk.
+/// Extra delay of each sync on the slow disk.
 const SLOW_SYNC: Duration = Duration::from_millis(400);
-/// By when a slow disk is found: it takes a minute.
+/// Deadline for detecting a slow disk, which takes a minute.
 const FOUND: Duration = Duration::from_mins(2);
 
 struct Bench {
@@ -72,7 +73,7 @@ impl Bench {
             .context("a partition has no leader")
     }
 
-    /// Sends a record to every partition. How long it took until the last was acknowledged.
+    /// Sends a record to every partition. Returns the time until the last one was acknowledged.
     async fn acknowledge_all(&self) -> Result<Duration> {
         let began = Instant::now();
         let producer = self.client.producer().build().await?;
@@ -87,7 +88,8 @@ impl Bench {
         Ok(began.elapsed())
     }
 
-    /// The disk of a broker that leads partitions hangs, and others acknowledge them.
+    /// Hangs the disk of a partition leader, and waits until other brokers acknowledge its
+    /// partitions.
     async fn hang(&mut self, victim: u32) -> Result<()> {
         ensure!(
             self.leaders().await?.contains(&victim),
@@ -98,7 +100,7 @@ impl Bench {
             .await
             .context("some partition is not acknowledged")??;
         println!("acknowledged by others after {} ms", took.as_millis());
-        // The broker that is asked may hear of it last.
+        // The queried broker may be the last to learn of the new leaders.
         let left = ELSEWHERE.saturating_sub(took);
         wait::until("other leaders", left, async || {
             ensure!(
@@ -134,7 +136,7 @@ async fn a_broker_whose_disk_is_far_slower_than_the_others_leads_nothing_and_lea
     let broker = bench.cluster.brokers().iter().find(|broker| broker.id == victim);
     bench.disks.slow_down(broker.context("a broker")?, SLOW_SYNC)?;
     wait::until("the slow disk to be found", FOUND, async || {
-        // Disks are compared by what they do.
+        // Disks can only be compared under load.
         bench.acknowledge_all().await?;
         let topic = bench.client.admin().describe_topic(TOPIC).await?;
         let held_up = topic

@@ -1,4 +1,4 @@
-//! Kafka's own clients, as their users install them: what one writes, each other reads.
+//! Kafka's own clients, installed as their users would. Each can read what any other writes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -16,16 +16,16 @@ use tidelog_tests::program::Program;
 use tidelog_tests::scenario::in_sync;
 use tidelog_tests::{kafka, python, wait};
 
-/// How long a group of slow starters may take.
+/// Timeout for a group whose members start slowly.
 const PATIENCE: Duration = Duration::from_mins(1);
 const CODECS: [&str; 5] = ["none", "gzip", "snappy", "lz4", "zstd"];
 
-/// A library, and the interpreter that has it.
+/// A client library, and the interpreter in which it is installed.
 struct Library {
-    /// What its topics are called after.
+    /// The prefix of its topics' names.
     name: &'static str,
     python: PathBuf,
-    /// As `records.py` names it.
+    /// The library's name in `records.py`.
     client: &'static str,
     codecs: &'static [&'static str],
 }
@@ -45,7 +45,7 @@ impl Library {
             library("confluent-kafka", "confluent-kafka", &new, &CODECS),
             library("kafka-python", "kafka-python", &new, &CODECS),
             library("aiokafka", "aiokafka", &new, &CODECS),
-            // Of 2020, and still what Debian ships. It has no zstd.
+            // This version is from 2020, and Debian still ships it. It has no zstd.
             library("kafka-python-2.0.2", "kafka-python", &old, &CODECS[..4]),
         ])
     }
@@ -76,7 +76,7 @@ impl Library {
     }
 }
 
-/// Waits until each of these numbers was read, once; and gives who read how many.
+/// Waits until each of these numbers was read exactly once. Returns the count per member.
 fn gather(read: &Receiver<Read>, numbers: Range<u32>) -> Result<BTreeMap<String, usize>> {
     let (mut missing, mut by) = (
         numbers.map(|number| number.to_string()).collect::<BTreeSet<_>>(),
@@ -112,14 +112,14 @@ async fn members_of_different_libraries_share_a_group() -> Result<()> {
     ensure!(by.len() == 4, "each has two partitions: {by:?}");
     members.iter_mut().try_for_each(Member::stop)?;
 
-    // One that comes later goes on where the others committed.
+    // A member that joins later resumes from the others' commits.
     produce(&program, 400..500)?;
     let mut last = libraries[0].member(&address, GROUP, &sender)?;
     gather(&read, 400..500)?;
     last.stop()
 }
 
-/// Waits until each of these numbers was read, however often.
+/// Waits until each of these numbers was read at least once.
 fn gather_at_least(read: &Receiver<Read>, numbers: Range<u32>) -> Result<()> {
     let mut missing: BTreeSet<_> = numbers.map(|number| number.to_string()).collect();
     while !missing.is_empty() {
@@ -159,13 +159,14 @@ async fn a_group_reads_on_though_each_broker_is_killed() -> Result<()> {
     members.iter_mut().try_for_each(Member::stop)?;
     while read.try_recv().is_ok() {}
     produce(&program, 600..700)?;
-    // Each broker has come back at another port.
+    // Each broker has come back on another port.
     let mut last = libraries[0].member(&kafka::addresses(&cluster)?, GROUP, &sender)?;
     gather(&read, 600..700)?;
     last.stop()
 }
 
-/// Three brokers, where Kafka's clients reach one of them, and the program for the others.
+/// Starts three brokers. Returns the cluster, the Kafka address of one broker, and a runner for
+/// `tidelog`.
 async fn start() -> Result<(Cluster, String, Program)> {
     let mut cluster = Cluster::prepare(3, false, &kafka::LISTEN)?;
     cluster.start_all()?;
@@ -183,7 +184,7 @@ fn produce(program: &Program, numbers: Range<u32>) -> Result<()> {
     Ok(())
 }
 
-/// Waits until a group has this number of members and every partition has its owner.
+/// Waits until a group is stable with this number of members.
 async fn stable(program: &Program, group: &str, members: usize) -> Result<()> {
     wait::until("a stable group", PATIENCE, async || {
         let group = program.json(&["group", "describe", group, "-o", "json"])?;
@@ -194,7 +195,7 @@ async fn stable(program: &Program, group: &str, members: usize) -> Result<()> {
     .await
 }
 
-/// Waits until this number of records is committed, which are all that there are.
+/// Waits until the group has committed `records` records and has no lag.
 async fn all_committed(program: &Program, group: &str, records: u64) -> Result<()> {
     wait::until("everything committed", PATIENCE, async || {
         let group = program.json(&["group", "describe", group, "-o", "json"])?;
@@ -211,7 +212,8 @@ async fn all_committed(program: &Program, group: &str, records: u64) -> Result<(
     .await
 }
 
-/// KIP-848: Kafka's clients ask what Tidelog's are told, and both are members alike.
+/// KIP-848: Kafka's clients poll for assignments and Tidelog's have them pushed, but both are equal
+/// members.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn members_of_kafka_and_of_tidelog_share_a_group() -> Result<()> {
     const GROUP: &str = "of-both";
@@ -226,7 +228,7 @@ async fn members_of_kafka_and_of_tidelog_share_a_group() -> Result<()> {
         client: "confluent-kafka-kip-848",
         ..Library::all()?.swap_remove(0)
     };
-    // The second takes partitions of both others, which give them up first.
+    // The second Kafka member takes partitions from both others, which revoke them first.
     let mut theirs = Vec::new();
     for members in 2..=3 {
         theirs.push(library.member(&address, GROUP, &sender)?);
@@ -239,7 +241,7 @@ async fn members_of_kafka_and_of_tidelog_share_a_group() -> Result<()> {
         "each has some partitions: {by:?}"
     );
 
-    // They commit and leave, and what is left goes on there.
+    // The Kafka members commit and leave, and the remaining member resumes from their offsets.
     theirs.iter_mut().try_for_each(Member::stop)?;
     stable(&program, GROUP, 1).await?;
     produce(&program, 400..500)?;
@@ -248,7 +250,7 @@ async fn members_of_kafka_and_of_tidelog_share_a_group() -> Result<()> {
     Ok(())
 }
 
-/// What administrators do, with the libraries that have a client for them.
+/// Tests admin operations with the libraries that have an admin client.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn admin_clients_manage_topics_configs_and_groups() -> Result<()> {
     let (_cluster, address, program) = start().await?;

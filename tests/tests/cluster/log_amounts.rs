@@ -1,5 +1,5 @@
-//! What a broker's log says of an ordinary day: that it starts, what changes, that it stops; in a
-//! few lines, whatever the number of partitions.
+//! The log volume in normal operation. A broker logs its start, changes and stop in a few lines,
+//! regardless of the number of partitions.
 
 use std::time::{Duration, Instant};
 
@@ -12,9 +12,9 @@ use tidelog_tests::wait;
 
 const TOPIC: &str = "many";
 const PARTITIONS: u32 = 300;
-/// The most that a broker says when another one dies, lines.
+/// Maximum number of lines that a broker logs when another broker dies.
 const OF_A_FAILOVER: usize = 20;
-/// The most that a broker says of its start and its stop, lines.
+/// Maximum number of lines that a broker logs for its start and stop.
 const OF_A_LIFE: usize = 60;
 
 fn messages(lines: &[Value]) -> Vec<&str> {
@@ -24,14 +24,14 @@ fn messages(lines: &[Value]) -> Vec<&str> {
         .collect()
 }
 
-/// The lines which say that the broker took over partitions.
+/// Returns the lines which report that the broker took over partitions.
 fn gains(lines: &[Value]) -> impl Iterator<Item = &Value> {
     lines
         .iter()
         .filter(|line| line["message"] == "this broker leads more partitions")
 }
 
-/// Each line is for people: flat, without the names of types and modules.
+/// Checks that each line is readable: flat, and without the names of types or modules.
 fn is_plain(lines: &[Value]) -> Result<()> {
     for line in lines {
         for key in ["timestamp", "level", "message"] {
@@ -52,7 +52,8 @@ async fn a_failover_of_many_partitions_is_told_in_few_lines() -> Result<()> {
     let topic = NewTopic::new(TOPIC).partitions(PARTITIONS).replication_factor(3);
     client.admin().create_topic(topic).await?;
     in_sync(&client, TOPIC, 3, READY).await?;
-    // A broker gathers news for a second: that of the creation must not pass for the failover.
+    // A broker aggregates changes for a second. Wait, so that the creation's lines are not counted
+    // for the failover.
     let starting = cluster.broker(1);
     let before = wait::until("the new topic to be told of", READY, async || {
         let lines = starting.log_lines()?;
@@ -127,14 +128,14 @@ async fn brokers_that_stop_one_by_one_wait_for_nobody_who_is_gone() -> Result<()
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_broker_that_is_away_is_told_of_once() -> Result<()> {
-    /// As long as openraft would say so some hundred times.
+    /// Long enough for openraft to log the absence several hundred times.
     const AWAY: Duration = Duration::from_secs(10);
     let mut cluster = Cluster::start(3).await?;
     let before = [1, 2].map(|id| cluster.broker(id).log_lines().map_or(0, |lines| lines.len()));
     cluster.broker(3).kill()?;
     let killed = Instant::now();
     let client = Client::builder(cluster.bootstrap()).connect().await?;
-    // Before that is known, a topic of one replica may still be placed there.
+    // Until the broker is fenced, a topic with one replica may still be placed on it.
     wait::until("the dead broker to be fenced", READY, async || {
         let cluster = client.admin().describe_cluster().await?;
         let is_fenced = cluster
@@ -145,7 +146,7 @@ async fn a_broker_that_is_away_is_told_of_once() -> Result<()> {
         Ok(())
     })
     .await?;
-    // The others go on with their work meanwhile.
+    // The other brokers keep working meanwhile.
     let mut topics = 0;
     while killed.elapsed() < AWAY {
         let topic = NewTopic::new(format!("topic-{topics}"))

@@ -1,5 +1,5 @@
-//! A broker whose log nobody takes: its reader is gone, has stopped reading, or the disk is full.
-//! It serves all the same.
+//! A broker whose log cannot be written, because its reader is gone or stalled, or the disk is
+//! full. The broker must keep serving.
 
 use std::io::Read;
 use std::process::{Child, Stdio};
@@ -17,7 +17,7 @@ use tidelog_tests::wait;
 
 const STOP: Duration = Duration::from_secs(30);
 
-/// Enough to fill a pipe and the queue behind it within moments.
+/// A log level that fills a pipe and the queue behind it within moments.
 const CHATTY: &[&str] = &["--log", "trace,openraft=trace"];
 
 /// A broker process that is killed when it is dropped.
@@ -25,7 +25,7 @@ struct Running(Child);
 
 impl Drop for Running {
     fn drop(&mut self) {
-        // One that has ended already is what is hoped for.
+        // Errors are ignored: normally the process has already exited.
         let _ = self.0.kill();
         let _ = self.0.wait();
     }
@@ -57,7 +57,7 @@ async fn ready(address: &str) -> Result<()> {
     .await
 }
 
-/// Starts a broker that says a lot to `stderr`.
+/// Starts a broker that logs heavily to `stderr`.
 async fn chatty(cluster: &mut Cluster, stderr: Stdio) -> Result<Running> {
     let broker = cluster.broker(1);
     let mut command = broker.command()?;
@@ -66,7 +66,7 @@ async fn chatty(cluster: &mut Cluster, stderr: Stdio) -> Result<Running> {
     Ok(running)
 }
 
-/// A broker that works, and logs each step of it.
+/// Checks that the broker works, which also makes it log each step.
 fn works(program: &Program) -> Result<()> {
     program.ok(&["topic", "create", "t", "-p", "2", "--if-not-exists"])?;
     let line = |number: u32| format!("line {number}\n");
@@ -104,7 +104,7 @@ async fn a_broker_tells_how_many_lines_of_its_log_are_lost_when_they_are_read_ag
     let program = Program::of(&cluster);
     let (mut reader, writer) = full_pipe()?;
     let mut running = chatty(&mut cluster, writer.into()).await?;
-    // More lines than a queue holds.
+    // Produce more lines than the log queue holds.
     for _ in 0..3 {
         works(&program)?;
     }
@@ -130,7 +130,7 @@ async fn a_broker_tells_how_many_lines_of_its_log_are_lost_when_they_are_read_ag
     read.join()
         .map_err(|_| anyhow::anyhow!("the reader panicked"))??;
     let log = String::from_utf8_lossy(&log.lock()).into_owned();
-    // What filled the pipe stands before the first line.
+    // The bytes that filled the pipe precede the first line.
     let log = log.trim_start_matches('x');
     let lines: Vec<Value> = log
         .lines()

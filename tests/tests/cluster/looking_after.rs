@@ -1,5 +1,5 @@
-//! Looking after topics, groups and the cluster by the command line: what is said when something is
-//! not there, when several things are asked for at once, and when no broker knows the present.
+//! Managing topics, groups and the cluster from the command line. Covers the messages for missing
+//! names, for commands with several targets, and for brokers with stale metadata.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::process::{Command, Output, Stdio};
@@ -13,7 +13,7 @@ use tidelog_tests::cluster::{Cluster, Layout, binary};
 use tidelog_tests::program::{Program, refused, stderr};
 use tidelog_tests::{ports, wait};
 
-/// How long something that is bound to come may take.
+/// Timeout for anything that must eventually happen.
 const SOON: Duration = Duration::from_secs(30);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -180,7 +180,7 @@ fn shows_a_topic_in_full(program: &Program) -> Result<()> {
         (&topic["records"], &topic["partitions"][1]["records"]),
         (&json!(2), &json!(2))
     );
-    // Its partitions have different leaders, so another broker is asked for one of them.
+    // The partitions have different leaders, so one of the sizes comes from another broker.
     assert_eq!(topic["partitions"][0]["size_bytes"], json!(0));
     assert_eq!(topic["partitions"][1]["size_bytes"], topic["size_bytes"]);
     assert!(
@@ -198,7 +198,7 @@ fn shows_a_topic_in_full(program: &Program) -> Result<()> {
     Ok(())
 }
 
-/// The size of the one partition of a topic, once its leader tells it.
+/// Returns the size of a topic's only partition, once its leader reports it.
 async fn size_of(program: &Program, topic: &str) -> Result<u64> {
     wait::until("a size", SOON, async || {
         let described = program.json(&["topic", "describe", topic, "-o", "json"])?;
@@ -221,7 +221,7 @@ async fn a_topic_tells_how_large_it_is() -> Result<()> {
         ensure!(sent.status.success(), "{}", stderr(&sent));
         let grown = size_of(&program, "sized").await? - before;
         let payload = 999 * lines as u64;
-        // Beside its value a record takes a few bytes, and its batch 61.
+        // Besides its value a record takes a few bytes, and its batch header takes 61.
         assert!(
             (payload..payload + 80 * lines as u64).contains(&grown),
             "{payload} bytes of values became {grown}"
@@ -236,7 +236,7 @@ async fn a_topic_tells_how_large_it_is() -> Result<()> {
     Ok(())
 }
 
-/// Three members of a topic with two partitions: one of them owns none.
+/// With three members and two partitions, one member owns nothing.
 fn shows_a_group_whose_member_owns_nothing(program: &Program) -> Result<()> {
     let consume = ["consume", "orders", "--group", "idle", "--from", "beginning"];
     let mut members = Vec::new();
@@ -288,8 +288,7 @@ fn shows_a_group_whose_member_owns_nothing(program: &Program) -> Result<()> {
     Ok(())
 }
 
-/// What the shell's script asks while somebody types, and how long an answer takes where no cluster
-/// is.
+/// Checks shell completion, and that it responds quickly when no cluster is reachable.
 fn completes_names(program: &Program, cluster: &Cluster) -> Result<()> {
     let complete = |bootstrap: &str, words: &[&str]| -> Result<String> {
         let output = Command::new(binary()?)
@@ -320,7 +319,7 @@ fn completes_names(program: &Program, cluster: &Cluster) -> Result<()> {
     Ok(())
 }
 
-/// Runs a command whose standard input and error are a terminal, and answers its question.
+/// Runs a command whose standard input and error are a terminal, and answers its prompt.
 fn on_a_terminal(program: &Program, words: &[&str], answer: &str) -> Result<(Option<i32>, String)> {
     let terminal = openpt(OpenptFlags::RDWR | OpenptFlags::NOCTTY)?;
     grantpt(&terminal)?;
@@ -426,16 +425,16 @@ fn shows_what_each_broker_tells(program: &Program) -> Result<()> {
             .filter_map(|broker| broker[field].as_u64())
             .sum::<u64>()
     };
-    // Two partitions of orders and sixteen of the groups' offsets, three replicas each.
+    // Two partitions of `orders` and sixteen of the offsets topic, with three replicas each.
     assert_eq!((sum("leaders"), sum("replicas")), (18, 54));
-    // There is nothing to finalize, and no harm in it.
+    // With nothing to finalize, the command succeeds without effect.
     program.ok(&["cluster", "finalize"])?;
     let health = program.json(&["cluster", "health", "-o", "json"])?;
     assert_eq!(health, json!({ "healthy": true, "troubles": [] }));
     Ok(())
 }
 
-/// Until a command ends with this code; what it said then.
+/// Repeats a command until it exits with `code`, and returns that output.
 async fn ends_with(program: &Program, words: &[&str], code: i32) -> Result<Output> {
     let what = format!("{words:?} ending with {code}");
     wait::until(&what, SOON, async || {
@@ -497,7 +496,7 @@ async fn a_cluster_is_healthy_when_every_voter_has_come() -> Result<()> {
     Ok(())
 }
 
-/// What a script does that starts brokers and goes on at once.
+/// Imitates a script that starts brokers and continues immediately.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_topic_is_created_while_the_cluster_forms() -> Result<()> {
     let mut cluster = Cluster::lay_out(&Layout::of(3))?;
@@ -562,7 +561,7 @@ async fn a_cluster_that_has_not_formed_says_what_it_waits_for() -> Result<()> {
     Ok(())
 }
 
-/// It answers, and what it answers is that nobody decides; within the time that the caller has.
+/// The broker responds within the caller's timeout that there is no metadata leader.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_broker_without_a_majority_refuses_changes_in_time() -> Result<()> {
     let mut cluster = Cluster::start(3).await?;
@@ -650,7 +649,7 @@ async fn a_consumer_that_gets_too_few_says_so() -> Result<()> {
         .spawn()?;
     wait::until("a word", SOON, async || {
         let said = std::fs::read_to_string(&said)?;
-        // On a busy machine the first second may pass before the record comes.
+        // On a busy machine the first second may pass before the record arrives.
         ensure!(
             said.contains("waiting for 2 more") || said.contains("waiting for records"),
             "{said}"

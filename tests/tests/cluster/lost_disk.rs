@@ -12,7 +12,7 @@ use tidelog_tests::wait;
 
 const TOPIC: &str = "kept";
 const RECORDS: usize = 500;
-/// How long an empty directory may take to be in every ISR.
+/// Time allowed for a broker with an empty directory to join every ISR.
 const PATIENCE: Duration = Duration::from_mins(1);
 
 async fn metadata_leader(program: &Program) -> Result<u32> {
@@ -24,7 +24,7 @@ async fn metadata_leader(program: &Program) -> Result<u32> {
     .await
 }
 
-/// Produces the lines from `first` on, all acknowledged.
+/// Produces `RECORDS` numbers starting at `first`. All must be acknowledged.
 fn produce(program: &Program, first: usize) -> Result<()> {
     let numbers: Vec<String> = (first..first + RECORDS)
         .map(|number| number.to_string())
@@ -39,7 +39,7 @@ fn produce(program: &Program, first: usize) -> Result<()> {
     Ok(())
 }
 
-/// Everything that was acknowledged is read, each record once.
+/// Checks that every acknowledged record is read exactly once.
 fn read_all(program: &Program, count: usize) -> Result<()> {
     let text = program.ok(&["consume", TOPIC, "--from", "beginning", "--until-end"])?;
     let mut numbers = text
@@ -74,8 +74,8 @@ async fn loses_its_disk(led_the_metadata: bool) -> Result<()> {
     in_sync(&client, TOPIC, 3, PATIENCE).await?;
     produce(&program, 2 * RECORDS)?;
 
-    // The other two die: only with the new directory's vote and replicas there is a majority and an
-    // ISR.
+    // Kill the other two and restart only one, so that the majority and the ISR depend on the new
+    // directory.
     let others: Vec<u32> = (1..=3).filter(|id| *id != victim).collect();
     for other in &others {
         cluster.broker(*other).kill()?;

@@ -1,5 +1,5 @@
-//! Tests of real brokers, one module a theme. They are one program because each program costs
-//! seconds to compile and link.
+//! Tests against real brokers, one module per subject. They form one test binary, because each
+//! binary takes seconds to compile and link.
 
 mod bad_input;
 mod command_line;

@@ -1,4 +1,5 @@
-//! Networks that work one way only: a broker that reaches the others, and is not reached by them.
+//! Asymmetric network partitions: a broker can connect to the others, but they cannot connect to
+//! it.
 
 use std::time::{Duration, Instant};
 
@@ -11,15 +12,15 @@ use tidelog_tests::{ports, wait};
 
 const TOPIC: &str = "one-way";
 const PARTITIONS: u32 = 6;
-/// How long the others take at most to serve what a deaf broker led, on an idle machine.
+/// Maximum time on an idle machine until other brokers serve the unreachable broker's partitions.
 const SUCCEEDED_WITHIN: Duration = Duration::from_secs(12);
-/// How long anything may take on a busy one.
+/// Timeout for each step on a busy machine.
 const PATIENCE: Duration = Duration::from_secs(40);
-/// How long a partition may wait that has nothing to do with what is wrong. Without a metadata
-/// leader that hears somebody, all of them would stop for good after a session of 6 s.
+/// Maximum wait for partitions that the fault does not affect. Without a reachable metadata leader,
+/// all partitions would stop permanently after the 6 s session.
 const UNDISTURBED: Duration = Duration::from_secs(5);
 
-/// How often a broker began to lead the metadata, by the logs of all.
+/// Returns the number of metadata leader elections, according to all brokers' logs.
 fn elections(cluster: &Cluster) -> Result<usize> {
     let mut count = 0;
     for broker in cluster.brokers() {
@@ -33,7 +34,7 @@ fn elections(cluster: &Cluster) -> Result<usize> {
     Ok(count)
 }
 
-/// Waits until a broker says at `/readyz` that it is not ready for such a reason.
+/// Waits until a broker's `/readyz` reports that it is not ready for this reason.
 async fn says(address: &str, reason: &str) -> Result<()> {
     let began = Instant::now();
     wait::until("the reason at /readyz", PATIENCE, async || {
@@ -46,7 +47,7 @@ async fn says(address: &str, reason: &str) -> Result<()> {
     Ok(())
 }
 
-/// The partitions that a broker leads, and the others.
+/// Returns the partitions that a broker leads, and the others.
 async fn led_by(client: &Client, broker: u32) -> Result<(Vec<u32>, Vec<u32>)> {
     let topic = client.admin().describe_topic(TOPIC).await?;
     let partitions = topic.partitions.iter();
@@ -81,7 +82,7 @@ async fn goes_on_without_a_deaf_broker(leads_the_metadata: bool) -> Result<()> {
     links.deafen(deaf);
     let waited = probes.acknowledged_since(&led, began, PATIENCE).await?;
     says(&cluster.broker(deaf).http_address(), "cannot dial").await?;
-    // Longer than a session: what kept the others going is not what they had before.
+    // Wait longer than a session, to show that the others do not merely rely on their old session.
     tokio::time::sleep(SUCCEEDED_WITHIN.saturating_sub(began.elapsed())).await;
     let disturbed = probes.longest_wait(&others);
     println!(

@@ -1,14 +1,14 @@
-//! The packages, each in a clean container without a network.
+//! Tests the packages, each in a clean container without a network.
 //!
-//! Wherever a Docker engine answers, `cargo xtask test` makes them and names their folder in
-//! `TIDELOG_PACKAGES`, and an image without Tidelog in `TIDELOG_BASE_IMAGE`.
+//! If a Docker engine is available, `cargo xtask test` builds them and passes their folder in
+//! `TIDELOG_PACKAGES`. It passes an image without Tidelog in `TIDELOG_BASE_IMAGE`.
 
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 use tidelog_tests::program::stderr;
 
-/// Shell functions for the main job.
+/// Shell functions that the test scripts share.
 const FUNCTIONS: &str = r#"
 healthy() { until tidelog cluster health; do kill -0 $!; sleep 0.2; done; }
 produce() { healthy; tidelog topic create orders; echo placed | tidelog produce orders; }

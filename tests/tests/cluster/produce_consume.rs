@@ -1,5 +1,5 @@
-//! What `produce` and `consume` take and give: records of every shape, there and back, and where
-//! reading begins and ends.
+//! Input and output of `produce` and `consume`: round trips of records of every shape, and where
+//! reading starts and ends.
 
 use std::io::{BufRead, BufReader, Write};
 use std::process::{Child, Stdio};
@@ -19,7 +19,7 @@ fn topic(program: &Program, name: &str, partitions: &str) -> Result<()> {
     Ok(())
 }
 
-/// Produces; everything must be acknowledged.
+/// Runs `produce`, and checks that every record is acknowledged.
 fn produced(program: &Program, words: &[&str], input: &str) -> Result<String> {
     let output = program.run_with_input(&[&["produce"], words].concat(), input)?;
     ensure!(output.status.success(), "produce {words:?}: {}", stderr(&output));
@@ -38,7 +38,7 @@ fn all(program: &Program, topic: &str) -> Result<Vec<Value>> {
     ])
 }
 
-/// A record without what differs from one topic to another.
+/// Returns a record without the fields that differ between topics.
 fn bare(record: &Value) -> Value {
     let mut record = record.clone();
     if let Some(fields) = record.as_object_mut() {
@@ -143,7 +143,7 @@ fn a_file_is_a_record(program: &Program) -> Result<()> {
     std::fs::write(&large, vec![b'x'; 2 * 1024 * 1024])?;
     let files = [&small, &large].map(|path| path.to_str().unwrap_or_default());
     produced(program, &["files", "--whole-file", files[0], files[1]], "")?;
-    // A topic that takes 16 MiB takes a line of two, without any option.
+    // A topic that allows 16 MiB accepts a 2 MiB line without any option.
     let line = "y".repeat(2 * 1024 * 1024);
     produced(program, &["files"], &format!("{line}\n"))?;
     let records = all(program, "files")?;
@@ -161,7 +161,7 @@ fn a_file_is_a_record(program: &Program) -> Result<()> {
     let said = stderr(&output);
     assert_eq!(output.status.code(), Some(1), "{said}");
     ensure!(said.contains("raise --max-request-size"), "{said}");
-    // What failed is no throughput.
+    // Failed records do not count as throughput.
     ensure!(
         said.contains("1 record(s) acknowledged, 1 failed, 2 bytes"),
         "{said}"
@@ -276,7 +276,7 @@ fn until_a_moment(program: &Program) -> Result<()> {
     Ok(())
 }
 
-/// A moment to come is waited for; what is stamped later is not read, though it is there.
+/// `consume` waits for a future `--until` time, and skips existing records with later timestamps.
 fn until_a_moment_to_come(program: &Program) -> Result<()> {
     topic(program, "ahead", "1")?;
     let moment = now_ms()? + 1_500;
@@ -324,7 +324,7 @@ fn filters(program: &Program) -> Result<()> {
         "k2 blue\n"
     );
     assert_eq!(read(&["--filter", "^re$"])?, "");
-    // What is not shown is not counted, and is committed all the same.
+    // Filtered records do not count towards `-n`, but are still committed.
     let words = [
         "consume",
         "mixed",
@@ -365,7 +365,7 @@ fn topics_by_expression(program: &Program) -> Result<()> {
     assert_eq!(in_group.lines().count(), 2, "{in_group}");
     let none = ["consume", "--topic-regex", "nothing.*", "--from", "beginning"];
     refused(&program.run(&none)?, 4, &["nothing.*", "topic list"])?;
-    // A group waits for what may come, unless it is told to end.
+    // A group waits for matching topics, unless `--until-end` is given.
     let none_yet = program.run(&[&none[..], &["-g", "later", "--until-end"]].concat())?;
     ensure!(none_yet.status.success(), "{}", stderr(&none_yet));
     ensure!(
@@ -386,7 +386,7 @@ fn a_group_that_committed_needs_no_from(program: &Program) -> Result<()> {
         program.ok(&[&group[..], &["--from", "beginning", "-n", "1"]].concat())?,
         "a\n"
     );
-    // Partition 1 has no commit, and nothing that could be missed.
+    // Partition 1 has no commit, but also no records that could be missed.
     assert_eq!(program.ok(&[&group[..], &["-n", "1"]].concat())?, "b\n");
     produced(program, &["held", "-p", "1"], "c\n")?;
     let open = program.run(&[&group[..], &["-n", "1"]].concat())?;
@@ -400,7 +400,8 @@ async fn a_second_member_ends_when_the_group_is_at_the_ends() -> Result<()> {
     let program = Program::of(&cluster);
     topic(&program, "t", "1")?;
     produced(&program, &["t"], "a\nb\nc\n")?;
-    // One that has read everything, and one that began at the end and has read nothing.
+    // Two cases: a group that has read everything, and one that started at the end and has read
+    // nothing.
     for (group, from, lines) in [("read", "beginning", 3), ("late", "latest", 0)] {
         let mut first = program
             .command(&["consume", "t", "-g", group, "--from", from])?
@@ -465,7 +466,7 @@ async fn a_topic_that_does_not_exist_is_said_and_waited_for_as_long_as_asked() -
         );
         refused_at_last(&output, &["no topic \"ordrs\"", "tidelog topic create ordrs"])?;
     }
-    // It comes while it is waited for.
+    // The topic is created while the command waits for it.
     let mut waiting = program
         .command(&["produce", "later"])?
         .stdin(Stdio::piped())
@@ -552,7 +553,7 @@ async fn bench_shows_on_a_terminal_how_far_it_is() -> Result<()> {
         "stty cols 100 rows 30; exec {} bench produce load --seconds 2",
         binary.display()
     );
-    // It runs the command on a terminal of its own, and copies what stands there.
+    // `script` runs the command on its own terminal, and copies the terminal's output.
     let output = std::process::Command::new("script")
         .args(["-qec", &bench, "/dev/null"])
         .env("TIDELOG_BOOTSTRAP", cluster.bootstrap().join(","))
@@ -624,20 +625,20 @@ async fn waits_for_the_first(second: &mut Child, first: &mut Consumer) -> Result
     .await
 }
 
-/// Each line after the first refusal would be waited with for as long as that one was.
+/// Otherwise each line after the first refusal would wait for the full timeout again.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn produce_ends_when_its_topic_is_gone() -> Result<()> {
     let cluster = Cluster::start(1).await?;
     let program = Program::of(&cluster);
     let said = ends_without_topic(&program, &[]).await?;
     ensure!(said.contains("1 record(s) acknowledged"), "{said}");
-    // Paced, it has read all lines by the time that it has tried a few.
+    // With a rate limit, the command has read all lines by the time it has tried a few.
     let said = ends_without_topic(&program, &["--rate", "2"]).await?;
     ensure!(said.contains("record(s) that were read were not sent"), "{said}");
     Ok(())
 }
 
-/// What it says on standard error when its topic is deleted under it.
+/// Deletes the topic while `produce` runs, and returns the command's standard error.
 async fn ends_without_topic(program: &Program, flags: &[&str]) -> Result<String> {
     topic(program, "gone", "1")?;
     let words = [&["produce", "gone", "--timeout", "3"], flags].concat();
@@ -651,7 +652,7 @@ async fn ends_without_topic(program: &Program, flags: &[&str]) -> Result<String>
     Ok(stderr(&output))
 }
 
-/// Sends a line, deletes the topic, sends a hundred more, and waits for the end of the program.
+/// Sends a line, deletes the topic, sends a hundred more, and waits for the program to exit.
 async fn after_its_topic(program: &Program, running: &mut Child) -> Result<()> {
     let mut input = running.stdin.take().context("no input")?;
     writeln!(input, "first")?;
@@ -665,7 +666,7 @@ async fn after_its_topic(program: &Program, running: &mut Child) -> Result<()> {
     for number in 0..100 {
         writeln!(input, "{number}")?;
     }
-    // Well below the three seconds a line that it would take.
+    // This timeout is far below the three seconds per line that retrying every line would take.
     wait::until("the program to end", SOON, async || {
         running.try_wait()?.context("it runs")?;
         Ok(())

@@ -1,4 +1,4 @@
-//! Python programs with nothing but grpcio and the `.proto` files.
+//! Python programs that use only grpcio and the `.proto` files.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -27,7 +27,7 @@ async fn a_group_shares_a_topic() -> Result<()> {
     Ok(())
 }
 
-/// Runs one of the programs against three brokers: what it printed.
+/// Runs one of the programs against three brokers, and returns its output.
 async fn run_client(program: &str) -> Result<String> {
     let interpreter = interpreter()?;
     let cluster = Cluster::start(3).await?;

@@ -1,5 +1,5 @@
-//! Topics that keep their records for seconds, on real brokers: what is old goes on every replica,
-//! also where nobody writes any more, and what comes next goes on where the log ended.
+//! Topics with a retention of seconds, on real brokers. Old records are deleted on every replica,
+//! even in idle topics, and new records continue at the previous end offset.
 
 use std::time::Duration;
 
@@ -9,13 +9,12 @@ use tidelog_tests::clocks::WrongClocks;
 use tidelog_tests::cluster::{Cluster, READY, http_get};
 use tidelog_tests::wait;
 
-/// How long anything may take that is bound to come.
+/// Timeout for anything that must eventually happen.
 const SOON: Duration = Duration::from_mins(1);
-/// The first of January 2262, near the end of what nanoseconds of 64 bits can say, milliseconds
-/// since 1970.
+/// 1 January 2262 in milliseconds since 1970, which is near the limit of 64-bit nanoseconds.
 const FAR_AHEAD_MS: i64 = 9_214_646_400_000;
 
-/// A topic with one partition on every broker.
+/// Creates a topic with one partition, replicated on every broker.
 async fn create(client: &Client, name: &str, configs: &[(&str, &str)]) -> Result<()> {
     let mut topic = NewTopic::new(name).partitions(1).replication_factor(3);
     for (name, value) in configs {
@@ -42,7 +41,7 @@ async fn partition(client: &Client, topic: &str) -> Result<PartitionDescription>
         .context("a topic without a partition")
 }
 
-/// Waits until a log is empty, and ends where it ended.
+/// Waits until a log is empty and still ends at `end`.
 async fn until_empty(client: &Client, topic: &str, end: u64) -> Result<()> {
     wait::until("an empty log", SOON, async || {
         let log = partition(client, topic).await?;
@@ -53,7 +52,7 @@ async fn until_empty(client: &Client, topic: &str, end: u64) -> Result<()> {
     .await
 }
 
-/// Waits until a broker's replica begins there, too.
+/// Waits until every broker's replica starts at `log_start`.
 async fn until_begins_everywhere(cluster: &Cluster, topic: &str, log_start: u64) -> Result<()> {
     let wanted = format!("tidelog_log_start_offset{{topic=\"{topic}\",partition=\"0\"}} {log_start}\n");
     for broker in cluster.brokers() {
@@ -78,7 +77,7 @@ async fn an_idle_topic_is_emptied_on_every_replica_and_goes_on_where_it_ended() 
     for topic in ["for-ever", "a-week", "short"] {
         send(&producer, topic, 5).await?;
     }
-    // A record is as old as its append, whatever it says of itself.
+    // A record's age counts from its append, regardless of its own timestamp.
     let ahead = Record::to("short").value("ahead").timestamp_ms(FAR_AHEAD_MS);
     producer.send(ahead).await?;
     until_empty(&client, "short", 6).await?;
@@ -97,7 +96,7 @@ async fn an_idle_topic_is_emptied_on_every_replica_and_goes_on_where_it_ended() 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leaders_clock_that_jumps_ten_years_deletes_nothing_and_is_told_of() -> Result<()> {
     const YEARS: Duration = Duration::from_hours(10 * 365 * 24);
-    /// By when operators can see it.
+    /// Deadline for the jump to become visible to operators.
     const ALARM: Duration = Duration::from_secs(10);
     let mut cluster = Cluster::prepare(3, false, &[])?;
     let clocks = WrongClocks::under(&mut cluster)?;
@@ -120,7 +119,8 @@ async fn a_leaders_clock_that_jumps_ten_years_deletes_nothing_and_is_told_of() -
         Ok(())
     })
     .await?;
-    // What is old by the time of the others goes on every broker. So each has looked since.
+    // Records that are old by the other brokers' clocks are deleted on every broker. This proves
+    // that each has run retention since the jump.
     for number in 0..3 {
         let short = format!("short-{number}");
         create(&client, &short, &[("retention.ms", "2000")]).await?;

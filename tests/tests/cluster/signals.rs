@@ -1,5 +1,5 @@
-//! Signals to commands at work: the first ends them within five seconds, in order, and says what is
-//! left.
+//! Signals to running commands. The first signal ends a command gracefully within five seconds, and
+//! the command reports its unfinished work.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::process::{Child, Command, ExitStatus, Stdio};
@@ -12,7 +12,7 @@ use tidelog_tests::program::Program;
 use tidelog_tests::streams::full_pipe;
 use tidelog_tests::wait;
 
-/// How long a command may take to end after the first signal; a busy machine gets a little more.
+/// Time allowed for a command to exit after the first signal, with some slack for a busy machine.
 const GRACE: Duration = Duration::from_secs(8);
 const SOON: Duration = Duration::from_secs(30);
 
@@ -21,7 +21,7 @@ struct Running(Child);
 
 impl Drop for Running {
     fn drop(&mut self) {
-        // One that has ended already is what is hoped for.
+        // Errors are ignored: normally the process has already exited.
         let _ = self.0.kill();
         let _ = self.0.wait();
     }
@@ -57,7 +57,7 @@ impl Running {
         Ok((status, said))
     }
 
-    /// Ends as one that was interrupted, and says these words.
+    /// Sends a signal, and checks that the command exits as interrupted and prints these words.
     async fn is_interrupted(&mut self, signal: Signal, words: &[&str]) -> Result<()> {
         let (status, said) = self.ends_after(signal).await?;
         ensure!(status.code() == Some(130), "it ended with {status}: {said}");
@@ -98,8 +98,8 @@ async fn produce_says_what_is_left_when_no_broker_answers() -> Result<()> {
             acknowledged.next().context("no acknowledgement")??;
         }
         cluster.broker(1).kill()?;
-        // A line is read once the lines before it are handed over, so that these three are known
-        // when the fourth has left the pipe.
+        // A line is read only after the earlier lines were passed to the producer. So these three
+        // are enqueued once the fourth has left the pipe.
         for lines in ["three\nfour\nfive\n", "six\n"] {
             input.write_all(lines.as_bytes())?;
             wait::until("the input to be read", SOON, async || {
@@ -112,7 +112,7 @@ async fn produce_says_what_is_left_when_no_broker_answers() -> Result<()> {
         let (status, said) = running.ends_after(signal).await?;
         assert_eq!(status.code(), Some(130), "{said}");
         ensure!(said.contains("2 record(s) acknowledged"), "{said}");
-        // Which of them were on their way when the broker went is a matter of luck.
+        // It is a matter of timing which records were in flight when the broker died.
         let left = said.lines().find(|line| line.contains("interrupted"));
         let left = left.context("it does not say what is left")?;
         let counts = left
@@ -164,8 +164,8 @@ async fn consume_into_a_full_pipe_leaves_its_group_and_commits_nothing_unwritten
         let mut command = program.command(words)?;
         command.stdout(full);
         let mut running = Running::start(command)?;
-        // The command says nothing, so that only what it does to the group, or to nobody, shows
-        // that it is at work.
+        // The command prints nothing, so only its effect on the group, or its blocked write, shows
+        // that it is running.
         let group = words.contains(&"-g");
         wait::until("the consumer to be at work", SOON, async || {
             if group {
@@ -186,13 +186,14 @@ async fn consume_into_a_full_pipe_leaves_its_group_and_commits_nothing_unwritten
         let mut written = Vec::new();
         unread.read_to_end(&mut written)?;
     }
-    // The member left in order: the next one gets everything, without waiting for a session to end.
+    // The member left gracefully, so the next one gets everything without waiting for a session to
+    // expire.
     let next = program.ok(&["consume", "t", "-g", "g", "--from", "beginning", "-n", "3"])?;
     assert_eq!(next, "one\ntwo\nthree\n");
     Ok(())
 }
 
-/// Whether a thread of the process waits in a write to a pipe.
+/// Returns true if a thread of the process is blocked in a write to a pipe.
 fn is_writing(pid: u32) -> Result<bool> {
     for task in std::fs::read_dir(format!("/proc/{pid}/task"))? {
         let waits = std::fs::read_to_string(task?.path().join("wchan")).unwrap_or_default();
@@ -261,7 +262,8 @@ async fn bench_shows_what_was_done_and_deletes_its_topic() -> Result<()> {
     Ok(())
 }
 
-/// The same command, whatever runs the tests: under `nohup` it would be told to ignore SIGHUP.
+/// Wraps `command` so that SIGHUP has its default action. Under `nohup` it would otherwise inherit
+/// an ignored SIGHUP.
 fn heeding_hangups(command: &Command) -> Command {
     let mut heeding = Command::new("env");
     heeding
@@ -277,7 +279,7 @@ fn heeding_hangups(command: &Command) -> Command {
     heeding
 }
 
-/// A new member of the group, the rest of what it prints, and its first line.
+/// Starts a new member of the group. Returns its process, its remaining output, and its first line.
 async fn member(program: &Program) -> Result<(Running, impl Read, String)> {
     let consume = program.command(&["consume", "t", "-g", "g", "--from", "beginning"])?;
     let mut command = heeding_hangups(&consume);
@@ -288,7 +290,7 @@ async fn member(program: &Program) -> Result<(Running, impl Read, String)> {
         let mut line = String::new();
         output.read_line(&mut line).map(|_| (output, line))
     });
-    // Sooner than the session of a member that is gone ends.
+    // This timeout is shorter than the session of a dead member.
     let read = tokio::time::timeout(SOON, read).await;
     let (output, line) = read.context("a member reads nothing")???;
     Ok((running, output, line))
@@ -308,7 +310,7 @@ async fn a_member_that_was_killed_or_lost_its_terminal_is_not_waited_for() -> Re
     ensure!(!line.is_empty(), "it ended");
     let (status, said) = left.ends_after(Signal::HUP).await?;
     assert_eq!(status.code(), Some(130), "{said}");
-    // What it printed is committed, and the group is left.
+    // The printed records are committed, and the member has left the group.
     let group = program.json(&["group", "describe", "g", "-o", "json"])?;
     ensure!(group["members"].as_array().is_some_and(Vec::is_empty), "{group}");
     committed(&program, "g", 1).await

@@ -1,4 +1,4 @@
-//! Brokers that do not serve yet, or never will.
+//! Brokers that are not ready yet, or never will be.
 
 use std::io::{BufRead as _, BufReader};
 use std::process::Stdio;

@@ -1,5 +1,5 @@
-//! Brokers die by SIGKILL under load: nothing acknowledged is lost, nothing is stored twice, and
-//! the replicas agree to the byte.
+//! Brokers are killed with SIGKILL under load. No acknowledged record is lost or duplicated, and
+//! the replicas are byte-identical.
 
 use std::time::Duration;
 

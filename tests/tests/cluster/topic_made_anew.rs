@@ -1,6 +1,6 @@
-//! A topic that is deleted and made anew under its name, under load: nothing that was meant for the
-//! old one takes effect in the new one, and groups, readers and producers go on with the new one,
-//! or say clearly that theirs is gone.
+//! A topic is deleted and recreated with the same name under load. No request for the old topic
+//! affects the new one. Groups, readers and producers either continue with the new topic or report
+//! clearly that theirs was deleted.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -19,21 +19,22 @@ use tokio_util::sync::CancellationToken;
 
 const TOPIC: &str = "made-anew";
 const GROUP: &str = "readers";
-/// How often the topic is made anew.
+/// Number of times that the topic is recreated.
 const ROUNDS: usize = 8;
 const OLD: usize = 200;
 const NEW: usize = 20;
-/// How long any one step may take: far less than a producer's delivery timeout.
+/// Timeout for each step. It is far below a producer's delivery timeout.
 const PATIENCE: Duration = Duration::from_secs(30);
 
-/// Three brokers, of which some hear of a topic later than others.
+/// Starts three brokers, so that some learn of a topic later than others.
 async fn start() -> Result<(Cluster, Client)> {
     let cluster = Cluster::start(3).await?;
     let client = Client::builder(cluster.bootstrap()).connect().await?;
     Ok((cluster, client))
 }
 
-/// The operator, who is another client: this one must learn of it from the brokers.
+/// Returns a separate client for the operator, so that the client under test learns of changes only
+/// from the brokers.
 async fn operator(cluster: &Cluster) -> Result<Client> {
     Ok(Client::builder(cluster.bootstrap()).connect().await?)
 }
@@ -49,7 +50,7 @@ async fn make_anew(client: &Client, partitions: u32) -> Result<TopicId> {
     create(client, partitions).await
 }
 
-/// Stores records with an operator's own producer.
+/// Stores records with a new producer of `client`.
 async fn fill(client: &Client, what: &str, count: usize) -> Result<()> {
     let producer = client.producer().build().await?;
     for number in 0..count {
@@ -71,8 +72,7 @@ fn is_gone(error: &Error) -> bool {
     error.kind() == ErrorKind::Refused(ErrorCode::UnknownTopicId) && !error.is_retriable()
 }
 
-/// A member that marks whatever it is handed and commits without a pause, so that a commit is on
-/// its way at every moment.
+/// A member that marks every record and commits continuously, so that a commit is always in flight.
 struct Member {
     read: Arc<Mutex<BTreeSet<String>>>,
     stop: CancellationToken,
@@ -181,7 +181,7 @@ async fn a_member_of_a_topic_that_stays_away_goes_on_with_the_others_and_gives_u
         let record = tokio::time::timeout(PATIENCE, consumer.recv()).await??;
         consumer.mark(&record);
     }
-    // Marked and not committed: the revocation's commit is for a topic that is gone.
+    // These records are marked but not committed, so the revocation commits for a deleted topic.
     let began = Instant::now();
     operator.admin().delete_topic(TOPIC).await?;
     operator
@@ -223,7 +223,8 @@ async fn a_reader_without_a_group_is_told_that_its_topic_is_gone_and_may_begin_a
         tokio::time::timeout(PATIENCE, reader.recv()).await??;
     }
     make_anew(&operator, 1).await?;
-    // Beyond where the reader stands: by the name alone it would be handed the fourth.
+    // Write past the reader's position. If it went by name alone, it would receive the fourth
+    // record.
     fill(&operator, "new", 5).await?;
     let error = tokio::time::timeout(PATIENCE, reader.recv())
         .await?
@@ -265,15 +266,15 @@ async fn a_producer_counts_the_partitions_of_the_new_topic_and_moves_no_record_t
         let error = delivery.await.expect_err("the topic is gone");
         ensure!(is_gone(&error) && !error.maybe_written(), "{error:?}");
     }
-    // Keyless and keyed records alike: there is one partition left to choose from.
+    // Only one partition is left, for keyless and keyed records alike.
     let stored = enqueue(&producer, "after").await?;
     producer.flush().await?;
     for delivery in stored {
         assert_eq!(delivery.await?.partition, 0);
     }
     ensure!(begun.elapsed() < PATIENCE, "it took {:?}", begun.elapsed());
-    // More partitions than there were: one that the old topic did not have is known at the first
-    // record for it.
+    // Recreate with more partitions. A partition that the old topic lacked is discovered with the
+    // first record for it.
     make_anew(&operator, 3).await?;
     let stored = producer
         .enqueue(Record::to(TOPIC).partition(2).value("third"))
@@ -282,7 +283,8 @@ async fn a_producer_counts_the_partitions_of_the_new_topic_and_moves_no_record_t
     assert_eq!(stored.await?.partition, 2);
     make_anew(&operator, 1).await?;
     fill(&operator, "last", 1).await?;
-    // The producer's client may still know the topic before: it asks anew what the name means now.
+    // The producer's client may still have the previous topic cached. Building a reader refreshes
+    // the name.
     let mut reader = client.consumer().topic(TOPIC, OffsetAt::Earliest).build().await?;
     let only = tokio::time::timeout(PATIENCE, reader.recv()).await??;
     assert_eq!((only.offset, text(only.value)), (0, "last-0".to_owned()));
@@ -318,7 +320,7 @@ async fn a_record_for_a_topic_that_was_deleted_fails_for_good_and_soon() -> Resu
         ensure!(!error.is_retriable(), "{error:?}");
         codes.extend(error.code());
     }
-    // The first may find out what the second is told at once.
+    // The first send may discover the deletion, and the second is then refused at once.
     ensure!(codes.contains(&ErrorCode::UnknownTopicOrPartition), "{codes:?}");
     let described = client
         .admin()

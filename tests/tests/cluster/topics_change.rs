@@ -1,5 +1,5 @@
-//! Topics that change while clients and brokers come and go: deleted while a broker is down,
-//! restored with all that they had, grown under load.
+//! Topics that change while clients and brokers start and stop: deleted while a broker is down,
+//! restored with all their data, and extended under load.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -19,7 +19,7 @@ use tokio_util::sync::CancellationToken;
 const TOPIC: &str = "orders";
 const GROUP: &str = "billing";
 const RECORDS: usize = 300;
-/// How long any one step may take.
+/// Timeout for each step.
 const PATIENCE: Duration = Duration::from_secs(30);
 
 async fn start() -> Result<(Cluster, Client)> {
@@ -46,7 +46,7 @@ async fn fill(client: &Client, topic: &str) -> Result<()> {
     Ok(producer.close(PATIENCE).await?)
 }
 
-/// Everything in a topic, from its beginning.
+/// Reads all values of a topic from the start.
 async fn read_all(client: &Client, topic: &str) -> Result<BTreeSet<String>> {
     let mut consumer = client.consumer().topic(topic, OffsetAt::Earliest).build().await?;
     let ends = consumer.end_offsets().await?;
@@ -112,7 +112,8 @@ async fn a_restored_topic_has_every_record_config_and_committed_offset() -> Resu
 
     let deleted = admin.delete_topic(TOPIC).await?;
     ensure!(deleted.topic_id == Some(id) && deleted.restorable_until_ms.is_some());
-    // Any broker answers, and one may hear of it a moment later than the one that was asked.
+    // Any broker may respond, and it may learn of the deletion later than the broker that handled
+    // it.
     wait::until("the deleted topic is listed", PATIENCE, async || {
         let listed = admin.list_deleted_topics().await?;
         let is_listed = listed.len() == 1 && listed[0].name == TOPIC && listed[0].topic_id == id;
@@ -120,7 +121,7 @@ async fn a_restored_topic_has_every_record_config_and_committed_offset() -> Resu
         Ok(())
     })
     .await?;
-    // The name is free, and every broker starts anew meanwhile.
+    // The name is free for a new topic. All brokers are also restarted meanwhile.
     create(&client, TOPIC, 1).await?;
     cluster.kill_all()?;
     cluster.start_all()?;
@@ -153,7 +154,7 @@ async fn a_restored_topic_has_every_record_config_and_committed_offset() -> Resu
         Ok(())
     })
     .await?;
-    // It is a topic like any other: records go on where they ended.
+    // The restored topic is an ordinary topic: new records continue at its previous end.
     fill(&client, NEW_NAME).await?;
     ensure!(
         read_all(&client, TOPIC).await?.is_empty(),
@@ -169,7 +170,7 @@ fn place(topic: &str, partition: u32) -> TopicPartition {
     }
 }
 
-/// A producer that goes on all the while, over restored topics, too.
+/// A long-running producer keeps working across a deletion and a restore.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_producer_goes_on_with_a_topic_that_was_deleted_and_restored() -> Result<()> {
     let (_cluster, client) = start().await?;
@@ -183,7 +184,8 @@ async fn a_producer_goes_on_with_a_topic_that_was_deleted_and_restored() -> Resu
     let gone = producer.send(Record::to(TOPIC).value("x")).await;
     ensure!(gone.is_err_and(|error| !error.maybe_written()));
     client.admin().restore_topic(TOPIC, None).await?;
-    // The partition remembers three batches of this producer, none of which may stand for these.
+    // The partition remembers three batches of this producer. The new ones must not be taken for
+    // their duplicates.
     for number in 3..6 {
         let stored = producer.send(Record::to(TOPIC).value(number.to_string())).await?;
         ensure!(stored.offset == number, "{stored:?}");
@@ -205,7 +207,7 @@ async fn an_id_that_no_topic_has_is_refused_and_not_tried_for_as_long_as_a_call_
     Ok(())
 }
 
-/// Marks and commits whatever it is handed.
+/// A member that marks and commits every record it receives.
 struct Member {
     task: JoinHandle<Result<()>>,
 }
@@ -242,7 +244,7 @@ async fn a_group_that_begins_at_the_end_reads_all_that_goes_to_partitions_added_
         consumers.push(group.build().await?);
     }
     wait::until("both members to know where they begin", PATIENCE, async || {
-        // A partition that changes hands before any commit begins at its end anew.
+        // A partition that changes owner before any commit starts at its end again.
         for consumer in &mut consumers {
             assert!(futures::FutureExt::now_or_never(consumer.recv()).is_none());
         }
@@ -271,7 +273,7 @@ async fn a_group_that_begins_at_the_end_reads_all_that_goes_to_partitions_added_
         let admin = client.admin();
         async move { admin.add_partitions(TOPIC, 6).await }
     });
-    // Until every partition has something, and for a while after that.
+    // Produce until every partition has records, and for a while after that.
     let mut after = 0;
     for number in 0.. {
         let value = number.to_string();
@@ -310,7 +312,7 @@ async fn what_is_done_while_a_broker_is_down_is_told_as_done() -> Result<()> {
     let (mut cluster, client) = start().await?;
     let topic = NewTopic::new(TOPIC).partitions(6).replication_factor(1);
     client.admin().create_topic(topic).await?;
-    // Some partitions were there alone.
+    // Some partitions have their only replica on this broker.
     cluster.broker(3).kill()?;
     let admin = client.admin().timeout(Duration::from_secs(5));
     admin.delete_topic(TOPIC).await?;

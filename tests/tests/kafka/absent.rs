@@ -15,7 +15,7 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::StrBytes;
 use tidelog_tests::kafka::KafkaClient;
 
-/// Asks one of their APIs in this version.
+/// Exercises one of these features' APIs in the given version.
 pub(crate) async fn ask(client: &mut KafkaClient, key: ApiKey, version: i16) -> Result<()> {
     let ada = StrBytes::from_static_str("ada");
     let (code, message, expected) = match key {

@@ -1,4 +1,4 @@
-//! Topics and their configs, as Kafka's admin clients make and read them.
+//! Creating and describing topics and their configs, as Kafka's admin clients do.
 
 use std::collections::BTreeMap;
 
@@ -84,7 +84,7 @@ async fn describe(
     Ok(configs.map(|config| (config.name.to_string(), config)).collect())
 }
 
-/// Changes configs of `t`, and gives the code of the answer.
+/// Changes configs of `t`, and returns the response's error code.
 async fn alter(client: &mut KafkaClient, configs: Vec<AlterableConfig>) -> Result<i16> {
     let resource = AlterConfigsResource::default()
         .with_resource_type(2)
@@ -144,7 +144,8 @@ async fn kafka_w22_configs_are_told_as_asked_and_changed_one_by_one() -> Result<
         "it is no list"
     );
     ensure!(alter(&mut client, vec![change("nosuch", 0, Some("1"))]).await? == 40);
-    // MirrorMaker takes back all that is at its default elsewhere, and changes the rest with it.
+    // MirrorMaker deletes every config that has its default in the source cluster, in the same
+    // request that changes the others.
     let with_unknown = vec![
         change("nosuch", 1, None),
         change("max.message.bytes", 0, Some("2000000")),
@@ -152,7 +153,7 @@ async fn kafka_w22_configs_are_told_as_asked_and_changed_one_by_one() -> Result<
     ensure!(alter(&mut client, with_unknown).await? == 0);
     let bytes = &describe(&mut client, None).await?["max.message.bytes"];
     ensure!(bytes.value.as_deref() == Some("2000000"), "{bytes:?}");
-    // Programs look here for a name before they set it.
+    // Some programs check that a config is listed before they set it.
     for (name, value) in [
         ("segment.bytes", "1073741824"),
         ("remote.storage.enable", "false"),
@@ -178,7 +179,7 @@ async fn kafka_w22_configs_are_told_as_asked_and_changed_one_by_one() -> Result<
     let left = describe(&mut client, Some(&[policy])).await?;
     ensure!(left[policy].value.as_deref() == Some("compact"), "{left:?}");
 
-    // What is taken back goes back to what a new topic has, and not to for ever.
+    // A deleted config returns to a new topic's default, not to unlimited.
     ensure!(
         alter(
             &mut client,
@@ -257,7 +258,7 @@ async fn kafka_w39_a_client_is_sent_to_the_listener_that_it_came_in_by() -> Resu
     Ok(())
 }
 
-/// `bootstrap.controllers` may name a broker by mistake. Java's client takes this code for final.
+/// `bootstrap.controllers` may name a broker by mistake. Java's client treats this code as fatal.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn who_looks_for_controllers_is_told_that_there_are_only_brokers() -> Result<()> {
     let (_cluster, address) = serve(&[]).await?;

@@ -1,4 +1,4 @@
-//! Whatever clients are told of is answered, in each version that they are told of.
+//! Every advertised API responds in every advertised version.
 
 use anyhow::{Result, ensure};
 use kafka_protocol::messages::alter_configs_request::AlterConfigsResource;
@@ -28,7 +28,7 @@ use tidelog_tests::kafka::KafkaClient;
 
 use super::{batch, members, offsets, polled, produce_to, serve, tools, topic};
 
-/// A topic that there is, and one that there is not.
+/// A topic that exists, and one that does not.
 const TOPICS: [&str; 2] = ["t", "missing"];
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -40,7 +40,7 @@ async fn every_api_is_answered_in_each_version() -> Result<()> {
     let documented = std::fs::read_to_string("../docs/kafka.md")?;
     for api in told.api_keys {
         let key = ApiKey::try_from(api.api_key).map_err(|()| anyhow::anyhow!("{api:?}"))?;
-        // Older ones are told of for clients that look for them.
+        // Older versions are advertised only for clients that check for them.
         let first = if key == ApiKey::Produce {
             3
         } else {

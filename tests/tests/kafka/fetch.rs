@@ -1,4 +1,4 @@
-//! Records that go out, and the offsets by which they are found.
+//! Fetching records, and looking up their offsets.
 
 use std::time::Instant;
 
@@ -16,7 +16,7 @@ use uuid::Uuid;
 
 use super::{PATIENCE, batch, serve, store, topic};
 
-/// A fetch of partitions of `t`: from where, and how many bytes at most.
+/// Builds a fetch for partitions of `t`, each given as (partition, offset, maximum bytes).
 fn fetch(partitions: &[(i32, i64, i32)]) -> FetchRequest {
     let partitions = partitions.iter().map(|(partition, from, max_bytes)| {
         FetchPartition::default()
@@ -40,7 +40,7 @@ async fn read(client: &mut KafkaClient, request: &FetchRequest) -> Result<Vec<Pa
     Ok(answer.responses.remove(0).partitions)
 }
 
-/// Offsets at which the batches of an answer begin.
+/// Returns the base offsets of the batches in a response.
 fn offsets(partition: &PartitionData) -> Result<Vec<u64>> {
     let records = partition
         .records
@@ -59,10 +59,11 @@ async fn kafka_w8_w9_w10_w12_whole_batches_come_and_one_whatever_its_size() -> R
     for _ in 0..3 {
         store(&mut client, large.clone()).await?;
     }
-    // The first batch is larger than everything that is allowed, and comes all the same.
+    // The first batch exceeds every limit, and is still returned.
     let found = read(&mut client, &fetch(&[(0, 0, 1)]).with_max_bytes(1)).await?;
     ensure!((found[0].error_code, offsets(&found[0])?) == (0, vec![0]));
-    // A partition that is named twice is read twice, and both together stay within the limit.
+    // A partition that is listed twice is read twice, and both results together stay within the
+    // limit.
     let found = read(
         &mut client,
         &fetch(&[(0, 0, 1 << 20), (0, 0, 1 << 20)]).with_max_bytes(45_000),
@@ -72,7 +73,8 @@ async fn kafka_w8_w9_w10_w12_whole_batches_come_and_one_whatever_its_size() -> R
         offsets(&found[0])? == [0, 3] && offsets(&found[1])?.is_empty(),
         "{found:?}"
     );
-    // The batch that holds the offset, and not the next one: clients skip what lies before.
+    // The fetch returns the batch that contains the offset, not the next one. Clients skip the
+    // earlier records.
     let found = read(&mut client, &fetch(&[(0, 4, 100)])).await?;
     ensure!(offsets(&found[0])? == [3]);
     Ok(())
@@ -94,7 +96,7 @@ async fn kafka_w11_w13_what_waits_ends_in_time_and_names_every_partition() -> Re
     let named: Vec<_> = found.iter().map(|partition| partition.partition_index).collect();
     ensure!(named == [0, 1, 2] && offsets(&found[1])?.is_empty());
 
-    // A partition that has no room for more is not waited for, nor is one that is refused.
+    // The fetch does not wait for a partition that has reached its byte limit, or that is refused.
     store(&mut client, batch(Compression::None, &[&[b'a'; 2000]])?).await?;
     let began = Instant::now();
     read(&mut client, &fetch(&all).with_min_bytes(1 << 20)).await?;
@@ -166,7 +168,7 @@ async fn kafka_w14_w31_w34_w38_topics_are_known_by_epoch_and_id() -> Result<()> 
     let (id, epoch) = (known.topic_id, known.partitions[0].leader_epoch);
     ensure!(read(id, epoch).await? == 0);
     ensure!(read(id, epoch + 1).await? == 75, "an epoch that is yet to come");
-    // The same name, and another topic.
+    // Recreate the topic under the same name.
     let program = Program::of(&cluster);
     program.ok(&["topic", "delete", "t", "--yes"])?;
     program.ok(&["topic", "create", "t", "-p", "1"])?;
@@ -187,19 +189,19 @@ async fn kafka_w36_a_session_is_declined_and_an_unknown_one_refused() -> Result<
         .ask(12, &wished.with_session_id(7).with_session_epoch(1))
         .await?;
     ensure!(answer.error_code == 70 && answer.responses.is_empty());
-    // kafka-go never has a session, and names it so.
+    // kafka-go never uses a session, and sends id -1 and epoch -1.
     store(&mut client, batch(Compression::None, &[b"v"])?).await?;
     let of_none = fetch(&[(0, 0, 1000)]).with_session_id(-1).with_session_epoch(-1);
     let found = read(&mut client, &of_none).await?;
     ensure!(offsets(&found[0])? == [0], "{found:?}");
-    // Java's consumer says goodbye to a session, and waits for the answer.
+    // Java's consumer closes its session with an empty fetch, and waits for the response.
     let goodbye = fetch(&[]).with_topics(Vec::new()).with_session_epoch(-1);
     let answer = client.ask(12, &goodbye.with_max_wait_ms(60_000)).await?;
     ensure!(answer.error_code == 0 && answer.responses.is_empty());
     Ok(())
 }
 
-/// Answers that nobody takes fill the room that all answers share.
+/// Unread responses fill the memory that all responses share.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn who_does_not_take_its_answers_holds_up_nobody() -> Result<()> {
     const BATCH_BYTES: usize = 900_000;

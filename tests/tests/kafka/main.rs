@@ -1,5 +1,6 @@
-//! What Kafka's protocol asks of a broker, byte by byte: what its schemas do not show, and clients
-//! have stumbled over elsewhere. `kafka_w…` numbers follow one list through the workspace.
+//! Byte-level tests of Kafka's protocol. They cover behaviour that its schemas do not show, and
+//! that has broken clients with other brokers. The `kafka_w…` numbers refer to one list that is
+//! used throughout the workspace.
 
 mod absent;
 mod admin;
@@ -25,10 +26,10 @@ use tidelog_tests::cluster::{Cluster, READY};
 use tidelog_tests::kafka::{self, KafkaClient};
 use tidelog_tests::program::Program;
 
-/// Long enough for whatever is not held up.
+/// Timeout for anything that the broker has no reason to delay.
 const PATIENCE: Duration = Duration::from_secs(20);
 
-/// One broker, with a topic `t` of one partition.
+/// Starts one broker with a topic `t` of one partition.
 async fn serve(extra: &[&str]) -> Result<(Cluster, String)> {
     let extra = [&kafka::LISTEN[..], extra].concat();
     let mut cluster = Cluster::prepare(1, false, &extra)?;
@@ -43,7 +44,7 @@ fn topic(name: &str) -> TopicName {
     TopicName(StrBytes::from_string(name.to_owned()))
 }
 
-/// A batch as a producer sends it, of records with these values and timestamps from 1 on.
+/// Builds a batch as a producer would send it, with these values and timestamps counting from 1.
 fn batch(compression: Compression, values: &[&[u8]]) -> Result<Bytes> {
     let mut builder = BatchBuilder::new(compression);
     for (value, timestamp_ms) in values.iter().zip(1..) {
@@ -70,7 +71,7 @@ async fn store(client: &mut KafkaClient, records: Bytes) -> Result<()> {
     Ok(())
 }
 
-/// Appends a batch to `t`, and gives the offset of its first record, or the code of its refusal.
+/// Appends a batch to `t`. Returns its base offset, or the error code.
 async fn produce(client: &mut KafkaClient, records: Bytes) -> Result<Result<i64, i16>> {
     let answer = client.ask(9, &produce_to("t", -1, records)).await?;
     let topic = answer.responses.first().context("an answer for the topic")?;

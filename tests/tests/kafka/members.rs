@@ -43,7 +43,7 @@ fn leave(group: &str, version: i16, member: &str) -> LeaveGroupRequest {
     }
 }
 
-/// Asks as a member that the group does not have.
+/// Exercises an API as a member that the group does not know.
 pub(crate) async fn ask(client: &mut KafkaClient, key: ApiKey, version: i16) -> Result<()> {
     let (group, member) = (group_id("classic"), text("nobody"));
     let code = match key {
@@ -100,7 +100,8 @@ pub(crate) async fn administer(client: &mut KafkaClient, key: ApiKey, version: i
     Ok(())
 }
 
-/// Java's consumer names its topics in each of two protocols, here 3,000 of 48 characters.
+/// Java's consumer lists its topics once for each of two protocols. Here there are 3,000 names of
+/// 48 characters.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_member_may_name_thousands_of_topics() -> Result<()> {
     let (_cluster, address) = serve(&[]).await?;
@@ -171,7 +172,7 @@ async fn a_member_joins_is_assigned_and_leaves() -> Result<()> {
     Ok(())
 }
 
-/// Java's consumer says that it leaves, and closes, whatever it still waits for.
+/// Java's consumer sends LeaveGroup and closes the connection, even if requests are still pending.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_member_that_closes_without_waiting_has_left() -> Result<()> {
     const SESSION_MS: i32 = 60_000;

@@ -1,4 +1,4 @@
-//! Committed offsets of clients that choose their partitions themselves.
+//! Committed offsets of clients that assign their partitions manually.
 
 use std::time::Duration;
 
@@ -24,7 +24,7 @@ pub(crate) fn group_id(group: &str) -> GroupId {
     GroupId(StrBytes::from_string(group.to_owned()))
 }
 
-/// A commit of partition 0 of `t`, by nobody in particular.
+/// Builds a commit for partition 0 of `t`, without a member id.
 pub(crate) fn commit(group: &str, offset: i64) -> OffsetCommitRequest {
     let partition = OffsetCommitRequestPartition::default().with_committed_offset(offset);
     let topic = OffsetCommitRequestTopic::default()
@@ -36,8 +36,8 @@ pub(crate) fn commit(group: &str, offset: i64) -> OffsetCommitRequest {
         .with_topics(vec![topic])
 }
 
-/// Offset and code of partitions of `t`. Metadata must be there, if only empty: sarama cannot read
-/// null.
+/// Fetches the committed offset and error code for partitions of `t`. The metadata may be empty but
+/// not null, because sarama cannot read null.
 pub(crate) async fn committed(
     client: &mut KafkaClient,
     version: i16,
@@ -79,8 +79,8 @@ pub(crate) async fn committed(
     found.collect()
 }
 
-/// kafkajs resets a group so, and begins where it is told then: told of no offset, it goes to the
-/// end and commits that.
+/// kafkajs resets a group by committing offset -2, and then starts at the offset that it fetches.
+/// If it gets no offset, it goes to the end and commits that.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_group_that_was_reset_to_the_beginning_reads_everything() -> Result<()> {
     const BEGINNING: i64 = -2;
@@ -103,13 +103,14 @@ async fn a_group_that_was_reset_to_the_beginning_reads_everything() -> Result<()
     }
     let lag = program.ok(&["group", "lag", "-o", "json"])?;
     ensure!(lag.contains("\"lag\": 5") || lag.contains("\"lag\":5"), "{lag}");
-    // Members of the other protocol begin there, too: left to themselves they would at the end.
+    // Members of Tidelog's protocol start there too. Without a committed offset they would start at
+    // the end.
     let read = program.ok(&["consume", "t", "--group", "readers", "--until-end"])?;
     ensure!(read.lines().count() == 5, "{read}");
     Ok(())
 }
 
-/// Clients commit everything that they read at once.
+/// Clients commit all their partitions in one request.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_commit_may_be_larger_than_what_a_coordinator_takes_at_a_time() -> Result<()> {
     let (cluster, address) = serve(&[]).await?;
@@ -160,8 +161,8 @@ async fn kafka_w16_what_was_never_committed_is_no_error() -> Result<()> {
     ensure!(answer.topics[0].partitions[0].error_code == 0, "{answer:?}");
     ensure!(committed(&mut client, 7, "new", &[0]).await? == [NEVER]);
     client.ask(8, &commit("new", 5)).await?;
-    // A partition that is newer than the group is read from its beginning, whatever a client does
-    // where nothing was committed.
+    // A partition that is newer than the group is read from its start, regardless of the client's
+    // reset policy.
     program.ok(&["topic", "add-partitions", "t", "--to", "2"])?;
     let found = committed(&mut client, 7, "new", &[1, 0]).await?;
     ensure!(found == [(0, 0), (5, 0)], "{found:?}");
@@ -175,7 +176,7 @@ async fn kafka_w16_what_was_never_committed_is_no_error() -> Result<()> {
     );
     let told = program.ok(&["group", "describe", "new", "-o", "json"])?;
     ensure!(told.contains("\"t\""), "both protocols know one group: {told}");
-    // Tools ask for its kind, and take a dead group for one that is not there.
+    // Tools query the group's type, and treat a dead group as nonexistent.
     let listed = client.ask(5, &ListGroupsRequest::default()).await?;
     let listed = &listed.groups[0];
     ensure!(

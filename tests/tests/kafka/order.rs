@@ -1,4 +1,4 @@
-//! Requests and answers on one connection.
+//! The order of requests and responses on one connection.
 
 use std::time::Instant;
 
@@ -14,7 +14,7 @@ use tidelog_tests::wait;
 use super::offsets::{commit, committed};
 use super::{PATIENCE, batch, produce, produce_to, serve, store, topic};
 
-/// Waits for records behind the end of `t` for half a second.
+/// Builds a fetch of `t` from offset `from` that waits up to half a second for records.
 pub(crate) fn long_poll(from: i64) -> FetchRequest {
     let partition = FetchPartition::default()
         .with_fetch_offset(from)
@@ -39,7 +39,7 @@ async fn kafka_w6_answers_leave_in_the_order_of_their_requests() -> Result<()> {
     let metadata = client.send(12, &MetadataRequest::default()).await?;
     let versions = client.send(0, &ApiVersionsRequest::default()).await?;
 
-    // What is produced behind a long poll is appended at once, and ends it.
+    // A produce request queued behind a long poll is appended at once, and completes the poll.
     let began = Instant::now();
     let fetched = client.answer::<FetchRequest>(fetch).await?;
     let records = fetched.responses[0].partitions[0].records.as_ref();
@@ -52,7 +52,8 @@ async fn kafka_w6_answers_leave_in_the_order_of_their_requests() -> Result<()> {
     Ok(())
 }
 
-/// Java's consumer commits after every poll, without waiting, and has its heartbeats behind that.
+/// Java's consumer commits asynchronously after every poll, and its heartbeats queue behind those
+/// commits.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn commits_do_not_wait_for_what_was_asked_before() -> Result<()> {
     let (_cluster, address) = serve(&[]).await?;
@@ -64,7 +65,7 @@ async fn commits_do_not_wait_for_what_was_asked_before() -> Result<()> {
         Ok(())
     })
     .await?;
-    // It would wait for longer than this test has patience.
+    // This fetch would wait longer than the test's timeout.
     let fetch = client.send(12, &long_poll(0).with_max_wait_ms(60_000)).await?;
     let mut commits = Vec::new();
     for offset in 2..30 {
@@ -95,7 +96,7 @@ async fn kafka_w7_what_needs_no_acknowledgement_is_not_answered() -> Result<()> 
     let next = produce(&mut client, batch(Compression::None, &[b"c"])?).await?;
     ensure!(next == Ok(2), "{next:?}");
 
-    // A refusal cannot be told, but that the connection ends.
+    // With acks=0, the broker can report an error only by closing the connection.
     client
         .send(9, &produce_to("missing", 0, batch(Compression::None, &[b"a"])?))
         .await?;
@@ -112,7 +113,8 @@ async fn what_is_no_request_ends_its_connection_and_no_other() -> Result<()> {
     let framed = |body: &[u8]| [&(body.len() as i32).to_be_bytes()[..], body].concat();
     for bytes in [
         [&too_long[..], metadata].concat(),
-        // More topics than there are bytes; an API that there is not; a version of before 2014.
+        // Three cases: more topics than there are bytes, an unknown API, and a version from before
+        // 2014.
         framed(&[&metadata[..], b"\x7f\xff\xff\xff"].concat()),
         framed(b"\0\x63\0\0\0\0\0\x01\xff\xff"),
         framed(b"\0\0\0\x02\0\0\0\x01\xff\xff\0\x01\0\0\0\0\0\0\0\0"),

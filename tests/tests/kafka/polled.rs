@@ -1,4 +1,4 @@
-//! KIP-848: members that ask what changed.
+//! KIP-848 members, which poll for changes with heartbeats.
 
 use std::time::Duration;
 
@@ -24,7 +24,7 @@ const UNKNOWN_MEMBER: i16 = 25;
 const NOT_FOUND: i16 = 69;
 const FENCED: i16 = 110;
 
-/// What a member says that has nothing new to say.
+/// Builds a heartbeat without any changes.
 fn beat(member: &str, epoch: i32) -> ConsumerGroupHeartbeatRequest {
     ConsumerGroupHeartbeatRequest::default()
         .with_group_id(group_id("polled"))
@@ -36,7 +36,7 @@ fn beat(member: &str, epoch: i32) -> ConsumerGroupHeartbeatRequest {
         .with_topic_partitions(None)
 }
 
-/// What it says when it joins.
+/// Builds the heartbeat with which a member joins.
 fn join(member: &str) -> ConsumerGroupHeartbeatRequest {
     beat(member, 0)
         .with_rebalance_timeout_ms(60_000)
@@ -44,13 +44,13 @@ fn join(member: &str) -> ConsumerGroupHeartbeatRequest {
         .with_topic_partitions(Some(Vec::new()))
 }
 
-/// How many partitions it is given, if anything changed.
+/// Returns the number of assigned partitions, if the response has a new assignment.
 fn given(answer: &ConsumerGroupHeartbeatResponse) -> Option<usize> {
     let topics = &answer.assignment.as_ref()?.topic_partitions;
     Some(topics.iter().map(|topic| topic.partitions.len()).sum())
 }
 
-/// Asks for what there is not.
+/// Exercises an API with an unknown member or group.
 pub(crate) async fn ask(client: &mut KafkaClient, key: ApiKey, version: i16) -> Result<()> {
     if key == ApiKey::ConsumerGroupHeartbeat {
         let request = join("nobody").with_member_epoch(3);
@@ -148,7 +148,8 @@ async fn a_member_hears_what_changed_and_gives_up_what_it_is_told_to() -> Result
         "nothing changed: {answer:?}"
     );
 
-    // It goes on by another connection, which is told all. The older one is too late for anything.
+    // The member continues on another connection, which gets the full assignment. The older
+    // connection is now stale.
     let mut other = KafkaClient::connect(&address).await?;
     let answer = other.ask(1, &beat("one", epoch)).await?;
     ensure!(
@@ -180,7 +181,7 @@ async fn a_member_hears_what_changed_and_gives_up_what_it_is_told_to() -> Result
         "{described:?}"
     );
 
-    // Of one partition nothing is left for a second member, until the first one leaves.
+    // With only one partition, a second member gets nothing until the first leaves.
     let joined = client.ask(1, &join("two")).await?;
     ensure!((joined.error_code, given(&joined)) == (0, Some(0)), "{joined:?}");
     let mut epoch_of_two = joined.member_epoch;
@@ -195,8 +196,9 @@ async fn a_member_hears_what_changed_and_gives_up_what_it_is_told_to() -> Result
     .await
 }
 
-/// Its connection ends with it, and another process goes on under its static name. Then it leaves,
-/// as Java's consumer does: by a connection that does not know it, and with its topics forgotten.
+/// The member's connection closes when it dies, and another process continues under its instance
+/// id. That process then leaves as Java's consumer does: on a new connection, and without its
+/// topics.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_static_member_that_died_is_replaced_at_once() -> Result<()> {
     let (cluster, address) = serve(&[]).await?;
@@ -221,14 +223,14 @@ async fn a_static_member_that_died_is_replaced_at_once() -> Result<()> {
     let program = tidelog_tests::program::Program::of(&cluster);
     let group = program.json(&["group", "describe", "polled", "-o", "json"])?;
     ensure!(group["state"] == "Empty", "{group}");
-    // A pattern that a client evaluates itself may match nothing.
+    // A client that evaluates its pattern itself may find no matching topic.
     let nothing = join("three").with_subscribed_topic_names(Some(Vec::new()));
     let joined = client.ask(1, &nothing).await?;
     ensure!((joined.error_code, given(&joined)) == (0, Some(0)), "{joined:?}");
     Ok(())
 }
 
-/// What it did not say that it gave up is nobody else's.
+/// A partition is not reassigned until its owner reports that it gave the partition up.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_partition_moves_when_its_owner_says_that_it_gave_it_up() -> Result<()> {
     let (cluster, address) = serve(&[]).await?;
@@ -275,7 +277,8 @@ async fn a_partition_moves_when_its_owner_says_that_it_gave_it_up() -> Result<()
             .with_partitions(kept.partitions)
     });
     let gave_up = beat("one", less.member_epoch).with_topic_partitions(Some(kept.collect()));
-    // Java's consumer commits at the same time, in the epoch that it had when it said so.
+    // Java's consumer commits at the same time, with the epoch that it had when it reported the
+    // revocation.
     let mut commit = commit("polled", 5).with_generation_id_or_member_epoch(less.member_epoch);
     commit.member_id = StrBytes::from_static_str("one");
     commit.topics[0].partitions[0].partition_index = index;

@@ -1,4 +1,4 @@
-//! Records that come in.
+//! Producing records.
 
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
@@ -22,7 +22,7 @@ use super::{PATIENCE, batch, produce, produce_to, serve, store, topic};
 const CORRUPT: i16 = 2;
 const OUT_OF_ORDER: i16 = 45;
 
-/// What lies in `t` from an offset on.
+/// Returns the stored bytes of `t` from an offset on.
 async fn stored(client: &mut KafkaClient, from: i64) -> Result<Bytes> {
     let partition = FetchPartition::default()
         .with_fetch_offset(from)
@@ -47,7 +47,7 @@ async fn batches_are_stored_as_they_were_sent_with_every_codec() -> Result<()> {
         let base = produce(&mut client, sent.clone()).await?;
         ensure!(base == Ok(offset), "{codec}: {base:?}");
         let kept = stored(&mut client, offset).await?;
-        // But for the offset and the epoch, which the leader fills in and the checksum leaves out.
+        // Skip the offset and the epoch, which the leader fills in and the checksum does not cover.
         ensure!(kept[17..] == sent[17..], "{codec}: it was changed");
     }
     Ok(())
@@ -123,7 +123,7 @@ async fn kafka_w33_what_a_topic_does_not_take_is_refused_by_kafkas_codes() -> Re
     Ok(())
 }
 
-/// A batch of one record, as one producer numbers it.
+/// Builds a batch of one record with this producer id and sequence.
 fn numbered(id: i64, sequence: i32) -> Result<Bytes> {
     let mut builder = BatchBuilder::new(Compression::None);
     builder.append(NewRecord::new(1, None, Some(b"a")))?;
@@ -135,7 +135,7 @@ fn numbered(id: i64, sequence: i32) -> Result<Bytes> {
     Ok(builder.build(Some(stamp))?.into_bytes())
 }
 
-/// A new producer's id.
+/// Requests a new producer id.
 async fn new_producer(client: &mut KafkaClient) -> Result<i64> {
     let request = InitProducerIdRequest::default().with_transactional_id(None);
     let given = client.ask(4, &request).await?;
@@ -161,7 +161,7 @@ async fn kafka_w20_each_of_the_last_five_batches_is_known_again() -> Result<()> 
     Ok(())
 }
 
-/// Kafka's clients go on with their sequence; some take a refusal for the end of the producer.
+/// Kafka's clients continue their sequence, and some treat a refusal as fatal for the producer.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn kafka_w18_a_producer_that_its_leader_has_never_seen_goes_on() -> Result<()> {
     let mut cluster = Cluster::prepare(3, false, &kafka::LISTEN)?;
@@ -201,7 +201,7 @@ async fn kafka_w18_a_producer_that_its_leader_has_never_seen_goes_on() -> Result
     );
     program.ok(&["topic", "trim", "t", "--to", "end", "--yes"])?;
 
-    // What the producer wrote is deleted, and the other replica begins behind it.
+    // The producer's records are deleted, and the other replica starts after them.
     cluster.broker(other).stop().await?;
     std::fs::remove_dir_all(cluster.broker(other).data_dir())?;
     cluster.broker(other).start()?;
@@ -223,7 +223,7 @@ async fn kafka_w18_a_producer_that_its_leader_has_never_seen_goes_on() -> Result
     store(&mut at_other, numbered(id, 5)?).await
 }
 
-/// Kafka's clients count by a topic's name, and librdkafka ends a producer that is refused here.
+/// Kafka's clients track sequences by topic name, and librdkafka treats a refusal here as fatal.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn kafka_w18_a_producer_goes_on_in_a_topic_that_was_made_anew() -> Result<()> {
     let (cluster, address) = serve(&[]).await?;
@@ -235,7 +235,7 @@ async fn kafka_w18_a_producer_goes_on_in_a_topic_that_was_made_anew() -> Result<
     let program = Program::of(&cluster);
     program.ok(&["topic", "delete", "t", "--yes"])?;
     program.ok(&["topic", "create", "t", "-p", "1"])?;
-    // The first batch is torn on its way, and the one behind it must not take its place.
+    // The first batch is corrupted in transit, and the next one must not take its place.
     let mut torn = numbered(id, 3)?.to_vec();
     *torn.last_mut().context("a byte")? ^= 1;
     wait::until("the new topic", PATIENCE, async || {
@@ -267,8 +267,8 @@ async fn kafka_w37_nobody_is_told_to_wait() -> Result<()> {
     Ok(())
 }
 
-/// librdkafka tries anything but this code again, until the transaction's time is over. Java's
-/// client shows the sentence with the other one.
+/// librdkafka retries every code except this one until the transaction times out. Java's client
+/// gets a different code, for which it shows the error message.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn transactions_are_refused_for_good_and_in_words() -> Result<()> {
     let (_cluster, address) = serve(&[]).await?;
@@ -276,7 +276,8 @@ async fn transactions_are_refused_for_good_and_in_words() -> Result<()> {
     let key = StrBytes::from_static_str("mine");
     let request = FindCoordinatorRequest::default().with_key_type(1);
     let of_old = request.clone().with_key(key.clone());
-    // kafkajs and kafka-go would not say why, and hear it when the producer begins.
+    // kafkajs and kafka-go would not show the reason here, so they get it when the producer is
+    // initialized.
     ensure!(client.ask(2, &of_old).await?.error_code == 0);
     let librdkafka = ApiVersionsRequest::default()
         .with_client_software_name(StrBytes::from_static_str("librdkafka"))
@@ -306,8 +307,8 @@ async fn transactions_are_refused_for_good_and_in_words() -> Result<()> {
     Ok(())
 }
 
-/// Some clients always name id 0 and epoch 0. Kafka's broker looks at neither: of two producers
-/// with one id only the first one's records would be stored, and both be acknowledged.
+/// Some clients always send id 0 and epoch 0, and Kafka's broker ignores both. If two producers
+/// shared an id, both would be acknowledged but only the first one's records stored.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_producer_gets_an_id_of_its_own_whatever_it_says_it_has() -> Result<()> {
     let (_cluster, address) = serve(&[]).await?;

@@ -1,4 +1,4 @@
-//! A broker that starts.
+//! The behaviour of a broker during startup.
 
 use anyhow::{Result, ensure};
 use kafka_protocol::messages::MetadataRequest;
@@ -9,8 +9,8 @@ use tidelog_tests::wait;
 
 use super::PATIENCE;
 
-/// It would say that there is no topic that was made while it was down, and clients would take that
-/// for final.
+/// A broker that has not caught up would report a topic created during its downtime as unknown, and
+/// clients would treat that as final.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_broker_says_nothing_of_topics_before_it_has_caught_up() -> Result<()> {
     let mut cluster = Cluster::prepare(3, false, &[])?;
@@ -21,7 +21,7 @@ async fn a_broker_says_nothing_of_topics_before_it_has_caught_up() -> Result<()>
     cluster.broker(1).kill()?;
     wait::until("the topic", PATIENCE, async || {
         let made = Program::of(&cluster).run(&["topic", "create", "late", "-r", "2"])?;
-        // An attempt whose answer was lost may have made it.
+        // An earlier attempt whose response was lost may have created the topic.
         let is_there = made.status.success() || stderr(&made).contains("exists already");
         ensure!(is_there, "{made:?}");
         Ok(())

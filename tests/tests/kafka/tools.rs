@@ -1,4 +1,4 @@
-//! What Kafka's own tools ask of a cluster beside its topics and groups.
+//! The APIs that Kafka's own tools use, apart from those for topics and groups.
 
 use std::time::Duration;
 
@@ -30,7 +30,7 @@ const ILLEGAL_SASL_STATE: i16 = 34;
 const SECURITY_DISABLED: i16 = 54;
 const ELECTION_NOT_NEEDED: i16 = 84;
 
-/// Asks each of them in this version.
+/// Exercises one of these APIs in the given version.
 pub(crate) async fn ask(client: &mut KafkaClient, key: ApiKey, version: i16) -> Result<()> {
     let code = match key {
         ApiKey::SaslHandshake => {
@@ -138,7 +138,7 @@ pub(crate) async fn ask(client: &mut KafkaClient, key: ApiKey, version: i16) -> 
     Ok(())
 }
 
-/// Some clients ask whether they must log in, and go on when they need not.
+/// Some clients ask whether they must authenticate, and continue if they need not.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn who_would_log_in_is_told_that_nobody_has_to_and_goes_on() -> Result<()> {
     let (_cluster, address) = serve(&[]).await?;
@@ -150,7 +150,7 @@ async fn who_would_log_in_is_told_that_nobody_has_to_and_goes_on() -> Result<()>
     Ok(())
 }
 
-/// Monitors that are made for Kafka would read what stands there as Kafka's.
+/// Monitoring tools for Kafka would parse this topic's records in Kafka's format.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_topic_of_groups_is_not_shown() -> Result<()> {
     const HIDDEN: &str = "__consumer_offsets";

@@ -1,5 +1,6 @@
-//! Ten thousand connections from forty addresses, and three brokers that may hold a thousand files
-//! open. Half of the connections say nothing at all, and the others ask once and fall silent.
+//! Ten thousand connections from forty addresses flood three brokers that are limited to about a
+//! thousand open files. Half of the connections send nothing, and the others send one request and
+//! then stay idle.
 
 use std::collections::VecDeque;
 use std::net::SocketAddr;
@@ -20,19 +21,19 @@ use tokio::task::JoinSet;
 use super::frames::answer;
 use super::{Honest, PATIENCE, most_memory};
 
-/// How many connections a flood opens in all, and from how many addresses.
+/// Total number of connections in a flood, and the number of source addresses.
 const FLOOD: u64 = 10_000;
 const ADDRESSES: u8 = 40;
-/// How many of them it opens at a time.
+/// Number of connections that are opened concurrently.
 const AT_ONCE: usize = 63;
-/// What this process needs for its own clients.
+/// Number of open files that this process needs for its own clients.
 const OWN_FILES: u64 = 200;
-/// How many files each broker may hold open.
+/// Open-file limit of each broker.
 const OPEN_FILES: u32 = 1_024;
-/// How much more memory the flood may take of a broker, MiB.
+/// Maximum growth of a broker's memory during the flood, in MiB.
 const MORE_MEMORY: u64 = 64;
 
-/// Connects from one of the addresses, and says something.
+/// Connects from one of the source addresses, and sends `payload`.
 async fn come(door: SocketAddr, from: u8, says: &[u8]) -> std::io::Result<TcpStream> {
     let socket = TcpSocket::new_v4()?;
     socket.bind(SocketAddr::from(([127, 0, 1, from], 0)))?;
@@ -41,13 +42,13 @@ async fn come(door: SocketAddr, from: u8, says: &[u8]) -> std::io::Result<TcpStr
     Ok(stream)
 }
 
-/// A whole request, for something that is not there.
+/// Returns a complete request for a path that does not exist.
 fn question() -> Vec<u8> {
     frame(HEADERS, END_HEADERS | END_STREAM, 1, &POST_TO_ROOT)
 }
 
-/// Opens connections from many addresses until told to stop, says the same on each, and holds the
-/// newest.
+/// Opens connections from many addresses until `stop` is set, sends `payload` on each, and keeps
+/// the newest ones open.
 async fn flood(door: SocketAddr, says: Vec<u8>, opened: Arc<AtomicU64>, stop: Arc<AtomicBool>) {
     let hold = FLOOD as usize / AT_ONCE;
     let mut held: VecDeque<TcpStream> = VecDeque::new();
@@ -65,7 +66,7 @@ async fn flood(door: SocketAddr, says: Vec<u8>, opened: Arc<AtomicU64>, stop: Ar
     }
 }
 
-/// Lets this process hold as many files open as it may: how many.
+/// Raises this process's open-file limit to its maximum, and returns that limit.
 fn raise_own_limit() -> Result<u64> {
     let Rlimit { maximum, .. } = getrlimit(Resource::Nofile);
     let raised = Rlimit {
@@ -86,7 +87,7 @@ fn metric(text: &str, series: &str) -> Option<u64> {
         .find_map(|line| line.strip_prefix(series)?.trim().parse().ok())
 }
 
-/// Waits until no stranger is left at a broker, and says how many gave way.
+/// Waits until the flood's connections to a broker are gone. Returns how many were evicted.
 async fn forgotten(broker: &Broker) -> Result<u64> {
     let http = broker.http_address();
     wait::until("the strangers to be gone", PATIENCE, async || {
@@ -174,7 +175,7 @@ async fn ten_thousand_connections_stop_nobody() -> Result<()> {
     Ok(())
 }
 
-/// They keep what they have got, and none of them is closed for its silence.
+/// The idle connections stay open, and none is closed just for being idle.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_client_gets_in_where_strangers_who_asked_once_hold_every_place() -> Result<()> {
     const PLACES: u64 = 64;

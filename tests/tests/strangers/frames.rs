@@ -1,5 +1,4 @@
-//! HTTP/2 as no client speaks it: what it costs the broker is bounded, and its sender is told to
-//! go.
+//! Abusive HTTP/2. Its cost to the broker is bounded, and the sender is disconnected.
 
 use std::time::Duration;
 
@@ -20,14 +19,14 @@ use tonic::Code;
 use super::{Honest, PATIENCE, TOPIC, most_memory};
 
 const MIB: usize = 1024 * 1024;
-/// How many streams are abused in all, and on one connection at most.
+/// Total number of abusive streams, and the maximum per connection.
 const STREAMS: usize = 100_000;
 const ON_ONE: usize = 10_000;
-/// How much more memory any of these attacks may take, MiB.
+/// Maximum growth of the broker's memory during any of these attacks, in MiB.
 const MORE_MEMORY: u64 = 64;
 
-/// Opens streams by the hundred thousand, each followed by `then`. Every connection must be ended
-/// for it, with this text.
+/// Opens a hundred thousand streams, each followed by the frame from `then`. The broker must end
+/// every connection with this GOAWAY text.
 async fn abuse(address: &str, then: fn(u32) -> Vec<u8>, text: &str) -> Result<()> {
     let (mut opened, mut connections) = (0, 0);
     while opened < STREAMS {
@@ -53,7 +52,8 @@ async fn abuse(address: &str, then: fn(u32) -> Vec<u8>, text: &str) -> Result<()
     Ok(())
 }
 
-/// Sends headers that go on in further frames: why the connection is ended.
+/// Sends headers split over CONTINUATION frames, and checks that the broker ends the connection
+/// with this GOAWAY text.
 async fn headers_cost(address: &str, blocks: &[Vec<u8>], text: &str) -> Result<()> {
     let mut stranger = ByHand::connect(address).await?;
     for (number, block) in blocks.iter().enumerate() {
@@ -75,7 +75,7 @@ async fn headers_cost(address: &str, blocks: &[Vec<u8>], text: &str) -> Result<(
     Ok(())
 }
 
-/// What a stream is answered first.
+/// Returns the first frame that the broker sends on a stream.
 pub(super) async fn answer(stranger: &mut ByHand, stream: u32) -> Result<Frame> {
     let answered = async {
         loop {
@@ -96,8 +96,8 @@ async fn who_abuses_streams_or_headers_is_sent_away_and_takes_no_memory() -> Res
     let address = broker.client_address();
     let before = most_memory(broker)?;
 
-    // CVE-2023-44487: the client resets. CVE-2025-8671: the broker must, since a window grows
-    // beyond all bounds.
+    // CVE-2023-44487: the client resets its streams. CVE-2025-8671: the client overflows a window,
+    // which forces the broker to reset.
     let reset = |stream| frame(RST_STREAM, 0, stream, &8_u32.to_be_bytes());
     abuse(&address, reset, "too_many_resets").await?;
     let wrong = |stream| frame(WINDOW_UPDATE, 0, stream, &0x7fff_ffff_u32.to_be_bytes());
@@ -106,12 +106,12 @@ async fn who_abuses_streams_or_headers_is_sent_away_and_takes_no_memory() -> Res
     let large = header("x", &"y".repeat(4_000));
     let without_end = [vec![POST_TO_ROOT.to_vec()], vec![large.clone(); 10_000]].concat();
     headers_cost(&address, &without_end, "too_many_continuations").await?;
-    // One entry of the table, named ten thousand times: 40 MB of headers in 14 KB.
+    // One table entry, referenced ten thousand times: 40 MB of headers in 14 KB.
     let kept = kept_header("x", &"y".repeat(4_000));
     let bomb = [&POST_TO_ROOT[..], &kept, &[NEWEST; 10_000]].concat();
     headers_cost(&address, &[bomb], "header_list_way_too_large").await?;
 
-    // Headers that are a little too large cost the request alone.
+    // Slightly oversized headers fail only the request.
     let mut wordy = ByHand::connect(&address).await?;
     let block = [&POST_TO_ROOT[..], &large.repeat(5)].concat();
     wordy.send(&frame(HEADERS, 0, 1, &block[..12_000])).await;
@@ -123,7 +123,7 @@ async fn who_abuses_streams_or_headers_is_sent_away_and_takes_no_memory() -> Res
         refused.kind == HEADERS && refused.flags & END_STREAM != 0,
         "{refused:?}"
     );
-    // A path without a slash is none.
+    // A path without a leading slash is invalid.
     let block = [&POST_TO_ROOT[..2], &header(":path", "tidelog.v1.Log/Fetch")].concat();
     wordy.send(&frame(HEADERS, END_HEADERS, 3, &block)).await;
     let refused = answer(&mut wordy, 3).await?;
@@ -138,13 +138,13 @@ async fn who_abuses_streams_or_headers_is_sent_away_and_takes_no_memory() -> Res
     honest.went_on().await
 }
 
-/// Nobody proves who they are before they send, so the largest messages are taken from everybody;
-/// what bounds them is how much of unfinished ones there is in all.
+/// Clients are not authenticated, so any client may send messages of the maximum size. The bound is
+/// on the total size of incomplete messages.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn requests_that_never_end_cost_their_sender_the_connection() -> Result<()> {
     const PIECE_BYTES: usize = 16 * 1024;
     let mut cluster = Cluster::prepare(1, false, &[])?;
-    // As much as four of the largest messages may be unfinished.
+    // With this budget, incomplete messages may total four times the maximum message size.
     cluster
         .broker(1)
         .set_env("TIDELOG__BROKER__MEMORY_BUDGET", "64MiB");
@@ -155,7 +155,8 @@ async fn requests_that_never_end_cost_their_sender_the_connection() -> Result<()
     let before = most_memory(broker)?;
 
     let mut stranger = ByHand::connect(&broker.client_address()).await?;
-    // Each announces 60 MiB and sends 7, which its window allows: 7 GiB on 1,024 streams.
+    // Each stream announces 60 MiB and sends the 7 MiB that its window allows: 7 GiB on 1,024
+    // streams.
     let head = [&[0][..], &(60 * MIB as u32).to_be_bytes()].concat();
     let piece = vec![0; PIECE_BYTES];
     let (mut sent, mut cut) = (0, false);
@@ -209,8 +210,9 @@ fn one_record(correlation_id: u64) -> v1::ProduceRequest {
     }
 }
 
-/// What frames cost a client that has not read them yet: libraries end a connection at 25,600
-/// (h2 0.4.16 to 0.4.18), and count what a frame lacks to 256 bytes.
+/// Returns the cost of the acknowledgement frames to a client that has not read them yet. Client
+/// libraries (h2 0.4.16 to 0.4.18) charge each frame the bytes by which it falls short of 256, and
+/// end the connection at 25,600.
 async fn cost_of_acknowledgements(broker: &Broker, count: u64) -> Result<usize> {
     let mut client = ByHand::connect(&broker.client_address()).await?;
     let open = frame(HEADERS, END_HEADERS, 1, &call("/tidelog.v1.Log/ProduceStream"));
@@ -237,7 +239,7 @@ async fn cost_of_acknowledgements(broker: &Broker, count: u64) -> Result<usize> 
     Ok(cost)
 }
 
-/// How many whole messages of gRPC there are.
+/// Returns the number of complete gRPC messages in `bytes`.
 fn v1_messages(mut bytes: &[u8]) -> usize {
     let mut count = 0;
     while let Some((head, rest)) = bytes.split_first_chunk::<5>() {
@@ -261,7 +263,8 @@ async fn small_messages_of_clients_that_mean_well_cost_nobody_the_connection() -
     let cost = cost_of_acknowledgements(broker, 1_000).await?;
     ensure!(cost <= 25_600, "{cost}");
 
-    // Far more than the broker works at in one stream, and none of the answers is read meanwhile.
+    // Send far more requests than the broker processes concurrently on one stream, without reading
+    // any response.
     let mut log = LogClient::connect(format!("http://{}", broker.client_address())).await?;
     let requests = tokio_stream::iter((0..REQUESTS).map(one_record));
     let answers = log.produce_stream(requests).await?.into_inner();

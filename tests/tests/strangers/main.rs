@@ -1,11 +1,12 @@
-//! Anybody who reaches a broker's ports can connect and send any bytes. Each attack costs its
-//! sender the connection or the request, and a client that means well goes on throughout.
+//! Hostile clients: anyone who can reach a broker's ports can connect and send arbitrary bytes.
+//! Each attack must cost its sender the connection or the request, while a well-behaved client
+//! keeps working.
 //!
 //! - `flood`: more connections than a broker may hold
-//! - `slow`: who says little, or nothing
-//! - `frames`: HTTP/2 as no client speaks it
-//! - `peers`: who passes for another broker
-//! - `requests`: HTTP/1 as no browser speaks it
+//! - `slow`: clients that send slowly or not at all
+//! - `frames`: abusive HTTP/2
+//! - `peers`: callers that impersonate another broker
+//! - `requests`: abusive HTTP/1
 
 #![allow(clippy::unwrap_used, reason = "a test fails by it")]
 
@@ -25,20 +26,21 @@ use tidelog_tests::cluster::{Broker, Cluster};
 use tokio::task::JoinHandle;
 
 const TOPIC: &str = "t";
-/// How long whatever must happen may take, on a machine that is busy with strangers.
+/// Timeout for anything that must happen, on a machine that is busy with attacks.
 const PATIENCE: Duration = Duration::from_secs(40);
-/// How many records an honest client sends at least, and within what each is acknowledged.
+/// Minimum number of records that the honest client sends, and the deadline for each
+/// acknowledgement.
 const RECORDS: u64 = 20;
 const ACKNOWLEDGED: Duration = Duration::from_secs(10);
 
-/// A client that produces one record after another for as long as strangers are at work.
+/// A well-behaved client that produces one record after another during an attack.
 struct Honest {
     stop: Arc<AtomicBool>,
     producing: JoinHandle<Result<(u64, Duration)>>,
 }
 
 impl Honest {
-    /// Begins with a topic of its own.
+    /// Creates a topic, and starts producing to it.
     async fn first(cluster: &Cluster) -> Result<Self> {
         let client = Client::builder(cluster.bootstrap()).connect().await?;
         let replicas = cluster.brokers().len() as u32;
@@ -67,7 +69,7 @@ impl Honest {
         Ok(Self { stop, producing })
     }
 
-    /// Ends it: it was never held up.
+    /// Stops the client, and checks that it was never blocked.
     async fn went_on(self) -> Result<()> {
         self.stop.store(true, Ordering::Relaxed);
         let (count, longest) = self.producing.await?.context("an honest client fails")?;
@@ -80,7 +82,7 @@ impl Honest {
     }
 }
 
-/// The most memory that a broker's process has held so far, MiB.
+/// Returns the peak memory of a broker's process so far, in MiB.
 fn most_memory(broker: &Broker) -> Result<u64> {
     let pid = broker.pid().context("the broker does not run")?;
     let status = std::fs::read_to_string(format!("/proc/{pid}/status"))?;

@@ -1,5 +1,5 @@
-//! The listener of the other brokers believes what name a caller gives, since nothing proves one
-//! yet. It does nothing for a caller in another broker's name.
+//! The peer listener trusts the broker id that a caller claims, because there is no authentication
+//! yet. But it refuses to let one caller act on behalf of another broker.
 
 use anyhow::{Context, Result, ensure};
 use tidelog_client::Client;
@@ -18,7 +18,7 @@ use tonic::{Code, Request, Status};
 
 use super::Honest;
 
-/// Somebody who says to be a broker.
+/// A caller that claims to be a broker.
 struct Liar {
     from: u32,
     to: u32,
@@ -123,7 +123,7 @@ async fn nothing_is_done_for_a_broker_in_the_name_of_another() -> Result<()> {
     let follows = liar.call(tokio_stream::iter([follows]))?;
     let fetched = ReplicationClient::new(liar.channel.clone()).fetch(follows).await;
     ensure!(code(&fetched) == Code::PermissionDenied);
-    // Nor are records written and read here, in whichever name.
+    // The peer listener does not serve produce or fetch requests for any caller.
     let mut log = LogClient::new(liar.channel.clone());
     let produced = log.produce(liar.call(v1::ProduceRequest::default())?).await;
     ensure!(code(&produced) == Code::Unimplemented);

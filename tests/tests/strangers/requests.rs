@@ -1,4 +1,4 @@
-//! The HTTP listener is held to GET and HEAD of short paths, for hosts of the cluster.
+//! The HTTP listener accepts only GET and HEAD, with short paths and the cluster's own host names.
 
 use anyhow::{Context, Result, ensure};
 use tidelog_tests::cluster::Cluster;
@@ -9,20 +9,20 @@ use super::{Honest, PATIENCE, most_memory};
 
 const MIB: usize = 1024 * 1024;
 
-/// What is answered to bytes as they are, up to the connection's end.
+/// Sends raw bytes, and returns the response up to the end of the connection.
 async fn answer(http: &str, request: &[u8]) -> Result<String> {
     let mut io = TcpStream::connect(http).await?;
-    // The broker may have heard enough before the end.
+    // The broker may close the connection before it has read everything.
     let _ = io.write_all(request).await;
     let mut read = Vec::new();
-    // A reset is an end too.
+    // A reset also counts as the end.
     let _ = tokio::time::timeout(PATIENCE, io.read_to_end(&mut read))
         .await
         .context("the broker keeps the connection")?;
     Ok(String::from_utf8_lossy(&read).into_owned())
 }
 
-/// How much of a body without end is taken, bytes.
+/// Returns how many bytes of an endless body the broker accepts.
 async fn taken(http: &str, method: &str) -> Result<usize> {
     let mut io = TcpStream::connect(http).await?;
     let head = format!("{method} /livez HTTP/1.1\r\nHost: localhost\r\nTransfer-Encoding: chunked\r\n\r\n");
@@ -50,10 +50,11 @@ async fn a_request_that_no_browser_sends_gets_one_answer_and_the_connection_ends
     let to = "HTTP/1.1\r\nHost: localhost\r\n";
     let last = "Connection: close\r\n\r\n";
     let upgrade = "Connection: Upgrade, HTTP2-Settings, close\r\nUpgrade: h2c\r\nHTTP2-Settings: \r\n\r\n";
-    // A web page that lets its own name point to the broker cannot choose the host.
+    // DNS rebinding: a web page that points its own name at the broker cannot choose the Host
+    // header.
     let foreign = format!("GET /metrics HTTP/1.1\r\nHost: evil.example\r\n{last}");
-    // One LF may end a line (RFC 9112, 2.2). Nothing stands before a broker that could take the
-    // lines for others.
+    // A single LF may end a line (RFC 9112, 2.2). No proxy in front of the broker could parse the
+    // lines differently.
     let lines = format!("GET /livez {to}{last}").replace("\r\n", "\n");
     for (request, status) in [
         (format!("GET /livez {to}{last}"), 200),
@@ -63,7 +64,8 @@ async fn a_request_that_no_browser_sends_gets_one_answer_and_the_connection_ends
         (format!("GET /metrics HTTP/1.1\r\n{last}"), 400),
         (format!("GET /metrics {to}Host: localhost\r\n{last}"), 400),
         (format!("GET /livez?{long} {to}{last}"), 414),
-        // Of more than fits, nobody looks for what it is that is too long.
+        // If the request head exceeds the buffer, the broker does not determine which part is too
+        // long.
         (format!("GET /livez?{longer} {to}{last}"), 431),
         (format!("GET /livez {to}{many}{last}"), 431),
         (format!("GET /livez {to}Content-Length: 1073741824\r\n\r\n"), 413),
@@ -85,7 +87,8 @@ async fn a_request_that_no_browser_sends_gets_one_answer_and_the_connection_ends
         );
     }
 
-    // Of two lengths that contradict each other, neither makes what stands there a second request.
+    // Request smuggling: with two conflicting lengths, the body must not be treated as a second
+    // request.
     let smuggled = "GET /metrics HTTP/1.1\r\nHost: localhost\r\n\r\n";
     let length = format!("Content-Length: {}\r\n", 5 + smuggled.len());
     let chunked = "Transfer-Encoding: chunked\r\n";
@@ -97,7 +100,7 @@ async fn a_request_that_no_browser_sends_gets_one_answer_and_the_connection_ends
 
     let before = most_memory(broker)?;
     for method in ["GET", "POST"] {
-        // What the two sockets between them hold.
+        // The limit covers the buffers of the two sockets.
         let taken = taken(&http, method).await?;
         ensure!(taken < 16 * MIB, "{method}: {taken} bytes");
     }

@@ -1,4 +1,4 @@
-//! Who says little is told to go after ten seconds, and holds nobody up meanwhile.
+//! Slow or silent clients are disconnected after ten seconds, and block no other client meanwhile.
 
 use std::time::{Duration, Instant};
 
@@ -14,12 +14,13 @@ use tonic::transport::Endpoint;
 
 use super::{Honest, PATIENCE};
 
-/// How long a connection may take to its first request.
+/// Time allowed from connecting to the first request.
 const FIRST_REQUEST: Duration = Duration::from_secs(10);
-/// How often somebody who is slow sends another byte.
+/// Interval at which a slow client sends another byte.
 const ONE_BYTE: Duration = Duration::from_secs(1);
 
-/// Says something, goes on byte by byte, and gives how long it was listened to.
+/// Sends `first`, then `then` byte by byte. Returns the time until the broker closed the
+/// connection.
 async fn creeps(address: String, first: &'static [u8], then: &'static [u8]) -> Result<Duration> {
     let mut io = TcpStream::connect(&address).await?;
     let began = Instant::now();
@@ -32,14 +33,15 @@ async fn creeps(address: String, first: &'static [u8], then: &'static [u8]) -> R
             return Ok(began.elapsed());
         }
         if let Some(byte) = rest.next() {
-            // Whether it is still taken shows when it is read from.
+            // A closed connection is detected by the next read.
             let _ = io.write_all(&[*byte]).await;
         }
         ensure!(began.elapsed() < PATIENCE, "{address} keeps {first:?}");
     }
 }
 
-/// Speaks HTTP/2, answers every ping, and asks nothing.
+/// Opens an HTTP/2 connection that acknowledges pings but sends no request. Returns the time until
+/// the broker closed it.
 async fn is_mute(address: String) -> Result<Duration> {
     let mut stranger = ByHand::connect(&address).await?;
     let began = Instant::now();
@@ -65,7 +67,7 @@ async fn who_says_little_is_closed_after_ten_seconds_and_holds_nobody_up() -> Re
     }
     let header = b"GET /livez HTTP/1.1\r\nHost: localhost\r\nX: ";
     strangers.spawn(creeps(http.clone(), header, b"x"));
-    // Nobody waits for a body that is of no use: this one is answered at once, and closed.
+    // The broker does not wait for a body that it does not need: it responds at once and closes.
     let body = b"GET /livez HTTP/1.1\r\nHost: localhost\r\nContent-Length: 60\r\n\r\n";
     let answered = creeps(http.clone(), body, b"x").await?;
     ensure!(answered < FIRST_REQUEST / 2, "{answered:?}");
@@ -79,7 +81,7 @@ async fn who_says_little_is_closed_after_ten_seconds_and_holds_nobody_up() -> Re
             "closed after {kept:?}"
         );
     }
-    // This client was told to go as well. It connects again by itself.
+    // This idle client was disconnected as well, and reconnects automatically.
     let mut idle = AdminClient::new(idle);
     let described = idle.describe_cluster(DescribeClusterRequest {}).await;
     described.context("an idle client")?;

@@ -1,18 +1,18 @@
-//! The brokers that are judged.
+//! Starts the brokers under test.
 
 use anyhow::Result;
 use tidelog_tests::cluster::{Cluster, READY};
 use tidelog_tests::kafka;
 
-/// The version of Kafka's broker for which tests choose what they expect.
+/// The Kafka broker version from which the test suites derive their expectations.
 pub(crate) const KAFKA_VERSION: &str = "3.7.0";
 
-/// Topics that nobody made.
+/// The brokers' handling of requests for topics that do not exist.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum UnknownTopics {
-    /// Who asks for one is told that there is none.
+    /// The request fails with an unknown-topic error.
     Refused,
-    /// Who asks for one gets it, with this number of partitions.
+    /// The topic is auto-created with this number of partitions.
     Made(u32),
 }
 
@@ -25,7 +25,8 @@ pub(crate) async fn serve(unknown_topics: UnknownTopics) -> Result<Cluster> {
             broker.set_env("TIDELOG__KAFKA__AUTO_CREATE_TOPICS", "true");
             broker.set_env("TIDELOG__DEFAULTS__PARTITIONS", partitions.to_string());
         }
-        // Members of the newer protocol hear of changes with heartbeats; a test waits for 3 s.
+        // Members of the newer group protocol learn of changes through heartbeats, and one test
+        // waits only 3 s.
         broker.set_env("TIDELOG__GROUPS__HEARTBEAT_MS", "1000");
     }
     cluster.start_all()?;
@@ -33,7 +34,7 @@ pub(crate) async fn serve(unknown_topics: UnknownTopics) -> Result<Cluster> {
     Ok(cluster)
 }
 
-/// Starts brokers with the settings of the Kafka that they are compared with.
+/// Starts brokers with the same settings as the Kafka that they are compared with.
 pub(crate) async fn serve_for_java(brokers: u32) -> Result<Cluster> {
     let mut cluster = Cluster::prepare(brokers, false, &kafka::LISTEN)?;
     for id in 1..=brokers {

@@ -1,4 +1,4 @@
-//! Tests that a program runs by their names, file by file, and tells of each how it ended.
+//! Runs a suite's tests by name, file by file, and parses each test's result from the output.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -11,22 +11,22 @@ use tokio::process::Command;
 
 use crate::list::Listed;
 
-/// How long the tests of one file may take, and their compilation.
+/// Timeout for compiling and running the tests of one file.
 const PATIENCE: Duration = Duration::from_mins(20);
 
-/// A judge's tests.
+/// The tests of one judge (compatibility suite).
 pub(crate) struct Suite<'a> {
-    /// Whose they are.
+    /// The name of the suite.
     pub(crate) name: &'a str,
     pub(crate) listed: Vec<Listed<'a>>,
-    /// Runs some tests of a file.
+    /// Builds the command that runs the given tests of a file.
     pub(crate) run: &'a dyn Fn(&str, &[&str]) -> Command,
-    /// The test that a line tells of, and whether it passed.
+    /// Parses an output line into a test's name and whether it passed.
     pub(crate) told: fn(&str) -> Option<(&str, bool)>,
 }
 
 impl Suite<'_> {
-    /// Runs them all. What each file's tests say lies in `folder`.
+    /// Runs all listed tests. Each file's output is written to `folder`.
     pub(crate) async fn judge(&self, folder: &Path) -> Result<()> {
         let mut files = BTreeMap::<_, Vec<_>>::new();
         for one in &self.listed {
@@ -60,7 +60,8 @@ impl Suite<'_> {
         Ok(())
     }
 
-    /// Of each test that said how it ended whether it passed, every time that it ran.
+    /// Runs the tests of one file. Returns, for each test that reported a result, whether all its
+    /// runs passed.
     async fn passed(&self, file: &str, tests: &[&str], log: &Path) -> Result<BTreeMap<String, bool>> {
         let output = File::create(log)?;
         let mut command = (self.run)(file, tests);
@@ -69,7 +70,7 @@ impl Suite<'_> {
             .stdout(output.try_clone()?)
             .stderr(output)
             .kill_on_drop(true);
-        // Who says nothing of a test has not run it, however it ends.
+        // Ignore the exit status: a test without a result line counts as not run.
         let _ = tokio::time::timeout(PATIENCE, command.status()).await;
         let said = String::from_utf8_lossy(&std::fs::read(log)?).into_owned();
         let mut passed = BTreeMap::new();

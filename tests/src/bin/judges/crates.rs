@@ -1,5 +1,5 @@
-//! Tests of two Rust clients, which stand in the archives of their crates: rdkafka, on librdkafka,
-//! and rskafka, which speaks the protocol by itself.
+//! Runs the tests that ship in the crate archives of two Rust clients: rdkafka, which wraps
+//! librdkafka, and rskafka, which implements the protocol itself.
 
 use std::path::Path;
 
@@ -11,15 +11,15 @@ use crate::brokers::{self, KAFKA_VERSION, UnknownTopics};
 use crate::by_name::Suite;
 use crate::{list, sources};
 
-/// A crate whose tests run.
+/// A crate whose tests are run.
 pub(crate) struct Tested {
     name: &'static str,
     version: &'static str,
     list: &'static str,
-    /// Where its tests read the brokers' addresses.
+    /// The environment variable from which its tests read the brokers' addresses.
     addresses: &'static str,
     unknown_topics: UnknownTopics,
-    /// What else they want to be told.
+    /// Other environment variables that its tests need.
     settings: &'static [(&'static str, &'static str)],
 }
 
@@ -47,7 +47,7 @@ impl Tested {
         let (sources, is_new) = sources::copied(folder, self.name, self.version).await?;
         if is_new {
             println!("{}: building, about 3 minutes on two cores", self.name);
-            // What they were locked to need not compile any more.
+            // The locked dependency versions may no longer compile.
             let line = "rm -f Cargo.lock rust-toolchain.toml && cargo test --no-run --tests";
             let line = format!("cd '{}' && CARGO_TARGET_DIR=../crates {line}", sources.display());
             sources::shell(folder, &line).await?;
@@ -75,7 +75,7 @@ impl Tested {
     }
 }
 
-/// `test NAME ... ok`, or another word.
+/// Parses `test NAME ... ok`. Any other last word counts as a failure.
 fn told(line: &str) -> Option<(&str, bool)> {
     let (test, ended) = line.strip_prefix("test ")?.split_once(" ... ")?;
     Some((test, ended == "ok"))

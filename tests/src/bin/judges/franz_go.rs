@@ -40,7 +40,7 @@ pub(crate) async fn judge(folder: &Path, only: &[String]) -> Result<()> {
     suite.judge(folder).await
 }
 
-/// The test program of the package `kgo`. It is compiled once.
+/// Returns the test program of the package `kgo`, compiling it on first use.
 async fn built(folder: &Path) -> Result<PathBuf> {
     let folder = folder.join(format!("franz-go-{VERSION}"));
     let program = folder.join("kgo.test");
@@ -55,8 +55,8 @@ async fn built(folder: &Path) -> Result<PathBuf> {
     Ok(program)
 }
 
-/// `--- PASS: NAME (TIME)`, or `FAIL` or `SKIP`. A subtest counts for its test, so that a test does
-/// not pass by skipping its parts.
+/// Parses `--- PASS: NAME (TIME)`, or the same with `FAIL` or `SKIP`. A subtest's result counts for
+/// its test, so that a test cannot pass by skipping its subtests.
 fn told(line: &str) -> Option<(&str, bool)> {
     let (ended, rest) = line.trim_start().strip_prefix("--- ")?.split_once(": ")?;
     Some((rest.split([' ', '/']).next()?, ended == "PASS"))

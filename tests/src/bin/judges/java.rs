@@ -15,13 +15,13 @@ use crate::{brokers, jvm};
 
 const LIST: &str = "judges/java.txt";
 const RECORDED: &str = "judges/java-on-kafka.txt";
-/// How long all programs may take on one cluster.
+/// Timeout for running all programs against one cluster.
 const PATIENCE: Duration = Duration::from_mins(20);
 
 /// The value of each outcome, by its name.
 type Outcomes = BTreeMap<String, String>;
 
-/// The compiled programs, and the folder for what they print.
+/// The compiled programs, and the folder for their output.
 struct Programs<'a> {
     class_path: ClassPath,
     folder: &'a Path,
@@ -101,7 +101,8 @@ impl Programs<'_> {
         self.run(&kafka::addresses(&cluster)?, listed, &files).await
     }
 
-    /// Runs the programs of these tests. Their outcomes and log stay in `files`.out and .log.
+    /// Runs the programs of these tests. Their outcomes are kept in `files`.out, and their log in
+    /// `files`.log.
     async fn run(&self, servers: &str, listed: &[Listed<'_>], files: &Path) -> Result<Outcomes> {
         let programs: BTreeSet<_> = listed
             .iter()

@@ -1,4 +1,4 @@
-//! What the judges that run Java share: our programs, a Kafka to compare with, and Kafka's tools.
+//! Shared code of the Java-based judges: our programs, a Kafka to compare with, and Kafka's tools.
 
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
@@ -15,7 +15,7 @@ use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader, Lines};
 use tokio::process::{Child, ChildStdout, Command};
 use tokio::time::{interval, timeout};
 
-/// How long one command of a tool may take.
+/// Timeout for one tool command.
 const PATIENCE: Duration = Duration::from_mins(2);
 
 /// Kafka's command-line tools, in one JVM that ends when this is dropped.
@@ -24,7 +24,7 @@ pub(crate) struct Tools {
     answers: Lines<BufReader<ChildStdout>>,
 }
 
-/// How a command ended.
+/// The exit code and output of a command.
 #[derive(Deserialize)]
 pub(crate) struct Ended {
     pub(crate) code: i32,
@@ -45,7 +45,7 @@ impl Tools {
         Ok(Self { child, answers })
     }
 
-    /// Runs a command. Its words have no spaces, and may stand in single quotes.
+    /// Runs a command. Its arguments must not contain spaces, and may be in single quotes.
     pub(crate) async fn run(&mut self, command: &str, input: &str) -> Result<Ended> {
         let words: Vec<_> = command
             .split_whitespace()
@@ -69,12 +69,14 @@ impl Tools {
 }
 
 impl Ended {
-    /// Some tools print an exception and exit with 0.
+    /// Returns true if the command succeeded. Also checks the output, because some tools print an
+    /// exception and exit with 0.
     pub(crate) fn is_success(&self) -> bool {
         self.code == 0 && !self.output.contains("Exception")
     }
 
-    /// Whether a line has this text, in which `*` stands for any. Runs of spaces count as one.
+    /// Returns true if a line contains `pattern`, in which `*` matches any text. Runs of spaces
+    /// count as one.
     pub(crate) fn has(&self, pattern: &str) -> bool {
         self.output.lines().any(|line| {
             let line = line.split_whitespace().collect::<Vec<_>>().join(" ");
@@ -86,7 +88,7 @@ impl Ended {
     }
 }
 
-/// Kafka's jars and our programs.
+/// Returns the class path with Kafka's jars and our programs.
 pub(crate) fn class_path() -> Result<ClassPath> {
     let scratch = std::path::absolute(scratch()?)?;
     ClassPath::kafka(&scratch)?
@@ -94,13 +96,14 @@ pub(crate) fn class_path() -> Result<ClassPath> {
         .with_compiled(&place("judges/java/full"), &scratch.join("judges-java-full"))
 }
 
-/// Kafka's clients, and those of our programs that need no more.
+/// Returns the class path with Kafka's client jars and those of our programs that need nothing
+/// else.
 pub(crate) fn clients_class_path() -> Result<ClassPath> {
     let scratch = std::path::absolute(scratch()?)?;
     ClassPath::clients(&scratch)?.with_compiled(&place("judges/java"), &scratch.join("judges-java"))
 }
 
-/// A JVM that keeps its files in `folder`, and is killed when it is dropped.
+/// Returns a JVM command that keeps its files in `folder`, and is killed on drop.
 pub(crate) fn java(class_path: &ClassPath, folder: &Path) -> Command {
     let mut java = Command::from(class_path.java(QUICK));
     java.arg(format!("-Djava.io.tmpdir={}", folder.display()));
@@ -108,7 +111,7 @@ pub(crate) fn java(class_path: &ClassPath, folder: &Path) -> Command {
     java
 }
 
-/// Starts one node of Kafka whose groups form quickly, with `more` properties.
+/// Starts a single Kafka node whose groups form quickly, with the extra properties in `more`.
 pub(crate) async fn kafka(more: &[&str]) -> Result<ApacheKafka> {
     let properties = [
         "auto.create.topics.enable=false",
@@ -125,7 +128,7 @@ pub(crate) async fn kafka(more: &[&str]) -> Result<ApacheKafka> {
     ApacheKafka::start(&ClassPath::kafka(&scratch()?)?, options).await
 }
 
-/// Like [`wait::until`], for a probe that runs programs: it is repeated once a second at most.
+/// Like [`wait::until`], but for a probe that runs programs: repeats it at most once a second.
 pub(crate) async fn until(
     what: &str,
     deadline: Duration,
@@ -139,7 +142,7 @@ pub(crate) async fn until(
     .await
 }
 
-/// Reads a file by its path from this package.
+/// Reads a file by its path relative to this package.
 pub(crate) fn read(path: &str) -> Result<String> {
     std::fs::read_to_string(place(path)).with_context(|| format!("reading {path}"))
 }

@@ -12,7 +12,7 @@ use crate::{list, sources};
 
 const LIST: &str = include_str!("../../../judges/kafka-python.txt");
 const VERSION: &str = "3.0.13";
-/// What the archive lacks: how its tests would start brokers.
+/// The module with which the tests would start brokers. The source archive does not include it.
 const SERVICE: &str = include_str!("../../../judges/kafka-python/service.py");
 
 pub(crate) async fn judge(folder: &Path, only: &[String]) -> Result<()> {
@@ -58,7 +58,7 @@ async fn fetched(folder: &Path, python: &Path) -> Result<PathBuf> {
     Ok(sources)
 }
 
-/// `PASSED FILE::NAME[PARAMETERS]`, or `FAILED` or `ERROR`, and why.
+/// Parses `PASSED FILE::NAME[PARAMETERS]`, or the same with `FAILED` or `ERROR` and a reason.
 fn told(line: &str) -> Option<(&str, bool)> {
     let (ended, place) = line.split_once(' ')?;
     let is_passed = match ended {

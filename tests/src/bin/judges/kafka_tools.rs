@@ -1,5 +1,5 @@
-//! Usual commands of Kafka's own tools, each with checks of its output. The head of their list
-//! explains its marks.
+//! Runs common commands of Kafka's own tools, and checks their output. The header of the command
+//! list explains its marks.
 
 use std::fs::File;
 use std::io::Write as _;
@@ -12,13 +12,13 @@ use tidelog_tests::kafka;
 use crate::brokers;
 use crate::jvm::{self, Ended, Tools};
 
-/// How long a command that only reads is repeated.
+/// Time for which a read-only command is retried.
 const SETTLES: Duration = Duration::from_secs(15);
 
-/// How many of the commands Tidelog may refuse by design.
+/// Maximum number of commands that Tidelog may refuse by design.
 const MAX_REFUSED: usize = 8;
 
-/// A line of the list, and the indented ones below it.
+/// A line of the list, with the indented lines below it.
 struct Step<'a> {
     mark: &'a str,
     text: &'a str,
@@ -29,7 +29,7 @@ struct Step<'a> {
 struct Target<'a> {
     name: &'a str,
     servers: String,
-    /// The mark of its refusals.
+    /// The list mark for commands that this cluster refuses.
     refusal: &'a str,
 }
 
@@ -131,7 +131,7 @@ impl Step<'_> {
         let input = self.marked("<").collect::<Vec<_>>().join("\n");
         let mut ended = tools.run(command, &input).await?;
         if self.mark == "?" && self.check(&ended, refusal).is_err() {
-            // The caller judges the last attempt.
+            // The caller checks the last attempt.
             let _ = jvm::until("the output", SETTLES, async || {
                 ended = tools.run(command, &input).await?;
                 self.check(&ended, refusal)

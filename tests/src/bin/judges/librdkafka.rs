@@ -15,17 +15,18 @@ use crate::brokers::{self, KAFKA_VERSION, UnknownTopics};
 use crate::list::{self, Listed};
 
 const LIST: &str = include_str!("../../../judges/librdkafka.txt");
-/// Tests that run at a time: most of them wait.
+/// Number of tests that run concurrently. Most of them spend their time waiting.
 const AT_ONCE: usize = 6;
-/// How long one may take: the longest has a hundred parts that wait. If they hang, most end sooner.
+/// Timeout for one test. The longest has a hundred subtests that wait. Most hanging tests end
+/// sooner by themselves.
 const PATIENCE: Duration = Duration::from_mins(30);
 
-/// Fetches and builds them unless that was done before, and runs those of the list.
+/// Downloads and builds the tests if necessary, and runs the listed ones.
 pub(crate) async fn judge(only: &[String]) -> Result<()> {
     let listed = list::read(LIST, only)?;
     let tests = sources::librdkafka().await?.join("tests");
     let mut failed = Vec::new();
-    // Most are for a broker that makes topics which are asked for; some for one that does not.
+    // Most tests need a broker that auto-creates topics; some need one that does not.
     for makes_topics in [true, false] {
         let wanted = |one: &(u32, &Listed<'_>)| (one.1.by != "noautocreate") == makes_topics;
         let runs: Vec<_> = (1..).zip(&listed).filter(wanted).collect();
@@ -38,7 +39,8 @@ pub(crate) async fn judge(only: &[String]) -> Result<()> {
             UnknownTopics::Refused
         };
         let cluster = brokers::serve(unknown_topics).await?;
-        // What is of one test follows each other: it looks at all topics and groups of that test.
+        // Runs of the same test are sequential, because a test inspects all topics and groups with
+        // its name.
         let is_of_same = |one: &(u32, &Listed<'_>), next: &(u32, &Listed<'_>)| {
             one.1.test.split(':').next() == next.1.test.split(':').next()
         };
@@ -65,14 +67,14 @@ pub(crate) async fn judge(only: &[String]) -> Result<()> {
     Ok(())
 }
 
-/// Runs one test; `Some` names it if it failed. Tests with the same seed would name their topics
-/// alike.
+/// Runs one test, and returns its name if it failed. `seed` must be unique, because topic names are
+/// derived from it.
 async fn run(tests: &Path, cluster: &Cluster, one: &Listed<'_>, seed: u32) -> Result<Option<String>> {
     let (test, part) = one.test.split_once(':').unwrap_or((one.test, ""));
     let name = format!("{}-{}", one.test.replace(':', "-"), one.by);
     let addresses = kafka::addresses(cluster)?;
     let config = cluster.folder().join(format!("{name}.conf"));
-    // Waits are meant for a broker with the machine to itself.
+    // The tests' timeouts assume that the broker has the machine to itself.
     let settings = format!("bootstrap.servers={addresses}\ntest.timeout.multiplier=3\n");
     std::fs::write(&config, settings)?;
     let log = tests.join(format!("{name}.log"));
@@ -82,7 +84,7 @@ async fn run(tests: &Path, cluster: &Cluster, one: &Listed<'_>, seed: u32) -> Re
         "noautocreate" => ("classic", "noautocreate"),
         _ => ("classic", "default"),
     };
-    // Configs of groups are described as by Kafka 4; older brokers refuse that.
+    // Group configs are described as in Kafka 4; older brokers refuse that request.
     let version = if part == "DescribeConfigs" {
         "4.0.0"
     } else {
@@ -90,7 +92,7 @@ async fn run(tests: &Path, cluster: &Cluster, one: &Listed<'_>, seed: u32) -> Re
     };
     let mut command = Command::new("./test-runner");
     command
-        // One part after the other, and none that has a broker of its own.
+        // Run subtests sequentially, and skip those that bring their own broker.
         .args(["-p1", "-L"])
         .current_dir(tests)
         .env("LD_LIBRARY_PATH", "../src:../src-cpp")
@@ -100,7 +102,7 @@ async fn run(tests: &Path, cluster: &Cluster, one: &Listed<'_>, seed: u32) -> Re
         .env("TEST_KAFKA_VERSION", version)
         .env("TEST_CONSUMER_GROUP_PROTOCOL", protocol)
         .env("TEST_SCENARIO", scenario)
-        // Its commands: here is one of the same name.
+        // The tests call a Kafka tool. This folder has a replacement with the same name.
         .env("KAFKA_PATH", std::path::absolute("tests/judges")?)
         .env("BROKERS", &addresses)
         .env("TIDELOG_BIN", binary()?)
@@ -130,8 +132,8 @@ async fn run(tests: &Path, cluster: &Cluster, one: &Listed<'_>, seed: u32) -> Re
     Ok(Some(name))
 }
 
-/// Whether anything was tested: a test ends well, too, if it is skipped, or all its parts are. Then
-/// it takes no time.
+/// Returns true if the test really ran and passed. A test also exits successfully if it or all its
+/// subtests were skipped, but then it takes no time.
 fn has_passed(said: &str, part: &str) -> bool {
     let mut lines = said.lines();
     if part.is_empty() {

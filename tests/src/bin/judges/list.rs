@@ -1,17 +1,17 @@
-//! Which tests of a judge are to pass. A line has a test and how it runs, or `-` and why it does
-//! not.
+//! Parses the list of a judge's tests that must pass. Each line has a test and its run modes, or
+//! `-` and the reason why it is skipped.
 
 use anyhow::{Context, Result, ensure};
 
-/// A test that is to pass.
+/// A test that must pass.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Listed<'a> {
     pub(crate) test: &'a str,
-    /// How it runs, in the words of its list.
+    /// The run mode, as written in the list.
     pub(crate) by: &'a str,
 }
 
-/// The tests of a list that are to pass, each as often as there are ways to run it.
+/// Returns the listed tests that must pass, with one entry per run mode.
 pub(crate) fn read<'a>(list: &'a str, only: &[String]) -> Result<Vec<Listed<'a>>> {
     let mut listed = Vec::new();
     let lines = list

@@ -1,8 +1,8 @@
-//! Tests that others wrote for Kafka's brokers, run against three brokers of this program: what a
-//! client is used to, they decide. Run by `cargo xtask judges`.
+//! Runs compatibility suites ("judges"), which others wrote for Kafka's brokers, against three
+//! Tidelog brokers. They define the behaviour that clients expect. Run by `cargo xtask judges`.
 //!
-//! Each judge has a list in `tests/judges`: which of its tests are to pass, and why the others do
-//! not run.
+//! Each judge has a list in `tests/judges` that states which of its tests must pass, and why the
+//! others are skipped.
 
 mod brokers;
 mod by_name;
@@ -24,7 +24,7 @@ use anyhow::{Result, ensure};
 use clap::{Parser, ValueEnum};
 use tidelog_tests::kafka::sources;
 
-/// The judges of `--short`, each with how the names of its tests begin.
+/// The judges of `--short`, each with the name prefixes of its tests.
 const SHORT: [(Judge, &[&str]); 2] = [
     (Judge::Java, &["producer/", "classic/", "consumer/", "admin/"]),
     (Judge::Node, &["producers_", "group_reset_"]),
@@ -32,13 +32,13 @@ const SHORT: [(Judge, &[&str]); 2] = [
 
 #[derive(Parser)]
 struct Args {
-    /// Whose tests; everybody's without one
+    /// The suites to run; all by default
     #[arg(value_enum)]
     judges: Vec<Judge>,
-    /// Only tests whose names begin so; repeatable
+    /// Only tests whose names begin with this; repeatable
     #[arg(long, value_name = "NAME")]
     only: Vec<String>,
-    /// A choice of tests that is cheap enough for every change
+    /// Run a selection of tests that is cheap enough for every change
     #[arg(long, conflicts_with_all = ["judges", "only"])]
     short: bool,
 }
@@ -47,11 +47,11 @@ struct Args {
 enum Judge {
     /// The C client, on which those of Python, Go, Node and .NET are built
     Librdkafka,
-    /// The Rust client that is built on it
+    /// The Rust client that is built on librdkafka
     Rdkafka,
-    /// A Rust client that speaks the protocol by itself
+    /// A Rust client that implements the protocol itself
     Rskafka,
-    /// The Python client that does
+    /// A Python client that implements the protocol itself
     KafkaPython,
     /// A Go client, also with connections that break at random
     FranzGo,
@@ -86,7 +86,7 @@ async fn run() -> Result<()> {
 }
 
 impl Args {
-    /// The judges to run, each with its `--only`.
+    /// Returns the judges to run, each with its `--only` prefixes.
     fn chosen(&self) -> Vec<(Judge, Vec<String>)> {
         if self.short {
             let owned = |only: &[&str]| only.iter().map(ToString::to_string).collect();

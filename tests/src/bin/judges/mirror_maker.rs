@@ -1,5 +1,5 @@
-//! MirrorMaker 2 moves a real Kafka to Tidelog, by the properties and commands of the page "Moving
-//! from Kafka".
+//! Migrates a real Kafka to Tidelog with MirrorMaker 2, using the properties and commands from the
+//! page "Moving from Kafka".
 
 use std::collections::BTreeSet;
 use std::fs::File;
@@ -17,10 +17,10 @@ use tokio::process::{Child, Command};
 use crate::brokers;
 use crate::jvm::{self, Ended, Tools};
 
-/// How long MirrorMaker may take to bring something over.
+/// Time allowed for MirrorMaker to replicate a change.
 const PATIENCE: Duration = Duration::from_mins(3);
 
-/// Kafka's topics before the move: name, partitions and configs.
+/// Kafka's topics before the migration: name, partitions and configs.
 const TOPICS: [(&str, u32, &str); 6] = [
     (
         "orders",
@@ -42,7 +42,7 @@ const TOPICS: [(&str, u32, &str); 6] = [
     ("stamped", 1, "message.timestamp.type=LogAppendTime"),
 ];
 
-/// Both clusters, and the means to use them.
+/// Both clusters, and the tools to operate them.
 struct Move {
     kafka: String,
     tidelog: String,
@@ -96,7 +96,8 @@ impl Move {
         })
     }
 
-    /// Deleted, aborted and compacted records make Kafka's offsets differ from Tidelog's.
+    /// Fills Kafka with data. Deleted, aborted and compacted records make Kafka's offsets differ
+    /// from Tidelog's.
     async fn fill_kafka(&mut self) -> Result<()> {
         for (topic, partitions, configs) in TOPICS {
             let configs = configs
@@ -121,7 +122,7 @@ impl Move {
         let kcat = format!("kcat -b {} -P", self.kafka);
         self.shell(&format!("{kcat} -t images -X message.max.bytes=4000000 image"))
             .await?;
-        // The tombstone opens a new segment, so Kafka compacts what lies before it.
+        // The tombstone opens a new segment, so Kafka compacts the earlier records.
         self.shell(&format!("echo gone: | {kcat} -t users -K: -Z"))
             .await?;
         jvm::until("Kafka to compact", PATIENCE, async || {
@@ -167,7 +168,7 @@ impl Move {
         Ok(java.stdout(log.try_clone()?).stderr(log).spawn()?)
     }
 
-    /// Waits until a topic has the same records and the same configs of its own in both clusters.
+    /// Waits until a topic has the same records and the same config overrides in both clusters.
     async fn wait_for_topic(&mut self, topic: &str) -> Result<()> {
         let describe = format!("kafka-configs.sh --describe --topic {topic}");
         let mut wanted_configs = configs(&self.on_kafka(&describe).await?);
@@ -204,7 +205,7 @@ impl Move {
         .await
     }
 
-    /// Groups that had read everything get only what is new, and one that lagged skips nothing.
+    /// Checks that groups without lag get only new records, and that a lagging group skips nothing.
     async fn check_switch(&self) -> Result<()> {
         self.shell(&format!("echo new | kcat -b {} -P -t orders", self.tidelog))
             .await?;
@@ -262,7 +263,7 @@ impl Move {
         Ok(())
     }
 
-    /// The code of one language in the section whose heading begins so.
+    /// Returns the code blocks in `language` from the section whose heading starts with `heading`.
     fn blocks(&self, heading: &str, language: &str) -> Result<String> {
         let section = self
             .page
@@ -320,7 +321,7 @@ impl Move {
     }
 }
 
-/// `NAME=VALUE` of each config that `kafka-configs.sh` described.
+/// Returns `NAME=VALUE` for each config that `kafka-configs.sh` described.
 fn configs(described: &Ended) -> BTreeSet<String> {
     let words = described
         .output
@@ -332,7 +333,7 @@ fn configs(described: &Ended) -> BTreeSet<String> {
         .collect()
 }
 
-/// All of a topic's committed records but their offsets, partition by partition.
+/// Returns all committed records of a topic without their offsets, partition by partition.
 async fn records(servers: &str, topic: &str) -> Result<Vec<String>> {
     let printed = kcat(servers, &["-C", "-t", topic, "-f", "%p %T %K %k %h %S %s<end>"]).await?;
     let printed = printed.escape_ascii().to_string();
@@ -341,7 +342,7 @@ async fn records(servers: &str, topic: &str) -> Result<Vec<String>> {
     Ok(records)
 }
 
-/// The values that a member of this group reads of `orders`.
+/// Returns the values that a member of `group` reads from `orders`.
 async fn unread(servers: &str, group: &str) -> Result<BTreeSet<String>> {
     let printed = kcat(
         servers,

@@ -35,7 +35,7 @@ pub(crate) async fn judge(folder: &Path, only: &[String]) -> Result<()> {
     suite.judge(folder).await
 }
 
-/// `PASSED NAME` or `FAILED NAME`.
+/// Parses `PASSED NAME` or `FAILED NAME`.
 fn told(line: &str) -> Option<(&str, bool)> {
     match line.split_once(' ')? {
         ("PASSED", test) => Some((test, true)),

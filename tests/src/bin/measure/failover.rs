@@ -1,5 +1,5 @@
-//! How long producers wait after a fault of a leader: until every partition that the broker led has
-//! acknowledged a record that was sent after the fault.
+//! Measures how long producers wait after a leader fails: until every partition that the broker led
+//! has acknowledged a record sent after the fault.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -15,10 +15,10 @@ use tidelog_tests::wait;
 const TOPIC: &str = "failover";
 const PARTITIONS: u32 = 6;
 const BROKERS: u32 = 3;
-/// How long any one step may take.
+/// Timeout for each step.
 const PATIENCE: Duration = Duration::from_secs(90);
 
-/// What happens to a leader.
+/// The fault to inject into a leader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub(crate) enum Fault {
     /// SIGKILL of a broker that leads partitions, but not the metadata
@@ -27,7 +27,7 @@ pub(crate) enum Fault {
     KillMetadataLeader,
     /// SIGSTOP
     Pause,
-    /// Every connection between it and the other brokers is cut
+    /// Every connection between the leader and the other brokers is cut
     CutOff,
     /// SIGTERM
     Stop,

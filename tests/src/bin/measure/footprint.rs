@@ -1,4 +1,4 @@
-//! Idle CPU and memory, and how long it takes until a cluster acknowledges.
+//! Measures idle CPU and memory use, and the time until a cluster acknowledges its first record.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use tidelog_tests::{flights, wait};
 use crate::process;
 
 const TOPIC: &str = "flights";
-/// Departures of a year.
+/// Number of departures in a year.
 const YEAR: usize = 336_776;
 
 pub(crate) async fn measure(file: Option<&Path>, idle_seconds: u64) -> Result<()> {

@@ -1,5 +1,5 @@
-//! librdkafka's throughput beside that of Tidelog's own client: both take turns at the same
-//! brokers, with batches of the same size.
+//! Compares the throughput of librdkafka and Tidelog's own client. They run alternately against the
+//! same brokers, with the same batch size.
 
 use std::path::PathBuf;
 use std::process::Command;
@@ -13,21 +13,21 @@ use crate::throughput::bench;
 
 const BROKERS: u32 = 3;
 const PARTITIONS: u32 = 6;
-/// What Tidelog's client does unless told otherwise: how large batches get, and how many records
-/// `tidelog bench produce` has in flight.
+/// librdkafka settings that match Tidelog's defaults: the batch size, and the number of records
+/// that `tidelog bench produce` has in flight.
 const LIKE_OURS: [&str; 2] = ["batch.size=262144", "queue.buffering.max.messages=4096"];
 /// The library's default. `rdkafka_performance` raises it to a second, which keeps keyless records
 /// on one partition for two seconds at a time.
 const LINGER: &str = "linger.ms=5";
 pub(crate) const IDEMPOTENT: &str = "enable.idempotence=true";
 
-/// librdkafka's own program for this.
+/// Runs librdkafka's own benchmark program, `rdkafka_performance`.
 pub(crate) struct Performance {
     sources: PathBuf,
     brokers: String,
 }
 
-/// MB/s of one who takes turns.
+/// The results of one client, in MB/s.
 struct Figures {
     who: &'static str,
     produced: Vec<f64>,
@@ -94,7 +94,7 @@ impl Performance {
         Self { sources, brokers }
     }
 
-    /// Sends records of 1 KiB with `acks=all`; MB/s.
+    /// Sends records of 1 KiB with `acks=all`. Returns MB/s.
     pub(crate) fn produce(&self, topic: &str, count: u32, settings: &[&str]) -> Result<f64> {
         let settings = [LINGER]
             .iter()
@@ -109,7 +109,7 @@ impl Performance {
         )
     }
 
-    /// Reads a topic from its beginning; MB/s.
+    /// Reads a topic from its beginning. Returns MB/s.
     pub(crate) fn consume(&self, topic: &str, count: u32, partitions: u32) -> Result<f64> {
         let partitions: Vec<String> = (0..partitions).map(|partition| partition.to_string()).collect();
         let partitions = partitions.iter().flat_map(|partition| ["-p", partition]);
@@ -117,7 +117,8 @@ impl Performance {
         self.run("-C", topic, count, &words)
     }
 
-    /// MB/s, as it tells them at its end: `… and 71.23 MB/s, …` or `… (71.23 MB/s)`.
+    /// Runs the program, and parses MB/s from its last report: `… and 71.23 MB/s, …` or `… (71.23
+    /// MB/s)`.
     fn run(&self, mode: &str, topic: &str, count: u32, words: &[&str]) -> Result<f64> {
         let count = &count.to_string();
         let output = Command::new(self.sources.join("examples/rdkafka_performance"))

@@ -1,4 +1,4 @@
-//! The machine between two measurements: brought to the same state, and its disk measured alone.
+//! Resets the machine to the same state between measurements, and measures its raw disk speed.
 
 use std::fs::File;
 use std::io::{Read as _, Write as _};
@@ -13,15 +13,16 @@ use crate::space::payload;
 const MIB: usize = 1024 * 1024;
 const DISK_MIB: usize = 256;
 
-/// Waits until the disk has all that was written.
+/// Waits until all written data is on disk.
 pub(crate) fn write_back() {
     rustix::fs::sync();
 }
 
-/// Leaves no memory free, as on a server that has run for a while. A virtual machine pays its host
-/// for the first touch of each page, which halves what any broker writes until its cache is full.
+/// Fills all free memory with page cache, as on a server that has run for a while. In a virtual
+/// machine the first touch of each page is expensive, which halves any broker's write rate until
+/// its cache is full.
 pub(crate) fn fill_page_cache() -> Result<()> {
-    /// A file without blocks: reading it fills pages with zeros. They stay while it is open.
+    /// A sparse file. Reading it fills pages with zeros, which stay cached while it is open.
     static HOLE: OnceLock<File> = OnceLock::new();
     static LENGTH: AtomicU64 = AtomicU64::new(0);
     write_back();
@@ -46,7 +47,7 @@ pub(crate) fn fill_page_cache() -> Result<()> {
     Ok(())
 }
 
-/// What the disk of temporary files takes in synced writes of 1 MiB.
+/// Measures the speed of the temporary files' disk with synced 1 MiB writes, in MB/s.
 pub(crate) fn synced_mb_per_second() -> Result<f64> {
     let (mut file, chunk) = (tempfile::tempfile()?, payload(MIB));
     let began = Instant::now();

@@ -1,5 +1,5 @@
-//! What the README records, measured on brokers as real processes. Run by
-//! `cargo xtask measure WHAT`, with `--help` for what there is.
+//! The measurements reported in the README, run against real broker processes. Run by `cargo xtask
+//! measure WHAT`; `--help` lists the measurements.
 
 mod failover;
 mod footprint;
@@ -33,26 +33,26 @@ struct Args {
 enum What {
     /// Idle CPU and memory of three brokers, and how long starting and restarting take
     Footprint {
-        /// The year's departures to load before the restart; without it the week that comes with
-        /// the sources, as often as makes a year
+        /// The year's departures to load before the restart; by default the bundled week, repeated
+        /// to fill a year
         #[arg(long)]
         file: Option<PathBuf>,
-        /// How long the brokers idle before and during the measurement, seconds each
+        /// Idle time before the measurement, and the measurement's duration, in seconds each
         #[arg(long, default_value_t = 60)]
         idle_seconds: u64,
     },
     /// MB/s and latencies with 1 KiB records, replication 3, acks=all, 6 partitions
     Throughput {
-        /// How long each load lasts, seconds
+        /// Duration of each load, in seconds
         #[arg(long, default_value_t = 20)]
         seconds: u64,
-        /// How much each partition of the first load keeps, MiB; 0 for all of it
+        /// Retention of each partition in the first load, in MiB; 0 keeps everything
         #[arg(long, default_value_t = 0)]
         retained_mib: u64,
-        /// Instead, let floods take turns at this program and at another `tidelog`
+        /// Instead, compare this program with another `tidelog` in alternating floods
         #[arg(long, value_name = "PROGRAM", conflicts_with = "retained_mib")]
         against: Option<PathBuf>,
-        /// How many partitions those floods go to
+        /// Partition counts of those floods
         #[arg(
             long,
             value_delimiter = ',',
@@ -60,7 +60,7 @@ enum What {
             requires = "against"
         )]
         partitions: Vec<u32>,
-        /// How large their records are, bytes
+        /// Record sizes of those floods, in bytes
         #[arg(
             long,
             value_delimiter = ',',
@@ -69,89 +69,91 @@ enum What {
         )]
         record_sizes: Vec<u32>,
     },
-    /// Tidelog beside Apache Kafka: throughput by each client, latency, CPU, memory, bytes written
+    /// Tidelog compared with Apache Kafka: throughput by client, latency, CPU, memory, bytes
+    /// written
     Kafka(kafka::Options),
-    /// librdkafka's throughput beside that of Tidelog's own client, with batches of the same size
+    /// Throughput of librdkafka compared with Tidelog's own client, at the same batch size
     Librdkafka {
-        /// How many of 1 KiB each sends and reads in a round
+        /// Number of 1 KiB records that each client sends and reads in a round
         #[arg(long, default_value_t = 1_000_000, value_parser = clap::value_parser!(u32).range(1..))]
         records: u32,
-        /// How often they take turns
+        /// How many times each client is measured
         #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..))]
         rounds: u32,
     },
     /// How long producers wait when a leader is killed, paused, cut off or stopped
     Failover {
-        /// How often each is done
+        /// How many times each fault is injected
         #[arg(long, default_value_t = 20, value_parser = clap::value_parser!(u16).range(1..))]
         repetitions: u16,
-        /// Only this
+        /// Only this fault
         #[arg(long, value_enum)]
         only: Option<failover::Fault>,
     },
     /// How long each client library waits when each broker in turn is killed
     Kills(kills::Options),
-    /// How soon a group's new member is handed its first record, and whether the other members
-    /// notice
+    /// How soon a group's new member gets its first record, and the effect on the other members
     Rebalance {
-        /// How often one joins
+        /// Number of joins
         #[arg(long, default_value_t = 50, value_parser = clap::value_parser!(u16).range(1..))]
         repetitions: u16,
     },
-    /// How soon many members of Kafka's clients have their partitions after their coordinator was
-    /// killed every 10 s, and others came and left every second
+    /// How soon many Kafka client members have their partitions, after their coordinator was killed
+    /// every 10 s and a member was replaced every second
     Storm {
-        /// How many members
+        /// Number of members
         #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u32).range(2..=500))]
         members: u32,
         /// How often the coordinator is killed
         #[arg(long, default_value_t = 6)]
         kills: u32,
     },
-    /// What many partitions cost three brokers, and how long their starts, losses and ends take
+    /// The cost of many partitions on three brokers, and the time for creation, failover, restart
+    /// and deletion
     Partitions {
-        /// How many, of one topic with three replicas
+        /// Number of partitions, in one topic with three replicas
         #[arg(long, default_value_t = 1000, value_parser = clap::value_parser!(u32).range(1..=10_000))]
         partitions: u32,
-        /// How long the brokers idle before and during the measurement, seconds each
+        /// Idle time before the measurement, and the measurement's duration, in seconds each
         #[arg(long, default_value_t = 20)]
         idle_seconds: u64,
     },
-    /// How soon another coordinator answers 500 groups with 10 million commits
+    /// How soon new coordinators serve 500 groups with 10 million commits
     Offsets,
-    /// What commits notice while their coordinator copies its state to cut its log
+    /// Commit latency while the coordinator snapshots its state to trim its log
     Snapshots,
-    /// How soon the disks have room after 5 GiB were cut to a tenth, and what producers notice
+    /// How soon disk space is freed after 5 GiB are cut to a tenth, and the effect on producers
     Retention,
-    /// How soon the space of a large topic is back once it is deleted, and what producers notice
+    /// How soon a deleted large topic's space is freed, and the effect on producers
     Purge {
-        /// How large it is, GiB
+        /// Size of the topic, in GiB
         #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u64).range(5..))]
         gib: u64,
     },
-    /// What a disk takes where some records live shortly and others stay
+    /// Disk usage when some records are short-lived and others are kept
     Turnover(space::turnover::Load),
-    /// Whether disk, memory and files become level under a load in which everything comes and goes
+    /// Whether disk, memory and file counts level off under a load that keeps creating and deleting
+    /// data
     Week {
-        /// How long: a day is a minute
+        /// Duration; one minute simulates one day
         #[arg(long, default_value_t = 14, value_parser = clap::value_parser!(u64).range(1..))]
         minutes: u64,
     },
-    /// How soon a topic has one value of each key once it is to be compacted, how large it is then,
-    /// and what producers notice
+    /// How soon a topic has one value per key after compaction is enabled, its size then, and the
+    /// effect on producers
     Compaction {
         #[arg(long, default_value_t = 1_000_000, value_parser = clap::value_parser!(u32).range(1..))]
         keys: u32,
-        /// How often each is written
+        /// How many times each key is written
         #[arg(long, default_value_t = 20, value_parser = clap::value_parser!(u32).range(1..))]
         rounds: u32,
     },
     /// Many groups of ten members on one broker: commit latencies, sessions lost, CPU
     Groups {
-        /// How many groups
+        /// Number of groups
         #[arg(long, default_value_t = 1000, value_parser = clap::value_parser!(u32).range(1..=2000))]
         groups: u32,
-        /// How long they are measured, seconds
+        /// Duration of the measurement, in seconds
         #[arg(long, default_value_t = 600)]
         seconds: u64,
     },

@@ -1,4 +1,4 @@
-//! A light load, and how long each record took: what producers notice of something else.
+//! A light background load with per-record latencies, which shows how other work affects producers.
 
 use std::time::{Duration, Instant};
 
@@ -14,15 +14,15 @@ const TOPIC: &str = "paced";
 const PACE: Duration = Duration::from_millis(1);
 const VALUE_BYTES: usize = 1024;
 
-/// Makes the topic that all of it goes to.
+/// Creates the topic for this load.
 pub(crate) async fn prepare(client: &Client, replicas: u32) -> Result<()> {
     let topic = NewTopic::new(TOPIC).partitions(6).replication_factor(replicas);
     client.admin().create_topic(topic).await?;
     Ok(())
 }
 
-/// Sends 1,000 records of 1 KiB a second for a while. How long each took from the moment that it
-/// was due until it was acknowledged, in milliseconds and in their order.
+/// Sends 1,000 records of 1 KiB a second for `time`. Returns each record's latency from its due
+/// time to its acknowledgement, in milliseconds and in send order.
 pub(crate) async fn run(client: Client, time: Duration) -> Result<Vec<f64>> {
     let producer = client.producer().build().await?;
     let value = payload(VALUE_BYTES);
@@ -48,7 +48,7 @@ pub(crate) async fn run(client: Client, time: Duration) -> Result<Vec<f64>> {
     Ok(took.into_iter().map(|(_, took)| took).collect())
 }
 
-/// The 99th percentile.
+/// Returns the 99th percentile.
 pub(crate) fn p99(took: &[f64]) -> f64 {
     percentile(took, 99)
 }

@@ -1,4 +1,5 @@
-//! The cost of many partitions: making them, having them, losing a broker, starting, deleting.
+//! Measures the cost of many partitions: creation, idling, losing a broker, restarting and
+//! deletion.
 
 use std::time::{Duration, Instant};
 
@@ -11,7 +12,7 @@ use crate::process;
 
 const TOPIC: &str = "many";
 const BROKERS: u32 = 3;
-/// How long each step may take.
+/// Timeout for each step.
 const PATIENCE: Duration = Duration::from_mins(5);
 
 pub(crate) async fn measure(partitions: u32, idle_seconds: u64) -> Result<()> {

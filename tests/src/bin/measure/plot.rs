@@ -1,6 +1,6 @@
-//! Plots for the documentation, in the language of Mermaid.
+//! Mermaid plots for the documentation.
 
-/// A line for each row of values, over time.
+/// Prints a chart over time, with one line for each row of values.
 pub(crate) fn print(title: &str, (x, until): (&str, u64), y: &str, rows: &[Vec<f64>]) {
     println!("```mermaid\nxychart-beta\n    title \"{title}\"");
     println!("    x-axis \"{x}\" 0 --> {until}");

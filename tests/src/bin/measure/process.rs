@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use tidelog_tests::cluster::{Broker, Cluster};
 
-/// What some processes have used so far, or between two moments.
+/// Resource usage of some processes, in total or between two moments.
 #[derive(Clone, Copy)]
 pub(crate) struct Usage {
     /// User and system time.
@@ -29,12 +29,13 @@ impl Usage {
     }
 }
 
-/// CPU time of every broker so far, user and system.
+/// Returns the total CPU time of all brokers so far, user and system.
 pub(crate) fn cpu_time(cluster: &Cluster) -> Result<Duration> {
     Ok(Usage::of(&pids(cluster))?.cpu)
 }
 
-/// Memory of every broker: proportional set size, so that the program's own pages count once.
+/// Returns the total memory of all brokers as proportional set size, so that shared program pages
+/// count once.
 pub(crate) fn pss_bytes(cluster: &Cluster) -> Result<u64> {
     pss_bytes_of(&pids(cluster))
 }
@@ -43,7 +44,7 @@ pub(crate) fn pss_bytes_of(pids: &[u32]) -> Result<u64> {
     pids.iter().copied().map(pss_of).sum()
 }
 
-/// What every broker has written to its disk so far, bytes.
+/// Returns the bytes that all brokers have written to disk so far.
 pub(crate) fn written_bytes(cluster: &Cluster) -> Result<u64> {
     Ok(Usage::of(&pids(cluster))?.written_bytes)
 }
@@ -54,8 +55,8 @@ pub(crate) fn pids(cluster: &Cluster) -> Vec<u32> {
 
 fn cpu_time_of(pid: u32) -> Result<Duration> {
     let stat = std::fs::read_to_string(format!("/proc/{pid}/stat"))?;
-    // The name, second, is in parentheses and may hold anything; after it user time is the 12th
-    // field, system time the 13th.
+    // The second field is the process name, which is in parentheses and may contain anything. After
+    // it, user time is the 12th field and system time the 13th.
     let (_, rest) = stat.rsplit_once(')').context("no name in stat")?;
     let fields: Vec<&str> = rest.split_whitespace().collect();
     let ticks: u64 = fields[11].parse::<u64>()? + fields[12].parse::<u64>()?;

@@ -1,8 +1,8 @@
-//! Figures of two contenders that take turns, as a Markdown table.
+//! A Markdown table that compares the results of two contenders.
 
 use std::fmt;
 
-/// Lines in the order of their first figure.
+/// A comparison table. Its rows are in the order in which they were first recorded.
 pub(crate) struct Table {
     contenders: [&'static str; 2],
     lines: Vec<(String, [Vec<f64>; 2])>,
@@ -58,7 +58,7 @@ impl fmt::Display for Table {
     }
 }
 
-/// With two or three digits that matter.
+/// Displays a number with two or three significant digits.
 struct Rounded(f64);
 
 impl fmt::Display for Rounded {

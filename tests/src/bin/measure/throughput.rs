@@ -1,5 +1,4 @@
-//! How much a cluster takes, and how fast, by `tidelog bench` against three brokers on this
-//! machine.
+//! Measures throughput and latency with `tidelog bench` against three brokers on this machine.
 
 use std::process::Command;
 use std::time::Instant;
@@ -11,7 +10,8 @@ use tidelog_tests::cluster::{Cluster, binary};
 
 use crate::process;
 
-/// `retained_mib` is how much each partition of the flood keeps; all of it if it is 0.
+/// Runs the measurement. `retained_mib` is the retention of each partition in the flood; 0 keeps
+/// everything.
 pub(crate) async fn measure(seconds: u64, retained_mib: u64) -> Result<()> {
     let cluster = Cluster::start(3).await?;
     if retained_mib > 0 {
@@ -61,7 +61,7 @@ pub(crate) async fn measure(seconds: u64, retained_mib: u64) -> Result<()> {
             rate,
             "--seconds",
             &seconds,
-            // Deleting it would be a load beside the next run.
+            // Deleting the topic would add load during the next run.
             "--keep",
         ])?;
         println!(
@@ -85,7 +85,7 @@ fn line(figures: &Value) -> Result<String> {
     ))
 }
 
-/// The figures of `tidelog bench`.
+/// Runs `tidelog bench` and returns its JSON results.
 pub(crate) fn bench(cluster: &Cluster, words: &[&str]) -> Result<Value> {
     let output = Command::new(binary()?)
         .arg("bench")

@@ -1,5 +1,6 @@
-//! This program beside an earlier one, under floods of several shapes. They take turns, each flood
-//! on a fresh cluster, and the same `tidelog bench` makes the load for both.
+//! Compares this program with an earlier version under floods of several shapes. The versions
+//! alternate, each flood runs on a fresh cluster, and the same `tidelog bench` generates the load
+//! for both.
 
 use std::path::Path;
 
@@ -15,7 +16,7 @@ use crate::throughput::bench;
 const BROKERS: u32 = 3;
 const ROUNDS: u32 = 3;
 
-/// There is a flood for each number of partitions with each size of a record.
+/// Runs one flood for each combination of partition count and record size.
 pub(crate) async fn measure(other: &Path, seconds: u64, partitions: &[u32], sizes: &[u32]) -> Result<()> {
     let with_sizes = |&count| sizes.iter().map(move |&size| (count, size));
     let loads: Vec<_> = partitions.iter().flat_map(with_sizes).collect();
@@ -51,7 +52,7 @@ fn flood(cluster: &Cluster, seconds: u64, partitions: u32, bytes: u32) -> Result
         "--record-size",
         &bytes,
     ];
-    // Makes the topic.
+    // Creates the topic.
     bench(cluster, &[&produce[..], &["-n", "1"]].concat())?;
     let before = Usage::of(&process::pids(cluster))?;
     let figures = bench(cluster, &[&produce[..], &["--seconds", &seconds]].concat())?;

@@ -1,4 +1,4 @@
-//! What all members of the group share, and how the history is told of what they do.
+//! State shared by all members of the group, and the recording of their actions in the history.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +13,7 @@ use super::GROUP;
 use crate::torture::recorder::Recorder;
 use crate::torture::{ByKind, Kind, Topic};
 
-/// The group as seen from outside of its brokers.
+/// The group as its clients see it.
 pub(super) struct Group {
     pub(super) recorder: Recorder,
     client: Client,
@@ -21,7 +21,7 @@ pub(super) struct Group {
     delivered: Mutex<Delivered>,
 }
 
-/// Which offsets a group was handed: all of them, in the end.
+/// The offsets that were delivered to the group. In the end that must be all of them.
 #[derive(Debug, Default)]
 struct Delivered {
     partitions: BTreeMap<u32, Vec<bool>>,
@@ -56,12 +56,12 @@ impl Group {
         }
     }
 
-    /// How many records it was handed.
+    /// Returns the number of records delivered to the group.
     pub(super) fn delivered(&self) -> ByKind {
         self.delivered.lock().by_kind.clone()
     }
 
-    /// Fails while it was not handed everything below these ends.
+    /// Fails unless every record below `ends` was delivered to the group.
     pub(super) fn has_everything(&self, ends: &BTreeMap<u32, u64>) -> Result<()> {
         let delivered = self.delivered.lock();
         for (partition, end) in ends {
@@ -74,7 +74,7 @@ impl Group {
         Ok(())
     }
 
-    /// A member was handed a record.
+    /// Records that a member received a record.
     pub(super) fn read(&self, kind: Kind, partition: u32, offset: u64) {
         self.delivered.lock().note(kind, partition, offset);
         self.recorder.note(What::Delivered {
@@ -84,7 +84,7 @@ impl Group {
         });
     }
 
-    /// A member takes partitions on.
+    /// Records that a member was assigned partitions.
     pub(super) fn assigned(&self, member: &Name, partitions: impl IntoIterator<Item = u32>) {
         self.recorder.note(What::Assigned {
             group: GROUP.into(),
@@ -94,7 +94,7 @@ impl Group {
         });
     }
 
-    /// A member gave partitions up, and has not said so yet.
+    /// Records that a member gave up partitions, before it reports that to the coordinator.
     pub(super) fn gave_up(&self, member: &Name, partitions: impl IntoIterator<Item = u32>) {
         self.recorder.note(What::GaveUp {
             group: GROUP.into(),
@@ -103,7 +103,7 @@ impl Group {
         });
     }
 
-    /// A member is no more.
+    /// Records that a member has ended.
     pub(super) fn ended(&self, member: Name) {
         self.recorder.note(What::MemberEnded {
             group: GROUP.into(),
@@ -111,8 +111,8 @@ impl Group {
         });
     }
 
-    /// Commits, and tells of it partition by partition. One that failed may have been done for some
-    /// of them.
+    /// Runs a commit, and records it per partition. A failed commit may have succeeded for some
+    /// partitions.
     pub(super) async fn commit(&self, offsets: &[(u32, u64)], how: impl AsyncFnOnce() -> bool) {
         if offsets.is_empty() {
             return;
@@ -138,7 +138,7 @@ impl Group {
         }
     }
 
-    /// Asks what is committed.
+    /// Fetches and records the committed offsets.
     pub(super) async fn look_at_commits(&self) {
         look_at_commits(&self.client, &self.topic, &self.recorder).await;
     }
@@ -149,7 +149,7 @@ impl Group {
     }
 }
 
-/// What is committed, as the history wants it.
+/// Fetches the group's committed offsets, and records the request and the response in the history.
 pub async fn look_at_commits(client: &Client, topic: &Topic, recorder: &Recorder) {
     let asked: BTreeMap<u32, Request> = topic
         .partitions
@@ -164,7 +164,7 @@ pub async fn look_at_commits(client: &Client, topic: &Topic, recorder: &Recorder
             (number, recorder.ask(ask))
         })
         .collect();
-    // Without an answer there is nothing to record.
+    // Without a response there is nothing to record.
     let Ok(offsets) = client.admin().group_offsets(GROUP).await else {
         return;
     };

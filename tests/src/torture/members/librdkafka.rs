@@ -1,4 +1,5 @@
-//! A member of librdkafka, which asks its coordinator where Tidelog's client is told (KIP-848).
+//! A librdkafka member. It polls its coordinator for assignments (KIP-848), whereas Tidelog's
+//! client has them pushed.
 
 use std::sync::Arc;
 
@@ -12,7 +13,7 @@ use super::group::Group;
 use crate::torture::Kind;
 use crate::torture::librdkafka::{Librdkafka, Tells, Told, numbers};
 
-/// Reads until it is told to leave.
+/// Reads until `leave` is cancelled.
 pub(super) async fn read(
     librdkafka: &Librdkafka,
     group: Arc<Group>,
@@ -46,7 +47,8 @@ pub(super) async fn read(
             }
             "commit" => {
                 commit(&group, &offsets(of)?, &mut told, &mut tells).await?;
-                // Meanwhile what the process tells is noted when it happens.
+                // Fetch on a separate task, so that the process's events are still recorded
+                // promptly.
                 let group = Arc::clone(&group);
                 looks.spawn(async move { group.look_at_commits().await });
             }

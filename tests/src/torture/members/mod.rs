@@ -1,5 +1,5 @@
-//! Members of one group, of Tidelog's own client and of librdkafka by KIP-848. They join, leave and
-//! die, and record what they own, read and commit.
+//! Members of one group, using Tidelog's own client or librdkafka with KIP-848. They join, leave
+//! and die, and record their assignments, deliveries and commits.
 
 mod group;
 mod librdkafka;
@@ -24,16 +24,16 @@ pub use group::look_at_commits;
 
 /// The id of the group.
 pub const GROUP: &str = "torture";
-/// Most members at a time, and least.
+/// Minimum and maximum number of concurrent members.
 const MEMBERS: std::ops::RangeInclusive<usize> = 1..=4;
-/// How often a member commits.
+/// Interval between a member's commits.
 const COMMIT_INTERVAL: Duration = Duration::from_millis(700);
-/// How long leaving may take.
+/// Timeout for leaving the group.
 const CLOSE: Duration = Duration::from_mins(1);
-/// How likely a change among the members is, each time it is asked for.
+/// Probability that a call to `change` changes the membership.
 const CHANGE: f64 = 0.4;
-/// How likely a member that goes dies instead of leaving. Its partitions are then idle until its
-/// session ends, so this is rare.
+/// Probability that a departing member dies instead of leaving. It is low because its partitions
+/// are then idle until its session expires.
 const DEATH: f64 = 0.2;
 
 /// The group's members.
@@ -41,13 +41,13 @@ pub struct Members {
     clients: Clients,
     group: Arc<Group>,
     running: Vec<Member>,
-    /// Those that were told to leave.
+    /// Members that are in the process of leaving.
     leaving: JoinSet<Result<()>>,
     next: usize,
 }
 
 struct Member {
-    /// Told to leave.
+    /// Cancelled to make the member leave.
     leave: CancellationToken,
     task: JoinHandle<Result<()>>,
     ended: What,
@@ -67,7 +67,7 @@ impl Members {
         members
     }
 
-    /// Sometimes has a member join, leave or die. Fails if a member ended by itself.
+    /// Randomly makes a member join, leave or die. Fails if a member has ended unexpectedly.
     pub async fn change(&mut self, random: &mut StdRng) -> Result<()> {
         if let Some(at) = self.running.iter().position(|member| member.task.is_finished()) {
             self.running.swap_remove(at).task.await??;
@@ -94,12 +94,12 @@ impl Members {
         Ok(())
     }
 
-    /// How many records the group was handed.
+    /// Returns the number of records delivered to the group.
     pub fn delivered(&self) -> ByKind {
         self.group.delivered()
     }
 
-    /// Fails while the group was not handed everything below these ends.
+    /// Fails unless every record below `ends` was delivered to the group.
     pub fn have_everything(&self, ends: &BTreeMap<u32, u64>) -> Result<()> {
         for member in &self.running {
             ensure!(!member.task.is_finished(), "a member ended by itself");
@@ -107,7 +107,7 @@ impl Members {
         self.group.has_everything(ends)
     }
 
-    /// Lets every member leave the group.
+    /// Makes every member leave the group.
     pub async fn leave(&mut self) -> Result<()> {
         for member in self.running.drain(..) {
             member.leave.cancel();

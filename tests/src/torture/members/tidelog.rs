@@ -1,4 +1,4 @@
-//! A member of Tidelog's own client.
+//! A member that uses Tidelog's own client.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,10 +15,10 @@ use super::group::Group;
 use super::{CLOSE, COMMIT_INTERVAL, GROUP};
 use crate::torture::{Kind, TOPIC};
 
-/// Where a member is: what it was handed of each partition it owns, up to where.
+/// The offset after the last delivered record, for each partition that a member owns.
 type Positions = Arc<Mutex<BTreeMap<TopicPartition, u64>>>;
 
-/// Reads until it is told to leave.
+/// Reads until `leave` is cancelled.
 pub(super) async fn read(
     client: &Client,
     group: Arc<Group>,
@@ -47,7 +47,7 @@ pub(super) async fn read(
             record = consumer.recv() => {
                 let record = record.context("a member's reading")?;
                 group.read(Kind::Tidelog, record.partition, record.offset);
-                // Of a partition that was given up meanwhile nothing is committed.
+                // Do not commit a partition that was revoked in the meantime.
                 if let Some(position) = positions.lock().get_mut(&record.topic_partition()) {
                     *position = record.offset + 1;
                 }

@@ -1,4 +1,4 @@
-//! Idempotent producers that number what they send: Tidelog's own, and librdkafka's.
+//! Idempotent producers of numbered records, using Tidelog's own client or librdkafka.
 
 mod producing;
 mod recovery;
@@ -22,25 +22,25 @@ use super::{ByKind, Clients, Kind, PARTITIONS, Topic};
 use producing::{Fate, Producing};
 pub use recovery::Recovery;
 
-/// The epoch of every acknowledgement to Tidelog's client, and of every question where a log ends:
-/// one client sends and asks, which carries the newest epoch that it knows and does not say which.
-/// So the end that it is told must cover whatever it was acknowledged.
+/// The epoch recorded for all acknowledgements and end-offset queries of Tidelog's client. One
+/// client does both, and sends the newest epoch that it knows without exposing it. So every end
+/// offset that it gets must cover all records acknowledged to it.
 pub const EPOCH: LeaderEpoch = LeaderEpoch(0);
-/// The epoch of an acknowledgement to librdkafka, which does not say it, and tells nobody else: no
-/// question carries it.
+/// The epoch recorded for acknowledgements to librdkafka, which neither exposes its epoch nor
+/// shares it with other clients. No end-offset query carries this epoch.
 const UNTOLD_EPOCH: LeaderEpoch = LeaderEpoch(u32::MAX);
-/// The clients of the producers.
+/// The client of each producer.
 const SENDERS: [Kind; 3] = [Kind::Tidelog, Kind::Tidelog, Kind::Librdkafka];
 /// Time between two records of a producer.
 const PACE: Duration = Duration::from_millis(4);
-/// The most records of a producer without an outcome yet.
+/// Maximum number of records per producer without an outcome.
 const MAX_OPEN: usize = 2_000;
-/// How long sending a record is retried.
+/// Time for which a record is retried.
 const DELIVERY_TIMEOUT: Duration = Duration::from_mins(1);
-/// Longest value, bytes.
+/// Maximum size of a value, in bytes.
 const MAX_VALUE: usize = 2_000;
 
-/// The producers at work.
+/// The running producers.
 pub struct Senders {
     tasks: JoinSet<Result<()>>,
     shared: Arc<Shared>,
@@ -57,7 +57,7 @@ struct Shared {
 }
 
 impl Senders {
-    /// Starts them; they send until `stop`.
+    /// Starts the producers, which run until `stop` is cancelled.
     pub fn start(clients: &Clients, topic: &Topic, recorder: &Recorder, stop: &CancellationToken) -> Self {
         let shared = Arc::new(Shared {
             topic: topic.clone(),
@@ -75,18 +75,18 @@ impl Senders {
         Self { tasks, shared }
     }
 
-    /// How recovery goes.
+    /// Returns the tracker of recovery times.
     pub fn recovery(&self) -> &Arc<Recovery> {
         &self.shared.recovery
     }
 
-    /// Records acknowledged so far, and records whose fate is not known.
+    /// Returns the number of acknowledged records, and the number with an unknown outcome.
     pub fn counts(&self) -> (ByKind, usize) {
         let acknowledged = self.shared.acknowledged.lock().clone();
         (acknowledged, self.shared.unknown.load(Ordering::Relaxed))
     }
 
-    /// Waits until every fate is known, after they were told to stop.
+    /// Waits until every record has an outcome, after `stop` was cancelled.
     pub async fn done(&mut self) -> Result<()> {
         while let Some(done) = self.tasks.join_next().await {
             done??;
@@ -95,7 +95,7 @@ impl Senders {
     }
 }
 
-/// Sends with one producer after another: one that failed for good is replaced.
+/// Sends records, and replaces the producer whenever it fails permanently.
 async fn send(kind: Kind, clients: Clients, shared: Arc<Shared>, stop: CancellationToken) -> Result<()> {
     let room = Arc::new(Semaphore::new(MAX_OPEN));
     while !stop.is_cancelled() {
@@ -157,7 +157,7 @@ async fn send_with(
 
 fn value(number: u64) -> Bytes {
     let mut value = number.to_be_bytes().to_vec();
-    // Sizes that differ, by the number alone.
+    // Vary the size, based only on the record's number.
     value.resize(
         8 + (number.wrapping_mul(2_654_435_761) as usize) % MAX_VALUE,
         b'.',
@@ -165,7 +165,7 @@ fn value(number: u64) -> Bytes {
     value.into()
 }
 
-/// The number in a record's value.
+/// Extracts the number from a record's value.
 pub fn number_of(value: Option<&Bytes>) -> Result<Value> {
     let bytes = value.and_then(|value| value.first_chunk::<8>());
     Ok(Value(u64::from_be_bytes(

@@ -1,4 +1,4 @@
-//! Idempotent producers of two kinds, and what becomes of a record.
+//! A common interface for the two kinds of idempotent producer.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -16,14 +16,14 @@ use super::DELIVERY_TIMEOUT;
 use crate::torture::librdkafka::{Tells, Told, numbers};
 use crate::torture::{Clients, Kind, TOPIC};
 
-/// The end of a send.
+/// The outcome of a send.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Fate {
-    /// It is stored, at this offset.
+    /// The record is stored at this offset.
     Acknowledged(u64),
-    /// No attempt of it was appended.
+    /// No attempt appended the record.
     Refused,
-    /// It may be stored, or be stored yet.
+    /// The record may have been stored, or may still be stored later.
     Unknown,
 }
 
@@ -37,20 +37,21 @@ impl From<Error> for Fate {
     }
 }
 
-/// A producer, as its records' sender sees it.
+/// A producer of either kind.
 pub(super) enum Producing {
     Tidelog(Producer),
     Librdkafka(Process),
 }
 
-/// librdkafka, which is told each record and tells each fate.
+/// A librdkafka process, which gets each record on its input and reports each outcome on its
+/// output.
 pub(super) struct Process {
     told: Told,
     open: Open,
     heard: JoinHandle<Result<()>>,
 }
 
-/// Who waits for the fate of which record, by its number.
+/// The channel for each pending record's outcome, by record number.
 type Open = Arc<Mutex<HashMap<u64, oneshot::Sender<Fate>>>>;
 
 impl Producing {
@@ -70,8 +71,8 @@ impl Producing {
         }
     }
 
-    /// Sends a record that begins with its number. An error is the end of the producer, and the
-    /// record's fate.
+    /// Sends a record whose value starts with its number. An error carries the record's outcome,
+    /// and means that the producer is unusable.
     pub(super) async fn send(
         &mut self,
         partition: u32,
@@ -98,12 +99,12 @@ impl Producing {
         }
     }
 
-    /// Waits until everything that was sent has its fate. That librdkafka gave up for good is an
-    /// error: it does so where records got lost.
+    /// Waits until every sent record has an outcome. Fails if librdkafka hit a fatal error, which
+    /// it does when records were lost.
     pub(super) async fn close(self) -> Result<()> {
         match self {
             Self::Tidelog(producer) => {
-                // Every open record has an outcome within the delivery timeout.
+                // Every pending record gets an outcome within the delivery timeout.
                 let _ = producer.close(DELIVERY_TIMEOUT).await;
                 Ok(())
             }
@@ -128,7 +129,7 @@ async fn hear(mut tells: Tells, open: Open) -> Result<()> {
         };
         let waiting = open.lock().remove(&number);
         let waiting = waiting.with_context(|| format!("librdkafka tells twice of record {number}"))?;
-        // Who does not wait any more needs no answer.
+        // The receiver may have been dropped.
         let _ = waiting.send(fate);
     }
     Ok(())

@@ -1,4 +1,4 @@
-//! How long partitions take to acknowledge again after a fault is healed.
+//! Measures how long partitions take to acknowledge again after a fault is healed.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 
 use crate::torture::PARTITIONS;
 
-/// Partitions that have to acknowledge again, and the longest that one took.
+/// The partitions that have not recovered yet, and the longest recovery time.
 #[derive(Debug, Default)]
 pub struct Recovery {
     waiting: Mutex<BTreeMap<u32, Instant>>,
@@ -15,7 +15,7 @@ pub struct Recovery {
 }
 
 impl Recovery {
-    /// A fault is healed: from now on every partition has to acknowledge again.
+    /// Starts the clock for every partition, because a fault was healed.
     pub fn begins(&self) {
         let now = Instant::now();
         let mut waiting = self.waiting.lock();
@@ -24,17 +24,17 @@ impl Recovery {
         }
     }
 
-    /// A fault begins: what was not acknowledged again before it is not waited for.
+    /// Stops waiting for unrecovered partitions, because the next fault begins.
     pub fn ends(&self) {
         self.waiting.lock().clear();
     }
 
-    /// The longest it took.
+    /// Returns the longest recovery time so far.
     pub fn slowest(&self) -> Duration {
         *self.slowest.lock()
     }
 
-    /// Whether every partition has acknowledged since.
+    /// Returns true if every partition has acknowledged since the last healing.
     pub fn is_over(&self) -> bool {
         self.waiting.lock().is_empty()
     }

@@ -1,5 +1,5 @@
-//! Kills the broker that coordinates some of 500 groups with ten million commits, and measures how
-//! soon others answer all of them.
+//! Makes ten million commits in 500 groups, kills the coordinator of some of them, and measures how
+//! soon all groups are served again.
 
 use std::time::{Duration, Instant};
 
@@ -13,9 +13,9 @@ const TOPIC: &str = "loading";
 const GROUPS: usize = 500;
 const PARTITIONS: u32 = 20;
 const ROUNDS: u64 = 1_000;
-/// How many groups commit at a time.
+/// Number of groups that commit concurrently.
 const AT_ONCE: usize = 100;
-/// How long the answers may take.
+/// Timeout for fetching a group's offsets.
 const PATIENCE: Duration = Duration::from_mins(1);
 
 pub(crate) async fn measure() -> Result<()> {

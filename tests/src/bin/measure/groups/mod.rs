@@ -1,10 +1,12 @@
-//! What consumer groups cost, and how fast they react.
+//! Measures the cost and reaction time of consumer groups.
 //!
-//! - [`rebalance`]: from a join to the new owner's first record, and whether the others notice
+//! - [`rebalance`]: time from a join to the new owner's first record, and the effect on other
+//!   members
 //! - [`scale`]: ten thousand members on one broker
-//! - [`loading`]: how soon a coordinator serves that has millions of commits behind it
-//! - [`snapshots`]: what commits notice while a coordinator cuts its log
-//! - [`storm`]: how soon 100 members of librdkafka settle whose coordinator died again and again
+//! - [`loading`]: time until a coordinator with millions of commits in its log serves again
+//! - [`snapshots`]: commit latency while a coordinator trims its log
+//! - [`storm`]: time until 100 librdkafka members settle after their coordinator was killed
+//!   repeatedly
 
 pub(crate) mod loading;
 pub(crate) mod rebalance;

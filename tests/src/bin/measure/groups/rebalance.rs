@@ -1,5 +1,5 @@
-//! A third member joins two that read all the time: how long until it is handed its first record,
-//! and how long the partitions that stay where they are deliver nothing meanwhile.
+//! A third member joins two busy members. Measures the time until it receives its first record, and
+//! the longest pause in the partitions that do not move.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -17,16 +17,17 @@ const TOPIC: &str = "rebalance";
 const GROUP: &str = "rebalance";
 const BROKERS: u32 = 3;
 const PARTITIONS: u32 = 6;
-/// Between two records of a partition.
+/// Interval between two records of a partition.
 const PACE: Duration = Duration::from_millis(5);
-/// How often a member commits.
+/// Interval between a member's commits.
 const COMMIT_INTERVAL: Duration = Duration::from_millis(200);
-/// How long any one step may take.
+/// Timeout for each step.
 const PATIENCE: Duration = Duration::from_mins(1);
-/// How long all members read on after the new member's first record, to find gaps that come later.
+/// Time for which all members keep reading after the new member's first record, to catch later
+/// gaps.
 const AFTERWARDS: Duration = Duration::from_millis(300);
 
-/// When records were handed out, by partition.
+/// Delivery times of records, by partition.
 type Deliveries = Arc<Mutex<BTreeMap<u32, Vec<Instant>>>>;
 
 struct Member {
@@ -68,7 +69,7 @@ impl Member {
             .min()
     }
 
-    /// The longest time between two records of one of these partitions, from a moment on.
+    /// Returns the longest gap after `from` between two records of one of these partitions.
     fn longest_gap(&self, partitions: &BTreeSet<u32>, from: Instant) -> Duration {
         let deliveries = self.deliveries.lock();
         let gap = |times: &Vec<Instant>| {
@@ -106,7 +107,7 @@ async fn read(mut consumer: Consumer, deliveries: Deliveries, stop: Cancellation
     consumer.close(PATIENCE).await.context("leaving")
 }
 
-/// Sends a record to every partition at each tick, until told to stop.
+/// Sends a record to every partition at each tick, until `stop` is cancelled.
 async fn produce(client: Client, stop: CancellationToken) -> Result<()> {
     let producer = client.producer().build().await?;
     let mut ticks = tokio::time::interval(PACE);
@@ -164,8 +165,8 @@ fn print(what: &str, times: &mut [Duration]) {
     );
 }
 
-/// One join and leave: how long the newcomer waited, and the longest gap in what stayed where it
-/// was.
+/// Runs one join and leave. Returns how long the new member waited, and the longest gap in the
+/// partitions that did not move.
 async fn join_once(cluster: &Cluster, settled: &[Member], number: usize) -> Result<(Duration, Duration)> {
     let quiet = Instant::now();
     wait::until("two members to share all partitions", PATIENCE, async || {
@@ -197,7 +198,7 @@ async fn join_once(cluster: &Cluster, settled: &[Member], number: usize) -> Resu
     let gap = gap.max().unwrap_or_default();
     newcomer.leave().await?;
     for member in settled {
-        // Gaps from before a join must not count for it.
+        // Gaps from before a join must not be attributed to it.
         member.deliveries.lock().clear();
     }
     Ok((first.duration_since(began), gap))

@@ -1,8 +1,8 @@
-//! A thousand groups of ten members on one broker: each member holds its stream, heartbeats as it
-//! is told, and commits every five seconds.
+//! A thousand groups of ten members on one broker. Each member holds its stream, heartbeats at the
+//! interval set by the coordinator, and commits every five seconds.
 //!
-//! Members speak the protocol without the client library: they read nothing, so that what is
-//! measured is the coordinator.
+//! The members speak the protocol without the client library and read no records, so that only the
+//! coordinator is measured.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -30,25 +30,25 @@ use super::super::process::{cpu_time, pss_bytes};
 
 const TOPIC: &str = "scale";
 const MEMBERS: u32 = 10;
-/// Connections that the members share: a broker takes some thousand streams on each.
+/// Number of connections that the members share. A broker accepts a few thousand streams on each.
 const CONNECTIONS: usize = 8;
-/// How often a member commits.
+/// Interval between a member's commits.
 const COMMIT_INTERVAL: Duration = Duration::from_secs(5);
-/// How long all may take to join and settle.
+/// Time allowed for all members to join and settle.
 const JOINED_WITHIN: Duration = Duration::from_mins(5);
-/// How many members join at a time.
+/// Number of members that join concurrently.
 const JOINING: usize = 64;
 
-/// What all members count together.
+/// Counters shared by all members.
 struct Tally {
     commits: Mutex<Histogram<u64>>,
-    /// Members with an assignment of their share.
+    /// Number of members that have their final assignment.
     settled: AtomicU64,
     heartbeats: AtomicU64,
-    /// Commits that a rebalance made stale, and were sent again.
+    /// Number of commits that a rebalance made stale.
     stale: AtomicU64,
     lost: AtomicU64,
-    /// Commits count from here on.
+    /// Cancelled when the measurement starts. Earlier commits are not counted.
     is_measuring: CancellationToken,
     stop: CancellationToken,
 }
@@ -192,7 +192,7 @@ impl Member {
         })
     }
 
-    /// Until all stop. An error is the end of the session.
+    /// Runs the member until the measurement stops. An error means that the session ended.
     async fn live(&mut self, permit: tokio::sync::OwnedSemaphorePermit) -> Result<()> {
         let mut permit = Some(permit);
         let mut heartbeats = spread(self.heartbeat);
@@ -242,7 +242,7 @@ impl Member {
                     };
                     self.say.send(request(Request::Revoked(revoked))).await?;
                 }
-                // Ten members of ten partitions: one each, in the end.
+                // Ten members share ten partitions, so each ends up with one.
                 let is_settled = count(&self.owned) == 1;
                 match (is_settled, self.is_settled) {
                     (true, false) => _ = self.tally.settled.fetch_add(1, Ordering::Relaxed),
@@ -300,7 +300,7 @@ impl Member {
                     self.tally.commits.lock().record(us.max(1))?;
                 }
             }
-            // A rebalance came in between: the new epoch is on its way.
+            // A rebalance intervened, and the new epoch is about to arrive.
             Some(error) if ErrorCode::from_number(error.code).is_some_and(ErrorCode::is_retriable) => {
                 self.tally.stale.fetch_add(1, Ordering::Relaxed);
             }
@@ -316,7 +316,7 @@ fn request(request: Request) -> v1::SessionRequest {
     }
 }
 
-/// Ticks at an interval, from a random moment within the first on.
+/// Returns a timer whose first tick comes at a random moment within the first interval.
 fn spread(interval: Duration) -> tokio::time::Interval {
     let first = rand::rng().random_range(Duration::ZERO..interval);
     let mut ticks = tokio::time::interval_at(tokio::time::Instant::now() + first, interval);

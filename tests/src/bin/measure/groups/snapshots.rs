@@ -1,5 +1,5 @@
-//! What commits notice while their coordinator copies its state to cut its log, and how much a next
-//! coordinator has to load.
+//! Measures commit latency while the coordinator snapshots its state to trim its log, and how much
+//! the next coordinator has to load.
 
 use std::ops::Range;
 use std::time::{Duration, Instant};
@@ -17,26 +17,26 @@ use crate::space::{MIB, topic_bytes_on};
 
 const TOPIC: &str = "snapshots";
 const PARTITIONS: u32 = 200;
-/// Their commits make up the state. All have the same coordinator.
+/// Number of groups whose commits make up the state. All have the same coordinator.
 const GROUPS: usize = 500;
 /// Time between two commits of all partitions.
 const LOAD_PACE: Duration = Duration::from_millis(10);
-/// Time between two commits that are measured.
+/// Time between two measured commits.
 const PACE: Duration = Duration::from_millis(10);
 const LOOKS_EVERY: Duration = Duration::from_millis(100);
-/// How long before the log is cut its state is taken to be copied: a little less than that lasts.
+/// Assumed duration of the snapshot before each trim. Slightly less than the real duration.
 const COPYING: Duration = Duration::from_millis(700);
-/// How long afterwards the disks are taken to free what was cut off.
+/// Assumed time after a trim during which the disks free the trimmed data.
 const FREEING: Duration = Duration::from_millis(300);
 const LASTS: Duration = Duration::from_mins(2);
 
-/// How large the coordinator's log was at a moment.
+/// The size of the coordinator's log at one moment.
 struct Look {
     at: Instant,
     bytes: u64,
 }
 
-/// A commit: when it was due, and how many milliseconds later it was answered.
+/// A commit's scheduled time, and its latency from then in milliseconds.
 type Commit = (Instant, f64);
 
 pub(crate) async fn measure() -> Result<()> {
@@ -54,7 +54,7 @@ pub(crate) async fn measure() -> Result<()> {
         .try_collect::<()>()
         .await?;
     let end = Instant::now() + LASTS;
-    // A task of its own: looking holds up the one that does it.
+    // Commit on a separate task, because sampling the log size blocks its task.
     let commits = spawn(paced(
         client.clone(),
         groups[0].clone(),
@@ -68,7 +68,7 @@ pub(crate) async fn measure() -> Result<()> {
     tell(&commits.await??, &looks)
 }
 
-/// Groups of one partition of `__consumer_offsets`.
+/// Returns group names that map to the same partition of `__consumer_offsets`.
 fn groups() -> Result<Vec<String>> {
     let mut groups = Vec::new();
     for number in 0.. {
@@ -93,7 +93,7 @@ async fn commit(client: &Client, group: &str, partitions: &[TopicPartition], off
         .context("committing")
 }
 
-/// Commits of one group and partition, each when it is due.
+/// Commits for one group and partition on a fixed schedule.
 async fn paced(
     client: Client,
     group: String,
@@ -116,7 +116,7 @@ async fn paced(
     open.join_all().await.into_iter().collect()
 }
 
-/// Commits of the other groups, which make the log long.
+/// Commits for the other groups, to make the log grow.
 async fn load(client: &Client, groups: &[String], partitions: &[TopicPartition], end: Instant) -> Result<()> {
     let mut ticks = interval(LOAD_PACE);
     for (offset, group) in (1..).zip(groups.iter().cycle()) {
@@ -181,7 +181,7 @@ fn tell(commits: &[Commit], looks: &[Look]) -> Result<()> {
     Ok(())
 }
 
-/// Those that were due in one of these times, and the others.
+/// Splits commits into those scheduled within one of `times`, and the rest.
 fn divided(commits: &[Commit], times: Vec<Range<Instant>>) -> (Vec<Commit>, Vec<Commit>) {
     let is_within = |(due, _): &Commit| times.iter().any(|time| time.contains(due));
     commits.iter().partition(|commit| is_within(commit))

@@ -1,5 +1,5 @@
-//! Members of librdkafka come to a classic group and leave it, and its coordinator is killed every
-//! ten seconds: how soon each of them has its partition once that is over.
+//! librdkafka members keep joining and leaving a classic group while its coordinator is killed
+//! every ten seconds. Measures how soon each member has its partition afterwards.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::path::PathBuf;
@@ -15,16 +15,16 @@ use tidelog_tests::{kafka, python, wait};
 const TOPIC: &str = "storm";
 const GROUP: &str = "storm";
 const BROKERS: u32 = 3;
-/// How long a coordinator is away, and how long it is there again before the next is killed.
+/// Downtime of a killed coordinator, and also the time from its restart to the next kill.
 const AWAY: Duration = Duration::from_secs(5);
-/// Between two members that come as another one leaves.
+/// Interval at which a member is replaced by a new one.
 const CHANGE: Duration = Duration::from_secs(1);
-/// How soon a member counts as gone whose last word got lost. Kafka's default was this before it
-/// was 45 s.
+/// Session timeout, which removes a member whose leave request was lost. This was Kafka's default
+/// before it became 45 s.
 const SESSION: &str = "session.timeout.ms=10000";
-/// Between two records of a partition while members are waited for.
+/// Interval between two records of a partition while waiting for the members.
 const PACE: Duration = Duration::from_secs(1);
-/// How long members may take to settle.
+/// Time allowed for the members to settle.
 const PATIENCE: Duration = Duration::from_mins(3);
 
 struct Storm {
@@ -32,7 +32,7 @@ struct Storm {
     producer: Producer,
     python: PathBuf,
     brokers: String,
-    /// Those that are there, oldest first, by name.
+    /// The current members with their names, oldest first.
     members: VecDeque<(String, Member)>,
     leaving: Vec<Member>,
     joined: u32,
@@ -97,7 +97,7 @@ impl Storm {
         Ok(())
     }
 
-    /// For a while members leave, and others come.
+    /// Keeps replacing members for the given time.
     async fn blow(&mut self, time: Duration) -> Result<()> {
         let mut changes = tokio::time::interval(CHANGE);
         let end = Instant::now() + time;
@@ -112,8 +112,8 @@ impl Storm {
         Ok(())
     }
 
-    /// Waits until each member has read a record of the same round, which has one for each
-    /// partition, and the group knows no others. How long that took.
+    /// Waits until the group has exactly the current members, and each has read a record of the
+    /// same round (one record per partition). Returns the time that took.
     async fn settled(&mut self) -> Result<Duration> {
         let began = Instant::now();
         let members: BTreeSet<String> = self.members.iter().map(|(name, _)| name.clone()).collect();

@@ -1,5 +1,5 @@
-//! Tidelog beside Apache Kafka: three brokers each, three replicas, `acks=all`, the same clients
-//! and records. They take turns on one machine, each on a fresh cluster.
+//! Compares Tidelog with Apache Kafka: three brokers each, three replicas, `acks=all`, the same
+//! clients and records. The systems run alternately on one machine, each on a fresh cluster.
 
 mod probe;
 mod system;
@@ -21,10 +21,10 @@ use crate::{machine, pace};
 
 const RECORD_BYTES: u32 = 1024;
 const PARTITIONS: [u32; 2] = [1, 8];
-/// librdkafka's floods are this many times as long. Its clock starts half a second before it asks
-/// for a producer id, whatever the broker does.
+/// librdkafka's floods have this many times more records, because its clock starts half a second
+/// before it requests a producer id, regardless of the broker.
 const LIBRDKAFKA_TIMES: u32 = 3;
-/// How long the light load lasts, before the floods and after the last one.
+/// Duration of the light load, which runs before the floods and after the last one.
 const PROBING: Duration = Duration::from_secs(5);
 
 #[derive(Args)]
@@ -32,12 +32,12 @@ pub(crate) struct Options {
     /// How many records of 1 KiB each flood has; librdkafka sends three times as many
     #[arg(long, default_value_t = 300_000, value_parser = clap::value_parser!(u32).range(100..1_000_000_000))]
     records: u32,
-    /// How often they take turns
+    /// How many times each system is measured
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..))]
     rounds: u32,
 }
 
-/// One system's turn.
+/// One measurement run of one system.
 struct Turn<'a> {
     system: System,
     librdkafka: Performance,
@@ -121,7 +121,7 @@ impl Turn<'_> {
         Ok(())
     }
 
-    /// Makes the topic of a flood, and lets the disk finish what the last one left in memory.
+    /// Creates the topic for a flood, and waits until the previous flood's data is on disk.
     async fn begin_flood(&self, client: &str, partitions: u32) -> Result<String> {
         let topic = format!("{client}-{partitions}");
         self.system.create_topic(&topic, partitions).await?;
@@ -155,7 +155,7 @@ impl Turn<'_> {
         Ok(())
     }
 
-    /// Kafka's `ProducerPerformance` with the producer's defaults, MB/s.
+    /// Runs Kafka's `ProducerPerformance` with the producer's defaults. Returns MB/s.
     fn java(&self, topic: &str) -> Result<f64> {
         let output = self
             .jars
@@ -166,7 +166,7 @@ impl Turn<'_> {
             .args(["--record-size", &RECORD_BYTES.to_string()])
             .output()
             .context("running ProducerPerformance")?;
-        // Its last line: `500000 records sent, 41234.5 records/sec (40.27 MB/sec), …`.
+        // The last line looks like `500000 records sent, 41234.5 records/sec (40.27 MB/sec), …`.
         let told = String::from_utf8_lossy(&output.stdout);
         let words: Vec<&str> = told.lines().last().unwrap_or_default().split(' ').collect();
         ensure!(

@@ -1,4 +1,5 @@
-//! A light load in Kafka's protocol, without a library's batching delay: the same for both systems.
+//! A light load over Kafka's protocol, without a library's batching delay. It is identical for both
+//! systems.
 
 use std::time::{Duration, Instant, SystemTime};
 
@@ -15,11 +16,12 @@ use crate::space::payload;
 
 /// Time between two records.
 const PACE: Duration = Duration::from_millis(1);
-/// So many records fit into the largest batch that brokers take by default.
+/// Number of records that fit into the largest batch that brokers accept by default.
 const MAX_BATCH_RECORDS: u32 = 900;
 
 /// Sends 1,000 records a second to a topic's first partition, one request at a time with all
-/// records that are due. How long each took from that moment to its acknowledgement, milliseconds.
+/// records that are due. Returns each record's latency from its due time to its acknowledgement, in
+/// milliseconds.
 pub(super) async fn run(bootstrap: &str, topic: &str, time: Duration) -> Result<Vec<f64>> {
     let any = bootstrap.split(',').next().context("a broker")?;
     let mut leader = KafkaClient::connect(&leaders(any, topic).await?[0]).await?;
@@ -46,7 +48,7 @@ pub(super) async fn run(bootstrap: &str, topic: &str, time: Duration) -> Result<
     Ok(took)
 }
 
-/// The addresses of a topic's leaders by partition, as one broker knows them.
+/// Returns the leader address of each partition of a topic, according to one broker.
 pub(super) async fn leaders(broker: &str, topic: &str) -> Result<Vec<String>> {
     let asked = MetadataRequestTopic::default().with_name(Some(TopicName(topic.to_owned().into())));
     let request = MetadataRequest::default()

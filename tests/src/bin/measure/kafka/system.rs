@@ -1,4 +1,4 @@
-//! Three brokers of either kind, and what is asked of both in Kafka's protocol.
+//! A three-broker cluster of either system, and the Kafka requests that are sent to both.
 
 use anyhow::{Result, ensure};
 use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
@@ -52,7 +52,7 @@ impl System {
         }
     }
 
-    /// `None` for Kafka.
+    /// Returns the Tidelog cluster, or `None` for Kafka.
     pub(super) fn cluster(&self) -> Option<&Cluster> {
         match self {
             Self::Tidelog(cluster) => Some(cluster),
@@ -74,7 +74,7 @@ impl System {
         }
     }
 
-    /// Returns once every broker names a leader for each partition.
+    /// Creates a topic, and returns once every broker reports a leader for each partition.
     pub(super) async fn create_topic(&self, name: &str, partitions: u32) -> Result<()> {
         let two_in_sync = CreatableTopicConfig::default()
             .with_name("min.insync.replicas".into())

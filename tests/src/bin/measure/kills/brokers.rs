@@ -17,7 +17,8 @@ pub(super) enum Brokers {
 }
 
 impl Brokers {
-    /// Starts containers of an image, or processes without one, and waits until they serve.
+    /// Starts containers from `image`, or plain processes if it is `None`, and waits until they
+    /// serve.
     pub(super) async fn start(image: Option<&OsStr>) -> Result<Self> {
         if let Some(image) = image {
             let compose = Compose::up(image)?;
@@ -45,7 +46,8 @@ impl Brokers {
         }
     }
 
-    /// Returns the time just after SIGKILL was sent: the broker acknowledges nothing sent later.
+    /// Kills a broker. Returns the time just after SIGKILL was sent, so the broker acknowledges
+    /// nothing sent later.
     pub(super) fn kill(&mut self, id: u32) -> Result<SystemTime> {
         match self {
             Self::Processes(cluster) => {

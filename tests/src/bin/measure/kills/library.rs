@@ -62,7 +62,8 @@ impl Library {
     }
 }
 
-/// Builds in a copy, since Go adds the indirect dependencies to the module's files.
+/// Builds the Go probe in a copy of its module, because Go adds the indirect dependencies to the
+/// module's files.
 async fn go_probe() -> Result<PathBuf> {
     let module = Path::new(env!("CARGO_MANIFEST_DIR")).join("clients/go");
     let folder = sources::folder()?.join("go-probe");

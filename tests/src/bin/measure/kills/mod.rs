@@ -1,5 +1,5 @@
-//! How long each client library waits when a broker is killed: from SIGKILL until every partition
-//! has acknowledged a record that was sent after it.
+//! Measures how long each client library waits when a broker is killed: from SIGKILL until every
+//! partition has acknowledged a record sent after it.
 
 mod brokers;
 mod library;
@@ -23,12 +23,12 @@ use probe::Probe;
 
 const TOPIC: &str = "kills";
 const BROKERS: u32 = 3;
-/// Each broker leads one.
+/// Each broker leads one partition.
 const PARTITIONS: u32 = BROKERS;
-/// How long any one step may take.
+/// Timeout for each step.
 const PATIENCE: Duration = Duration::from_mins(2);
-/// How long every library writes undisturbed before a kill, so that one kill does not pay for the
-/// one before. franz-go asks for metadata once more 5 s after a failover, and then not for 5 s.
+/// Undisturbed time before each kill, so that the previous kill does not affect the result.
+/// franz-go refreshes its metadata 5 s after a failover, and then not again for 5 s.
 const CALM: Duration = Duration::from_secs(11);
 
 #[derive(clap::Args)]
@@ -115,7 +115,8 @@ async fn waits(probes: &[Probe], since: SystemTime) -> Result<Vec<Duration>> {
     Ok(waits)
 }
 
-/// Has every broker lead a partition again. The cluster by itself does so once a minute.
+/// Triggers elections until every broker leads a partition again. The cluster does this by itself
+/// only once a minute.
 async fn balance(client: &Client, kafka_bootstrap: &str) -> Result<()> {
     let address = kafka_bootstrap.split(',').next().context("an address")?;
     let elect = ElectLeadersRequest::default().with_topic_partitions(None);

@@ -21,13 +21,13 @@ use tokio::task::JoinSet;
 
 use super::{PARTITIONS, TOPIC};
 
-/// A measured wait may be too long by this much.
+/// Pause between a partition's records. A measured wait may be too long by this much.
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// Dropping it ends the producer.
+/// A running probe producer. Dropping it stops the producer.
 pub(super) struct Probe {
     pub(super) name: &'static str,
-    /// In the order of their arrival.
+    /// The acknowledgements, in order of arrival.
     acks: Arc<Mutex<Vec<Ack>>>,
     tasks: JoinSet<()>,
 }
@@ -39,7 +39,7 @@ struct Ack {
 }
 
 impl Probe {
-    /// Writes with a Tidelog client of its own.
+    /// Starts a probe that uses its own Tidelog client.
     pub(super) async fn native(name: &'static str, bootstrap: Vec<String>) -> Result<Self> {
         let mut probe = Self::new(name);
         let client = Client::builder(bootstrap).connect().await?;
@@ -65,7 +65,7 @@ impl Probe {
         Ok(probe)
     }
 
-    /// Writes with a probe program.
+    /// Starts a probe that runs an external program.
     pub(super) fn run(
         name: &'static str,
         mut program: Command,
@@ -95,8 +95,8 @@ impl Probe {
         Ok(probe)
     }
 
-    /// How long after `since` the last partition first acknowledged a record that was sent after
-    /// `since`; `None` while one has not.
+    /// Returns the time from `since` until every partition had acknowledged a record sent after
+    /// `since`, or `None` if some partition has not yet.
     pub(super) fn written_after(&self, since: SystemTime) -> Option<Duration> {
         let acks = self.acks.lock();
         let recent = &acks[acks.partition_point(|ack| ack.acked <= since)..];

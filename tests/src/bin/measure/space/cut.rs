@@ -1,5 +1,5 @@
-//! Retention cut to a tenth under load: how soon the disks have the room, and what producers
-//! notice.
+//! Cuts retention to a tenth under load. Measures how soon the disk space is freed, and the effect
+//! on producers.
 
 use std::time::{Duration, Instant};
 
@@ -14,14 +14,14 @@ use crate::{pace, plot};
 
 const TOPICS: usize = 8;
 const PARTITIONS: u32 = 2;
-/// How much the topics hold in all, before the cut.
+/// Total size of the topics before the cut.
 const TOTAL_BYTES: u64 = 5 * 1024 * MIB;
-/// How long producers are watched before the cut, and how long after it, seconds.
+/// Time for which producer latency is measured before and after the cut, in seconds.
 const SECONDS_BEFORE: u64 = 60;
 const SECONDS: u64 = 120;
-/// The disks take less than that many times what is retained, once they are done.
+/// The space counts as freed once disk usage is below this multiple of the retained data.
 const TIMES: f64 = 1.5;
-/// Every how many looks there is a point in the plot.
+/// Number of samples per point in the plot.
 const LOOKS_A_POINT: usize = 4;
 
 pub(crate) async fn measure() -> Result<()> {
@@ -63,7 +63,7 @@ pub(crate) async fn measure() -> Result<()> {
     Ok(())
 }
 
-/// What is used and what is retained, MiB, each second.
+/// Samples the used and the retained MiB once a second.
 async fn looks(cluster: &Cluster) -> Result<Vec<[f64; 2]>> {
     let began = Instant::now();
     let mut ticks = interval(Duration::from_secs(1));

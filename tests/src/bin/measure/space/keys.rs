@@ -1,4 +1,4 @@
-//! A compacted topic: keys written many times over, until one value of each is left.
+//! Measures compaction: writes each key many times, then waits until one value per key is left.
 
 use std::time::{Duration, Instant};
 
@@ -12,11 +12,11 @@ use crate::pace;
 
 const TOPIC: &str = "keys";
 const VALUE_BYTES: usize = 100;
-/// What a record takes beside its value, about, bytes.
+/// Approximate size of a record without its value, in bytes.
 const RECORD_BYTES: u64 = 20;
-/// How long producers are watched before compaction, and from its beginning on.
+/// Time for which producer latency is measured before compaction, and again from its start.
 const WATCHED: Duration = Duration::from_mins(1);
-/// How long compaction may take.
+/// Timeout for compaction.
 const PATIENCE: Duration = Duration::from_mins(15);
 
 pub(crate) async fn measure(keys: u32, rounds: u32) -> Result<()> {
@@ -73,7 +73,7 @@ pub(crate) async fn measure(keys: u32, rounds: u32) -> Result<()> {
     Ok(())
 }
 
-/// In which round the last value of each key was written; -1 without one.
+/// Returns, for each key, the round in which its last value was written, or -1 if it has none.
 async fn read(client: &Client, keys: usize) -> Result<Vec<i64>> {
     let mut consumer = client.consumer().topic(TOPIC, OffsetAt::Earliest).build().await?;
     let ends = consumer.end_offsets().await?;

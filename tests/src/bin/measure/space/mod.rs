@@ -1,10 +1,11 @@
-//! How much disk a cluster takes for what it keeps, and how soon it gives back the rest.
+//! Measures how much disk space a cluster uses for its retained data, and how soon it frees the
+//! rest.
 //!
 //! - [`cut`]: a lower retention under load
 //! - [`purge`]: a large topic deleted under load
-//! - [`turnover`]: records that live shortly beside others that stay
+//! - [`turnover`]: short-lived records mixed with permanent ones
 //! - [`keys`]: a compacted topic
-//! - [`week`]: everything at once, for as long as it takes to become level
+//! - [`week`]: everything at once, until usage levels off
 
 pub(crate) mod cut;
 pub(crate) mod keys;
@@ -24,11 +25,11 @@ use tidelog_client::{Client, DeliveryFuture, Producer, Record};
 use tidelog_tests::cluster::{Broker, Cluster, READY, http_get};
 use tidelog_tests::wait;
 
-/// Most records without an answer yet.
+/// Maximum number of unacknowledged records.
 const MOST_OPEN: usize = 20_000;
 pub(crate) const MIB: u64 = 1024 * 1024;
 
-/// Sends records as fast as they are taken, and fails with the first that is not.
+/// Sends records as fast as they are accepted, and fails on the first error.
 pub(crate) struct Flood<'a> {
     producer: &'a Producer,
     open: VecDeque<DeliveryFuture>,
@@ -61,7 +62,7 @@ impl<'a> Flood<'a> {
     }
 }
 
-/// Writes so much to the topics by turns.
+/// Writes `total_bytes` to the topics, round-robin.
 async fn load(client: &Client, topics: &[impl AsRef<str>], total_bytes: u64) -> Result<()> {
     const VALUE_BYTES: usize = 16 * 1024;
     let producer = client.producer().build().await?;
@@ -74,7 +75,7 @@ async fn load(client: &Client, topics: &[impl AsRef<str>], total_bytes: u64) -> 
     flood.end().await
 }
 
-/// Waits until the disks have nothing more to do with what was written.
+/// Waits until disk usage has stopped changing.
 async fn at_rest(cluster: &Cluster) -> Result<()> {
     const REST: Duration = Duration::from_secs(10);
     let mut last = (0, Instant::now());
@@ -89,8 +90,8 @@ async fn at_rest(cluster: &Cluster) -> Result<()> {
     .await
 }
 
-/// Brokers with as little memory, and as short logs ahead of their files, as fits a load in
-/// miniature.
+/// Starts brokers with a small memory budget, and thus short write-ahead logs, to suit a
+/// scaled-down load.
 async fn small_brokers(brokers: u32) -> Result<Cluster> {
     let mut cluster = Cluster::prepare(brokers, false, &[])?;
     for broker in 1..=brokers {
@@ -102,14 +103,14 @@ async fn small_brokers(brokers: u32) -> Result<Cluster> {
     Ok(cluster)
 }
 
-/// A value that does not compress. Another one begins at each offset.
+/// Returns a random, incompressible value of the given size.
 pub(crate) fn payload(bytes: usize) -> Bytes {
     let mut random = rand::rng();
     (0..bytes).map(|_| random.random::<u8>()).collect()
 }
 
-/// What the brokers' data takes on their disks, bytes, but for the room that each keeps for its
-/// next start.
+/// Returns the disk usage of the brokers' data in bytes, excluding the space that each broker
+/// reserves for its next start.
 pub(crate) fn used_bytes(cluster: &Cluster) -> Result<u64> {
     let mut counted = HashSet::new();
     cluster
@@ -119,12 +120,12 @@ pub(crate) fn used_bytes(cluster: &Cluster) -> Result<u64> {
         .sum()
 }
 
-/// Files with several names count once.
+/// Returns the disk usage of `dir`. Hard-linked files count once.
 fn used(dir: &Path, counted: &mut HashSet<u64>) -> Result<u64> {
     let mut bytes = 0;
     for entry in std::fs::read_dir(dir).with_context(|| format!("listing {}", dir.display()))? {
         let entry = entry?;
-        // A file may go while others are counted.
+        // A file may be deleted during the scan.
         let Ok(metadata) = entry.metadata() else { continue };
         if metadata.is_dir() {
             bytes += used(&entry.path(), counted)?;
@@ -135,7 +136,8 @@ fn used(dir: &Path, counted: &mut HashSet<u64>) -> Result<u64> {
     Ok(bytes)
 }
 
-/// How large the brokers' logs are, bytes: what is to be kept of all topics but internal ones.
+/// Returns the total size of the brokers' logs in bytes, which is the retained data of all
+/// non-internal topics.
 pub(crate) fn live_bytes(cluster: &Cluster) -> Result<u64> {
     let is_users = |line: &str| !line.contains("\"__");
     cluster
@@ -145,7 +147,7 @@ pub(crate) fn live_bytes(cluster: &Cluster) -> Result<u64> {
         .sum()
 }
 
-/// How large the logs of one topic are, bytes.
+/// Returns the total size of one topic's logs, in bytes.
 fn topic_bytes(cluster: &Cluster, topic: &str) -> Result<u64> {
     cluster
         .brokers()
@@ -154,7 +156,7 @@ fn topic_bytes(cluster: &Cluster, topic: &str) -> Result<u64> {
         .sum()
 }
 
-/// How large one broker's logs of a topic are, bytes.
+/// Returns the size of one broker's logs of a topic, in bytes.
 pub(crate) fn topic_bytes_on(broker: &Broker, topic: &str) -> Result<u64> {
     let label = format!("\"{topic}\"");
     live(broker, |line| line.contains(&label))

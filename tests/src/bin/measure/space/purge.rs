@@ -1,5 +1,5 @@
-//! A large topic deleted for good under load: how soon its space is back, and what producers
-//! notice.
+//! Permanently deletes a large topic under load. Measures how soon its space is freed, and the
+//! effect on producers.
 
 use std::time::{Duration, Instant};
 
@@ -12,18 +12,19 @@ use super::{MIB, at_rest, load, used_bytes};
 use crate::pace;
 
 const TOPIC: &str = "large";
-/// How long producers are watched before the deletion, and from it on.
+/// Time for which producer latency is measured before the deletion, and again from its start.
 const WATCHED: Duration = Duration::from_mins(1);
-/// How long the space may take to come back.
+/// Timeout for freeing the space.
 const PATIENCE: Duration = Duration::from_mins(10);
-/// The space is back once so much of it is, percent: the light load takes some of it meanwhile.
+/// Percentage of the space that must be freed. It is below 100 because the light load uses some
+/// space meanwhile.
 const BACK_PERCENT: u64 = 90;
 
 pub(crate) async fn measure(gib: u64) -> Result<()> {
     let cluster = Cluster::start(3).await?;
     let client = Client::builder(cluster.bootstrap()).connect().await?;
     let total_bytes = 1024 * MIB * gib;
-    // With more replicas the one disk of all brokers would hold it three times.
+    // All brokers share one disk, so three replicas would store the topic on it three times.
     let topic = NewTopic::new(TOPIC).partitions(6).replication_factor(1);
     client.admin().create_topic(topic).await?;
     pace::prepare(&client, 3).await?;

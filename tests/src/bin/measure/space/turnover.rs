@@ -1,5 +1,5 @@
-//! Records that live shortly beside others that stay, on one broker: what its disk takes at every
-//! moment, next to what is kept.
+//! Mixes short-lived and permanent records on one broker. Measures disk usage over time, relative
+//! to the retained data.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -13,26 +13,26 @@ use super::{Flood, MIB, live_bytes, payload, small_brokers, used_bytes};
 use crate::process;
 
 const PARTITIONS: u32 = 10;
-/// Each turnover is written in this many bursts, at equal distances.
+/// Each turnover is written in this many evenly spaced bursts.
 const PARTS: u32 = 256;
-/// How much of the short-lived topic is kept.
+/// Retention of the short-lived topic, in bytes.
 const KEPT_BYTES: u64 = 1024 * MIB;
-/// Before so much is kept, the ratio says little.
+/// Samples with less retained data than this are skipped, because their ratio is not meaningful.
 const FROM_LIVE_BYTES: u64 = KEPT_BYTES / 2;
 
 /// The load of this measurement.
 #[derive(Args)]
 pub(crate) struct Load {
-    /// How many times what is kept is written
+    /// How many times the retained amount is written
     #[arg(long, default_value_t = 10)]
     times: u64,
-    /// How long writing that much takes each time
+    /// Time for writing the retained amount once, in seconds
     #[arg(long, default_value_t = 60, value_parser = clap::value_parser!(u64).range(1..))]
     seconds: u64,
     /// Size of a record's value
     #[arg(long, default_value_t = 32 * 1024)]
     value_bytes: usize,
-    /// Every how many records one is kept for ever
+    /// One in this many records is kept forever
     #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u64).range(1..))]
     stays_every: u64,
 }

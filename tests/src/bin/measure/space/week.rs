@@ -1,5 +1,5 @@
-//! Weeks in miniature: records that expire, keys that are written anew, a group that commits, and
-//! topics that come and go. Whatever three brokers hold must become level.
+//! Simulates weeks of operation in minutes: expiring records, overwritten keys, a committing group,
+//! and topics that are created and deleted. The resource usage of three brokers must level off.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -17,22 +17,22 @@ use crate::{plot, process};
 const EVENTS: &str = "events";
 const KEYS: &str = "keys";
 const GROUP: &str = "week";
-/// How long an event is kept, milliseconds: a day, where a week is seven minutes.
+/// Retention of events in milliseconds. It represents one day, as a week takes seven minutes.
 const KEPT_MS: &str = "60000";
 const VALUE_BYTES: usize = 1024;
 const KEYS_COUNT: u64 = 5_000;
 /// Time between two records of either topic.
 const PACE: Duration = Duration::from_millis(1);
-/// How often a topic is made and deleted.
+/// Interval at which a topic is created and deleted.
 const TOPICS_EVERY: Duration = Duration::from_secs(5);
-/// How many changes of a topic's configs are under way at a time.
+/// Number of concurrent topic config changes.
 const CHANGES_AT_ONCE: usize = 4;
 const LOOKS_EVERY: Duration = Duration::from_secs(2);
 
-/// How many points a line of the plot has.
+/// Number of points per line in the plot.
 const POINTS: usize = 28;
 
-/// What is looked at, each over all brokers.
+/// The sampled metrics, each summed over all brokers.
 const WHAT: [&str; 5] = [
     "disk, MiB",
     "memory, MiB",
@@ -100,7 +100,7 @@ async fn look(cluster: &Cluster, time: Duration) -> Result<Vec<Look>> {
     Ok(looks)
 }
 
-/// Medians of the quarters, one line for each thing that is looked at; and all of it in a plot.
+/// Prints each metric's median per quarter of the run, and a plot of all metrics.
 fn tell(looks: &[Look], minutes: u64) {
     println!("medians of the four quarters, and the last one next to the second:");
     let mut rows = Vec::new();
@@ -190,7 +190,8 @@ async fn change_topics(client: &Client, stop: &CancellationToken) -> Result<()> 
     Ok(())
 }
 
-/// Metadata that change as often in minutes as elsewhere in a week: their log is cut many times.
+/// Makes as many metadata changes in minutes as are usual in a week, so that the metadata log is
+/// trimmed many times.
 async fn change_configs(client: &Client, stop: &CancellationToken) -> Result<()> {
     let alter = async |number: usize| {
         let most = (1_000_000 + number % 1000).to_string();
@@ -211,7 +212,7 @@ fn open_files(broker: &Broker) -> Result<usize> {
     Ok(std::fs::read_dir(format!("/proc/{pid}/fd"))?.count())
 }
 
-/// The files in a folder.
+/// The number and total size of the files in a folder.
 #[derive(Default)]
 struct Files {
     count: usize,
@@ -222,7 +223,7 @@ impl Files {
     fn under(folder: &Path) -> Result<Self> {
         let mut files = Self::default();
         for entry in std::fs::read_dir(folder)? {
-            // One may go while others are counted.
+            // A file may be deleted during the scan.
             if let Ok(metadata) = entry?.metadata() {
                 files.count += 1;
                 files.bytes += metadata.len();
