@@ -1,4 +1,4 @@
-//! `cargo xtask check`: everything about the sources that a machine can judge.
+//! `cargo xtask check`: all automated checks of the sources.
 
 use anyhow::Result;
 

@@ -1,9 +1,9 @@
-//! Refuses circles of imports between the modules of a crate: the files of a circle can only be
+//! Rejects import cycles between the modules of a crate. The files of a cycle can only be
 //! understood, tested and moved together.
 //!
-//! An import from one file to another counts between the two siblings under which the files stand:
-//! `grpc/about.rs` that imports from `http.rs` counts as `grpc` that imports from `http`. A module
-//! and what it contains are one thing in several files: imports between them do not count.
+//! An import between two files is attributed to the sibling modules that contain them: if
+//! `grpc/about.rs` imports from `http.rs`, then `grpc` imports from `http`. A module and its
+//! children count as one unit, so imports between them are ignored.
 
 mod imports;
 #[cfg(test)]
@@ -16,7 +16,7 @@ use anyhow::{Result, bail};
 
 use imports::{Crate, Import, ModulePath};
 
-/// The roots of the crates that are looked at.
+/// Root files of the checked crates.
 const ROOTS: &[&str] = &[
     "crates/broker/src/lib.rs",
     "crates/cli/src/main.rs",
@@ -30,7 +30,7 @@ const ROOTS: &[&str] = &[
     "crates/types/src/lib.rs",
 ];
 
-/// Fails with a circle of each knot of modules.
+/// Fails with one cycle from each group of mutually dependent modules.
 pub(crate) fn check() -> Result<()> {
     let read = |file: &Path| std::fs::read_to_string(file).ok();
     let mut wrong = Vec::new();
@@ -48,7 +48,7 @@ pub(crate) fn check() -> Result<()> {
     )
 }
 
-/// Modules by the siblings that they import from, each with an import that makes it so.
+/// Maps each module to the siblings that it imports from, with one example import per edge.
 type Graph<'a> = BTreeMap<&'a [String], BTreeMap<&'a [String], &'a Import>>;
 
 fn complaints(imports: &BTreeSet<Import>) -> Vec<String> {
@@ -68,7 +68,8 @@ fn graph(imports: &BTreeSet<Import>) -> Graph<'_> {
     graph
 }
 
-/// The siblings between which an import counts. None if one module contains the other.
+/// Returns the sibling modules that an import is attributed to, or `None` if one module contains
+/// the other.
 fn siblings(import: &Import) -> Option<(&[String], &[String])> {
     let (from, to): (&ModulePath, &ModulePath) = (&import.from, &import.to);
     let common = from
@@ -79,7 +80,7 @@ fn siblings(import: &Import) -> Option<(&[String], &[String])> {
     Some((from.get(..=common)?, to.get(..=common)?))
 }
 
-/// Circles, the shortest first, no two of which share a module.
+/// Returns cycles that share no module, shortest first.
 fn circles<'a>(graph: &Graph<'a>) -> Vec<Vec<&'a Import>> {
     let mut found: Vec<Vec<&Import>> = Vec::new();
     for (from, imported) in graph {
@@ -107,7 +108,7 @@ fn circles<'a>(graph: &Graph<'a>) -> Vec<Vec<&'a Import>> {
     found
 }
 
-/// The shortest chain of imports that leads from one module to another.
+/// Returns the shortest chain of imports from one module to another.
 fn shortest<'a>(graph: &Graph<'a>, from: &[String], to: &[String]) -> Option<Vec<&'a Import>> {
     let mut seen = BTreeSet::from([from]);
     let mut open = VecDeque::from([(from, Vec::new())]);

@@ -1,5 +1,5 @@
-//! `cargo xtask image`: the runtime image, made without any registry: a base of the host's own
-//! Debian suite by debootstrap, and the stripped release binary of the host on it.
+//! `cargo xtask image`: builds the runtime image without any registry. The base is the host's own
+//! Debian suite, created by debootstrap, and the stripped release binary is added to it.
 
 use std::fs::Permissions;
 use std::io::Write;
@@ -20,9 +20,9 @@ pub(crate) struct ImageArgs {
     tag: String,
 }
 
-/// As whom brokers run in containers: the user and group of [`CHANGES`] and of deploy/Dockerfile.
+/// User and group id of brokers in containers, as in [`CHANGES`] and deploy/Dockerfile.
 const USER: u32 = 10_001;
-/// What the image's metadata says.
+/// Dockerfile instructions for the image's metadata.
 const CHANGES: &[&str] = &[
     "USER 10001:10001",
     "ENTRYPOINT [\"/usr/local/bin/tidelog\"]",
@@ -42,25 +42,25 @@ pub(crate) fn image(args: &ImageArgs) -> Result<()> {
     make(&built, &args.tag)
 }
 
-/// Whether images can be made and run here.
+/// True if a Docker engine is available to build and run images.
 pub(crate) fn engine_answers() -> bool {
     let mut info = Command::new("docker");
     info.arg("info").stdout(Stdio::null()).stderr(Stdio::null());
     info.status().is_ok_and(|status| status.success())
 }
 
-/// Makes an image of what was built.
+/// Builds an image from the built program.
 pub(crate) fn make(built: &Built, tag: &str) -> Result<()> {
     prerequisites::for_image()?;
     let rootfs = std::env::temp_dir().join(format!("tidelog-image-{}", std::process::id()));
     let result = assemble(&rootfs, &built.binary("tidelog")?, tag);
-    // debootstrap leaves files of many owners: removing them is a matter of tidiness, not of the
+    // debootstrap leaves files with many owners. A failure to remove them does not affect the
     // image.
     let _ = std::fs::remove_dir_all(&rootfs);
     result
 }
 
-/// Makes an image of the base system alone.
+/// Builds an image of only the base system.
 pub(crate) fn make_base(tag: &str) -> Result<()> {
     prerequisites::for_image()?;
     let mut import = Command::new("docker");
@@ -79,7 +79,7 @@ fn assemble(rootfs: &Path, binary: &Path, tag: &str) -> Result<()> {
     let mut strip = Command::new("strip");
     strip.arg("-o").arg(&installed).arg(binary);
     run(strip, "stripping the binary")?;
-    // A new volume takes over owner and mode.
+    // A new volume inherits this owner and mode.
     let data = rootfs.join("var/lib/tidelog");
     std::fs::create_dir_all(&data)?;
     std::fs::set_permissions(&data, Permissions::from_mode(0o700))?;
@@ -108,7 +108,7 @@ fn assemble(rootfs: &Path, binary: &Path, tag: &str) -> Result<()> {
     Ok(())
 }
 
-/// A minimal system of the host's suite, made once and kept.
+/// Returns an archive of a minimal system of the host's suite. It is built once and cached.
 fn base_archive() -> Result<PathBuf> {
     let suite = os_release("VERSION_CODENAME")?;
     let cache = std::env::var_os("XDG_CACHE_HOME")
@@ -165,7 +165,7 @@ fn os_release(key: &str) -> Result<String> {
         .with_context(|| format!("/etc/os-release names no {key}: this needs a Debian or Ubuntu host"))
 }
 
-/// The mirror that the host itself takes this suite from, so that whatever it can reach is asked.
+/// Returns the mirror that the host uses for this suite, which it is known to reach.
 fn mirror(suite: &str) -> Option<String> {
     let output = Command::new("apt-get")
         .args([
@@ -179,7 +179,8 @@ fn mirror(suite: &str) -> Option<String> {
     mirror_of(suite, &String::from_utf8_lossy(&output.stdout))
 }
 
-/// Of lines with codename, component and address, the address of the suite's main component.
+/// Returns the address of the suite's main component. Each line of `targets` has a codename, a
+/// component and an address.
 fn mirror_of(suite: &str, targets: &str) -> Option<String> {
     targets.lines().find_map(|line| {
         let address = line.strip_prefix(suite)?.strip_prefix(" main ")?;

@@ -1,4 +1,4 @@
-//! `cargo xtask install`: the `tidelog` program, where the shell finds it.
+//! `cargo xtask install`: installs the `tidelog` program where the shell finds it.
 
 use std::path::PathBuf;
 
@@ -24,7 +24,7 @@ pub(crate) fn install(args: &InstallArgs) -> Result<()> {
     };
     std::fs::create_dir_all(&folder).with_context(|| format!("making {}", folder.display()))?;
     let program = folder.join("tidelog");
-    // A program that runs cannot be written to, but another file may take its name.
+    // A running program cannot be overwritten, but another file can be renamed over it.
     let new = folder.join("tidelog.new");
     std::fs::copy(built.binary("tidelog")?, &new)
         .and_then(|_| std::fs::rename(&new, &program))

@@ -1,6 +1,6 @@
-//! Checks that dependencies point one way: pure crates know no runtime, network, disk or protobuf,
-//! and each crate only the crates below it. That pure crates have the lints that keep clocks and
-//! disks out of their code is checked here, too.
+//! Checks that dependencies point one way. Pure crates use no runtime, network, disk or protobuf,
+//! and each crate uses only the crates below it. Also checks that pure crates have the lints that
+//! ban clocks and disk access.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -23,16 +23,17 @@ const PURE: &[&str] = &[
 /// Crates without protocol rules that do no I/O either.
 const PURE_BELOW: &[&str] = &["tidelog-kafka", "tidelog-record", "tidelog-types"];
 
-/// Clippy's settings for [`PURE`] and [`PURE_BELOW`], to which the `clippy.toml` of each is a link.
+/// Clippy's settings for [`PURE`] and [`PURE_BELOW`]. Each of those crates links its `clippy.toml`
+/// to this file.
 const PURE_SETTINGS: &str = "clippy-pure.toml";
 
-/// What a pure crate must not reach, directly or through others.
+/// Crates that a pure crate must not depend on, directly or transitively.
 const IMPURE: &[&str] = &[
     "tokio", "tonic", "prost", "rocksdb", "openraft", "rand", "mio", "socket2",
 ];
 
-/// What every user of the client would build for nothing: a web server, and what only programs
-/// need.
+/// Crates that the client's users must not have to build: a web server, and crates that only
+/// binaries need.
 const NOT_FOR_CLIENTS: &[&str] = &[
     "axum",
     "axum-core",
@@ -45,7 +46,7 @@ const NOT_FOR_CLIENTS: &[&str] = &[
     "openraft",
 ];
 
-/// Which of our crates each of our crates may name in its dependencies.
+/// The workspace crates that each workspace crate may depend on.
 const MAY_NAME: &[(&str, &[&str])] = &[
     ("tidelog-types", &[]),
     ("tidelog-record", &["types"]),
@@ -92,11 +93,11 @@ const MAY_NAME: &[(&str, &[&str])] = &[
             "storage",
             "proto",
             "metadata",
-            // For its tests.
+            // Used by the broker's tests.
             "ports",
         ],
     ),
-    // Ports are for its tests, as for those of the next.
+    // This crate and the next use `ports` for their tests.
     (
         "tidelog-client",
         &["types", "producer", "record", "proto", "ports"],
@@ -114,7 +115,7 @@ const MAY_NAME: &[(&str, &[&str])] = &[
     ("tidelog-xtask", &[]),
 ];
 
-/// Fails with every edge that points the wrong way.
+/// Fails with every dependency that points the wrong way.
 pub(crate) fn check() -> Result<()> {
     let output = Command::new(env!("CARGO"))
         .args(["metadata", "--format-version", "1", "--locked"])
@@ -142,7 +143,8 @@ pub(crate) fn check() -> Result<()> {
     bail!("layering:\n  {}", wrong.join("\n  "))
 }
 
-/// Pure crates that clippy reads other settings for than [`PURE_SETTINGS`].
+/// Returns an error message for each pure crate whose clippy settings differ from
+/// [`PURE_SETTINGS`].
 fn without_pure_settings(root: &Path) -> Result<Vec<String>> {
     let settings =
         std::fs::read(root.join(PURE_SETTINGS)).with_context(|| format!("reading {PURE_SETTINGS}"))?;
@@ -159,8 +161,9 @@ fn without_pure_settings(root: &Path) -> Result<Vec<String>> {
         .collect())
 }
 
-/// What a user of a package builds, a crate a line: name, version, then its features. Not read from
-/// the graph below, in which the features of all members, and of their tests, are one.
+/// Returns the crates that a user of `package` builds, one per line with name, version and
+/// features. The graph below is not used, because it unifies the features of all members and their
+/// tests.
 fn tree(package: &str) -> Result<String> {
     let output = Command::new(env!("CARGO"))
         .args(["tree", "--package", package, "--edges", "normal"])
@@ -173,7 +176,7 @@ fn tree(package: &str) -> Result<String> {
     String::from_utf8(output.stdout).context("crates' names in UTF-8")
 }
 
-/// What a pure package builds and must not.
+/// Returns an error message for each forbidden dependency of a pure package.
 fn impurities(package: &str, tree: &str) -> BTreeSet<String> {
     let names = tree.lines().filter_map(|line| line.split_whitespace().next());
     names
@@ -184,7 +187,7 @@ fn impurities(package: &str, tree: &str) -> BTreeSet<String> {
 
 fn client_burdens(tree: &str) -> BTreeSet<String> {
     let burden = |line: &str| {
-        // What was listed before is marked so.
+        // `cargo tree` marks repeated crates with "(*)".
         let line = line.trim_end_matches(" (*)");
         let name = line.split_whitespace().next()?;
         if NOT_FOR_CLIENTS.contains(&name) {

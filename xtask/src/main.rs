@@ -1,7 +1,7 @@
 //! The project's own commands: `cargo xtask demo | test | check | sim | torture | …`.
 //!
-//! Only small dependencies here, RocksDB not among them: this builds in seconds, and then looks for
-//! what the rest needs.
+//! This crate has only small dependencies and no RocksDB. It builds in seconds, and then checks for
+//! the tools that the rest needs.
 
 mod check;
 mod circles;
@@ -19,6 +19,7 @@ mod proving;
 mod run;
 mod sizes;
 mod testing;
+mod words;
 
 use std::process::ExitCode;
 
@@ -41,14 +42,14 @@ enum Command {
     Demo(run::DemoArgs),
     /// Run every test, or those that a change can reach
     Test(testing::TestArgs),
-    /// Format, lints, docs, layering, circles of imports, file sizes, and dependencies if
+    /// Check format, lints, docs, layering, import cycles, file sizes, and dependencies if
     /// cargo-deny is installed
     Check,
     /// Simulate whole clusters from seeds, and every known mutant
     Sim(proving::SimArgs),
-    /// Three real brokers under load and a nemesis for minutes, judged by the checker of histories
+    /// Run three real brokers under load and faults for minutes, and check the recorded history
     Torture(proving::TortureArgs),
-    /// What takes too long for every change: all mutants, ten minutes of torture, all judges
+    /// Run what is too slow for every change: all mutants, ten minutes of torture, all judges
     Nightly(proving::NightlyArgs),
     /// Build the runtime image tidelog:local, without any registry
     Image(image::ImageArgs),
@@ -56,8 +57,8 @@ enum Command {
     Package(package::PackageArgs),
     /// Measure what the docs record, on a release build
     Measure(run::MeasureArgs),
-    /// All 336,776 departures of 2013 through three brokers, a leader killed twice, replicas
-    /// compared byte for byte
+    /// Stream all 336,776 departures of 2013 through three brokers, kill a leader twice, and
+    /// compare the replicas byte for byte
     FullYear(run::FullYearArgs),
     /// Run Kafka's clients and tools, and their own tests, against three brokers
     Judges(proving::JudgesArgs),
@@ -76,7 +77,7 @@ fn main() -> ExitCode {
 }
 
 fn run_command() -> Result<()> {
-    // Before the working directory changes: paths are those of the caller.
+    // Parse before changing the working directory, because paths are relative to the caller's.
     let args = Args::parse();
     let root = run::workspace_root();
     std::env::set_current_dir(&root).with_context(|| format!("entering {}", root.display()))?;

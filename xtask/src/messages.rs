@@ -1,5 +1,5 @@
-//! Sentences of libraries and brokers know no command line: their reader may use another
-//! client, or none of ours.
+//! Checks that messages from libraries and brokers do not mention the command line. Their reader
+//! may use another client, or none of ours.
 
 use std::path::Path;
 
@@ -7,7 +7,7 @@ use anyhow::{Context, Result, bail};
 
 use crate::sizes::sources;
 
-/// What clients are told comes from here.
+/// Folders whose strings may reach clients.
 const SPOKEN_TO_CLIENTS: &[&str] = &[
     "crates/client/src",
     "crates/broker/src/grpc",
@@ -20,7 +20,7 @@ const SPOKEN_TO_CLIENTS: &[&str] = &[
     "crates/types/src",
 ];
 
-/// Fails with every string there that names a flag or a command of the program.
+/// Fails with every string in those folders that names a flag or a command of the program.
 pub(crate) fn check() -> Result<()> {
     let mut wrong = Vec::new();
     for path in sources()? {
@@ -49,7 +49,8 @@ fn is_test(path: &Path) -> bool {
     path.components().any(|part| part.as_os_str() == "tests") || path.ends_with("tests.rs")
 }
 
-/// A flag such as `--bootstrap`, or a command such as `tidelog topic`; not in comments.
+/// True if a non-comment line contains a flag such as `--bootstrap`, or a command such as `tidelog
+/// topic`.
 fn names_command_line(line: &str) -> bool {
     let line = line.trim_start();
     if line.starts_with("//") {

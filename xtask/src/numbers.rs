@@ -1,5 +1,4 @@
-//! Every rule and invariant is found by its number: in code, where it is kept, and in a test that
-//! looks at it.
+//! Checks that the number of every rule and invariant appears both in code and in a test.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -53,7 +52,7 @@ pub(crate) fn check() -> Result<()> {
     bail!("rules and invariants:\n  {}", missing.join("\n  "))
 }
 
-/// What of a file is code, and what tests.
+/// Splits a file's text into its code and its tests.
 fn split<'a>(path: &Path, text: &'a str) -> (&'a str, &'a str) {
     let of_tests = path
         .components()
@@ -64,7 +63,7 @@ fn split<'a>(path: &Path, text: &'a str) -> (&'a str, &'a str) {
     text.split_at(text.find("#[cfg(test)]").unwrap_or(text.len()))
 }
 
-/// Words that may be numbers, in capitals: of comments, and of names between their underscores.
+/// Returns the words that may be rule numbers, in upper case. Identifiers are split at underscores.
 fn words(text: &str) -> impl Iterator<Item = String> + '_ {
     text.split(|letter: char| !letter.is_ascii_alphanumeric())
         .filter(|word| (2..=3).contains(&word.len()))

@@ -11,7 +11,7 @@ use crate::prerequisites;
 use crate::run::{Built, Profile, absolute, build_folder, output_of, run};
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
-/// What both packages have beside the program, and where the `.deb` puts it.
+/// Files that both packages contain besides the program, with their paths in the `.deb`.
 const FILES: [(&str, &str); 3] = [
     ("deploy/tidelog.service", "lib/systemd/system/tidelog.service"),
     ("deploy/tidelog.toml", "etc/tidelog/tidelog.toml"),
@@ -39,7 +39,7 @@ pub(crate) fn package(args: &PackageArgs) -> Result<()> {
     Ok(())
 }
 
-/// Packs what was built, and returns the two files.
+/// Packages the built program, and returns the two package files.
 pub(crate) fn make(built: &Built, folder: &Path) -> Result<[PathBuf; 2]> {
     fs::create_dir_all(folder).with_context(|| format!("making {}", folder.display()))?;
     let work = built.folder();

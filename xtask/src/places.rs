@@ -1,6 +1,7 @@
-//! Files and folders that the pages name must exist: `grpc/log.rs`, `storage/src/rocks/`.
+//! Checks that the files and folders named in the docs exist, such as `grpc/log.rs` or
+//! `storage/src/rocks/`.
 //!
-//! Pages name them by the end of their path, as a reader searches for them.
+//! The docs name them by the end of their path, as a reader would search for them.
 
 use std::path::Path;
 
@@ -10,10 +11,10 @@ use crate::sizes::files;
 
 /// Pages that are not checked, because they may name files that are gone.
 const LEFT_OUT: &[&str] = &["CHANGELOG.md"];
-/// Stands for any name.
+/// Prefix of example paths, which are not checked.
 const PLACEHOLDER: &str = "foo/";
 
-/// Fails with every place that is named and does not exist.
+/// Fails with every named path that does not exist.
 pub(crate) fn check() -> Result<()> {
     let files: Vec<String> = files("*")?
         .iter()
@@ -40,7 +41,7 @@ fn is_page(file: &str) -> bool {
         && !LEFT_OUT.iter().any(|left| Path::new(file).starts_with(left))
 }
 
-/// What a line names as code that can only be a Rust file, or a folder of sources.
+/// Returns the code spans of a line that can only be a Rust file or a source folder.
 fn places(line: &str) -> impl Iterator<Item = &str> {
     let code = line.split('`').skip(1).step_by(2);
     code.filter(|code| {

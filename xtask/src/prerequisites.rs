@@ -1,12 +1,13 @@
-//! What a build needs beside Rust: a C++ compiler for RocksDB, and libclang for its bindings.
-//! Installed where that is possible without asking, else named with the one line to run.
+//! Tools that a build needs besides Rust: a C++ compiler for RocksDB, and libclang for its
+//! bindings. Missing tools are installed if that needs no prompt. Otherwise the error names the
+//! command to run.
 
 use std::path::Path;
 use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result, bail};
 
-/// Something the build or the tests need, and the Debian packages that bring it.
+/// A tool that the build or the tests need, and the Debian packages that provide it.
 struct Need {
     what: &'static str,
     packages: &'static [&'static str],
@@ -98,22 +99,22 @@ const IMAGE: &[Need] = &[Need {
     present: || runs("debootstrap"),
 }];
 
-/// Makes sure that the workspace can be built.
+/// Ensures that the workspace can be built.
 pub(crate) fn for_build() -> Result<()> {
     ensure(BUILD)
 }
 
-/// Makes sure that tests can run what is not built here: clients of other people.
+/// Ensures that the third-party tools that tests run are installed.
 pub(crate) fn for_tests() -> Result<()> {
     ensure(TESTS)
 }
 
-/// Makes sure that other people's tests can be built.
+/// Ensures that third-party test suites can be built.
 pub(crate) fn for_judges() -> Result<()> {
     ensure(JUDGES)
 }
 
-/// Makes sure that a base image can be made.
+/// Ensures that a base image can be built.
 pub(crate) fn for_image() -> Result<()> {
     ensure(IMAGE)
 }
@@ -159,7 +160,7 @@ fn ensure(needs: &[Need]) -> Result<()> {
     Ok(())
 }
 
-/// What to put before `apt-get`: nothing for root, `sudo -n` where it asks for no password.
+/// Returns the prefix for `apt-get`: nothing for root, or `sudo -n` if it needs no password.
 fn privilege() -> Option<&'static [&'static str]> {
     let uid = Command::new("id").arg("-u").output().ok()?;
     if uid.stdout.trim_ascii() == b"0" {
@@ -189,7 +190,7 @@ fn apt_get(prefix: &[&str], args: &[&str]) -> Result<()> {
     Ok(())
 }
 
-/// Whether a program of that name can be started.
+/// True if `program` can be started.
 pub(crate) fn runs(program: &str) -> bool {
     Command::new(program)
         .arg("--version")
@@ -200,7 +201,7 @@ pub(crate) fn runs(program: &str) -> bool {
         .is_ok()
 }
 
-/// Whether libclang stands where bindgen looks for it.
+/// True if libclang is in a location that bindgen searches.
 fn has_libclang() -> bool {
     if std::env::var_os("LIBCLANG_PATH").is_some() {
         return true;
@@ -232,7 +233,8 @@ fn holds_libclang(folder: &Path) -> bool {
     })
 }
 
-/// `libclang-cpp` is another library, which other packages of LLVM bring along.
+/// True if `name` is a libclang library. `libclang-cpp` is a different library, which other LLVM
+/// packages install.
 fn is_libclang(name: &str) -> bool {
     let versioned = name.strip_prefix("libclang-");
     let has_version = versioned.is_some_and(|rest| rest.starts_with(|c: char| c.is_ascii_digit()));

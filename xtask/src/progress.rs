@@ -7,8 +7,8 @@ use std::time::{Duration, Instant};
 
 const CLEAR_LINE: &str = "\r\x1b[K";
 
-/// Prints cargo's messages until they end. In each pause it prints a status: every second in place
-/// on a terminal, every ten seconds as a line of its own in a log.
+/// Prints cargo's messages until they end. During pauses it prints a status: every second in place
+/// on a terminal, or every ten seconds on its own line in a log.
 pub(crate) fn relay(messages: impl Read + Send + 'static, build_folder: &Path) {
     let (sender, lines) = sync_channel(64);
     std::thread::spawn(move || {

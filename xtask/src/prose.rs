@@ -1,18 +1,19 @@
-//! Comments and pages are narrow enough to be read beside code, and a doc says more than its item.
+//! Checks comments and Markdown pages for line width, vague wording, and docs that are too short.
 
 use std::path::Path;
 
 use anyhow::{Context, Result, bail};
 
 use crate::sizes::{files, sources};
+use crate::words;
 
-/// The most columns of a comment line, and of a line of Markdown.
+/// Maximum width of a comment line or a Markdown line, in columns.
 const MAX_COLUMNS: usize = 100;
 
-/// The fewest words of a doc comment.
+/// Minimum number of words in a doc comment.
 const MIN_WORDS: usize = 3;
 
-/// Where a doc is the help of a flag: a word or two may be all there is to say.
+/// Paths whose doc comments are flag help, where one or two words may be enough.
 const HELP: &[&str] = &[
     "crates/cli/src",
     "crates/sim/src/main.rs",
@@ -20,10 +21,7 @@ const HELP: &[&str] = &[
     "xtask",
 ];
 
-/// Words that hide who acts or what happened: a sentence with one is read twice.
-const READ_TWICE: &[&str] = &["whoever", "what became of"];
-
-/// Fails with every line that is too long or hides who acts, and every doc that is too short.
+/// Fails with every line that is too long or has a banned phrase, and every doc that is too short.
 pub(crate) fn check() -> Result<()> {
     let says_enough = |path: &Path| !HELP.iter().any(|help| path.starts_with(help));
     let mut wrong = Vec::new();
@@ -33,6 +31,7 @@ pub(crate) fn check() -> Result<()> {
         complaints.extend(hidden_agents(
             text.lines().map(|line| comment(line).unwrap_or_default()),
         ));
+        complaints.extend(openings_and_types(&text));
         if says_enough(&path) {
             complaints.extend(short_docs(&text));
         }
@@ -58,19 +57,20 @@ fn read(path: &Path) -> Result<String> {
     std::fs::read_to_string(path).with_context(|| format!("reading {}", path.display()))
 }
 
-/// What is wrong, after the number of its line.
+/// A line number and a description of the problem.
 type Complaint = (usize, String);
 
-/// Lines of comments that are too long.
+/// Returns the comment lines that are too long.
 fn long_comments(text: &str) -> Vec<Complaint> {
     long_lines(text.lines().map(|line| match comment(line) {
-        // As wide as it stands in the file.
+        // Measure the whole line, including its indentation.
         Some(_) => line,
         None => "",
     }))
 }
 
-/// Lines that are too long, and are neither code, nor a table's, nor a single word such as a link.
+/// Returns the lines that are too long, except for code, tables, headings and single words such as
+/// links.
 fn long_lines<'a>(lines: impl Iterator<Item = &'a str>) -> Vec<Complaint> {
     let mut is_code = false;
     let mut long = Vec::new();
@@ -89,19 +89,34 @@ fn long_lines<'a>(lines: impl Iterator<Item = &'a str>) -> Vec<Complaint> {
     long
 }
 
-/// Lines of prose that hide who acts.
+/// Returns the lines that contain a banned phrase.
 fn hidden_agents<'a>(lines: impl Iterator<Item = &'a str>) -> Vec<Complaint> {
     let mut hidden = Vec::new();
     for (line, number) in lines.zip(1..) {
-        let line = line.to_lowercase();
-        for words in READ_TWICE.iter().filter(|words| line.contains(**words)) {
+        for words in words::refused_words(line) {
             hidden.push((number, format!("\"{words}\": name who acts, or what it is")));
         }
     }
     hidden
 }
 
-/// Docs of one paragraph that says next to nothing.
+/// Finds comments with a refused opening, and types with a refused name.
+fn openings_and_types(text: &str) -> Vec<Complaint> {
+    let (mut complaints, mut is_in_comment) = (Vec::new(), false);
+    for (line, number) in text.lines().zip(1..) {
+        let first_line = comment(line).filter(|_| !is_in_comment);
+        if let Some(opening) = first_line.and_then(words::refused_opening) {
+            complaints.push((number, format!("\"{opening} …\": begin with a noun or a verb")));
+        }
+        if let Some(name) = words::refused_type(line) {
+            complaints.push((number, format!("type {name}: name it with a noun")));
+        }
+        is_in_comment = comment(line).is_some();
+    }
+    complaints
+}
+
+/// Returns the doc comments that have too few words.
 fn short_docs(text: &str) -> Vec<Complaint> {
     let mut short = Vec::new();
     let mut doc = String::new();
@@ -126,7 +141,7 @@ fn short_docs(text: &str) -> Vec<Complaint> {
     short
 }
 
-/// The text of a line that is a comment and nothing else.
+/// Returns the text of a line that contains only a comment.
 fn comment(line: &str) -> Option<&str> {
     let text = line.trim_start().strip_prefix("//")?;
     Some(text.trim_start_matches(['/', '!']))
@@ -169,7 +184,13 @@ mod tests {
     #[test]
     fn prose_that_hides_who_acts_is_refused() {
         let page = "The client waits.\nWhoever waits is told.\nIt tells what became of it.";
-        assert_eq!(numbers(&hidden_agents(page.lines())), [2, 3]);
+        assert_eq!(numbers(&hidden_agents(page.lines())), [2, 2, 3]);
+    }
+
+    #[test]
+    fn only_first_line_of_comment_is_an_opening() {
+        let text = "/// What it is.\n/// Who has it.\nstruct Held;\n// Of a leader.\n";
+        assert_eq!(numbers(&openings_and_types(text)), [1, 3, 4]);
     }
 
     #[test]

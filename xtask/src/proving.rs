@@ -1,4 +1,5 @@
-//! What attacks the product: the simulation, its mutants, and the torture of real processes.
+//! Commands that stress the product: the simulation, its mutants, and torture tests of real
+//! processes.
 
 use std::path::PathBuf;
 use std::process::Command;
@@ -9,16 +10,16 @@ use clap::Args;
 use crate::prerequisites;
 use crate::run::{Built, absolute, run};
 
-/// How many seeds a plain `cargo xtask sim` runs: what CI runs.
+/// The seeds that a plain `cargo xtask sim` runs, as CI does.
 const SEEDS: &str = "0..1000";
 
 #[derive(Args)]
 pub(crate) struct SimArgs {
-    /// Which seeds, A..B without B; by default 0..1000, and then every mutant from the seed that is
+    /// Range of seeds, A..B excluding B; by default 0..1000, followed by every mutant with a seed
     /// known to catch it
     #[arg(long, value_name = "A..B", conflicts_with = "seed")]
     seeds: Option<String>,
-    /// One seed
+    /// Run a single seed
     #[arg(long, value_name = "N")]
     seed: Option<u64>,
     /// Passed on, e.g. --trace, --mutant NAME, --resume FILE
@@ -28,7 +29,7 @@ pub(crate) struct SimArgs {
 
 #[derive(Args)]
 pub(crate) struct TortureArgs {
-    /// For how many minutes
+    /// Duration in minutes
     #[arg(long, default_value = "3", value_name = "N")]
     minutes: String,
     /// Passed on, e.g. --seed N, --keep
@@ -38,14 +39,14 @@ pub(crate) struct TortureArgs {
 
 #[derive(Args)]
 pub(crate) struct NightlyArgs {
-    /// For how many minutes real brokers are tortured
+    /// Duration of the torture test in minutes
     #[arg(long, default_value = "10", value_name = "N")]
     minutes: String,
 }
 
 #[derive(Args)]
 pub(crate) struct JudgesArgs {
-    /// Passed on, e.g. librdkafka, or --only 0011 for tests whose names begin so
+    /// Passed on, e.g. librdkafka, or --only 0011 for tests with that name prefix
     #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
     rest: Vec<String>,
 }
@@ -62,7 +63,7 @@ pub(crate) struct UpgradeArgs {
 
 /// `cargo xtask sim`.
 pub(crate) fn sim(args: &SimArgs) -> Result<()> {
-    // One build for both halves of a plain run.
+    // A plain run uses one build for both the seeds and the mutants.
     let is_plain = args.seeds.is_none() && args.seed.is_none() && args.rest.is_empty();
     let can_break_rules = is_plain || args.rest.iter().any(|word| word.starts_with("--mutant"));
     let mut words = match (&args.seeds, args.seed) {
@@ -79,8 +80,9 @@ pub(crate) fn sim(args: &SimArgs) -> Result<()> {
     Ok(())
 }
 
-/// `cargo xtask nightly`: what takes too long for every change. It breaks the rule that each story
-/// rests on, searches every mutant afresh, tortures real brokers and runs every judge.
+/// `cargo xtask nightly`: the checks that are too slow for every change. Runs each scenario with
+/// its rule broken, searches for every mutant from scratch, tortures real brokers, and runs every
+/// judge.
 pub(crate) fn nightly(args: &NightlyArgs) -> Result<()> {
     prerequisites::for_build()?;
     let mut stories = Command::new(env!("CARGO"));
@@ -133,8 +135,8 @@ pub(crate) fn upgrade(args: &UpgradeArgs) -> Result<()> {
     run(upgrade, "the upgrade")
 }
 
-/// Builds the simulation and runs it. With rules that can be broken it is a build of its own, so
-/// that no feature of it reaches what is shipped.
+/// Builds and runs the simulation. With mutants it is a separate build, so that the feature never
+/// reaches shipped binaries.
 fn simulate(with_mutants: bool, words: &[&str]) -> Result<()> {
     let mut build = vec!["--bins", "--profile", "sim", "--package", "tidelog-sim"];
     if with_mutants {

@@ -1,4 +1,4 @@
-//! Building the product once, and running the demo and measurements against a private copy of it.
+//! Builds the product once, and runs the demo and the measurements against a private copy of it.
 
 use std::io::IsTerminal as _;
 use std::path::{Path, PathBuf};
@@ -10,10 +10,10 @@ use serde_json::Value;
 
 use crate::{prerequisites, progress};
 
-/// What a first build costs, as the README says it too.
+/// Notice about the duration of a first build. The README states it too.
 const FIRST_BUILD: &str = "the first build compiles RocksDB too: 10 to 20 minutes on two cores";
-/// What the programs of tests are built of. The features are those that the workspace's tests turn
-/// on, so that nothing is compiled once for the programs and again for the tests.
+/// Cargo arguments for the programs that tests run. The features match those of the workspace's
+/// tests, so that nothing is compiled twice.
 const FOR_TESTS: [&str; 8] = [
     "--package",
     "tidelog",
@@ -24,7 +24,8 @@ const FOR_TESTS: [&str; 8] = [
     "--features",
     "tidelog-log/conformance",
 ];
-/// The program just as `cargo build --release` builds it, and the demo on the same dependencies.
+/// Cargo arguments that build the program exactly like `cargo build --release`, and the demo with
+/// the same dependencies.
 const FOR_DEMO: [&str; 6] = [
     "--release",
     "--package=tidelog",
@@ -36,34 +37,34 @@ const FOR_DEMO: [&str; 6] = [
 /// The client's examples, which tests run as users do.
 const EXAMPLES: [&str; 3] = ["--examples", "--package", "tidelog-client"];
 
-/// Where the workspace lies: as `cargo run` says now, since a build folder that several checkouts
-/// share may hold another one's xtask.
+/// Returns the workspace root. The runtime value from `cargo run` takes precedence, because a
+/// shared build folder may hold another checkout's xtask.
 pub(crate) fn workspace_root() -> PathBuf {
     let here = std::env::var_os("CARGO_MANIFEST_DIR")
         .map_or_else(|| env!("CARGO_MANIFEST_DIR").into(), PathBuf::from);
     here.parent().map_or(here.clone(), Path::to_path_buf)
 }
 
-/// Where cargo builds.
+/// Returns cargo's target directory.
 pub(crate) fn build_folder() -> PathBuf {
     std::env::var_os("CARGO_TARGET_DIR").map_or_else(|| workspace_root().join("target"), PathBuf::from)
 }
 
 #[derive(Args)]
 pub(crate) struct DemoArgs {
-    /// Leave the brokers' data where it is, to look at it
+    /// Keep the brokers' data for inspection
     #[arg(long)]
     keep: bool,
-    /// How long the load lasts, seconds
+    /// Duration of the load in seconds
     #[arg(long, default_value_t = 20)]
     seconds: u32,
 }
 
 #[derive(Args)]
 pub(crate) struct MeasureArgs {
-    /// What to measure: footprint | throughput | kafka | librdkafka | failover | kills | rebalance
-    /// | storm | groups | partitions | offsets | snapshots | retention | purge | turnover |
-    /// compaction | week
+    /// The measurement to run: footprint | throughput | kafka | librdkafka | failover | kills |
+    /// rebalance | storm | groups | partitions | offsets | snapshots | retention | purge | turnover
+    /// | compaction | week
     what: String,
     /// Passed on, e.g. --seconds 60
     #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
@@ -80,7 +81,7 @@ pub(crate) struct FullYearArgs {
     rest: Vec<String>,
 }
 
-/// A path as the caller means it, wherever it is used.
+/// Makes a path absolute, so that it stays valid after the working directory changes.
 pub(crate) fn absolute(path: &str) -> std::io::Result<PathBuf> {
     std::path::absolute(path)
 }
@@ -104,7 +105,7 @@ pub(crate) fn demo(args: &DemoArgs) -> Result<()> {
 pub(crate) fn measure(args: &MeasureArgs) -> Result<()> {
     prerequisites::for_build()?;
     if args.what == "storm" || args.what == "kills" {
-        // They run Kafka's clients.
+        // These measurements run Kafka's clients.
         prerequisites::for_tests()?;
     }
     if ["kafka", "librdkafka", "kills"].contains(&args.what.as_str()) {
@@ -127,16 +128,16 @@ pub(crate) fn full_year(args: &FullYearArgs) -> Result<()> {
 
 #[derive(Clone, Copy)]
 pub(crate) enum Profile {
-    /// What tests run.
+    /// The profile for tests.
     Dev,
-    /// What people build from a checkout: the installed program and the demo.
+    /// The profile for builds from a checkout: the installed program and the demo.
     Release,
-    /// What is given to others, and measured: images.
+    /// The profile for distributed builds such as images, and for measurements.
     Shipped,
 }
 
 impl Profile {
-    /// As cargo knows it.
+    /// Returns the profile's name in cargo.
     fn name(self) -> &'static str {
         match self {
             Self::Dev => "dev",
@@ -145,7 +146,7 @@ impl Profile {
         }
     }
 
-    /// Says how long a first build takes, before it begins.
+    /// Prints the profile and the duration of a first build.
     pub(crate) fn announce(self) {
         let name = match self {
             Self::Dev => "the dev profile, for tests",
@@ -156,8 +157,8 @@ impl Profile {
     }
 }
 
-/// Private copies of the programs: a shared build folder may be overwritten by another checkout
-/// while they run.
+/// Private copies of the built programs. Another checkout may overwrite a shared build folder while
+/// they run.
 pub(crate) struct Built {
     folder: PathBuf,
 }
@@ -169,7 +170,7 @@ impl Built {
         Self::build_programs(&[&["--bins"], &FOR_TESTS[..]].concat())
     }
 
-    /// The same with the client's example programs.
+    /// Like `for_tests`, but also builds the client's examples.
     pub(crate) fn for_tests_with_examples() -> Result<Self> {
         Profile::Dev.announce();
         Self::build_programs(&[&["--bins"], &FOR_TESTS[..], &EXAMPLES[..]].concat())
@@ -185,15 +186,15 @@ impl Built {
         Ok(built)
     }
 
-    /// Builds the product alone. For [`Profile::Release`] that is just what `cargo build --release`
-    /// does: who has run one of the two finds everything compiled by the other. Built together with
-    /// other packages, dependencies would get those packages' features too, and be compiled again.
+    /// Builds only the product. For [`Profile::Release`] this equals `cargo build --release`, so
+    /// the two share their build artifacts. If other packages were built too, dependencies would
+    /// get their features and be recompiled.
     pub(crate) fn product(profile: Profile) -> Result<Self> {
         profile.announce();
         Self::build_programs(&["--bins", "--package", "tidelog", "--profile", profile.name()])
     }
 
-    /// Builds the programs that these words of `cargo build` choose.
+    /// Builds the programs that these `cargo build` arguments select.
     pub(crate) fn build_programs(words: &[&str]) -> Result<Self> {
         let folder = std::env::temp_dir().join(format!("tidelog-xtask-{}", std::process::id()));
         std::fs::create_dir_all(&folder).with_context(|| format!("creating {}", folder.display()))?;
@@ -234,12 +235,12 @@ impl Built {
         Ok(())
     }
 
-    /// Where the copies lie.
+    /// Returns the folder with the copies.
     pub(crate) fn folder(&self) -> &Path {
         &self.folder
     }
 
-    /// The copy of a program.
+    /// Returns the path of a program's copy.
     pub(crate) fn binary(&self, name: &str) -> Result<PathBuf> {
         let path = self.folder.join(name);
         if !path.exists() {
@@ -248,8 +249,8 @@ impl Built {
         Ok(path)
     }
 
-    /// A program of the harness, told where the product is, and where cargo's tests keep what they
-    /// made once.
+    /// Returns a command for a harness program. Its environment names the product's binary, and the
+    /// folder in which cargo's tests cache their artifacts.
     pub(crate) fn harness(&self, name: &str) -> Result<Command> {
         let mut command = Command::new(self.binary(name)?);
         command.env("TIDELOG_BIN", self.binary("tidelog")?);
@@ -260,7 +261,7 @@ impl Built {
 
 impl Drop for Built {
     fn drop(&mut self) {
-        // What cannot be removed lies in the temporary folder, where the system tidies up.
+        // Leftovers are in the temporary folder, which the system cleans up.
         let _ = std::fs::remove_dir_all(&self.folder);
     }
 }
@@ -272,7 +273,7 @@ pub(crate) fn cargo(args: &[&str], env: &[(&str, &str)]) -> Result<()> {
     run(command, &format!("cargo {}", args.join(" ")))
 }
 
-/// Runs a command to its end; failing is an error.
+/// Runs a command to completion. A failed exit status is an error.
 pub(crate) fn run(mut command: Command, what: &str) -> Result<()> {
     let status = command.status().with_context(|| format!("starting {what}"))?;
     if !status.success() {
@@ -281,7 +282,7 @@ pub(crate) fn run(mut command: Command, what: &str) -> Result<()> {
     Ok(())
 }
 
-/// What a program prints; failing is an error.
+/// Returns a program's standard output. A failed exit status is an error.
 pub(crate) fn output_of(program: &str, words: &[&str]) -> Result<String> {
     let command = format!("{program} {}", words.join(" "));
     let output = Command::new(program)

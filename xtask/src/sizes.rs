@@ -1,11 +1,12 @@
-//! Small files, and no `unwrap` outside tests is clippy's: here only what clippy does not see.
+//! Checks file sizes, which clippy cannot do, and reports line counts. Clippy itself bans `unwrap`
+//! outside tests.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result, bail};
 
-/// The most lines a Rust file may have.
+/// Maximum number of lines in a Rust file.
 const MAX_LINES: usize = 800;
 
 /// Fails with every Rust file under version control that is too long.
@@ -26,7 +27,7 @@ pub(crate) fn check() -> Result<()> {
     )
 }
 
-/// What is told of: the drivers, and the pure crates that hold their rules.
+/// Crate groups in the line count report: the drivers, and the pure crates that hold their rules.
 const TOLD: [(&str, &[&str]); 4] = [
     ("sim", &["sim"]),
     ("broker", &["broker"]),
@@ -37,8 +38,8 @@ const TOLD: [(&str, &[&str]); 4] = [
     ),
 ];
 
-/// How many lines of Rust, tests included, the simulation, the drivers and the pure crates have:
-/// rules move from the first three to the last.
+/// Prints the lines of Rust, including tests, in the simulation, the drivers and the pure crates.
+/// Rules should move from the first three groups to the last.
 pub(crate) fn tell() -> Result<()> {
     let sources = sources()?;
     let mut told = Vec::new();
@@ -63,8 +64,8 @@ pub(crate) fn sources() -> Result<Vec<PathBuf>> {
     files("*.rs")
 }
 
-/// Files whose path matches a pattern, as git reads it: those under version control, and new ones
-/// that git does not ignore.
+/// Returns the files that match a git pathspec: tracked files, and new files that git does not
+/// ignore.
 pub(crate) fn files(pattern: &str) -> Result<Vec<PathBuf>> {
     let output = Command::new("git")
         .args(["ls-files", "--cached", "--others", "--exclude-standard", pattern])
@@ -74,7 +75,7 @@ pub(crate) fn files(pattern: &str) -> Result<Vec<PathBuf>> {
         bail!("git ls-files failed: {}", String::from_utf8_lossy(&output.stderr));
     }
     let listed = String::from_utf8(output.stdout).context("file names in UTF-8")?;
-    // A file deleted but not yet committed is listed still.
+    // git still lists a deleted file until the deletion is committed.
     Ok(listed
         .lines()
         .map(PathBuf::from)

@@ -1,4 +1,4 @@
-//! `cargo xtask test`: every test, or those that a change can reach.
+//! `cargo xtask test`: runs all tests, or only those that a change can affect.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -15,8 +15,8 @@ use crate::{image, package, prerequisites};
 const TEST_IMAGE: &str = "tidelog:test";
 /// A system without Tidelog, to install its packages on.
 const BASE_IMAGE: &str = "tidelog-base:test";
-/// The crate whose tests start the `tidelog` program, which they name by its path and not among
-/// their dependencies.
+/// The crate whose tests start the `tidelog` program. They find it by path, so it is not among the
+/// crate's dependencies.
 const STARTS_THE_PROGRAM: &str = "tidelog-tests";
 const SIMULATION: &str = "tidelog-sim";
 const PROGRAM: &str = "tidelog";
@@ -34,7 +34,7 @@ pub(crate) struct TestArgs {
     rest: Vec<String>,
 }
 
-/// What runs the tests. Both build the same and run the same tests.
+/// The test runner. Both runners build and run the same tests.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Runner {
     Nextest,
@@ -51,7 +51,8 @@ impl Runner {
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
         for name in ["RUST_TEST_THREADS", "NEXTEST_TEST_THREADS"] {
             if std::env::var_os(name).is_none() {
-                // Many tests wait for timeouts and disks, so one more than there are cores.
+                // Many tests wait for timeouts and disks, so use one more thread than there are
+                // cores.
                 command.env(name, (cores + 1).to_string());
             }
         }
@@ -91,7 +92,7 @@ pub(crate) fn test(args: &TestArgs) -> Result<()> {
         None => tests.arg("--workspace"),
     };
     if runner == Runner::CargoTest {
-        // Examples in the documentation have a run of their own, below.
+        // Doc tests are run separately, below.
         tests.args(["--lib", "--bins", "--tests"]);
     }
     tests
@@ -132,8 +133,8 @@ pub(crate) fn test(args: &TestArgs) -> Result<()> {
     Ok(())
 }
 
-/// Processes that die at every crash point of their write paths, and the rules that are broken in
-/// tests of their own crate. Built apart: what is shipped has neither.
+/// Runs the crash point tests, and the mutant tests within individual crates. They need a separate
+/// build, because shipped binaries have neither feature.
 fn built_apart(runner: Runner) -> Result<()> {
     let tests = |filter: &str| {
         let mut tests = runner.command();
@@ -147,7 +148,7 @@ fn built_apart(runner: Runner) -> Result<()> {
                 "tidelog-storage/mutants,tidelog-storage/failpoints",
             ),
             ("tidelog-group", "tidelog-group/mutants"),
-            // With these, dependencies have the features that they were compiled with already.
+            // These features match the earlier build, so dependencies are not recompiled.
             (PROGRAM, "tokio/test-util,rustix/param,rustix/pty"),
         ] {
             tests.args(["--package", package, "--features", features]);
@@ -159,8 +160,8 @@ fn built_apart(runner: Runner) -> Result<()> {
     run(tests("mutant"), "the mutants of groups")
 }
 
-/// The crates that differ from a commit, committed or not, and all that depend on them. A change
-/// outside every crate may reach anything, unless it is a page for people.
+/// Returns the crates that differ from `commit`, including uncommitted changes, and all crates that
+/// depend on them. A change outside every crate affects all crates, unless it is a Markdown page.
 fn reached_by_changes(commit: &str) -> Result<BTreeSet<String>> {
     let changed = output_of("git", &["diff", "--name-only", commit])?;
     let new = output_of("git", &["ls-files", "--others", "--exclude-standard"])?;
@@ -177,9 +178,9 @@ fn reached_by_changes(commit: &str) -> Result<BTreeSet<String>> {
 
 /// A crate of the workspace.
 struct Member {
-    /// Its folder below the workspace's root.
+    /// The crate's folder, relative to the workspace root.
     folder: String,
-    /// Ours and others', also those for tests.
+    /// Workspace and external dependencies, including dev-dependencies.
     dependencies: BTreeSet<String>,
 }
 
@@ -213,7 +214,7 @@ fn reached(crates: &BTreeMap<String, Member>, files: &[&Path]) -> BTreeSet<Strin
             Some((name, _)) => {
                 reached.insert(name.clone());
             }
-            // Tests run the commands that pages name.
+            // Tests run the commands that the Markdown pages show.
             None if file.extension().is_some_and(|kind| kind == "md") => {
                 reached.insert(STARTS_THE_PROGRAM.to_owned());
             }

@@ -1,10 +1,10 @@
-//! Which module of a crate imports what from which other module.
+//! Finds the imports between the modules of a crate.
 //!
-//! 1. [`Crate::read`] parses the root and follows each `mod` to its file. Tests' modules are left
-//!    out.
-//! 2. Each module has a table of its names: what it defines, what it declares, what it imports.
-//! 3. [`Crate::imports`] walks every `use` and every path, in macros and attributes too, and
-//!    resolves it to the module that defines the item. A re-export on the way does not count.
+//! 1. [`Crate::read`] parses the root and follows each `mod` to its file. Test modules are skipped.
+//! 2. Each module has a table of the names that it defines, declares and imports.
+//! 3. [`Crate::imports`] walks every `use` and every path, including those in macros and
+//!    attributes, and resolves it to the module that defines the item. Re-exports are followed and
+//!    do not count.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -14,12 +14,11 @@ use proc_macro2::{TokenStream, TokenTree};
 use syn::visit::{self, Visit};
 use syn::{Attribute, Item, ItemUse, Meta, UseTree};
 
-/// The names of a module and of those that contain it, the outermost first. The crate's root has
-/// none.
+/// The names of a module and its ancestors, outermost first. Empty for the crate root.
 pub(super) type ModulePath = Vec<String>;
 
-/// Most re-exports that lead from a name to its definition. More are taken for names that stand for
-/// each other.
+/// Maximum number of re-exports between a name and its definition. A longer chain is assumed to be
+/// a loop.
 const MAX_STEPS: usize = 32;
 
 /// The modules of one crate.
@@ -31,11 +30,11 @@ struct Module {
     file: PathBuf,
     items: Vec<Item>,
     names: BTreeMap<String, Name>,
-    /// Modules and enums of which everything is imported.
+    /// Modules and enums that are glob-imported.
     globs: Vec<Vec<String>>,
 }
 
-/// What a name of a module stands for.
+/// The origin of a name in a module.
 #[derive(Clone)]
 enum Name {
     Defined,
@@ -43,24 +42,24 @@ enum Name {
     Imported(Vec<String>),
 }
 
-/// One file needs what another defines.
+/// An import by one file of an item that another file defines.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Import {
-    /// The module that imports.
+    /// The importing module.
     pub(super) from: ModulePath,
-    /// The module that defines what is imported.
+    /// The module that defines the imported item.
     pub(super) to: ModulePath,
     /// The file of `from`.
     pub(super) from_file: PathBuf,
-    /// The file of `to`, another one.
+    /// The file of `to`, which differs from `from_file`.
     pub(super) to_file: PathBuf,
-    /// What is imported: the last name of its path.
+    /// The last segment of the imported path.
     pub(super) name: String,
 }
 
 impl Crate {
-    /// Parses the crate whose root is `root`. `read` gives a file's text, or nothing if there is no
-    /// such file.
+    /// Parses the crate whose root is `root`. `read` returns a file's text, or `None` if the file
+    /// does not exist.
     pub(super) fn read(root: &Path, read: &dyn Fn(&Path) -> Option<String>) -> Result<Self> {
         let mut modules = BTreeMap::new();
         let folder = root.parent().unwrap_or(Path::new(""));
@@ -100,7 +99,7 @@ impl Crate {
         Ok(Self { modules })
     }
 
-    /// What the crate's files import from each other, sorted.
+    /// Returns the imports between the crate's files, sorted.
     pub(super) fn imports(&self) -> BTreeSet<Import> {
         let mut imports = BTreeSet::new();
         for (from, module) in &self.modules {
@@ -127,10 +126,11 @@ impl Crate {
         imports
     }
 
-    /// The module that defines the item to which `path` leads from module `within`. None for a path
-    /// that leaves the crate or ends at a module.
+    /// Returns the module that defines the item at `path`, resolved from module `within`. Returns
+    /// `None` if the path leaves the crate or ends at a module.
     fn module_that_defines(&self, within: &ModulePath, path: &[String]) -> Option<ModulePath> {
-        // A name on its own was defined here, or imported by a `use`, whose path is looked at.
+        // A bare name is either defined here or imported by a `use`, whose path is checked
+        // separately.
         if path.len() < 2 {
             return None;
         }
@@ -138,8 +138,8 @@ impl Crate {
         is_item.then_some(module)
     }
 
-    /// Where `segments` lead from module `within`: to an item of the module that is returned
-    /// (true), or to that module itself (false).
+    /// Resolves `segments` from module `within`. The flag is true if they name an item of the
+    /// returned module, and false if they name that module itself.
     fn resolve(&self, within: &ModulePath, segments: &[String], steps: usize) -> Option<(ModulePath, bool)> {
         if steps > MAX_STEPS {
             return None;
@@ -216,7 +216,7 @@ impl Module {
     }
 }
 
-/// The file of a module `name`, which a module declares whose children stand in `folder`.
+/// Returns the file of the child module `name` in `folder`.
 fn file_of(folder: &Path, name: &str, read: &dyn Fn(&Path) -> Option<String>) -> Result<PathBuf> {
     let candidates = [
         folder.join(format!("{name}.rs")),
@@ -228,8 +228,8 @@ fn file_of(folder: &Path, name: &str, read: &dyn Fn(&Path) -> Option<String>) ->
     }
 }
 
-/// Each path that `item` imports, with its name in the importing module. For `path::*` that is
-/// `path` and the name `*`.
+/// Returns each path that `item` imports, with its name in the importing module. For `path::*` that
+/// is `path` and the name `*`.
 fn leaves(item: &ItemUse) -> Vec<(Vec<String>, String)> {
     let mut leaves = Vec::new();
     let mut open = vec![(Vec::new(), &item.tree)];
@@ -279,7 +279,7 @@ fn attributes(item: &Item) -> &[Attribute] {
     }
 }
 
-/// True of `#[cfg(test)]` and `#[cfg(all(test, …))]`.
+/// True for `#[cfg(test)]` and `#[cfg(all(test, …))]`.
 fn is_of_tests(attributes: &[Attribute]) -> bool {
     attributes.iter().any(|attribute| match &attribute.meta {
         Meta::List(list) if list.path.is_ident("cfg") => {
@@ -290,14 +290,15 @@ fn is_of_tests(attributes: &[Attribute]) -> bool {
     })
 }
 
-/// Collects the paths in items that are not tests'.
+/// Collects the paths in non-test items.
 #[derive(Default)]
 struct Paths {
     found: BTreeSet<Vec<String>>,
 }
 
 impl Paths {
-    /// Macros are not expanded: names with `::` between them count as paths.
+    /// Collects paths from raw tokens. Macros are not expanded, so names joined by `::` count as
+    /// paths.
     fn add_tokens(&mut self, tokens: TokenStream) {
         let mut path: Vec<String> = Vec::new();
         let mut colons = 0;
@@ -334,7 +335,7 @@ impl<'ast> Visit<'ast> for Paths {
     }
 
     fn visit_item_use(&mut self, item: &'ast ItemUse) {
-        // A re-export counts where somebody uses it.
+        // A re-export counts only where it is used.
         if matches!(item.vis, syn::Visibility::Inherited) {
             let imported = leaves(item).into_iter().filter(|(_, name)| name != "*");
             self.found.extend(imported.map(|(path, _)| path));

@@ -1,4 +1,4 @@
-//! Small crates, each a few files of a line or two.
+//! Tests on small crates, each with a few files of a line or two.
 
 use super::*;
 
