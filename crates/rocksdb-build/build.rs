@@ -71,8 +71,8 @@ fn compiler(sources: &Path) -> Result<cc::Build> {
 /// Makes the linker prefer the static C++ library, if the system has one. The program then needs
 /// only glibc and libgcc.
 fn static_cpp_library(sources: &Path) -> Result<()> {
-    let mut ask = compiler(sources)?.try_get_compiler()?.to_command();
-    let found = String::from_utf8(ask.arg("-print-file-name=libstdc++.a").output()?.stdout)?;
+    let mut command = compiler(sources)?.try_get_compiler()?.to_command();
+    let found = String::from_utf8(command.arg("-print-file-name=libstdc++.a").output()?.stdout)?;
     let found = Path::new(found.trim());
     if found.is_absolute() {
         fs::copy(found, Path::new(&env::var("OUT_DIR")?).join("libstdc++.a"))?;

@@ -25,7 +25,7 @@ impl Noise {
 }
 
 /// Boundary values for lengths, counts and varints.
-const LOADED: [u8; 8] = [0, 1, 0x7f, 0x80, 0xfe, 0xff, 0x40, 0x0a];
+const EDGE_BYTES: [u8; 8] = [0, 1, 0x7f, 0x80, 0xfe, 0xff, 0x40, 0x0a];
 /// Maximum number of edits per variant.
 const MAX_EDITS: usize = 6;
 
@@ -54,8 +54,8 @@ fn edit(bytes: &mut Vec<u8>, seeds: &[Vec<u8>], noise: &mut Noise) {
     let at = noise.below(bytes.len() + 1);
     match noise.below(7) {
         0 if at < bytes.len() => bytes[at] ^= 1 << noise.below(8),
-        1 if at < bytes.len() => bytes[at] = LOADED[noise.below(LOADED.len())],
-        2 => bytes.insert(at, LOADED[noise.below(LOADED.len())]),
+        1 if at < bytes.len() => bytes[at] = EDGE_BYTES[noise.below(EDGE_BYTES.len())],
+        2 => bytes.insert(at, EDGE_BYTES[noise.below(EDGE_BYTES.len())]),
         3 => bytes.truncate(at),
         4 if at < bytes.len() => {
             let end = at + 1 + noise.below((bytes.len() - at).min(16));

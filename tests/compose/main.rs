@@ -15,10 +15,10 @@ use tidelog_tests::scenario::in_sync;
 
 const TOPIC: &str = "orders";
 /// Timeout for each step. The test checks that a step happens, not how fast.
-const PATIENCE: Duration = Duration::from_secs(90);
+const TIMEOUT: Duration = Duration::from_secs(90);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn three_containers_form_a_cluster_and_survive_the_loss_of_one() -> Result<()> {
+async fn three_containers_form_cluster_and_survive_one_loss() -> Result<()> {
     let Some(image) = std::env::var_os("TIDELOG_IMAGE") else {
         eprintln!(
             "SKIPPED: TIDELOG_IMAGE is not set, since no Docker engine answers here: the compose file was NOT tested"
@@ -27,7 +27,7 @@ async fn three_containers_form_a_cluster_and_survive_the_loss_of_one() -> Result
     };
     let compose = Compose::up(&image)?;
     let started = Instant::now();
-    compose.wait_healthy(&SERVICES, PATIENCE).await?;
+    compose.wait_healthy(&SERVICES, TIMEOUT).await?;
     println!(
         "healthy {:.1} s after the containers' start",
         started.elapsed().as_secs_f64()
@@ -58,9 +58,9 @@ async fn three_containers_form_a_cluster_and_survive_the_loss_of_one() -> Result
     assert_eq!(read, (0..200).collect::<Vec<u32>>());
 
     compose.start("tidelog-2")?;
-    compose.wait_healthy(&["tidelog-2"], PATIENCE).await?;
-    in_sync(&client, TOPIC, 3, PATIENCE).await?;
-    producer.close(PATIENCE).await?;
+    compose.wait_healthy(&["tidelog-2"], TIMEOUT).await?;
+    in_sync(&client, TOPIC, 3, TIMEOUT).await?;
+    producer.close(TIMEOUT).await?;
     // A container that had to be killed would exit with 137.
     let codes = compose.stop(&SERVICES)?;
     ensure!(codes == ["0"; 3], "they ended with {codes:?}");
@@ -70,9 +70,9 @@ async fn three_containers_form_a_cluster_and_survive_the_loss_of_one() -> Result
 /// Checks that a broker does not run as root, can write only its data, keeps that data private, and
 /// is reachable only from this host.
 fn is_confined(compose: &Compose, service: &str) -> Result<()> {
-    let look = "id -u; touch /here 2>/dev/null || echo read-only; \
+    let script = "id -u; touch /here 2>/dev/null || echo read-only; \
                 find /var/lib/tidelog ! -user 10001 -o -perm /077; tidelog topic list";
-    let found = compose.exec(service, &["sh", "-c", look])?;
+    let found = compose.exec(service, &["sh", "-c", script])?;
     ensure!(found.starts_with("10001\nread-only\nNAME "), "{found}");
     let ports = "{{range .NetworkSettings.Ports}}{{range .}}{{.HostIp}} {{end}}{{end}}";
     let reached = compose.inspect(service, ports)?;
@@ -96,13 +96,13 @@ async fn read_all(client: &Client, enough: usize) -> Result<Vec<u32>> {
         .await?;
     let mut numbers = Vec::new();
     while numbers.len() < enough {
-        let record = tokio::time::timeout(PATIENCE, consumer.recv())
+        let record = tokio::time::timeout(TIMEOUT, consumer.recv())
             .await
             .with_context(|| format!("{} of {enough} came", numbers.len()))??;
         consumer.mark(&record);
         numbers.push(std::str::from_utf8(record.value.as_deref().context("a null value")?)?.parse()?);
     }
-    consumer.close(PATIENCE).await?;
+    consumer.close(TIMEOUT).await?;
     numbers.sort_unstable();
     Ok(numbers)
 }

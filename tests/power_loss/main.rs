@@ -18,7 +18,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail, ensure};
 use bytes::Bytes;
 use parking_lot::Mutex;
-use replay::{Draw, PowerLoss, Unsynced};
+use replay::{PowerLoss, SeededRng, UnsyncedData};
 use tempfile::TempDir;
 use tidelog_client::{Client, NewTopic, OffsetAt, Record};
 use tidelog_tests::cluster::{Cluster, READY};
@@ -28,7 +28,7 @@ use tokio::task::JoinHandle;
 
 const TOPIC: &str = "ledger";
 const PARTITIONS: u32 = 3;
-const PATIENCE: Duration = Duration::from_mins(1);
+const TIMEOUT: Duration = Duration::from_mins(1);
 /// Duration of a sync in microseconds. It is long enough that the kill finds plenty of unsynced
 /// data.
 const SYNC_US: &str = "3000";
@@ -88,7 +88,7 @@ fn compile(flags: &[&str], source: &str, to: &Path, libraries: &[&str]) -> Resul
 }
 
 /// A cluster whose brokers run under the shim.
-struct Watched {
+struct ShimmedCluster {
     cluster: Cluster,
     client: Option<Client>,
     acknowledged: Arc<Mutex<HashMap<(u32, u64), u64>>>,
@@ -96,7 +96,7 @@ struct Watched {
     _shim: Shim,
 }
 
-impl Watched {
+impl ShimmedCluster {
     async fn begin(settings: &[(&str, &str)]) -> Result<Self> {
         let shim = Shim::build()?;
         let mut cluster = Cluster::prepare(3, false, &[])?;
@@ -112,24 +112,24 @@ impl Watched {
             broker.set_env("POWER_LOSS_ROOT", root);
             broker.set_env("POWER_LOSS_STATE", state);
             broker.set_env("POWER_LOSS_LIE_ABOUT", ".log");
-            broker.set_env("POWER_LOSS_LIE_FROM", lie_of(&folder, id));
+            broker.set_env("POWER_LOSS_LIE_FROM", fake_sync_trigger(&folder, id));
             // Small memtables, so that flushes and compactions also run during the test.
             broker.set_env("TIDELOG__BROKER__MEMORY_BUDGET", "32MiB");
             for (name, value) in settings {
                 broker.set_env(name, value);
             }
         }
-        let mut watched = Self {
+        let mut shimmed = Self {
             cluster,
             client: None,
             acknowledged: Arc::default(),
             next: 0,
             _shim: shim,
         };
-        watched.start().await?;
+        shimmed.start().await?;
         let topic = NewTopic::new(TOPIC).partitions(PARTITIONS).replication_factor(3);
-        watched.client()?.admin().create_topic(topic).await?;
-        Ok(watched)
+        shimmed.client()?.admin().create_topic(topic).await?;
+        Ok(shimmed)
     }
 
     async fn start(&mut self) -> Result<()> {
@@ -175,7 +175,7 @@ impl Watched {
 
     async fn wait_acknowledged(&self, more: usize) -> Result<()> {
         let enough = self.acknowledged.lock().len() + more;
-        wait::until("acknowledgements", PATIENCE, async || {
+        wait::until("acknowledgements", TIMEOUT, async || {
             let now = self.acknowledged.lock().len();
             ensure!(now >= enough, "{now} of {enough}");
             Ok(())
@@ -184,25 +184,25 @@ impl Watched {
     }
 
     /// From now on, syncs of log files and WALs report success without doing anything.
-    fn lie(&self) -> Result<()> {
-        (1..=3).try_for_each(|id| self.lie_on(id))
+    fn fake_syncs(&self) -> Result<()> {
+        (1..=3).try_for_each(|id| self.fake_syncs_on(id))
     }
 
     /// Fakes the syncs of broker `id` only.
-    fn lie_on(&self, id: u32) -> Result<()> {
-        std::fs::write(lie_of(self.cluster.folder(), id), "").context("beginning to lie")
+    fn fake_syncs_on(&self, id: u32) -> Result<()> {
+        std::fs::write(fake_sync_trigger(self.cluster.folder(), id), "").context("beginning to lie")
     }
 
     /// Kills all brokers, and leaves in their folders only what a power loss would leave. Returns
     /// how many bytes were lost.
-    fn lose_power(&mut self, mut unsynced: impl FnMut(u32) -> Unsynced) -> Result<u64> {
+    fn lose_power(&mut self, mut unsynced: impl FnMut(u32) -> UnsyncedData) -> Result<u64> {
         self.cluster.kill_all()?;
         self.client = None;
         let mut lost_bytes = 0;
         for id in 1..=3 {
             let state = state_of(&self.cluster, id);
             let root = self.cluster.broker(id).data_dir().to_owned();
-            lost_bytes += PowerLoss::strike(&root, &state, unsynced(id))?;
+            lost_bytes += PowerLoss::apply(&root, &state, unsynced(id))?;
         }
         Ok(lost_bytes)
     }
@@ -233,13 +233,13 @@ impl Watched {
             );
             Ok(())
         };
-        tokio::time::timeout(PATIENCE, reading)
+        tokio::time::timeout(TIMEOUT, reading)
             .await
             .context("reading takes too long")?
     }
 
-    async fn everybody_in_sync(&self) -> Result<()> {
-        in_sync(self.client()?, TOPIC, 3, PATIENCE).await
+    async fn wait_in_sync(&self) -> Result<()> {
+        in_sync(self.client()?, TOPIC, 3, TIMEOUT).await
     }
 }
 
@@ -249,7 +249,7 @@ fn state_of(cluster: &Cluster, id: u32) -> PathBuf {
 }
 
 /// Returns the path of the file whose existence makes the shim fake a broker's syncs.
-fn lie_of(folder: &Path, id: u32) -> PathBuf {
+fn fake_sync_trigger(folder: &Path, id: u32) -> PathBuf {
     folder.join(format!("syncs-are-lies-{id}"))
 }
 
@@ -261,33 +261,33 @@ fn value(number: u64) -> Bytes {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_was_acknowledged_survives_a_power_loss_on_all_brokers_at_once() -> Result<()> {
-    let mut watched = Watched::begin(&[("POWER_LOSS_SYNC_US", SYNC_US)]).await?;
-    watched.everybody_in_sync().await?;
+async fn acknowledged_data_survives_power_loss_on_all_brokers() -> Result<()> {
+    let mut shimmed = ShimmedCluster::begin(&[("POWER_LOSS_SYNC_US", SYNC_US)]).await?;
+    shimmed.wait_in_sync().await?;
     let mut lost_in_all = 0;
     for round in 0..ROUNDS {
-        let load = watched.load().await?;
-        watched.wait_acknowledged(ROUND_RECORDS).await?;
+        let load = shimmed.load().await?;
+        shimmed.wait_acknowledged(ROUND_RECORDS).await?;
         // An acknowledged metadata change must survive as well.
         let made = format!("made-in-round-{round}");
         let topic = NewTopic::new(&made).partitions(1).replication_factor(3);
-        watched.client()?.admin().create_topic(topic).await?;
-        watched.wait_acknowledged(1).await?;
-        let lost_bytes = watched.lose_power(|id| match round {
-            0 => Unsynced::Lost,
-            _ => Unsynced::Partly(Draw::new(round * 10 + u64::from(id))),
+        shimmed.client()?.admin().create_topic(topic).await?;
+        shimmed.wait_acknowledged(1).await?;
+        let lost_bytes = shimmed.lose_power(|id| match round {
+            0 => UnsyncedData::Lost,
+            _ => UnsyncedData::Partly(SeededRng::new(round * 10 + u64::from(id))),
         })?;
         load.abort();
-        watched
+        shimmed
             .start()
             .await
             .with_context(|| format!("after the power loss of round {round}"))?;
-        watched.everybody_in_sync().await?;
-        watched.check().await.with_context(|| format!("round {round}"))?;
-        watched.client()?.admin().describe_topic(&made).await?;
+        shimmed.wait_in_sync().await?;
+        shimmed.check().await.with_context(|| format!("round {round}"))?;
+        shimmed.client()?.admin().describe_topic(&made).await?;
         eprintln!(
             "round {round}: {} records acknowledged so far, {lost_bytes} unsynced bytes lost",
-            watched.acknowledged.lock().len()
+            shimmed.acknowledged.lock().len()
         );
         lost_in_all += lost_bytes;
     }
@@ -299,10 +299,10 @@ async fn what_was_acknowledged_survives_a_power_loss_on_all_brokers_at_once() ->
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_disk_that_lies_about_its_syncs_is_noticed() -> Result<()> {
-    let mut watched = Watched::begin(&[NO_FLUSH]).await?;
-    watched.lie()?;
-    let marks: Vec<PathBuf> = watched
+async fn disk_faking_syncs_is_detected() -> Result<()> {
+    let mut shimmed = ShimmedCluster::begin(&[NO_FLUSH]).await?;
+    shimmed.fake_syncs()?;
+    let marks: Vec<PathBuf> = shimmed
         .cluster
         .brokers()
         .iter()
@@ -314,24 +314,24 @@ async fn a_disk_that_lies_about_its_syncs_is_noticed() -> Result<()> {
             .map(std::fs::read)
             .collect::<std::io::Result<Vec<_>>>()
     };
-    let load = watched.load().await?;
-    watched.wait_acknowledged(100).await?;
+    let load = shimmed.load().await?;
+    shimmed.wait_acknowledged(100).await?;
     load.abort();
     // The brokers' sync marks now claim that newly acknowledged records are synced. There are too
     // few of them to trigger a flush.
     let before = read_marks()?;
-    let producer = watched.client()?.producer().build().await?;
-    wait::until("every mark to be brought up to date", PATIENCE, async || {
+    let producer = shimmed.client()?.producer().build().await?;
+    wait::until("every mark to be brought up to date", TIMEOUT, async || {
         producer.send(Record::to(TOPIC).value(value(0))).await?;
         let now = read_marks()?;
         ensure!(now.iter().zip(&before).all(|(now, before)| now != before));
         Ok(())
     })
     .await?;
-    watched.lose_power(|_| Unsynced::Lost)?;
-    watched.cluster.start_all()?;
+    shimmed.lose_power(|_| UnsyncedData::Lost)?;
+    shimmed.cluster.start_all()?;
     for id in 1..=3 {
-        let broker = watched.cluster.broker(id);
+        let broker = shimmed.cluster.broker(id);
         let code = broker.wait_ended(READY).await?;
         let said = broker.log_tail();
         if code != Some(7) || !said.contains("lost synced writes") {
@@ -344,29 +344,29 @@ async fn a_disk_that_lies_about_its_syncs_is_noticed() -> Result<()> {
 /// One whole disk rolls back to an earlier moment, so its contents stay consistent with each other.
 /// Its broker was the metadata leader, and the other brokers have newer state.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_the_metadata_leaders_disk_forgets_is_known_to_its_successor() -> Result<()> {
+async fn successor_keeps_metadata_lost_by_leaders_disk() -> Result<()> {
     let every_file = ("POWER_LOSS_LIE_ABOUT", "");
-    let mut watched = Watched::begin(&[every_file]).await?;
-    watched.everybody_in_sync().await?;
-    let leader = watched
+    let mut shimmed = ShimmedCluster::begin(&[every_file]).await?;
+    shimmed.wait_in_sync().await?;
+    let leader = shimmed
         .client()?
         .admin()
         .describe_cluster()
         .await?
         .metadata_leader;
-    watched.lie_on(leader.context("somebody leads the metadata")?)?;
+    shimmed.fake_syncs_on(leader.context("somebody leads the metadata")?)?;
     let made: Vec<String> = (0..5).map(|number| format!("made-late-{number}")).collect();
     for name in &made {
         let topic = NewTopic::new(name).partitions(2).replication_factor(3);
-        watched.client()?.admin().create_topic(topic).await?;
+        shimmed.client()?.admin().create_topic(topic).await?;
     }
-    let lost_bytes = watched.lose_power(|_| Unsynced::Lost)?;
+    let lost_bytes = shimmed.lose_power(|_| UnsyncedData::Lost)?;
     ensure!(lost_bytes > 0, "the disk forgot nothing: nothing was tested");
-    watched.start().await?;
-    watched.everybody_in_sync().await?;
-    let producer = watched.client()?.producer().build().await?;
+    shimmed.start().await?;
+    shimmed.wait_in_sync().await?;
+    let producer = shimmed.client()?.producer().build().await?;
     for name in made.iter().map(String::as_str).chain([TOPIC]) {
-        in_sync(watched.client()?, name, 3, PATIENCE).await?;
+        in_sync(shimmed.client()?, name, 3, TIMEOUT).await?;
         producer.send(Record::to(name).value(value(0))).await?;
     }
     Ok(())
@@ -375,37 +375,37 @@ async fn what_the_metadata_leaders_disk_forgets_is_known_to_its_successor() -> R
 /// Negative control: the broker acknowledges before it syncs. The load and the check of the main
 /// test must detect that.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_acknowledgement_before_the_sync_is_found_out() -> Result<()> {
-    let mut watched = Watched::begin(&[NO_FLUSH]).await?;
-    watched.everybody_in_sync().await?;
-    let honest = watched.load().await?;
-    watched.wait_acknowledged(200).await?;
+async fn acknowledgement_before_sync_is_detected() -> Result<()> {
+    let mut shimmed = ShimmedCluster::begin(&[NO_FLUSH]).await?;
+    shimmed.wait_in_sync().await?;
+    let honest = shimmed.load().await?;
+    shimmed.wait_acknowledged(200).await?;
     honest.abort();
-    watched.lie()?;
+    shimmed.fake_syncs()?;
     // Count only records sent from now on: records that were already in flight may have been
     // synced.
-    let load = watched.load().await?;
-    let first = watched.next;
-    wait::until("acknowledgements", PATIENCE, async || {
-        let acknowledged = watched.acknowledged.lock();
+    let load = shimmed.load().await?;
+    let first = shimmed.next;
+    wait::until("acknowledgements", TIMEOUT, async || {
+        let acknowledged = shimmed.acknowledged.lock();
         let since = acknowledged.values().filter(|number| **number >= first).count();
         ensure!(since >= 200, "{since}");
         Ok(())
     })
     .await?;
-    watched.lose_power(|_| Unsynced::Lost)?;
+    shimmed.lose_power(|_| UnsyncedData::Lost)?;
     load.abort();
     let survived = async {
-        watched.start().await?;
-        watched.everybody_in_sync().await?;
-        watched.check().await
+        shimmed.start().await?;
+        shimmed.wait_in_sync().await?;
+        shimmed.check().await
     };
     let Err(error) = survived.await else {
         bail!("records that no disk ever had were found");
     };
     // Either a sync mark was written in between and startup detects the loss, or the records are
     // missing.
-    let refused = watched
+    let refused = shimmed
         .cluster
         .brokers()
         .iter()
@@ -416,7 +416,7 @@ async fn an_acknowledgement_before_the_sync_is_found_out() -> Result<()> {
 }
 
 #[test]
-fn a_program_that_forgets_to_sync_loses_what_it_wrote() -> Result<()> {
+fn program_that_skips_sync_loses_its_writes() -> Result<()> {
     let shim = Shim::build()?;
     let program = shim.folder.path().join("control");
     compile(&[], "control.c", &program, &[])?;
@@ -445,7 +445,7 @@ fn a_program_that_forgets_to_sync_loses_what_it_wrote() -> Result<()> {
         String::from_utf8_lossy(&output.stderr)
     );
     assert_eq!(std::fs::read_to_string(root.join("partly"))?, "stays, gone");
-    PowerLoss::strike(&root, &state, Unsynced::Lost)?;
+    PowerLoss::apply(&root, &state, UnsyncedData::Lost)?;
 
     let mut left: HashMap<String, String> = HashMap::new();
     for entry in std::fs::read_dir(&root)? {

@@ -13,9 +13,9 @@ const PAGE_BYTES: usize = 4096;
 
 /// A deterministic random number generator.
 #[derive(Debug)]
-pub(crate) struct Draw(u64);
+pub(crate) struct SeededRng(u64);
 
-impl Draw {
+impl SeededRng {
     pub(crate) fn new(seed: u64) -> Self {
         Self(seed)
     }
@@ -35,7 +35,7 @@ impl Draw {
 
 /// The amount of unsynced data that still reached the disk.
 #[derive(Debug)]
-pub(crate) enum Unsynced {
+pub(crate) enum UnsyncedData {
     Lost,
     /// Part of the data survives. Each file keeps any of its overwritten pages, and a prefix of its
     /// appended bytes. Each folder keeps either its synced entries or its latest entries.
@@ -43,13 +43,13 @@ pub(crate) enum Unsynced {
     /// No file is longer than the data written to it: ext4 (in its default ordered mode) and XFS
     /// write the bytes before the length. RocksDB relies on that, and treats a MANIFEST that ends
     /// in zeros as corrupt.
-    Partly(Draw),
+    Partly(SeededRng),
 }
 
 /// A folder that the shim watched, whose process was killed.
 pub(crate) struct PowerLoss<'a> {
     state: &'a Path,
-    unsynced: Unsynced,
+    unsynced: UnsyncedData,
     /// The files at the time of the kill, by inode, including unlinked ones.
     last: HashMap<u64, PathBuf>,
     /// The number of bytes that were written and are lost.
@@ -59,7 +59,7 @@ pub(crate) struct PowerLoss<'a> {
 impl<'a> PowerLoss<'a> {
     /// Replaces the folder with what a power loss would leave of it, and clears the shim's state.
     /// Returns the number of bytes lost.
-    pub(crate) fn strike(root: &Path, state: &'a Path, unsynced: Unsynced) -> Result<u64> {
+    pub(crate) fn apply(root: &Path, state: &'a Path, unsynced: UnsyncedData) -> Result<u64> {
         let mut loss = Self {
             state,
             unsynced,
@@ -68,11 +68,11 @@ impl<'a> PowerLoss<'a> {
         };
         loss.find(root)?;
         loss.find(&state.join("trash"))?;
-        let anew = root.with_extension("anew");
-        fs::create_dir(&anew)?;
-        loss.make_folder(fs::metadata(root)?.ino(), Some(root), &anew)?;
+        let rebuilt = root.with_extension("anew");
+        fs::create_dir(&rebuilt)?;
+        loss.make_folder(fs::metadata(root)?.ino(), Some(root), &rebuilt)?;
         fs::remove_dir_all(root)?;
-        fs::rename(&anew, root)?;
+        fs::rename(&rebuilt, root)?;
         fs::remove_dir_all(state)?;
         fs::create_dir(state)?;
         Ok(loss.lost_bytes)
@@ -92,8 +92,8 @@ impl<'a> PowerLoss<'a> {
 
     fn make_folder(&mut self, inode: u64, last: Option<&Path>, to: &Path) -> Result<()> {
         let keeps_last = match &mut self.unsynced {
-            Unsynced::Lost => false,
-            Unsynced::Partly(draw) => draw.coin(),
+            UnsyncedData::Lost => false,
+            UnsyncedData::Partly(rng) => rng.coin(),
         };
         let names = match last {
             Some(last) if keeps_last => names_now(last)?,
@@ -135,10 +135,18 @@ impl<'a> PowerLoss<'a> {
             None => synced.clone(),
         };
         let left = match &mut self.unsynced {
-            Unsynced::Lost => synced,
-            Unsynced::Partly(draw) => mix(synced, &last, draw),
+            UnsyncedData::Lost => synced,
+            UnsyncedData::Partly(rng) => mix(synced, &last, rng),
         };
-        let same = left.iter().zip(&last).filter(|(left, last)| left == last).count();
+        // Whole pages first: files are allocated ahead, and a debug build compares bytes slowly.
+        let pages = left.chunks(PAGE_BYTES).zip(last.chunks(PAGE_BYTES));
+        let same_bytes = |(left, last): (&[u8], &[u8])| {
+            if left == last {
+                return left.len();
+            }
+            left.iter().zip(last).filter(|(left, last)| left == last).count()
+        };
+        let same: usize = pages.map(same_bytes).sum();
         self.lost_bytes += (last.len() - same) as u64;
         Ok(left)
     }
@@ -155,19 +163,19 @@ fn names_now(folder: &Path) -> Result<Vec<(String, u64, bool)>> {
 }
 
 /// Returns file contents somewhere between the synced state and the last written state.
-fn mix(synced: Vec<u8>, last: &[u8], draw: &mut Draw) -> Vec<u8> {
+fn mix(synced: Vec<u8>, last: &[u8], rng: &mut SeededRng) -> Vec<u8> {
     let mut left = synced;
-    if last.len() < left.len() && draw.coin() {
+    if last.len() < left.len() && rng.coin() {
         left.truncate(last.len());
     }
     for (page, written) in left.chunks_mut(PAGE_BYTES).zip(last.chunks(PAGE_BYTES)) {
         let common = page.len().min(written.len());
-        if page[..common] != written[..common] && draw.coin() {
+        if page[..common] != written[..common] && rng.coin() {
             page[..common].copy_from_slice(&written[..common]);
         }
     }
     if let Some(appended) = last.get(left.len()..) {
-        left.extend_from_slice(&appended[..draw.below(appended.len() + 1)]);
+        left.extend_from_slice(&appended[..rng.below(appended.len() + 1)]);
     }
     left
 }

@@ -47,7 +47,7 @@ impl Document {
                 script.push_str(CHECK_CONFIGS);
             }
             script.push_str(&block.text);
-            if block.text.lines().any(goes_on_in_the_background) {
+            if block.text.lines().any(runs_in_background) {
                 script.push_str(WAIT_UNTIL_IT_SERVES);
             }
             if block.checks_only {
@@ -64,7 +64,7 @@ const BEGIN: &str = "set -euo pipefail\ntrap 'kill $(jobs -p) 2>/dev/null || tru
 const CHECK_CONFIGS: &str = "tidelog() { if [ \"$1\" = server ]; then command tidelog \"$@\" --check-config; else command tidelog \"$@\" --help; fi; }\n";
 const WAIT_UNTIL_IT_SERVES: &str = "for _ in $(seq 300); do tidelog cluster health >/dev/null 2>&1 && break; sleep 0.1; done\ntidelog cluster health >&2\n";
 
-fn goes_on_in_the_background(line: &str) -> bool {
+fn runs_in_background(line: &str) -> bool {
     let command = line.split(" #").next().unwrap_or(line).trim_end();
     command.ends_with('&') && !command.ends_with("&&")
 }
@@ -110,7 +110,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_commands_are_run_and_in_order() {
+    fn only_command_blocks_run_in_order() {
         let text =
             "# T\n```sh\none\ntwo &\n```\nprose\n```text\nout\n```\n```sh config-only\ntidelog server\n```\n";
         let found = blocks(text).unwrap();
@@ -137,17 +137,17 @@ mod tests {
     }
 
     #[test]
-    fn a_block_that_does_not_say_what_it_is_is_an_error() {
+    fn block_without_language_is_error() {
         assert!(blocks("```\nwhat\n```\n").is_err());
         assert!(blocks("```sh\nwhat\n").is_err());
     }
 
     #[test]
-    fn what_goes_on_in_the_background_is_told_from_what_does_not() {
-        assert!(goes_on_in_the_background("tidelog dev &"));
-        assert!(goes_on_in_the_background("tidelog dev &   # three brokers"));
-        assert!(!goes_on_in_the_background("true && \\"));
-        assert!(!goes_on_in_the_background("one &&"));
-        assert!(!goes_on_in_the_background("tidelog topic list"));
+    fn background_commands_are_recognized() {
+        assert!(runs_in_background("tidelog dev &"));
+        assert!(runs_in_background("tidelog dev &   # three brokers"));
+        assert!(!runs_in_background("true && \\"));
+        assert!(!runs_in_background("one &&"));
+        assert!(!runs_in_background("tidelog topic list"));
     }
 }

@@ -57,7 +57,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_week_is_whole_and_has_null_keys() {
+    fn week_is_complete_and_has_null_keys() {
         let flights = read(&week_file()).unwrap();
         assert_eq!(flights.len(), 6099);
         let without_key = flights.iter().filter(|flight| flight.key.is_none()).count();

@@ -52,20 +52,20 @@ impl Frame {
 
 /// The contents of the GOAWAY that ended a connection.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Goodbye {
+pub struct GoAway {
     pub reason: u32,
     /// The frame's debug text.
     pub text: String,
 }
 
 /// A connection on which any frame can be sent.
-pub struct ByHand {
+pub struct RawConnection {
     io: TcpStream,
     /// The connection's remaining flow-control window, in bytes.
     window: usize,
 }
 
-impl ByHand {
+impl RawConnection {
     /// Connects, and sends the client preface.
     pub async fn connect(address: &str) -> Result<Self> {
         let io = TcpStream::connect(address).await.context("connecting")?;
@@ -74,7 +74,7 @@ impl ByHand {
 
     /// Sends the client preface on an established connection.
     pub async fn on(mut io: TcpStream) -> Result<Self> {
-        io.write_all(&first_words(&[])).await?;
+        io.write_all(&preface_with(&[])).await?;
         Ok(Self { io, window: 65_535 })
     }
 
@@ -127,7 +127,7 @@ impl ByHand {
     }
 
     /// Reads until the connection ends, and returns the last GOAWAY.
-    pub async fn goodbye(&mut self, patience: Duration) -> Result<Goodbye> {
+    pub async fn read_goaway(&mut self, deadline: Duration) -> Result<GoAway> {
         let reading = async {
             let mut last = None;
             while let Some(frame) = self.next().await {
@@ -137,11 +137,11 @@ impl ByHand {
             }
             last
         };
-        let last = tokio::time::timeout(patience, reading).await;
+        let last = tokio::time::timeout(deadline, reading).await;
         let last = last.context("the broker keeps the connection")?;
         let last = last.context("the connection ended without GOAWAY")?;
         let text = last.payload.get(8..).unwrap_or_default();
-        Ok(Goodbye {
+        Ok(GoAway {
             reason: last.number(),
             text: String::from_utf8_lossy(text).into_owned(),
         })
@@ -149,7 +149,7 @@ impl ByHand {
 }
 
 /// Returns the client preface followed by `frames`.
-pub fn first_words(frames: &[u8]) -> Vec<u8> {
+pub fn preface_with(frames: &[u8]) -> Vec<u8> {
     [PREFACE, &frame(SETTINGS, 0, 0, &[]), frames].concat()
 }
 
@@ -204,12 +204,12 @@ pub fn call(path: &str) -> Vec<u8> {
 
 /// Encodes an HPACK integer (RFC 7541, 5.1). `before` holds the bits in front of the prefix.
 fn number(number: usize, prefix: u32, before: u8) -> Vec<u8> {
-    let most = (1 << prefix) - 1;
-    if number < most {
+    let max = (1 << prefix) - 1;
+    if number < max {
         return vec![before | number as u8];
     }
-    let mut bytes = vec![before | most as u8];
-    let mut rest = number - most;
+    let mut bytes = vec![before | max as u8];
+    let mut rest = number - max;
     while rest >= 128 {
         bytes.push((rest % 128) as u8 | 128);
         rest /= 128;
@@ -223,7 +223,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn frames_and_numbers_are_those_of_the_specifications() {
+    fn encoding_matches_specifications() {
         let ping = frame(PING, ACK, 0, &[7; 8]);
         assert_eq!(ping, [0, 0, 8, 6, 1, 0, 0, 0, 0, 7, 7, 7, 7, 7, 7, 7, 7]);
         // RFC 7541, C.1.

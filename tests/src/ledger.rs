@@ -84,7 +84,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_lost_a_doubled_and_a_redelivered_row_are_told_apart() {
+    fn lost_duplicated_and_redelivered_rows_are_distinguished() {
         let mut ledger = Ledger::default();
         for row in 0..4 {
             ledger.acknowledge(row, (0, row));

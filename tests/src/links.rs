@@ -23,33 +23,33 @@ use crate::ports::{self, ReservedPort};
 const CHUNK: usize = 64 * 1024;
 
 /// A direction between two brokers, as (from, to).
-pub type Way = (u32, u32);
+pub type Direction = (u32, u32);
 
 /// The proxies of a cluster.
 pub struct Links {
     cuts: watch::Sender<Cuts>,
-    doors: BTreeMap<u32, Door>,
+    proxies: BTreeMap<u32, Proxy>,
 }
 
 /// The active cuts.
 #[derive(Debug, Default)]
 struct Cuts {
     /// No traffic gets from the first broker to the second.
-    ways: BTreeSet<Way>,
+    ways: BTreeSet<Direction>,
     /// Nothing passes on connections that the first broker opened to the second.
-    dials: BTreeSet<Way>,
+    dials: BTreeSet<Direction>,
 }
 
 impl Cuts {
     /// Returns true if bytes may travel in the direction `way` on a connection that was opened in
     /// the direction `opened`.
-    fn passes(&self, opened: Way, way: Way) -> bool {
+    fn passes(&self, opened: Direction, way: Direction) -> bool {
         !self.ways.contains(&way) && !self.dials.contains(&opened)
     }
 }
 
 /// The proxy in front of one broker.
-struct Door {
+struct Proxy {
     port: ReservedPort,
     target: SocketAddr,
     /// The proxy's shutdown token and tasks, while it is listening.
@@ -86,14 +86,14 @@ pub async fn start_prepared<T>(
 impl Links {
     /// Starts one proxy per broker on these ports, in order of broker id.
     fn start(cluster: &Cluster, ports: Vec<ReservedPort>) -> Result<Self> {
-        let mut doors = BTreeMap::new();
+        let mut proxies = BTreeMap::new();
         for (broker, port) in cluster.brokers().iter().zip(ports) {
             let target = broker.peer_address().parse().context("a peer address")?;
             let open = None;
-            doors.insert(broker.id, Door { port, target, open });
+            proxies.insert(broker.id, Proxy { port, target, open });
         }
         let cuts = watch::Sender::new(Cuts::default());
-        let mut links = Self { cuts, doors };
+        let mut links = Self { cuts, proxies };
         for broker in cluster.brokers() {
             links.open(broker.id)?;
         }
@@ -102,79 +102,79 @@ impl Links {
 
     /// Makes the proxy in front of `broker` listen. Does nothing if it already does.
     pub fn open(&mut self, broker: u32) -> Result<()> {
-        let diallers: Vec<u32> = self.doors.keys().copied().collect();
-        let door = self.doors.get_mut(&broker).context("a broker of the cluster")?;
-        if door.open.is_some() {
+        let diallers: Vec<u32> = self.proxies.keys().copied().collect();
+        let proxy = self.proxies.get_mut(&broker).context("a broker of the cluster")?;
+        if proxy.open.is_some() {
             return Ok(());
         }
         let closed = CancellationToken::new();
         let mut task = JoinSet::new();
         for dialler in diallers {
-            let address = (proxies_of(dialler), door.port.get());
+            let address = (proxies_of(dialler), proxy.port.get());
             let listener = std::net::TcpListener::bind(address)
                 .with_context(|| format!("listening on {address:?} for broker {broker}"))?;
             listener.set_nonblocking(true)?;
             let listener = TcpListener::from_std(listener)?;
-            let carried = Carried {
+            let route = Route {
                 opened: (dialler, broker),
-                target: door.target,
+                target: proxy.target,
                 cuts: self.cuts.subscribe(),
             };
-            task.spawn(accept(listener, carried, closed.clone()));
+            task.spawn(accept(listener, route, closed.clone()));
         }
-        door.open = Some((closed, task));
+        proxy.open = Some((closed, task));
         Ok(())
     }
 
     /// Makes the proxy in front of `broker` refuse connections, like the port of a dead process.
     pub fn close(&mut self, broker: u32) {
-        if let Some(door) = self.doors.get_mut(&broker)
-            && let Some((closed, _)) = door.open.take()
+        if let Some(proxy) = self.proxies.get_mut(&broker)
+            && let Some((closed, _)) = proxy.open.take()
         {
             closed.cancel();
         }
     }
 
     /// Cuts the traffic in these directions.
-    pub fn cut(&self, ways: impl IntoIterator<Item = Way>) {
+    pub fn cut(&self, ways: impl IntoIterator<Item = Direction>) {
         self.cuts.send_modify(|cut| cut.ways.extend(ways));
     }
 
     /// Cuts all traffic on existing and future connections opened in these directions. Connections
     /// opened the other way still work.
-    pub fn cut_dials(&self, ways: impl IntoIterator<Item = Way>) {
+    pub fn cut_dials(&self, ways: impl IntoIterator<Item = Direction>) {
         self.cuts.send_modify(|cut| cut.dials.extend(ways));
     }
 
     /// Blocks all connections from other brokers to `broker`. It can still connect to them and to
     /// itself.
-    pub fn deafen(&self, broker: u32) {
-        let others = self.doors.keys().filter(|id| **id != broker);
+    pub fn block_inbound(&self, broker: u32) {
+        let others = self.proxies.keys().filter(|id| **id != broker);
         self.cut_dials(others.map(|id| (*id, broker)));
     }
 
     /// Heals all cuts.
-    pub fn mend(&self) {
+    pub fn heal(&self) {
         self.cuts.send_replace(Cuts::default());
     }
 }
 
 /// The route for connections that one broker opens to another.
 #[derive(Clone)]
-struct Carried {
-    opened: Way,
+struct Route {
+    opened: Direction,
     target: SocketAddr,
     cuts: watch::Receiver<Cuts>,
 }
 
-async fn accept(listener: TcpListener, carried: Carried, closed: CancellationToken) {
+async fn accept(listener: TcpListener, route: Route, closed: CancellationToken) {
     let mut connections = JoinSet::new();
     loop {
         tokio::select! {
             () = closed.cancelled() => return,
             accepted = listener.accept() => {
                 if let Ok((stream, _)) = accepted {
-                    connections.spawn(carry(stream, carried.clone()));
+                    connections.spawn(forward_connection(stream, route.clone()));
                 }
             }
             Some(_) = connections.join_next() => {}
@@ -182,16 +182,16 @@ async fn accept(listener: TcpListener, carried: Carried, closed: CancellationTok
     }
 }
 
-async fn carry(stream: TcpStream, carried: Carried) {
-    let Carried {
+async fn forward_connection(stream: TcpStream, route: Route) {
+    let Route {
         opened,
         target,
         mut cuts,
-    } = carried;
+    } = route;
     let (there, back) = (opened, (opened.1, opened.0));
     // A TCP handshake needs both directions.
-    let mended = |cuts: &Cuts| cuts.passes(opened, there) && cuts.passes(opened, back);
-    if cuts.wait_for(mended).await.is_err() || is_given_up(&stream).await {
+    let healed = |cuts: &Cuts| cuts.passes(opened, there) && cuts.passes(opened, back);
+    if cuts.wait_for(healed).await.is_err() || is_given_up(&stream).await {
         return;
     }
     let Ok(other) = TcpStream::connect(target).await else {
@@ -199,7 +199,7 @@ async fn carry(stream: TcpStream, carried: Carried) {
     };
     let (ours_in, ours_out) = stream.into_split();
     let (theirs_in, theirs_out) = other.into_split();
-    let passes = |way: Way| move |cuts: &Cuts| cuts.passes(opened, way);
+    let passes = |way: Direction| move |cuts: &Cuts| cuts.passes(opened, way);
     // When one side closes, close the other too.
     tokio::select! {
         () = pass(ours_in, theirs_out, passes(there), cuts.clone()) => {}
@@ -239,7 +239,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_cut_by_dialler_stops_both_directions_of_its_connections_and_no_others() {
+    fn dial_cut_blocks_only_that_diallers_connections() {
         let cuts = Cuts {
             ways: BTreeSet::new(),
             dials: BTreeSet::from([(1, 2)]),
@@ -251,7 +251,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_connection_that_its_dialler_gave_up_is_noticed_behind_what_it_said() {
+    async fn closed_connection_is_detected_despite_unread_data() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let mut dialler = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
         let (stream, _) = listener.accept().await.unwrap();
@@ -270,7 +270,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_cut_way_holds_bytes_back_until_it_is_mended() {
+    async fn cut_holds_bytes_until_healed() {
         let cut = watch::Sender::new(Cuts {
             ways: BTreeSet::from([(1, 2)]),
             dials: BTreeSet::new(),

@@ -102,16 +102,16 @@ pub fn stderr(output: &Output) -> String {
 /// Fails unless the program exited with `code` and its last message on standard error contains all
 /// of `words`. Earlier messages only report what it was waiting for.
 pub fn refused(output: &Output, code: i32, words: &[&str]) -> Result<()> {
-    let said = stderr(output);
+    let errors = stderr(output);
     ensure!(
         output.status.code() == Some(code),
-        "it ended with {}, not {code}: {said}",
+        "it ended with {}, not {code}: {errors}",
         output.status
     );
-    let line = said
+    let line = errors
         .lines()
         .rfind(|line| line.starts_with("tidelog: "))
-        .with_context(|| format!("no line says why: {said}"))?;
+        .with_context(|| format!("no line says why: {errors}"))?;
     for word in words {
         ensure!(line.contains(word), "{line:?} does not say {word:?}");
     }

@@ -76,11 +76,11 @@ pub fn verify(data_dir: &Path) -> Result<()> {
 /// Fails unless all replicas of each partition are byte-identical. Returns the number of batches
 /// compared.
 pub fn compare(data_dirs: &[&Path]) -> Result<usize> {
-    compare_but(data_dirs, None)
+    compare_except(data_dirs, None)
 }
 
 /// Like `compare`, but skips the topic `compacted`, because each broker compacts independently.
-pub fn compare_but(data_dirs: &[&Path], compacted: Option<TopicId>) -> Result<usize> {
+pub fn compare_except(data_dirs: &[&Path], compacted: Option<TopicId>) -> Result<usize> {
     let compacted = compacted.map(|topic| topic.to_string());
     let dump = |dir: &&Path| {
         let mut replicas = dump(dir)?;

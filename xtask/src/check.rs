@@ -4,18 +4,18 @@ use anyhow::Result;
 
 use crate::prerequisites;
 use crate::run::cargo;
-use crate::{circles, layering, messages, numbers, places, prose, sizes};
+use crate::{cycles, layering, messages, numbers, places, prose, sizes};
 
 /// Runs every check, the quick ones first.
 pub(crate) fn check() -> Result<()> {
     step("format", || cargo(&["fmt", "--all", "--check"], &[]))?;
     step("layering", layering::check)?;
-    step("circles of imports", circles::check)?;
+    step("import cycles", cycles::check)?;
     step("file sizes", sizes::check)?;
-    sizes::tell()?;
+    sizes::report()?;
     step("comments and pages", prose::check)?;
-    step("places that pages name", places::check)?;
-    step("sentences that clients are told", messages::check)?;
+    step("paths in pages", places::check)?;
+    step("error messages for clients", messages::check)?;
     step("numbers of rules and invariants", numbers::check)?;
     if prerequisites::runs("cargo-deny") {
         step("dependencies", || {

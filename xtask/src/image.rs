@@ -11,7 +11,7 @@ use anyhow::{Context, Result, bail};
 use clap::Args;
 
 use crate::prerequisites;
-use crate::run::{Built, Profile, run};
+use crate::run::{Binaries, Profile, run};
 
 #[derive(Args)]
 pub(crate) struct ImageArgs {
@@ -32,25 +32,25 @@ const CHANGES: &[&str] = &[
 ];
 
 pub(crate) fn image(args: &ImageArgs) -> Result<()> {
-    if !engine_answers() {
+    if !has_engine() {
         bail!(
             "no Docker engine answers: install one (on Debian: sudo apt-get install -y docker.io docker-compose), or start it"
         );
     }
     prerequisites::for_build()?;
-    let built = Built::product(Profile::Shipped)?;
+    let built = Binaries::product(Profile::Shipped)?;
     make(&built, &args.tag)
 }
 
 /// True if a Docker engine is available to build and run images.
-pub(crate) fn engine_answers() -> bool {
+pub(crate) fn has_engine() -> bool {
     let mut info = Command::new("docker");
     info.arg("info").stdout(Stdio::null()).stderr(Stdio::null());
     info.status().is_ok_and(|status| status.success())
 }
 
 /// Builds an image from the built program.
-pub(crate) fn make(built: &Built, tag: &str) -> Result<()> {
+pub(crate) fn make(built: &Binaries, tag: &str) -> Result<()> {
     prerequisites::for_image()?;
     let rootfs = std::env::temp_dir().join(format!("tidelog-image-{}", std::process::id()));
     let result = assemble(&rootfs, &built.binary("tidelog")?, tag);
@@ -193,7 +193,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_suite_itself_is_a_base() {
+    fn mirror_is_main_component_of_exact_suite() {
         let targets = "nodistro main https://deb.example.org/node_20.x/\nbookworm-updates main http://b/\n\
                        bookworm contrib http://c/\nbookworm main http://d/debian/\n";
         assert_eq!(

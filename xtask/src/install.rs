@@ -6,7 +6,7 @@ use anyhow::{Context, Result};
 use clap::Args;
 
 use crate::prerequisites;
-use crate::run::{Built, Profile, absolute};
+use crate::run::{Binaries, Profile, absolute};
 
 #[derive(Args)]
 pub(crate) struct InstallArgs {
@@ -17,7 +17,7 @@ pub(crate) struct InstallArgs {
 
 pub(crate) fn install(args: &InstallArgs) -> Result<()> {
     prerequisites::for_build()?;
-    let built = Built::product(Profile::Release)?;
+    let built = Binaries::product(Profile::Release)?;
     let folder = match &args.to {
         Some(folder) => folder.clone(),
         None => cargo_home()?.join("bin"),

@@ -291,7 +291,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_impure_is_named_wherever_it_stands() {
+    fn impure_dependency_is_reported_at_any_depth() {
         let tree = "tidelog-log v0.1.0 (/somewhere) \nbytes v1.12.2 std\nrand v0.10.0 std (*)";
         let named = impurities("tidelog-log", tree);
         assert_eq!(
@@ -301,7 +301,7 @@ mod tests {
     }
 
     #[test]
-    fn a_web_server_among_the_clients_dependencies_is_named() {
+    fn web_server_in_client_dependencies_is_reported() {
         let tree = "tidelog-client v0.1.0 (/somewhere) \nhyper v1.12.0 client,default,http1,http2\nhyper v1.12.0 client,server (*)";
         assert!(client_burdens("tonic v0.14.9 channel,codegen\nhyper v1.12.0 client,http2").is_empty());
         assert_eq!(client_burdens(tree).len(), 1);
@@ -312,7 +312,7 @@ mod tests {
     }
 
     #[test]
-    fn every_pure_crate_has_the_settings_of_pure_crates() {
+    fn every_pure_crate_has_pure_settings() {
         let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
         assert_eq!(
             without_pure_settings(&root).expect("settings"),

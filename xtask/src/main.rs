@@ -4,7 +4,7 @@
 //! the tools that the rest needs.
 
 mod check;
-mod circles;
+mod cycles;
 mod image;
 mod install;
 mod layering;

@@ -8,7 +8,7 @@ use anyhow::{Context, Result, bail};
 use crate::sizes::sources;
 
 /// Folders whose strings may reach clients.
-const SPOKEN_TO_CLIENTS: &[&str] = &[
+const CLIENT_FACING: &[&str] = &[
     "crates/client/src",
     "crates/broker/src/grpc",
     "crates/broker/src/group",
@@ -24,7 +24,7 @@ const SPOKEN_TO_CLIENTS: &[&str] = &[
 pub(crate) fn check() -> Result<()> {
     let mut wrong = Vec::new();
     for path in sources()? {
-        if !SPOKEN_TO_CLIENTS.iter().any(|folder| path.starts_with(folder)) || is_test(&path) {
+        if !CLIENT_FACING.iter().any(|folder| path.starts_with(folder)) || is_test(&path) {
             continue;
         }
         let text = std::fs::read_to_string(&path).with_context(|| format!("reading {}", path.display()))?;
@@ -73,7 +73,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn flags_and_commands_are_found_in_code_and_not_in_comments() {
+    fn flags_and_commands_are_found_outside_comments() {
         for line in [
             r#"format!("no broker answers; check --bootstrap")"#,
             r#""create it (tidelog topic create)","#,

@@ -75,14 +75,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_name_and_a_comment_hold_their_numbers() {
+    fn numbers_are_found_in_names_and_comments() {
         let found: Vec<String> = words("fn r7_a_replica_joins() {} // M29, not r70x").collect();
         assert!(found.contains(&"R7".to_owned()) && found.contains(&"M29".to_owned()));
         assert!(!found.contains(&"R70X".to_owned()));
     }
 
     #[test]
-    fn tests_beside_code_are_tests() {
+    fn inline_test_module_counts_as_tests() {
         let (code, tests) = split(
             Path::new("crates/a/src/b.rs"),
             "code R1\n#[cfg(test)]\nmod tests { r2 }",

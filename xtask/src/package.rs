@@ -8,7 +8,7 @@ use anyhow::{Context, Result, ensure};
 use clap::Args;
 
 use crate::prerequisites;
-use crate::run::{Built, Profile, absolute, build_folder, output_of, run};
+use crate::run::{Binaries, Profile, absolute, build_folder, output_of, run};
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 /// Files that both packages contain besides the program, with their paths in the `.deb`.
@@ -31,7 +31,7 @@ pub(crate) fn package(args: &PackageArgs) -> Result<()> {
         "dpkg-deb is missing: make packages on Debian or Ubuntu, or install dpkg"
     );
     prerequisites::for_build()?;
-    let built = Built::product(Profile::Shipped)?;
+    let built = Binaries::product(Profile::Shipped)?;
     let folder = args.to.clone().unwrap_or_else(|| build_folder().join("packages"));
     for package in make(&built, &folder)? {
         println!("{}", package.display());
@@ -40,7 +40,7 @@ pub(crate) fn package(args: &PackageArgs) -> Result<()> {
 }
 
 /// Packages the built program, and returns the two package files.
-pub(crate) fn make(built: &Built, folder: &Path) -> Result<[PathBuf; 2]> {
+pub(crate) fn make(built: &Binaries, folder: &Path) -> Result<[PathBuf; 2]> {
     fs::create_dir_all(folder).with_context(|| format!("making {}", folder.display()))?;
     let work = built.folder();
     let program = work.join("tidelog.stripped");

@@ -68,7 +68,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn places_are_found_by_the_end_of_their_path() {
+    fn paths_are_matched_by_suffix() {
         let files = [
             "crates/broker/src/grpc/log.rs",
             "crates/broker/src/grpc/log/decode.rs",

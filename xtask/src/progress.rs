@@ -57,7 +57,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_status_counts_the_parts_of_rocksdb_while_there_are_any() {
+    fn status_counts_rocksdb_parts_if_present() {
         let elapsed = Duration::from_secs(65);
         assert_eq!(status(elapsed, &[]).trim(), "Building for 1:05");
         let files = ["part-0.cc", "part-1.cc", "5f-part-0.o"].map(str::to_owned);

@@ -23,7 +23,7 @@ const HELP: &[&str] = &[
 
 /// Fails with every line that is too long or has a banned phrase, and every doc that is too short.
 pub(crate) fn check() -> Result<()> {
-    let says_enough = |path: &Path| !HELP.iter().any(|help| path.starts_with(help));
+    let needs_full_docs = |path: &Path| !HELP.iter().any(|help| path.starts_with(help));
     let mut wrong = Vec::new();
     for path in sources()? {
         let text = read(&path)?;
@@ -32,7 +32,7 @@ pub(crate) fn check() -> Result<()> {
             text.lines().map(|line| comment(line).unwrap_or_default()),
         ));
         complaints.extend(openings_and_types(&text));
-        if says_enough(&path) {
+        if needs_full_docs(&path) {
             complaints.extend(short_docs(&text));
         }
         wrong.extend(complaints.into_iter().map(|(line, what)| at(&path, line, &what)));
@@ -156,7 +156,7 @@ mod tests {
     }
 
     #[test]
-    fn a_long_comment_is_one_and_long_code_is_none() {
+    fn long_comment_is_flagged_but_not_code() {
         let words = "word ".repeat(25);
         let link = "x".repeat(120);
         let text = format!(
@@ -166,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn a_comment_is_as_wide_as_its_line() {
+    fn comment_width_includes_indentation() {
         let hundred = format!("    // {}", "ab ".repeat(31));
         assert_eq!(hundred.trim_end().chars().count(), 99);
         assert!(long_comments(hundred.trim_end()).is_empty());
@@ -174,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn a_table_a_heading_code_and_a_link_of_a_page_may_be_long() {
+    fn tables_headings_code_and_links_may_be_long() {
         let words = "word ".repeat(25);
         let link = format!("- [a]({})", "x".repeat(120));
         let page = format!("# {words}\n| {words} |\n```text\n{words}\n```\n{words}\n- {words}\n{link}");
@@ -182,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn prose_that_hides_who_acts_is_refused() {
+    fn banned_phrases_are_flagged() {
         let page = "The client waits.\nWhoever waits is told.\nIt tells what became of it.";
         assert_eq!(numbers(&hidden_agents(page.lines())), [2, 2, 3]);
     }
@@ -194,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn a_doc_of_two_words_is_short() {
+    fn two_word_doc_is_flagged() {
         let text = "/// Which.\na: u8,\n    /// Its name.\n    b: u8,\n/// Which of the\n/// two.\nc: u8,\n// No doc.\n";
         assert_eq!(numbers(&short_docs(text)), [1, 3]);
     }

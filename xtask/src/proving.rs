@@ -8,7 +8,7 @@ use anyhow::Result;
 use clap::Args;
 
 use crate::prerequisites;
-use crate::run::{Built, absolute, run};
+use crate::run::{Binaries, absolute, run};
 
 /// The seeds that a plain `cargo xtask sim` runs, as CI does.
 const SEEDS: &str = "0..1000";
@@ -109,7 +109,7 @@ pub(crate) fn nightly(args: &NightlyArgs) -> Result<()> {
 pub(crate) fn torture(args: &TortureArgs) -> Result<()> {
     prerequisites::for_build()?;
     prerequisites::for_tests()?;
-    let built = Built::for_tests()?;
+    let built = Binaries::for_tests()?;
     let mut torture = built.harness("torture")?;
     torture.args(["--minutes", &args.minutes]).args(&args.rest);
     run(torture, "the torture")
@@ -120,7 +120,7 @@ pub(crate) fn judges(args: &JudgesArgs) -> Result<()> {
     prerequisites::for_build()?;
     prerequisites::for_tests()?;
     prerequisites::for_judges()?;
-    let built = Built::for_tests()?;
+    let built = Binaries::for_tests()?;
     let mut judges = built.harness("judges")?;
     judges.args(&args.rest);
     run(judges, "the judges")
@@ -129,7 +129,7 @@ pub(crate) fn judges(args: &JudgesArgs) -> Result<()> {
 /// `cargo xtask upgrade`.
 pub(crate) fn upgrade(args: &UpgradeArgs) -> Result<()> {
     prerequisites::for_build()?;
-    let built = Built::for_tests()?;
+    let built = Binaries::for_tests()?;
     let mut upgrade = built.harness("upgrade")?;
     upgrade.arg("--from").arg(&args.from).args(&args.rest);
     run(upgrade, "the upgrade")
@@ -142,7 +142,7 @@ fn simulate(with_mutants: bool, words: &[&str]) -> Result<()> {
     if with_mutants {
         build.extend(["--features", "mutants"]);
     }
-    let built = Built::build_programs(&build)?;
+    let built = Binaries::build_programs(&build)?;
     let mut simulation = Command::new(built.binary("tidelog-sim")?);
     simulation.args(words);
     run(simulation, "the simulation")

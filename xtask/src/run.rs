@@ -90,7 +90,7 @@ pub(crate) fn absolute(path: &str) -> std::io::Result<PathBuf> {
 pub(crate) fn demo(args: &DemoArgs) -> Result<()> {
     prerequisites::for_build()?;
     Profile::Release.announce();
-    let built = Built::build_programs(&FOR_DEMO)?;
+    let built = Binaries::build_programs(&FOR_DEMO)?;
     eprintln!("demo: {} s of load, a minute in all", args.seconds);
     let seconds = args.seconds.to_string();
     let mut demo = built.harness("demo")?;
@@ -111,7 +111,7 @@ pub(crate) fn measure(args: &MeasureArgs) -> Result<()> {
     if ["kafka", "librdkafka", "kills"].contains(&args.what.as_str()) {
         prerequisites::for_judges()?;
     }
-    let built = Built::measured_by("measure")?;
+    let built = Binaries::measured_by("measure")?;
     let mut measure = built.harness("measure")?;
     measure.arg(&args.what).args(&args.rest);
     run(measure, "the measurement")
@@ -120,7 +120,7 @@ pub(crate) fn measure(args: &MeasureArgs) -> Result<()> {
 /// `cargo xtask full-year`.
 pub(crate) fn full_year(args: &FullYearArgs) -> Result<()> {
     prerequisites::for_build()?;
-    let built = Built::for_tests()?;
+    let built = Binaries::for_tests()?;
     let mut year = built.harness("full-year")?;
     year.arg(&args.file).args(&args.rest);
     run(year, "the full-year run")
@@ -159,11 +159,11 @@ impl Profile {
 
 /// Private copies of the built programs. Another checkout may overwrite a shared build folder while
 /// they run.
-pub(crate) struct Built {
+pub(crate) struct Binaries {
     folder: PathBuf,
 }
 
-impl Built {
+impl Binaries {
     /// Builds the product and the whole harness, for tests.
     pub(crate) fn for_tests() -> Result<Self> {
         Profile::Dev.announce();
@@ -259,7 +259,7 @@ impl Built {
     }
 }
 
-impl Drop for Built {
+impl Drop for Binaries {
     fn drop(&mut self) {
         // Leftovers are in the temporary folder, which the system cleans up.
         let _ = std::fs::remove_dir_all(&self.folder);

@@ -28,7 +28,7 @@ pub(crate) fn check() -> Result<()> {
 }
 
 /// Crate groups in the line count report: the drivers, and the pure crates that hold their rules.
-const TOLD: [(&str, &[&str]); 4] = [
+const GROUPS: [(&str, &[&str]); 4] = [
     ("sim", &["sim"]),
     ("broker", &["broker"]),
     ("client", &["client"]),
@@ -40,10 +40,10 @@ const TOLD: [(&str, &[&str]); 4] = [
 
 /// Prints the lines of Rust, including tests, in the simulation, the drivers and the pure crates.
 /// Rules should move from the first three groups to the last.
-pub(crate) fn tell() -> Result<()> {
+pub(crate) fn report() -> Result<()> {
     let sources = sources()?;
-    let mut told = Vec::new();
-    for (name, crates) in TOLD {
+    let mut counts = Vec::new();
+    for (name, crates) in GROUPS {
         let mut lines = 0;
         for path in &sources {
             if crates
@@ -53,9 +53,9 @@ pub(crate) fn tell() -> Result<()> {
                 lines += count_lines(path)?;
             }
         }
-        told.push(format!("{name} {lines}"));
+        counts.push(format!("{name} {lines}"));
     }
-    println!("lines: {}", told.join(", "));
+    println!("lines: {}", counts.join(", "));
     Ok(())
 }
 

@@ -8,7 +8,7 @@ use anyhow::{Context, Result};
 use clap::Args;
 use serde_json::Value;
 
-use crate::run::{Built, cargo, output_of, run};
+use crate::run::{Binaries, cargo, output_of, run};
 use crate::{image, package, prerequisites};
 
 /// The image of the program under test.
@@ -85,7 +85,7 @@ pub(crate) fn test(args: &TestArgs) -> Result<()> {
         Runner::CargoTest
     };
 
-    let built = Built::for_tests_with_examples()?;
+    let built = Binaries::for_tests_with_examples()?;
     let mut tests = runner.command();
     match &reached {
         Some(crates) => tests.args(crates.iter().flat_map(|name| ["--package", name])),
@@ -99,7 +99,7 @@ pub(crate) fn test(args: &TestArgs) -> Result<()> {
         .args(&args.rest)
         .env("TIDELOG_BIN", built.binary("tidelog")?)
         .env("TIDELOG_EXAMPLES", built.folder());
-    if image::engine_answers() {
+    if image::has_engine() {
         image::make(&built, TEST_IMAGE)?;
         tests.env("TIDELOG_IMAGE", TEST_IMAGE);
         image::make_base(BASE_IMAGE)?;
@@ -260,7 +260,7 @@ mod tests {
     }
 
     #[test]
-    fn a_change_reaches_what_depends_on_its_crate() {
+    fn change_reaches_dependent_crates() {
         assert_eq!(
             reached_from(&["crates/group/src/lib.rs"]),
             [PROGRAM, "tidelog-group", STARTS_THE_PROGRAM]
@@ -274,7 +274,7 @@ mod tests {
     }
 
     #[test]
-    fn a_change_of_the_workspace_reaches_everything() {
+    fn workspace_change_reaches_everything() {
         assert_eq!(reached_from(&["Cargo.lock"]).len(), workspace().len());
     }
 }

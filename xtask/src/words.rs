@@ -11,7 +11,9 @@ const REFUSED_TYPES: &str = "Begun Broken Brought Built Done Driven Ears Forgott
     Kept Known Left Made Office Said Seen Sent Shown Spoken Taken Told Untold What Who Why";
 
 /// Type names that end like a participle but are ordinary nouns.
-const NOUNS: &[&str] = &["Encoding", "Feed", "Reading", "Seed", "Setting", "Shared"];
+const NOUNS: &[&str] = &[
+    "Encoding", "Feed", "Framing", "Need", "Reading", "Seed", "Setting", "Shared",
+];
 
 /// Returns the refused words in a line of prose. Code in backticks is ignored.
 pub(crate) fn refused_words(line: &str) -> Vec<&'static str> {

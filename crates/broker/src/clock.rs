@@ -10,12 +10,12 @@ use tidelog_metadata::since_boot;
 
 /// A broker's wall clock. Clones share the same state.
 #[derive(Debug, Clone, Default)]
-pub struct WallClock(Arc<Shared>);
+pub struct WallClock(Arc<ClockState>);
 
 /// The cluster time advances with the time since boot, which keeps running while the machine is
 /// suspended.
 #[derive(Debug, Default)]
-struct Shared {
+struct ClockState {
     cluster: Mutex<ClusterClock>,
     /// True if the clock skew has already been logged as an error.
     is_off: AtomicBool,
@@ -30,7 +30,7 @@ impl WallClock {
             ms: machine_ms(),
             is_alone: false,
         };
-        clock.told(time, since_boot());
+        clock.set_cluster_time(time, since_boot());
         clock
     }
 
@@ -64,9 +64,9 @@ impl WallClock {
 
     /// Records the cluster time from a heartbeat response of the metadata leader. `sent` is when
     /// the heartbeat was sent, as time since boot.
-    pub(crate) fn told(&self, time: ClusterTime, sent: Duration) {
+    pub(crate) fn set_cluster_time(&self, time: ClusterTime, sent: Duration) {
         let now = since_boot();
-        self.0.cluster.lock().told(time, sent, now);
+        self.0.cluster.lock().reported(time, sent, now);
         let skew_ms = self.skew_ms();
         let is_off = skew_ms.unsigned_abs() > MAX_SKEW_MS.unsigned_abs();
         if is_off && !self.0.is_off.swap(true, Ordering::Relaxed) {

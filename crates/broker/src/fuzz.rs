@@ -129,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn no_bytes_make_a_decoder_panic() {
+    fn decoders_never_panic() {
         let fixtures = [
             include_str!("group/fixtures/offsets-v1.txt"),
             include_str!("group/fixtures/offsets-v1-classic.txt"),

@@ -11,7 +11,7 @@ use crate::config::{Config, ConnectionLimits};
 use crate::net::admission::Caps;
 
 /// Minimum open file limit per broker.
-const LEAST: u64 = 320;
+const MIN_FILES: u64 = 320;
 /// Default maximum number of client connections.
 const MAX_CLIENTS: u64 = 10_000;
 /// Memory cost of an idle connection, in bytes. Connections may use a quarter of the memory budget.
@@ -63,7 +63,7 @@ impl OpenFiles {
     pub(crate) fn of_this_process(config: &Config) -> Result<Self, TooFewOpenFiles> {
         let has = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
         let brokers = u64::from(config.brokers_in_process);
-        let needs = LEAST * brokers;
+        let needs = MIN_FILES * brokers;
         if has < needs {
             return Err(TooFewOpenFiles { has, needs });
         }
@@ -72,7 +72,7 @@ impl OpenFiles {
     }
 
     fn divide(files: u64, limits: ConnectionLimits, memory_budget_bytes: u64) -> Self {
-        let part = |of: u64, least: u64, most: u64| (files / of).clamp(least, most);
+        let part = |of: u64, min: u64, max: u64| (files / of).clamp(min, max);
         let store = part(4, 64, MAX_OPEN_FILES.into());
         // Two for each other broker of the largest cluster, plus a margin.
         let peers = part(16, 16, 2_048);
@@ -86,14 +86,14 @@ impl OpenFiles {
             u64::from,
         );
         let clients = wanted.min(left);
-        let half = |all: u64, most: u64| (all / 2).min(most) as usize;
+        let half = |all: u64, max: u64| (all / 2).min(max) as usize;
         Self {
             store: store as u32,
             clients: Caps {
                 all: clients as usize,
                 per_address: limits
                     .per_address
-                    .map_or_else(|| half(clients, 1_000), |most| most as usize),
+                    .map_or_else(|| half(clients, 1_000), |max| max as usize),
                 waiting: half(clients, 1_024),
             },
             peers: Caps {
@@ -121,8 +121,8 @@ mod tests {
     }
 
     #[test]
-    fn connections_get_what_the_databases_leave() {
-        for files in [LEAST, 341, 512, 1_024, 4_096, 20_000, 1 << 20, u64::MAX] {
+    fn connections_get_files_left_by_databases() {
+        for files in [MIN_FILES, 341, 512, 1_024, 4_096, 20_000, 1 << 20, u64::MAX] {
             let shares = divided(files);
             let connections = shares.clients.all + shares.peers.all + shares.http.all;
             assert!(
@@ -140,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn the_configuration_is_followed_as_far_as_files_go() {
+    fn configured_limits_are_capped_by_file_limit() {
         let limits = ConnectionLimits {
             all: Some(15_000),
             per_address: Some(15_000),
@@ -151,10 +151,10 @@ mod tests {
     }
 
     #[test]
-    fn who_has_too_few_is_told_what_to_do() {
+    fn too_low_limit_error_explains_fix() {
         let error = TooFewOpenFiles {
             has: 256,
-            needs: LEAST,
+            needs: MIN_FILES,
         }
         .to_string();
         for part in [

@@ -27,7 +27,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ticks_of_a_short_period_meet_those_of_a_long_one() {
+    fn short_period_ticks_align_with_long_period() {
         let (short, long) = (Duration::from_millis(250), Duration::from_secs(1));
         for ns in [0, 1, 249_999_999, 250_000_000, 1_766_000_000_777_123_456] {
             let now = Duration::from_nanos(ns);

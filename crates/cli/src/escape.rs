@@ -48,7 +48,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_escape_is_refused() {
+    fn invalid_escape_is_refused() {
         for bad in [r"\q", r"\", r"\x1", r"\xzz"] {
             assert!(unescape(bad).is_err(), "{bad}");
         }

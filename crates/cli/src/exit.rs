@@ -73,13 +73,13 @@ pub(crate) fn report(error: &anyhow::Error) -> Exit {
     let exit = classify(error);
     let message = in_flags(&one_line(&chain(error)));
     if exit != Exit::Ok && !message.is_empty() {
-        crate::tell!("tidelog: {}", Printable(&message));
+        crate::report!("tidelog: {}", Printable(&message));
     }
     exit
 }
 
 /// Returns the exit code and the message for an error.
-pub(crate) fn told(error: &anyhow::Error) -> (Exit, String) {
+pub(crate) fn describe(error: &anyhow::Error) -> (Exit, String) {
     (classify(error), one_line(&chain(error)))
 }
 
@@ -191,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn what_the_cluster_says_has_a_code() {
+    fn client_errors_map_to_exit_codes() {
         let exit = |kind| classify(&tidelog_client::Error::new(kind, "x").into());
         assert_eq!(exit(ErrorKind::Unreachable), Exit::Unreachable);
         assert_eq!(
@@ -204,7 +204,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cause_is_told_once() {
+    fn repeated_cause_is_printed_once() {
         let error = anyhow::anyhow!("no room").context("writing: no room; make some");
         assert_eq!(chain(&error), "writing: no room; make some");
         let error = anyhow::anyhow!("no room").context("writing");
@@ -212,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn options_of_the_library_are_flags_here() {
+    fn library_options_are_rewritten_as_flags() {
         assert_eq!(
             in_flags("it exceeds max_request_size = 5: raise max_request_size"),
             "it exceeds --max-request-size = 5: raise --max-request-size"

@@ -8,7 +8,7 @@ use std::time::Duration;
 use crate::{exit, stderr};
 
 /// Time that a process with a hanging disk may take to exit.
-const LAST_WORDS: Duration = Duration::from_secs(2);
+const EXIT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Reports panics through [`stderr`]. The default hook would block if standard error is not being
 /// read.
@@ -37,9 +37,9 @@ pub(crate) fn on_panic() {
 /// takes too long, the process is aborted.
 pub(crate) fn end_at_once(error: &anyhow::Error) -> ! {
     let exit = exit::report(error);
-    stderr::flush(stderr::AT_THE_END);
+    stderr::flush(stderr::EXIT_FLUSH_TIMEOUT);
     std::thread::spawn(|| {
-        std::thread::sleep(LAST_WORDS);
+        std::thread::sleep(EXIT_TIMEOUT);
         std::process::abort();
     });
     std::process::exit(exit as i32)
@@ -53,8 +53,8 @@ fn report(panic: &PanicHookInfo<'_>) {
         BacktraceStatus::Captured => format!("\n{backtrace}"),
         _ => String::new(),
     };
-    crate::tell!("thread '{name}' {panic}{trace}");
-    stderr::flush(stderr::AT_THE_END);
+    crate::report!("thread '{name}' {panic}{trace}");
+    stderr::flush(stderr::EXIT_FLUSH_TIMEOUT);
 }
 
 #[cfg(test)]
@@ -81,28 +81,28 @@ mod tests {
     }
 
     #[test]
-    fn a_panic_on_any_thread_ends_the_process_and_says_why() {
+    fn panic_on_any_thread_aborts_with_message() {
         if std::env::var_os(PANIC).is_some() {
             return panic();
         }
-        let output = panicking("a_panic_on_any_thread_ends_the_process_and_says_why")
+        let output = panicking("panic_on_any_thread_aborts_with_message")
             .output()
             .unwrap();
-        let told = String::from_utf8_lossy(&output.stderr);
-        assert_eq!(output.status.signal(), Some(SIGABRT), "{told}");
+        let stderr_text = String::from_utf8_lossy(&output.stderr);
+        assert_eq!(output.status.signal(), Some(SIGABRT), "{stderr_text}");
         assert!(
-            told.contains("an invariant broke") && told.contains("fail_stop.rs"),
-            "{told}"
+            stderr_text.contains("an invariant broke") && stderr_text.contains("fail_stop.rs"),
+            "{stderr_text}"
         );
     }
 
     #[test]
-    fn a_panic_ends_the_process_although_nobody_reads_why() {
+    fn panic_aborts_even_if_stderr_blocks() {
         if std::env::var_os(PANIC).is_some() {
             return panic();
         }
         let (reader, stderr) = full_pipe();
-        let mut child = panicking("a_panic_ends_the_process_although_nobody_reads_why")
+        let mut child = panicking("panic_aborts_even_if_stderr_blocks")
             .stderr(stderr)
             .spawn()
             .unwrap();

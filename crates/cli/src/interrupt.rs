@@ -11,7 +11,7 @@ use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
 use crate::exit::{Exit, Failure};
-use crate::{stderr, tell};
+use crate::{report, stderr};
 
 /// Time that a command may take to end after the first signal.
 const GRACE: Duration = Duration::from_secs(5);
@@ -58,9 +58,9 @@ fn listen_for(grace: Option<Duration>) -> Result<CancellationToken> {
             }
         };
         tokio::select! {
-            () = insisted(&mut signals) => {}
+            () = second_signal(&mut signals) => {}
             () = too_long => {
-                tell!("tidelog: not done {} s after the signal: ended all the same", GRACE.as_secs());
+                report!("tidelog: not done {} s after the signal: ended all the same", GRACE.as_secs());
             }
         }
         stderr::flush(AT_ONCE);
@@ -70,13 +70,13 @@ fn listen_for(grace: Option<Duration>) -> Result<CancellationToken> {
 }
 
 /// Waits for a second signal, other than SIGHUP.
-async fn insisted(signals: &mut mpsc::Receiver<SignalKind>) {
+async fn second_signal(signals: &mut mpsc::Receiver<SignalKind>) {
     while signals.recv().await == Some(SignalKind::hangup()) {}
 }
 
 /// Returns a channel that receives every termination signal.
 fn signals() -> Result<mpsc::Receiver<SignalKind>> {
-    let (heard, signals) = mpsc::channel(1);
+    let (sender, signals) = mpsc::channel(1);
     let hangup = (!ignores_hangup()).then_some((SignalKind::hangup(), "SIGHUP"));
     let ends = [
         (SignalKind::interrupt(), "SIGINT"),
@@ -84,8 +84,10 @@ fn signals() -> Result<mpsc::Receiver<SignalKind>> {
     ];
     for (kind, name) in ends.into_iter().chain(hangup) {
         let mut signal = signal(kind).with_context(|| format!("listening for {name}"))?;
-        let heard = heard.clone();
-        tokio::spawn(async move { while signal.recv().await.is_some() && heard.send(kind).await.is_ok() {} });
+        let sender = sender.clone();
+        tokio::spawn(
+            async move { while signal.recv().await.is_some() && sender.send(kind).await.is_ok() {} },
+        );
     }
     Ok(signals)
 }

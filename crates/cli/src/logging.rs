@@ -22,19 +22,19 @@ use tracing_subscriber::util::SubscriberInitExt;
 
 use crate::exit::Failure;
 use crate::stderr::{self, Stderr};
-use limit::{LeftOut, Limit};
+use limit::{Limit, SuppressedLines};
 
 /// The default log filter for commands.
-const OF_A_COMMAND: &str = "warn";
+const COMMAND_FILTER: &str = "warn";
 /// The environment variable that holds the log filter.
 const VARIABLE: &str = "TIDELOG_LOG";
 
 /// Targets that are silenced unless the filter names them. openraft logs an unreachable peer ten
 /// times a second, and the broker already logs that once.
-const UNLESS_NAMED: &str = "openraft=off";
+const SILENCED_BY_DEFAULT: &str = "openraft=off";
 
 /// Bare words that are valid in a filter as targets. They enable all lines of that crate.
-const PARTS: [&str; 5] = ["axum", "hyper", "openraft", "tonic", "tower"];
+const KNOWN_TARGETS: [&str; 5] = ["axum", "hyper", "openraft", "tonic", "tower"];
 
 /// Parses a broker's configured log filter.
 pub(crate) fn filter(text: &str) -> Result<EnvFilter> {
@@ -47,7 +47,7 @@ pub(crate) fn filter(text: &str) -> Result<EnvFilter> {
     // The library would treat a misspelt level as a target, and then log nothing else.
     let misspelt = parts.iter().find(|part| {
         let is_word = part.bytes().all(|byte| byte.is_ascii_alphabetic());
-        is_word && !part.is_empty() && !PARTS.contains(part) && part.parse::<LevelFilter>().is_err()
+        is_word && !part.is_empty() && !KNOWN_TARGETS.contains(part) && part.parse::<LevelFilter>().is_err()
     });
     if let Some(word) = misspelt {
         return Err(refused(&format!(
@@ -55,7 +55,7 @@ pub(crate) fn filter(text: &str) -> Result<EnvFilter> {
         ))
         .into());
     }
-    let whole = format!("{UNLESS_NAMED},{}", parts.join(","));
+    let whole = format!("{SILENCED_BY_DEFAULT},{}", parts.join(","));
     Ok(EnvFilter::try_new(whole).map_err(|error| refused(&error))?)
 }
 
@@ -69,12 +69,12 @@ pub(crate) fn start(text: &str) -> Result<()> {
     let builder = builder(filter).with_target(with_target);
     let started = if io::stderr().is_terminal() {
         stderr::set_notice(text_notice);
-        let limit = Limit::new(|left_out| stderr::emit(text_line(&left_out_line(left_out))));
+        let limit = Limit::new(|suppressed| stderr::emit(text_line(&suppressed_line(suppressed))));
         builder.with_ansi(true).finish().with(limit).try_init()
     } else {
         stderr::set_notice(json_notice);
-        let limit = Limit::new(|left_out| {
-            stderr::emit(json_line(&left_out_line(left_out), left_out.lines));
+        let limit = Limit::new(|suppressed| {
+            stderr::emit(json_line(&suppressed_line(suppressed), suppressed.lines));
         });
         let builder = builder.json().flatten_event(true).with_current_span(false);
         builder.with_span_list(false).finish().with(limit).try_init()
@@ -84,7 +84,7 @@ pub(crate) fn start(text: &str) -> Result<()> {
 
 /// Starts a command's logging: warnings only, unless the environment sets another filter.
 pub(crate) fn start_command() -> Result<()> {
-    let filter = std::env::var(VARIABLE).unwrap_or_else(|_| OF_A_COMMAND.to_owned());
+    let filter = std::env::var(VARIABLE).unwrap_or_else(|_| COMMAND_FILTER.to_owned());
     let filter = EnvFilter::try_new(&filter).map_err(|error| {
         Failure::usage(format!(
             "{VARIABLE}={filter:?} is no filter: {error}; write e.g. warn,tidelog_client=debug"
@@ -114,8 +114,8 @@ fn lost_lines(lost: u64) -> String {
     format!("{lost} line(s) of the log are lost here: standard error did not take them")
 }
 
-fn left_out_line(left_out: &LeftOut) -> String {
-    let LeftOut { lines, message } = left_out;
+fn suppressed_line(suppressed: &SuppressedLines) -> String {
+    let SuppressedLines { lines, message } = suppressed;
     format!("{lines} more line(s) like this one are left out: {message}")
 }
 
@@ -157,8 +157,8 @@ where
         mut writer: Writer<'_>,
         event: &Event<'_>,
     ) -> fmt::Result {
-        let mut said = Said::default();
-        event.record(&mut said);
+        let mut event_text = EventText::default();
+        event.record(&mut event_text);
         let level = match *event.metadata().level() {
             Level::ERROR => "error",
             Level::WARN => "warning",
@@ -166,18 +166,18 @@ where
             Level::DEBUG => "debug",
             Level::TRACE => "trace",
         };
-        writeln!(writer, "{}", said.line(level))
+        writeln!(writer, "{}", event_text.line(level))
     }
 }
 
 /// The message and fields of an event.
 #[derive(Default)]
-struct Said {
+struct EventText {
     message: String,
     fields: String,
 }
 
-impl Said {
+impl EventText {
     fn line(&self, level: &str) -> String {
         let line = match self.fields.as_str() {
             "" => format!("tidelog: {level}: {}", self.message),
@@ -188,7 +188,7 @@ impl Said {
     }
 }
 
-impl Visit for Said {
+impl Visit for EventText {
     fn record_str(&mut self, field: &Field, value: &str) {
         self.record_debug(field, &format_args!("{value}"));
     }
@@ -211,7 +211,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_word_that_is_no_level_is_refused_and_silences_nothing() {
+    fn misspelt_log_level_is_refused() {
         for taken in [
             "warn",
             "INFO, tidelog_broker=debug",
@@ -232,9 +232,9 @@ mod tests {
     }
 
     #[derive(Clone, Default)]
-    struct Kept(Arc<Mutex<Vec<u8>>>);
+    struct LogBuffer(Arc<Mutex<Vec<u8>>>);
 
-    impl io::Write for Kept {
+    impl io::Write for LogBuffer {
         fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
             self.0.lock().unwrap().extend_from_slice(bytes);
             Ok(bytes.len())
@@ -246,10 +246,10 @@ mod tests {
     }
 
     fn shown(act: impl FnOnce()) -> String {
-        let kept = Kept::default();
+        let kept = LogBuffer::default();
         let writer = kept.clone();
         let subscriber = tracing_subscriber::fmt()
-            .with_env_filter(EnvFilter::new(OF_A_COMMAND))
+            .with_env_filter(EnvFilter::new(COMMAND_FILTER))
             .event_format(Plain)
             .with_writer(move || writer.clone())
             .finish();
@@ -259,7 +259,7 @@ mod tests {
     }
 
     #[test]
-    fn a_command_shows_warnings_as_plain_lines_and_nothing_below() {
+    fn command_logs_only_warnings_as_plain_lines() {
         let text = shown(|| {
             let error = "refused\nit";
             tracing::warn!(broker = 2, %error, "broker {} does not answer", 2);
@@ -273,7 +273,7 @@ mod tests {
     }
 
     #[test]
-    fn lost_lines_are_told_of_in_the_form_of_the_log() {
+    fn lost_line_notice_matches_log_format() {
         let line: serde_json::Value = serde_json::from_slice(&json_notice(7)).unwrap();
         assert_eq!((&line["level"], &line["lines"]), (&"WARN".into(), &7.into()));
         assert!(line["timestamp"].as_str().unwrap().ends_with('Z'));

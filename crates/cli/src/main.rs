@@ -24,7 +24,7 @@ mod interrupt;
 mod logging;
 mod output;
 mod probe;
-mod standing;
+mod staleness;
 mod stderr;
 mod suggest;
 mod waiting;
@@ -61,7 +61,7 @@ struct Cli {
 
 fn main() -> ExitCode {
     fail_stop::report_panics();
-    if commands::answered_a_shell() {
+    if commands::try_complete() {
         return Exit::Ok.into();
     }
     let exit = match args::parse() {
@@ -72,7 +72,7 @@ fn main() -> ExitCode {
         Ok(exit) => exit,
         Err(error) => exit::report(&error),
     };
-    stderr::flush(stderr::AT_THE_END);
+    stderr::flush(stderr::EXIT_FLUSH_TIMEOUT);
     exit.into()
 }
 

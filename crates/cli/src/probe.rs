@@ -10,18 +10,18 @@ use tidelog_types::HostPort;
 use crate::exit::{Exit, Failure};
 
 /// Maximum number of response bytes that are read.
-const MAX_ANSWER_BYTES: u64 = 64 * 1024;
+const MAX_RESPONSE_BYTES: u64 = 64 * 1024;
 
 /// The status and body of an HTTP response.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Answer {
+pub(crate) struct Response {
     /// The status code, such as 200.
     pub(crate) status: u16,
     pub(crate) body: String,
 }
 
 /// Requests a path from `host:port`. Blocks for at most about `timeout`.
-pub(crate) fn get(address: &str, path: &str, timeout: Duration) -> Result<Answer, Failure> {
+pub(crate) fn get(address: &str, path: &str, timeout: Duration) -> Result<Response, Failure> {
     if let Err(error) = address.parse::<HostPort>() {
         return Err(Failure::usage(format!("--http: {error}")));
     }
@@ -38,7 +38,7 @@ pub(crate) fn get(address: &str, path: &str, timeout: Duration) -> Result<Answer
     stream.write_all(request.as_bytes()).map_err(unreachable)?;
     let mut text = Vec::new();
     stream
-        .take(MAX_ANSWER_BYTES)
+        .take(MAX_RESPONSE_BYTES)
         .read_to_end(&mut text)
         .map_err(unreachable)?;
     parse(&String::from_utf8_lossy(&text)).ok_or_else(|| {
@@ -62,13 +62,13 @@ fn connect(address: &str, timeout: Duration) -> std::io::Result<TcpStream> {
     Err(last)
 }
 
-fn parse(text: &str) -> Option<Answer> {
+fn parse(text: &str) -> Option<Response> {
     let (head, body) = text.split_once("\r\n\r\n")?;
     let mut words = head.lines().next()?.split_whitespace();
     if !words.next()?.starts_with("HTTP/") {
         return None;
     }
-    Some(Answer {
+    Some(Response {
         status: words.next()?.parse().ok()?,
         body: body.to_owned(),
     })
@@ -79,11 +79,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_answer_is_its_status_and_body() {
-        let answer = parse("HTTP/1.0 503 Service Unavailable\r\ncontent-length: 2\r\n\r\n{}").unwrap();
+    fn response_parses_into_status_and_body() {
+        let response = parse("HTTP/1.0 503 Service Unavailable\r\ncontent-length: 2\r\n\r\n{}").unwrap();
         assert_eq!(
-            answer,
-            Answer {
+            response,
+            Response {
                 status: 503,
                 body: "{}".to_owned()
             }
@@ -93,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_there_is_unreachable() {
+    fn closed_port_is_unreachable() {
         let port = tidelog_ports::reserve().unwrap();
         let address = format!("127.0.0.1:{}", port.get());
         let failure = get(&address, "/readyz", Duration::from_secs(1)).unwrap_err();

@@ -7,20 +7,20 @@ use tidelog_client::{Admin, Error, ErrorCode};
 use crate::exit::{self, Exit, Failure};
 
 /// Timeout for the search for similar names. The error message is delayed meanwhile.
-const LOOK_TIMEOUT: Duration = Duration::from_secs(2);
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Returns the most similar name, if one is close enough: about one wrong letter in three at most,
 /// ignoring case.
 pub(crate) fn near<'a>(wanted: &str, names: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
     let wanted = wanted.to_lowercase();
     let length = wanted.chars().count();
-    let most = (length / 3).clamp(1, 3);
+    let max_distance = (length / 3).clamp(1, 3);
     names
         .into_iter()
         // Skip names whose length alone rules them out.
-        .filter(|name| name.chars().count().abs_diff(length) <= most)
+        .filter(|name| name.chars().count().abs_diff(length) <= max_distance)
         .map(|name| (strsim::osa_distance(&wanted, &name.to_lowercase()), name))
-        .filter(|(distance, _)| *distance <= most && *distance < length)
+        .filter(|(distance, _)| *distance <= max_distance && *distance < length)
         .min()
         .map(|(_, name)| name)
 }
@@ -46,7 +46,7 @@ pub(crate) async fn topic_error(admin: &Admin, name: &str, error: Error) -> anyh
 
 /// Builds the failure for a topic that does not exist.
 pub(crate) async fn no_topic(admin: &Admin, name: &str) -> Failure {
-    let admin = admin.clone().timeout(LOOK_TIMEOUT);
+    let admin = admin.clone().timeout(LOOKUP_TIMEOUT);
     let names: Vec<String> = admin.list_topics(true).await.map_or_else(
         |_| Vec::new(),
         |listed| listed.topics.into_iter().map(|topic| topic.name).collect(),
@@ -62,11 +62,11 @@ pub(crate) fn config_error<'a>(names: impl IntoIterator<Item = &'a str>, error: 
     }
     let known = tidelog_broker::TOPIC_CONFIGS;
     let unknown = names.into_iter().find(|name| !known.contains(name));
-    let Some(meant) = unknown.and_then(|name| near(name, known.iter().copied())) else {
+    let Some(suggestion) = unknown.and_then(|name| near(name, known.iter().copied())) else {
         return error.into();
     };
-    let (exit, text) = exit::told(&error.into());
-    Failure::new(exit, format!("{text}; did you mean {meant:?}?")).into()
+    let (exit, text) = exit::describe(&error.into());
+    Failure::new(exit, format!("{text}; did you mean {suggestion:?}?")).into()
 }
 
 /// Converts a group error into a failure. Suggests a similar name if the group does not exist.
@@ -74,8 +74,12 @@ pub(crate) async fn group_error(admin: &Admin, name: &str, error: Error) -> anyh
     if error.code() != Some(ErrorCode::GroupIdNotFound) {
         return error.into();
     }
-    let looked = tokio::time::timeout(LOOK_TIMEOUT, admin.clone().timeout(LOOK_TIMEOUT).list_groups()).await;
-    let names: Vec<String> = match looked {
+    let listing = tokio::time::timeout(
+        LOOKUP_TIMEOUT,
+        admin.clone().timeout(LOOKUP_TIMEOUT).list_groups(),
+    )
+    .await;
+    let names: Vec<String> = match listing {
         Ok(Ok(listed)) => listed.groups.into_iter().map(|group| group.group_id).collect(),
         Ok(Err(_)) | Err(_) => Vec::new(),
     };
@@ -90,47 +94,47 @@ mod tests {
     const NAMES: [&str; 5] = ["orders", "order-events", "payments", "Flights", "x"];
 
     #[test]
-    fn a_slip_is_near_and_another_word_is_not() {
-        let meant = |wanted| near(wanted, NAMES);
-        assert_eq!(meant("ordrs"), Some("orders"), "a letter is missing");
-        assert_eq!(meant("orderss"), Some("orders"), "one is too many");
-        assert_eq!(meant("oredrs"), Some("orders"), "two are swapped");
-        assert_eq!(meant("flights"), Some("Flights"), "the case differs");
-        assert_eq!(meant("paymnets"), Some("payments"));
+    fn typo_is_near_but_different_word_is_not() {
+        let suggestion = |wanted| near(wanted, NAMES);
+        assert_eq!(suggestion("ordrs"), Some("orders"), "a letter is missing");
+        assert_eq!(suggestion("orderss"), Some("orders"), "one is too many");
+        assert_eq!(suggestion("oredrs"), Some("orders"), "two are swapped");
+        assert_eq!(suggestion("flights"), Some("Flights"), "the case differs");
+        assert_eq!(suggestion("paymnets"), Some("payments"));
         for other in ["delete-records", "inventory", "y", "", "orders-of-last-year"] {
-            assert_eq!(meant(other), None, "{other}");
+            assert_eq!(suggestion(other), None, "{other}");
         }
     }
 
     #[test]
-    fn the_nearest_is_told_and_ties_are_broken_by_name() {
+    fn nearest_name_wins_and_ties_sort_alphabetically() {
         assert_eq!(near("orderz", ["ordexz", "orders", "order"]), Some("order"));
         assert_eq!(near("abcdef", ["abcdez", "abcdey"]), Some("abcdey"));
     }
 
     #[test]
-    fn a_config_that_no_topic_has_is_told_with_a_near_one() {
-        let told = |name, code| {
+    fn unknown_config_error_suggests_similar_name() {
+        let message_for = |name, code| {
             let error = Error::new(tidelog_client::ErrorKind::Refused(code), "no such config");
-            exit::told(&config_error([name], error)).1
+            exit::describe(&config_error([name], error)).1
         };
-        let said = told("min.insync.replica", ErrorCode::InvalidConfig);
+        let message = message_for("min.insync.replica", ErrorCode::InvalidConfig);
         assert!(
-            said.ends_with("no such config; did you mean \"min.insync.replicas\"?"),
-            "{said}"
+            message.ends_with("no such config; did you mean \"min.insync.replicas\"?"),
+            "{message}"
         );
         for (name, code) in [
             ("segment.bytes", ErrorCode::InvalidConfig),
             ("min.insync.replicas", ErrorCode::InvalidConfig),
             ("min.insync.replica", ErrorCode::TopicAlreadyExists),
         ] {
-            let said = told(name, code);
-            assert!(said.ends_with("no such config"), "{said}");
+            let message = message_for(name, code);
+            assert!(message.ends_with("no such config"), "{message}");
         }
     }
 
     #[test]
-    fn a_hint_names_the_near_name_or_the_list() {
+    fn hint_suggests_name_or_list_command() {
         let of = |wanted| hint(wanted, NAMES, "tidelog topic list");
         assert_eq!(of("ordrs"), "did you mean \"orders\"?");
         assert_eq!(of("inventory"), "`tidelog topic list` lists those that exist");

@@ -6,17 +6,17 @@ use std::time::{Duration, Instant};
 use tidelog_client::{Client, ErrorCode, TopicPartition};
 
 use crate::exit::{Exit, Failure};
-use crate::standing::stale;
+use crate::report;
+use crate::staleness::stale;
 use crate::suggest::near;
-use crate::tell;
 
 /// Time after which a waiting command prints a notice.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(1);
+pub(crate) const NOTICE_DELAY: Duration = Duration::from_secs(1);
 /// Timeout for looking up whether a topic exists.
-const LOOK: Duration = Duration::from_secs(2);
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Description of the cluster that the command is waiting for.
-static ASKED: OnceLock<String> = OnceLock::new();
+static TARGET: OnceLock<String> = OnceLock::new();
 /// Start of the wait. `None` if the command is not waiting, or the notice was already printed.
 static SINCE: Mutex<Option<Instant>> = Mutex::new(None);
 
@@ -25,27 +25,27 @@ fn since() -> std::sync::MutexGuard<'static, Option<Instant>> {
 }
 
 /// Records that the connection is up. From now on the command waits for the cluster's response.
-pub(crate) fn connected(asked: String) {
-    let _ = ASKED.set(asked);
+pub(crate) fn connected(target: String) {
+    let _ = TARGET.set(target);
     *since() = Some(Instant::now());
 }
 
 /// Runs a user prompt. Its duration does not count as waiting for the cluster.
-pub(crate) fn for_the_user<T>(ask: impl FnOnce() -> T) -> T {
+pub(crate) fn for_the_user<T>(prompt: impl FnOnce() -> T) -> T {
     *since() = None;
-    let answer = ask();
+    let answer = prompt();
     *since() = Some(Instant::now());
     answer
 }
 
 /// Prints a notice when the cluster's response is late. Never returns.
-pub(crate) async fn say_when_late() -> ! {
+pub(crate) async fn report_when_late() -> ! {
     loop {
-        tokio::time::sleep(PATIENCE / 2).await;
-        if let Some(asked) = ASKED.get()
-            && since().take_if(|since| since.elapsed() >= PATIENCE).is_some()
+        tokio::time::sleep(NOTICE_DELAY / 2).await;
+        if let Some(target) = TARGET.get()
+            && since().take_if(|since| since.elapsed() >= NOTICE_DELAY).is_some()
         {
-            tell!("tidelog: waiting for an answer of {asked}");
+            report!("tidelog: waiting for an answer of {target}");
         }
     }
 }
@@ -56,7 +56,7 @@ pub(crate) async fn on<T>(what: impl FnOnce() -> String, work: impl Future<Outpu
     tokio::select! {
         biased;
         done = &mut work => return done,
-        () = tokio::time::sleep(PATIENCE) => tell!("tidelog: {}", what()),
+        () = tokio::time::sleep(NOTICE_DELAY) => report!("tidelog: {}", what()),
     }
     work.await
 }
@@ -73,7 +73,7 @@ pub(crate) async fn for_topic(
             match client.partitions(topic).await {
                 // The client may give up before the command line's timeout has expired.
                 Err(error) if is_unknown(&error) && tokio::time::Instant::now() < deadline => {
-                    tokio::time::sleep(PATIENCE / 10).await;
+                    tokio::time::sleep(NOTICE_DELAY / 10).await;
                 }
                 found => return found,
             }
@@ -83,12 +83,12 @@ pub(crate) async fn for_topic(
     let found = tokio::select! {
         biased;
         found = &mut found => found,
-        () = tokio::time::sleep(PATIENCE.min(within)) => {
-            let why = match look_for(client, topic).await {
-                Looked::Missing(why) | Looked::Unsure(why) => why,
-                Looked::There => format!("topic {topic:?} is there, its partitions are not yet"),
+        () = tokio::time::sleep(NOTICE_DELAY.min(within)) => {
+            let why = match look_up_topic(client, topic).await {
+                TopicLookup::Missing(why) | TopicLookup::Unsure(why) => why,
+                TopicLookup::Exists => format!("topic {topic:?} is there, its partitions are not yet"),
             };
-            tell!("tidelog: waiting up to {} s: {why}", within.as_secs());
+            report!("tidelog: waiting up to {} s: {why}", within.as_secs());
             found.await
         }
     };
@@ -101,16 +101,16 @@ pub(crate) async fn for_topic(
 
 async fn not_there(client: &Client, topic: &str, within: Duration) -> Failure {
     let unanswered = format!("no broker told of topic {topic:?} within {} s", within.as_secs());
-    match look_for(client, topic).await {
-        Looked::Missing(missing) => Failure::new(
+    match look_up_topic(client, topic).await {
+        TopicLookup::Missing(missing) => Failure::new(
             Exit::NotFound,
             format!(
                 "{}: {missing} (`tidelog topic list` lists those that exist, `tidelog topic create {topic}` makes it)",
                 ErrorCode::UnknownTopicOrPartition
             ),
         ),
-        Looked::Unsure(why) => Failure::new(Exit::Unreachable, format!("{unanswered}: {why}")),
-        Looked::There => Failure::new(Exit::Unreachable, unanswered),
+        TopicLookup::Unsure(why) => Failure::new(Exit::Unreachable, format!("{unanswered}: {why}")),
+        TopicLookup::Exists => Failure::new(Exit::Unreachable, unanswered),
     }
 }
 
@@ -125,8 +125,8 @@ fn is_unknown(error: &tidelog_client::Error) -> bool {
 }
 
 /// The result of looking up whether a topic exists.
-pub(crate) enum Looked {
-    There,
+pub(crate) enum TopicLookup {
+    Exists,
     /// The topic does not exist. The message suggests a similar name if there is one.
     Missing(String),
     /// The lookup was inconclusive. The message gives the reason.
@@ -134,24 +134,29 @@ pub(crate) enum Looked {
 }
 
 /// Looks up whether a topic exists.
-pub(crate) async fn look_for(client: &Client, topic: &str) -> Looked {
-    let admin = client.admin().timeout(LOOK);
-    let listed = match tokio::time::timeout(LOOK, admin.list_topics(false)).await {
+pub(crate) async fn look_up_topic(client: &Client, topic: &str) -> TopicLookup {
+    let admin = client.admin().timeout(LOOKUP_TIMEOUT);
+    let listed = match tokio::time::timeout(LOOKUP_TIMEOUT, admin.list_topics(false)).await {
         Ok(Ok(listed)) => listed,
-        Ok(Err(error)) => return Looked::Unsure(error.to_string()),
-        Err(_) => return Looked::Unsure(format!("nobody listed topics within {} s", LOOK.as_secs())),
+        Ok(Err(error)) => return TopicLookup::Unsure(error.to_string()),
+        Err(_) => {
+            return TopicLookup::Unsure(format!(
+                "nobody listed topics within {} s",
+                LOOKUP_TIMEOUT.as_secs()
+            ));
+        }
     };
     let names: Vec<String> = listed.topics.into_iter().map(|topic| topic.name).collect();
     if names.iter().any(|name| name == topic) {
-        return Looked::There;
+        return TopicLookup::Exists;
     }
     // A broker that is cut off may not know about the topic yet.
     if let Some(why) = stale(listed.answered_by.as_ref()) {
-        return Looked::Unsure(why);
+        return TopicLookup::Unsure(why);
     }
-    let meant = match near(topic, names.iter().map(String::as_str)) {
+    let suggestion = match near(topic, names.iter().map(String::as_str)) {
         Some(near) => format!("; did you mean {near:?}?"),
         None => String::new(),
     };
-    Looked::Missing(format!("no topic {topic:?}{meant}"))
+    TopicLookup::Missing(format!("no topic {topic:?}{suggestion}"))
 }

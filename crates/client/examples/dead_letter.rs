@@ -24,9 +24,9 @@ const PAUSE: Duration = Duration::from_millis(50);
 /// The reason why a record was not processed.
 enum Failure {
     /// A dependency is down, so the record may succeed later.
-    Passing(String),
+    Transient(String),
     /// The record can never be processed.
-    Final(String),
+    Permanent(String),
 }
 
 #[tokio::main]
@@ -42,14 +42,14 @@ async fn main() -> Result<()> {
     for topic in [TOPIC, DEAD_LETTERS] {
         admin.create_topic(NewTopic::new(topic).partitions(1)).await?;
     }
-    let outcome = play(&client).await;
+    let outcome = run(&client).await;
     for topic in [TOPIC, DEAD_LETTERS] {
         admin.delete_topic(topic).await?;
     }
     outcome
 }
 
-async fn play(client: &Client) -> Result<()> {
+async fn run(client: &Client) -> Result<()> {
     let producer = client.producer().build().await?;
     let payments = ["12.50", "a lot", "7.00", "bank is down"];
     for amount in payments {
@@ -64,7 +64,7 @@ async fn play(client: &Client) -> Result<()> {
     for _ in payments {
         let record = consumer.recv().await?;
         if let Err((tries, reason)) = with_retries(&record).await {
-            bury(&producer, &record, tries, &reason).await?;
+            send_to_dead_letters(&producer, &record, tries, &reason).await?;
         }
         // Mark last: after a crash before this point the record is delivered again.
         consumer.mark(&record);
@@ -97,9 +97,9 @@ async fn with_retries(record: &ConsumedRecord) -> std::result::Result<(), (u32, 
     for attempt in 1.. {
         match charge(record) {
             Ok(()) => return Ok(()),
-            Err(Failure::Final(reason)) => return Err((attempt, reason)),
-            Err(Failure::Passing(reason)) if attempt >= TRIES => return Err((attempt, reason)),
-            Err(Failure::Passing(_)) => tokio::time::sleep(pause).await,
+            Err(Failure::Permanent(reason)) => return Err((attempt, reason)),
+            Err(Failure::Transient(reason)) if attempt >= TRIES => return Err((attempt, reason)),
+            Err(Failure::Transient(_)) => tokio::time::sleep(pause).await,
         }
         pause *= 2;
     }
@@ -110,19 +110,24 @@ async fn with_retries(record: &ConsumedRecord) -> std::result::Result<(), (u32, 
 fn charge(record: &ConsumedRecord) -> std::result::Result<(), Failure> {
     let value = record.value.as_deref().unwrap_or_default();
     match String::from_utf8_lossy(value).as_ref() {
-        "bank is down" => Err(Failure::Passing("the bank does not answer".to_owned())),
+        "bank is down" => Err(Failure::Transient("the bank does not answer".to_owned())),
         text => match text.parse::<f64>() {
             Ok(amount) => {
                 println!("charged {amount:.2}");
                 Ok(())
             }
-            Err(error) => Err(Failure::Final(error.to_string())),
+            Err(error) => Err(Failure::Permanent(error.to_string())),
         },
     }
 }
 
 /// Sends the record to the dead-letter topic, with its origin and the reason in headers.
-async fn bury(producer: &Producer, record: &ConsumedRecord, tries: u32, reason: &str) -> Result<()> {
+async fn send_to_dead_letters(
+    producer: &Producer,
+    record: &ConsumedRecord,
+    tries: u32,
+    reason: &str,
+) -> Result<()> {
     let origin = format!("{}-{}@{}", record.topic, record.partition, record.offset);
     let mut letter = Record::to(DEAD_LETTERS)
         .header("origin", origin)

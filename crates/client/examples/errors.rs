@@ -14,15 +14,15 @@ enum Remedy {
     /// The client retried until the call timed out. Try again later.
     Later,
     /// Try again later, but the record may have been stored: sending it again may store it twice.
-    LaterAndPerhapsTwice,
+    LaterWithPossibleDuplicate,
     /// The caller made a mistake: fix the program or its configuration.
-    MendTheCaller,
+    FixCaller,
     /// No action needed: the cluster is already in the requested state.
     Nothing,
     /// Create a new producer or consumer.
     StartOver,
     /// Alert the cluster's operator.
-    TellTheOperator,
+    AlertOperator,
 }
 
 fn remedy(error: &Error) -> Remedy {
@@ -31,16 +31,16 @@ fn remedy(error: &Error) -> Remedy {
         // Another process uses this static member's instance id. Members that were only fenced
         // rejoin automatically.
         ErrorKind::Refused(ErrorCode::FencedInstanceId | ErrorCode::UnreleasedInstanceId) => {
-            Remedy::MendTheCaller
+            Remedy::FixCaller
         }
-        _ if error.is_retriable() && error.maybe_written() => Remedy::LaterAndPerhapsTwice,
+        _ if error.is_retriable() && error.maybe_written() => Remedy::LaterWithPossibleDuplicate,
         _ if error.is_retriable() => Remedy::Later,
         ErrorKind::Closed => Remedy::StartOver,
-        ErrorKind::Corrupt | ErrorKind::Denied | ErrorKind::Unsupported => Remedy::TellTheOperator,
+        ErrorKind::Corrupt | ErrorKind::Denied | ErrorKind::Unsupported => Remedy::AlertOperator,
         // Other non-retriable errors are the caller's mistake: MESSAGE_TOO_LARGE, INVALID_CONFIG, …
-        ErrorKind::InvalidArgument | ErrorKind::Refused(_) => Remedy::MendTheCaller,
+        ErrorKind::InvalidArgument | ErrorKind::Refused(_) => Remedy::FixCaller,
         // Later versions may add kinds. A non-retriable error needs an operator's attention.
-        _ => Remedy::TellTheOperator,
+        _ => Remedy::AlertOperator,
     }
 }
 

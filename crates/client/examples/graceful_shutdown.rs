@@ -14,7 +14,7 @@ use tidelog_client::{Client, Consumer, OffsetReset, Producer, Record, Result};
 use tokio_util::sync::CancellationToken;
 
 /// Time allowed for shutdown. Supervisors wait longer than this between SIGTERM and SIGKILL.
-const FAREWELL: Duration = Duration::from_secs(5);
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[tokio::main]
 async fn main() -> Result<()> {
@@ -38,8 +38,8 @@ async fn main() -> Result<()> {
 
     let outcome = work(&mut consumer, &producer, &to, &stop).await;
     // The results must be stored before their input records are committed.
-    producer.close(FAREWELL).await?;
-    consumer.close(FAREWELL).await?;
+    producer.close(SHUTDOWN_TIMEOUT).await?;
+    consumer.close(SHUTDOWN_TIMEOUT).await?;
     println!("everything is acknowledged and committed");
     outcome
 }

@@ -21,12 +21,12 @@ async fn main() -> Result<()> {
         .admin()
         .create_topic(NewTopic::new(TOPIC).partitions(1))
         .await?;
-    let outcome = play(&client).await;
+    let outcome = run(&client).await;
     client.admin().delete_topic(TOPIC).await?;
     outcome
 }
 
-async fn play(client: &Client) -> Result<()> {
+async fn run(client: &Client) -> Result<()> {
     let producer = client.producer().build().await?;
     let created = Record::to(TOPIC)
         .key("ada")

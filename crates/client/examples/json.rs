@@ -38,12 +38,12 @@ async fn main() -> Result<(), Box<dyn Error>> {
         .admin()
         .create_topic(NewTopic::new(TOPIC).partitions(3))
         .await?;
-    let outcome = play(&client).await;
+    let outcome = run(&client).await;
     client.admin().delete_topic(TOPIC).await?;
     outcome
 }
 
-async fn play(client: &Client) -> Result<(), Box<dyn Error>> {
+async fn run(client: &Client) -> Result<(), Box<dyn Error>> {
     let producer = client.producer().build().await?;
     for (sensor, celsius, humidity) in [("roof", 21.5, None), ("cellar", 9.25, Some(0.8))] {
         let reading = Reading {

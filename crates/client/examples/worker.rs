@@ -1,4 +1,5 @@
-//! The README's program: it publishes an event, and consumes the topic until Ctrl-C.
+//! The program of `docs/rust-client.md`: it publishes an event, and consumes the topic until
+//! Ctrl-C.
 //!
 //! ```text
 //! cargo run -p tidelog-client --example worker -- 127.0.0.1:7171

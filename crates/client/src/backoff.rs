@@ -2,8 +2,8 @@
 
 use backon::{BackoffBuilder, ExponentialBackoff, ExponentialBuilder};
 
-use tidelog_producer::pauses::SHORTEST;
-pub(crate) use tidelog_producer::pauses::{LONGEST, after};
+use tidelog_producer::backoff::SHORTEST;
+pub(crate) use tidelog_producer::backoff::{LONGEST, after};
 
 /// Returns an endless sequence of delays. Callers limit their retries with a deadline.
 pub(crate) fn delays() -> ExponentialBackoff {
@@ -21,7 +21,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_first_pause_is_the_shortest_with_jitter() {
+    fn first_delay_is_shortest_plus_jitter() {
         let first = delays().next().unwrap();
         assert!((SHORTEST..=SHORTEST * 2).contains(&first), "{first:?}");
     }

@@ -12,9 +12,9 @@ use crate::admin::Admin;
 use crate::connection::{Channel, Connections};
 use crate::coordinators::Coordinators;
 use crate::error::{Error, ErrorKind, Result};
-use crate::metadata::{Home, Metadata, TopicEntry};
-use crate::wire::Refused;
-use crate::wire::metadata::AskOverWire;
+use crate::metadata::{HomeCluster, Metadata, TopicEntry};
+use crate::wire::RefusalWithHint;
+use crate::wire::metadata::GrpcMetadataSource;
 
 /// Default timeout of `connect`.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -134,9 +134,9 @@ impl Client {
 
     /// Refreshes the metadata of these topics and waits for the response, so that
     /// [`topic`](Self::topic) returns their current state.
-    pub(crate) async fn ask_anew(&self, names: impl IntoIterator<Item = TopicName>) -> Result<()> {
+    pub(crate) async fn refresh_topics(&self, names: impl IntoIterator<Item = TopicName>) -> Result<()> {
         let deadline = Instant::now() + CONNECT_TIMEOUT;
-        self.inner.metadata.ask_anew(names, deadline).await
+        self.inner.metadata.refresh_topics(names, deadline).await
     }
 }
 
@@ -164,12 +164,12 @@ impl ClientBuilder {
     pub async fn connect(self) -> Result<Client> {
         let bootstrap = addresses(&self.bootstrap)?;
         let connections = Arc::new(Connections::new(&self.client_id));
-        let home = Home::new(Arc::clone(connections.cluster()));
+        let home = HomeCluster::new(Arc::clone(connections.cluster()));
         let bootstrap = bootstrap.iter().map(HostPort::to_string).collect();
         let reachability = Arc::clone(connections.reachability());
         let metadata = Arc::new(Metadata::new(bootstrap, home, reachability));
-        let ask = AskOverWire(Arc::clone(&connections));
-        let refresher = tokio::spawn(Arc::clone(&metadata).run(ask.clone()));
+        let source = GrpcMetadataSource(Arc::clone(&connections));
+        let refresher = tokio::spawn(Arc::clone(&metadata).run(source.clone()));
         let inner = Inner {
             client_id: self.client_id,
             connections,
@@ -185,7 +185,7 @@ impl ClientBuilder {
             .metadata
             .ready(Instant::now() + self.connect_timeout)
             .await?;
-        client.inner.metadata.greet(&ask).await?;
+        client.inner.metadata.check_bootstrap_addresses(&source).await?;
         Ok(client)
     }
 }
@@ -223,7 +223,7 @@ impl Inner {
 
     /// Returns a channel to any broker. Successive calls rotate through the brokers.
     pub(crate) fn any_channel(&self) -> Result<Channel> {
-        self.metadata.check_home()?;
+        self.metadata.check_cluster()?;
         let address = self
             .metadata
             .address(None)
@@ -233,15 +233,20 @@ impl Inner {
 
     /// Applies the leader hint in a refusal. `id` is the topic id of the refused request. Returns
     /// true if there is a new leader, so that the request can be retried at once.
-    pub(crate) fn learn(&self, partition: &TopicPartition, id: Option<TopicId>, refusal: &Refused) -> bool {
-        let news = refusal
+    pub(crate) fn apply_leader_hint(
+        &self,
+        partition: &TopicPartition,
+        id: Option<TopicId>,
+        refusal: &RefusalWithHint,
+    ) -> bool {
+        let is_new_leader = refusal
             .leader
             .as_ref()
             .is_some_and(|hint| self.metadata.apply_hint(partition, id, hint));
-        if !news && refusal.error.needs_metadata() {
+        if !is_new_leader && refusal.error.needs_metadata() {
             self.metadata.request_refresh();
         }
-        news
+        is_new_leader
     }
 }
 
@@ -250,7 +255,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn what_is_no_address_is_refused_before_anything_is_tried() {
+    async fn invalid_address_is_refused_before_connecting() {
         let began = Instant::now();
         for bad in [
             "HOST",
@@ -271,7 +276,7 @@ mod tests {
     }
 
     #[test]
-    fn a_list_may_stand_in_one_string_and_an_address_in_it_twice() {
+    fn bootstrap_list_is_split_and_deduplicated() {
         let builder = Client::builder(["one:1, two:2,", "[::1]:3", "one:1"]);
         let all = addresses(&builder.bootstrap).unwrap();
         assert_eq!(

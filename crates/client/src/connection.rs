@@ -17,7 +17,7 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
-use tidelog_proto::framing::HeadsApart;
+use tidelog_proto::framing::SplitPrefixBody;
 use tidelog_proto::keys;
 use tidelog_types::{BrokerId, ClusterId, HostPort};
 use tokio::time::Instant;
@@ -61,7 +61,7 @@ pub(crate) struct Channel {
 
 /// Error for a call that got no response from a broker.
 #[derive(Debug)]
-pub(crate) struct Unanswered {
+pub(crate) struct NoResponse {
     address: Arc<str>,
     /// The method name, e.g. `Admin.Metadata`.
     call: String,
@@ -122,7 +122,7 @@ impl Connections {
             let cause = format!("{error}; correct the broker's configuration");
             let now = Instant::now();
             let notices = self.reachability.lock().failed(&address.into(), &cause, now, now);
-            tell(&notices);
+            log_notices(&notices);
             let message = format!("a broker advertises an address that is none: {cause}");
             Error::new(ErrorKind::Unreachable, message)
         };
@@ -152,12 +152,12 @@ where
         >,
     <tonic::transport::Channel as Service<http::Request<B>>>::Future: Send + 'static,
 {
-    type Response = http::Response<HeadsApart<tonic::body::Body>>;
-    type Error = Unanswered;
-    type Future = BoxFuture<'static, Result<Self::Response, Unanswered>>;
+    type Response = http::Response<SplitPrefixBody<tonic::body::Body>>;
+    type Error = NoResponse;
+    type Future = BoxFuture<'static, Result<Self::Response, NoResponse>>;
 
-    fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), Unanswered>> {
-        let unanswered = |cause| Unanswered {
+    fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), NoResponse>> {
+        let unanswered = |cause| NoResponse {
             address: Arc::clone(&self.address),
             call: "connecting".to_owned(),
             waited: Duration::ZERO,
@@ -183,23 +183,25 @@ where
             let now = Instant::now();
             match outcome {
                 Ok(response) => {
-                    let notices = match stranger(&response) {
+                    let notices = match wrong_peer_reason(&response) {
                         Some(cause) => reachability.lock().failed(&address, &cause, began, now),
                         None => reachability.lock().answered(&address, now),
                     };
-                    tell(&notices);
-                    Ok(response.map(HeadsApart::new))
+                    log_notices(&notices);
+                    Ok(response.map(SplitPrefixBody::new))
                 }
                 Err(cause) => {
-                    let unanswered = Unanswered {
+                    let unanswered = NoResponse {
                         address,
                         call,
                         waited: now - began,
                         cause,
                     };
-                    let why = unanswered.why();
-                    let notices = reachability.lock().failed(&unanswered.address, &why, began, now);
-                    tell(&notices);
+                    let root_cause = unanswered.root_cause();
+                    let notices = reachability
+                        .lock()
+                        .failed(&unanswered.address, &root_cause, began, now);
+                    log_notices(&notices);
                     Err(unanswered)
                 }
             }
@@ -209,7 +211,7 @@ where
 
 /// Returns the reason if the response did not come from a client listener of this cluster's
 /// brokers. Returns `None` if it did, even if the broker refused the call.
-fn stranger<B>(response: &http::Response<B>) -> Option<String> {
+fn wrong_peer_reason<B>(response: &http::Response<B>) -> Option<String> {
     let headers = response.headers();
     let is_grpc = headers
         .get(http::header::CONTENT_TYPE)
@@ -223,9 +225,9 @@ fn stranger<B>(response: &http::Response<B>) -> Option<String> {
     Some(refusal.message().to_owned())
 }
 
-impl Unanswered {
+impl NoResponse {
     /// Returns the innermost cause: "Connection refused" is more useful than "transport error".
-    fn why(&self) -> String {
+    fn root_cause(&self) -> String {
         let mut cause: &dyn StdError = &self.cause;
         while let Some(deeper) = cause.source() {
             cause = deeper;
@@ -237,19 +239,19 @@ impl Unanswered {
     }
 }
 
-impl fmt::Display for Unanswered {
+impl fmt::Display for NoResponse {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} at {}: {}", self.call, self.address, self.why())
+        write!(f, "{} at {}: {}", self.call, self.address, self.root_cause())
     }
 }
 
-impl StdError for Unanswered {
+impl StdError for NoResponse {
     fn source(&self) -> Option<&(dyn StdError + 'static)> {
         Some(&self.cause)
     }
 }
 
-fn tell(notices: &[Notice]) {
+fn log_notices(notices: &[Notice]) {
     for notice in notices {
         tracing::warn!("{notice}");
     }
@@ -280,7 +282,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_connection_is_shared_and_a_bad_address_is_named() {
+    async fn connection_is_shared_and_bad_address_is_reported() {
         let connections = Connections::new("bill ing\n");
         assert_eq!(connections.user_agent.split(' ').next(), Some("billing"));
         connections.to("localhost:7171").unwrap();
@@ -295,7 +297,7 @@ mod tests {
     }
 
     #[test]
-    fn a_call_is_named_as_the_protocol_names_it() {
+    fn call_name_is_service_and_method() {
         assert_eq!(call_name("/tidelog.v1.Admin/Metadata"), "Admin.Metadata");
         assert_eq!(call_name("nonsense"), "nonsense.");
     }

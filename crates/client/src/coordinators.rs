@@ -9,7 +9,7 @@ use crate::client::Inner;
 use crate::connection::Channel;
 use crate::error::Result;
 use crate::metadata::LeaderHint;
-use crate::wire::Refused;
+use crate::wire::RefusalWithHint;
 use crate::wire::groups::find_coordinator;
 
 /// Coordinator addresses, with one entry for each group that this client has used.
@@ -52,14 +52,14 @@ impl Coordinators {
     }
 
     /// Forgets a coordinator that did not respond, or that does not coordinate the group.
-    pub(crate) fn refused(&self, client: &Inner, group: &str, address: &str, refusal: &Refused) {
+    pub(crate) fn refused(&self, client: &Inner, group: &str, address: &str, refusal: &RefusalWithHint) {
         if !refusal.error.needs_metadata() && !refusal.error.is_lost_connection() {
             return;
         }
         client.metadata.request_refresh();
         let mut known = self.known.lock();
-        let asked = known.get(group).is_some_and(|hint| hint.address == address);
-        if !asked {
+        let is_cached = known.get(group).is_some_and(|hint| hint.address == address);
+        if !is_cached {
             return;
         }
         match &refusal.leader {

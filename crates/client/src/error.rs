@@ -46,7 +46,7 @@ pub enum ErrorKind {
 /// use tidelog_client::{Error, ErrorKind};
 ///
 /// fn worth_another_try(error: &Error) -> bool {
-///     // A record that may have been written would stand twice if a program sent it again by itself.
+///     // Resending a record that may have been written could store it twice.
 ///     error.is_retriable() && !error.maybe_written()
 /// }
 /// assert!(!worth_another_try(&Error::new(ErrorKind::Closed, "the producer was closed")));
@@ -85,14 +85,14 @@ impl Error {
     }
 
     /// Returns true if the call may have taken effect despite the error.
-    pub(crate) fn is_unclear(&self) -> bool {
+    pub(crate) fn is_outcome_unknown(&self) -> bool {
         let is_late = self.kind == ErrorKind::Refused(ErrorCode::RequestTimedOut);
         !self.is_unsent && (is_late || self.is_lost_connection())
     }
 
     /// Makes the error non-retriable regardless of its code, because retrying is known not to help.
     #[must_use]
-    pub(crate) fn for_good(mut self) -> Self {
+    pub(crate) fn into_final(mut self) -> Self {
         self.is_final = true;
         self
     }
@@ -100,9 +100,9 @@ impl Error {
     /// Makes an unknown-topic or unknown-partition error non-retriable, because the client has
     /// waited long enough.
     #[must_use]
-    pub(crate) fn unknown_for_good(self) -> Self {
+    pub(crate) fn final_if_unknown_topic(self) -> Self {
         if self.is_unknown_topic() {
-            self.for_good()
+            self.into_final()
         } else {
             self
         }
@@ -128,7 +128,7 @@ impl Error {
     #[must_use]
     pub fn context(mut self, what: impl fmt::Display) -> Self {
         let what = what.to_string();
-        if !names(&self.message, &what) {
+        if !mentions(&self.message, &what) {
             self.message = format!("{what}: {}", self.message).into();
         }
         self
@@ -186,7 +186,7 @@ impl Error {
     /// Prefixes the message with the topic's name, unless the message already contains it.
     #[must_use]
     pub(crate) fn about_topic(self, topic: &TopicName) -> Self {
-        if names(&self.message, topic.as_str()) {
+        if mentions(&self.message, topic.as_str()) {
             return self;
         }
         self.context(format!("topic {topic}"))
@@ -231,7 +231,7 @@ impl fmt::Display for Error {
 impl std::error::Error for Error {}
 
 /// Returns true if `sentence` contains `what` as a whole word.
-fn names(sentence: &str, what: &str) -> bool {
+fn mentions(sentence: &str, what: &str) -> bool {
     let ends = |c: Option<char>| c.is_none_or(|c| !c.is_alphanumeric() && !matches!(c, '-' | '_'));
     sentence.match_indices(what).any(|(at, _)| {
         ends(sentence[..at].chars().next_back()) && ends(sentence[at + what.len()..].chars().next())
@@ -243,7 +243,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_refusal_takes_its_character_from_the_code() {
+    fn refusal_properties_follow_error_code() {
         let refused = |code| Error::from(Refusal::new(code, "because"));
         let moved = refused(ErrorCode::NotLeaderOrFollower);
         assert!(moved.is_retriable() && moved.needs_metadata());
@@ -253,7 +253,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_sentence_names_is_not_said_twice() {
+    fn context_is_not_duplicated() {
         let context = |message: &str, what: &str| {
             let error = Error::new(ErrorKind::Unreachable, message).context(what);
             error.message().to_owned()
@@ -275,7 +275,7 @@ mod tests {
     }
 
     #[test]
-    fn what_may_have_been_written_is_said() {
+    fn message_mentions_possible_write() {
         let error = Error::new(ErrorKind::TimedOut, "no answer within 30 s").with_maybe_written(true);
         assert_eq!(
             error.to_string(),

@@ -23,10 +23,10 @@ use tokio::time::Instant;
 use crate::error::{Error, ErrorKind, Result};
 use crate::reachability::Reachability;
 
-pub(crate) use home::Home;
+pub(crate) use home::HomeCluster;
 pub(crate) use snapshot::{
-    LeaderHint, MetadataAnswer, PartitionLeader, Snapshot, TopicEntry, TopicTold, no_such_partition,
-    topic_gone,
+    LeaderHint, MetadataResponse, PartitionLeader, Snapshot, TopicEntry, TopicUpdate, no_such_partition,
+    topic_deleted,
 };
 
 /// Maximum age of metadata before it is refreshed.
@@ -34,55 +34,59 @@ pub(crate) const MAX_AGE: Duration = Duration::from_mins(1);
 /// Minimum interval between two requests. A failing partition requests refreshes constantly.
 pub(crate) const MIN_INTERVAL: Duration = Duration::from_millis(50);
 /// Time to wait for one broker before the request is also sent to another.
-const ASK_NEXT: Duration = Duration::from_millis(300);
+const HEDGE_DELAY: Duration = Duration::from_millis(300);
 /// Maximum number of brokers that are queried concurrently.
-const MAX_ASKED: usize = 3;
+const MAX_CONCURRENT_REQUESTS: usize = 3;
 /// Time for which `connect` waits for bootstrap addresses that no broker of the cluster advertises,
 /// to learn which cluster they belong to.
-const GREETING: Duration = Duration::from_secs(1);
+const BOOTSTRAP_CHECK_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Fetches metadata from one broker. The client implements it over gRPC.
-pub(crate) trait AskMetadata: Send + Sync + 'static {
-    fn ask(
+pub(crate) trait MetadataSource: Send + Sync + 'static {
+    fn fetch(
         &self,
         address: &str,
         topics: Vec<TopicName>,
         min_index: u64,
-    ) -> impl Future<Output = Result<MetadataAnswer>> + Send;
+    ) -> impl Future<Output = Result<MetadataResponse>> + Send;
 }
 
 /// The metadata cache, shared by a client's producers, consumers and admins.
 #[derive(Debug)]
 pub(crate) struct Metadata {
     bootstrap: Vec<String>,
-    home: Home,
+    home: HomeCluster,
     reachability: Arc<Mutex<Reachability>>,
     snapshot: watch::Sender<Arc<Snapshot>>,
-    wanted: Mutex<Wanted>,
-    nudge: Notify,
+    wanted: Mutex<RefreshState>,
+    refresh_requested: Notify,
     version: AtomicU64,
 }
 
 #[derive(Debug, Default)]
-struct Wanted {
+struct RefreshState {
     topics: BTreeSet<TopicName>,
     min_index: u64,
     /// Number of requests so far, which is also the newest request's number.
-    questions: u64,
+    request_count: u64,
     /// Advances with each request, so that an isolated broker is not queried every time.
     turn: usize,
     last_error: Option<Error>,
 }
 
 impl Metadata {
-    pub(crate) fn new(bootstrap: Vec<String>, home: Home, reachability: Arc<Mutex<Reachability>>) -> Self {
+    pub(crate) fn new(
+        bootstrap: Vec<String>,
+        home: HomeCluster,
+        reachability: Arc<Mutex<Reachability>>,
+    ) -> Self {
         Self {
             bootstrap,
             home,
             reachability,
             snapshot: watch::Sender::default(),
             wanted: Mutex::default(),
-            nudge: Notify::new(),
+            refresh_requested: Notify::new(),
             version: AtomicU64::new(0),
         }
     }
@@ -97,7 +101,7 @@ impl Metadata {
 
     /// Requests a refresh soon, without waiting for it.
     pub(crate) fn request_refresh(&self) {
-        self.nudge.notify_one();
+        self.refresh_requested.notify_one();
     }
 
     /// Adds a topic to those whose metadata is fetched.
@@ -105,7 +109,7 @@ impl Metadata {
         let mut wanted = self.wanted.lock();
         if !wanted.topics.contains(topic) {
             wanted.topics.insert(topic.clone());
-            self.nudge.notify_one();
+            self.refresh_requested.notify_one();
         }
     }
 
@@ -114,7 +118,7 @@ impl Metadata {
     pub(crate) fn require_index(&self, index: u64) {
         let mut wanted = self.wanted.lock();
         wanted.min_index = wanted.min_index.max(index);
-        self.nudge.notify_one();
+        self.refresh_requested.notify_one();
     }
 
     pub(crate) fn apply_hint(
@@ -123,24 +127,24 @@ impl Metadata {
         id: Option<TopicId>,
         hint: &LeaderHint,
     ) -> bool {
-        let mut news = false;
+        let mut is_new_leader = false;
         self.snapshot.send_if_modified(|snapshot| {
-            news = Arc::make_mut(snapshot).apply_hint(partition, id, hint);
-            news
+            is_new_leader = Arc::make_mut(snapshot).apply_hint(partition, id, hint);
+            is_new_leader
         });
-        news
+        is_new_leader
     }
 
     #[cfg(test)]
-    pub(crate) fn merge(&self, answer: MetadataAnswer) {
+    pub(crate) fn merge(&self, answer: MetadataResponse) {
         self.answered(0, answer);
     }
 
     /// Merges the response to the request with the given number.
-    fn answered(&self, question: u64, answer: MetadataAnswer) {
+    fn answered(&self, request_number: u64, answer: MetadataResponse) {
         self.home.answered();
         self.change(|snapshot| {
-            snapshot.question = snapshot.question.max(question);
+            snapshot.request_number = snapshot.request_number.max(request_number);
             snapshot.merge(answer);
         });
     }
@@ -155,14 +159,14 @@ impl Metadata {
     }
 
     /// Fails while the client's addresses belong to another cluster.
-    pub(crate) fn check_home(&self) -> Result<()> {
-        self.snapshot.borrow().astray.clone().map_or(Ok(()), Err)
+    pub(crate) fn check_cluster(&self) -> Result<()> {
+        self.snapshot.borrow().foreign_error.clone().map_or(Ok(()), Err)
     }
 
     /// Returns the topic's entry, waiting until it is known. If the topic is still unknown at
     /// `deadline`, the error is not retriable.
     pub(crate) async fn topic(&self, name: &TopicName, deadline: Instant) -> Result<TopicEntry> {
-        self.check_home()?;
+        self.check_cluster()?;
         if let Some(Ok(entry)) = self.snapshot.borrow().topic(name) {
             return Ok(entry.clone());
         }
@@ -172,7 +176,7 @@ impl Metadata {
         loop {
             {
                 let snapshot = changes.borrow_and_update();
-                if let Some(error) = &snapshot.astray {
+                if let Some(error) = &snapshot.foreign_error {
                     return Err(error.clone());
                 }
                 match snapshot.topic(name) {
@@ -189,14 +193,14 @@ impl Metadata {
                 .await
                 .is_err()
             {
-                return Err(refused.map_or_else(|| self.unreachable(), Error::unknown_for_good));
+                return Err(refused.map_or_else(|| self.unreachable(), Error::final_if_unknown_topic));
             }
         }
     }
 
     /// Waits for metadata of these topics from a request that is sent after this call. Cached
     /// metadata may predate the topics' last change.
-    pub(crate) async fn ask_anew(
+    pub(crate) async fn refresh_topics(
         &self,
         names: impl IntoIterator<Item = TopicName>,
         deadline: Instant,
@@ -204,11 +208,11 @@ impl Metadata {
         let next = {
             let mut wanted = self.wanted.lock();
             wanted.topics.extend(names);
-            wanted.questions + 1
+            wanted.request_count + 1
         };
         let mut changes = self.subscribe();
-        while changes.borrow_and_update().question < next {
-            self.check_home()?;
+        while changes.borrow_and_update().request_number < next {
+            self.check_cluster()?;
             self.request_refresh();
             if tokio::time::timeout_at(deadline, changes.changed())
                 .await
@@ -224,7 +228,7 @@ impl Metadata {
     pub(crate) async fn ready(&self, deadline: Instant) -> Result<()> {
         let mut changes = self.subscribe();
         while changes.borrow_and_update().answers == 0 {
-            self.check_home()?;
+            self.check_cluster()?;
             if tokio::time::timeout_at(deadline, changes.changed())
                 .await
                 .is_err()
@@ -236,7 +240,7 @@ impl Metadata {
     }
 
     /// Waits until `name` no longer refers to the topic `id`, or until `timeout` expires.
-    pub(crate) async fn made_anew(&self, name: &TopicName, id: TopicId, timeout: Duration) {
+    pub(crate) async fn wait_for_recreation(&self, name: &TopicName, id: TopicId, timeout: Duration) {
         let mut changes = self.subscribe();
         let deadline = Instant::now() + timeout;
         while changes.borrow_and_update().id(name) == Some(id) {
@@ -261,13 +265,13 @@ impl Metadata {
     pub(crate) fn created(&self, name: &str, index: u64, id: TopicId) {
         let message =
             format!("topic {name} was made a moment ago, and no broker has told of its leaders yet");
-        let untold = Error::new(ErrorKind::Refused(ErrorCode::LeaderNotAvailable), message);
-        self.wrote(name, index, Some(id), untold);
+        let no_leader = Error::new(ErrorKind::Refused(ErrorCode::LeaderNotAvailable), message);
+        self.wrote(name, index, Some(id), no_leader);
     }
 
-    fn wrote(&self, name: &str, index: u64, id: Option<TopicId>, until_told: Error) {
+    fn wrote(&self, name: &str, index: u64, id: Option<TopicId>, interim_error: Error) {
         if let Ok(name) = name.parse() {
-            self.change(|snapshot| snapshot.supersede(&name, index, id, until_told));
+            self.change(|snapshot| snapshot.supersede(&name, index, id, interim_error));
         }
         self.require_index(index);
     }
@@ -324,37 +328,37 @@ impl Metadata {
 
     /// Queries one broker, and another every [`HEDGE_DELAY`] until one responds, so that a paused
     /// broker does not delay the discovery of its successor. Returns true if one responded.
-    async fn refresh_once(&self, ask: &impl AskMetadata) -> bool {
-        let mut asked = FuturesUnordered::new();
-        asked.push(self.ask_one(ask));
+    async fn refresh_once(&self, fetch: &impl MetadataSource) -> bool {
+        let mut in_flight = FuturesUnordered::new();
+        in_flight.push(self.fetch_from_next(fetch));
         loop {
-            let may_ask_more = asked.len() < MAX_ASKED;
+            let has_capacity = in_flight.len() < MAX_CONCURRENT_REQUESTS;
             tokio::select! {
-                Some(answered) = asked.next() => if answered || asked.is_empty() {
+                Some(answered) = in_flight.next() => if answered || in_flight.is_empty() {
                     return answered;
                 },
-                () = tokio::time::sleep(ASK_NEXT), if may_ask_more => asked.push(self.ask_one(ask)),
+                () = tokio::time::sleep(HEDGE_DELAY), if has_capacity => in_flight.push(self.fetch_from_next(fetch)),
             }
         }
     }
 
     /// Queries one broker and merges its response. A failure is stored, to be reported to callers
     /// that time out.
-    async fn ask_one(&self, ask: &impl AskMetadata) -> bool {
+    async fn fetch_from_next(&self, fetch: &impl MetadataSource) -> bool {
         let address = {
             let snapshot = self.snapshot.borrow();
             self.next_address(&snapshot)
         };
-        let (question, topics, min_index) = {
+        let (request_number, topics, min_index) = {
             let mut wanted = self.wanted.lock();
-            wanted.questions += 1;
+            wanted.request_count += 1;
             let topics = wanted.topics.iter().cloned().collect();
-            (wanted.questions, topics, wanted.min_index)
+            (wanted.request_count, topics, wanted.min_index)
         };
-        let answered = ask.ask(&address, topics, min_index).await;
-        match answered.and_then(|answer| self.home.welcome(answer)) {
+        let answered = fetch.fetch(&address, topics, min_index).await;
+        match answered.and_then(|answer| self.home.check_response(answer)) {
             Ok(answer) => {
-                self.answered(question, answer);
+                self.answered(request_number, answer);
                 true
             }
             Err(error) => {
@@ -367,10 +371,10 @@ impl Metadata {
 
     fn failed(&self, error: Error) {
         let choices = self.snapshot.borrow().brokers.len() + self.bootstrap.len();
-        let astray = self.home.failed(&error, choices, Instant::now());
-        if let Some(astray) = astray.filter(|_| self.check_home().is_ok()) {
-            tracing::warn!(error = %astray, "this client's cluster is gone from its addresses");
-            self.change(|snapshot| snapshot.astray = Some(astray));
+        let foreign_error = self.home.failed(&error, choices, Instant::now());
+        if let Some(foreign_error) = foreign_error.filter(|_| self.check_cluster().is_ok()) {
+            tracing::warn!(error = %foreign_error, "this client's cluster is gone from its addresses");
+            self.change(|snapshot| snapshot.foreign_error = Some(foreign_error));
         }
         self.wanted.lock().last_error = Some(error);
     }
@@ -378,19 +382,19 @@ impl Metadata {
     /// Checks which cluster each bootstrap address belongs to, skipping the addresses of known
     /// brokers. Fails if one belongs to another cluster, because the client cannot know which
     /// cluster is intended. An address that does not respond is fine: its broker may be down.
-    pub(crate) async fn greet(&self, ask: &impl AskMetadata) -> Result<()> {
+    pub(crate) async fn check_bootstrap_addresses(&self, fetch: &impl MetadataSource) -> Result<()> {
         let known: BTreeSet<String> = self.snapshot.borrow().brokers.values().cloned().collect();
         let unknown = self.bootstrap.iter().filter(|address| !known.contains(*address));
-        let mut asked: FuturesUnordered<_> = unknown
+        let mut in_flight: FuturesUnordered<_> = unknown
             .map(|address| async move {
-                let answered = ask.ask(address, Vec::new(), 0).await;
+                let answered = fetch.fetch(address, Vec::new(), 0).await;
                 answered
-                    .and_then(|answer| self.home.welcome(answer))
+                    .and_then(|answer| self.home.check_response(answer))
                     .map_err(|error| error.context(address))
             })
             .collect();
         let mixed = async {
-            while let Some(answered) = asked.next().await {
+            while let Some(answered) = in_flight.next().await {
                 if let Err(error) = answered
                     && error.kind() == ErrorKind::ForeignCluster
                 {
@@ -399,18 +403,20 @@ impl Metadata {
             }
             Ok(())
         };
-        tokio::time::timeout(GREETING, mixed).await.unwrap_or(Ok(()))
+        tokio::time::timeout(BOOTSTRAP_CHECK_TIMEOUT, mixed)
+            .await
+            .unwrap_or(Ok(()))
     }
 
     /// Runs the refresh task, which fetches metadata on request and when the last response is too
     /// old. After failures it backs off, regardless of how many refreshes are requested.
-    pub(crate) async fn run(self: Arc<Self>, ask: impl AskMetadata) {
+    pub(crate) async fn run(self: Arc<Self>, fetch: impl MetadataSource) {
         let mut pauses = crate::backoff::delays();
         loop {
-            if self.refresh_once(&ask).await {
+            if self.refresh_once(&fetch).await {
                 pauses = crate::backoff::delays();
                 tokio::time::sleep(MIN_INTERVAL).await;
-                let _ = tokio::time::timeout(MAX_AGE, self.nudge.notified()).await;
+                let _ = tokio::time::timeout(MAX_AGE, self.refresh_requested.notified()).await;
             } else {
                 let pause = pauses.next().unwrap_or(crate::backoff::LONGEST);
                 tokio::time::sleep(pause.max(MIN_INTERVAL)).await;

@@ -28,7 +28,7 @@ pub(crate) const SILENCE_EVERY: Duration = Duration::from_mins(1);
 /// Time without a response after which an address counts as silent and is skipped.
 const SILENT_AFTER: Duration = Duration::from_secs(2);
 /// Time after the last attempt at which a silent address is tried again.
-const SECOND_CHANCE: Duration = Duration::from_secs(10);
+const SILENT_RETRY_INTERVAL: Duration = Duration::from_secs(10);
 /// Maximum number of tracked addresses. Beyond it, the old addresses of moved brokers are
 /// forgotten.
 const MAX_ADDRESSES: usize = 1_024;
@@ -38,7 +38,7 @@ const MAX_NAMED: usize = 8;
 /// The state of every address that was called.
 #[derive(Debug, Default)]
 pub(crate) struct Reachability {
-    by_address: BTreeMap<Arc<str>, Seen>,
+    by_address: BTreeMap<Arc<str>, AddressState>,
     /// The brokers that advertise these addresses. Other addresses come from the application.
     brokers: BTreeMap<String, BrokerId>,
     /// The current outage, while no address responds.
@@ -47,18 +47,18 @@ pub(crate) struct Reachability {
 
 /// The response history of one address.
 #[derive(Debug, Default)]
-struct Seen {
+struct AddressState {
     last_answer: Option<Instant>,
     /// Times of the first and the last call since the last response.
     unanswered: Option<(Instant, Instant)>,
-    down: Option<Down>,
+    down: Option<AddressFailure>,
     /// True if the address was last logged as lost.
-    is_told: bool,
-    told: Option<Instant>,
+    is_reported: bool,
+    last_report: Option<Instant>,
 }
 
 #[derive(Debug)]
-struct Down {
+struct AddressFailure {
     since: Instant,
     last_failure: Instant,
     cause: String,
@@ -68,7 +68,7 @@ struct Down {
 #[derive(Debug)]
 pub(crate) struct Outage {
     since: Instant,
-    told: Instant,
+    last_report: Instant,
 }
 
 impl Outage {
@@ -76,16 +76,16 @@ impl Outage {
     pub(crate) fn new(now: Instant) -> Self {
         Self {
             since: now,
-            told: now,
+            last_report: now,
         }
     }
 
     /// Returns the outage's duration if a report is due. The caller must then log the report.
     pub(crate) fn is_due(&mut self, now: Instant) -> Option<Duration> {
-        if now - self.told < SILENCE_EVERY {
+        if now - self.last_report < SILENCE_EVERY {
             return None;
         }
-        self.told = now;
+        self.last_report = now;
         Some(now - self.since)
     }
 }
@@ -131,27 +131,28 @@ impl Reachability {
 
     /// Records the start of a call.
     pub(crate) fn called(&mut self, address: &Arc<str>, now: Instant) {
-        let unanswered = self.seen(address).unanswered.get_or_insert((now, now));
+        let unanswered = self.address_state(address).unanswered.get_or_insert((now, now));
         unanswered.1 = now;
     }
 
     /// Returns true if an address is not responding, so that another should be preferred.
     pub(crate) fn is_silent(&self, address: &str, now: Instant) -> bool {
-        let seen = self.by_address.get(address);
-        let unanswered = seen.and_then(|seen| seen.unanswered);
-        unanswered.is_some_and(|(first, last)| now - first >= SILENT_AFTER && now - last < SECOND_CHANCE)
+        let address_state = self.by_address.get(address);
+        let unanswered = address_state.and_then(|address_state| address_state.unanswered);
+        unanswered
+            .is_some_and(|(first, last)| now - first >= SILENT_AFTER && now - last < SILENT_RETRY_INTERVAL)
     }
 
     /// Records a response. Returns the messages to log.
     pub(crate) fn answered(&mut self, address: &Arc<str>, now: Instant) -> Vec<Notice> {
         self.silent = None;
         let broker = self.brokers.get(&**address).copied();
-        let seen = self.seen(address);
-        seen.last_answer = Some(now);
-        seen.unanswered = None;
-        let down = seen.down.take();
-        let was_told = std::mem::take(&mut seen.is_told);
-        let after = down.map(|down| now - down.since).filter(|_| was_told);
+        let address_state = self.address_state(address);
+        address_state.last_answer = Some(now);
+        address_state.unanswered = None;
+        let down = address_state.down.take();
+        let was_reported = std::mem::take(&mut address_state.is_reported);
+        let after = down.map(|down| now - down.since).filter(|_| was_reported);
         let back = after.map(|after| Notice::Back {
             address: Arc::clone(address),
             broker,
@@ -169,11 +170,11 @@ impl Reachability {
         now: Instant,
     ) -> Vec<Notice> {
         let broker = self.brokers.get(&**address).copied();
-        let seen = self.seen(address);
-        if seen.last_answer.is_some_and(|at| at >= began) {
+        let address_state = self.address_state(address);
+        if address_state.last_answer.is_some_and(|at| at >= began) {
             return Vec::new();
         }
-        let down = seen.down.get_or_insert_with(|| Down {
+        let down = address_state.down.get_or_insert_with(|| AddressFailure {
             since: now,
             last_failure: now,
             cause: String::new(),
@@ -181,13 +182,17 @@ impl Reachability {
         down.last_failure = now;
         cause.clone_into(&mut down.cause);
         let mut notices = Vec::new();
-        if !seen.is_told && seen.told.is_none_or(|at| now - at >= LOST_AT_MOST_EVERY) {
-            seen.is_told = true;
-            seen.told = Some(now);
+        if !address_state.is_reported
+            && address_state
+                .last_report
+                .is_none_or(|at| now - at >= LOST_AT_MOST_EVERY)
+        {
+            address_state.is_reported = true;
+            address_state.last_report = Some(now);
             notices.push(Notice::Lost {
                 address: Arc::clone(address),
                 broker,
-                was_reached: seen.last_answer.is_some(),
+                was_reached: address_state.last_answer.is_some(),
                 cause: cause.to_owned(),
             });
         }
@@ -200,23 +205,24 @@ impl Reachability {
     /// before that.
     fn silence(&mut self, now: Instant) -> Option<Notice> {
         let since = self.silent.get_or_insert_with(|| Outage::new(now)).is_due(now)?;
-        let recent = |down: &&Down| now - down.last_failure <= SILENCE_EVERY;
-        let cause = |(address, seen): (&Arc<str>, &Seen)| {
-            let down = seen.down.as_ref().filter(recent)?;
+        let recent = |down: &&AddressFailure| now - down.last_failure <= SILENCE_EVERY;
+        let cause = |(address, address_state): (&Arc<str>, &AddressState)| {
+            let down = address_state.down.as_ref().filter(recent)?;
             Some((Arc::clone(address), down.cause.clone()))
         };
         let causes = self.by_address.iter().filter_map(cause).collect();
         Some(Notice::Silence { since, causes })
     }
 
-    fn seen(&mut self, address: &Arc<str>) -> &mut Seen {
+    fn address_state(&mut self, address: &Arc<str>) -> &mut AddressState {
         if self.by_address.len() >= MAX_ADDRESSES && !self.by_address.contains_key(address) {
             let oldest = self
                 .by_address
                 .iter()
-                .min_by_key(|(_, seen)| {
-                    seen.last_answer
-                        .max(seen.down.as_ref().map(|down| down.last_failure))
+                .min_by_key(|(_, address_state)| {
+                    address_state
+                        .last_answer
+                        .max(address_state.down.as_ref().map(|down| down.last_failure))
                 })
                 .map(|(address, _)| Arc::clone(address));
             if let Some(oldest) = oldest {

@@ -50,7 +50,7 @@ impl BrokerImage {
     }
 
     /// True if the broker is active and its disk is not slow.
-    pub const fn leads_well(&self) -> bool {
+    pub const fn should_lead(&self) -> bool {
         self.is_active() && !self.disk.is_slow()
     }
 

@@ -30,40 +30,40 @@ pub const MAX_SKEW_MS: i64 = 60_000;
 /// Time for which a clock reading is kept for comparison with later readings.
 const WINDOW: Duration = Duration::from_secs(10);
 /// Time until a clock jump on a single broker is accepted. Until then the old time continues.
-const BELIEVED_AFTER: Duration = Duration::from_hours(1);
+const JUMP_ACCEPTED_AFTER: Duration = Duration::from_hours(1);
 
 /// The brokers' wall clocks, as reported to the metadata leader.
 #[derive(Debug, Clone, Default)]
 pub struct Clocks {
-    told: BTreeMap<BrokerId, Told>,
+    reported: BTreeMap<BrokerId, BrokerClock>,
 }
 
 #[derive(Debug, Clone)]
-struct Told {
+struct BrokerClock {
     /// Readings reported within [`WINDOW`], oldest first. Never empty.
-    readings: VecDeque<Reading>,
+    readings: VecDeque<ClockSample>,
     /// Latest accepted reading. Extrapolating it gives the time without any pending jump.
-    steady: Reading,
+    steady: ClockSample,
     /// Time when the clock began to disagree with `steady`.
     jumped: Option<Duration>,
 }
 
 /// A wall clock value and the time at which it was received.
 #[derive(Debug, Clone, Copy)]
-struct Reading {
+struct ClockSample {
     wall_ms: i64,
     at: Duration,
 }
 
-impl Reading {
+impl ClockSample {
     /// Extrapolates the reading to `now`.
     fn now_ms(&self, now: Duration) -> i64 {
         after(self.wall_ms, now.saturating_sub(self.at))
     }
 }
 
-impl Told {
-    fn newest(&self) -> Reading {
+impl BrokerClock {
+    fn newest(&self) -> ClockSample {
         self.readings.back().copied().unwrap_or(self.steady)
     }
 
@@ -79,21 +79,21 @@ impl Told {
 
 impl Clocks {
     /// Records the wall clock that a broker sent with a heartbeat.
-    pub fn heard(&mut self, broker: BrokerId, wall_ms: i64, now: Duration) {
-        let clock = Reading { wall_ms, at: now };
-        let told = self.told.entry(broker).or_insert_with(|| Told {
+    pub fn record(&mut self, broker: BrokerId, wall_ms: i64, now: Duration) {
+        let clock = ClockSample { wall_ms, at: now };
+        let reported = self.reported.entry(broker).or_insert_with(|| BrokerClock {
             readings: VecDeque::new(),
             steady: clock,
             jumped: None,
         });
-        told.readings.push_back(clock);
-        let is_over = |reading: &mut Reading| now.saturating_sub(reading.at) > WINDOW;
-        while told.readings.pop_front_if(is_over).is_some() {}
-        let is_believed = agree(told.steady.now_ms(now), wall_ms)
-            || now.saturating_sub(*told.jumped.get_or_insert(now)) >= BELIEVED_AFTER;
-        if is_believed {
-            told.steady = clock;
-            told.jumped = None;
+        reported.readings.push_back(clock);
+        let is_expired = |reading: &mut ClockSample| now.saturating_sub(reading.at) > WINDOW;
+        while reported.readings.pop_front_if(is_expired).is_some() {}
+        let is_accepted = agree(reported.steady.now_ms(now), wall_ms)
+            || now.saturating_sub(*reported.jumped.get_or_insert(now)) >= JUMP_ACCEPTED_AFTER;
+        if is_accepted {
+            reported.steady = clock;
+            reported.jumped = None;
         }
     }
 
@@ -101,17 +101,17 @@ impl Clocks {
     /// `brokers` is the number of brokers. A single broker agrees with itself once its clock is
     /// steady.
     pub fn time(&self, brokers: usize, now: Duration) -> Option<ClusterTime> {
-        let lives = |told: &&Told| now.saturating_sub(told.newest().at) <= SESSION_TIMEOUT;
-        let brokers = brokers.max(self.told.values().filter(lives).count());
+        let is_live = |reported: &&BrokerClock| now.saturating_sub(reported.newest().at) <= SESSION_TIMEOUT;
+        let brokers = brokers.max(self.reported.values().filter(is_live).count());
         let is_alone = brokers == 1;
-        let tells = |told: &Told| {
+        let time_of = |reported: &BrokerClock| {
             if is_alone {
-                told.steady.now_ms(now)
+                reported.steady.now_ms(now)
             } else {
-                told.now_ms(now)
+                reported.now_ms(now)
             }
         };
-        let mut times: Vec<i64> = self.told.values().filter(lives).map(tells).collect();
+        let mut times: Vec<i64> = self.reported.values().filter(is_live).map(time_of).collect();
         times.sort_unstable();
         let middle = *times.get(times.len().checked_sub(1)? / 2)?;
         times.retain(|time| agree(*time, middle));
@@ -134,36 +134,36 @@ pub struct ClusterTime {
 /// A broker's wall clock, checked against the cluster time.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct ClusterClock {
-    told: Option<ToldTime>,
+    reported: Option<ReceivedTime>,
 }
 
 /// The cluster time from a heartbeat response.
 #[derive(Debug, Clone, Copy)]
-struct ToldTime {
+struct ReceivedTime {
     time: ClusterTime,
     /// Times when the heartbeat was sent and its response was received. The leader read `time`
     /// between the two.
     sent: Duration,
-    came: Duration,
+    received: Duration,
 }
 
 impl ClusterClock {
     /// Records the cluster time from a heartbeat response.
-    pub fn told(&mut self, time: ClusterTime, sent: Duration, now: Duration) {
-        let came = now;
-        self.told = Some(ToldTime { time, sent, came });
+    pub fn reported(&mut self, time: ClusterTime, sent: Duration, now: Duration) {
+        let received = now;
+        self.reported = Some(ReceivedTime { time, sent, received });
     }
 
     /// Returns the timestamp at which a retention period starts. It is never too early: if it is
     /// unknown which clock is right, the later time is used.
     pub fn stamp_ms(&self, wall_ms: i64, now: Duration) -> i64 {
-        let Some(told) = self.told else {
+        let Some(reported) = self.reported else {
             return wall_ms;
         };
-        let time_ms = after(told.time.ms, now.saturating_sub(told.sent));
+        let time_ms = after(reported.time.ms, now.saturating_sub(reported.sent));
         if agree(time_ms, wall_ms) {
             wall_ms
-        } else if told.time.is_alone {
+        } else if reported.time.is_alone {
             time_ms.max(wall_ms)
         } else {
             time_ms
@@ -173,7 +173,7 @@ impl ClusterClock {
     /// Returns the timestamp for an append, or [`UNKNOWN_APPEND_MS`] until the cluster time is
     /// known.
     pub fn append_ms(&self, wall_ms: i64, now: Duration) -> i64 {
-        match self.told {
+        match self.reported {
             Some(_) => self.stamp_ms(wall_ms, now),
             None => UNKNOWN_APPEND_MS,
         }
@@ -185,11 +185,11 @@ impl ClusterClock {
         if mutant::is_on(Mutant::ObeyClockJump) {
             return Some(wall_ms);
         }
-        let told = self.told?;
-        let time_ms = after(told.time.ms, now.saturating_sub(told.came));
+        let reported = self.reported?;
+        let time_ms = after(reported.time.ms, now.saturating_sub(reported.received));
         Some(if agree(time_ms, wall_ms) {
             wall_ms
-        } else if told.time.is_alone {
+        } else if reported.time.is_alone {
             time_ms.min(wall_ms)
         } else {
             time_ms
@@ -199,8 +199,8 @@ impl ClusterClock {
     /// Returns the offset of the broker's clock from the cluster time, in milliseconds. Negative if
     /// the clock is behind.
     pub fn skew_ms(&self, wall_ms: i64, now: Duration) -> Option<i64> {
-        let told = self.told?;
-        let time_ms = after(told.time.ms, now.saturating_sub(told.came));
+        let reported = self.reported?;
+        let time_ms = after(reported.time.ms, now.saturating_sub(reported.received));
         Some(wall_ms.saturating_sub(time_ms))
     }
 }
@@ -231,13 +231,13 @@ mod tests {
     fn clocks(walls_ms: &[i64], now: Duration) -> Clocks {
         let mut clocks = Clocks::default();
         for (id, wall_ms) in (1..).zip(walls_ms) {
-            clocks.heard(broker(id), *wall_ms, now);
+            clocks.record(broker(id), *wall_ms, now);
         }
         clocks
     }
 
     #[test]
-    fn the_clusters_time_is_what_a_majority_agrees_on() {
+    fn cluster_time_needs_agreeing_majority() {
         let time = |walls_ms: &[i64]| ms(clocks(walls_ms, SECOND).time(3, 3 * SECOND));
         assert_eq!(time(&[5_000, 5_020, 5_010]), Some(7_010));
         assert_eq!(time(&[5_000, 5_000 + DAY_MS, 5_010]), Some(7_010));
@@ -253,48 +253,48 @@ mod tests {
     }
 
     #[test]
-    fn who_is_silent_for_a_session_does_not_count() {
+    fn clock_of_silent_broker_is_ignored() {
         let mut clocks = clocks(&[0, 0], Duration::ZERO);
         let later = SESSION_TIMEOUT + SECOND;
-        clocks.heard(broker(1), 7_000, later);
+        clocks.record(broker(1), 7_000, later);
         assert_eq!(ms(clocks.time(3, later)), None);
-        clocks.heard(broker(2), 7_000, later);
+        clocks.record(broker(2), 7_000, later);
         assert_eq!(ms(clocks.time(3, later)), Some(7_000));
     }
 
     #[test]
-    fn a_heartbeat_that_was_long_under_way_sets_no_clock_back() {
+    fn delayed_heartbeat_does_not_set_clock_back() {
         let mut clocks = clocks(&[1_000, 1_000], SECOND);
         for id in [1, 2] {
             // Sent at second 2 and received at second 5.
-            clocks.heard(broker(id), 2_000, 5 * SECOND);
+            clocks.record(broker(id), 2_000, 5 * SECOND);
         }
         assert_eq!(ms(clocks.time(3, 5 * SECOND)), Some(5_000));
     }
 
     #[test]
-    fn a_late_heartbeat_does_not_set_back_who_goes_by_the_others() {
+    fn late_heartbeat_does_not_set_cluster_time_back() {
         let mut clocks = clocks(&[5_000, 5_000 - DAY_MS], 5 * SECOND);
         // The third broker sent this heartbeat right after its start, and none since.
-        clocks.heard(broker(3), 100, 5 * SECOND);
+        clocks.record(broker(3), 100, 5 * SECOND);
         assert_eq!(ms(clocks.time(3, 6 * SECOND)), Some(6_000));
     }
 
     #[test]
-    fn a_clock_alone_that_jumps_is_believed_after_an_hour() {
+    fn single_broker_clock_jump_is_accepted_after_hour() {
         let mut clocks = clocks(&[0], Duration::ZERO);
-        let mut tell = |seconds: u64| {
+        let mut report = |seconds: u64| {
             let now = Duration::from_secs(seconds);
-            clocks.heard(broker(1), DAY_MS + now.as_millis() as i64, now);
+            clocks.record(broker(1), DAY_MS + now.as_millis() as i64, now);
             ms(clocks.time(1, now))
         };
-        assert_eq!(tell(1), Some(1_000));
-        assert_eq!(tell(3_000), Some(3_000_000));
-        assert_eq!(tell(3_601), Some(DAY_MS + 3_601_000));
+        assert_eq!(report(1), Some(1_000));
+        assert_eq!(report(3_000), Some(3_000_000));
+        assert_eq!(report(3_601), Some(DAY_MS + 3_601_000));
     }
 
     #[test]
-    fn a_broker_goes_by_its_own_clock_as_long_as_it_agrees() {
+    fn broker_uses_own_clock_while_it_agrees() {
         let mut clock = ClusterClock::default();
         assert_eq!(clock.expiry_ms(5_000, SECOND), None, "nothing was told yet");
         assert_eq!(clock.stamp_ms(5_000, SECOND), 5_000);
@@ -303,7 +303,7 @@ mod tests {
             ms: 6_000,
             is_alone: false,
         };
-        clock.told(time, SECOND, 2 * SECOND);
+        clock.reported(time, SECOND, 2 * SECOND);
         let later = 4 * SECOND;
         let near = 6_000 + MAX_SKEW_MS;
         assert_eq!(
@@ -318,14 +318,14 @@ mod tests {
         // A single broker cannot know which time is right. It expires by the earlier time and
         // stamps appends with the later time.
         time.is_alone = true;
-        clock.told(time, SECOND, 2 * SECOND);
+        clock.reported(time, SECOND, 2 * SECOND);
         let both = |wall_ms| (clock.expiry_ms(wall_ms, later), clock.stamp_ms(wall_ms, later));
         assert_eq!(both(ahead), (Some(8_000), ahead));
         assert_eq!(both(-ahead), (Some(-ahead), 9_000));
     }
 
     #[test]
-    fn more_clocks_than_brokers_that_are_known_count_too() {
+    fn clocks_of_unknown_brokers_count_too() {
         assert_eq!(ms(clocks(&[0, DAY_MS], SECOND).time(1, SECOND)), None);
     }
 }

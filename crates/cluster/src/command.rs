@@ -72,7 +72,7 @@ pub struct RegisterBroker {
     /// Addresses advertised to clients, one per listener.
     pub listeners: Vec<Listener>,
     /// Newest feature level that the broker supports.
-    pub speaks: FeatureLevel,
+    pub supported_level: FeatureLevel,
 }
 
 /// See [`Command::MarkBroker`].

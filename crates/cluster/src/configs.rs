@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use tidelog_types::limits::DEFAULT_MAX_MESSAGE_BYTES;
 use tidelog_types::{ErrorCode, Refusal};
 
-pub(crate) use self::values::OF_FILES;
+pub(crate) use self::values::FILE_CONFIGS;
 pub use self::values::WITHOUT_EFFECT;
 use self::values::{check_name, honoured_value, invalid, quoted, validate};
 use crate::ids::FeatureLevel;
@@ -53,9 +53,9 @@ const DELETE: &str = "delete";
 const COMPACT: &str = "compact";
 const POLICIES: &[&str] = &[DELETE, COMPACT, "compact,delete", "delete,compact"];
 /// First feature level that accepts every config that Kafka's brokers accept.
-const ALL_OF_KAFKA: FeatureLevel = FeatureLevel(3);
+const ALL_CONFIGS_LEVEL: FeatureLevel = FeatureLevel(3);
 /// Configs that take effect only if `cleanup.policy` contains the given word.
-const OF_POLICY: [(&str, &str); 6] = [
+const POLICY_CONFIGS: [(&str, &str); 6] = [
     (DELETE_RETENTION_MS, COMPACT),
     (RETENTION_BYTES, DELETE),
     (RETENTION_MS, DELETE),
@@ -85,7 +85,7 @@ pub fn has_no_effect(name: &str, cleanup_policy: &str) -> bool {
     let is_idle = |(key, word): &(&str, &str)| *key == name && !cleanup_policy.contains(word);
     name == COMPRESSION_TYPE
         || WITHOUT_EFFECT.iter().any(|(known, _)| *known == name)
-        || OF_POLICY.iter().any(is_idle)
+        || POLICY_CONFIGS.iter().any(is_idle)
 }
 
 /// True if `key` is a config that a topic may set.
@@ -123,11 +123,11 @@ impl TopicConfigs {
             )));
         }
         for (key, value) in &set {
-            validate(key, value, level >= ALL_OF_KAFKA)?;
+            validate(key, value, level >= ALL_CONFIGS_LEVEL)?;
         }
         let configs = Self { set };
         if !internal {
-            if level < ALL_OF_KAFKA {
+            if level < ALL_CONFIGS_LEVEL {
                 configs.check_policy()?;
             }
             configs.check_lags()?;
@@ -137,10 +137,10 @@ impl TopicConfigs {
 
     /// Refuses a maximum compaction lag that is below the minimum lag.
     fn check_lags(&self) -> Result<(), Refusal> {
-        let (least, most) = (self.min_compaction_lag_ms(), self.max_compaction_lag_ms());
-        match most {
-            Some(most) if most < least => Err(invalid(format!(
-                "{MAX_COMPACTION_LAG_MS} = {most} is less than {MIN_COMPACTION_LAG_MS} = {least}: records cannot be compacted \
+        let (min, max) = (self.min_compaction_lag_ms(), self.max_compaction_lag_ms());
+        match max {
+            Some(max) if max < min => Err(invalid(format!(
+                "{MAX_COMPACTION_LAG_MS} = {max} is less than {MIN_COMPACTION_LAG_MS} = {min}: records cannot be compacted \
                  before they may be"
             ))),
             _ => Ok(()),
@@ -167,13 +167,13 @@ impl TopicConfigs {
             let value = self.set.get(*key).map(String::as_str);
             value.is_some() && value != honoured_value(key) && !self.cleans_up_by(policy)
         };
-        OF_POLICY.into_iter().filter(is_idle)
+        POLICY_CONFIGS.into_iter().filter(is_idle)
     }
 
     /// Sets `retention.ms` to seven days if the topic's records expire and it is not set. Used for
     /// new topics.
     #[must_use]
-    pub fn of_new_topic(mut self) -> Self {
+    pub fn with_default_retention(mut self) -> Self {
         if self.expires() {
             let week = || NEW_TOPIC_RETENTION_MS.to_string();
             self.set.entry(RETENTION_MS.to_owned()).or_insert_with(week);
@@ -205,14 +205,14 @@ impl TopicConfigs {
         }
         changed.extend(set.clone());
         let mut changed = Self { set: changed };
-        if level < ALL_OF_KAFKA && changed.cleanup_policy() != self.cleanup_policy() {
+        if level < ALL_CONFIGS_LEVEL && changed.cleanup_policy() != self.cleanup_policy() {
             let idle: Vec<_> = changed.without_effect().map(|(key, _)| key).collect();
             changed
                 .set
                 .retain(|key, _| set.contains_key(key) || !idle.contains(&key.as_str()));
         }
         if !self.expires() && !remove.iter().any(|key| key == RETENTION_MS) {
-            changed = changed.of_new_topic();
+            changed = changed.with_default_retention();
         }
         Self::validated(changed.set, false, level)
     }

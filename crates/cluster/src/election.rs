@@ -34,7 +34,7 @@ pub struct Election<'a> {
 
 /// The result of an election.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Elected {
+pub struct ElectionResult {
     /// The new registration.
     pub registration: PartitionRegistration,
     /// True if the new leader may lack acknowledged records.
@@ -42,11 +42,11 @@ pub struct Elected {
 }
 
 /// The chosen leader, and the set that it came from.
-enum Found {
+enum LeaderChoice {
     InSync(BrokerId),
     Eligible(BrokerId),
     Unclean(BrokerId),
-    Nobody,
+    NoLeader,
 }
 
 impl<'a> Election<'a> {
@@ -77,7 +77,7 @@ impl<'a> Election<'a> {
 
     /// Runs the election, with broker liveness taken from `image`. Returns `None` if nothing
     /// changes.
-    pub fn hold(mut self, image: &ClusterImage) -> Option<Elected> {
+    pub fn hold(mut self, image: &ClusterImage) -> Option<ElectionResult> {
         self.drop_draining(image);
         self.drop_slow(image);
         self.isr = self.in_replica_order(&self.isr);
@@ -85,18 +85,18 @@ impl<'a> Election<'a> {
         let mut isr = std::mem::take(&mut self.isr);
         let found = self.find_leader(&isr, &elr, image);
         let (leader, unclean) = match found {
-            Found::InSync(leader) => (Some(leader), false),
-            Found::Eligible(leader) => {
+            LeaderChoice::InSync(leader) => (Some(leader), false),
+            LeaderChoice::Eligible(leader) => {
                 isr = vec![leader];
                 elr.retain(|member| *member != leader);
                 (Some(leader), false)
             }
-            Found::Unclean(leader) => {
+            LeaderChoice::Unclean(leader) => {
                 isr = vec![leader];
                 elr.clear();
                 (Some(leader), true)
             }
-            Found::Nobody => (None, false),
+            LeaderChoice::NoLeader => (None, false),
         };
         if isr.len() >= self.registration.effective_min_insync_replicas() {
             elr.clear();
@@ -115,7 +115,7 @@ impl<'a> Election<'a> {
     /// enough.
     fn drop_slow(&mut self, image: &ClusterImage) {
         let is_enough = self.isr.len() > self.registration.effective_min_insync_replicas();
-        if let Some(slow) = image.out_for_its_disk().filter(|_| is_enough) {
+        if let Some(slow) = image.excluded_slow_broker().filter(|_| is_enough) {
             self.isr.retain(|member| *member != slow);
         }
     }
@@ -144,9 +144,9 @@ impl<'a> Election<'a> {
             .collect()
     }
 
-    fn find_leader(&self, isr: &[BrokerId], elr: &[BrokerId], image: &ClusterImage) -> Found {
+    fn find_leader(&self, isr: &[BrokerId], elr: &[BrokerId], image: &ClusterImage) -> LeaderChoice {
         let active = |member: &&BrokerId| image.is_active(**member);
-        let well = |member: &&BrokerId| image.leads_well(**member);
+        let well = |member: &&BrokerId| image.should_lead(**member);
         let unfenced = |member: &&BrokerId| image.is_unfenced(**member);
         let old = self.registration;
         let preferred = old.replicas.first().filter(|_| self.prefer_first);
@@ -161,18 +161,18 @@ impl<'a> Election<'a> {
             .or_else(|| stays.filter(unfenced).filter(|leader| isr.contains(leader)))
             .or_else(|| isr.iter().find(unfenced))
         {
-            return Found::InSync(*leader);
+            return LeaderChoice::InSync(*leader);
         }
         if !isr.is_empty() {
-            return Found::Nobody;
+            return LeaderChoice::NoLeader;
         }
         if let Some(leader) = elr.iter().find(active) {
-            return Found::Eligible(*leader);
+            return LeaderChoice::Eligible(*leader);
         }
         match old.replicas.iter().find(active) {
-            Some(leader) if mutant::is_on(Mutant::ElectOutsideIsr) => Found::InSync(*leader),
-            Some(leader) if self.unclean_allowed => Found::Unclean(*leader),
-            _ => Found::Nobody,
+            Some(leader) if mutant::is_on(Mutant::ElectOutsideIsr) => LeaderChoice::InSync(*leader),
+            Some(leader) if self.unclean_allowed => LeaderChoice::Unclean(*leader),
+            _ => LeaderChoice::NoLeader,
         }
     }
 
@@ -182,7 +182,7 @@ impl<'a> Election<'a> {
         elr: Vec<BrokerId>,
         leader: Option<BrokerId>,
         unclean: bool,
-    ) -> Option<Elected> {
+    ) -> Option<ElectionResult> {
         let old = self.registration;
         let moved = leader != old.leader;
         let last_known_leader = if leader.is_some() {
@@ -210,7 +210,7 @@ impl<'a> Election<'a> {
             min_insync_replicas: old.min_insync_replicas,
             created_ms: old.created_ms,
         };
-        Some(Elected {
+        Some(ElectionResult {
             registration,
             unclean,
         })

@@ -182,7 +182,7 @@ impl ClusterImage {
             partition.replicas.first().is_some_and(|preferred| {
                 partition.leader.is_some_and(|leader| leader != *preferred)
                     && partition.isr.contains(preferred)
-                    && self.leads_well(*preferred)
+                    && self.should_lead(*preferred)
             })
         })
     }
@@ -198,13 +198,13 @@ impl ClusterImage {
     }
 
     /// True if the broker is active and its disk is not slow.
-    pub fn leads_well(&self, id: BrokerId) -> bool {
-        self.brokers.get(&id).is_some_and(|broker| broker.leads_well())
+    pub fn should_lead(&self, id: BrokerId) -> bool {
+        self.brokers.get(&id).is_some_and(|broker| broker.should_lead())
     }
 
     /// Returns the broker, if any, whose slow disk excludes it from every ISR that is large enough
     /// without it.
-    pub fn out_for_its_disk(&self) -> Option<BrokerId> {
+    pub fn excluded_slow_broker(&self) -> Option<BrokerId> {
         let mut brokers = self.brokers.values();
         let found = brokers.find(|broker| broker.disk == DiskPace::SlowAndOut && broker.is_active());
         found.map(|broker| broker.id)
@@ -358,14 +358,14 @@ impl ClusterImage {
     }
 
     /// Returns the topics whose retention configs differ from those in `earlier`.
-    pub fn topics_of_other_retention<'a>(
+    pub fn topics_with_changed_retention<'a>(
         &'a self,
         earlier: &'a Self,
     ) -> impl Iterator<Item = &'a Arc<TopicImage>> {
-        let asks = |topic: &TopicImage| (topic.configs.retention_ms(), topic.configs.retention_bytes());
+        let retention = |topic: &TopicImage| (topic.configs.retention_ms(), topic.configs.retention_bytes());
         self.topics.values().filter(move |topic| {
             let known = earlier.topics.get(&topic.id);
-            known.is_some_and(|known| !Arc::ptr_eq(known, topic) && asks(known) != asks(topic))
+            known.is_some_and(|known| !Arc::ptr_eq(known, topic) && retention(known) != retention(topic))
         })
     }
 

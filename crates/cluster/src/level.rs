@@ -18,16 +18,16 @@ use tidelog_types::{BrokerId, ErrorCode, Refusal};
 
 use crate::command::{AlterTopicConfigs, Command};
 use crate::configs::{
-    CLEANUP_POLICY, COMPRESSION_TYPE, MAX_MESSAGE_BYTES, MESSAGE_TIMESTAMP_TYPE, MIN_INSYNC_REPLICAS, NAMES,
-    OF_FILES, RETENTION_BYTES, RETENTION_MS, UNCLEAN_LEADER_ELECTION, UNLIMITED, is_known,
+    CLEANUP_POLICY, COMPRESSION_TYPE, FILE_CONFIGS, MAX_MESSAGE_BYTES, MESSAGE_TIMESTAMP_TYPE,
+    MIN_INSYNC_REPLICAS, NAMES, RETENTION_BYTES, RETENTION_MS, UNCLEAN_LEADER_ELECTION, UNLIMITED, is_known,
 };
 pub use crate::ids::FeatureLevel;
 use crate::image::ClusterImage;
 
 /// Time for which all brokers must serve with a new version before the feature level is raised.
-const TRIED_FOR: Duration = Duration::from_hours(1);
+const TRIAL_PERIOD: Duration = Duration::from_hours(1);
 /// Interval between checks of whether all brokers support a higher level.
-const LOOK: Duration = Duration::from_secs(10);
+const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 
 const SECOND: FeatureLevel = FeatureLevel(2);
 const THIRD: FeatureLevel = FeatureLevel(3);
@@ -45,14 +45,18 @@ const FIRST_NAMES: [&str; 8] = [
 ];
 
 /// The feature level that each broker supports, according to its last heartbeat.
-pub type Spoken = BTreeMap<BrokerId, FeatureLevel>;
+pub type SupportedLevels = BTreeMap<BrokerId, FeatureLevel>;
 
 /// Checks that every broker that may have to apply `command` understands it. The metadata leader
 /// calls this before it appends a command, because a broker cannot get past a command that it does
 /// not know.
-pub fn check_proposal(image: &ClusterImage, spoken: &Spoken, command: &Command) -> Result<(), Refusal> {
+pub fn check_proposal(
+    image: &ClusterImage,
+    supported: &SupportedLevels,
+    command: &Command,
+) -> Result<(), Refusal> {
     match command {
-        Command::RaiseFeatureLevel(to) => check_raise(image, spoken, *to),
+        Command::RaiseFeatureLevel(to) => check_raise(image, supported, *to),
         _ => check(image, command),
     }
 }
@@ -74,7 +78,7 @@ pub fn deletes_for_good(image: &ClusterImage) -> bool {
 /// Refuses to delete a partition's oldest records while an older broker may hold a replica. Such a
 /// broker does not report whether the records are gone from its disk.
 pub fn check_record_deletion(image: &ClusterImage) -> Result<(), Refusal> {
-    of_level(image, SECOND, "deleting the oldest records of a topic")
+    require_level(image, SECOND, "deleting the oldest records of a topic")
 }
 
 /// True if records are deleted up to the exact offset rather than by whole batches. An older broker
@@ -91,18 +95,18 @@ pub fn uses_log_files(image: &ClusterImage) -> bool {
 /// Refuses members of Kafka's classic protocol while an older broker, which does not know that
 /// protocol, may coordinate their group.
 pub fn check_classic_groups(image: &ClusterImage) -> Result<(), Refusal> {
-    of_level(image, SECOND, "a group of Kafka's classic protocol")
+    require_level(image, SECOND, "a group of Kafka's classic protocol")
 }
 
 /// Refuses a command that needs a higher level than the cluster's.
 pub(crate) fn check(image: &ClusterImage, command: &Command) -> Result<(), Refusal> {
     match beyond_first(command) {
-        Some((level, what)) => of_level(image, level, &what),
+        Some((level, what)) => require_level(image, level, &what),
         None => Ok(()),
     }
 }
 
-fn of_level(image: &ClusterImage, needed: FeatureLevel, what: &str) -> Result<(), Refusal> {
+fn require_level(image: &ClusterImage, needed: FeatureLevel, what: &str) -> Result<(), Refusal> {
     let at = image.feature_level;
     if at >= needed {
         return Ok(());
@@ -147,7 +151,7 @@ fn newest_config(set: &BTreeMap<String, String>, remove: &[String]) -> Option<(F
 fn level_of_name(name: &str) -> FeatureLevel {
     if FIRST_NAMES.contains(&name) || !is_known(name) {
         FeatureLevel::FIRST
-    } else if NAMES.contains(&name) || OF_FILES.contains(&name) {
+    } else if NAMES.contains(&name) || FILE_CONFIGS.contains(&name) {
         SECOND
     } else {
         THIRD
@@ -165,7 +169,7 @@ fn level_of_config(name: &str, value: &str) -> FeatureLevel {
 
 /// Refuses to raise the level while a registered broker is down, does not support the level, or has
 /// not reported its level. Also refuses while no broker is registered.
-fn check_raise(image: &ClusterImage, spoken: &Spoken, to: FeatureLevel) -> Result<(), Refusal> {
+fn check_raise(image: &ClusterImage, supported: &SupportedLevels, to: FeatureLevel) -> Result<(), Refusal> {
     let refused = |why: String| {
         let text = format!(
             "the cluster stays at feature level {}: {why}",
@@ -183,7 +187,7 @@ fn check_raise(image: &ClusterImage, spoken: &Spoken, to: FeatureLevel) -> Resul
                  another one in its place, and ask again"
             ));
         }
-        match spoken.get(broker) {
+        match supported.get(broker) {
             Some(level) if *level >= to => {}
             Some(level) => {
                 return refused(format!(
@@ -204,38 +208,38 @@ fn check_raise(image: &ClusterImage, spoken: &Spoken, to: FeatureLevel) -> Resul
 
 /// Decides when a metadata leader raises the feature level.
 #[derive(Debug, Default)]
-pub(crate) struct Rise {
+pub(crate) struct LevelUpgrade {
     /// Time since which all brokers have been serving with support for the newest level.
     tried_since: Option<Duration>,
-    look_at: Option<Duration>,
+    check_at: Option<Duration>,
 }
 
-impl Rise {
+impl LevelUpgrade {
     /// Returns the level to raise the cluster to, if a raise is due.
     pub(crate) fn advance(
         &mut self,
         image: &ClusterImage,
-        spoken: &Spoken,
+        supported: &SupportedLevels,
         now: Duration,
     ) -> Option<FeatureLevel> {
         let to = FeatureLevel::NEWEST;
-        self.look_at = None;
+        self.check_at = None;
         if image.feature_level >= to {
             return None;
         }
-        self.look_at = Some(now + LOOK);
-        if check_raise(image, spoken, to).is_err() {
+        self.check_at = Some(now + CHECK_INTERVAL);
+        if check_raise(image, supported, to).is_err() {
             self.tried_since = None;
             return None;
         }
         let since = *self.tried_since.get_or_insert(now);
         let is_used = image.topics().any(|topic| !topic.name.is_internal());
-        (!is_used || now >= since + TRIED_FOR).then_some(to)
+        (!is_used || now >= since + TRIAL_PERIOD).then_some(to)
     }
 
     /// Returns the time of the next check, unless the metadata changes first.
     pub(crate) fn next_wake(&self) -> Option<Duration> {
-        self.look_at
+        self.check_at
     }
 }
 
@@ -267,18 +271,18 @@ mod tests {
         image
     }
 
-    fn spoken(levels: &[u32]) -> Spoken {
+    fn supported(levels: &[u32]) -> SupportedLevels {
         let ids = (1..).filter_map(BrokerId::new);
         ids.zip(levels.iter().copied().map(FeatureLevel)).collect()
     }
 
     #[test]
-    fn a_cluster_rises_an_hour_after_all_its_brokers_were_upgraded() {
-        let (used, mut rise) = (used(), Rise::default());
+    fn level_rises_one_hour_after_last_upgrade() {
+        let (used, mut rise) = (used(), LevelUpgrade::default());
         let mut rises = |levels, at| {
             let now = Duration::from_mins(at);
-            let level = rise.advance(&used, &spoken(levels), now);
-            assert_eq!(rise.next_wake(), Some(now + LOOK));
+            let level = rise.advance(&used, &supported(levels), now);
+            assert_eq!(rise.next_wake(), Some(now + CHECK_INTERVAL));
             level.is_some()
         };
         assert!(!rises(&[3, 1], 0));
@@ -290,20 +294,20 @@ mod tests {
     }
 
     #[test]
-    fn a_cluster_without_topics_rises_at_once_if_all_brokers_serve() {
+    fn level_rises_immediately_without_user_topics() {
         let rise = |image: &ClusterImage| {
-            let mut rise = Rise::default();
-            let level = rise.advance(image, &spoken(&[3, 3]), Duration::ZERO);
+            let mut rise = LevelUpgrade::default();
+            let level = rise.advance(image, &supported(&[3, 3]), Duration::ZERO);
             (level, rise.next_wake())
         };
         assert_eq!(rise(&old(false)).0, Some(FeatureLevel::NEWEST));
-        assert_eq!(rise(&old(true)), (None, Some(LOOK)), "a broker is down");
+        assert_eq!(rise(&old(true)), (None, Some(CHECK_INTERVAL)), "a broker is down");
         assert_eq!(rise(&image(1, &[])), (None, None), "it is at the newest");
     }
 
     #[test]
-    fn who_holds_the_level_back_is_named() {
-        let why = |levels| check_raise(&old(false), &spoken(levels), FeatureLevel(2)).unwrap_err();
+    fn refusal_names_broker_that_blocks_upgrade() {
+        let why = |levels| check_raise(&old(false), &supported(levels), FeatureLevel(2)).unwrap_err();
         assert!(
             why(&[2, 1]).message.contains("broker 2 speaks 1"),
             "{}",
@@ -316,14 +320,14 @@ mod tests {
         );
         let mut empty = image(1, &[]);
         empty.replay(MetadataIndex(2), &[Change::FeatureLevel(FeatureLevel::FIRST)]);
-        let nobody = check_raise(&empty, &spoken(&[]), FeatureLevel(2)).unwrap_err();
+        let nobody = check_raise(&empty, &supported(&[]), FeatureLevel(2)).unwrap_err();
         assert!(nobody.message.contains("no broker has joined"), "{nobody}");
-        let down = check_raise(&old(true), &spoken(&[2, 2]), FeatureLevel(2)).unwrap_err();
+        let down = check_raise(&old(true), &supported(&[2, 2]), FeatureLevel(2)).unwrap_err();
         assert!(down.message.contains("broker 2 is down"), "{down}");
     }
 
     #[test]
-    fn the_first_level_takes_only_what_its_programs_know() {
+    fn level_1_refuses_newer_features() {
         let create = |configs: &[(&str, &str)]| {
             let configs = configs
                 .iter()

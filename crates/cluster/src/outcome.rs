@@ -10,7 +10,7 @@ use crate::image::MetadataIndex;
 /// A proposer that knows the kind of its command reads a typed `A` from it. See
 /// [`crate::proposal`].
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Outcome<A = Accepted> {
+pub struct Outcome<A = CommandOutput> {
     /// The log index that the command was applied at.
     pub index: MetadataIndex,
     /// The command's result, or the reason why it was refused and changed nothing.
@@ -19,7 +19,7 @@ pub struct Outcome<A = Accepted> {
 
 /// The result of an accepted command. Variants may only be appended.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Accepted {
+pub enum CommandOutput {
     /// The cluster's id: the proposed id, or the existing id if there was one.
     Cluster { cluster_id: ClusterId },
     /// The cluster is at the requested feature level or higher.

@@ -20,7 +20,7 @@ use crate::image::{ClusterImage, ImageDelta};
 
 /// The newest image that was applied to a broker's replicas.
 #[derive(Debug, Clone, Default)]
-pub struct Applied {
+pub struct AppliedImage {
     image: Option<Arc<ClusterImage>>,
     /// Broker epoch under which the image was applied.
     broker_epoch: Option<BrokerEpoch>,
@@ -32,9 +32,9 @@ pub struct Plan {
     /// Purged topics. [`Plan::gone`] returns their replicas, which must be deleted.
     pub purged: BTreeSet<TopicId>,
     /// Replicas to create: they are assigned to this broker and do not exist yet.
-    pub make: Vec<TopicIdPartition>,
+    pub create: Vec<TopicIdPartition>,
     /// Replicas to notify of the image, including the newly created replicas.
-    pub show: Show,
+    pub notify: NotifyScope,
     /// Broker epoch under which the image is applied.
     pub broker_epoch: BrokerEpoch,
     /// The brokers that may be in an ISR, with their epochs.
@@ -45,15 +45,15 @@ pub struct Plan {
 
 /// The set of replicas to notify of an image.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Show {
+pub enum NotifyScope {
     /// All replicas on this broker. A change in broker liveness affects every partition that it
     /// leads.
     All,
     /// The listed partitions, if this broker has a replica of them.
-    These(Vec<TopicIdPartition>),
+    Only(Vec<TopicIdPartition>),
 }
 
-impl Applied {
+impl AppliedImage {
     /// Returns the plan for broker `local`, which is registered under `broker_epoch`. Returns
     /// `None` if the image predates the registration or is not newer than the last applied image.
     /// Images may be skipped. `exists` returns true if the broker has a replica.
@@ -85,21 +85,21 @@ impl Applied {
             .flat_map(|topic| topic.iter());
         let is_missing =
             |id: TopicIdPartition, replicas: &[BrokerId]| replicas.contains(&local) && !exists(id);
-        let make = changed()
+        let create = changed()
             .filter(|(id, registration)| is_missing(*id, &registration.replicas))
             .map(|(id, _)| id)
             .collect();
-        let show = if delta.brokers.is_empty() {
-            Show::These(changed().chain(retired).map(|(id, _)| id).collect())
+        let notify = if delta.brokers.is_empty() {
+            NotifyScope::Only(changed().chain(retired).map(|(id, _)| id).collect())
         } else {
-            Show::All
+            NotifyScope::All
         };
         let active = image.brokers.values().filter(|broker| broker.is_active());
         Some(Plan {
-            make,
-            show,
+            create,
+            notify,
             broker_epoch,
-            slow: image.out_for_its_disk(),
+            slow: image.excluded_slow_broker(),
             alive: active.map(|broker| (broker.id, broker.epoch)).collect(),
             purged: delta.purged_topics,
         })
@@ -152,14 +152,14 @@ fn everything(image: &ClusterImage, before: Option<&ClusterImage>) -> ImageDelta
 
 /// Tracks whether a broker serves from its replicas.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Standing {
+pub struct ServingState {
     registered: Option<BrokerEpoch>,
     /// Broker epoch under which the broker lost contact with the cluster.
     lost: Option<BrokerEpoch>,
     serves: bool,
 }
 
-impl Standing {
+impl ServingState {
     /// The epoch of the broker's registration, once it has one.
     pub const fn broker_epoch(&self) -> Option<BrokerEpoch> {
         self.registered

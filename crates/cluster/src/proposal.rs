@@ -10,13 +10,13 @@ use crate::command::{
     RegisterBroker, RestoreTopic,
 };
 use crate::ids::{BrokerIncarnation, FeatureLevel};
-use crate::outcome::{Accepted, Outcome};
+use crate::outcome::{CommandOutput, Outcome};
 
 /// A command that returns an `A` if it is accepted.
 #[derive(Debug, Clone)]
 pub struct Proposal<A> {
     command: Command,
-    read: fn(Accepted) -> Option<A>,
+    read: fn(CommandOutput) -> Option<A>,
 }
 
 /// A newly created topic.
@@ -69,39 +69,39 @@ macro_rules! proposals {
 
 proposals! {
     /// Proposes [`Command::InitCluster`], which returns the cluster's id.
-    init_cluster(InitCluster) -> ClusterId = InitCluster, Accepted::Cluster { cluster_id } => cluster_id;
+    init_cluster(InitCluster) -> ClusterId = InitCluster, CommandOutput::Cluster { cluster_id } => cluster_id;
     /// Proposes [`Command::RaiseFeatureLevel`].
-    raise_feature_level(FeatureLevel) -> () = RaiseFeatureLevel, Accepted::FeatureLevelRaised => ();
+    raise_feature_level(FeatureLevel) -> () = RaiseFeatureLevel, CommandOutput::FeatureLevelRaised => ();
     /// Proposes [`Command::RegisterBroker`], which returns the broker's new epoch.
-    register_broker(RegisterBroker) -> BrokerEpoch = RegisterBroker, Accepted::BrokerRegistered { epoch } => epoch;
+    register_broker(RegisterBroker) -> BrokerEpoch = RegisterBroker, CommandOutput::BrokerRegistered { epoch } => epoch;
     /// Proposes [`Command::FenceBroker`].
-    fence_broker(BrokerIncarnation) -> () = FenceBroker, Accepted::BrokerFenced => ();
+    fence_broker(BrokerIncarnation) -> () = FenceBroker, CommandOutput::BrokerFenced => ();
     /// Proposes [`Command::UnfenceBroker`].
-    unfence_broker(BrokerIncarnation) -> () = UnfenceBroker, Accepted::BrokerUnfenced => ();
+    unfence_broker(BrokerIncarnation) -> () = UnfenceBroker, CommandOutput::BrokerUnfenced => ();
     /// Proposes [`Command::DrainBroker`], which returns the number of partitions that the broker
     /// still leads because no other replica can.
-    drain_broker(BrokerIncarnation) -> u32 = DrainBroker, Accepted::BrokerDrained { still_leading } => still_leading;
+    drain_broker(BrokerIncarnation) -> u32 = DrainBroker, CommandOutput::BrokerDrained { still_leading } => still_leading;
     /// Proposes [`Command::CreateTopic`].
     create_topic(CreateTopic) -> CreatedTopic = CreateTopic,
-        Accepted::TopicCreated { topic_id, partitions, replication_factor } =>
+        CommandOutput::TopicCreated { topic_id, partitions, replication_factor } =>
             CreatedTopic { topic_id, partitions, replication_factor };
     /// Proposes [`Command::DeleteTopic`], which returns the restore deadline in milliseconds since
     /// 1970, if the topic can be restored.
     delete_topic(DeleteTopic) -> Option<i64> = DeleteTopic,
-        Accepted::TopicDeleted { restorable_until_ms } => restorable_until_ms;
+        CommandOutput::TopicDeleted { restorable_until_ms } => restorable_until_ms;
     /// Proposes [`Command::RestoreTopic`], which returns the topic's name.
-    restore_topic(RestoreTopic) -> TopicName = RestoreTopic, Accepted::TopicRestored { name } => name;
+    restore_topic(RestoreTopic) -> TopicName = RestoreTopic, CommandOutput::TopicRestored { name } => name;
     /// Proposes [`Command::AddPartitions`], which returns the new partition count.
     add_partitions(AddPartitions) -> u32 = AddPartitions,
-        Accepted::PartitionsAdded { partitions } => partitions;
+        CommandOutput::PartitionsAdded { partitions } => partitions;
     /// Proposes [`Command::AlterTopicConfigs`].
-    alter_topic_configs(AlterTopicConfigs) -> () = AlterTopicConfigs, Accepted::TopicConfigsAltered => ();
+    alter_topic_configs(AlterTopicConfigs) -> () = AlterTopicConfigs, CommandOutput::TopicConfigsAltered => ();
     /// Proposes [`Command::AlterPartition`], which returns the partition's new state.
     alter_partition(AlterPartition) -> PartitionRegistration = AlterPartition,
-        Accepted::PartitionAltered { registration } => registration;
+        CommandOutput::PartitionAltered { registration } => registration;
     /// Proposes [`Command::AllocateProducerIds`], which returns the range of ids.
     allocate_producer_ids(BrokerIncarnation) -> std::ops::Range<u64> = AllocateProducerIds,
-        Accepted::ProducerIdsAllocated { first: ProducerId(first), count } => first..first.saturating_add(count);
+        CommandOutput::ProducerIdsAllocated { first: ProducerId(first), count } => first..first.saturating_add(count);
 }
 
 /// Proposes [`Command::ElectPreferredLeaders`], which returns the number of leaderships that moved.
@@ -109,14 +109,14 @@ pub fn elect_preferred_leaders() -> Proposal<u32> {
     Proposal {
         command: Command::ElectPreferredLeaders,
         read: |accepted| match accepted {
-            Accepted::PreferredLeadersElected { moved } => Some(moved),
+            CommandOutput::PreferredLeadersElected { moved } => Some(moved),
             _ => None,
         },
     }
 }
 
 /// An untyped proposal, for callers that only need to know whether it was accepted.
-impl From<Command> for Proposal<Accepted> {
+impl From<Command> for Proposal<CommandOutput> {
     fn from(command: Command) -> Self {
         Self { command, read: Some }
     }
@@ -130,7 +130,7 @@ mod tests {
     use crate::image::MetadataIndex;
 
     #[test]
-    fn an_answer_to_another_command_is_no_answer() {
+    fn result_of_other_command_is_rejected() {
         let broker = BrokerIncarnation {
             broker: BrokerId::new(1).unwrap(),
             epoch: BrokerEpoch(7),
@@ -140,9 +140,9 @@ mod tests {
             result,
         };
         let drain = drain_broker(broker);
-        let drained = drain.read(decided(Ok(Accepted::BrokerDrained { still_leading: 3 })));
+        let drained = drain.read(decided(Ok(CommandOutput::BrokerDrained { still_leading: 3 })));
         assert_eq!(drained.unwrap().result, Ok(3));
-        assert_eq!(drain.read(decided(Ok(Accepted::BrokerFenced))), None);
+        assert_eq!(drain.read(decided(Ok(CommandOutput::BrokerFenced))), None);
         let refusal = Refusal::new(ErrorCode::StaleBrokerEpoch, "registered anew");
         let refused = drain.read(decided(Err(refusal.clone()))).unwrap();
         assert_eq!((refused.index, refused.result), (MetadataIndex(9), Err(refusal)));

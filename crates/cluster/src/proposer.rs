@@ -11,13 +11,13 @@ use crate::command::Command;
 /// Error for a command that the sending broker may not propose.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 #[error("broker {from} may not propose this: {only}")]
-pub struct NotItsBusiness {
+pub struct UnauthorizedProposal {
     pub from: BrokerId,
-    only: Only,
+    only: AllowedProposer,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
-enum Only {
+enum AllowedProposer {
     #[error("it is about broker {0}, and for broker {0} to propose")]
     Broker(BrokerId),
     #[error("the metadata leader decides it by itself")]
@@ -25,14 +25,14 @@ enum Only {
 }
 
 /// Checks a command that another broker forwarded to the metadata leader.
-pub fn check(command: &Command, from: BrokerId) -> Result<(), NotItsBusiness> {
+pub fn check(command: &Command, from: BrokerId) -> Result<(), UnauthorizedProposal> {
     let only = match command {
-        Command::RegisterBroker(register) => Only::Broker(register.broker),
+        Command::RegisterBroker(register) => AllowedProposer::Broker(register.broker),
         Command::FenceBroker(broker)
         | Command::UnfenceBroker(broker)
         | Command::DrainBroker(broker)
-        | Command::AllocateProducerIds(broker) => Only::Broker(broker.broker),
-        Command::AlterPartition(alter) => Only::Broker(alter.leader.broker),
+        | Command::AllocateProducerIds(broker) => AllowedProposer::Broker(broker.broker),
+        Command::AlterPartition(alter) => AllowedProposer::Broker(alter.leader.broker),
         Command::CreateTopic(create) if !create.internal => return Ok(()),
         Command::DeleteTopic(_)
         | Command::RestoreTopic(_)
@@ -44,12 +44,12 @@ pub fn check(command: &Command, from: BrokerId) -> Result<(), NotItsBusiness> {
         | Command::PurgeTopics(_)
         | Command::ForgetPurged { .. }
         | Command::InitCluster(_)
-        | Command::MarkBroker(_) => Only::MetadataLeader,
+        | Command::MarkBroker(_) => AllowedProposer::MetadataLeader,
     };
-    if only == Only::Broker(from) || mutant::is_on(Mutant::TrustClaimedPeer) {
+    if only == AllowedProposer::Broker(from) || mutant::is_on(Mutant::TrustClaimedPeer) {
         return Ok(());
     }
-    Err(NotItsBusiness { from, only })
+    Err(UnauthorizedProposal { from, only })
 }
 
 #[cfg(test)]
@@ -61,7 +61,7 @@ mod tests {
     use crate::ids::{BrokerIncarnation, MetadataIndex};
 
     #[test]
-    fn a_broker_proposes_about_itself_and_for_its_clients() {
+    fn broker_proposes_for_itself_and_its_clients() {
         let id = |id| BrokerId::new(id).unwrap();
         let incarnation = BrokerIncarnation {
             broker: id(1),

@@ -20,7 +20,7 @@ use tidelog_types::{BrokerEpoch, BrokerId};
 
 use crate::ids::BrokerIncarnation;
 use crate::image::{ClusterImage, MetadataIndex};
-use crate::sessions::HeartbeatAnswer;
+use crate::sessions::HeartbeatReply;
 
 pub use heartbeats::Heartbeats;
 
@@ -37,14 +37,14 @@ pub enum Step {
     /// [`BrokerSession::unfencing_refused`] or [`BrokerSession::unfencing_failed`].
     Unfence(BrokerIncarnation),
     /// The registration is lost, so stop serving. The next step is to register again.
-    Lost { epoch: BrokerEpoch, why: Loss },
+    Lost { epoch: BrokerEpoch, why: LossReason },
 }
 
 /// Reason for losing a registration.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Loss {
+pub enum LossReason {
     /// A newer registration of the broker is known.
-    RegisteredAnew,
+    Superseded,
     /// The metadata shows the broker as fenced.
     Fenced,
     /// The request to unfence the broker was refused.
@@ -55,10 +55,10 @@ pub enum Loss {
     DiskHangs,
 }
 
-impl fmt::Display for Loss {
+impl fmt::Display for LossReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Self::RegisteredAnew => "the broker was registered anew",
+            Self::Superseded => "the broker was registered anew",
             Self::Fenced => "it was fenced",
             Self::NotUnfenced => "it was not unfenced",
             Self::Silence => "no heartbeat was answered for a session's length, or nobody reached the broker",
@@ -78,7 +78,7 @@ pub struct BrokerSession {
 #[derive(Debug)]
 enum Phase {
     Unregistered(Proposal),
-    Registered(Registered),
+    Registration(Registration),
 }
 
 /// State of a command that the session has to propose.
@@ -86,13 +86,13 @@ enum Phase {
 enum Proposal {
     /// The proposal is due at this time.
     Due(Duration),
-    UnderWay,
+    InFlight,
 }
 
 #[derive(Debug)]
-struct Registered {
+struct Registration {
     epoch: BrokerEpoch,
-    unfencing: Unfencing,
+    unfencing: UnfenceState,
     /// True once the registration has been unfenced. After that, an image that shows it as fenced
     /// means that it was fenced again.
     was_unfenced: bool,
@@ -101,12 +101,12 @@ struct Registered {
     /// True if the last heartbeat response reported the broker as reachable.
     is_reached: bool,
     /// Time of the registration, or of its latest confirmation by a heartbeat response.
-    last_answered: Duration,
+    last_confirmed: Duration,
     serves_until: Duration,
 }
 
 #[derive(Debug, Clone, Copy)]
-enum Unfencing {
+enum UnfenceState {
     /// Unfencing is proposed once the metadata is applied up to this index.
     From(MetadataIndex, Proposal),
     /// Unfencing was decided at this index.
@@ -152,15 +152,15 @@ impl BrokerSession {
     pub fn next_wake(&self) -> Option<Duration> {
         match &self.phase {
             Phase::Unregistered(proposal) => proposal.due(),
-            Phase::Registered(registered) => {
+            Phase::Registration(registered) => {
                 let retry = match registered.unfencing {
-                    Unfencing::From(_, proposal) if registered.is_reached => {
+                    UnfenceState::From(_, proposal) if registered.is_reached => {
                         proposal.due().filter(|at| !at.is_zero())
                     }
-                    Unfencing::From(..) => None,
-                    Unfencing::At(_) | Unfencing::Done => None,
+                    UnfenceState::From(..) => None,
+                    UnfenceState::At(_) | UnfenceState::Done => None,
                 };
-                let silence = registered.last_answered + self.timeout;
+                let silence = registered.last_confirmed + self.timeout;
                 Some(retry.map_or(silence, |at| at.min(silence)))
             }
         }
@@ -170,19 +170,19 @@ impl BrokerSession {
     pub fn advance(&mut self, now: Duration, image: &ClusterImage) -> Option<Step> {
         let registered = match &mut self.phase {
             Phase::Unregistered(proposal) => return proposal.begin(now).then_some(Step::Register),
-            Phase::Registered(registered) => registered,
+            Phase::Registration(registered) => registered,
         };
         let incarnation = BrokerIncarnation {
             broker: self.broker,
             epoch: registered.epoch,
         };
-        if let Some(why) = registered.look(image, incarnation) {
+        if let Some(why) = registered.observe(image, incarnation) {
             return self.lose(why);
         }
-        if now >= registered.last_answered + self.timeout {
-            return self.lose(Loss::Silence);
+        if now >= registered.last_confirmed + self.timeout {
+            return self.lose(LossReason::Silence);
         }
-        if let Unfencing::From(index, proposal) = &mut registered.unfencing
+        if let UnfenceState::From(index, proposal) = &mut registered.unfencing
             && registered.is_reached
             && image.index >= *index
             && proposal.begin(now)
@@ -194,13 +194,13 @@ impl BrokerSession {
 
     /// Records that the broker was registered by the metadata log entry at `index`.
     pub fn registered(&mut self, epoch: BrokerEpoch, index: MetadataIndex, now: Duration) {
-        self.phase = Phase::Registered(Registered {
+        self.phase = Phase::Registration(Registration {
             epoch,
-            unfencing: Unfencing::From(index, Proposal::Due(Duration::ZERO)),
+            unfencing: UnfenceState::From(index, Proposal::Due(Duration::ZERO)),
             was_unfenced: false,
             is_unfenced: false,
             is_reached: false,
-            last_answered: now,
+            last_confirmed: now,
             serves_until: Duration::ZERO,
         });
     }
@@ -216,20 +216,20 @@ impl BrokerSession {
     /// registration, as in the methods below.
     pub fn unfenced(&mut self, incarnation: BrokerIncarnation, index: MetadataIndex) {
         if let Some(registered) = self.registered_as(incarnation) {
-            registered.unfencing = Unfencing::At(index);
+            registered.unfencing = UnfenceState::At(index);
         }
     }
 
     /// Records that unfencing was refused, which ends the registration.
     pub fn unfencing_refused(&mut self, incarnation: BrokerIncarnation) -> Option<Step> {
         self.registered_as(incarnation)?;
-        self.lose(Loss::NotUnfenced)
+        self.lose(LossReason::NotUnfenced)
     }
 
     /// Records that the outcome of the unfencing is unknown, and schedules a retry.
     pub fn unfencing_failed(&mut self, incarnation: BrokerIncarnation, now: Duration) {
         if let Some(registered) = self.registered_as(incarnation)
-            && let Unfencing::From(_, proposal) = &mut registered.unfencing
+            && let UnfenceState::From(_, proposal) = &mut registered.unfencing
         {
             *proposal = Proposal::Due(now + RETRY);
         }
@@ -239,11 +239,11 @@ impl BrokerSession {
     pub fn leader_changed(&mut self) {
         let proposal = match &mut self.phase {
             Phase::Unregistered(proposal) => proposal,
-            Phase::Registered(Registered {
-                unfencing: Unfencing::From(_, proposal),
+            Phase::Registration(Registration {
+                unfencing: UnfenceState::From(_, proposal),
                 ..
             }) => proposal,
-            Phase::Registered(_) => return,
+            Phase::Registration(_) => return,
         };
         if let Proposal::Due(at) = proposal {
             *at = Duration::ZERO;
@@ -252,16 +252,16 @@ impl BrokerSession {
 
     /// Gives up the registration, because a broker with a hanging disk cannot acknowledge anything.
     pub fn disk_hangs(&mut self) -> Option<Step> {
-        self.lose(Loss::DiskHangs)
+        self.lose(LossReason::DiskHangs)
     }
 
     /// Handles the metadata leader's response to the heartbeat sent at `sent`.
-    pub fn heartbeat_answered(&mut self, sent: Duration, answer: HeartbeatAnswer) -> Option<Step> {
-        let Phase::Registered(registered) = &mut self.phase else {
+    pub fn heartbeat_answered(&mut self, sent: Duration, answer: HeartbeatReply) -> Option<Step> {
+        let Phase::Registration(registered) = &mut self.phase else {
             return None;
         };
         if answer.stale_epoch {
-            return self.lose(Loss::RegisteredAnew);
+            return self.lose(LossReason::Superseded);
         }
         registered.is_reached = answer.is_reached;
         let confirmed = sent.saturating_sub(answer.since_quorum_ack);
@@ -274,51 +274,51 @@ impl BrokerSession {
         // A serving broker that becomes unreachable registers again when its session expires, so
         // that other brokers take over. It then keeps the new registration until it is reachable.
         if counts || !registered.was_unfenced {
-            registered.last_answered = registered.last_answered.max(confirmed);
+            registered.last_confirmed = registered.last_confirmed.max(confirmed);
         }
         None
     }
 
-    fn known(&self) -> Option<&Registered> {
+    fn known(&self) -> Option<&Registration> {
         match &self.phase {
             Phase::Unregistered(_) => None,
-            Phase::Registered(registered) => Some(registered),
+            Phase::Registration(registered) => Some(registered),
         }
     }
 
     /// Returns the current registration if it matches `incarnation`.
-    fn registered_as(&mut self, incarnation: BrokerIncarnation) -> Option<&mut Registered> {
+    fn registered_as(&mut self, incarnation: BrokerIncarnation) -> Option<&mut Registration> {
         match &mut self.phase {
-            Phase::Registered(registered) if registered.epoch == incarnation.epoch => Some(registered),
+            Phase::Registration(registered) if registered.epoch == incarnation.epoch => Some(registered),
             _ => None,
         }
     }
 
-    fn lose(&mut self, why: Loss) -> Option<Step> {
+    fn lose(&mut self, why: LossReason) -> Option<Step> {
         let epoch = self.epoch()?;
         self.phase = Phase::Unregistered(Proposal::Due(Duration::ZERO));
         Some(Step::Lost { epoch, why })
     }
 }
 
-impl Registered {
+impl Registration {
     /// Updates the state from an image. Returns the reason if the image ends the registration.
-    fn look(&mut self, image: &ClusterImage, incarnation: BrokerIncarnation) -> Option<Loss> {
+    fn observe(&mut self, image: &ClusterImage, incarnation: BrokerIncarnation) -> Option<LossReason> {
         let known = image.broker(incarnation.broker);
         if known.is_some_and(|broker| broker.epoch > self.epoch) {
-            return Some(Loss::RegisteredAnew);
+            return Some(LossReason::Superseded);
         }
         self.is_unfenced = image.is_unfenced_as(incarnation);
-        if let Unfencing::At(index) = self.unfencing
+        if let UnfenceState::At(index) = self.unfencing
             && image.index >= index
         {
             // Images may have been skipped. If this image shows the broker as fenced, it was fenced
             // again later.
-            self.unfencing = Unfencing::Done;
+            self.unfencing = UnfenceState::Done;
             self.was_unfenced = true;
         }
         if self.was_unfenced && !self.is_unfenced {
-            return Some(Loss::Fenced);
+            return Some(LossReason::Fenced);
         }
         self.was_unfenced |= self.is_unfenced;
         None
@@ -330,7 +330,7 @@ impl Proposal {
     fn due(self) -> Option<Duration> {
         match self {
             Self::Due(at) => Some(at),
-            Self::UnderWay => None,
+            Self::InFlight => None,
         }
     }
 
@@ -338,7 +338,7 @@ impl Proposal {
     fn begin(&mut self, now: Duration) -> bool {
         let is_due = self.due().is_some_and(|at| at <= now);
         if is_due {
-            *self = Self::UnderWay;
+            *self = Self::InFlight;
         }
         is_due
     }

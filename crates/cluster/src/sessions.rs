@@ -62,7 +62,7 @@ pub fn is_stale(since_contact: Option<Duration>, heartbeat_interval: Duration) -
 
 /// The response to a heartbeat.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct HeartbeatAnswer {
+pub struct HeartbeatReply {
     /// True if the broker has a newer registration, so the sender must register again.
     pub stale_epoch: bool,
     /// True unless the broker is registered and unfenced under the epoch that it sent.
@@ -76,7 +76,7 @@ pub struct HeartbeatAnswer {
     pub since_quorum_ack: Duration,
 }
 
-impl HeartbeatAnswer {
+impl HeartbeatReply {
     /// Builds the response from the leader's image and the broker's reachability. A registration
     /// that the leader has not applied yet does not count as stale.
     pub fn of(
@@ -105,7 +105,7 @@ impl HeartbeatAnswer {
 #[derive(Debug, Clone)]
 pub struct SessionTable {
     timeout: Duration,
-    last_heard: BTreeMap<BrokerIncarnation, Duration>,
+    last_heartbeat: BTreeMap<BrokerIncarnation, Duration>,
 }
 
 impl SessionTable {
@@ -114,7 +114,7 @@ impl SessionTable {
     pub fn granted(timeout: Duration, image: &ClusterImage, now: Duration) -> Self {
         let mut table = Self {
             timeout,
-            last_heard: BTreeMap::new(),
+            last_heartbeat: BTreeMap::new(),
         };
         table.follow(image, now);
         table
@@ -123,10 +123,10 @@ impl SessionTable {
     /// Updates the table from an image. Unfenced brokers without a session get a fresh one, and the
     /// sessions of fenced or superseded registrations end.
     pub fn follow(&mut self, image: &ClusterImage, now: Duration) {
-        self.last_heard
+        self.last_heartbeat
             .retain(|incarnation, _| image.is_unfenced_as(*incarnation));
         for broker in image.brokers.values().filter(|broker| !broker.fenced) {
-            self.last_heard
+            self.last_heartbeat
                 .entry(BrokerIncarnation {
                     broker: broker.id,
                     epoch: broker.epoch,
@@ -137,21 +137,21 @@ impl SessionTable {
 
     /// Records a heartbeat. It is ignored if the registration has no session, because it is fenced
     /// or superseded.
-    pub fn heard(&mut self, incarnation: BrokerIncarnation, now: Duration) {
-        if let Some(last) = self.last_heard.get_mut(&incarnation) {
+    pub fn record_heartbeat(&mut self, incarnation: BrokerIncarnation, now: Duration) {
+        if let Some(last) = self.last_heartbeat.get_mut(&incarnation) {
             *last = (*last).max(now);
         }
     }
 
     /// True if the latest image shows this registration as unfenced.
     pub fn has(&self, incarnation: BrokerIncarnation) -> bool {
-        self.last_heard.contains_key(&incarnation)
+        self.last_heartbeat.contains_key(&incarnation)
     }
 
     /// Returns the time at which each session expires without further heartbeats. A broker stays in
     /// the table until [`SessionTable::follow`] sees it fenced.
     pub fn deadlines(&self) -> impl Iterator<Item = (BrokerIncarnation, Duration)> {
-        self.last_heard
+        self.last_heartbeat
             .iter()
             .map(|(incarnation, last)| (*incarnation, *last + self.timeout))
     }
@@ -229,12 +229,12 @@ mod tests {
     }
 
     #[test]
-    fn a_new_metadata_leader_grants_a_whole_session_before_time_fences_any() {
+    fn new_leader_grants_full_session() {
         let (one, two) = (incarnation(1, 5), incarnation(2, 6));
         let started = 100 * SECOND;
         let mut table =
             SessionTable::granted(SESSION_TIMEOUT, &image(&[(one, false), (two, false)]), started);
-        table.heard(one, started + SECOND);
+        table.record_heartbeat(one, started + SECOND);
         assert_eq!(
             deadlines(&table),
             [(one, started + 7 * SECOND), (two, started + 6 * SECOND)]
@@ -242,19 +242,19 @@ mod tests {
     }
 
     #[test]
-    fn only_the_newest_registration_has_a_session() {
+    fn only_newest_registration_has_session() {
         let (old, new) = (incarnation(1, 5), incarnation(1, 9));
         let mut table = SessionTable::granted(SESSION_TIMEOUT, &image(&[(old, false)]), SECOND);
         table.follow(&image(&[(new, true)]), SECOND);
         assert_eq!(deadlines(&table), [], "a fenced broker has none");
         table.follow(&image(&[(new, false)]), 5 * SECOND);
-        table.heard(old, 20 * SECOND);
+        table.record_heartbeat(old, 20 * SECOND);
         assert_eq!(deadlines(&table), [(new, 11 * SECOND)]);
         assert!(table.has(new) && !table.has(old));
     }
 
     #[test]
-    fn a_leader_without_a_quorum_answers_no_heartbeat() {
+    fn leader_without_quorum_ignores_heartbeats() {
         for election_max in [SECOND, 10 * SECOND] {
             let answers = |since| answers_heartbeats(since, election_max);
             let longest = 2 * election_max;
@@ -265,10 +265,10 @@ mod tests {
     }
 
     #[test]
-    fn a_heartbeat_is_answered_by_what_is_registered() {
+    fn heartbeat_reply_reflects_registration() {
         let (old, new) = (incarnation(1, 5), incarnation(1, 9));
         let answer = |known: &[(BrokerIncarnation, bool)], incarnation| {
-            let answer = HeartbeatAnswer::of(&image(known), incarnation, true, Duration::ZERO);
+            let answer = HeartbeatReply::of(&image(known), incarnation, true, Duration::ZERO);
             (answer.stale_epoch, answer.fenced)
         };
         assert_eq!(answer(&[(new, false)], new), (false, false));
@@ -280,7 +280,7 @@ mod tests {
     }
 
     #[test]
-    fn only_three_refused_dials_in_a_row_within_the_window_fence() {
+    fn only_three_consecutive_refusals_within_window_fence() {
         let at = Duration::from_millis;
         let run = |dials: &[(Dial, u64)]| {
             let mut counter = RefusalCounter::default();

@@ -34,20 +34,20 @@ pub const FAST: Duration = Duration::from_millis(10);
 /// Time for which a disk must be healthy before the mark is cleared.
 pub const CLEAR_AFTER: Duration = Duration::from_mins(10);
 /// Interval between the metadata leader's checks.
-pub const LOOK_INTERVAL: Duration = Duration::from_secs(1);
+pub const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Time for which a broker's last report stays valid.
 const FRESH: Duration = Duration::from_secs(10);
 
 /// The sync times that brokers reported during one metadata leadership.
 #[derive(Debug, Clone, Default)]
 pub struct SyncTimes {
-    told: BTreeMap<BrokerId, Told>,
+    reported: BTreeMap<BrokerId, SyncReport>,
     /// The broker that is a candidate for marking or clearing, and the time when it became one.
     since: Option<(BrokerId, Duration)>,
 }
 
 #[derive(Debug, Clone, Copy)]
-struct Told {
+struct SyncReport {
     median: Duration,
     at: Duration,
 }
@@ -68,14 +68,15 @@ pub enum Verdict {
 
 impl SyncTimes {
     /// Records the median of a broker's recent sync times.
-    pub fn told(&mut self, broker: BrokerId, median: Duration, now: Duration) {
-        self.told.insert(broker, Told { median, at: now });
+    pub fn reported(&mut self, broker: BrokerId, median: Duration, now: Duration) {
+        self.reported.insert(broker, SyncReport { median, at: now });
     }
 
     /// Returns the verdict that is due, given the newest image. The verdict repeats on every check
     /// until the image reflects it.
-    pub fn look(&mut self, image: &ClusterImage, now: Duration) -> Option<Verdict> {
-        self.told.retain(|_, told| now.saturating_sub(told.at) < FRESH);
+    pub fn check(&mut self, image: &ClusterImage, now: Duration) -> Option<Verdict> {
+        self.reported
+            .retain(|_, reported| now.saturating_sub(reported.at) < FRESH);
         // Ignore fenced brokers. They may never return, and a new registration has no mark.
         let marked = image.brokers.values();
         let marked = marked
@@ -91,7 +92,7 @@ impl SyncTimes {
             return (now.saturating_sub(since) >= CLEAR_AFTER).then_some(Verdict::Healthy(broker));
         }
         let compared = self
-            .told
+            .reported
             .keys()
             .filter_map(|broker| Some((self.compared(*broker, image)?, *broker)));
         let slow = compared.filter(|((median, others), _)| *median > SLOW && *median > SLOWER * *others);
@@ -127,9 +128,9 @@ impl SyncTimes {
     /// Returns the broker's median and the median over the other live brokers. For an even count,
     /// the upper middle value is used.
     fn compared(&self, broker: BrokerId, image: &ClusterImage) -> Option<(Duration, Duration)> {
-        let of = |id: BrokerId| self.told.get(&id).filter(|_| image.is_unfenced(id));
+        let of = |id: BrokerId| self.reported.get(&id).filter(|_| image.is_unfenced(id));
         let median = of(broker)?.median;
-        let others = self.told.keys().filter(|other| **other != broker);
+        let others = self.reported.keys().filter(|other| **other != broker);
         let mut others: Vec<Duration> = others.filter_map(|other| Some(of(*other)?.median)).collect();
         others.sort_unstable();
         Some((median, *others.get(others.len() / 2)?))
@@ -178,14 +179,14 @@ mod tests {
         seconds.into_iter().find_map(|second| {
             let now = second * SECOND;
             for (broker, ms) in (1..).zip(medians_ms) {
-                times.told(id(broker), ms * MS, now);
+                times.reported(id(broker), ms * MS, now);
             }
-            Some((second, times.look(image, now)?))
+            Some((second, times.check(image, now)?))
         })
     }
 
     #[test]
-    fn a_disk_that_is_ten_times_slower_than_the_others_for_a_minute_is_marked() {
+    fn disk_ten_times_slower_for_minute_is_marked() {
         let mut times = SyncTimes::default();
         let slow = Verdict::Slow {
             broker: id(2),
@@ -199,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn where_all_disks_are_slow_or_none_is_nobody_is_marked() {
+    fn no_mark_if_all_or_none_are_slow() {
         for medians in [[300, 900, 200], [1, 99, 1], [5, 5, 5]] {
             assert_eq!(
                 verdict(&mut SyncTimes::default(), &image(None), 0..300, medians),
@@ -210,7 +211,7 @@ mod tests {
     }
 
     #[test]
-    fn a_moment_of_health_begins_the_minute_anew() {
+    fn healthy_report_restarts_timer() {
         let mut times = SyncTimes::default();
         assert_eq!(verdict(&mut times, &image(None), 0..50, [3, 200, 4]), None);
         assert_eq!(verdict(&mut times, &image(None), 50..51, [3, 20, 4]), None);
@@ -219,7 +220,7 @@ mod tests {
     }
 
     #[test]
-    fn the_mark_goes_after_ten_healthy_minutes() {
+    fn mark_is_cleared_after_ten_healthy_minutes() {
         let mut times = SyncTimes::default();
         let marked = image(Some(2));
         assert_eq!(verdict(&mut times, &marked, 0..1_000, [3, 13, 4]), None);
@@ -228,11 +229,11 @@ mod tests {
     }
 
     #[test]
-    fn a_broker_that_says_nothing_is_not_judged_and_judges_nobody() {
+    fn broker_without_reports_is_left_out() {
         let mut times = SyncTimes::default();
         for second in 0..200 {
-            times.told(id(2), 500 * MS, second * SECOND);
-            assert_eq!(times.look(&image(None), second * SECOND), None);
+            times.reported(id(2), 500 * MS, second * SECOND);
+            assert_eq!(times.check(&image(None), second * SECOND), None);
         }
     }
 }

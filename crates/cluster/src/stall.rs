@@ -15,37 +15,37 @@
 use std::time::Duration;
 
 /// Interval between two checks.
-pub const LOOK_INTERVAL: Duration = Duration::from_millis(500);
+pub const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// Maximum delay of a check. A longer delay means that this process was paused, along with its
 /// writes.
 const LATE: Duration = Duration::from_millis(500);
 /// A disk is healthy if its writes take less than the limit divided by this value.
 const HEALTHY_PART: u32 = 5;
 /// A hang is permanent once it has lasted this many times the limit.
-const PATIENCE: u32 = 12;
+const PERMANENT_FACTOR: u32 = 12;
 
 /// Detects hangs of one broker's disk.
 #[derive(Debug, Clone)]
-pub struct Stall {
+pub struct StallDetector {
     limit: Duration,
-    looked: Duration,
+    last_check: Duration,
     /// End of the last pause of this process. Waiting time before it is not blamed on the disk.
     awake_since: Duration,
-    hanging: Option<Hanging>,
+    hanging: Option<Hang>,
 }
 
 #[derive(Debug, Clone, Copy)]
-struct Hanging {
+struct Hang {
     since: Duration,
     /// Last time that an operation took longer than on a healthy disk.
     slow: Duration,
     /// True once the hang has been reported as permanent.
-    is_over: bool,
+    is_permanent: bool,
 }
 
 /// A change in the disk's state that the broker must act on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Finding {
+pub enum StallEvent {
     /// The disk hangs. The broker must not lead or acknowledge anything.
     Hangs,
     /// The disk has recovered.
@@ -54,12 +54,12 @@ pub enum Finding {
     HangsForGood,
 }
 
-impl Stall {
+impl StallDetector {
     /// Creates a detector for a working disk. `limit` is the maximum duration of a write or a sync.
     pub const fn new(limit: Duration) -> Self {
         Self {
             limit,
-            looked: Duration::ZERO,
+            last_check: Duration::ZERO,
             awake_since: Duration::ZERO,
             hanging: None,
         }
@@ -67,33 +67,36 @@ impl Stall {
 
     /// Checks the disk. `oldest` is the start time of the oldest write or sync in progress, if any.
     /// Call it every [`CHECK_INTERVAL`].
-    pub fn look(&mut self, oldest: Option<Duration>, now: Duration) -> Option<Finding> {
-        if now.saturating_sub(self.looked) > LOOK_INTERVAL + LATE {
+    pub fn check(&mut self, oldest: Option<Duration>, now: Duration) -> Option<StallEvent> {
+        if now.saturating_sub(self.last_check) > CHECK_INTERVAL + LATE {
             self.awake_since = now;
         }
-        self.looked = now;
+        self.last_check = now;
         let waited = oldest.map_or(Duration::ZERO, |since| {
             now.saturating_sub(since.max(self.awake_since))
         });
         let hangs = waited > self.limit;
         let Some(hanging) = &mut self.hanging else {
-            self.hanging = hangs.then_some(Hanging {
+            self.hanging = hangs.then_some(Hang {
                 since: now,
                 slow: now,
-                is_over: false,
+                is_permanent: false,
             });
-            return hangs.then_some(Finding::Hangs);
+            return hangs.then_some(StallEvent::Hangs);
         };
         if waited > self.limit / HEALTHY_PART {
             hanging.slow = now;
         }
-        if hangs && !hanging.is_over && now.saturating_sub(hanging.since) >= PATIENCE * self.limit {
-            hanging.is_over = true;
-            return Some(Finding::HangsForGood);
+        if hangs
+            && !hanging.is_permanent
+            && now.saturating_sub(hanging.since) >= PERMANENT_FACTOR * self.limit
+        {
+            hanging.is_permanent = true;
+            return Some(StallEvent::HangsForGood);
         }
         if now.saturating_sub(hanging.slow) >= self.limit {
             self.hanging = None;
-            return Some(Finding::Works);
+            return Some(StallEvent::Works);
         }
         None
     }
@@ -111,19 +114,19 @@ mod tests {
 
     /// Checks at every interval in `times`, and returns the events with their times.
     fn findings(
-        stall: &mut Stall,
+        stall: &mut StallDetector,
         times: std::ops::RangeInclusive<u64>,
         oldest: impl Fn(u64) -> Option<u64>,
-    ) -> Vec<(u64, Finding)> {
-        let looks = times.step_by(500);
-        looks
-            .filter_map(|now| Some((now, stall.look(oldest(now).map(ms), ms(now))?)))
+    ) -> Vec<(u64, StallEvent)> {
+        let checks = times.step_by(500);
+        checks
+            .filter_map(|now| Some((now, stall.check(oldest(now).map(ms), ms(now))?)))
             .collect()
     }
 
     #[test]
-    fn a_disk_hangs_when_one_write_takes_longer_than_the_limit() {
-        let mut stall = Stall::new(LIMIT);
+    fn write_longer_than_limit_is_hang() {
+        let mut stall = StallDetector::new(LIMIT);
         // Each write takes up to 5 s, and the next follows immediately.
         assert_eq!(
             findings(&mut stall, 0..=60_000, |now| Some(now / 5_000 * 5_000)),
@@ -131,34 +134,40 @@ mod tests {
         );
         assert_eq!(
             findings(&mut stall, 60_500..=70_000, |_| Some(61_000)),
-            [(66_500, Finding::Hangs)]
+            [(66_500, StallEvent::Hangs)]
         );
     }
 
     #[test]
-    fn it_works_again_after_nothing_took_long_for_a_while() {
-        let mut stall = Stall::new(LIMIT);
+    fn disk_recovers_after_fast_period() {
+        let mut stall = StallDetector::new(LIMIT);
         let oldest = |now| (now < 20_000).then_some(0);
         let found = findings(&mut stall, 0..=60_000, oldest);
-        assert_eq!(found, [(5_500, Finding::Hangs), (24_500, Finding::Works)]);
+        assert_eq!(found, [(5_500, StallEvent::Hangs), (24_500, StallEvent::Works)]);
         // Writes that take 4 s each do not count as healthy.
-        let mut stall = Stall::new(LIMIT);
+        let mut stall = StallDetector::new(LIMIT);
         let slow = |now| Some(if now < 8_000 { 0 } else { now / 4_000 * 4_000 });
-        assert_eq!(findings(&mut stall, 0..=50_000, slow), [(5_500, Finding::Hangs)]);
+        assert_eq!(
+            findings(&mut stall, 0..=50_000, slow),
+            [(5_500, StallEvent::Hangs)]
+        );
     }
 
     #[test]
-    fn it_hangs_for_good_after_twelve_times_the_limit_and_that_is_said_once() {
-        let mut stall = Stall::new(LIMIT);
+    fn permanent_hang_is_reported_once() {
+        let mut stall = StallDetector::new(LIMIT);
         let found = findings(&mut stall, 0..=200_000, |_| Some(0));
-        assert_eq!(found, [(5_500, Finding::Hangs), (65_500, Finding::HangsForGood)]);
+        assert_eq!(
+            found,
+            [(5_500, StallEvent::Hangs), (65_500, StallEvent::HangsForGood)]
+        );
     }
 
     #[test]
-    fn a_process_that_stood_still_does_not_blame_its_disk() {
-        let mut stall = Stall::new(LIMIT);
+    fn paused_process_does_not_blame_disk() {
+        let mut stall = StallDetector::new(LIMIT);
         assert_eq!(findings(&mut stall, 0..=1_000, |_| Some(500)), []);
         let found = findings(&mut stall, 30_000..=40_000, |_| Some(500));
-        assert_eq!(found, [(35_500, Finding::Hangs)]);
+        assert_eq!(found, [(35_500, StallEvent::Hangs)]);
     }
 }

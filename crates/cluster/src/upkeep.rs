@@ -25,27 +25,27 @@ use crate::command::{Command, CreateTopic, PurgeTopics};
 use crate::configs::CLEANUP_POLICY;
 use crate::decide::MAX_PURGED_AT_ONCE;
 use crate::image::{ClusterImage, MetadataIndex};
-use crate::level::{Rise, Spoken};
+use crate::level::{LevelUpgrade, SupportedLevels};
 
 /// Delay before the next proposal after a command failed.
 const RETRY: Duration = Duration::from_secs(1);
 /// Interval between checks of the brokers' purge progress while the purged list is not empty.
-const LOOK_AT_PURGED: Duration = Duration::from_secs(1);
+const PURGE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The metadata index up to which each broker has durably removed purged topics, as reported by
 /// that broker.
-pub type Acted = BTreeMap<BrokerId, MetadataIndex>;
+pub type PurgeProgress = BTreeMap<BrokerId, MetadataIndex>;
 
 /// The current inputs of the upkeep.
 #[derive(Debug, Clone, Copy)]
-pub struct Moment<'a> {
+pub struct UpkeepInput<'a> {
     pub image: &'a ClusterImage,
     /// Number of metadata voters.
     pub voters: u32,
     /// Purge progress that brokers reported to this metadata leader.
-    pub acted: &'a Acted,
+    pub purge_progress: &'a PurgeProgress,
     /// Feature level that each broker supports.
-    pub spoken: &'a Spoken,
+    pub supported: &'a SupportedLevels,
     /// Duration since an arbitrary fixed instant.
     pub now: Duration,
     /// Time used for expiry, in milliseconds since 1970. `None` until it is known
@@ -84,7 +84,7 @@ pub struct Upkeep {
     /// Time of the next restore deadline, or of the next check of the purged list.
     purge_at: Option<Duration>,
     /// `None` if an operator decides when the feature level is raised.
-    rise: Option<Rise>,
+    rise: Option<LevelUpgrade>,
     /// Earliest time of the next proposal. `None` while a command is in flight.
     propose_at: Option<Duration>,
 }
@@ -98,30 +98,34 @@ impl Upkeep {
             balance_interval,
             balance_at: now + balance_interval,
             purge_at: None,
-            rise: Some(Rise::default()),
+            rise: Some(LevelUpgrade::default()),
             propose_at: Some(now),
         }
     }
 
     /// Disables automatic raising of the feature level, which leaves it to an operator.
     #[must_use]
-    pub fn without_rising(self) -> Self {
+    pub fn without_auto_upgrade(self) -> Self {
         Self { rise: None, ..self }
     }
 
     /// Returns the command that is due, if any. Report its outcome with [`Upkeep::ended`].
     /// `fresh_id` generates the id of a new topic.
-    pub fn advance(&mut self, moment: &Moment<'_>, fresh_id: impl FnOnce() -> TopicId) -> Option<Command> {
-        if self.propose_at.is_none_or(|at| at > moment.now) {
+    pub fn advance(
+        &mut self,
+        input: &UpkeepInput<'_>,
+        fresh_id: impl FnOnce() -> TopicId,
+    ) -> Option<Command> {
+        if self.propose_at.is_none_or(|at| at > input.now) {
             return None;
         }
-        let image = moment.image;
-        let command = match self.missing_topic(image, moment.voters) {
+        let image = input.image;
+        let command = match self.missing_topic(image, input.voters) {
             Some((topic, replicas)) => topic.creation(fresh_id(), replicas),
             None => self
-                .purge(moment)
-                .or_else(|| self.raise(moment))
-                .or_else(|| self.balance(image, moment.now))?,
+                .purge(input)
+                .or_else(|| self.raise(input))
+                .or_else(|| self.balance(image, input.now))?,
         };
         self.propose_at = None;
         Some(command)
@@ -139,9 +143,9 @@ impl Upkeep {
         if at > now {
             return Some(at);
         }
-        let rise_at = self.rise.as_ref().and_then(Rise::next_wake);
-        let looks = [Some(self.balance_at), self.purge_at, rise_at];
-        looks.into_iter().flatten().min()
+        let rise_at = self.rise.as_ref().and_then(LevelUpgrade::next_wake);
+        let checks = [Some(self.balance_at), self.purge_at, rise_at];
+        checks.into_iter().flatten().min()
     }
 
     /// Returns the first missing topic that can be created, and its replication factor.
@@ -156,15 +160,15 @@ impl Upkeep {
 
     /// Trims the purged list of topics that all brokers have removed, and purges topics past their
     /// restore deadline.
-    fn purge(&mut self, moment: &Moment<'_>) -> Option<Command> {
-        let &Moment {
+    fn purge(&mut self, input: &UpkeepInput<'_>) -> Option<Command> {
+        let &UpkeepInput {
             image, now, wall_ms, ..
-        } = moment;
-        if let Some(through) = removed_everywhere(image, moment.acted) {
+        } = input;
+        if let Some(through) = removed_everywhere(image, input.purge_progress) {
             return Some(Command::ForgetPurged { through });
         }
         let Some(wall_ms) = wall_ms else {
-            self.purge_at = Some(now + LOOK_AT_PURGED);
+            self.purge_at = Some(now + PURGE_CHECK_INTERVAL);
             return None;
         };
         let deletions = || {
@@ -180,14 +184,14 @@ impl Upkeep {
         let until = |(_, purge_ms): (TopicId, i64)| {
             now + Duration::from_millis(purge_ms.saturating_sub(wall_ms).max(0) as u64)
         };
-        let look = (!image.purged().is_empty()).then_some(now + LOOK_AT_PURGED);
-        self.purge_at = deletions().map(until).chain(look).min();
+        let check = (!image.purged().is_empty()).then_some(now + PURGE_CHECK_INTERVAL);
+        self.purge_at = deletions().map(until).chain(check).min();
         None
     }
 
-    fn raise(&mut self, moment: &Moment<'_>) -> Option<Command> {
+    fn raise(&mut self, input: &UpkeepInput<'_>) -> Option<Command> {
         let rise = self.rise.as_mut()?;
-        let level = rise.advance(moment.image, moment.spoken, moment.now);
+        let level = rise.advance(input.image, input.supported, input.now);
         level.map(Command::RaiseFeatureLevel)
     }
 
@@ -202,15 +206,15 @@ impl Upkeep {
 
 /// Returns the index up to which every registered broker has removed purged topics, if the list has
 /// entries up to it.
-fn removed_everywhere(image: &ClusterImage, acted: &Acted) -> Option<MetadataIndex> {
+fn removed_everywhere(image: &ClusterImage, purge_progress: &PurgeProgress) -> Option<MetadataIndex> {
     let (first, _) = image.purged().first()?;
-    let said = |broker: &BrokerId| acted.get(broker).copied();
+    let reported = |broker: &BrokerId| purge_progress.get(broker).copied();
     let through = if mutant::is_on(Mutant::ForgetPurgedEarly) {
-        acted.values().copied().max()?
+        purge_progress.values().copied().max()?
     } else {
         let brokers = image.brokers.keys();
         // A broker that has not reported yet counts as having removed nothing.
-        brokers.map(|broker| said(broker).unwrap_or_default()).min()?
+        brokers.map(|broker| reported(broker).unwrap_or_default()).min()?
     };
     (through >= *first).then_some(through)
 }

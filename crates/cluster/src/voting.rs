@@ -45,15 +45,15 @@ use tidelog_types::mutant::{self, Mutant};
 pub const DIAL_BACK_TIMEOUT: Duration = Duration::from_millis(400);
 
 /// Timeout of a pre-vote request, including the dial back.
-pub const OPINION_TIMEOUT: Duration = Duration::from_millis(650);
+pub const PRE_VOTE_TIMEOUT: Duration = Duration::from_millis(650);
 
 /// Time for which an electable voter defers to a voter with a longer log. After a start, it also
 /// defers this long to voters that have not responded.
-pub const FIRST_TURN: Duration = Duration::from_secs(2);
+pub const DEFER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Time for which an electable voter waits for the remaining responses. Live voters respond
 /// immediately.
-pub const LATE_ANSWER: Duration = Duration::from_millis(100);
+pub const LATE_RESPONSE_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// Maximum number of terms that the first election after a start skips if the clock is unusable.
 /// The actual number is random.
@@ -72,18 +72,19 @@ pub struct MetadataLeader {
 /// Returns the leader that a node should assume: the one it `observed` itself, or a later elected
 /// one that other voters `reported`. `term` is the newest term that the node knows.
 pub fn believed_leader(
-    heard: Option<MetadataLeader>,
-    told: Option<MetadataLeader>,
+    observed: Option<MetadataLeader>,
+    reported: Option<MetadataLeader>,
     term: u64,
 ) -> Option<MetadataLeader> {
-    let heard_term = heard.map(|heard| heard.term);
-    told.filter(|told| told.term >= term && Some(told.term) > heard_term)
-        .or(heard)
+    let observed_term = observed.map(|observed| observed.term);
+    reported
+        .filter(|reported| reported.term >= term && Some(reported.term) > observed_term)
+        .or(observed)
 }
 
 /// True if a metadata leader refuses every vote. `since_quorum_ack` is the time since a majority
 /// last acknowledged it, or `None` if unknown.
-pub fn keeps_office(since_quorum_ack: Option<Duration>, lease: Duration) -> bool {
+pub fn holds_lease(since_quorum_ack: Option<Duration>, lease: Duration) -> bool {
     !mutant::is_on(Mutant::GrantWhileLeading) && since_quorum_ack.is_some_and(|since| since <= lease)
 }
 
@@ -101,8 +102,8 @@ pub fn term_after_start(last: u64, now_ms: u64, skipped: u64) -> u64 {
 ///
 /// The lease only keeps a healthy leader from being deposed. Sessions count from the leader's last
 /// quorum acknowledgement, so there is no need to wait out the lease of a dead leader.
-pub fn is_in_office(since_heard: Option<Duration>, refuses: bool, lease: Duration) -> bool {
-    !refuses && since_heard.is_some_and(|since| since <= lease)
+pub fn is_leader_active(since_contact: Option<Duration>, refuses: bool, lease: Duration) -> bool {
+    !refuses && since_contact.is_some_and(|since| since <= lease)
 }
 
 /// Number of maximum election timeouts for which a leader stays without acknowledgement from a
@@ -126,7 +127,7 @@ pub fn is_majority<Voter>(sets: &[Vec<Voter>], is_meant: impl Fn(&Voter) -> bool
 
 /// A voter's observations when it receives a pre-vote request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Findings {
+pub struct VoterView {
     /// True if the voter knows of an active leader: a leader called it within the lease, or it is
     /// the leader and [`holds_lease`].
     pub has_leader: bool,
@@ -146,7 +147,7 @@ pub fn is_indispensable<Voter: PartialEq>(sets: &[Vec<Voter>], voter: &Voter) ->
 
 /// A voter's response to a pre-vote request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Opinion {
+pub struct PreVote {
     /// True if the voter would vote for the candidate now.
     pub would_vote: bool,
     /// True if the voter can reach the candidate.
@@ -155,88 +156,90 @@ pub struct Opinion {
     pub knows_more: bool,
 }
 
-impl Opinion {
+impl PreVote {
     /// Response assumed for a voter that does not support pre-vote. It votes by Raft's rules alone.
-    pub const UNASKED: Self = Self {
+    pub const GRANTED: Self = Self {
         would_vote: true,
         reaches: true,
         knows_more: false,
     };
 
     /// Computes the response from a voter's observations.
-    pub fn by(findings: Findings) -> Self {
-        let reaches = findings.is_reached;
-        let may_lead = reaches || findings.is_indispensable || mutant::is_on(Mutant::SkipDialBack);
+    pub fn by(view: VoterView) -> Self {
+        let reaches = view.is_reached;
+        let may_lead = reaches || view.is_indispensable || mutant::is_on(Mutant::SkipDialBack);
         Self {
-            would_vote: !findings.has_leader && findings.is_log_current && may_lead,
+            would_vote: !view.has_leader && view.is_log_current && may_lead,
             reaches,
-            knows_more: !findings.is_log_current,
+            knows_more: !view.is_log_current,
         }
     }
 }
 
 /// One round of pre-vote requests.
 #[derive(Debug, Clone)]
-pub struct Poll {
+pub struct PreVoteRound {
     node: u64,
-    opinions: BTreeMap<u64, Opinion>,
+    responses: BTreeMap<u64, PreVote>,
     /// Voters whose request failed.
     silent: BTreeSet<u64>,
 }
 
-impl Poll {
+impl PreVoteRound {
     /// Starts a round for the candidate `node`, which votes for itself.
     pub fn by(node: u64) -> Self {
         Self {
             node,
-            opinions: BTreeMap::from([(node, Opinion::UNASKED)]),
+            responses: BTreeMap::from([(node, PreVote::GRANTED)]),
             silent: BTreeSet::new(),
         }
     }
 
     /// Records a node's response.
-    pub fn answered(&mut self, node: u64, opinion: Opinion) {
-        self.opinions.insert(node, opinion);
+    pub fn answered(&mut self, node: u64, pre_vote: PreVote) {
+        self.responses.insert(node, pre_vote);
     }
 
     /// Records that the request to a node failed.
-    pub fn is_silent(&mut self, node: u64) {
+    pub fn mark_silent(&mut self, node: u64) {
         self.silent.insert(node);
     }
 
     /// True if a majority would vote for the candidate.
-    pub fn may_stand(&self, voters: &[Vec<u64>]) -> bool {
+    pub fn may_campaign(&self, voters: &[Vec<u64>]) -> bool {
         is_majority(voters, |node| {
-            self.opinions.get(node).is_some_and(|opinion| opinion.would_vote)
+            self.responses
+                .get(node)
+                .is_some_and(|pre_vote| pre_vote.would_vote)
         })
     }
 
     /// True if the candidate should let another voter campaign first, although it has had a
     /// majority for `majority_for`. `is_new` is true if no leader has called it since its start.
-    pub fn leaves_the_turn(&self, voters: &[Vec<u64>], for_it_since: Duration, is_new: bool) -> bool {
+    pub fn should_defer(&self, voters: &[Vec<u64>], majority_for: Duration, is_new: bool) -> bool {
         if mutant::is_on(Mutant::StandBeforeWhoKnowsMore) {
             return false;
         }
-        let mut unheard = voters
+        let mut missing = voters
             .iter()
             .flatten()
-            .filter(|node| !self.opinions.contains_key(node));
-        let is_outdone = self.opinions.values().any(|opinion| opinion.knows_more);
-        let patience = if is_outdone || is_new && unheard.clone().next().is_some() {
-            FIRST_TURN
-        } else if unheard.any(|node| !self.silent.contains(node)) {
-            LATE_ANSWER
+            .filter(|node| !self.responses.contains_key(node));
+        let is_outdone = self.responses.values().any(|pre_vote| pre_vote.knows_more);
+        let delay = if is_outdone || is_new && missing.clone().next().is_some() {
+            DEFER_TIMEOUT
+        } else if missing.any(|node| !self.silent.contains(node)) {
+            LATE_RESPONSE_TIMEOUT
         } else {
             Duration::ZERO
         };
-        for_it_since < patience
+        majority_for < delay
     }
 
     /// True if so many voters cannot reach this node that no majority can, whatever the remaining
     /// responses are. Missing responses prove nothing: a leader that is cut off in both directions
     /// loses its majority anyway. Always false for an indispensable node.
-    pub fn is_deaf(&self, voters: &[Vec<u64>]) -> bool {
-        let may_reach = |node: &u64| self.opinions.get(node).is_none_or(|opinion| opinion.reaches);
+    pub fn is_unreachable(&self, voters: &[Vec<u64>]) -> bool {
+        let may_reach = |node: &u64| self.responses.get(node).is_none_or(|pre_vote| pre_vote.reaches);
         !mutant::is_on(Mutant::DeafLeaderStays)
             && !is_indispensable(voters, &self.node)
             && !is_majority(voters, may_reach)
@@ -249,8 +252,8 @@ mod tests {
 
     const LEASE: Duration = Duration::from_secs(1);
 
-    fn findings(has_leader: bool, is_log_current: bool, is_reached: bool) -> Findings {
-        Findings {
+    fn view(has_leader: bool, is_log_current: bool, is_reached: bool) -> VoterView {
+        VoterView {
             has_leader,
             is_log_current,
             is_reached,
@@ -259,28 +262,28 @@ mod tests {
     }
 
     #[test]
-    fn one_of_two_voters_leads_though_the_other_cannot_reach_it() {
+    fn indispensable_voter_leads_even_if_unreachable() {
         let (two, three) = ([vec![1, 2]], [vec![1, 2, 3]]);
         assert!(is_indispensable(&two, &1) && !is_indispensable(&three, &1));
-        let opinion = Opinion::by(Findings {
+        let pre_vote = PreVote::by(VoterView {
             is_indispensable: true,
-            ..findings(false, true, false)
+            ..view(false, true, false)
         });
-        assert!(opinion.would_vote && !opinion.reaches);
-        let mut poll = Poll::by(1);
-        poll.answered(2, opinion);
-        assert!(poll.may_stand(&two) && !poll.is_deaf(&two));
+        assert!(pre_vote.would_vote && !pre_vote.reaches);
+        let mut poll = PreVoteRound::by(1);
+        poll.answered(2, pre_vote);
+        assert!(poll.may_campaign(&two) && !poll.is_unreachable(&two));
     }
 
     #[test]
-    fn a_leader_grants_no_vote_while_a_majority_answers_it() {
-        assert!(keeps_office(Some(Duration::ZERO), LEASE) && keeps_office(Some(LEASE), LEASE));
-        assert!(!keeps_office(Some(LEASE + Duration::from_millis(1)), LEASE));
-        assert!(!keeps_office(None, LEASE), "nobody answered it yet");
+    fn leader_with_quorum_grants_no_vote() {
+        assert!(holds_lease(Some(Duration::ZERO), LEASE) && holds_lease(Some(LEASE), LEASE));
+        assert!(!holds_lease(Some(LEASE + Duration::from_millis(1)), LEASE));
+        assert!(!holds_lease(None, LEASE), "nobody answered it yet");
     }
 
     #[test]
-    fn a_leader_goes_once_no_majority_answered_it_for_three_leases() {
+    fn leader_steps_down_after_three_unacknowledged_leases() {
         let second = Duration::from_secs;
         assert!(!has_lost_majority(Some(second(3)), second(60), LEASE));
         assert!(has_lost_majority(Some(second(4)), second(60), LEASE));
@@ -292,19 +295,19 @@ mod tests {
     }
 
     #[test]
-    fn a_voter_is_for_whom_it_reaches_with_a_current_log_while_nobody_leads() {
-        let opinion = |has_leader, is_log_current, is_reached| {
-            let opinion = Opinion::by(findings(has_leader, is_log_current, is_reached));
-            (opinion.would_vote, opinion.reaches)
+    fn pre_vote_needs_reachable_current_candidate_without_leader() {
+        let pre_vote = |has_leader, is_log_current, is_reached| {
+            let pre_vote = PreVote::by(view(has_leader, is_log_current, is_reached));
+            (pre_vote.would_vote, pre_vote.reaches)
         };
-        assert_eq!(opinion(false, true, true), (true, true));
-        assert_eq!(opinion(true, true, true), (false, true));
-        assert_eq!(opinion(false, false, true), (false, true));
-        assert_eq!(opinion(false, true, false), (false, false));
+        assert_eq!(pre_vote(false, true, true), (true, true));
+        assert_eq!(pre_vote(true, true, true), (false, true));
+        assert_eq!(pre_vote(false, false, true), (false, true));
+        assert_eq!(pre_vote(false, true, false), (false, false));
     }
 
     #[test]
-    fn another_is_believed_of_a_leader_that_was_elected_later() {
+    fn reported_leader_wins_if_elected_later() {
         let leader = |term, broker| {
             let broker = BrokerId::new(broker).unwrap();
             Some(MetadataLeader { term, broker })
@@ -318,7 +321,7 @@ mod tests {
     }
 
     #[test]
-    fn a_majority_of_the_old_and_of_the_new_voters_decides() {
+    fn joint_majority_needs_old_and_new_voters() {
         let joint = [vec![1, 2, 3], vec![1, 2, 4]];
         assert!(is_majority(&joint, |node| [1, 2].contains(node)));
         assert!(!is_majority(&joint, |node| [1, 3].contains(node)));
@@ -326,52 +329,55 @@ mod tests {
     }
 
     #[test]
-    fn one_of_three_stands_with_one_other_for_it() {
+    fn two_of_three_pre_votes_allow_campaign() {
         let voters = [vec![1, 2, 3]];
-        let mut poll = Poll::by(1);
-        assert!(!poll.may_stand(&voters));
-        poll.answered(2, Opinion::by(findings(true, true, true)));
-        assert!(!poll.may_stand(&voters));
-        poll.answered(3, Opinion::by(findings(false, true, true)));
-        assert!(poll.may_stand(&voters));
-        assert!(Poll::by(1).may_stand(&[vec![1]]), "the only voter asks nobody");
+        let mut poll = PreVoteRound::by(1);
+        assert!(!poll.may_campaign(&voters));
+        poll.answered(2, PreVote::by(view(true, true, true)));
+        assert!(!poll.may_campaign(&voters));
+        poll.answered(3, PreVote::by(view(false, true, true)));
+        assert!(poll.may_campaign(&voters));
+        assert!(
+            PreVoteRound::by(1).may_campaign(&[vec![1]]),
+            "the only voter asks nobody"
+        );
     }
 
     #[test]
-    fn m27_the_first_turn_is_left_to_a_voter_that_knows_more() {
+    fn m27_candidate_defers_to_longer_log() {
         let voters = [vec![1, 2, 3]];
         let ms = Duration::from_millis;
-        let mut poll = Poll::by(1);
-        poll.answered(2, Opinion::by(findings(false, true, true)));
-        assert!(poll.may_stand(&voters) && poll.leaves_the_turn(&voters, ms(0), false));
-        assert!(!poll.leaves_the_turn(&voters, LATE_ANSWER, false), "it is late");
+        let mut poll = PreVoteRound::by(1);
+        poll.answered(2, PreVote::by(view(false, true, true)));
+        assert!(poll.may_campaign(&voters) && poll.should_defer(&voters, ms(0), false));
         assert!(
-            poll.leaves_the_turn(&voters, LATE_ANSWER, true),
+            !poll.should_defer(&voters, LATE_RESPONSE_TIMEOUT, false),
+            "it is late"
+        );
+        assert!(
+            poll.should_defer(&voters, LATE_RESPONSE_TIMEOUT, true),
             "it may be starting"
         );
         let mut alone = poll.clone();
-        alone.is_silent(3);
-        assert!(!alone.leaves_the_turn(&voters, ms(0), false), "nobody is there");
+        alone.mark_silent(3);
+        assert!(!alone.should_defer(&voters, ms(0), false), "nobody is there");
+        assert!(alone.should_defer(&voters, ms(1999), true), "it may be starting");
+        assert!(!alone.should_defer(&voters, DEFER_TIMEOUT, true));
+        poll.answered(3, PreVote::by(view(false, false, true)));
+        assert!(poll.may_campaign(&voters) && poll.should_defer(&voters, ms(1999), false));
         assert!(
-            alone.leaves_the_turn(&voters, ms(1999), true),
-            "it may be starting"
-        );
-        assert!(!alone.leaves_the_turn(&voters, FIRST_TURN, true));
-        poll.answered(3, Opinion::by(findings(false, false, true)));
-        assert!(poll.may_stand(&voters) && poll.leaves_the_turn(&voters, ms(1999), false));
-        assert!(
-            !poll.leaves_the_turn(&voters, FIRST_TURN, false),
+            !poll.should_defer(&voters, DEFER_TIMEOUT, false),
             "it had its turn"
         );
-        poll.answered(3, Opinion::by(findings(false, true, true)));
+        poll.answered(3, PreVote::by(view(false, true, true)));
         assert!(
-            !poll.leaves_the_turn(&voters, ms(0), true),
+            !poll.should_defer(&voters, ms(0), true),
             "all answered, none knows more"
         );
     }
 
     #[test]
-    fn terms_after_a_start_are_later_than_those_that_were_forgotten() {
+    fn term_after_start_exceeds_forgotten_terms() {
         let before = term_after_start(3, 1_000_000, 5);
         // The disk was rolled back to term 3, but the clock was not.
         assert!(term_after_start(3, 1_000_001, 1) > before);
@@ -383,30 +389,30 @@ mod tests {
     }
 
     #[test]
-    fn a_leader_is_in_office_while_it_is_heard_and_its_host_takes_connections() {
-        assert!(is_in_office(Some(LEASE), false, LEASE));
-        assert!(!is_in_office(
+    fn leader_is_active_until_silent_or_refusing() {
+        assert!(is_leader_active(Some(LEASE), false, LEASE));
+        assert!(!is_leader_active(
             Some(LEASE + Duration::from_millis(1)),
             false,
             LEASE
         ));
-        assert!(!is_in_office(Some(Duration::ZERO), true, LEASE));
+        assert!(!is_leader_active(Some(Duration::ZERO), true, LEASE));
         assert!(
-            !is_in_office(None, false, LEASE),
+            !is_leader_active(None, false, LEASE),
             "what a disk says of it counts for nothing"
         );
     }
 
     #[test]
-    fn a_leader_is_deaf_once_no_majority_can_reach_it() {
+    fn leader_is_unreachable_without_reaching_majority() {
         let voters = [vec![1, 2, 3]];
-        let unreached = Opinion::by(findings(true, true, false));
-        let mut poll = Poll::by(1);
+        let unreached = PreVote::by(view(true, true, false));
+        let mut poll = PreVoteRound::by(1);
         poll.answered(2, unreached);
-        assert!(!poll.is_deaf(&voters), "the third may reach it");
-        poll.answered(3, Opinion::by(findings(true, true, true)));
-        assert!(!poll.is_deaf(&voters));
+        assert!(!poll.is_unreachable(&voters), "the third may reach it");
+        poll.answered(3, PreVote::by(view(true, true, true)));
+        assert!(!poll.is_unreachable(&voters));
         poll.answered(3, unreached);
-        assert!(poll.is_deaf(&voters));
+        assert!(poll.is_unreachable(&voters));
     }
 }

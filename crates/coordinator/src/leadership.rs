@@ -6,13 +6,13 @@ use std::time::Duration;
 use tidelog_types::mutant::{self, Mutant};
 use tidelog_types::{ErrorCode, Offset, Refusal};
 
-use crate::loading::Loading;
+use crate::loading::Loader;
 
 /// Maximum pause between load attempts.
-pub const LONGEST_PAUSE: Duration = Duration::from_secs(1);
+pub const MAX_PAUSE: Duration = Duration::from_secs(1);
 /// Minimum pause between load attempts. A load usually fails because the broker was elected just
 /// before it is allowed to serve.
-const SHORTEST_PAUSE: Duration = Duration::from_millis(20);
+const MIN_PAUSE: Duration = Duration::from_millis(20);
 
 /// State of one leadership of a coordinator's partition, kept across all attempts to load and
 /// serve.
@@ -27,7 +27,7 @@ impl Leadership {
     pub const fn new(start_offset: Offset) -> Self {
         Self {
             replay_until: start_offset,
-            pause: SHORTEST_PAUSE,
+            pause: MIN_PAUSE,
         }
     }
 
@@ -37,20 +37,20 @@ impl Leadership {
     }
 
     /// Starts a replay from the beginning of the partition.
-    pub const fn load(&self) -> Loading {
-        Loading::new(self.replay_until)
+    pub const fn load(&self) -> Loader {
+        Loader::new(self.replay_until)
     }
 
     /// Records that the replay is complete, and resets the retry pause.
     pub const fn loaded(&mut self) {
-        self.pause = SHORTEST_PAUSE;
+        self.pause = MIN_PAUSE;
     }
 
     /// Handles a read that the log refused during loading. Returns the pause before the next
     /// attempt, or `None` if the leadership has ended.
     pub fn load_failed(&mut self, error: &Refusal) -> Option<Duration> {
-        let pause = may_pass(error).then_some(self.pause)?;
-        self.pause = (pause * 2).min(LONGEST_PAUSE);
+        let pause = is_transient(error).then_some(self.pause)?;
+        self.pause = (pause * 2).min(MAX_PAUSE);
         Some(pause)
     }
 
@@ -63,12 +63,12 @@ impl Leadership {
         if !mutant::is_on(Mutant::ForgetOwnAppends) {
             self.replay_until = self.replay_until.max(log_end);
         }
-        may_pass(error)
+        is_transient(error)
     }
 }
 
 /// True if the error may clear within the same leader epoch. Fencing by a newer epoch is final.
-fn may_pass(error: &Refusal) -> bool {
+fn is_transient(error: &Refusal) -> bool {
     error.code.is_retriable() && error.code != ErrorCode::FencedLeaderEpoch
 }
 
@@ -76,12 +76,12 @@ fn may_pass(error: &Refusal) -> bool {
 mod tests {
     use super::*;
 
-    fn log_says(code: ErrorCode) -> Refusal {
+    fn log_error(code: ErrorCode) -> Refusal {
         Refusal::new(code, "the log says so")
     }
 
     #[test]
-    fn what_may_pass_in_this_epoch_leads_back_to_loading() {
+    fn transient_error_leads_to_reload() {
         for code in [
             ErrorCode::NotLeaderOrFollower,
             ErrorCode::UnknownLeaderEpoch,
@@ -89,19 +89,19 @@ mod tests {
             ErrorCode::DiskFull,
         ] {
             let mut leadership = Leadership::new(Offset(3));
-            assert!(leadership.interrupted(&log_says(code), Offset(7)), "{code}");
+            assert!(leadership.interrupted(&log_error(code), Offset(7)), "{code}");
         }
         for code in [ErrorCode::FencedLeaderEpoch, ErrorCode::CorruptMessage] {
             let mut leadership = Leadership::new(Offset(3));
-            assert!(!leadership.interrupted(&log_says(code), Offset(7)), "{code}");
-            assert_eq!(leadership.load_failed(&log_says(code)), None, "{code}");
+            assert!(!leadership.interrupted(&log_error(code), Offset(7)), "{code}");
+            assert_eq!(leadership.load_failed(&log_error(code)), None, "{code}");
         }
     }
 
     #[test]
-    fn pauses_between_loads_grow_to_a_second_and_begin_anew_after_a_success() {
+    fn load_backoff_grows_and_resets_after_success() {
         let mut leadership = Leadership::new(Offset(3));
-        let error = log_says(ErrorCode::NotLeaderOrFollower);
+        let error = log_error(ErrorCode::NotLeaderOrFollower);
         let millis: Vec<_> = std::iter::repeat_with(|| leadership.load_failed(&error))
             .take(8)
             .map(|pause| pause.map(|pause| pause.as_millis()))
@@ -112,16 +112,16 @@ mod tests {
             "milliseconds"
         );
         leadership.loaded();
-        assert_eq!(leadership.load_failed(&error), Some(SHORTEST_PAUSE));
+        assert_eq!(leadership.load_failed(&error), Some(MIN_PAUSE));
     }
 
     #[test]
-    fn what_was_appended_in_this_leadership_is_replayed_after_an_interruption() {
+    fn own_appends_are_replayed_after_interruption() {
         let mut leadership = Leadership::new(Offset(3));
-        let error = log_says(ErrorCode::NotLeaderOrFollower);
+        let error = log_error(ErrorCode::NotLeaderOrFollower);
         leadership.interrupted(&error, Offset(7));
         assert_eq!(leadership.replay_until(), Offset(7));
         leadership.interrupted(&error, Offset(7));
-        assert_eq!(leadership.load(), Loading::new(Offset(7)));
+        assert_eq!(leadership.load(), Loader::new(Offset(7)));
     }
 }

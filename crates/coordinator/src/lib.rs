@@ -18,13 +18,13 @@
 //! - `snapshot`: when and where the log is trimmed
 //! - [`leadership`]: the replay range, and handling of log errors
 
+pub mod executor;
 pub mod leadership;
 pub mod loading;
 pub mod machine;
 mod snapshot;
-pub mod turn;
 
+pub use executor::{Executor, Step};
 pub use leadership::Leadership;
-pub use loading::{LoadStep, Loading};
-pub use machine::{Machine, NotServed, Now, Refused};
-pub use turn::{Step, Turn};
+pub use loading::{LoadStep, Loader};
+pub use machine::{Machine, NotServed, Now, RefusalOutcome};

@@ -9,7 +9,7 @@ use tidelog_types::mutant::{self, Mutant};
 
 /// A replay in progress.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Loading {
+pub struct Loader {
     end: Offset,
     next: Offset,
 }
@@ -29,7 +29,7 @@ pub enum LoadStep {
     Damaged(Offset),
 }
 
-impl Loading {
+impl Loader {
     /// Creates a replay from the start of the partition up to `end`.
     pub const fn new(end: Offset) -> Self {
         Self {
@@ -74,13 +74,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_empty_partition_is_ready_at_once() {
-        assert_eq!(Loading::new(Offset::ZERO).first(), LoadStep::Ready);
+    fn empty_partition_is_ready_immediately() {
+        assert_eq!(Loader::new(Offset::ZERO).first(), LoadStep::Ready);
     }
 
     #[test]
-    fn g12_it_reads_on_until_the_leadership_s_start_and_waits_for_what_is_not_committed() {
-        let mut loading = Loading::new(Offset(30));
+    fn g12_reads_to_epoch_start_waiting_for_commit() {
+        let mut loading = Loader::new(Offset(30));
         assert_eq!(loading.first(), LoadStep::Read(Offset::ZERO));
         assert_eq!(loading.read(Offset(10), Offset(20)), LoadStep::Read(Offset(10)));
         assert_eq!(loading.read(Offset(20), Offset(20)), LoadStep::Read(Offset(20)));
@@ -89,8 +89,8 @@ mod tests {
     }
 
     #[test]
-    fn a_partition_that_ends_too_early_is_damaged() {
-        let mut loading = Loading::new(Offset(30));
+    fn partition_ending_too_early_is_damaged() {
+        let mut loading = Loader::new(Offset(30));
         assert_eq!(
             loading.read(Offset::ZERO, Offset(30)),
             LoadStep::Damaged(Offset::ZERO)

@@ -38,7 +38,7 @@ pub trait Machine {
 
     /// True if the decision may be split into several batches, so that a crash may lose the later
     /// ones. Otherwise its records are appended as one batch.
-    fn may_be_cut(decision: &Self::Decision) -> bool;
+    fn is_splittable(decision: &Self::Decision) -> bool;
 
     /// Reduces a splittable decision to its first `count` records and drops its effects. Used when
     /// the log refused the remaining records.
@@ -63,7 +63,7 @@ pub trait Machine {
     fn size_bytes(record: &Self::Record) -> usize;
 
     /// Returns the log size below which the log is not trimmed, in bytes.
-    fn shortest_log_bytes(&self) -> usize;
+    fn min_log_bytes(&self) -> usize;
 
     /// Returns the number of decisions that are waiting for the high watermark.
     fn pending_count(&self) -> usize;
@@ -82,12 +82,12 @@ pub trait Machine {
     fn next_deadline(&self) -> Duration;
 
     /// Handles a submitted command whose append failed with `error`.
-    fn refused(command: &Self::Command, error: Refusal) -> Refused<Self>
+    fn refused(command: &Self::Command, error: Refusal) -> RefusalOutcome<Self>
     where
         Self: Sized;
 
     /// Handles an effect whose recipient is gone. Returns the command that records this, if any.
-    fn unheard(effect: &Self::Effect) -> Option<Self::Command>;
+    fn undelivered(effect: &Self::Effect) -> Option<Self::Command>;
 
     /// Converts `why` into the error that this kind of coordinator returns.
     fn refusal(why: NotServed) -> Refusal;
@@ -95,7 +95,7 @@ pub trait Machine {
 
 /// The consequences of a command that could not be appended.
 #[derive(Debug)]
-pub struct Refused<M: Machine> {
+pub struct RefusalOutcome<M: Machine> {
     /// Effects to send immediately.
     pub effects: Vec<M::Effect>,
     /// A command to run next.

@@ -30,10 +30,10 @@ const RETRY_AFTER: Duration = Duration::from_secs(1);
 /// Decides when to take a snapshot and trim the log, and tracks the snapshot's progress.
 #[derive(Debug)]
 pub(crate) struct Snapshots<Key> {
-    shortest_log_bytes: usize,
+    min_log_bytes: usize,
     log_bytes: usize,
     state_bytes: usize,
-    under_way: Option<Snapshot<Key>>,
+    in_progress: Option<Snapshot<Key>>,
     not_before: Duration,
 }
 
@@ -59,19 +59,19 @@ enum Next<Key> {
 impl<Key> Snapshots<Key> {
     /// Creates the tracker for a log and a state of the given sizes in bytes. A log smaller than
     /// `min_log_bytes` is never trimmed.
-    pub(crate) const fn new(shortest_log_bytes: usize, log_bytes: usize, state_bytes: usize) -> Self {
+    pub(crate) const fn new(min_log_bytes: usize, log_bytes: usize, state_bytes: usize) -> Self {
         Self {
-            shortest_log_bytes,
+            min_log_bytes,
             log_bytes,
             state_bytes,
-            under_way: None,
+            in_progress: None,
             not_before: Duration::ZERO,
         }
     }
 
     /// Returns the size of one part, in bytes.
     pub(crate) const fn part_bytes(&self) -> usize {
-        self.shortest_log_bytes / PARTS
+        self.min_log_bytes / PARTS
     }
 
     /// Adds `bytes` of appended records to the log size.
@@ -90,8 +90,8 @@ impl<Key> Snapshots<Key> {
         if now < self.not_before {
             return None;
         }
-        if self.under_way.is_none() && self.is_log_long() {
-            self.under_way = Some(Snapshot {
+        if self.in_progress.is_none() && self.is_log_long() {
+            self.in_progress = Some(Snapshot {
                 begins: log_end,
                 cut_off_bytes: self.log_bytes,
                 copied_bytes: 0,
@@ -99,7 +99,7 @@ impl<Key> Snapshots<Key> {
                 replicated: Offset::ZERO,
             });
         }
-        let snapshot = self.under_way.as_ref()?;
+        let snapshot = self.in_progress.as_ref()?;
         match &snapshot.next {
             Next::After(key) if replicated >= snapshot.replicated => Some(key),
             _ => None,
@@ -109,7 +109,7 @@ impl<Key> Snapshots<Key> {
     /// Records that a part has been appended up to `end`. `last` is its last key, or `None` if no
     /// key is left.
     pub(crate) fn copied(&mut self, bytes: usize, last: Option<Key>, end: Offset) {
-        if let Some(snapshot) = &mut self.under_way {
+        if let Some(snapshot) = &mut self.in_progress {
             snapshot.copied_bytes += bytes;
             snapshot.next = last.map_or(Next::Nothing, |key| Next::After(Some(key)));
             snapshot.replicated = end;
@@ -130,7 +130,7 @@ impl<Key> Snapshots<Key> {
             is_whole && replicated >= snapshot.replicated
                 || has_begun && mutant::is_on(Mutant::CutBeforeCopied)
         };
-        let snapshot = self.under_way.take_if(is_done)?;
+        let snapshot = self.in_progress.take_if(is_done)?;
         self.log_bytes -= snapshot.cut_off_bytes;
         self.state_bytes = snapshot.copied_bytes;
         Some(snapshot.begins)
@@ -139,7 +139,7 @@ impl<Key> Snapshots<Key> {
     /// Returns the time by which [`Self::next_part`] must be called again, or `None` while waiting
     /// for replication or for the log to grow.
     pub(crate) fn next_deadline(&self, replicated: Offset) -> Option<Duration> {
-        let is_due = match &self.under_way {
+        let is_due = match &self.in_progress {
             Some(snapshot) => replicated >= snapshot.replicated,
             None => self.is_log_long(),
         };
@@ -147,7 +147,7 @@ impl<Key> Snapshots<Key> {
     }
 
     fn is_log_long(&self) -> bool {
-        self.log_bytes >= self.shortest_log_bytes.max(LOG_PER_STATE * self.state_bytes)
+        self.log_bytes >= self.min_log_bytes.max(LOG_PER_STATE * self.state_bytes)
     }
 }
 
@@ -158,7 +158,7 @@ mod tests {
     const NOW: Duration = Duration::from_secs(9);
 
     #[test]
-    fn a_log_is_cut_where_the_copies_began_once_all_of_them_are_replicated() {
+    fn log_is_trimmed_once_all_copies_are_replicated() {
         let mut snapshots = Snapshots::<u32>::new(100, 90, 10);
         assert_eq!(
             snapshots.next_part(Offset(50), Offset(50), NOW),
@@ -190,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn the_next_snapshot_waits_until_the_log_is_four_times_the_state() {
+    fn next_snapshot_waits_for_four_times_state_size() {
         let mut snapshots = Snapshots::<u32>::new(100, 100, 25);
         assert_eq!(snapshots.next_part(Offset(50), Offset(50), NOW), Some(&None));
         snapshots.appended(50);
@@ -204,7 +204,7 @@ mod tests {
     }
 
     #[test]
-    fn refused_copies_are_tried_again_a_little_later() {
+    fn refused_copies_are_retried_after_pause() {
         let mut snapshots = Snapshots::<u32>::new(100, 100, 25);
         assert_eq!(snapshots.next_part(Offset(50), Offset(50), NOW), Some(&None));
         snapshots.refused(NOW);

@@ -38,7 +38,7 @@ impl ClassicGroups {
         if let Some(deadline) = self.groups.get(id).and_then(|known| known.deadline()) {
             self.deadlines.remove(&(deadline, id.clone()));
         }
-        if group.is_over() {
+        if group.is_unused() {
             self.groups.remove(id);
             return;
         }
@@ -82,9 +82,9 @@ pub(crate) struct ClassicGroup {
     pub(crate) leader: Option<MemberId>,
     pub(crate) members: BTreeMap<MemberId, Member>,
     /// Deadline for `SyncGroup`. Members that miss it are removed.
-    pub(crate) syncs_until: Duration,
+    pub(crate) sync_deadline: Duration,
     /// Member ids that were issued but not used yet, with their expiry times.
-    pub(crate) promised: BTreeMap<MemberId, Duration>,
+    pub(crate) pending_ids: BTreeMap<MemberId, Duration>,
     /// Lower bound for the group's next deadline.
     pub(crate) not_before: Duration,
 }
@@ -113,7 +113,7 @@ pub(crate) enum Phase {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct FirstJoins {
     /// True if a member has joined since the last check.
-    pub(crate) more_came: bool,
+    pub(crate) more_joined: bool,
     /// Upper limit of the delay, even if members keep joining.
     pub(crate) latest: Duration,
 }
@@ -137,13 +137,13 @@ pub(crate) struct Member {
 
 impl Member {
     /// True if the member is waiting for a response, and so need not send heartbeats.
-    fn is_held(&self) -> bool {
+    fn is_parked(&self) -> bool {
         !self.is_new && (self.joining.is_some() || self.syncing.is_some())
     }
 
     /// True if the member's session has timed out.
-    pub(crate) fn is_gone(&self, now: Duration) -> bool {
-        !self.is_held() && self.expires <= now
+    pub(crate) fn is_expired(&self, now: Duration) -> bool {
+        !self.is_parked() && self.expires <= now
     }
 }
 
@@ -151,8 +151,8 @@ impl ClassicGroup {
     /// Returns the topics that the members subscribe to. `None` if their metadata is not in the
     /// consumer protocol's format.
     pub(crate) fn topics(&self) -> Option<BTreeSet<TopicName>> {
-        let said = self.members.values().flat_map(|member| &member.value.protocols);
-        let topics = said.map(|protocol| consumer_protocol::subscribed(&protocol.metadata));
+        let protocols = self.members.values().flat_map(|member| &member.value.protocols);
+        let topics = protocols.map(|protocol| consumer_protocol::subscribed(&protocol.metadata));
         let topics: Option<Vec<_>> = topics.collect();
         Some(topics?.into_iter().flatten().collect())
     }
@@ -185,8 +185,8 @@ impl ClassicGroup {
             protocol: classic.protocol.clone(),
             leader: classic.leader.clone(),
             members,
-            syncs_until: Duration::ZERO,
-            promised: BTreeMap::new(),
+            sync_deadline: Duration::ZERO,
+            pending_ids: BTreeMap::new(),
             not_before: Duration::ZERO,
         }
     }
@@ -212,18 +212,18 @@ impl ClassicGroup {
     }
 
     /// True if a member has missed the `SyncGroup` deadline.
-    pub(crate) fn is_late(&self, now: Duration) -> bool {
+    pub(crate) fn is_sync_overdue(&self, now: Duration) -> bool {
         self.syncs_by().is_some_and(|until| until <= now)
     }
 
     fn syncs_by(&self) -> Option<Duration> {
         let is_begun = matches!(self.phase, Phase::Completing | Phase::Stable);
         let waits = is_begun && self.members.values().any(|member| !member.has_synced);
-        waits.then_some(self.syncs_until)
+        waits.then_some(self.sync_deadline)
     }
 
     /// Returns a copy of the group in which the member's session is renewed.
-    pub(crate) fn heard(&self, id: &MemberId, now: Duration) -> Arc<Self> {
+    pub(crate) fn with_renewed_session(&self, id: &MemberId, now: Duration) -> Arc<Self> {
         let mut group = self.clone();
         if let Some(member) = group.members.get_mut(id).filter(|member| !member.is_new) {
             member.expires = now + member.value.session_timeout;
@@ -256,8 +256,8 @@ impl ClassicGroup {
 
     /// True if the group has no members and no pending joins, so that it need not be kept in
     /// memory.
-    fn is_over(&self) -> bool {
-        self.members.is_empty() && self.promised.is_empty() && self.phase == Phase::Empty
+    fn is_unused(&self) -> bool {
+        self.members.is_empty() && self.pending_ids.is_empty() && self.phase == Phase::Empty
     }
 
     fn deadline(&self) -> Option<Duration> {
@@ -266,10 +266,10 @@ impl ClassicGroup {
             Phase::Completing | Phase::Stable => self.syncs_by(),
             Phase::Empty => None,
         };
-        let members = self.members.values().filter(|member| !member.is_held());
+        let members = self.members.values().filter(|member| !member.is_parked());
         let members = members.map(|member| member.expires).min();
-        let promised = self.promised.values().min().copied();
-        let earliest = [phase, members, promised].into_iter().flatten().min()?;
+        let pending_ids = self.pending_ids.values().min().copied();
+        let earliest = [phase, members, pending_ids].into_iter().flatten().min()?;
         Some(earliest.max(self.not_before))
     }
 }

@@ -18,10 +18,7 @@ use crate::subscription::Subscription;
 #[derive(Debug, Clone)]
 pub enum Command {
     /// The first message of a stream, which joins the group or resumes a session.
-    Join {
-        stream: StreamId,
-        join: Box<Join>,
-    },
+    Join { stream: StreamId, join: Box<Join> },
     /// Keeps the member's session alive.
     Heartbeat {
         stream: StreamId,
@@ -79,7 +76,7 @@ pub enum Command {
     Classic {
         request: RequestId,
         group: GroupId,
-        asks: ClassicAsk,
+        body: ClassicRequest,
     },
     /// A timer of a classic group has expired. Generated internally.
     ClassicDue { group: GroupId },
@@ -100,10 +97,7 @@ pub enum Command {
         partitions: Vec<(TopicName, PartitionIndex)>,
     },
     /// Deletes an empty group and its offsets.
-    Delete {
-        request: RequestId,
-        group: GroupId,
-    },
+    Delete { request: RequestId, group: GroupId },
     /// Removes members that missed their session or revocation deadline. Generated internally.
     Expire {
         group: GroupId,
@@ -167,7 +161,7 @@ pub struct PollResponse {
 
 /// A request from a member of a classic group.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum ClassicAsk {
+pub enum ClassicRequest {
     /// Joins or rejoins the group. The response is sent once the other members have joined too.
     Join(Box<ClassicJoin>),
     /// Fetches the member's assignment. The response is sent once the leader's sync has delivered
@@ -194,7 +188,7 @@ pub struct ClassicJoin {
     pub fresh: MemberId,
     /// If true, a dynamic member without an id only receives one, and must then join again
     /// (KIP-394).
-    pub asks_for_id: bool,
+    pub requires_known_id: bool,
     /// True if a returning static leader can be instructed to skip the assignment (KIP-814).
     pub may_skip_assignment: bool,
     /// Instance id of a static member.
@@ -238,15 +232,15 @@ pub struct ClassicLeaver {
 
 /// Response to a classic group request.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum ClassicAnswer {
+pub enum ClassicResponse {
     /// The member must join again with this id.
-    Named(MemberId),
+    MemberIdRequired(MemberId),
     /// The member has joined a generation.
     Joined(ClassicGeneration),
     /// The member's assignment.
     Assigned(ClassicAssignment),
     /// The heartbeat was accepted, and no rebalance is in progress.
-    Heard,
+    HeartbeatOk,
     /// One result per leaving member.
     Left(Vec<Result<(), Refusal>>),
 }
@@ -264,12 +258,12 @@ pub struct ClassicGeneration {
     /// True if the leader need not assign, because every member keeps its assignment.
     pub skips_assignment: bool,
     /// Metadata of every member. Empty except in the leader's response.
-    pub members: Vec<ClassicWish>,
+    pub members: Vec<MemberMetadata>,
 }
 
 /// A member's protocol metadata, as sent to the leader of a classic group.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ClassicWish {
+pub struct MemberMetadata {
     pub member: MemberId,
     pub instance_id: Option<InstanceId>,
     /// Opaque bytes in the format of the selected protocol.
@@ -324,7 +318,7 @@ pub struct Decision {
     /// applies to deletions of offsets and groups: their size is unbounded, and any prefix is a
     /// valid state for clients to see. The group and cluster limits ensure that every other
     /// decision fits in one batch.
-    pub may_be_cut: bool,
+    pub is_splittable: bool,
     pub(crate) sessions: Vec<SessionChange>,
     pub(crate) group: Option<GroupId>,
     /// The new state of a classic group.
@@ -337,7 +331,7 @@ impl Decision {
         self.records.truncate(count);
         Self {
             records: self.records,
-            may_be_cut: true,
+            is_splittable: true,
             ..Self::default()
         }
     }
@@ -366,7 +360,7 @@ pub enum Effect {
         unknown_topics: Vec<TopicName>,
     },
     /// Acknowledges a heartbeat.
-    HeartbeatAnswer {
+    HeartbeatResponse {
         stream: StreamId,
         /// The member's epoch.
         epoch: MemberEpoch,
@@ -378,10 +372,7 @@ pub enum Effect {
         error: Option<Refusal>,
     },
     /// The reply to a request.
-    Reply {
-        request: RequestId,
-        reply: Reply,
-    },
+    Reply { request: RequestId, reply: Reply },
 }
 
 /// The outcome of a request.
@@ -395,5 +386,5 @@ pub enum Reply {
     /// Result of deleting a group or removing a member.
     Deleted(Result<(), Refusal>),
     /// Result of a classic group request.
-    Classic(Result<ClassicAnswer, Refusal>),
+    Classic(Result<ClassicResponse, Refusal>),
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::limits::{MAX_MEMBERS_PER_GROUP, SHORTEST_LOG_BYTES};
+use crate::limits::{MAX_MEMBERS_PER_GROUP, MIN_LOG_BYTES};
 
 /// Settings that apply to every group.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -25,7 +25,7 @@ pub struct GroupConfig {
     /// group.min.session.timeout.ms and group.max.session.timeout.ms).
     pub classic_session_bounds: (Duration, Duration),
     /// A coordinator's log is not trimmed while it is smaller than this, in bytes.
-    pub shortest_log_bytes: usize,
+    pub min_log_bytes: usize,
 }
 
 impl Default for GroupConfig {
@@ -38,7 +38,7 @@ impl Default for GroupConfig {
             max_members: MAX_MEMBERS_PER_GROUP,
             initial_rebalance_delay: Duration::from_secs(3),
             classic_session_bounds: (Duration::from_secs(6), Duration::from_mins(30)),
-            shortest_log_bytes: SHORTEST_LOG_BYTES,
+            min_log_bytes: MIN_LOG_BYTES,
         }
     }
 }

@@ -56,7 +56,7 @@ mod tests {
     use crate::tests::{p, set, topics};
 
     #[test]
-    fn an_assignment_of_kafkas_consumers_is_read_and_anything_else_is_nothing() {
+    fn assignment_is_parsed_and_malformed_input_is_none() {
         let topics = topics(&[4, 1]);
         let given = b"\0\x03\0\0\0\x02\0\x02t1\0\0\0\x02\0\0\0\0\0\0\0\x03\0\x04gone\0\0\0\x01\0\0\0\0\xff\xff\xff\xff";
         assert_eq!(partitions(given, &topics), Some(set(&[p(1, 0), p(1, 3)])));
@@ -67,12 +67,12 @@ mod tests {
     }
 
     #[test]
-    fn a_subscription_of_kafkas_consumers_is_read_and_anything_else_is_nothing() {
-        let said = b"\0\x01\0\0\0\x02\0\x02t1\0\x02t2\xff\xff\xff\xff\0\0\0\0";
+    fn subscription_is_parsed_and_malformed_input_is_none() {
+        let encoded = b"\0\x01\0\0\0\x02\0\x02t1\0\x02t2\xff\xff\xff\xff\0\0\0\0";
         let names = ["t1", "t2"].map(|name| name.parse().unwrap());
-        assert_eq!(subscribed(said), Some(BTreeSet::from(names)));
-        for end in 0..said.len() - 8 {
-            assert_eq!(subscribed(&said[..end]), None, "{end}");
+        assert_eq!(subscribed(encoded), Some(BTreeSet::from(names)));
+        for end in 0..encoded.len() - 8 {
+            assert_eq!(subscribed(&encoded[..end]), None, "{end}");
         }
         assert_eq!(subscribed(b"\0\0\x7f\xff\xff\xff"), None);
     }

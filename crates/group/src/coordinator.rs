@@ -23,10 +23,11 @@ use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use tidelog_coordinator::{Machine, NotServed, Now, Refused};
+use tidelog_coordinator::{Machine, NotServed, Now, RefusalOutcome};
 use tidelog_types::mutant::{self, Mutant};
 use tidelog_types::{GroupId, Offset, Refusal, TopicId, TopicIdPartition, TopicPartition};
 
+use crate::assignment_delay::AssignmentDelay;
 use crate::assignor::AssignorName;
 use crate::classic::{ClassicGroup, ClassicGroups};
 use crate::command::{Command, Decision, Effect, Reply};
@@ -36,8 +37,7 @@ use crate::decide::{self, Context};
 use crate::errors;
 use crate::ids::{GroupEpoch, MemberEpoch, MemberId, Partitions, RequestId};
 use crate::keys::Key;
-use crate::limits::{EXPIRY_CHECK_INTERVAL, HEARD_WITHIN_MS, RETRY_AFTER};
-use crate::pace::Pace;
+use crate::limits::{EXPIRY_CHECK_INTERVAL, NEW_PARTITION_MARGIN_MS, RETRY_AFTER};
 use crate::record::{ClassicValue, CommittedOffset, MemberValue, Record};
 use crate::refusals;
 use crate::sessions::{SessionChange, Sessions};
@@ -55,7 +55,7 @@ pub struct Coordinator {
     topics: Arc<Topics>,
     latest: State,
     committed: State,
-    pending: VecDeque<Pending>,
+    pending: VecDeque<PendingDecision>,
     end: Offset,
     high_watermark: Offset,
     sessions: Sessions,
@@ -64,7 +64,7 @@ pub struct Coordinator {
 }
 
 #[derive(Debug)]
-struct Pending {
+struct PendingDecision {
     end: Offset,
     records: Vec<Record>,
     effects: Vec<Effect>,
@@ -73,7 +73,7 @@ struct Pending {
 /// Background work that no client requested.
 #[derive(Debug, Default)]
 struct Upkeep {
-    assignments: Pace,
+    assignments: AssignmentDelay,
     topics_changed: BTreeSet<GroupId>,
     topics_not_before: Duration,
     to_expire: BTreeSet<GroupId>,
@@ -117,8 +117,9 @@ impl Coordinator {
                 .offsets(id)
                 .any(|(p, _)| !self.topics.keeps_offset(*p))
         };
-        let bereft: Vec<GroupId> = self.latest.groups_with_offsets().filter(lost).cloned().collect();
-        self.upkeep.topics_changed.extend(bereft);
+        let with_stale_offsets: Vec<GroupId> =
+            self.latest.groups_with_offsets().filter(lost).cloned().collect();
+        self.upkeep.topics_changed.extend(with_stale_offsets);
     }
 
     /// Returns the replicated state.
@@ -199,7 +200,7 @@ impl Coordinator {
         let created_ms = known.value().created_ms;
         let is_newer = |partition: &&TopicIdPartition| {
             let added = self.topics.added_ms(**partition);
-            added.is_some_and(|added| added.saturating_add(HEARD_WITHIN_MS) > created_ms)
+            added.is_some_and(|added| added.saturating_add(NEW_PARTITION_MARGIN_MS) > created_ms)
                 && self.committed.offset(group, **partition).is_none()
         };
         partitions.iter().filter(is_newer).copied().collect()
@@ -268,7 +269,7 @@ impl Coordinator {
         let members = classic.members.iter().map(|(id, (member, assignment))| {
             let owned = consumer_protocol::partitions(assignment, &self.topics);
             let owned: Partitions = Arc::new(owned.unwrap_or_default());
-            let said = MemberValue {
+            let metadata = MemberValue {
                 instance_id: member.instance_id.clone(),
                 subscription: Subscription::restored(BTreeSet::new(), None, AssignorName::default()),
                 client_id: member.client_id.clone(),
@@ -277,7 +278,7 @@ impl Coordinator {
             };
             MemberDescription {
                 member: id.clone(),
-                value: Arc::new(said),
+                value: Arc::new(metadata),
                 epoch: MemberEpoch::at(GroupEpoch(classic.generation)),
                 target: Arc::clone(&owned),
                 owned,
@@ -355,8 +356,8 @@ impl Machine for Coordinator {
         &decision.records
     }
 
-    fn may_be_cut(decision: &Decision) -> bool {
-        decision.may_be_cut
+    fn is_splittable(decision: &Decision) -> bool {
+        decision.is_splittable
     }
 
     fn first_records(decision: Decision, count: usize) -> Decision {
@@ -398,7 +399,7 @@ impl Machine for Coordinator {
         }
         if !decision.records.is_empty() || !decision.effects.is_empty() {
             let (records, effects) = (decision.records, decision.effects);
-            self.pending.push_back(Pending {
+            self.pending.push_back(PendingDecision {
                 end: self.end,
                 records,
                 effects,
@@ -430,7 +431,7 @@ impl Machine for Coordinator {
         let (records, last) = state.copy(after, bytes);
         let decision = Decision {
             records,
-            may_be_cut: true,
+            is_splittable: true,
             ..Decision::default()
         };
         (decision, last)
@@ -440,8 +441,8 @@ impl Machine for Coordinator {
         record.size_bytes()
     }
 
-    fn shortest_log_bytes(&self) -> usize {
-        self.config.shortest_log_bytes
+    fn min_log_bytes(&self) -> usize {
+        self.config.min_log_bytes
     }
 
     fn pending_count(&self) -> usize {
@@ -510,7 +511,7 @@ impl Machine for Coordinator {
             .fold(check, Duration::min)
     }
 
-    fn refused(command: &Command, error: Refusal) -> Refused<Self> {
+    fn refused(command: &Command, error: Refusal) -> RefusalOutcome<Self> {
         let stream = match command {
             Command::Commit { request, .. } | Command::DeleteOffsets { request, .. } => {
                 return reply(*request, Reply::Committed(Err(error)));
@@ -534,7 +535,7 @@ impl Machine for Coordinator {
             | Command::Assign { .. }
             | Command::TopicsChanged { .. }
             | Command::ExpireOffsets { .. } => {
-                return Refused {
+                return RefusalOutcome {
                     effects: Vec::new(),
                     then: None,
                 };
@@ -543,17 +544,17 @@ impl Machine for Coordinator {
         // The member will resume with its owned partitions, which makes up for the message lost
         // here.
         let error = Some(error);
-        Refused {
+        RefusalOutcome {
             effects: vec![Effect::End { stream, error }],
             then: Some(Command::Disconnected { stream }),
         }
     }
 
-    fn unheard(effect: &Effect) -> Option<Command> {
+    fn undelivered(effect: &Effect) -> Option<Command> {
         match effect {
             Effect::Joined { stream, .. }
             | Effect::Assign { stream, .. }
-            | Effect::HeartbeatAnswer { stream, .. } => Some(Command::Disconnected { stream: *stream }),
+            | Effect::HeartbeatResponse { stream, .. } => Some(Command::Disconnected { stream: *stream }),
             // A closing stream is already detached. An undelivered reply needs no cleanup.
             Effect::End { .. } | Effect::Reply { .. } => None,
         }
@@ -564,8 +565,8 @@ impl Machine for Coordinator {
     }
 }
 
-fn reply(request: RequestId, reply: Reply) -> Refused<Coordinator> {
-    Refused {
+fn reply(request: RequestId, reply: Reply) -> RefusalOutcome<Coordinator> {
+    RefusalOutcome {
         effects: vec![Effect::Reply { request, reply }],
         then: None,
     }

@@ -58,7 +58,7 @@ pub(crate) fn not_owner(member: &MemberId, owner: &MemberId) -> Refusal {
     Refusal::new(ErrorCode::FencedMemberEpoch, message)
 }
 
-pub(crate) fn nobodys(member: &MemberId) -> Refusal {
+pub(crate) fn unowned_partition(member: &MemberId) -> Refusal {
     let message = format!(
         "member {member} may not commit this partition without the topic's id: nobody owns it; forget it, or name the id"
     );

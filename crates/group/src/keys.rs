@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn a_state_is_copied_part_by_part_in_the_order_of_its_keys() {
+    fn state_is_copied_in_chunks_in_key_order() {
         let whole = |group: &str| Record::Group {
             group: group.parse().unwrap(),
             value: Some(GroupValue {

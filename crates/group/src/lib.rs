@@ -37,6 +37,7 @@
 //! - [`sessions`]: streams and deadlines; soft state that is lost with this coordinator
 //! - [`topics`], [`subscription`]: assignable topics, and members' subscriptions
 
+mod assignment_delay;
 pub mod assignor;
 mod classic;
 pub mod command;
@@ -48,7 +49,6 @@ mod errors;
 pub mod ids;
 mod keys;
 pub mod limits;
-mod pace;
 pub mod polled;
 pub mod record;
 mod refusals;
@@ -62,8 +62,9 @@ mod tests;
 
 pub use assignor::AssignorName;
 pub use command::{
-    ClassicAnswer, ClassicAsk, ClassicAssignment, ClassicGeneration, ClassicJoin, ClassicLeaver, ClassicSync,
-    ClassicWish, Command, CommitFailure, Decision, Effect, Join, OffsetToCommit, Poll, PollResponse, Reply,
+    ClassicAssignment, ClassicGeneration, ClassicJoin, ClassicLeaver, ClassicRequest, ClassicResponse,
+    ClassicSync, Command, CommitFailure, Decision, Effect, Join, MemberMetadata, OffsetToCommit, Poll,
+    PollResponse, Reply,
 };
 pub use config::GroupConfig;
 pub use coordinator::{Coordinator, GroupDescription, GroupSummary, MemberDescription, NamedOffset};

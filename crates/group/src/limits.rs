@@ -34,7 +34,7 @@ pub const MAX_CLASSIC_GROUP_BYTES: usize = 3 * 1024 * 1024;
 pub const MAX_CLASSIC_ASSIGNMENT_BYTES: usize = 3 * 1024 * 1024;
 /// Maximum time that a new member of a classic group waits for the others to join, as in Kafka. Its
 /// client may have given up without notice.
-pub const NEW_MEMBER_WAITS: Duration = Duration::from_mins(5);
+pub const NEW_MEMBER_JOIN_TIMEOUT: Duration = Duration::from_mins(5);
 /// Delay before an internally generated decision is retried after its append failed.
 pub const RETRY_AFTER: Duration = Duration::from_secs(1);
 /// Interval at which empty groups are checked for expired offsets (Kafka's
@@ -43,7 +43,7 @@ pub const EXPIRY_CHECK_INTERVAL: Duration = Duration::from_mins(10);
 /// Upper bound on the propagation time of a new partition and on clock skew between brokers, in
 /// milliseconds. A group created at most this long after a partition was added still reads the
 /// partition from the start.
-pub const HEARD_WITHIN_MS: i64 = 60_000;
+pub const NEW_PARTITION_MARGIN_MS: i64 = 60_000;
 /// Pause before a group's next assignment, per member.
 pub const PAUSE_PER_MEMBER: Duration = Duration::from_millis(10);
 /// An assignment computed within this time counts as quick.
@@ -51,6 +51,6 @@ pub const QUICK_ASSIGNMENT: Duration = Duration::from_millis(10);
 /// After a slow assignment, the next one is delayed by this multiple of the time it took.
 pub const ASSIGNMENT_PAUSE_FACTOR: u32 = 10;
 /// Maximum pause between two assignments of a group.
-pub const LONGEST_ASSIGNMENT_PAUSE: Duration = Duration::from_secs(1);
+pub const MAX_ASSIGNMENT_PAUSE: Duration = Duration::from_secs(1);
 /// A log smaller than this replays quickly and is not trimmed. In bytes.
-pub const SHORTEST_LOG_BYTES: usize = 1024 * 1024;
+pub const MIN_LOG_BYTES: usize = 1024 * 1024;

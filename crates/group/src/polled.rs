@@ -136,8 +136,8 @@ impl PollState {
 
     /// True if a request about `partitions` is valid although its `epoch` is old (G13).
     ///
-    /// The member may not have been sent its new epoch yet. Or the request was in flight when it was
-    /// sent: then it is valid for the partitions that the member had before and still owns.
+    /// The member may not have been sent its new epoch yet. Or the request was in flight when it
+    /// was sent: then it is valid for the partitions that the member had before and still owns.
     pub(crate) fn accepts(&self, epoch: MemberEpoch, partitions: &[TopicIdPartition]) -> bool {
         let was_in_flight = self.previous.as_ref().is_some_and(|previous| {
             let is_kept =

@@ -72,9 +72,9 @@ impl Record {
     /// Estimates the record's size in the log, in bytes.
     pub fn size_bytes(&self) -> usize {
         /// Allowance for ids, numbers and length fields.
-        const OF_A_RECORD: usize = 64;
-        const OF_A_PARTITION: usize = 6;
-        let partitions = |partitions: &Partitions| partitions.len() * OF_A_PARTITION;
+        const RECORD_OVERHEAD_BYTES: usize = 64;
+        const PARTITION_BYTES: usize = 6;
+        let partitions = |partitions: &Partitions| partitions.len() * PARTITION_BYTES;
         let value = match self {
             Self::Group { .. } => 0,
             Self::Member { value, .. } => value.as_ref().map_or(0, |value| {
@@ -89,7 +89,7 @@ impl Record {
             Self::Classic { value, .. } => value.as_ref().map_or(0, |value| value.size_bytes()),
             Self::Offset { value, .. } => value.as_ref().map_or(0, |value| value.metadata.len()),
         };
-        OF_A_RECORD + self.group().as_str().len() + value
+        RECORD_OVERHEAD_BYTES + self.group().as_str().len() + value
     }
 }
 
@@ -181,18 +181,18 @@ pub struct ClassicProtocol {
 
 /// Returns the total size of the protocols' names and metadata, in bytes.
 pub(crate) fn bytes_of(protocols: &[ClassicProtocol]) -> usize {
-    let said = protocols.iter();
-    said.map(|protocol| protocol.name.len() + protocol.metadata.len())
+    let entries = protocols.iter();
+    entries
+        .map(|protocol| protocol.name.len() + protocol.metadata.len())
         .sum()
 }
 
 impl ClassicValue {
     fn size_bytes(&self) -> usize {
-        const OF_A_MEMBER: usize = 128;
-        let members = self
-            .members
-            .values()
-            .map(|(member, assignment)| OF_A_MEMBER + bytes_of(&member.protocols) + assignment.len());
+        const MEMBER_OVERHEAD_BYTES: usize = 128;
+        let members = self.members.values().map(|(member, assignment)| {
+            MEMBER_OVERHEAD_BYTES + bytes_of(&member.protocols) + assignment.len()
+        });
         members.sum()
     }
 }

@@ -50,34 +50,34 @@ fn log_refused(error: Refusal) -> Refusal {
 mod tests {
     use super::*;
 
-    fn log_says(code: ErrorCode) -> Refusal {
+    fn log_error(code: ErrorCode) -> Refusal {
         Refusal::new(code, "the log says so")
     }
 
     #[test]
-    fn a_client_is_told_what_to_do() {
-        let told = |code| refusal(NotServed::Log(log_says(code)));
+    fn log_errors_map_to_coordinator_errors() {
+        let mapped = |code| refusal(NotServed::Log(log_error(code)));
         for code in [
             ErrorCode::NotLeaderOrFollower,
             ErrorCode::FencedLeaderEpoch,
             ErrorCode::UnknownLeaderEpoch,
             ErrorCode::UnknownTopicOrPartition,
         ] {
-            assert_eq!(told(code).code, ErrorCode::NotCoordinator, "{code}");
+            assert_eq!(mapped(code).code, ErrorCode::NotCoordinator, "{code}");
         }
         assert_eq!(
-            told(ErrorCode::NotEnoughReplicas).code,
+            mapped(ErrorCode::NotEnoughReplicas).code,
             ErrorCode::CoordinatorNotAvailable
         );
-        assert_eq!(told(ErrorCode::DiskFull).code, ErrorCode::DiskFull);
-        assert_eq!(told(ErrorCode::InvalidRequest).code, ErrorCode::InvalidRequest);
+        assert_eq!(mapped(ErrorCode::DiskFull).code, ErrorCode::DiskFull);
+        assert_eq!(mapped(ErrorCode::InvalidRequest).code, ErrorCode::InvalidRequest);
         for error in [
-            told(ErrorCode::DiskFull),
+            mapped(ErrorCode::DiskFull),
             refusal(NotServed::NotHere),
             refusal(NotServed::Loading),
         ] {
             assert!(error.code.is_retriable(), "{error}");
         }
-        assert!(told(ErrorCode::DiskFull).message.contains("the log says so"));
+        assert!(mapped(ErrorCode::DiskFull).message.contains("the log says so"));
     }
 }

@@ -11,7 +11,7 @@ use crate::polled::PollState;
 
 /// The last assignment pushed on a member's stream.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct Pushed {
+pub struct LastPush {
     /// Number of assignments sent on the stream.
     pub version: AssignmentVersion,
     /// Version of the latest push that revoked a partition. Only an acknowledgement of this or a
@@ -38,9 +38,9 @@ pub enum SessionChange {
     /// Shortens a member's session to this deadline. A heartbeat renews it as usual.
     ExpireBy(MemberId, Duration),
     /// Renews a member's session.
-    Heard(MemberId),
+    Renew(MemberId),
     /// Records a push to a member.
-    Told(MemberId, Pushed),
+    RecordPush(MemberId, LastPush),
     /// A polling member sent a heartbeat. Renews its session.
     Poll(MemberId, PollState),
     /// Sets a member's revocation deadline. `None` if it has nothing to release.
@@ -57,7 +57,7 @@ pub struct Session {
     /// The member's stream, while it is connected.
     pub stream: Option<StreamId>,
     /// The last push on the stream.
-    pub pushed: Option<Pushed>,
+    pub pushed: Option<LastPush>,
     /// Set if the member polls for its assignment. Outlives its stream.
     pub poll: Option<PollState>,
     /// Time at which the member is removed unless it sends a heartbeat.
@@ -153,13 +153,13 @@ impl Sessions {
                     session.expires = session.expires.min(by);
                 });
             }
-            SessionChange::Heard(member) => self.change(group, &member, |session| session.expires = expires),
-            SessionChange::Told(member, pushed) => {
+            SessionChange::Renew(member) => self.change(group, &member, |session| session.expires = expires),
+            SessionChange::RecordPush(member, pushed) => {
                 self.change(group, &member, |session| session.pushed = Some(pushed));
             }
             SessionChange::Poll(member, state) => {
                 self.change(group, &member, |session| {
-                    (session.poll, session.expires) = (Some(state), expires)
+                    (session.poll, session.expires) = (Some(state), expires);
                 });
             }
             SessionChange::RevokeBy(member, at) => {

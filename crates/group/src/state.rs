@@ -30,7 +30,7 @@ impl State {
         }
         let group = self.groups.entry(record.group().clone()).or_default();
         group.replay(record);
-        if group.is_nothing() {
+        if group.is_vacant() {
             self.groups.remove(record.group());
         }
     }
@@ -314,7 +314,7 @@ impl Group {
         held == self.owners.len()
     }
 
-    fn is_nothing(&self) -> bool {
+    fn is_vacant(&self) -> bool {
         let is_consumer = self.members.is_empty() && self.targets.is_empty() && self.currents.is_empty();
         self.value.is_none() && self.classic.is_none() && is_consumer
     }

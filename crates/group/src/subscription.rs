@@ -186,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn an_expression_matches_whole_names_and_no_internal_topic() {
+    fn regex_matches_whole_names_except_internal_topics() {
         let subscription = pattern("orders|.*offsets").unwrap();
         assert!(subscription.covers(&name("orders")));
         assert!(!subscription.covers(&name("orders-eu")));
@@ -195,7 +195,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_written_is_what_is_matched() {
+    fn anchoring_preserves_regex_meaning() {
         let covered = |source: &str, topic: &str| pattern(source).unwrap().covers(&name(topic));
         // The anchors apply to all alternatives.
         assert!(covered("orders|orders-eu", "orders-eu"));
@@ -215,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn an_expression_that_is_none_by_itself_is_refused() {
+    fn regex_valid_only_when_wrapped_is_refused() {
         for bad in [
             ")(",
             "X)|(?:Y",

@@ -93,11 +93,11 @@ impl Topics {
     pub fn resolve(
         &self,
         name: &TopicName,
-        meant: Option<TopicId>,
+        expected_id: Option<TopicId>,
         partition: PartitionIndex,
     ) -> Result<TopicIdPartition, Refusal> {
         let topic = self.get(name);
-        check_topic_id(name, meant, topic.map(|topic| topic.id))?;
+        check_topic_id(name, expected_id, topic.map(|topic| topic.id))?;
         let found = topic.filter(|topic| partition.0 < topic.partition_count);
         found
             .map(|topic| TopicIdPartition {

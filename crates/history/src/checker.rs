@@ -83,7 +83,7 @@ impl Checker {
         let moment = Moment {
             position: self.taken,
             at: event.at,
-            what: &event.what,
+            kind: &event.kind,
         };
         self.taken += 1;
         self.last_at = event.at;

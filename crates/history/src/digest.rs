@@ -69,7 +69,7 @@ mod tests {
     use crate::script::{history, read, send};
 
     #[test]
-    fn the_digest_tells_histories_apart_and_is_the_same_in_every_process() {
+    fn digest_is_deterministic_and_distinguishes_histories() {
         let one = history([send(1, 1, &[10, 11]), read(1, 0, 1, &[(0, 10)])]);
         let other = history([send(1, 1, &[10, 11]), read(1, 0, 1, &[(0, 11)])]);
         let mut later = one.clone();

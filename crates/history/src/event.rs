@@ -18,7 +18,7 @@ use tidelog_types::{
 pub struct Event {
     /// Time since the start of the run.
     pub at: Duration,
-    pub what: What,
+    pub kind: EventKind,
 }
 
 /// A record's identity, chosen by its sender. It is unique among all sent records and stays the
@@ -72,7 +72,7 @@ pub type Name = Arc<str>;
 /// Identifies one run of a broker process. It increases with every start, across all brokers of a
 /// run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Life(pub u32);
+pub struct Incarnation(pub u32);
 
 /// A batch in a replica's log.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -132,7 +132,7 @@ pub struct ReadRecord {
 
 /// The operations that a partition must serve once the cluster is healed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Owed {
+pub struct Obligation {
     pub partition: TopicIdPartition,
     /// True if an ISR or ELR member is alive, so reads must succeed.
     pub reads: bool,
@@ -153,7 +153,7 @@ pub enum CommitResult {
 
 /// The kinds of events, with their details.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum What {
+pub enum EventKind {
     // ---- producers
     /// A sender sends a batch for the first time. Retries are not recorded as events.
     SendBegan {
@@ -180,14 +180,14 @@ pub enum What {
 
     // ---- readers
     /// A reader requests the log end that is visible to consumers.
-    EndAsked {
+    EndRequested {
         request: Request,
         partition: TopicIdPartition,
         /// The leader epoch in the reader's request (R6).
         leader_epoch: Option<LeaderEpoch>,
     },
     /// The response to [`EventKind::EndRequested`].
-    EndAnswered {
+    EndReturned {
         request: Request,
         /// The high watermark.
         offset: Offset,
@@ -247,7 +247,7 @@ pub enum What {
         result: CommitResult,
     },
     /// A coordinator accepted a commit and appended its record, regardless of the final outcome.
-    CommitTaken {
+    CommitAccepted {
         group: Name,
         /// The committing member and its member epoch, or `None` for a consumer that is not a
         /// member.
@@ -256,13 +256,13 @@ pub enum What {
         held: Option<u32>,
     },
     /// A client requests a group's committed offset.
-    OffsetAsked {
+    OffsetRequested {
         request: Request,
         group: Name,
         partition: TopicIdPartition,
     },
     /// The response to [`EventKind::OffsetRequested`].
-    OffsetAnswered {
+    OffsetReturned {
         request: Request,
         /// The committed offset, if any.
         offset: Option<Offset>,
@@ -338,7 +338,7 @@ pub enum What {
     /// A replica became the leader.
     Leads {
         broker: BrokerId,
-        life: Life,
+        incarnation: Incarnation,
         partition: TopicIdPartition,
         epoch: LeaderEpoch,
     },
@@ -365,7 +365,7 @@ pub enum What {
         to: Offset,
     },
     /// A replica emptied its log, which now starts and ends at `start`.
-    BeganAnew {
+    LogReset {
         broker: BrokerId,
         partition: TopicIdPartition,
         /// The new log start.
@@ -410,7 +410,7 @@ pub enum What {
         leading: bool,
     },
     /// The set of replicas that a leader waits for has changed.
-    Counts {
+    MaximalIsrChanged {
         broker: BrokerId,
         partition: TopicIdPartition,
         epoch: LeaderEpoch,
@@ -436,7 +436,7 @@ pub enum What {
     },
     /// A leader returns an offset to a client: the log start, the high watermark, or the offset for
     /// a timestamp.
-    TellsOffset {
+    ReportsOffset {
         broker: BrokerId,
         partition: TopicIdPartition,
         offset: Offset,
@@ -475,7 +475,7 @@ pub enum What {
     },
     /// A command that changes a broker's state (registered, fenced, unfenced, draining) was
     /// committed. Recorded only if a broker other than the metadata leader proposed it.
-    StandingChanged {
+    BrokerStateChanged {
         broker: BrokerId,
         /// The proposing broker.
         by: BrokerId,
@@ -510,7 +510,7 @@ pub enum What {
     /// Fault injection has ended. From here on the cluster must make progress (L31).
     Healed {
         /// The operations that each partition must serve.
-        owed: Vec<Owed>,
+        owed: Vec<Obligation>,
     },
     /// The brokers that are up at the end, after everything settled.
     Ended { up: Vec<BrokerId> },

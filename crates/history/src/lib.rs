@@ -67,5 +67,5 @@ mod world;
 
 pub use checker::{Checker, Violation, check};
 pub use digest::Digest;
-pub use event::{Event, What};
+pub use event::{Event, EventKind};
 pub use invariant::Invariant;

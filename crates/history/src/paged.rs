@@ -6,11 +6,11 @@ const PAGE: u64 = 256;
 
 /// Like a `BTreeMap<u64, T>`, but stores dense keys in pages of 256 slots.
 #[derive(Debug, Clone)]
-pub(crate) struct Paged<T> {
+pub(crate) struct PagedMap<T> {
     pages: BTreeMap<u64, Vec<Option<T>>>,
 }
 
-impl<T> Default for Paged<T> {
+impl<T> Default for PagedMap<T> {
     fn default() -> Self {
         Self {
             pages: BTreeMap::new(),
@@ -18,7 +18,7 @@ impl<T> Default for Paged<T> {
     }
 }
 
-impl<T: Copy> Paged<T> {
+impl<T: Copy> PagedMap<T> {
     pub(crate) fn get(&self, key: u64) -> Option<T> {
         let page = self.pages.get(&(key / PAGE))?;
         page[(key % PAGE) as usize]
@@ -57,7 +57,7 @@ mod tests {
 
     #[test]
     fn keys_come_back_in_order_across_pages() {
-        let mut paged = Paged::default();
+        let mut paged = PagedMap::default();
         for key in [700, 3, 255, 256, u64::MAX / 2] {
             paged.insert(key, key + 1);
         }

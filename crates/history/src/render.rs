@@ -5,29 +5,29 @@ use std::fmt::{self, Display, Formatter};
 
 use tidelog_types::{EpochEntry, LeaderEpoch, PartitionRegistration, ProducerState};
 
-use crate::event::{CommitResult, Entry, Event, Owed, ReadRecord, Value, What};
+use crate::event::{CommitResult, Entry, Event, EventKind, Obligation, ReadRecord, Value};
 
 impl Display for Event {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         let (seconds, nanos) = (self.at.as_secs(), self.at.subsec_nanos());
-        write!(f, "{seconds}.{nanos:09} {}", self.what)
+        write!(f, "{seconds}.{nanos:09} {}", self.kind)
     }
 }
 
-impl Display for What {
+impl Display for EventKind {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         let families = [
-            What::tell_sends,
-            What::tell_reads,
-            What::tell_commits,
-            What::tell_members,
-            What::tell_logs,
-            What::tell_leaders,
-            What::tell_metadata,
+            EventKind::fmt_sends,
+            EventKind::fmt_reads,
+            EventKind::fmt_commits,
+            EventKind::fmt_members,
+            EventKind::fmt_logs,
+            EventKind::fmt_leaders,
+            EventKind::fmt_metadata,
         ];
-        for tell in families {
-            if let Some(told) = tell(self, f) {
-                return told;
+        for render in families {
+            if let Some(result) = render(self, f) {
+                return result;
             }
         }
         Ok(())
@@ -47,8 +47,8 @@ impl<T: Display> Display for List<'_, T> {
     }
 }
 
-impl What {
-    fn tell_sends(&self, f: &mut Formatter<'_>) -> Option<fmt::Result> {
+impl EventKind {
+    fn fmt_sends(&self, f: &mut Formatter<'_>) -> Option<fmt::Result> {
         Some(match self {
             Self::SendBegan {
                 sender,
@@ -76,9 +76,9 @@ impl What {
         })
     }
 
-    fn tell_reads(&self, f: &mut Formatter<'_>) -> Option<fmt::Result> {
+    fn fmt_reads(&self, f: &mut Formatter<'_>) -> Option<fmt::Result> {
         Some(match self {
-            Self::EndAsked {
+            Self::EndRequested {
                 request,
                 partition,
                 leader_epoch,
@@ -88,7 +88,7 @@ impl What {
                 request.0,
                 epoch(*leader_epoch)
             ),
-            Self::EndAnswered {
+            Self::EndReturned {
                 request,
                 offset,
                 leader_epoch,
@@ -132,7 +132,7 @@ impl What {
         })
     }
 
-    fn tell_commits(&self, f: &mut Formatter<'_>) -> Option<fmt::Result> {
+    fn fmt_commits(&self, f: &mut Formatter<'_>) -> Option<fmt::Result> {
         Some(match self {
             Self::CommitBegan {
                 request,
@@ -159,7 +159,7 @@ impl What {
                 };
                 write!(f, "commit of request {} {result}", request.0)
             }
-            Self::CommitTaken { group, member, held } => {
+            Self::CommitAccepted { group, member, held } => {
                 let member = match member {
                     Some((member, epoch)) => format!("member {member:?} in epoch {epoch}"),
                     None => "no member".to_owned(),
@@ -170,7 +170,7 @@ impl What {
                 };
                 write!(f, "group {group:?} takes a commit of {member}; {held}")
             }
-            Self::OffsetAsked {
+            Self::OffsetRequested {
                 request,
                 group,
                 partition,
@@ -179,7 +179,7 @@ impl What {
                 "request {} asks for the offset of {partition} in group {group:?}",
                 request.0
             ),
-            Self::OffsetAnswered { request, offset } => match offset {
+            Self::OffsetReturned { request, offset } => match offset {
                 Some(offset) => write!(f, "request {} is told offset {offset}", request.0),
                 None => write!(f, "request {} is told that nothing is committed", request.0),
             },
@@ -187,7 +187,7 @@ impl What {
         })
     }
 
-    fn tell_members(&self, f: &mut Formatter<'_>) -> Option<fmt::Result> {
+    fn fmt_members(&self, f: &mut Formatter<'_>) -> Option<fmt::Result> {
         Some(match self {
             Self::Assigned {
                 group,
@@ -237,7 +237,7 @@ impl What {
         })
     }
 
-    fn tell_logs(&self, f: &mut Formatter<'_>) -> Option<fmt::Result> {
+    fn fmt_logs(&self, f: &mut Formatter<'_>) -> Option<fmt::Result> {
         Some(match self {
             Self::Recovered {
                 broker,
@@ -273,7 +273,7 @@ impl What {
                 partition,
                 to,
             } => write!(f, "broker {broker} truncates {partition} to {to}"),
-            Self::BeganAnew {
+            Self::LogReset {
                 broker,
                 partition,
                 start,
@@ -323,11 +323,11 @@ impl What {
         })
     }
 
-    fn tell_leaders(&self, f: &mut Formatter<'_>) -> Option<fmt::Result> {
+    fn fmt_leaders(&self, f: &mut Formatter<'_>) -> Option<fmt::Result> {
         Some(match self {
             Self::Leads {
                 broker,
-                life,
+                incarnation: life,
                 partition,
                 epoch,
             } => write!(
@@ -346,7 +346,7 @@ impl What {
                 "broker {broker}, {} in epoch {epoch}, moves the high watermark of {partition} to {to}",
                 if *leading { "leading" } else { "following" }
             ),
-            Self::Counts {
+            Self::MaximalIsrChanged {
                 broker,
                 partition,
                 epoch,
@@ -371,7 +371,7 @@ impl What {
                 partition,
                 until,
             } => write!(f, "broker {broker} hands out {partition} up to {until}"),
-            Self::TellsOffset {
+            Self::ReportsOffset {
                 broker,
                 partition,
                 offset,
@@ -380,7 +380,7 @@ impl What {
         })
     }
 
-    fn tell_metadata(&self, f: &mut Formatter<'_>) -> Option<fmt::Result> {
+    fn fmt_metadata(&self, f: &mut Formatter<'_>) -> Option<fmt::Result> {
         Some(match self {
             Self::Registered {
                 partition,
@@ -398,7 +398,7 @@ impl What {
                 f,
                 "broker {broker} registered in epoch {epoch} on directory {directory}"
             ),
-            Self::StandingChanged { broker, by } => {
+            Self::BrokerStateChanged { broker, by } => {
                 write!(f, "broker {broker} stands otherwise, as broker {by} proposed")
             }
             Self::Applied {
@@ -454,7 +454,7 @@ impl Display for Entry {
     }
 }
 
-impl Display for Owed {
+impl Display for Obligation {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         let what = match (self.reads, self.writes) {
             (true, true) => "reads+writes",

@@ -9,26 +9,27 @@ use tidelog_types::{
 };
 
 use crate::event::{
-    CommitResult, Entry, Event, Life, Name, ReadRecord, Reader, Request, SendId, Sender, Value, What,
+    CommitResult, Entry, Event, EventKind, Incarnation, Name, ReadRecord, Reader, Request, SendId, Sender,
+    Value,
 };
 
 /// A history whose events are a millisecond apart.
-pub(crate) fn history(events: impl IntoIterator<Item = What>) -> Vec<Event> {
+pub(crate) fn history(events: impl IntoIterator<Item = EventKind>) -> Vec<Event> {
     let times = (0..).map(Duration::from_millis);
-    times.zip(events).map(|(at, what)| Event { at, what }).collect()
+    times.zip(events).map(|(at, kind)| Event { at, kind }).collect()
 }
 
 /// Builds a history from events with their times in seconds.
-pub(crate) fn timed(events: impl IntoIterator<Item = (u64, What)>) -> Vec<Event> {
-    let event = |(seconds, what)| Event {
+pub(crate) fn timed(events: impl IntoIterator<Item = (u64, EventKind)>) -> Vec<Event> {
+    let event = |(seconds, kind)| Event {
         at: Duration::from_secs(seconds),
-        what,
+        kind,
     };
     events.into_iter().map(event).collect()
 }
 
 /// Concatenates two lists of events.
-pub(crate) fn then(mut first: Vec<What>, second: impl IntoIterator<Item = What>) -> Vec<What> {
+pub(crate) fn then(mut first: Vec<EventKind>, second: impl IntoIterator<Item = EventKind>) -> Vec<EventKind> {
     first.extend(second);
     first
 }
@@ -64,8 +65,8 @@ pub(crate) fn name(name: &str) -> Name {
 // ---- producers and readers
 
 /// An idempotent send to partition 0.
-pub(crate) fn send(sender: u32, send: u64, numbers: &[u64]) -> What {
-    What::SendBegan {
+pub(crate) fn send(sender: u32, send: u64, numbers: &[u64]) -> EventKind {
+    EventKind::SendBegan {
         sender: Sender(sender),
         send: SendId(send),
         partition: p0(),
@@ -75,8 +76,8 @@ pub(crate) fn send(sender: u32, send: u64, numbers: &[u64]) -> What {
 }
 
 /// A send without idempotence.
-pub(crate) fn plain_send(sender: u32, send: u64, numbers: &[u64]) -> What {
-    What::SendBegan {
+pub(crate) fn plain_send(sender: u32, send: u64, numbers: &[u64]) -> EventKind {
+    EventKind::SendBegan {
         sender: Sender(sender),
         send: SendId(send),
         partition: p0(),
@@ -85,16 +86,16 @@ pub(crate) fn plain_send(sender: u32, send: u64, numbers: &[u64]) -> What {
     }
 }
 
-pub(crate) fn acked(send: u64, base: u64, epoch: u32) -> What {
-    What::SendAcknowledged {
+pub(crate) fn acked(send: u64, base: u64, epoch: u32) -> EventKind {
+    EventKind::SendAcknowledged {
         send: SendId(send),
         base_offset: Offset(base),
         leader_epoch: LeaderEpoch(epoch),
     }
 }
 
-pub(crate) fn refused(send: u64) -> What {
-    What::SendRefused { send: SendId(send) }
+pub(crate) fn refused(send: u64) -> EventKind {
+    EventKind::SendRefused { send: SendId(send) }
 }
 
 pub(crate) fn records(records: &[(u64, u64)]) -> Vec<ReadRecord> {
@@ -105,7 +106,7 @@ pub(crate) fn records(records: &[(u64, u64)]) -> Vec<ReadRecord> {
     records.iter().map(record).collect()
 }
 
-pub(crate) fn read(reader: u32, from: u64, next: u64, found: &[(u64, u64)]) -> What {
+pub(crate) fn read(reader: u32, from: u64, next: u64, found: &[(u64, u64)]) -> EventKind {
     read_from_start(reader, from, next, found, 0)
 }
 
@@ -115,8 +116,8 @@ pub(crate) fn read_from_start(
     next: u64,
     found: &[(u64, u64)],
     log_start: u64,
-) -> What {
-    What::Read {
+) -> EventKind {
+    EventKind::Read {
         reader: Reader(reader),
         partition: p0(),
         from: Offset(from),
@@ -126,8 +127,8 @@ pub(crate) fn read_from_start(
     }
 }
 
-pub(crate) fn read_to_end(log_start: u64, end: u64, found: &[(u64, u64)]) -> What {
-    What::ReadToEnd {
+pub(crate) fn read_to_end(log_start: u64, end: u64, found: &[(u64, u64)]) -> EventKind {
+    EventKind::ReadToEnd {
         partition: p0(),
         log_start: Offset(log_start),
         end: Offset(end),
@@ -135,16 +136,16 @@ pub(crate) fn read_to_end(log_start: u64, end: u64, found: &[(u64, u64)]) -> Wha
     }
 }
 
-pub(crate) fn end_asked(request: u64, epoch: Option<u32>) -> What {
-    What::EndAsked {
+pub(crate) fn end_requested(request: u64, epoch: Option<u32>) -> EventKind {
+    EventKind::EndRequested {
         request: Request(request),
         partition: p0(),
         leader_epoch: epoch.map(LeaderEpoch),
     }
 }
 
-pub(crate) fn end_answered(request: u64, offset: u64, epoch: u32) -> What {
-    What::EndAnswered {
+pub(crate) fn end_returned(request: u64, offset: u64, epoch: u32) -> EventKind {
+    EventKind::EndReturned {
         request: Request(request),
         offset: Offset(offset),
         leader_epoch: LeaderEpoch(epoch),
@@ -153,8 +154,8 @@ pub(crate) fn end_answered(request: u64, offset: u64, epoch: u32) -> What {
 
 // ---- groups
 
-pub(crate) fn commit(request: u64, offset: u64) -> What {
-    What::CommitBegan {
+pub(crate) fn commit(request: u64, offset: u64) -> EventKind {
+    EventKind::CommitBegan {
         request: Request(request),
         group: name("g"),
         partition: p0(),
@@ -163,8 +164,8 @@ pub(crate) fn commit(request: u64, offset: u64) -> What {
 }
 
 /// Starts a deletion of the group.
-pub(crate) fn delete(request: u64) -> What {
-    What::CommitBegan {
+pub(crate) fn delete(request: u64) -> EventKind {
+    EventKind::CommitBegan {
         request: Request(request),
         group: name("g"),
         partition: p0(),
@@ -172,38 +173,38 @@ pub(crate) fn delete(request: u64) -> What {
     }
 }
 
-pub(crate) fn committed(request: u64, result: CommitResult) -> What {
-    What::CommitEnded {
+pub(crate) fn committed(request: u64, result: CommitResult) -> EventKind {
+    EventKind::CommitEnded {
         request: Request(request),
         result,
     }
 }
 
-pub(crate) fn offset_asked(request: u64) -> What {
-    What::OffsetAsked {
+pub(crate) fn offset_requested(request: u64) -> EventKind {
+    EventKind::OffsetRequested {
         request: Request(request),
         group: name("g"),
         partition: p0(),
     }
 }
 
-pub(crate) fn offset_answered(request: u64, offset: Option<u64>) -> What {
-    What::OffsetAnswered {
+pub(crate) fn offset_returned(request: u64, offset: Option<u64>) -> EventKind {
+    EventKind::OffsetReturned {
         request: Request(request),
         offset: offset.map(Offset),
     }
 }
 
-pub(crate) fn delivered(offset: u64) -> What {
-    What::Delivered {
+pub(crate) fn delivered(offset: u64) -> EventKind {
+    EventKind::Delivered {
         group: name("g"),
         partition: p0(),
         offset: Offset(offset),
     }
 }
 
-pub(crate) fn settled() -> What {
-    What::GroupSettled {
+pub(crate) fn settled() -> EventKind {
+    EventKind::GroupSettled {
         group: name("g"),
         partitions: vec![p0()],
     }
@@ -234,8 +235,8 @@ pub(crate) fn produced(base: u64, epoch: u32, numbers: &[u64], sequence: i32) ->
     Arc::new(entry)
 }
 
-pub(crate) fn recovered(id: u32, log_start: u64, log: Vec<Arc<Entry>>) -> What {
-    What::Recovered {
+pub(crate) fn recovered(id: u32, log_start: u64, log: Vec<Arc<Entry>>) -> EventKind {
+    EventKind::Recovered {
         broker: broker(id),
         partition: p0(),
         log_start: Offset(log_start),
@@ -243,29 +244,29 @@ pub(crate) fn recovered(id: u32, log_start: u64, log: Vec<Arc<Entry>>) -> What {
     }
 }
 
-pub(crate) fn crashed(id: u32) -> What {
-    What::Crashed { broker: broker(id) }
+pub(crate) fn crashed(id: u32) -> EventKind {
+    EventKind::Crashed { broker: broker(id) }
 }
 
-pub(crate) fn disk_lost(id: u32) -> What {
-    What::DiskLost {
+pub(crate) fn disk_lost(id: u32) -> EventKind {
+    EventKind::DiskLost {
         broker: broker(id),
         node: u64::from(id),
     }
 }
 
-pub(crate) fn leads(id: u32, life: u32, epoch: u32) -> What {
-    What::Leads {
+pub(crate) fn leads(id: u32, incarnation: u32, epoch: u32) -> EventKind {
+    EventKind::Leads {
         broker: broker(id),
-        life: Life(life),
+        incarnation: Incarnation(incarnation),
         partition: p0(),
         epoch: LeaderEpoch(epoch),
     }
 }
 
 /// A leader appends.
-pub(crate) fn appends(id: u32, entry: Arc<Entry>) -> What {
-    What::Appended {
+pub(crate) fn appends(id: u32, entry: Arc<Entry>) -> EventKind {
+    EventKind::Appended {
         broker: broker(id),
         partition: p0(),
         entry,
@@ -274,8 +275,8 @@ pub(crate) fn appends(id: u32, entry: Arc<Entry>) -> What {
 }
 
 /// A follower appends.
-pub(crate) fn copies(id: u32, entry: Arc<Entry>) -> What {
-    What::Appended {
+pub(crate) fn copies(id: u32, entry: Arc<Entry>) -> EventKind {
+    EventKind::Appended {
         broker: broker(id),
         partition: p0(),
         entry,
@@ -283,24 +284,24 @@ pub(crate) fn copies(id: u32, entry: Arc<Entry>) -> What {
     }
 }
 
-pub(crate) fn durable(id: u32, end: u64) -> What {
-    What::Durable {
+pub(crate) fn durable(id: u32, end: u64) -> EventKind {
+    EventKind::Durable {
         broker: broker(id),
         partition: p0(),
         end: Offset(end),
     }
 }
 
-pub(crate) fn truncated(id: u32, to: u64) -> What {
-    What::Truncated {
+pub(crate) fn truncated(id: u32, to: u64) -> EventKind {
+    EventKind::Truncated {
         broker: broker(id),
         partition: p0(),
         to: Offset(to),
     }
 }
 
-pub(crate) fn trimmed(id: u32, log_start: u64) -> What {
-    What::Trimmed {
+pub(crate) fn trimmed(id: u32, log_start: u64) -> EventKind {
+    EventKind::Trimmed {
         broker: broker(id),
         partition: p0(),
         log_start: Offset(log_start),
@@ -308,8 +309,8 @@ pub(crate) fn trimmed(id: u32, log_start: u64) -> What {
 }
 
 /// A replica replaces a batch with its compacted form, `entry`.
-pub(crate) fn compacted(id: u32, entry: Arc<Entry>) -> What {
-    What::Compacted {
+pub(crate) fn compacted(id: u32, entry: Arc<Entry>) -> EventKind {
+    EventKind::Compacted {
         broker: broker(id),
         partition: p0(),
         entry,
@@ -317,17 +318,17 @@ pub(crate) fn compacted(id: u32, entry: Arc<Entry>) -> What {
 }
 
 /// A leader's high watermark.
-pub(crate) fn commits(id: u32, epoch: u32, to: u64) -> What {
+pub(crate) fn commits(id: u32, epoch: u32, to: u64) -> EventKind {
     high_watermark(id, epoch, to, true)
 }
 
 /// A follower's high watermark.
-pub(crate) fn learns(id: u32, epoch: u32, to: u64) -> What {
+pub(crate) fn learns(id: u32, epoch: u32, to: u64) -> EventKind {
     high_watermark(id, epoch, to, false)
 }
 
-fn high_watermark(id: u32, epoch: u32, to: u64, leading: bool) -> What {
-    What::HighWatermark {
+fn high_watermark(id: u32, epoch: u32, to: u64, leading: bool) -> EventKind {
+    EventKind::HighWatermark {
         broker: broker(id),
         partition: p0(),
         epoch: LeaderEpoch(epoch),
@@ -337,8 +338,8 @@ fn high_watermark(id: u32, epoch: u32, to: u64, leading: bool) -> What {
 }
 
 /// A leader acknowledges a produced batch.
-pub(crate) fn acknowledges(id: u32, base: u64, numbers: &[u64]) -> What {
-    What::Acknowledges {
+pub(crate) fn acknowledges(id: u32, base: u64, numbers: &[u64]) -> EventKind {
+    EventKind::Acknowledges {
         broker: broker(id),
         partition: p0(),
         base_offset: Offset(base),
@@ -369,16 +370,16 @@ pub(crate) fn registration(
     }
 }
 
-pub(crate) fn registered(registration: PartitionRegistration) -> What {
-    What::Registered {
+pub(crate) fn registered(registration: PartitionRegistration) -> EventKind {
+    EventKind::Registered {
         partition: p0(),
         registration,
     }
 }
 
 /// Sets whether the topic allows unclean elections.
-pub(crate) fn unclean_election(allowed: bool) -> What {
-    What::UncleanElection {
+pub(crate) fn unclean_election(allowed: bool) -> EventKind {
+    EventKind::UncleanElection {
         topic: p0().topic_id,
         allowed,
     }
@@ -386,7 +387,7 @@ pub(crate) fn unclean_election(allowed: bool) -> What {
 
 /// An allowed unclean election. In epoch 1 the ISR is only broker 1, and in epoch 2 broker 3 is
 /// elected.
-pub(crate) fn elected_uncleanly() -> Vec<What> {
+pub(crate) fn elected_uncleanly() -> Vec<EventKind> {
     vec![
         unclean_election(true),
         registered(registration(Some(1), 1, 8, &[1], &[])),
@@ -396,7 +397,7 @@ pub(crate) fn elected_uncleanly() -> Vec<What> {
 
 /// Broker 1 leads brokers 2 and 3 in epoch 1. All three have `entry` on disk as the first batch,
 /// and it is committed.
-pub(crate) fn replicated(entry: &Arc<Entry>) -> Vec<What> {
+pub(crate) fn replicated(entry: &Arc<Entry>) -> Vec<EventKind> {
     let end = entry.end_offset().0;
     let mut events = vec![
         registered(registration(Some(1), 1, 1, &[1, 2, 3], &[])),

@@ -1,7 +1,7 @@
 //! The state built from a history's events, as far as several invariants share it.
 
 mod committed;
-mod compared;
+mod comparison;
 mod partition;
 mod replica;
 
@@ -9,11 +9,11 @@ use std::time::Duration;
 
 use tidelog_types::{BrokerId, DirectoryId, LeaderEpoch, Offset, TopicId, TopicIdPartition};
 
-use crate::event::{SendId, Sender, Value, What};
+use crate::event::{EventKind, SendId, Sender, Value};
 use crate::hash::Map;
-use crate::paged::Paged;
+use crate::paged::PagedMap;
 
-pub(crate) use compared::Compared;
+pub(crate) use comparison::Comparison;
 pub(crate) use partition::Partition;
 pub(crate) use replica::{Floor, Replica};
 
@@ -22,7 +22,7 @@ pub(crate) struct Moment<'a> {
     /// Index in the history, counted from 0.
     pub(crate) position: usize,
     pub(crate) at: Duration,
-    pub(crate) what: &'a What,
+    pub(crate) kind: &'a EventKind,
 }
 
 /// The result of a check. The error describes the violation, its location and the conflicting
@@ -34,11 +34,11 @@ pub(crate) type Verdict = Result<(), String>;
 pub(crate) struct World {
     sends: Map<SendId, Send>,
     /// For each value, its send and its index within that send.
-    owners: Paged<(SendId, u32)>,
+    owners: PagedMap<(SendId, u32)>,
     partitions: Map<TopicIdPartition, Partition>,
     /// Whether unclean elections are allowed, for each topic that has the setting.
     unclean_election: Map<TopicId, bool>,
-    compared: Compared,
+    compared: Comparison,
     disks: Map<BrokerId, Disk>,
 }
 
@@ -110,39 +110,39 @@ impl World {
     }
 
     /// Returns the last event's comparison of its replica with the committed log.
-    pub(crate) fn compared(&self) -> &Compared {
+    pub(crate) fn compared(&self) -> &Comparison {
         &self.compared
     }
 
     /// Calls `visit` with the offsets and values that an event establishes: those acknowledged,
     /// read, or committed by a high watermark. Skips partitions that had an unclean election. The
     /// event must already have been applied.
-    pub(crate) fn show_placed(
+    pub(crate) fn visit_placed(
         &self,
-        what: &What,
-        look: impl FnOnce(TopicIdPartition, &mut dyn Iterator<Item = (Offset, Value)>) -> Verdict,
+        kind: &EventKind,
+        visit: impl FnOnce(TopicIdPartition, &mut dyn Iterator<Item = (Offset, Value)>) -> Verdict,
     ) -> Verdict {
         let judged = |partition: TopicIdPartition| self.judged(partition).is_some();
-        match what {
-            What::SendAcknowledged {
+        match kind {
+            EventKind::SendAcknowledged {
                 send, base_offset, ..
             } => match self.send(*send).filter(|send| judged(send.partition)) {
-                Some(send) => look(send.partition, &mut in_a_row(*base_offset, &send.values)),
+                Some(send) => visit(send.partition, &mut in_a_row(*base_offset, &send.values)),
                 None => Ok(()),
             },
-            What::Read {
+            EventKind::Read {
                 partition, records, ..
             }
-            | What::ReadToEnd {
+            | EventKind::ReadToEnd {
                 partition, records, ..
             } if judged(*partition) => {
                 let mut placed = records.iter().map(|record| (record.offset, record.value));
-                look(*partition, &mut placed)
+                visit(*partition, &mut placed)
             }
-            What::HighWatermark { partition, .. } if judged(*partition) => {
+            EventKind::HighWatermark { partition, .. } if judged(*partition) => {
                 let committed = self.compared.committed.iter();
                 let mut placed = committed.flat_map(|entry| in_a_row(entry.base_offset, &entry.values));
-                look(*partition, &mut placed)
+                visit(*partition, &mut placed)
             }
             _ => Ok(()),
         }
@@ -159,15 +159,15 @@ impl World {
 
     /// Applies an event to the state, after the checks have seen it.
     pub(crate) fn apply(&mut self, moment: &Moment<'_>) {
-        self.compared = Compared::default();
+        self.compared = Comparison::default();
         self.apply_to_clients(moment);
-        self.apply_to_logs(moment.what);
-        self.apply_to_metadata(moment.what);
+        self.apply_to_logs(moment.kind);
+        self.apply_to_metadata(moment.kind);
     }
 
     fn apply_to_clients(&mut self, moment: &Moment<'_>) {
-        match moment.what {
-            What::SendBegan {
+        match moment.kind {
+            EventKind::SendBegan {
                 sender,
                 send,
                 partition,
@@ -187,7 +187,7 @@ impl World {
                 };
                 self.sends.insert(*send, began);
             }
-            What::SendAcknowledged {
+            EventKind::SendAcknowledged {
                 send,
                 base_offset,
                 leader_epoch,
@@ -201,17 +201,17 @@ impl World {
                     self.at(partition).acknowledged.insert(*base_offset, *send);
                 }
             }
-            What::SendRefused { send } => {
+            EventKind::SendRefused { send } => {
                 let position = moment.position;
                 self.ended(*send, Outcome::Refused { position });
             }
-            What::SendUnknown { send } => {
+            EventKind::SendUnknown { send } => {
                 self.ended(*send, Outcome::Unknown);
             }
-            What::Read {
+            EventKind::Read {
                 partition, log_start, ..
             }
-            | What::ReadToEnd {
+            | EventKind::ReadToEnd {
                 partition, log_start, ..
             } => self.at(*partition).begins(*log_start),
             _ => {}
@@ -224,9 +224,9 @@ impl World {
         Some(send.partition)
     }
 
-    fn apply_to_logs(&mut self, what: &What) {
-        match what {
-            What::Recovered {
+    fn apply_to_logs(&mut self, kind: &EventKind) {
+        match kind {
+            EventKind::Recovered {
                 broker,
                 partition,
                 log_start,
@@ -236,38 +236,38 @@ impl World {
                 partition.begins(*log_start);
                 partition.replica(*broker).recover(*log_start, log);
             }
-            What::Leads {
+            EventKind::Leads {
                 broker,
                 partition,
                 epoch,
                 ..
             } => self.compared = self.at(*partition).lead(*broker, *epoch),
-            What::Appended {
+            EventKind::Appended {
                 broker,
                 partition,
                 entry,
                 ..
             } => self.at(*partition).replica(*broker).append(entry),
-            What::Durable {
+            EventKind::Durable {
                 broker,
                 partition,
                 end,
             } => self.at(*partition).replica(*broker).sync(*end),
-            What::Truncated {
+            EventKind::Truncated {
                 broker,
                 partition,
                 to,
             } => self.at(*partition).replica(*broker).truncate(*to),
-            What::BeganAnew {
+            EventKind::LogReset {
                 broker,
                 partition,
                 start,
             } => {
                 let partition = self.at(*partition);
                 partition.begins(*start);
-                partition.replica(*broker).begin_anew(*start);
+                partition.replica(*broker).reset_log(*start);
             }
-            What::Trimmed {
+            EventKind::Trimmed {
                 broker,
                 partition,
                 log_start,
@@ -276,12 +276,12 @@ impl World {
                 partition.begins(*log_start);
                 partition.replica(*broker).trim(*log_start);
             }
-            What::Compacted {
+            EventKind::Compacted {
                 broker,
                 partition,
                 entry,
             } => self.at(*partition).compact(*broker, entry),
-            What::HighWatermark {
+            EventKind::HighWatermark {
                 broker,
                 partition,
                 epoch,
@@ -292,25 +292,25 @@ impl World {
         }
     }
 
-    fn apply_to_metadata(&mut self, what: &What) {
-        match what {
-            What::DiskLost { broker, .. } => {
+    fn apply_to_metadata(&mut self, kind: &EventKind) {
+        match kind {
+            EventKind::DiskLost { broker, .. } => {
                 self.disks.entry(*broker).or_default().is_lost = true;
                 for partition in self.partitions.values_mut() {
                     partition.lose_disk(*broker);
                 }
             }
-            What::Registered {
+            EventKind::Registered {
                 partition,
                 registration,
             } => {
                 let may_be_unclean = self.allows_unclean(partition.topic_id);
                 self.at(*partition).register(registration, may_be_unclean);
             }
-            What::UncleanElection { topic, allowed } => {
+            EventKind::UncleanElection { topic, allowed } => {
                 self.unclean_election.insert(*topic, *allowed);
             }
-            What::BrokerRegistered {
+            EventKind::BrokerRegistered {
                 broker, directory, ..
             } => {
                 let disk = self.disks.entry(*broker).or_default();

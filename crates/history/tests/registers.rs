@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use tidelog_history::event::{CommitResult, Name, Request};
-use tidelog_history::{Event, Invariant, What, check};
+use tidelog_history::{Event, EventKind, Invariant, check};
 use tidelog_types::{Offset, PartitionIndex, TopicId, TopicIdPartition};
 
 /// A linear congruential generator.
@@ -38,7 +38,7 @@ enum Kind {
     Late(u64),
     /// A commit with unknown outcome that never takes effect.
     Lost(u64),
-    Asked,
+    Query,
 }
 
 fn operations(random: &mut Random) -> Vec<Operation> {
@@ -79,7 +79,7 @@ fn operations(random: &mut Random) -> Vec<Operation> {
                     began,
                     effect,
                     ended,
-                    kind: Kind::Asked,
+                    kind: Kind::Query,
                 },
             }
         })
@@ -96,7 +96,7 @@ fn held(operations: &[Operation], at: u64, counts: impl Fn(usize) -> bool) -> Op
     effective
         .filter_map(|(index, operation)| match operation.kind {
             Kind::Acknowledged(offset) | Kind::Late(offset) => Some((operation.effect, index, offset)),
-            Kind::Refused(_) | Kind::Lost(_) | Kind::Asked => None,
+            Kind::Refused(_) | Kind::Lost(_) | Kind::Query => None,
         })
         .max()
         .map(|(_, _, offset)| offset)
@@ -112,26 +112,26 @@ fn history(operations: &[Operation], forgotten: Option<usize>) -> Vec<Event> {
     let mut events = Vec::new();
     for (index, operation) in operations.iter().enumerate() {
         let request = Request(index as u64);
-        let commit = |offset| What::CommitBegan {
+        let commit = |offset| EventKind::CommitBegan {
             request,
             group: group(),
             partition,
             offset: Some(Offset(offset)),
         };
-        let ended = |result| What::CommitEnded { request, result };
+        let ended = |result| EventKind::CommitEnded { request, result };
         let (began, end) = match operation.kind {
             Kind::Acknowledged(offset) => (commit(offset), ended(CommitResult::Acknowledged)),
             Kind::Refused(offset) => (commit(offset), ended(CommitResult::Refused)),
             Kind::Late(offset) | Kind::Lost(offset) => (commit(offset), ended(CommitResult::Unknown)),
-            Kind::Asked => {
-                let asked = What::OffsetAsked {
+            Kind::Query => {
+                let requested = EventKind::OffsetRequested {
                     request,
                     group: group(),
                     partition,
                 };
                 let offset =
                     held(operations, operation.effect, |commit| Some(commit) != forgotten).map(Offset);
-                (asked, What::OffsetAnswered { request, offset })
+                (requested, EventKind::OffsetReturned { request, offset })
             }
         };
         events.push((operation.began, began));
@@ -142,13 +142,13 @@ fn history(operations: &[Operation], forgotten: Option<usize>) -> Vec<Event> {
     events.sort_by_key(|(at, _)| *at);
     let event = |(at, what)| Event {
         at: Duration::from_millis(at),
-        what,
+        kind: what,
     };
     events.into_iter().map(event).collect()
 }
 
 #[test]
-fn g12_whatever_a_register_does_is_accepted() {
+fn g12_correct_register_is_accepted() {
     let mut random = Random(12);
     for round in 0..5_000 {
         let history = history(&operations(&mut random), None);
@@ -160,7 +160,7 @@ fn g12_whatever_a_register_does_is_accepted() {
 }
 
 #[test]
-fn g12_most_of_what_a_forgetful_register_does_is_rejected() {
+fn g12_lossy_register_is_mostly_rejected() {
     let mut random = Random(13);
     let (mut wrong, mut rejected) = (0, 0);
     for _ in 0..5_000 {
@@ -171,21 +171,21 @@ fn g12_most_of_what_a_forgetful_register_does_is_rejected() {
         };
         // The loss is visible only to a read that must return the lost offset or a later one.
         let commit = operations[forgotten];
-        let quiet = |other: &Operation| other.ended < commit.began || other.kind == Kind::Asked;
+        let quiet = |other: &Operation| other.ended < commit.began || other.kind == Kind::Query;
         let others_are_over = operations.iter().enumerate().all(|(index, other)| {
             index == forgotten || quiet(other) || matches!(other.kind, Kind::Refused(_))
         });
         let late = operations
             .iter()
             .any(|other| matches!(other.kind, Kind::Late(_) | Kind::Lost(_)));
-        let asked = operations
+        let requested = operations
             .iter()
-            .any(|other| other.kind == Kind::Asked && other.began > commit.ended);
+            .any(|other| other.kind == Kind::Query && other.began > commit.ended);
         let before = held(&operations, commit.effect, |_| true);
         let Kind::Acknowledged(offset) = commit.kind else {
             continue;
         };
-        if !(others_are_over && asked && !late) || before == Some(offset) {
+        if !(others_are_over && requested && !late) || before == Some(offset) {
             continue;
         }
         wrong += 1;

@@ -22,11 +22,11 @@ pub struct Api {
 }
 
 /// A request message of a served API.
-pub trait Served: Decodable {
+pub trait ServedRequest: Decodable {
     /// The API that the request belongs to.
     const KEY: ApiKey;
     /// The matching response message.
-    type Answer: Encodable + HeaderVersion;
+    type Response: Encodable + HeaderVersion;
 }
 
 macro_rules! apis {
@@ -40,9 +40,9 @@ macro_rules! apis {
             shape: &$shape,
         },)*];
 
-        $(impl Served for messages::$request {
+        $(impl ServedRequest for messages::$request {
             const KEY: ApiKey = ApiKey::$key;
-            type Answer = messages::$answer;
+            type Response = messages::$answer;
         })*
     };
     (@served $announced:literal) => { $announced };

@@ -15,7 +15,7 @@ pub fn code(error: ErrorCode, api: ApiKey, version: i16) -> i16 {
         }
         other => other,
     };
-    let told = match (known, api) {
+    let compatible = match (known, api) {
         (ErrorCode::StorageError, ApiKey::Fetch) if version <= 5 => ErrorCode::NotLeaderOrFollower,
         (ErrorCode::StorageError, ApiKey::Produce) if version <= 3 => ErrorCode::NotLeaderOrFollower,
         (ErrorCode::OffsetNotAvailable, ApiKey::ListOffsets) if version <= 4 => ErrorCode::LeaderNotAvailable,
@@ -35,7 +35,7 @@ pub fn code(error: ErrorCode, api: ApiKey, version: i16) -> i16 {
         (ErrorCode::FencedMemberEpoch, ApiKey::OffsetCommit) => ErrorCode::UnknownMemberId,
         (known, _) => known,
     };
-    i16::try_from(told.number()).expect("codes of Kafka are small")
+    i16::try_from(compatible.number()).expect("codes of Kafka are small")
 }
 
 #[cfg(test)]
@@ -53,7 +53,7 @@ mod tests {
     }
 
     #[test]
-    fn old_clients_are_told_what_they_know() {
+    fn old_clients_get_codes_they_know() {
         let produce = |version| code(ErrorCode::DiskFull, ApiKey::Produce, version);
         assert_eq!((produce(3), produce(4)), (6, 56));
         let fetch = |version| code(ErrorCode::StorageError, ApiKey::Fetch, version);

@@ -15,14 +15,14 @@ pub fn target(data: &[u8]) -> bool {
     let request = match Request::read(Bytes::copy_from_slice(data)) {
         Ok(request) => request,
         Err(refused) => {
-            let _ = versions::of_other_version(&refused);
+            let _ = versions::unsupported_version_response(&refused);
             return false;
         }
     };
-    let (shape, version) = (request.asked.api.shape, request.asked.version);
+    let (shape, version) = (request.info.api.shape, request.info.version);
     let mut body = request.body();
     if Walk::new(&body, version, shape).part(shape.fields).is_err() {
         return false;
     }
-    RequestKind::decode(request.asked.api.key, &mut body, version).is_ok()
+    RequestKind::decode(request.info.api.key, &mut body, version).is_ok()
 }

@@ -13,7 +13,7 @@
 
 pub mod apis;
 pub mod errors;
-pub mod fetched;
+pub mod fetch_response;
 #[cfg(any(test, feature = "fuzzing"))]
 pub mod fuzz;
 pub mod request;
@@ -25,5 +25,5 @@ pub mod versions;
 pub use kafka_protocol::messages;
 pub use kafka_protocol::protocol::StrBytes;
 
-pub use self::request::{Asked, Refused, Request};
-pub use self::shape::{HELD_PER_BYTE, Malformed};
+pub use self::request::{ProtocolError, Request, RequestInfo};
+pub use self::shape::{HELD_PER_BYTE, ShapeError};

@@ -12,8 +12,8 @@ use thiserror::Error;
 
 #[cfg(doc)]
 use crate::HELD_PER_BYTE;
-use crate::apis::{Api, Served};
-use crate::shape::{Malformed, Walk};
+use crate::apis::{Api, ServedRequest};
+use crate::shape::{ShapeError, Walk};
 
 /// Maximum size of a Produce frame in bytes, excluding the length prefix. Matches Kafka's
 /// `socket.request.max.bytes`.
@@ -29,15 +29,15 @@ pub const HEAD_BYTES: usize = 6;
 
 /// The reason why a request cannot get a regular response.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
-pub enum Refused {
+pub enum ProtocolError {
     /// The frame is too short or too long. The connection must be closed, because the start of the
     /// next request is unknown.
-    #[error("a request of {bytes} bytes: it may have {MIN_FRAME_BYTES} to {most}")]
+    #[error("a request of {bytes} bytes: it may have {MIN_FRAME_BYTES} to {max}")]
     Length {
         /// The frame's length prefix.
         bytes: i32,
         /// The maximum frame size for this API.
-        most: usize,
+        max: usize,
     },
     /// The API or its version is not served. Only ApiVersions has a response for this case:
     /// [`versions::unsupported_version_response`](crate::versions::unsupported_version_response).
@@ -58,12 +58,12 @@ pub enum Refused {
         /// The API version of the request.
         version: i16,
         /// The defect that was found.
-        why: Malformed,
+        why: ShapeError,
     },
     /// The response contains a field that its version cannot represent. This is a bug in the
     /// broker.
     #[error("an answer of {} of version {version} cannot be written: {why}", name(*key))]
-    Unsayable {
+    Unencodable {
         /// The API key.
         key: i16,
         /// The API version of the request.
@@ -74,23 +74,23 @@ pub enum Refused {
 }
 
 /// Returns the size of a frame in bytes, given its first bytes. The length prefix is not counted.
-pub fn frame_bytes(head: [u8; HEAD_BYTES]) -> Result<usize, Refused> {
+pub fn frame_bytes(head: [u8; HEAD_BYTES]) -> Result<usize, ProtocolError> {
     let [length @ .., key_1, key_2] = head;
     let bytes = i32::from_be_bytes(length);
-    let most = if i16::from_be_bytes([key_1, key_2]) == ApiKey::Produce as i16 {
+    let max = if i16::from_be_bytes([key_1, key_2]) == ApiKey::Produce as i16 {
         MAX_FRAME_BYTES
     } else {
         MAX_PLAIN_FRAME_BYTES
     };
     usize::try_from(bytes)
         .ok()
-        .filter(|bytes| (MIN_FRAME_BYTES..=most).contains(bytes))
-        .ok_or(Refused::Length { bytes, most })
+        .filter(|bytes| (MIN_FRAME_BYTES..=max).contains(bytes))
+        .ok_or(ProtocolError::Length { bytes, max })
 }
 
 /// The request header fields that are needed to encode the response.
 #[derive(Debug, Clone, Copy)]
-pub struct Asked {
+pub struct RequestInfo {
     /// The API's entry in the table.
     pub api: &'static Api,
     /// The API version of the request. It is always a served version.
@@ -103,7 +103,7 @@ pub struct Asked {
 #[derive(Debug, Clone)]
 pub struct Request {
     /// API, version and correlation id.
-    pub asked: Asked,
+    pub info: RequestInfo,
     /// The client id from the header.
     pub client_id: Option<String>,
     body: Bytes,
@@ -111,27 +111,27 @@ pub struct Request {
 
 impl Request {
     /// Parses the header of a frame. `frame` excludes the length prefix.
-    pub fn read(frame: Bytes) -> Result<Self, Refused> {
+    pub fn read(frame: Bytes) -> Result<Self, ProtocolError> {
         let Some((head, rest)) = frame.split_first_chunk::<MIN_FRAME_BYTES>() else {
             let bytes = frame.len() as i32;
-            return Err(Refused::Length {
+            return Err(ProtocolError::Length {
                 bytes,
-                most: MAX_FRAME_BYTES,
+                max: MAX_FRAME_BYTES,
             });
         };
         let [key_1, key_2, version_1, version_2, number @ ..] = *head;
         let key = i16::from_be_bytes([key_1, key_2]);
         let version = i16::from_be_bytes([version_1, version_2]);
         let correlation_id = i32::from_be_bytes(number);
-        let api = Api::serving(key, version).ok_or(Refused::Unsupported {
+        let api = Api::serving(key, version).ok_or(ProtocolError::Unsupported {
             key,
             version,
             correlation_id,
         })?;
         let (client_id, body_bytes) =
-            header(rest, version, api).map_err(|why| Refused::Malformed { key, version, why })?;
+            header(rest, version, api).map_err(|why| ProtocolError::Malformed { key, version, why })?;
         Ok(Self {
-            asked: Asked {
+            info: RequestInfo {
                 api,
                 version,
                 correlation_id,
@@ -152,10 +152,10 @@ impl Request {
     ///
     /// # Panics
     /// If `M` belongs to another API.
-    pub fn decode<M: Served>(mut self) -> Result<M, Refused> {
-        let Asked { api, version, .. } = self.asked;
+    pub fn decode<M: ServedRequest>(mut self) -> Result<M, ProtocolError> {
+        let RequestInfo { api, version, .. } = self.info;
         assert_eq!(M::KEY, api.key, "a message of another API");
-        let malformed = |why| Refused::Malformed {
+        let malformed = |why| ProtocolError::Malformed {
             key: api.key as i16,
             version,
             why,
@@ -163,7 +163,7 @@ impl Request {
         Walk::new(&self.body, version, api.shape)
             .part(api.shape.fields)
             .map_err(malformed)?;
-        M::decode(&mut self.body, version).map_err(|error| malformed(Malformed::Value(in_words(error))))
+        M::decode(&mut self.body, version).map_err(|error| malformed(ShapeError::Value(error_text(error))))
     }
 
     /// Returns the undecoded message body.
@@ -173,51 +173,53 @@ impl Request {
     }
 }
 
-impl Asked {
+impl RequestInfo {
     /// Encodes the response frame, including its length prefix.
     ///
     /// # Panics
     /// If the response belongs to another API.
-    pub fn answer<M: Served>(&self, message: &M::Answer) -> Result<Bytes, Refused> {
+    pub fn encode_response<M: ServedRequest>(&self, message: &M::Response) -> Result<Bytes, ProtocolError> {
         assert_eq!(M::KEY, self.api.key, "an answer of another API");
-        answer(self.correlation_id, self.version, message).map_err(|why| Refused::Unsayable {
-            key: self.api.key as i16,
-            version: self.version,
-            why,
+        encode_response(self.correlation_id, self.version, message).map_err(|why| {
+            ProtocolError::Unencodable {
+                key: self.api.key as i16,
+                version: self.version,
+                why,
+            }
         })
     }
 }
 
 /// Encodes the response frame for `correlation_id`. Returns the encoder's error if `version` cannot
 /// represent the message.
-pub(crate) fn answer<M: Encodable + HeaderVersion>(
+pub(crate) fn encode_response<M: Encodable + HeaderVersion>(
     correlation_id: i32,
     version: i16,
     message: &M,
 ) -> Result<Bytes, String> {
-    let bytes = message.compute_size(version).map_err(in_words)?;
+    let bytes = message.compute_size(version).map_err(error_text)?;
     let mut frame = BytesMut::with_capacity(64 + bytes);
     frame.put_i32(0);
     let header = ResponseHeader::default().with_correlation_id(correlation_id);
     let header_version = M::header_version(version);
-    header.encode(&mut frame, header_version).map_err(in_words)?;
-    message.encode(&mut frame, version).map_err(in_words)?;
+    header.encode(&mut frame, header_version).map_err(error_text)?;
+    message.encode(&mut frame, version).map_err(error_text)?;
     let length = frame.len() as i32 - 4;
     frame[..4].copy_from_slice(&length.to_be_bytes());
     Ok(frame.freeze())
 }
 
-fn in_words(error: impl Display) -> String {
+fn error_text(error: impl Display) -> String {
     format!("{error:#}")
 }
 
 /// Parses the rest of the header. Returns the client id and the size of the message body that
 /// follows.
-fn header(bytes: &[u8], version: i16, api: &Api) -> Result<(Option<String>, usize), Malformed> {
+fn header(bytes: &[u8], version: i16, api: &Api) -> Result<(Option<String>, usize), ShapeError> {
     let mut walk = Walk::new(bytes, version, api.shape);
     let client_id = walk.short_text("client_id")?.map(<[u8]>::to_vec);
     let client_id = client_id.map(String::from_utf8).transpose();
-    let client_id = client_id.map_err(|_| Malformed::Value("client_id is not UTF-8".to_owned()))?;
+    let client_id = client_id.map_err(|_| ShapeError::Value("client_id is not UTF-8".to_owned()))?;
     if api.shape.is_compact(version) {
         walk.tagged(&[])?;
     }

@@ -9,8 +9,8 @@ use kafka_protocol::protocol::Decodable;
 use proptest::prelude::{any, prop_assert_eq, proptest};
 
 use crate::apis::{APIS, Api};
-use crate::request::{MAX_FRAME_BYTES, MAX_PLAIN_FRAME_BYTES, Refused, Request, frame_bytes};
-use crate::shape::{Field, HELD_BESIDES, HELD_PER_BYTE, Kind, Malformed, Shape, Walk};
+use crate::request::{MAX_FRAME_BYTES, MAX_PLAIN_FRAME_BYTES, ProtocolError, Request, frame_bytes};
+use crate::shape::{Field, HELD_EXTRA_BYTES, HELD_PER_BYTE, Kind, Shape, ShapeError, Walk};
 use crate::{fuzz, versions};
 
 #[path = "../../../fuzz/src/mutate.rs"]
@@ -186,7 +186,7 @@ proptest! {
 }
 
 #[test]
-fn kafka_w41_no_fuzzed_request_takes_many_times_its_memory() {
+fn kafka_w41_fuzzed_requests_use_bounded_memory() {
     let choices: Vec<u8> = (0..64_u8).map(|at| at.wrapping_mul(37)).collect();
     let seeds: Vec<_> = every_version()
         .map(|(api, version)| frame(api, version, &Writer::write(api.shape, version, &choices, None)))
@@ -201,9 +201,9 @@ fn kafka_w41_no_fuzzed_request_takes_many_times_its_memory() {
         let used = allocation_counter::measure(|| is_read = fuzz::target(data));
         decoded += usize::from(is_read);
         // The target copies the frame first.
-        let most = (1 + HELD_PER_BYTE) * data.len() + HELD_BESIDES;
+        let max = (1 + HELD_PER_BYTE) * data.len() + HELD_EXTRA_BYTES;
         assert!(
-            used.bytes_max <= most as u64,
+            used.bytes_max <= max as u64,
             "{} bytes for a frame of {}",
             used.bytes_max,
             data.len()
@@ -213,7 +213,7 @@ fn kafka_w41_no_fuzzed_request_takes_many_times_its_memory() {
 }
 
 #[test]
-fn kafka_w41_a_crowd_of_empty_entries_is_refused() {
+fn kafka_w41_flood_of_empty_entries_is_refused() {
     const CROWD: u8 = 40;
     // The varint 40 * 2^14 + 1. Compact counts are stored plus one.
     let count = [0x81, 0x80, CROWD];
@@ -230,7 +230,7 @@ fn kafka_w41_a_crowd_of_empty_entries_is_refused() {
 
 /// Clients name everything they consume in one request, and cannot split it.
 #[test]
-fn a_request_may_name_every_partition_of_a_large_cluster() {
+fn request_may_name_every_partition_of_large_cluster() {
     for (key, version) in [
         (ApiKey::Fetch, 12),
         (ApiKey::ListOffsets, 7),
@@ -244,7 +244,7 @@ fn a_request_may_name_every_partition_of_a_large_cluster() {
 }
 
 #[test]
-fn kafka_w41_a_few_bytes_cannot_ask_for_millions_of_topics() {
+fn kafka_w41_tiny_request_with_huge_count_is_refused() {
     let request = |count: i32| {
         let mut frame = head(ApiKey::Metadata as i16, 1);
         frame.extend(b"\xff\xff");
@@ -252,9 +252,9 @@ fn kafka_w41_a_few_bytes_cannot_ask_for_millions_of_topics() {
         Request::read(frame.into()).expect("a header")
     };
     let refused = request(i32::MAX).decode::<MetadataRequest>();
-    let why = Malformed::TooMany("topics");
+    let why = ShapeError::TooMany("topics");
     let (key, version) = (ApiKey::Metadata as i16, 1);
-    assert_eq!(refused, Err(Refused::Malformed { key, version, why }));
+    assert_eq!(refused, Err(ProtocolError::Malformed { key, version, why }));
     let all = request(-1)
         .decode::<MetadataRequest>()
         .expect("null means all topics");
@@ -262,7 +262,7 @@ fn kafka_w41_a_few_bytes_cannot_ask_for_millions_of_topics() {
 }
 
 #[test]
-fn what_a_decoded_request_takes_is_known() {
+fn memory_estimate_covers_decoded_request() {
     // Allowance for allocations outside the request: a name in an error, and the frame's first
     // shared reference.
     const BESIDES: u64 = 512;
@@ -270,11 +270,11 @@ fn what_a_decoded_request_takes_is_known() {
         for entries in [[300, 0, 0], [1, 300, 0], [1, 1, 300]] {
             let written = Writer::write(api.shape, version, &[], Some(entries));
             let mut walk = Walk::new(&written, version, api.shape);
-            let before = walk.room();
+            let before = walk.budget();
             if walk.part(api.shape.fields).is_err() {
                 continue;
             }
-            let known = (before - walk.room()) as u64;
+            let known = (before - walk.budget()) as u64;
             let mut body = written.clone();
             let used = allocation_counter::measure(|| {
                 RequestKind::decode(api.key, &mut body, version).expect("a request");
@@ -290,7 +290,7 @@ fn what_a_decoded_request_takes_is_known() {
 }
 
 #[test]
-fn the_table_holds_together() {
+fn api_table_is_consistent() {
     assert!(APIS.is_sorted_by_key(|api| api.key as i16));
     for api in APIS {
         let known = api.key.valid_versions();
@@ -335,12 +335,15 @@ fn kafka_w2_w3_librdkafka_turns_its_features_on() {
         (ApiKey::LeaveGroup, 0..=0),
         (ApiKey::InitProducerId, 0..=0),
     ];
-    let answer = versions::answer(&ApiVersionsRequest::default(), 0);
+    let response = versions::response(&ApiVersionsRequest::default(), 0);
     for (key, range) in wanted {
-        let told = answer.api_keys.iter().find(|told| told.api_key == key as i16);
-        let told = told.expect("it is announced");
+        let announced = response
+            .api_keys
+            .iter()
+            .find(|announced| announced.api_key == key as i16);
+        let announced = announced.expect("it is announced");
         assert!(
-            told.min_version <= *range.end() && told.max_version >= *range.start(),
+            announced.min_version <= *range.end() && announced.max_version >= *range.start(),
             "{key:?} {range:?}"
         );
     }
@@ -352,69 +355,72 @@ fn read_versions(mut frame: Bytes, version: i16) -> ApiVersionsResponse {
     // This response always uses header version 0.
     let header = ResponseHeader::decode(&mut frame, 0).expect("a header");
     assert_eq!(header.correlation_id, 7);
-    let answer = ApiVersionsResponse::decode(&mut frame, version).expect("an answer");
+    let response = ApiVersionsResponse::decode(&mut frame, version).expect("an answer");
     assert!(frame.is_empty());
-    answer
+    response
 }
 
 #[test]
-fn kafka_w4_w5_a_newer_client_is_told_which_versions_there_are() {
+fn kafka_w4_w5_newer_client_gets_supported_versions() {
     let refused = Request::read(head(ApiKey::ApiVersions as i16, 99).into()).expect_err("a version");
-    let frame = versions::of_other_version(&refused).expect("there is an answer");
-    let answer = read_versions(frame, 0);
-    assert_eq!(answer.error_code, 35);
-    let told: Vec<_> = answer
+    let frame = versions::unsupported_version_response(&refused).expect("there is an answer");
+    let response = read_versions(frame, 0);
+    assert_eq!(response.error_code, 35);
+    let announced: Vec<_> = response
         .api_keys
         .iter()
-        .map(|told| (told.api_key, told.min_version, told.max_version))
+        .map(|announced| (announced.api_key, announced.min_version, announced.max_version))
         .collect();
-    assert_eq!(told, [(18, 0, 4)]);
+    assert_eq!(announced, [(18, 0, 4)]);
 
     let refused = Request::read(head(ApiKey::Produce as i16, 2).into()).expect_err("a version");
-    assert_eq!(versions::of_other_version(&refused), None);
+    assert_eq!(versions::unsupported_version_response(&refused), None);
     assert_eq!(refused.to_string(), "Produce of version 2 is not served");
 }
 
 #[test]
-fn the_first_question_is_answered_in_each_version() {
+fn api_versions_works_in_every_version() {
     let api = Api::serving(ApiKey::ApiVersions as i16, 4).expect("it is served");
     for version in 0..=4 {
         let body: &[u8] = if version >= 3 { b"\x05kcat\x061.7.1\0" } else { b"" };
         let request = Request::read(frame(api, version, body).into()).expect("a header");
         assert_eq!(request.client_id.as_deref(), Some("test"));
-        let asked = request.asked;
+        let info = request.info;
         let question: ApiVersionsRequest = request.decode().expect("a question");
-        let frame = asked.answer::<ApiVersionsRequest>(&versions::answer(&question, version));
-        let answer = read_versions(frame.expect("an answer of this version"), version);
-        assert_eq!((answer.error_code, answer.api_keys.len()), (0, APIS.len()));
+        let frame = info.encode_response::<ApiVersionsRequest>(&versions::response(&question, version));
+        let response = read_versions(frame.expect("an answer of this version"), version);
+        assert_eq!((response.error_code, response.api_keys.len()), (0, APIS.len()));
     }
 }
 
 #[test]
-fn a_client_names_its_software_in_letters_and_digits() {
+fn client_software_name_is_validated() {
     let ask = |name: &'static str| {
         let request = ApiVersionsRequest::default()
             .with_client_software_name(crate::StrBytes::from_static_str(name))
             .with_client_software_version(crate::StrBytes::from_static_str("1.0-rc.2"));
-        versions::answer(&request, 3).error_code
+        versions::response(&request, 3).error_code
     };
     assert_eq!((ask("apache-kafka-java"), ask("x")), (0, 0));
     assert_eq!((ask(""), ask("-x"), ask("x."), ask("a b")), (42, 42, 42, 42));
 }
 
 #[test]
-fn a_frame_has_a_length_that_can_be() {
+fn frame_length_is_validated() {
     let bytes = |bytes: i32, api: ApiKey| {
         let head = [&bytes.to_be_bytes()[..], &(api as i16).to_be_bytes()].concat();
         frame_bytes(head.try_into().expect("six bytes"))
     };
-    for (api, most) in [
+    for (api, max) in [
         (ApiKey::Produce, MAX_FRAME_BYTES),
         (ApiKey::Metadata, MAX_PLAIN_FRAME_BYTES),
     ] {
-        assert_eq!(bytes(most as i32, api), Ok(most));
-        for wrong in [-1, 0, 7, most as i32 + 1, i32::MAX, i32::MIN] {
-            assert_eq!(bytes(wrong, api), Err(Refused::Length { bytes: wrong, most }));
+        assert_eq!(bytes(max as i32, api), Ok(max));
+        for wrong in [-1, 0, 7, max as i32 + 1, i32::MAX, i32::MIN] {
+            assert_eq!(
+                bytes(wrong, api),
+                Err(ProtocolError::Length { bytes: wrong, max })
+            );
         }
     }
 }

@@ -8,7 +8,7 @@ use tidelog_types::ErrorCode;
 
 use crate::apis::{APIS, Api};
 use crate::errors;
-use crate::request::{self, Refused};
+use crate::request::{self, ProtocolError};
 
 /// Name and level of the only Kafka feature version (KIP-584) that applies here. KIP-848 groups are
 /// always enabled.
@@ -16,7 +16,7 @@ pub const GROUP_VERSION: (&str, i16) = ("group.version", 1);
 
 /// Builds the ApiVersions response. From version 3 on, the client's software name and version must
 /// consist of letters, digits, `-` and `.`. Otherwise the response is INVALID_REQUEST (KIP-511).
-pub fn answer(request: &ApiVersionsRequest, version: i16) -> ApiVersionsResponse {
+pub fn response(request: &ApiVersionsRequest, version: i16) -> ApiVersionsResponse {
     let names = [&request.client_software_name, &request.client_software_version];
     if version >= 3 && !names.into_iter().all(|name| is_name(name)) {
         let code = errors::code(ErrorCode::InvalidRequest, ApiKey::ApiVersions, version);
@@ -41,19 +41,19 @@ pub fn answer(request: &ApiVersionsRequest, version: i16) -> ApiVersionsResponse
 /// Builds the response frame for an ApiVersions request of an unsupported version. It lists the
 /// supported versions and is encoded in version 0, which every client can read (KIP-511). Returns
 /// `None` for any other error.
-pub fn of_other_version(refused: &Refused) -> Option<Bytes> {
+pub fn unsupported_version_response(refused: &ProtocolError) -> Option<Bytes> {
     match *refused {
-        Refused::Unsupported {
+        ProtocolError::Unsupported {
             key,
             correlation_id,
             version,
         } if key == ApiKey::ApiVersions as i16 => {
             let own = APIS.iter().filter(|api| api.key == ApiKey::ApiVersions);
             let code = errors::code(ErrorCode::UnsupportedVersion, ApiKey::ApiVersions, version);
-            let answer = ApiVersionsResponse::default()
+            let response = ApiVersionsResponse::default()
                 .with_error_code(code)
                 .with_api_keys(own.map(range).collect());
-            request::answer(correlation_id, 0, &answer).ok()
+            request::encode_response(correlation_id, 0, &response).ok()
         }
         _ => None,
     }

@@ -25,7 +25,7 @@ use tidelog_types::{
 use crate::{Progress, StoreError};
 
 /// A driver's representation of a batch. Clones share their payload.
-pub trait Stored: Clone {
+pub trait StoredBatch: Clone {
     /// The batch's header.
     fn info(&self) -> &BatchInfo;
 }
@@ -56,7 +56,7 @@ pub enum Write<B> {
     /// Advances the log start.
     Trim(Offset),
     /// Empties the log.
-    BeginAnew {
+    ResetLog {
         /// The new log start and log end.
         start: Offset,
         /// The complete new producer state.
@@ -71,14 +71,14 @@ pub enum Write<B> {
 impl<B> Write<B> {
     /// True if this write must be synced before it is reported and before any later write is
     /// performed.
-    const fn is_synced_alone(&self) -> bool {
-        matches!(self, Self::Truncate { .. } | Self::BeginAnew { .. })
+    const fn is_barrier(&self) -> bool {
+        matches!(self, Self::Truncate { .. } | Self::ResetLog { .. })
     }
 }
 
 /// The progress resulting from a sync. The fields are reported in this order.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Synced<P> {
+pub struct SyncProgress<P> {
     /// The written end after a truncation. It is reported only once the truncation is durable.
     pub written: Option<Progress<P>>,
     /// The progress that became durable.
@@ -91,7 +91,7 @@ pub struct Synced<P> {
 pub struct Disk<P, B> {
     queued: VecDeque<(P, Write<B>)>,
     /// Total number of writes enqueued.
-    taken: u64,
+    enqueued: u64,
     /// The logs with all performed writes applied.
     written: BTreeMap<P, Log<B>>,
     /// The logs with only synced writes applied, as the worst crash would leave them.
@@ -103,25 +103,25 @@ pub struct Disk<P, B> {
     /// True if the last unsynced write is a barrier.
     is_blocked: bool,
     /// Requested log starts. Offsets below them become unreadable immediately.
-    raised: BTreeMap<P, Offset>,
+    requested_starts: BTreeMap<P, Offset>,
 }
 
 impl<P, B> Default for Disk<P, B> {
     fn default() -> Self {
         Self {
             queued: VecDeque::new(),
-            taken: 0,
+            enqueued: 0,
             written: BTreeMap::new(),
             durable: BTreeMap::new(),
             unsynced: VecDeque::new(),
             syncing: None,
             is_blocked: false,
-            raised: BTreeMap::new(),
+            requested_starts: BTreeMap::new(),
         }
     }
 }
 
-impl<P: Copy + Ord + Display, B: Stored> Disk<P, B> {
+impl<P: Copy + Ord + Display, B: StoredBatch> Disk<P, B> {
     /// The partitions, in order.
     pub fn partitions(&self) -> impl Iterator<Item = P> {
         self.written.keys().copied()
@@ -147,7 +147,7 @@ impl<P: Copy + Ord + Display, B: Stored> Disk<P, B> {
     pub fn delete(&mut self, partition: P) {
         self.written.remove(&partition);
         self.durable.remove(&partition);
-        self.raised.remove(&partition);
+        self.requested_starts.remove(&partition);
     }
 
     /// Returns the state of a partition's written log, or `None` if the partition does not exist.
@@ -160,7 +160,7 @@ impl<P: Copy + Ord + Display, B: Stored> Disk<P, B> {
     pub fn readable_start(&self, partition: P) -> Offset {
         let start = self.written.get(&partition).map(|log| log.start);
         start
-            .max(self.raised.get(&partition).copied())
+            .max(self.requested_starts.get(&partition).copied())
             .unwrap_or_default()
     }
 
@@ -196,56 +196,56 @@ impl<P: Copy + Ord + Display, B: Stored> Disk<P, B> {
     /// Returns up to `max` of the oldest intervals of a partition. Each batch is one interval, and
     /// the last batch is the tail. Batches below [`Disk::readable_start`] are excluded, so a trim
     /// counts before it is written.
-    pub fn intervals(&self, partition: P, most: usize) -> LogIntervals {
-        let mut told = LogIntervals::default();
+    pub fn intervals(&self, partition: P, max: usize) -> LogIntervals {
+        let mut result = LogIntervals::default();
         let mut max_timestamp_ms = i64::MIN;
         for (batch, append_ms) in self.read_dated(partition, Offset::ZERO, Offset::MAX) {
             let info = batch.info();
             let size_bytes = u64::from(info.size_bytes);
             max_timestamp_ms = max_timestamp_ms.max(info.max_timestamp_ms);
-            told.size_bytes += size_bytes;
-            told.intervals.push(LogInterval {
+            result.size_bytes += size_bytes;
+            result.intervals.push(LogInterval {
                 last_batch: info.base_offset,
                 append_ms,
                 max_timestamp_ms,
                 size_bytes,
             });
         }
-        let last = told.intervals.pop();
-        if told.intervals.len() <= most {
-            told.tail = Some(LogTail {
+        let last = result.intervals.pop();
+        if result.intervals.len() <= max {
+            result.tail = Some(LogTail {
                 append_ms: last.map_or(i64::MAX, |last| last.append_ms),
                 max_timestamp_ms,
                 size_bytes: last.map_or(0, |last| last.size_bytes),
             });
         }
-        told.intervals.truncate(most);
-        told
+        result.intervals.truncate(max);
+        result
     }
 
     /// Queues a write. Writes are performed in queue order.
     pub fn enqueue(&mut self, partition: P, write: Write<B>) {
         if self.contains(partition) {
-            let raised = self.raised.entry(partition).or_default();
+            let requested_starts = self.requested_starts.entry(partition).or_default();
             match write {
-                Write::Trim(log_start) => *raised = log_start.max(*raised),
-                Write::BeginAnew { start, .. } => *raised = start,
+                Write::Trim(log_start) => *requested_starts = log_start.max(*requested_starts),
+                Write::ResetLog { start, .. } => *requested_starts = start,
                 Write::Append { .. } | Write::Truncate { .. } | Write::Replace(_) | Write::Checkpoint(_) => {}
             }
         }
         self.queued.push_back((partition, write));
-        self.taken += 1;
+        self.enqueued += 1;
     }
 
     /// Returns the total number of writes enqueued so far.
-    pub const fn taken(&self) -> u64 {
-        self.taken
+    pub const fn enqueued(&self) -> u64 {
+        self.enqueued
     }
 
     /// True if the first `writes` enqueued writes are durable.
     pub fn has_synced(&self, writes: u64) -> bool {
         let rest = self.queued.len() + self.unsynced.len();
-        self.taken - rest as u64 >= writes
+        self.enqueued - rest as u64 >= writes
     }
 
     /// Returns the size of the queued batches, in bytes.
@@ -301,7 +301,7 @@ impl<P: Copy + Ord + Display, B: Stored> Disk<P, B> {
             return Ok(None);
         };
         let progress = perform(&mut self.written, partition, &write)?;
-        self.is_blocked = write.is_synced_alone();
+        self.is_blocked = write.is_barrier();
         self.unsynced.push_back((partition, write));
         Ok(progress.filter(|_| !self.is_blocked))
     }
@@ -312,9 +312,9 @@ impl<P: Copy + Ord + Display, B: Stored> Disk<P, B> {
     }
 
     /// Completes the sync in progress, if any. The writes that it covers become durable.
-    pub fn end_sync(&mut self) -> Synced<P> {
+    pub fn end_sync(&mut self) -> SyncProgress<P> {
         let count = self.syncing.take().unwrap_or(0);
-        self.harden(count)
+        self.make_durable(count)
     }
 
     /// Simulates a crash. Drops the queued writes and all but the oldest `kept` unsynced writes,
@@ -324,7 +324,7 @@ impl<P: Copy + Ord + Display, B: Stored> Disk<P, B> {
     /// If a surviving log ends below its checkpointed high watermark. A store would refuse to open
     /// it.
     pub fn crash(&mut self, kept: usize) {
-        self.harden(kept.min(self.unsynced.len()));
+        self.make_durable(kept.min(self.unsynced.len()));
         self.check_opens();
         *self = Self {
             written: self.durable.clone(),
@@ -345,7 +345,7 @@ impl<P: Copy + Ord + Display, B: Stored> Disk<P, B> {
             while self.may_write() {
                 self.write_next()?;
             }
-            self.harden(self.unsynced.len());
+            self.make_durable(self.unsynced.len());
             self.syncing = None;
             if self.queued.is_empty() {
                 self.check_opens();
@@ -366,18 +366,18 @@ impl<P: Copy + Ord + Display, B: Stored> Disk<P, B> {
         }
     }
 
-    fn harden(&mut self, count: usize) -> Synced<P> {
+    fn make_durable(&mut self, count: usize) -> SyncProgress<P> {
         let (mut written, mut durable) = (None, Vec::new());
         for (partition, write) in self.unsynced.drain(..count) {
             let progress = perform(&mut self.durable, partition, &write)
                 .expect("it was performed on what is written before");
-            if write.is_synced_alone() {
+            if write.is_barrier() {
                 self.is_blocked = false;
                 written = progress;
             }
             durable.extend(progress);
         }
-        Synced {
+        SyncProgress {
             written,
             durable: Progress::merged(durable),
         }
@@ -385,7 +385,7 @@ impl<P: Copy + Ord + Display, B: Stored> Disk<P, B> {
 }
 
 /// Performs a write. If this kind of write is reported, returns the resulting log start and end.
-fn perform<P: Copy + Ord + Display, B: Stored>(
+fn perform<P: Copy + Ord + Display, B: StoredBatch>(
     logs: &mut BTreeMap<P, Log<B>>,
     partition: P,
     write: &Write<B>,
@@ -422,7 +422,7 @@ fn perform<P: Copy + Ord + Display, B: Stored>(
             log.trim(*log_start);
             true
         }
-        Write::BeginAnew { start, producers } => {
+        Write::ResetLog { start, producers } => {
             *log = Log {
                 start: *start,
                 end: *start,
@@ -473,10 +473,10 @@ impl<B> Default for Log<B> {
     }
 }
 
-impl<B: Stored> Log<B> {
+impl<B: StoredBatch> Log<B> {
     fn append(&mut self, partition: impl Display, batches: &[B], append_ms: i64) -> Result<(), StoreError> {
         let mut end = self.end;
-        for info in batches.iter().map(Stored::info) {
+        for info in batches.iter().map(StoredBatch::info) {
             if !info.continues(self.start, end) {
                 return Err(StoreError::Failed(format!(
                     "an append to {partition} begins at {}, its log ends at {end}",

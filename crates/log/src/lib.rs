@@ -14,7 +14,7 @@ mod log_store;
 mod memory;
 
 pub use log_store::{
-    Append, BatchToAppend, BeginAnew, LogStore, Progress, ReadBatches, Replace, Replacement, StoreError,
+    Append, BatchToAppend, LogStore, Progress, ReadBatches, Replace, Replacement, ResetLog, StoreError,
     StoreListener, StoredPartition, Truncate,
 };
 pub use memory::MemoryStore;

@@ -65,7 +65,7 @@ pub trait LogStore: Send + Sync + 'static {
     /// Enqueues a reset that empties the log and moves its start and end to a new offset. A
     /// follower uses this when its log has nothing in common with the leader's. A crash leaves the
     /// log either unchanged or empty. The reset is synced and reported like a truncation.
-    fn begin_anew(&self, anew: BeginAnew);
+    fn reset_log(&self, reset: ResetLog);
 
     /// Enqueues the replacement of some batches by their compacted form, as one atomic write. The
     /// log's bounds, epochs and producers do not change, so nothing is reported. A concurrent
@@ -140,7 +140,7 @@ pub trait LogStore: Send + Sync + 'static {
     /// did not record append times.
     ///
     /// [`UNKNOWN_APPEND_MS`]: tidelog_types::UNKNOWN_APPEND_MS
-    fn intervals(&self, partition: LocalPartition, most: usize) -> Result<LogIntervals, StoreError>;
+    fn intervals(&self, partition: LocalPartition, max: usize) -> Result<LogIntervals, StoreError>;
 
     /// Returns the number of bytes that are enqueued but not yet written.
     fn queued_bytes(&self) -> usize;
@@ -236,7 +236,7 @@ pub struct Truncate {
 
 /// A reset of a log to empty.
 #[derive(Debug, Clone)]
-pub struct BeginAnew {
+pub struct ResetLog {
     pub partition: LocalPartition,
     /// The new log start and log end, regardless of the previous log start.
     pub start: Offset,
@@ -339,7 +339,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn steps_merge_but_a_fall_stays_visible() {
+    fn merged_progress_keeps_truncation_visible() {
         let step = |local, end| Progress {
             partition: LocalPartition(local),
             log_start: Offset::ZERO,

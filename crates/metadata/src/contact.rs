@@ -9,7 +9,7 @@ use tokio::sync::Notify;
 /// The time of the last accepted call from a leader, and whether that leader still seems alive.
 #[derive(Debug)]
 pub(crate) struct LastContact {
-    known: Mutex<Known>,
+    known: Mutex<ContactState>,
     /// Notified when the connection to the leader breaks.
     lost: Notify,
     /// Held while this node votes, and while it decides to campaign. A vote is recorded only once
@@ -21,7 +21,7 @@ pub(crate) struct LastContact {
 }
 
 #[derive(Debug, Clone, Copy)]
-struct Known {
+struct ContactState {
     /// Time of the last contact with a leader or a candidate. Initially the start time.
     at: Instant,
     /// Time of the last call from a leader.
@@ -40,7 +40,7 @@ impl LastContact {
     /// cluster.
     pub(crate) fn new(is_member: bool) -> Self {
         Self {
-            known: Mutex::new(Known {
+            known: Mutex::new(ContactState {
                 at: Instant::now(),
                 leader_at: None,
                 refuses: false,
@@ -68,7 +68,7 @@ impl LastContact {
     /// Records a call from a leader.
     pub(crate) fn note_leader(&self) {
         let now = Instant::now();
-        *self.known.lock() = Known {
+        *self.known.lock() = ContactState {
             at: now,
             leader_at: Some(now),
             refuses: false,

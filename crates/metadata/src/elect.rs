@@ -24,16 +24,16 @@ use openraft::ServerState;
 use parking_lot::Mutex;
 use rand::RngExt;
 use tidelog_cluster::sessions::Dial;
-use tidelog_cluster::voting::{FIRST_TURN, MAX_TERMS_SKIPPED, Poll, term_after_start};
+use tidelog_cluster::voting::{DEFER_TIMEOUT, MAX_TERMS_SKIPPED, PreVoteRound, term_after_start};
 use tidelog_types::BrokerId;
 use tokio_util::sync::CancellationToken;
 
 use crate::config::{RaftConfig, openraft_lease};
 use crate::contact::LastContact;
 use crate::node_id::RaftNodeId;
-use crate::office::{self, Office};
-use crate::opinion::Opinions;
+use crate::pre_vote::PreVoter;
 use crate::runtime::SYNC_TIMEOUT;
+use crate::step_down::{self, Leadership};
 
 const DIAL_TIMEOUT: Duration = Duration::from_millis(200);
 /// Maximum random delay before a pre-vote round, and initially between rounds.
@@ -42,17 +42,17 @@ const SPREAD: Duration = Duration::from_millis(140);
 const SYNCS_TO_LEAD: u32 = 4;
 
 pub(crate) struct Elections {
-    pub(crate) opinions: Opinions,
+    pub(crate) pre_voter: PreVoter,
     pub(crate) contact: Arc<LastContact>,
-    pub(crate) office: Arc<Office>,
+    pub(crate) leadership: Arc<Leadership>,
     pub(crate) timings: RaftConfig,
 }
 
 /// The leader that a potential candidate currently follows, if any.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Follows {
+enum KnownLeader {
     Leader(BrokerId),
-    Nobody,
+    Unknown,
 }
 
 impl Elections {
@@ -63,15 +63,15 @@ impl Elections {
     /// Waits until the leader is suspected to have failed, and handles that once. Only waits while
     /// this node leads.
     async fn watch(&self) {
-        let mut server = self.opinions.raft.server_metrics();
+        let mut server = self.pre_voter.raft.server_metrics();
         if server.borrow_and_update().state == ServerState::Leader {
             let _ = server
                 .wait_for(|server| server.state != ServerState::Leader)
                 .await;
             self.contact.note_candidacy();
         }
-        let is_lost = self.grows_suspicious().await;
-        let Some(follows) = self.may_stand() else {
+        let is_lost = self.wait_for_suspicion().await;
+        let Some(follows) = self.may_campaign() else {
             return;
         };
         let last = self.contact.at();
@@ -79,37 +79,37 @@ impl Elections {
         if !is_lost && !is_new && self.contact.age() < self.quiet() {
             return;
         }
-        let patience = match follows {
-            Follows::Leader(leader) => {
+        let delay = match follows {
+            KnownLeader::Leader(leader) => {
                 let dial = self.dial(leader, is_lost).await;
                 if dial == Dial::Refused {
                     self.contact.note_refusal();
                 } else if self.contact.age() < self.quiet() {
                     return;
                 }
-                Patience::with(dial, self.contact.lost_leader().is_some(), &self.timings)
+                ElectionDelay::with(dial, self.contact.lost_leader().is_some(), &self.timings)
             }
-            Follows::Nobody if is_new => Patience::AFTER_START,
-            Follows::Nobody => {
-                let mut patience = Patience::without_leader(&self.timings);
+            KnownLeader::Unknown if is_new => ElectionDelay::AFTER_START,
+            KnownLeader::Unknown => {
+                let mut delay = ElectionDelay::without_leader(&self.timings);
                 let syncs = SYNCS_TO_LEAD * *self.contact.vote_took.lock();
-                patience.at_least += syncs.min(SYNC_TIMEOUT);
-                patience
+                delay.at_least += syncs.min(SYNC_TIMEOUT);
+                delay
             }
         };
-        let from = (last + patience.at_least).max(Instant::now());
-        tokio::time::sleep_until((from + within(patience.and_up_to)).into()).await;
-        self.stand(follows, last, patience.since).await;
+        let from = (last + delay.at_least).max(Instant::now());
+        tokio::time::sleep_until((from + within(delay.jitter)).into()).await;
+        self.campaign(follows, last, delay.since).await;
     }
 
     /// Dials the leader. If its connection has just broken and the dial is inconclusive, dials
     /// again, because a dying process may lose its connections just before its listener.
     async fn dial(&self, leader: BrokerId, is_lost: bool) -> Dial {
-        let dial = self.opinions.peers.dial(leader, DIAL_TIMEOUT).await;
+        let dial = self.pre_voter.peers.dial(leader, DIAL_TIMEOUT).await;
         if !is_lost || dial != Dial::Unclear {
             return dial;
         }
-        self.opinions.peers.dial(leader, DIAL_TIMEOUT).await
+        self.pre_voter.peers.dial(leader, DIAL_TIMEOUT).await
     }
 
     /// Returns the length of silence after which the leader is suspected.
@@ -118,7 +118,7 @@ impl Elections {
     }
 
     /// Waits until the leader may have failed. Returns true if a connection to it broke.
-    async fn grows_suspicious(&self) -> bool {
+    async fn wait_for_suspicion(&self) -> bool {
         let quiet = if self.contact.is_new() {
             Duration::ZERO
         } else {
@@ -131,22 +131,22 @@ impl Elections {
     }
 
     /// Repeats the pre-vote until a leader calls, or calls an election once this node may campaign.
-    async fn stand(&self, follows: Follows, last: Instant, since: &str) {
-        let is_so_still = || self.contact.at() == last && self.may_stand() == Some(follows);
-        let for_it = Mutex::new(None::<Instant>);
+    async fn campaign(&self, follows: KnownLeader, last: Instant, since: &str) {
+        let is_unchanged = || self.contact.at() == last && self.may_campaign() == Some(follows);
+        let majority_since = Mutex::new(None::<Instant>);
         let is_new = self.contact.is_new();
-        let is_my_turn = |poll: &Poll, voters: &[Vec<u64>]| {
-            if !poll.may_stand(voters) {
+        let is_my_turn = |poll: &PreVoteRound, voters: &[Vec<u64>]| {
+            if !poll.may_campaign(voters) {
                 return false;
             }
-            let since = *for_it.lock().get_or_insert_with(Instant::now);
-            !poll.leaves_the_turn(voters, since.elapsed(), is_new)
+            let since = *majority_since.lock().get_or_insert_with(Instant::now);
+            !poll.should_defer(voters, since.elapsed(), is_new)
         };
         let mut pause = SPREAD;
-        while is_so_still() {
-            if self.opinions.come_to(is_my_turn).await {
+        while is_unchanged() {
+            if self.pre_voter.poll_until(is_my_turn).await {
                 let _ballot = self.contact.ballot.lock().await;
-                if !is_so_still() {
+                if !is_unchanged() {
                     return;
                 }
                 tracing::info!(?follows, "{since}: calling an election");
@@ -157,7 +157,7 @@ impl Elections {
             }
             tokio::time::sleep(within(pause)).await;
             // Starting voters come up either soon or much later, so back off.
-            if last.elapsed() > FIRST_TURN {
+            if last.elapsed() > DEFER_TIMEOUT {
                 pause = (2 * pause).min(self.timings.election_max);
             }
         }
@@ -168,50 +168,50 @@ impl Elections {
             let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
             let skipped = rand::rng().random_range(1..=MAX_TERMS_SKIPPED);
             let term = |last| term_after_start(last, now.as_millis() as u64, skipped);
-            office::vote_for_nobody(&self.opinions.raft, term).await;
+            step_down::vote_for_no_node(&self.pre_voter.raft, term).await;
         }
-        if let Err(error) = self.opinions.raft.trigger().elect().await {
+        if let Err(error) = self.pre_voter.raft.trigger().elect().await {
             tracing::warn!(%error, "raft stopped");
         }
         // This call queues behind the sync of the node's own vote. Vote requests are sent only
         // after that sync.
         let begun = Instant::now();
-        let _ = self.opinions.raft.with_raft_state(|_| ()).await;
+        let _ = self.pre_voter.raft.with_raft_state(|_| ()).await;
         *self.contact.vote_took.lock() = begun.elapsed();
     }
 
     /// Returns the followed leader if this node may campaign: it is a voter, does not lead, and has
     /// not stepped down recently.
-    fn may_stand(&self) -> Option<Follows> {
-        let metrics = self.opinions.raft.metrics();
+    fn may_campaign(&self) -> Option<KnownLeader> {
+        let metrics = self.pre_voter.raft.metrics();
         let metrics = metrics.borrow();
         let mut voters = metrics.membership_config.voter_ids();
         if metrics.state == ServerState::Leader
             || !voters.any(|voter| voter == metrics.id)
-            || self.office.stands_aside()
+            || self.leadership.stands_aside()
         {
             return None;
         }
         let leader = metrics.current_leader.filter(|leader| *leader != metrics.id);
         let leader = leader.and_then(|node| RaftNodeId(node).broker());
-        Some(leader.map_or(Follows::Nobody, Follows::Leader))
+        Some(leader.map_or(KnownLeader::Unknown, KnownLeader::Leader))
     }
 }
 
 /// Delay from the last contact with a leader or a candidate until the pre-vote.
 #[derive(Debug, PartialEq, Eq)]
-struct Patience {
+struct ElectionDelay {
     at_least: Duration,
     /// Maximum additional random delay. It counts from now if `at_least` has already passed.
-    and_up_to: Duration,
+    jitter: Duration,
     /// Reason for the election, used as the start of a log message.
     since: &'static str,
 }
 
-impl Patience {
+impl ElectionDelay {
     const AFTER_START: Self = Self {
         at_least: Duration::ZERO,
-        and_up_to: SPREAD,
+        jitter: SPREAD,
         since: "this broker was started, and nobody leads the metadata",
     };
 
@@ -222,17 +222,17 @@ impl Patience {
         match dial {
             Dial::Refused => Self {
                 at_least: openraft_lease(timings.heartbeat),
-                and_up_to: SPREAD,
+                jitter: SPREAD,
                 since: "the metadata leader refuses connections",
             },
             Dial::Unclear if is_lost => Self {
                 at_least: lease,
-                and_up_to: SPREAD,
+                jitter: SPREAD,
                 since: "the metadata leader closed its connections and cannot be dialled",
             },
             Dial::Connected | Dial::Unclear => Self {
                 at_least: lease + timings.election_min,
-                and_up_to: timings.election_max.saturating_sub(timings.election_min),
+                jitter: timings.election_max.saturating_sub(timings.election_min),
                 since: "the metadata leader is silent",
             },
         }
@@ -241,7 +241,7 @@ impl Patience {
     fn without_leader(timings: &RaftConfig) -> Self {
         Self {
             at_least: timings.election_min,
-            and_up_to: timings.election_max.saturating_sub(timings.election_min),
+            jitter: timings.election_max.saturating_sub(timings.election_min),
             since: "nobody leads the metadata",
         }
     }
@@ -256,31 +256,31 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_leader_that_refuses_is_succeeded_at_once_and_a_silent_one_an_election_after_its_lease() {
+    fn refusing_leader_is_replaced_sooner_than_silent_one() {
         let timings = RaftConfig::default();
         let lease = timings.election_max;
-        let refused = Patience::with(Dial::Refused, true, &timings);
+        let refused = ElectionDelay::with(Dial::Refused, true, &timings);
         assert_eq!(
-            (refused.at_least, refused.and_up_to),
+            (refused.at_least, refused.jitter),
             (openraft_lease(timings.heartbeat), SPREAD)
         );
         for dial in [Dial::Connected, Dial::Unclear] {
-            let silent = Patience::with(dial, false, &timings);
+            let silent = ElectionDelay::with(dial, false, &timings);
             assert_eq!(silent.at_least, lease + timings.election_min);
-            assert_eq!(silent.at_least + silent.and_up_to, lease + timings.election_max);
-            assert!(refused.at_least + refused.and_up_to < silent.at_least);
+            assert_eq!(silent.at_least + silent.jitter, lease + timings.election_max);
+            assert!(refused.at_least + refused.jitter < silent.at_least);
         }
-        let gone = Patience::with(Dial::Unclear, true, &timings);
-        assert_eq!((gone.at_least, gone.and_up_to), (lease, SPREAD));
-        let nobody = Patience::without_leader(&timings);
+        let gone = ElectionDelay::with(Dial::Unclear, true, &timings);
+        assert_eq!((gone.at_least, gone.jitter), (lease, SPREAD));
+        let nobody = ElectionDelay::without_leader(&timings);
         assert!(
-            nobody.at_least + nobody.and_up_to <= lease,
+            nobody.at_least + nobody.jitter <= lease,
             "there is no lease to wait for"
         );
     }
 
     #[test]
-    fn two_followers_seldom_call_at_the_same_moment() {
+    fn election_delays_are_randomized() {
         let waits: std::collections::BTreeSet<_> = (0..100).map(|_| within(SPREAD)).collect();
         assert!(waits.len() > 10, "{waits:?}");
         assert!(waits.iter().all(|wait| *wait <= SPREAD));

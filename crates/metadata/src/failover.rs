@@ -16,7 +16,7 @@ impl Metadata {
                 tokio::select! {
                     biased;
                     _ = images.wait_for(|image| !image.is_unfenced(broker)) => {}
-                    () = self.peers().answers(broker) => {}
+                    () = self.peers().ping_shared(broker) => {}
                 }
             };
             let _ = timeout_at((since + limit).into(), decided).await;

@@ -57,8 +57,8 @@ use crate::node_id::RaftNodeId;
 use crate::peer::{Lane, PeerPool, is_of_other_cluster};
 use crate::raft_types::Raft;
 
-const ASK_AGAIN: Duration = Duration::from_millis(100);
-const ASK_TIMEOUT: Duration = Duration::from_secs(1);
+const RETRY_INTERVAL: Duration = Duration::from_millis(100);
+const HELLO_TIMEOUT: Duration = Duration::from_secs(1);
 const JOIN_TIMEOUT: Duration = Duration::from_secs(12);
 
 /// Reason why a node cannot join its cluster.
@@ -100,7 +100,7 @@ pub enum Formation {
     Refused(FormError),
 }
 
-pub(crate) struct Forming {
+pub(crate) struct Bootstrap {
     pub(crate) config: MetadataConfig,
     pub(crate) raft: Raft,
     pub(crate) peers: PeerPool,
@@ -109,14 +109,14 @@ pub(crate) struct Forming {
 
 /// Result of a hello request to a voter.
 #[derive(Debug, Clone)]
-enum Heard {
+enum HelloResult {
     Hello(pb::HelloResponse),
     /// The voter belongs to another cluster and refused the request.
     OtherCluster(String),
     Nothing,
 }
 
-impl Heard {
+impl HelloResult {
     fn hello(&self) -> Option<&pb::HelloResponse> {
         match self {
             Self::Hello(hello) => Some(hello),
@@ -125,26 +125,26 @@ impl Heard {
     }
 }
 
-type Answers = BTreeMap<BrokerId, Heard>;
+type HelloResults = BTreeMap<BrokerId, HelloResult>;
 
 /// Returns the responses of voters that know the group. A node that is not in a cluster yet knows
 /// no members, so its response must not be compared with the others.
-fn members(answers: &Answers) -> impl Iterator<Item = &pb::HelloResponse> {
-    let hellos = answers.values().filter_map(Heard::hello);
+fn members(answers: &HelloResults) -> impl Iterator<Item = &pb::HelloResponse> {
+    let hellos = answers.values().filter_map(HelloResult::hello);
     hellos.filter(|answer| !answer.member_node_ids.is_empty())
 }
 
 /// The action to take after one round of hello requests.
 #[derive(Debug, PartialEq, Eq)]
 enum Step {
-    GoOn,
+    Proceed,
     Initialize(BTreeMap<u64, String>),
     Join { leader: BrokerId },
     Refuse(FormError),
     Wait(String),
 }
 
-impl Forming {
+impl Bootstrap {
     /// Runs until the node is part of a cluster, is refused, or is stopped.
     pub(crate) async fn run(self, stop: CancellationToken) {
         loop {
@@ -161,7 +161,7 @@ impl Forming {
             }
             tokio::select! {
                 () = stop.cancelled() => return,
-                () = tokio::time::sleep(ASK_AGAIN) => {}
+                () = tokio::time::sleep(RETRY_INTERVAL) => {}
             }
         }
     }
@@ -171,14 +171,14 @@ impl Forming {
         if *self.progress.borrow() == Formation::Formed {
             return self.is_alone().await;
         }
-        let answers = ask_all(&self.config, &self.peers).await;
+        let answers = query_voters(&self.config, &self.peers).await;
         let step = if initialized {
-            go_on(&self.config, self.membership_index(), &answers)
+            decide_for_member(&self.config, self.membership_index(), &answers)
         } else {
             decide(&self.config, &answers)
         };
         match step {
-            Step::GoOn => {
+            Step::Proceed => {
                 self.progress.send_replace(Formation::Formed);
             }
             Step::Initialize(nodes) => {
@@ -210,12 +210,12 @@ impl Forming {
 
     fn wait(&self, what: String) {
         self.progress.send_if_modified(|progress| {
-            let is_told = matches!(progress, Formation::Waiting(known) if *known == what);
-            if !is_told {
+            let is_logged = matches!(progress, Formation::Waiting(known) if *known == what);
+            if !is_logged {
                 tracing::info!(waiting_for = what, "this broker is not part of its cluster yet");
                 *progress = Formation::Waiting(what);
             }
-            !is_told
+            !is_logged
         });
     }
 
@@ -267,63 +267,66 @@ impl Forming {
 }
 
 /// Sends a hello to every other configured voter.
-async fn ask_all(config: &MetadataConfig, peers: &PeerPool) -> Answers {
+async fn query_voters(config: &MetadataConfig, peers: &PeerPool) -> HelloResults {
     let others = config.voters.keys().filter(|id| **id != config.broker);
-    let mut asked = tokio::task::JoinSet::new();
+    let mut requests = tokio::task::JoinSet::new();
     for id in others.copied() {
         let (peers, node, directory) = (peers.clone(), config.node_id(), config.directory);
-        asked.spawn(async move {
+        requests.spawn(async move {
             let Ok(channel) = peers.channel(id, Lane::Control) else {
-                return (id, Heard::Nothing);
+                return (id, HelloResult::Nothing);
             };
             let hello = pb::HelloRequest {
                 node_id: node.0,
                 directory_id: directory.as_bytes().to_vec().into(),
             };
             let mut client = RaftClient::new(channel);
-            let answer = tokio::time::timeout(ASK_TIMEOUT, client.hello(hello)).await;
+            let answer = tokio::time::timeout(HELLO_TIMEOUT, client.hello(hello)).await;
             match answer {
-                Ok(Ok(answer)) => (id, Heard::Hello(answer.into_inner())),
+                Ok(Ok(answer)) => (id, HelloResult::Hello(answer.into_inner())),
                 Ok(Err(status)) if is_of_other_cluster(&status) => {
-                    (id, Heard::OtherCluster(status.message().to_owned()))
+                    (id, HelloResult::OtherCluster(status.message().to_owned()))
                 }
                 Ok(Err(status)) => {
                     tracing::debug!(broker = %id, %status, "a voter does not answer");
-                    (id, Heard::Nothing)
+                    (id, HelloResult::Nothing)
                 }
-                Err(_) => (id, Heard::Nothing),
+                Err(_) => (id, HelloResult::Nothing),
             }
         });
     }
-    asked.join_all().await.into_iter().collect()
+    requests.join_all().await.into_iter().collect()
 }
 
 /// Asks the voters for the current leader, ignoring this broker.
-pub(crate) async fn who_leads(config: &MetadataConfig, peers: &PeerPool) -> Option<MetadataLeader> {
-    let answers = ask_all(config, peers).await;
-    let leaders = answers.values().filter_map(Heard::hello).filter_map(|answer| {
-        let broker = BrokerId::new(answer.leader)?;
-        let term = answer.term;
-        Some(MetadataLeader { term, broker })
-    });
+pub(crate) async fn find_leader(config: &MetadataConfig, peers: &PeerPool) -> Option<MetadataLeader> {
+    let answers = query_voters(config, peers).await;
+    let leaders = answers
+        .values()
+        .filter_map(HelloResult::hello)
+        .filter_map(|answer| {
+            let broker = BrokerId::new(answer.leader)?;
+            let term = answer.term;
+            Some(MetadataLeader { term, broker })
+        });
     let others = leaders.filter(|leader| leader.broker != config.broker);
     others.max_by_key(|leader| leader.term)
 }
 
 /// Decides the step for an existing member, whose membership config is at `membership_index`.
-fn go_on(config: &MetadataConfig, membership_index: u64, answers: &Answers) -> Step {
+fn decide_for_member(config: &MetadataConfig, membership_index: u64, answers: &HelloResults) -> Step {
     if let Some(step) = replaced(config, membership_index, answers) {
         return step;
     }
     let strangers: Vec<&String> = answers
         .values()
-        .filter_map(|heard| match heard {
-            Heard::OtherCluster(refusal) => Some(refusal),
-            Heard::Hello(_) | Heard::Nothing => None,
+        .filter_map(|result| match result {
+            HelloResult::OtherCluster(refusal) => Some(refusal),
+            HelloResult::Hello(_) | HelloResult::Nothing => None,
         })
         .collect();
-    if answers.is_empty() || answers.values().any(|heard| heard.hello().is_some()) {
-        return Step::GoOn;
+    if answers.is_empty() || answers.values().any(|result| result.hello().is_some()) {
+        return Step::Proceed;
     }
     match strangers.first() {
         // A single voter of another cluster may itself be the misconfigured one.
@@ -338,7 +341,7 @@ fn go_on(config: &MetadataConfig, membership_index: u64, answers: &Answers) -> S
 
 /// Checks whether another directory has replaced this one, using memberships newer than this
 /// node's. One voter is not proof, because its membership change may never have committed.
-fn replaced(config: &MetadataConfig, membership_index: u64, answers: &Answers) -> Option<Step> {
+fn replaced(config: &MetadataConfig, membership_index: u64, answers: &HelloResults) -> Option<Step> {
     let me = config.node_id();
     // A lagging voter may not know yet that this node was admitted.
     let newest = members(answers).max_by_key(|answer| answer.membership_index)?;
@@ -374,13 +377,13 @@ fn replaced(config: &MetadataConfig, membership_index: u64, answers: &Answers) -
 
 /// Describes what the cluster is waiting for if it lacks a majority. Returns `None` if a majority
 /// of the voters is up on the data directories that the cluster knows.
-fn lost_majority(config: &MetadataConfig, voters: &[u64], answers: &Answers) -> Option<String> {
+fn lost_majority(config: &MetadataConfig, voters: &[u64], answers: &HelloResults) -> Option<String> {
     let broker_of = |node: &u64| RaftNodeId(*node).broker();
     let brokers: BTreeSet<BrokerId> = voters.iter().filter_map(broker_of).collect();
     if brokers.is_empty() {
         return Some("a broker that knows who votes on the metadata".to_owned());
     }
-    let answering = |broker: &BrokerId| answers.get(broker).and_then(Heard::hello);
+    let answering = |broker: &BrokerId| answers.get(broker).and_then(HelloResult::hello);
     let here: BTreeSet<BrokerId> = brokers
         .iter()
         .copied()
@@ -405,19 +408,19 @@ fn lost_majority(config: &MetadataConfig, voters: &[u64], answers: &Answers) -> 
 }
 
 /// Decides the step for a pristine node.
-fn decide(config: &MetadataConfig, answers: &Answers) -> Step {
+fn decide(config: &MetadataConfig, answers: &HelloResults) -> Step {
     let me = config.node_id();
     let known: Vec<u64> = members(answers)
         .flat_map(|answer| answer.member_node_ids.iter().copied())
         .collect();
     let leaders = || {
-        let hellos = answers.values().filter_map(Heard::hello);
+        let hellos = answers.values().filter_map(HelloResult::hello);
         hellos.filter_map(|answer| BrokerId::new(answer.leader))
     };
     let leader = leaders().find(|leader| *leader != config.broker);
     let leads_on_another = leaders().next().is_some();
     if known.contains(&me.0) {
-        let unreached = answers.values().filter_map(Heard::hello);
+        let unreached = answers.values().filter_map(HelloResult::hello);
         let mut unreached = unreached.map(|answer| &answer.unreached);
         let why = unreached.find(|why| !why.is_empty());
         let why = why.map(|why| format!(": {why}")).unwrap_or_default();

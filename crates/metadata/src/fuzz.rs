@@ -107,7 +107,7 @@ mod tests {
                 directory: DirectoryId::from_slice(&[3; 16]).unwrap(),
                 peer_address: "b1:7172".to_owned(),
                 listeners: Vec::new(),
-                speaks: tidelog_cluster::FeatureLevel::NEWEST,
+                supported_level: tidelog_cluster::FeatureLevel::NEWEST,
             }),
             Command::UnfenceBroker(BrokerIncarnation {
                 broker,
@@ -179,7 +179,7 @@ mod tests {
 
     /// Inconsistent records must be refused before replay, which would panic on them.
     #[test]
-    fn a_snapshot_whose_records_contradict_each_other_is_refused() {
+    fn inconsistent_snapshot_is_refused() {
         let state = state();
         let changes = state.image.to_changes();
         let topic = |change: &Change| matches!(change, Change::Topic { .. });

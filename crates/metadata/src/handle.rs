@@ -8,7 +8,7 @@ use openraft::{Config, ServerState, SnapshotPolicy};
 use parking_lot::Mutex;
 use thiserror::Error;
 use tidelog_cluster::command::InitCluster;
-use tidelog_cluster::level::Spoken;
+use tidelog_cluster::level::SupportedLevels;
 use tidelog_cluster::voting::MetadataLeader;
 use tidelog_cluster::{ClusterImage, Command, FeatureLevel, MetadataIndex};
 use tidelog_storage::rocks::DiskWaits;
@@ -22,17 +22,17 @@ use uuid::Uuid;
 use crate::codec;
 use crate::config::{MetadataConfig, RaftConfig};
 use crate::contact::LastContact;
-use crate::ears::{self, Ears};
 use crate::elect::Elections;
-use crate::forming::{FormError, Formation, Forming};
-use crate::leader::Leaders;
+use crate::forming::{Bootstrap, FormError, Formation};
+use crate::leader::LeaderTracker;
 use crate::network::Network;
 use crate::node_id::RaftNodeId;
-use crate::office::{self, Office};
-use crate::opinion::Opinions;
 use crate::peer::PeerPool;
+use crate::pre_vote::PreVoter;
 use crate::quorum::QuorumAck;
+use crate::quorum_check::{self, InboundCalls};
 use crate::raft_types::{Raft, TypeConfig};
+use crate::step_down::{self, Leadership};
 use crate::store::agreement::Agreement;
 use crate::store::{self, DbError};
 
@@ -80,12 +80,12 @@ struct Inner {
     formation: watch::Receiver<Formation>,
     contact: Arc<LastContact>,
     quorum_ack: QuorumAck,
-    ears: Arc<Ears>,
-    office: Arc<Office>,
+    inbound: Arc<InboundCalls>,
+    leadership: Arc<Leadership>,
     agreement: Agreement,
     /// Describes the conflict if the leader's log contradicts an entry that this node applied.
     contradiction: OnceLock<String>,
-    spoken: Mutex<Spoken>,
+    supported_levels: Mutex<SupportedLevels>,
     waits: Arc<DiskWaits>,
     /// Cancelled when the database has closed.
     closed: CancellationToken,
@@ -215,36 +215,36 @@ impl Metadata {
         if self.voters().len() < 2 {
             return;
         }
-        self.inner.office.stand_aside();
+        self.inner.leadership.stand_aside();
         if self.is_leader() {
-            self.inner.office.resign(why);
+            self.inner.leadership.resign(why);
         }
     }
 
     /// Records an inbound call of any kind from `broker`. If too few voters call a metadata leader,
     /// it asks whether they can reach it, and steps down if they cannot.
-    pub fn heard(&self, broker: BrokerId) {
-        self.inner.ears.heard(broker);
+    pub fn note_call(&self, broker: BrokerId) {
+        self.inner.inbound.record(broker);
     }
 
     /// Records the feature level that a broker reports to support. 0 means the first level. The
     /// leader refuses to raise the cluster's level until every registered broker has reported.
-    pub fn speaks(&self, broker: BrokerId, level: u32) {
+    pub fn note_supported_level(&self, broker: BrokerId, level: u32) {
         self.inner
-            .spoken
+            .supported_levels
             .lock()
-            .insert(broker, codec::command::spoken(level));
+            .insert(broker, codec::command::level_from(level));
     }
 
     /// Forgets the reported feature levels. Called when a leadership begins, because brokers may
     /// have restarted with other versions since they reported.
-    pub fn forget_spoken(&self) {
-        self.inner.spoken.lock().clear();
+    pub fn clear_supported_levels(&self) {
+        self.inner.supported_levels.lock().clear();
     }
 
     /// Returns the feature level that each broker last reported.
-    pub fn spoken(&self) -> Spoken {
-        self.inner.spoken.lock().clone()
+    pub fn supported_levels(&self) -> SupportedLevels {
+        self.inner.supported_levels.lock().clone()
     }
 
     /// Waits until this node is part of a cluster.
@@ -342,7 +342,7 @@ impl Metadata {
 
     /// Stops sending leader heartbeats. When all voters shut down together, the last one would
     /// otherwise log that the others do not respond.
-    pub fn fall_silent(&self) {
+    pub fn stop_heartbeats(&self) {
         self.inner.raft.runtime_config().heartbeat(false);
     }
 
@@ -362,7 +362,7 @@ impl Metadata {
 
     /// Records the address that a broker reports. For voters, the configured address takes
     /// precedence.
-    pub(crate) fn note_place(&self, broker: BrokerId, address: &str) {
+    pub(crate) fn note_address(&self, broker: BrokerId, address: &str) {
         if !self.inner.config.voters.contains_key(&broker) {
             self.peers().set_address(broker, address);
         }
@@ -376,8 +376,8 @@ impl Metadata {
         Arc::clone(&self.inner.contact)
     }
 
-    pub(crate) fn office(&self) -> &Office {
-        &self.inner.office
+    pub(crate) fn leadership(&self) -> &Leadership {
+        &self.inner.leadership
     }
 }
 
@@ -407,8 +407,8 @@ async fn open(config: MetadataConfig, peers: PeerPool) -> Result<Inner, StartErr
     let is_member = raft.is_initialized().await;
     let is_member = is_member.map_err(|error| StartError::Raft(error.to_string()))?;
     let contact = Arc::new(LastContact::new(is_member));
-    let ears = Arc::new(Ears::new());
-    let office = Arc::new(Office::new(config.raft.election_max));
+    let inbound = Arc::new(InboundCalls::new());
+    let leadership = Arc::new(Leadership::new(config.raft.election_max));
     let formation = watch::Sender::new(Formation::Waiting("raft to start".to_owned()));
     let leader = watch::Sender::new(None);
     let inner = Inner {
@@ -417,12 +417,12 @@ async fn open(config: MetadataConfig, peers: PeerPool) -> Result<Inner, StartErr
         leader: leader.subscribe(),
         formation: formation.subscribe(),
         contact: Arc::clone(&contact),
-        quorum_ack: QuorumAck::told_by(raft.metrics()),
-        ears: Arc::clone(&ears),
-        office: Arc::clone(&office),
+        quorum_ack: QuorumAck::new(raft.metrics()),
+        inbound: Arc::clone(&inbound),
+        leadership: Arc::clone(&leadership),
         agreement: stores.agreement,
         contradiction: OnceLock::new(),
-        spoken: Mutex::default(),
+        supported_levels: Mutex::default(),
         waits: stores.waits,
         closed: stores.closed,
         stop: stop.clone(),
@@ -431,15 +431,19 @@ async fn open(config: MetadataConfig, peers: PeerPool) -> Result<Inner, StartErr
         peers: peers.clone(),
         config: config.clone(),
     };
-    let leaders = Leaders {
+    let leaders = LeaderTracker {
         config: config.clone(),
         raft: raft.clone(),
         peers: peers.clone(),
         contact: Arc::clone(&contact),
-        office: Arc::clone(&office),
+        leadership: Arc::clone(&leadership),
     };
     tokio::spawn(leaders.follow(leader, stop.clone()));
-    tokio::spawn(office::run(Arc::clone(&office), raft.clone(), stop.clone()));
+    tokio::spawn(step_down::run(
+        Arc::clone(&leadership),
+        raft.clone(),
+        stop.clone(),
+    ));
     tokio::spawn(follow_image(
         published.images.subscribe(),
         peers.clone(),
@@ -451,26 +455,26 @@ async fn open(config: MetadataConfig, peers: PeerPool) -> Result<Inner, StartErr
         published.images.subscribe(),
         stop.clone(),
     ));
-    let opinions = Opinions {
+    let pre_voter = PreVoter {
         raft: raft.clone(),
         peers: peers.clone(),
     };
-    tokio::spawn(ears::listen(
-        ears,
-        opinions.clone(),
-        (Arc::clone(&office), config.raft.election_max),
+    tokio::spawn(quorum_check::run(
+        inbound,
+        pre_voter.clone(),
+        (Arc::clone(&leadership), config.raft.election_max),
         stop.clone(),
     ));
-    tokio::spawn(peers.clone().resolve_doubts(stop.clone()));
+    tokio::spawn(peers.clone().run_probes(stop.clone()));
     let elections = Elections {
-        opinions,
+        pre_voter,
         contact,
-        office,
+        leadership,
         timings: config.raft.clone(),
     };
     tokio::spawn(elections.run(stop.clone()));
     tokio::spawn(
-        Forming {
+        Bootstrap {
             config,
             raft,
             peers,

@@ -15,36 +15,36 @@ use tokio_util::sync::CancellationToken;
 
 use crate::config::MetadataConfig;
 use crate::contact::LastContact;
-use crate::forming::who_leads;
+use crate::forming::find_leader;
 use crate::node_id::RaftNodeId;
-use crate::office::Office;
 use crate::peer::PeerPool;
 use crate::raft_types::Raft;
+use crate::step_down::Leadership;
 
 /// Interval between queries to the voters.
-const ASK_INTERVAL: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Determines the current leader from Raft's state and from other voters.
 #[derive(Clone)]
-pub(crate) struct Leaders {
+pub(crate) struct LeaderTracker {
     pub(crate) config: MetadataConfig,
     pub(crate) raft: Raft,
     pub(crate) peers: PeerPool,
     pub(crate) contact: Arc<LastContact>,
-    pub(crate) office: Arc<Office>,
+    pub(crate) leadership: Arc<Leadership>,
 }
 
-impl Leaders {
+impl LeaderTracker {
     /// Publishes the current leader until stopped. A node that is stepping down does not count as
     /// leader, whatever its Raft state is.
     pub(crate) async fn follow(self, leader: watch::Sender<Option<MetadataLeader>>, stop: CancellationToken) {
         let mut server = self.raft.server_metrics();
-        let mut resignations = self.office.resignations();
-        let (tell, mut told) = watch::channel(None);
-        tokio::spawn(self.clone().ask(tell, stop.clone()));
+        let mut resignations = self.leadership.resignations();
+        let (sender, mut reported) = watch::channel(None);
+        tokio::spawn(self.clone().poll_voters(sender, stop.clone()));
         loop {
             let resigns = *resignations.borrow_and_update();
-            let told_now = *told.borrow_and_update();
+            let reported_now = *reported.borrow_and_update();
             let now = {
                 let server = server.borrow_and_update();
                 let is_given_up = resigns && server.current_leader == Some(server.id);
@@ -53,10 +53,10 @@ impl Leaders {
                 // A node that was elected but is not confirmed as leader yet has an uncommitted
                 // vote. While a snapshot arrives, the vote may also be older than the leader.
                 let is_of_leader = server.vote.leader_id().voted_for() == server.current_leader;
-                let heard = broker
+                let observed = broker
                     .filter(|_| server.vote.is_committed() && is_of_leader && !is_given_up)
                     .map(|broker| MetadataLeader { term, broker });
-                believed_leader(heard, told_now, term)
+                believed_leader(observed, reported_now, term)
             };
             leader.send_if_modified(|known| {
                 let changed = *known != now;
@@ -67,33 +67,33 @@ impl Leaders {
                 () = stop.cancelled() => return,
                 changed = server.changed() => if changed.is_err() { return },
                 changed = resignations.changed() => if changed.is_err() { return },
-                changed = told.changed() => if changed.is_err() { return },
+                changed = reported.changed() => if changed.is_err() { return },
             }
         }
     }
 
     /// Queries the voters for the leader while no leader calls this node. Runs until stopped.
-    async fn ask(self, told: watch::Sender<Option<MetadataLeader>>, stop: CancellationToken) {
-        let asking = async {
+    async fn poll_voters(self, reported: watch::Sender<Option<MetadataLeader>>, stop: CancellationToken) {
+        let polling = async {
             loop {
                 let quiet = self.config.raft.election_max.saturating_sub(self.contact.age());
-                tokio::time::sleep(quiet.max(ASK_INTERVAL)).await;
-                let answer = if self.hears_nobody() {
-                    who_leads(&self.config, &self.peers).await
+                tokio::time::sleep(quiet.max(POLL_INTERVAL)).await;
+                let answer = if self.is_isolated() {
+                    find_leader(&self.config, &self.peers).await
                 } else {
                     None
                 };
-                told.send_if_modified(|known| {
+                reported.send_if_modified(|known| {
                     let changed = *known != answer;
                     *known = answer;
                     changed
                 });
             }
         };
-        stop.run_until_cancelled(asking).await;
+        stop.run_until_cancelled(polling).await;
     }
 
-    fn hears_nobody(&self) -> bool {
+    fn is_isolated(&self) -> bool {
         let leads = self.raft.metrics().borrow().state == ServerState::Leader;
         !leads && self.contact.age() > self.config.raft.election_max
     }

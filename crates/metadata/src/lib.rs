@@ -39,7 +39,6 @@
 mod codec;
 mod config;
 mod contact;
-mod ears;
 mod elect;
 mod failover;
 pub mod forming;
@@ -48,20 +47,21 @@ pub mod fuzz;
 pub mod handle;
 mod leader;
 mod membership;
+mod membership_change;
 mod network;
 mod node_id;
-mod office;
-mod opinion;
 pub mod peer;
+mod pre_vote;
 pub mod propose;
 mod quorum;
+mod quorum_check;
 mod raft_types;
 mod reach;
 mod runtime;
 pub mod service;
 mod sleep;
+mod step_down;
 mod store;
-mod taking_in;
 
 #[cfg(test)]
 mod tests;

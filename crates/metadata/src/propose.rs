@@ -29,7 +29,7 @@ pub const MAX_COMMAND_BYTES: usize = 256 * 1024;
 /// first.
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
 /// Timeout of each attempt when several possible leaders are tried in turn.
-const ONE_ANSWER: Duration = Duration::from_secs(1);
+const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Error for a proposal without an outcome. Retrying is always safe, because commands compare and
 /// set.
@@ -89,7 +89,7 @@ impl Metadata {
         let deadline = Instant::now() + timeout;
         loop {
             for voter in self.voters().into_iter().filter(|voter| *voter != self.broker()) {
-                let answer = self.forward(voter, command, ONE_ANSWER).await;
+                let answer = self.forward(voter, command, ATTEMPT_TIMEOUT).await;
                 if let LocalProposal::Applied(outcome) = answer {
                     return Ok(outcome);
                 }
@@ -171,7 +171,7 @@ impl Metadata {
 
     /// Returns a refusal if not every broker understands `command`.
     fn refuse_level(&self, command: &Command) -> Option<Outcome> {
-        let checked = level::check_proposal(&self.image(), &self.spoken(), command);
+        let checked = level::check_proposal(&self.image(), &self.supported_levels(), command);
         checked.err().map(|refusal| Outcome {
             index: self.applied_index(),
             result: Err(refusal),
@@ -200,7 +200,7 @@ impl Metadata {
         if let Some(refused) = self.refuse_replaced(command) {
             return LocalProposal::Applied(refused);
         }
-        if self.office().is_resigning() || !self.is_leader() {
+        if self.leadership().is_resigning() || !self.is_leader() {
             return LocalProposal::NotLeader;
         }
         if let Some(refused) = self.refuse_level(command) {

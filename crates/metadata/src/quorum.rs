@@ -12,9 +12,9 @@ use crate::sleep::{Sleep, since_boot};
 /// them several times a second, but not while its log waits for a sync, so the time since the last
 /// update is added. Time spent in system suspend is added too, because the others have elected a
 /// new leader meanwhile.
-pub(crate) struct QuorumAck(Mutex<Told>);
+pub(crate) struct QuorumAck(Mutex<AckState>);
 
-struct Told {
+struct AckState {
     metrics: watch::Receiver<RaftMetrics<u64, BasicNode>>,
     /// Time when the current metrics value was first seen.
     found: Instant,
@@ -22,8 +22,8 @@ struct Told {
 }
 
 impl QuorumAck {
-    pub(crate) fn told_by(metrics: watch::Receiver<RaftMetrics<u64, BasicNode>>) -> Self {
-        Self(Mutex::new(Told {
+    pub(crate) fn new(metrics: watch::Receiver<RaftMetrics<u64, BasicNode>>) -> Self {
+        Self(Mutex::new(AckState {
             metrics,
             found: Instant::now(),
             sleep: Sleep::new(Instant::now(), since_boot()),
@@ -33,13 +33,13 @@ impl QuorumAck {
     /// Returns `None` if this node does not lead or has no acknowledgement yet. The error is at
     /// most the time since the previous call, and broker heartbeats call this twice a second.
     pub(crate) fn since(&self) -> Option<Duration> {
-        let mut told = self.0.lock();
-        if told.metrics.has_changed().unwrap_or(false) {
-            told.found = Instant::now();
+        let mut reported = self.0.lock();
+        if reported.metrics.has_changed().unwrap_or(false) {
+            reported.found = Instant::now();
         }
-        let since = told.metrics.borrow_and_update().millis_since_quorum_ack?;
-        let awake = Duration::from_millis(since) + told.found.elapsed();
-        Some(told.sleep.since(awake, Instant::now(), since_boot()))
+        let since = reported.metrics.borrow_and_update().millis_since_quorum_ack?;
+        let awake = Duration::from_millis(since) + reported.found.elapsed();
+        Some(reported.sleep.since(awake, Instant::now(), since_boot()))
     }
 }
 
@@ -48,20 +48,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_grows_while_nothing_is_told_and_begins_anew_with_news() {
+    fn age_grows_without_updates_and_resets_on_update() {
         let mut metrics = RaftMetrics::new_initial(1);
-        let (tell, told) = watch::channel(metrics.clone());
-        let ack = QuorumAck::told_by(told);
+        let (sender, reported) = watch::channel(metrics.clone());
+        let ack = QuorumAck::new(reported);
         assert_eq!(ack.since(), None);
         metrics.millis_since_quorum_ack = Some(3_600_000);
-        tell.send_replace(metrics.clone());
+        sender.send_replace(metrics.clone());
         let hour = Duration::from_hours(1);
         let first = ack.since().unwrap();
         assert!(first >= hour);
         std::thread::sleep(Duration::from_millis(2));
         assert!(ack.since().unwrap() >= first + Duration::from_millis(2));
         metrics.millis_since_quorum_ack = Some(1);
-        tell.send_replace(metrics);
+        sender.send_replace(metrics);
         assert!(ack.since().unwrap() < hour);
     }
 }

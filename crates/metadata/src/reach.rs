@@ -42,7 +42,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_broker_that_stays_silent_is_told_of_once() {
+    fn repeated_failure_is_logged_once() {
         let (reach, two, three) = (
             Reach::default(),
             BrokerId::new(2).unwrap(),

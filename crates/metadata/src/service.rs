@@ -10,7 +10,7 @@ use openraft::raft::VoteResponse;
 use tidelog_cluster::proposer;
 use tidelog_cluster::sessions::Dial;
 use tidelog_cluster::voting::{
-    DIAL_BACK_TIMEOUT, Findings, Opinion, is_in_office, is_indispensable, keeps_office,
+    DIAL_BACK_TIMEOUT, PreVote, VoterView, holds_lease, is_indispensable, is_leader_active,
 };
 use tidelog_proto::internal::v1 as pb;
 use tidelog_proto::internal::v1::metadata_server::MetadataServer;
@@ -26,11 +26,11 @@ use crate::codec::{DecodeError, command, outcome, raft, rpc};
 use crate::config::openraft_lease;
 use crate::contact::LastContact;
 use crate::handle::Metadata;
+use crate::membership_change::admit;
 use crate::node_id::RaftNodeId;
 use crate::peer::{IdentityCheck, PeerRequest};
 use crate::propose::{LocalProposal, MAX_PROPOSE_TIMEOUT};
 use crate::raft_types::{LogId, Raft, Vote};
-use crate::taking_in::take_in;
 
 /// Timeout for admitting a node to the group.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(10);
@@ -65,7 +65,7 @@ impl Metadata {
         let server = RaftServer::new(calls)
             .max_decoding_message_size(MAX_GRPC_MESSAGE_BYTES)
             .max_encoding_message_size(MAX_GRPC_MESSAGE_BYTES);
-        InterceptedService::new(server, self.peers().check_of_raft())
+        InterceptedService::new(server, self.peers().raft_check())
     }
 
     /// The service for forwarded proposals, for the peer listener.
@@ -133,10 +133,10 @@ impl RaftCalls {
     }
 
     /// True if this node leads and refuses every vote.
-    fn keeps_office(&self) -> bool {
+    fn holds_lease(&self) -> bool {
         let metadata = &self.metadata;
-        !metadata.office().is_resigning()
-            && keeps_office(metadata.since_quorum_ack(), metadata.election_max())
+        !metadata.leadership().is_resigning()
+            && holds_lease(metadata.since_quorum_ack(), metadata.election_max())
     }
 
     /// Returns a vote rejection if a leader other than `candidate` is active. openraft would grant
@@ -160,22 +160,22 @@ impl RaftCalls {
 
     /// True if this node knows of an active leader. `candidate` does not count, because an active
     /// leader would not campaign.
-    fn has_leader(&self, asker: BrokerId) -> bool {
+    fn has_leader(&self, candidate: BrokerId) -> bool {
         if self.raft.metrics().borrow().state == ServerState::Leader {
-            return self.keeps_office();
+            return self.holds_lease();
         }
         let (contact, lease) = (&self.contact, self.metadata.election_max());
         let since = contact.since_leader();
         // Wait out openraft's lease too. Promising a vote and then rejecting it costs a whole
         // election timeout.
         let is_gone = contact.leader_refuses() && since > Some(openraft_lease(self.metadata.heartbeat()));
-        self.followed().is_some_and(|leader| leader != asker) && is_in_office(since, is_gone, lease)
+        self.followed().is_some_and(|leader| leader != candidate) && is_leader_active(since, is_gone, lease)
     }
 
     /// Dials the leader if its heartbeat is late, so that a dead leader is not considered active.
-    async fn look_for_leader(&self, asker: BrokerId) {
+    async fn probe_leader(&self, candidate: BrokerId) {
         let is_late = self.contact.age() > self.metadata.heartbeat() * 5 / 4;
-        let Some(leader) = self.followed().filter(|_| is_late && self.has_leader(asker)) else {
+        let Some(leader) = self.followed().filter(|_| is_late && self.has_leader(candidate)) else {
             return;
         };
         if self.metadata.peers().dial(leader, DIAL_BACK_TIMEOUT).await == Dial::Refused {
@@ -193,13 +193,13 @@ impl RaftCalls {
     }
 
     /// Computes this node's pre-vote for `broker`, whose log ends at `last`.
-    async fn opinion_of(&self, broker: BrokerId, last: Option<LogId>) -> Opinion {
+    async fn pre_vote_for(&self, broker: BrokerId, last: Option<LogId>) -> PreVote {
         let peers = self.metadata.peers();
         let (dial, ()) = tokio::join!(
             peers.call_back(broker, DIAL_BACK_TIMEOUT),
-            self.look_for_leader(broker)
+            self.probe_leader(broker)
         );
-        Opinion::by(Findings {
+        PreVote::by(VoterView {
             has_leader: self.has_leader(broker),
             is_log_current: last >= self.raft.data_metrics().borrow().last_log,
             is_reached: dial == Dial::Connected,
@@ -237,7 +237,7 @@ impl RaftCalls {
 impl raft_server::Raft for RaftCalls {
     async fn hello(&self, request: Request<pb::HelloRequest>) -> Result<Response<pb::HelloResponse>, Status> {
         let from = PeerRequest::of(&request)?.from;
-        self.metadata.heard(from);
+        self.metadata.note_call(from);
         let unreached = self.unreached(request.get_ref().node_id, from).await;
         let initialized = self
             .raft
@@ -275,7 +275,7 @@ impl raft_server::Raft for RaftCalls {
                 leader: self.leader(),
             }));
         }
-        tokio::time::timeout(JOIN_TIMEOUT, take_in(&self.metadata, node, &join.address))
+        tokio::time::timeout(JOIN_TIMEOUT, admit(&self.metadata, node, &join.address))
             .await
             .map_err(|_| {
                 Status::deadline_exceeded(format!("node {node} is not caught up yet; ask again"))
@@ -308,7 +308,7 @@ impl raft_server::Raft for RaftCalls {
     }
 
     async fn ping(&self, request: Request<pb::PingRequest>) -> Result<Response<pb::PingResponse>, Status> {
-        self.metadata.heard(PeerRequest::of(&request)?.from);
+        self.metadata.note_call(PeerRequest::of(&request)?.from);
         Ok(Response::new(pb::PingResponse {}))
     }
 
@@ -319,13 +319,13 @@ impl raft_server::Raft for RaftCalls {
         let from = PeerRequest::of(&request)?.from;
         let message = request.into_inner();
         self.check_target(message.to_node)?;
-        self.metadata.heard(from);
+        self.metadata.note_call(from);
         let last = message.last_log_id.as_ref().map(raft::log_id_from);
-        let opinion = self.opinion_of(from, last).await;
+        let pre_vote = self.pre_vote_for(from, last).await;
         Ok(Response::new(pb::PreVoteResponse {
-            would_vote: opinion.would_vote,
-            reaches: opinion.reaches,
-            knows_more: opinion.knows_more,
+            would_vote: pre_vote.would_vote,
+            reaches: pre_vote.reaches,
+            knows_more: pre_vote.knows_more,
         }))
     }
 
@@ -377,7 +377,7 @@ impl metadata_server::Metadata for ProposeCalls {
         request: Request<pb::ProposeRequest>,
     ) -> Result<Response<pb::ProposeResponse>, Status> {
         let from = PeerRequest::of(&request)?.from;
-        self.metadata.heard(from);
+        self.metadata.note_call(from);
         let message = request.into_inner();
         let timeout = Duration::from_millis(message.timeout_ms.into()).min(MAX_PROPOSE_TIMEOUT);
         let command = message

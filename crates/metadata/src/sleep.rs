@@ -55,7 +55,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_happened_before_a_sleep_is_as_long_ago_as_it_was() {
+    fn age_includes_time_spent_suspended() {
         let (begun, hour) = (Instant::now(), Duration::from_hours(1));
         let ms = Duration::from_millis;
         let mut sleep = Sleep::new(begun, hour);
@@ -75,7 +75,7 @@ mod tests {
     }
 
     #[test]
-    fn the_time_since_the_boot_goes_on() {
+    fn time_since_boot_advances() {
         let before = since_boot();
         assert!(!before.is_zero() && since_boot() >= before);
     }

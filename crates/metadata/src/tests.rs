@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use tempfile::TempDir;
 use tidelog_cluster::command::{CreateTopic, RegisterBroker};
-use tidelog_cluster::{Accepted, Command, FeatureLevel, Outcome};
+use tidelog_cluster::{Command, CommandOutput, FeatureLevel, Outcome};
 use tidelog_types::{BrokerId, DirectoryId, ErrorCode, TopicId};
 use tokio::net::TcpListener;
 use tokio_stream::wrappers::TcpListenerStream;
@@ -17,9 +17,9 @@ use crate::propose::{LocalProposal, MAX_COMMAND_BYTES, ProposeError};
 use crate::{DbError, FormError, Metadata, MetadataConfig, RaftConfig, StartError};
 
 mod failover;
-mod going_back;
 mod leadership;
 mod replacement;
+mod rollback;
 
 const DEADLINE: Duration = Duration::from_secs(20);
 const PROPOSE: Duration = Duration::from_secs(10);
@@ -184,7 +184,7 @@ impl Group {
 
     /// Registers a broker that is not running, which only the metadata leader may do. Waits until
     /// node `known_to` has applied the registration.
-    async fn register(&self, known_to: u32, broker: u32) -> Accepted {
+    async fn register(&self, known_to: u32, broker: u32) -> CommandOutput {
         let outcome = loop {
             match self.propose_registration(self.leader().await, broker).await {
                 Ok(outcome) => break outcome,
@@ -197,7 +197,7 @@ impl Group {
     }
 
     /// Makes `broker` register itself.
-    async fn register_itself(&self, broker: u32) -> Accepted {
+    async fn register_itself(&self, broker: u32) -> CommandOutput {
         let outcome = self.propose_registration(broker, broker).await.unwrap();
         self.knows(broker, outcome).await
     }
@@ -209,14 +209,14 @@ impl Group {
             directory: disk.directory,
             peer_address: format!("127.0.0.1:{}", 40_000 + broker),
             listeners: Vec::new(),
-            speaks: FeatureLevel::NEWEST,
+            supported_level: FeatureLevel::NEWEST,
         };
         self.node(via)
             .propose(Command::RegisterBroker(register), PROPOSE)
             .await
     }
 
-    async fn knows(&self, node: u32, outcome: Outcome) -> Accepted {
+    async fn knows(&self, node: u32, outcome: Outcome) -> CommandOutput {
         let known = self.node(node).wait_for_index(outcome.index);
         assert!(tokio::time::timeout(DEADLINE, known).await.unwrap());
         outcome.result.unwrap()
@@ -245,7 +245,7 @@ async fn formed(group: &Group, broker: u32) -> Result<(), FormError> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn three_nodes_form_survive_their_leader_and_take_it_back_with_a_snapshot() {
+async fn old_leader_rejoins_via_snapshot_after_failover() {
     let mut group = Group::new(3, 3).await;
     group.start(1).await;
     group.start(2).await;
@@ -261,7 +261,7 @@ async fn three_nodes_form_survive_their_leader_and_take_it_back_with_a_snapshot(
     let follower = group.follower_of(leader);
     assert!(matches!(
         group.register_itself(follower).await,
-        Accepted::BrokerRegistered { .. }
+        CommandOutput::BrokerRegistered { .. }
     ));
     let cluster_id = group
         .node(follower)
@@ -300,7 +300,7 @@ async fn three_nodes_form_survive_their_leader_and_take_it_back_with_a_snapshot(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn everything_is_there_after_all_nodes_restart() {
+async fn state_survives_restart_of_all_nodes() {
     let mut group = Group::new(3, 3).await;
     for broker in 1..=3 {
         group.start(broker).await;
@@ -334,7 +334,7 @@ async fn refusal(config: MetadataConfig) -> DbError {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn m30_a_directory_that_lost_its_metadata_alone_never_votes_as_the_node_it_was() {
+async fn m30_directory_that_lost_metadata_never_votes() {
     let mut group = Group::new(3, 3).await;
     for broker in 1..=3 {
         group.start(broker).await;
@@ -375,7 +375,7 @@ async fn m30_a_directory_that_lost_its_metadata_alone_never_votes_as_the_node_it
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_broker_that_is_no_voter_joins_as_a_learner() {
+async fn non_voter_joins_as_learner() {
     let mut group = Group::new(2, 1).await;
     group.start(2).await;
     group.start(1).await;
@@ -388,7 +388,7 @@ async fn a_broker_that_is_no_voter_joins_as_a_learner() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_learner_on_a_new_directory_joins_again_and_its_old_node_is_forgotten() {
+async fn learner_on_new_directory_replaces_old_node() {
     let mut group = Group::new(2, 1).await;
     group.start(1).await;
     group.start(2).await;
@@ -417,7 +417,7 @@ async fn a_learner_on_a_new_directory_joins_again_and_its_old_node_is_forgotten(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_command_that_is_too_large_is_refused_before_it_is_in_the_log() {
+async fn oversized_command_is_refused_before_append() {
     let mut group = Group::new(2, 1).await;
     group.start(1).await;
     group.start(2).await;
@@ -460,7 +460,7 @@ async fn a_command_that_is_too_large_is_refused_before_it_is_in_the_log() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_refusal_is_an_outcome_and_no_leader_is_a_retriable_error() {
+async fn refusal_is_outcome_and_missing_leader_is_retriable() {
     let mut group = Group::new(3, 3).await;
     group.start(1).await;
     let topic = Command::CreateTopic(CreateTopic {

@@ -19,8 +19,8 @@ const RANGE: std::ops::Range<u16> = 21_000..32_000;
 /// The first port of `tidelog dev`.
 const DOCUMENTED: u16 = 7171;
 /// Maximum wait for the documented port, and the interval between attempts.
-const PATIENCE: Duration = Duration::from_mins(5);
-const LOOK: Duration = Duration::from_millis(100);
+const TIMEOUT: Duration = Duration::from_mins(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// A port that is reserved for this process until the value is dropped.
 #[derive(Debug)]
@@ -72,7 +72,7 @@ fn take(port: u16) -> Option<ReservedPort> {
 /// Reserves the first port used by `tidelog dev` and the documentation. A test that uses any of
 /// those ports must hold this one. Waits while another test holds it.
 pub fn documented() -> Result<ReservedPort> {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     loop {
         if let Ok(hold) = hold(DOCUMENTED) {
             return Ok(ReservedPort {
@@ -83,10 +83,10 @@ pub fn documented() -> Result<ReservedPort> {
         if Instant::now() > deadline {
             bail!(
                 "another test has used port {DOCUMENTED} for {} s",
-                PATIENCE.as_secs()
+                TIMEOUT.as_secs()
             );
         }
-        std::thread::sleep(LOOK);
+        std::thread::sleep(POLL_INTERVAL);
     }
 }
 
@@ -101,14 +101,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ports_are_reserved_as_far_apart_as_asked() {
+    fn ports_are_reserved_at_given_offsets() {
         let ports = reserve_together(&[0, 1, 100]).unwrap();
         let numbers: Vec<u16> = ports.iter().map(ReservedPort::get).collect();
         assert_eq!(numbers, [numbers[0], numbers[0] + 1, numbers[0] + 100]);
     }
 
     #[test]
-    fn a_reserved_port_is_given_once() {
+    fn reserved_ports_are_distinct() {
         let ports: Vec<_> = (0..20).map(|_| reserve().unwrap()).collect();
         let distinct: std::collections::HashSet<_> = ports.iter().map(ReservedPort::get).collect();
         assert_eq!(distinct.len(), 20);
@@ -116,7 +116,7 @@ mod tests {
     }
 
     #[test]
-    fn a_port_is_held_as_long_as_its_value_lives() {
+    fn port_is_held_until_dropped() {
         let port = reserve().unwrap();
         assert!(hold(port.get()).is_err());
         let number = port.get();

@@ -8,7 +8,10 @@
 //! - [`mod@send_queue`]: the state machine
 //! - [`backoff`]: pauses between retries
 
-pub mod line;
-pub mod pauses;
+pub mod backoff;
+pub mod send_queue;
 
-pub use line::{Answer, BatchId, Cause, Effect, Identity, Line, LineSettings, NewBatch, Part, Why};
+pub use send_queue::{
+    AttemptOutcome, BatchId, Cause, Effect, FailureReason, Identity, NewBatch, Part, SendQueue,
+    SendQueueSettings,
+};

@@ -14,16 +14,16 @@ const HEAD_BYTES: usize = 5;
 
 /// Tracks message boundaries in the bytes of a request or response.
 #[derive(Debug, Default)]
-pub struct Messages {
+pub struct MessageScanner {
     /// Length of the current message, as far as its prefix has been read.
     length: u32,
     /// Bytes of the current message received so far, including its prefix.
-    come: usize,
+    received: usize,
     /// Number of complete messages before the current one.
     complete: u64,
 }
 
-impl Messages {
+impl MessageScanner {
     /// Returns the number of complete messages.
     pub fn complete(&self) -> u64 {
         self.complete
@@ -33,25 +33,25 @@ impl Messages {
     /// message.
     pub fn take(&mut self, mut bytes: &[u8]) -> usize {
         while let Some((&first, rest)) = bytes.split_first() {
-            if self.come < HEAD_BYTES {
-                self.length = match self.come {
+            if self.received < HEAD_BYTES {
+                self.length = match self.received {
                     0 => 0,
                     _ => self.length << 8 | u32::from(first),
                 };
-                self.come += 1;
+                self.received += 1;
                 bytes = rest;
             } else {
-                let missing = self.length as usize + HEAD_BYTES - self.come;
+                let missing = self.length as usize + HEAD_BYTES - self.received;
                 let more = missing.min(bytes.len());
-                self.come += more;
+                self.received += more;
                 bytes = &bytes[more..];
             }
-            if self.come >= HEAD_BYTES && self.come == self.length as usize + HEAD_BYTES {
-                self.come = 0;
+            if self.received >= HEAD_BYTES && self.received == self.length as usize + HEAD_BYTES {
+                self.received = 0;
                 self.complete += 1;
             }
         }
-        self.come
+        self.received
     }
 }
 
@@ -61,25 +61,25 @@ impl Messages {
 /// addition to the buffered data. That copies the frame again, into a buffer of twice its size,
 /// which a cached batch would keep alive. Given only the prefix, tonic reserves the right size
 /// first.
-pub struct HeadsApart<B> {
+pub struct SplitPrefixBody<B> {
     body: B,
-    messages: Messages,
+    messages: MessageScanner,
     /// The remainder of the frame whose prefix was yielded last.
     rest: Option<Bytes>,
 }
 
-impl<B> HeadsApart<B> {
+impl<B> SplitPrefixBody<B> {
     /// Wraps a body that has not been read from yet.
     pub fn new(body: B) -> Self {
         Self {
             body,
-            messages: Messages::default(),
+            messages: MessageScanner::default(),
             rest: None,
         }
     }
 }
 
-impl<B: Body<Data = Bytes> + Unpin> Body for HeadsApart<B> {
+impl<B: Body<Data = Bytes> + Unpin> Body for SplitPrefixBody<B> {
     type Data = Bytes;
     type Error = B::Error;
 
@@ -94,7 +94,7 @@ impl<B: Body<Data = Bytes> + Unpin> Body for HeadsApart<B> {
         if let Some(Ok(frame)) = &mut frame
             && let Some(data) = frame.data_mut()
         {
-            let begins_message = self.messages.come == 0;
+            let begins_message = self.messages.received == 0;
             self.messages.take(data);
             if begins_message && data.len() >= LARGE_BYTES {
                 self.rest = Some(data.split_off(HEAD_BYTES));
@@ -110,13 +110,13 @@ impl<B: Body<Data = Bytes> + Unpin> Body for HeadsApart<B> {
 
 /// A channel that wraps each response body in [`SplitPrefixBody`].
 #[derive(Debug, Clone)]
-pub struct LargeAnswers<S>(pub S);
+pub struct LargeResponses<S>(pub S);
 
-impl<S, R, B> Service<R> for LargeAnswers<S>
+impl<S, R, B> Service<R> for LargeResponses<S>
 where
     S: Service<R, Response = http::Response<B>, Future: Send + 'static>,
 {
-    type Response = http::Response<HeadsApart<B>>;
+    type Response = http::Response<SplitPrefixBody<B>>;
     type Error = S::Error;
     type Future = BoxFuture<Self::Response, S::Error>;
 
@@ -126,7 +126,7 @@ where
 
     fn call(&mut self, request: R) -> Self::Future {
         let calling = self.0.call(request);
-        Box::pin(async move { Ok(calling.await?.map(HeadsApart::new)) })
+        Box::pin(async move { Ok(calling.await?.map(SplitPrefixBody::new)) })
     }
 }
 
@@ -142,18 +142,18 @@ mod tests {
     }
 
     #[test]
-    fn only_the_message_that_is_not_complete_counts_however_it_is_cut() {
+    fn incomplete_message_is_counted_for_any_chunking() {
         let stream = [message(0), message(3), message(70_000), message(1)].concat();
         let ends = [5, 13, 70_018, 70_024];
         for piece in [1, 2, 7, 4_096, 70_000, stream.len()] {
-            let (mut messages, mut come) = (Messages::default(), 0);
+            let (mut messages, mut received) = (MessageScanner::default(), 0);
             for bytes in stream.chunks(piece) {
-                come += bytes.len();
-                let complete = ends.iter().rfind(|end| **end <= come).unwrap_or(&0);
+                received += bytes.len();
+                let complete = ends.iter().rfind(|end| **end <= received).unwrap_or(&0);
                 assert_eq!(
                     messages.take(bytes),
-                    come - complete,
-                    "{come} in pieces of {piece}"
+                    received - complete,
+                    "{received} in pieces of {piece}"
                 );
             }
         }
@@ -174,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_head_of_a_large_message_comes_apart() {
+    fn only_large_message_prefix_is_split_off() {
         let (small, large) = (Bytes::from(message(3)), Bytes::from(message(40_000)));
         let frames = vec![
             small.clone(),
@@ -182,7 +182,7 @@ mod tests {
             large.slice(20_000..),
             small.clone(),
         ];
-        let mut body = HeadsApart::new(Frames(frames.into_iter()));
+        let mut body = SplitPrefixBody::new(Frames(frames.into_iter()));
         let mut context = Context::from_waker(std::task::Waker::noop());
         let mut given = Vec::new();
         while let Poll::Ready(Some(Ok(frame))) = Pin::new(&mut body).poll_frame(&mut context) {

@@ -7,7 +7,7 @@ use crate::{Batch, BatchHeader, Compression, HEADER_BYTES, OpenError, RecordView
 
 /// The result of filtering a batch's records.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Retained {
+pub enum RetainOutcome {
     /// All records remain, so the batch is unchanged.
     All,
     /// A new batch with the remaining records.
@@ -25,8 +25,8 @@ impl Batch {
     pub fn retain(
         &self,
         limit_bytes: usize,
-        mut stays: impl FnMut(&RecordView<'_>) -> bool,
-    ) -> Result<Retained, OpenError> {
+        mut keep: impl FnMut(&RecordView<'_>) -> bool,
+    ) -> Result<RetainOutcome, OpenError> {
         let records = self.open(limit_bytes)?;
         let mut cursor = Cursor::new(self.header());
         let mut rest = &records.payload()[..];
@@ -37,15 +37,15 @@ impl Batch {
             let Some(record) = cursor.advance(&mut rest) else {
                 break;
             };
-            if stays(&record?) {
+            if keep(&record?) {
                 kept.extend_from_slice(&from_here[..from_here.len() - rest.len()]);
                 record_count += 1;
             }
         }
         Ok(match record_count {
-            count if count == records.record_count() => Retained::All,
-            0 => Retained::None,
-            _ => Retained::Some(self.with_records(kept, record_count)?),
+            count if count == records.record_count() => RetainOutcome::All,
+            0 => RetainOutcome::None,
+            _ => RetainOutcome::Some(self.with_records(kept, record_count)?),
         })
     }
 
@@ -100,12 +100,12 @@ mod tests {
     }
 
     #[test]
-    fn what_stays_is_what_it_was_and_the_rest_is_gone() {
+    fn retain_keeps_selected_records_unchanged() {
         for codec in Compression::ALL.into_iter().filter(|codec| codec.is_built_in()) {
             let batch = stored(codec);
             let is_third = |offset: Offset| offset.0.is_multiple_of(3);
             let retained = batch.retain(DEFAULT_OPENED_BYTES, |record| is_third(record.offset));
-            let Retained::Some(fewer) = retained.unwrap() else {
+            let RetainOutcome::Some(fewer) = retained.unwrap() else {
                 panic!("{codec}: some stay, and some do not");
             };
             let mut expected = records(&batch);
@@ -123,13 +123,13 @@ mod tests {
     }
 
     #[test]
-    fn a_batch_of_which_all_or_nothing_stays_is_not_made_anew() {
+    fn retaining_all_or_none_does_not_rebuild() {
         let batch = stored(Compression::None);
-        let retain = |stays| batch.retain(DEFAULT_OPENED_BYTES, |_| stays).unwrap();
-        assert_eq!(retain(true), Retained::All);
-        assert_eq!(retain(false), Retained::None);
+        let retain = |keep| batch.retain(DEFAULT_OPENED_BYTES, |_| keep).unwrap();
+        assert_eq!(retain(true), RetainOutcome::All);
+        assert_eq!(retain(false), RetainOutcome::None);
         let emptied = Batch::header_only(batch.info().into()).unwrap();
         let retained = emptied.retain(DEFAULT_OPENED_BYTES, |_| false);
-        assert_eq!(retained, Ok(Retained::All), "there is nothing to take out");
+        assert_eq!(retained, Ok(RetainOutcome::All), "there is nothing to take out");
     }
 }

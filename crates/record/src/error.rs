@@ -6,7 +6,7 @@ use tidelog_types::{ErrorCode, Offset, Refusal};
 use crate::Compression;
 
 /// Maximum number of invalid records reported to the producer of a refused batch.
-pub const MAX_TOLD_RECORDS: usize = 1_000;
+pub const MAX_REPORTED_RECORDS: usize = 1_000;
 
 /// The reason why bytes are not a valid or acceptable batch.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
@@ -273,7 +273,7 @@ impl RecordError {
 fn and_more(indices: &[u32]) -> String {
     match indices.len() {
         0 | 1 => String::new(),
-        MAX_TOLD_RECORDS.. => ", like many more of them".to_owned(),
+        MAX_REPORTED_RECORDS.. => ", like many more of them".to_owned(),
         count => format!(", like {} more of them", count - 1),
     }
 }

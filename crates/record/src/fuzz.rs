@@ -5,7 +5,7 @@
 
 use bytes::Bytes;
 
-use crate::{Batch, DEFAULT_OPENED_BYTES, HEADER_BYTES, RecordView, Records, Retained, split};
+use crate::{Batch, DEFAULT_OPENED_BYTES, HEADER_BYTES, RecordView, Records, RetainOutcome, split};
 
 /// Decompression limit in bytes. It is small, so that a result that exceeds it is noticed.
 const OPENED_BYTES: usize = 1 << 20;
@@ -28,7 +28,7 @@ pub fn target(data: &[u8]) {
 
 fn read(bytes: &Bytes) {
     if let Ok(batch) = Batch::from_producer(bytes.clone(), MAX_BATCH_BYTES) {
-        arrive(&batch);
+        check_accepted(&batch);
     }
     let _ = Batch::from_log(bytes.clone());
     for batch in split(bytes.clone()) {
@@ -53,8 +53,8 @@ fn read(bytes: &Bytes) {
 
 /// Checks that after removing every second record, the remaining records read the same as before.
 fn retain(batch: &Batch, records: &Records) {
-    let stays = |record: &RecordView<'_>| record.offset.0.is_multiple_of(2);
-    let Ok(Retained::Some(fewer)) = batch.retain(OPENED_BYTES, stays) else {
+    let keep = |record: &RecordView<'_>| record.offset.0.is_multiple_of(2);
+    let Ok(RetainOutcome::Some(fewer)) = batch.retain(OPENED_BYTES, keep) else {
         return;
     };
     let fewer = fewer
@@ -63,7 +63,7 @@ fn retain(batch: &Batch, records: &Records) {
     let all = records
         .iter()
         .map(|record| record.expect("every record was read"));
-    let expected: Vec<_> = all.filter(stays).collect();
+    let expected: Vec<_> = all.filter(keep).collect();
     let found: Vec<_> = fewer
         .iter()
         .map(|record| record.expect("it was read before"))
@@ -72,7 +72,7 @@ fn retain(batch: &Batch, records: &Records) {
 }
 
 /// Checks that a batch accepted by the broker is fully readable.
-fn arrive(batch: &Batch) {
+fn check_accepted(batch: &Batch) {
     let Ok(batch) = batch.clone().checked() else {
         return;
     };

@@ -175,12 +175,12 @@ impl BatchHeader {
             });
         }
         let payload_bytes = self.size_bytes as usize - HEADER_BYTES;
-        let most = match self.attributes.compression() {
+        let max = match self.attributes.compression() {
             Some(Compression::None) => payload_bytes / MIN_RECORD_BYTES,
             _ if payload_bytes == 0 => 0,
             _ => MAX_RECORDS_PER_BATCH as usize,
         };
-        if self.record_count as usize > most {
+        if self.record_count as usize > max {
             return Err(BatchError::CountTooLarge {
                 record_count: self.record_count,
                 payload_bytes,

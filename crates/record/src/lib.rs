@@ -50,7 +50,6 @@
 //! | `compression` | codec names and decompression limits |
 //! | `compress` | the four codecs, each behind a cargo feature of its name, all on by default |
 
-mod arrival;
 mod builder;
 mod compact;
 mod compress;
@@ -61,20 +60,21 @@ pub mod fuzz;
 mod header;
 mod iter;
 mod patch;
+mod record_check;
 mod split;
 mod validate;
 mod varint;
 mod view;
 
-pub use arrival::{Checked, RecordCheck};
 pub use builder::{BatchBuilder, HeaderRef, NewRecord};
-pub use compact::Retained;
+pub use compact::RetainOutcome;
 pub use compression::{Compression, DEFAULT_OPENED_BYTES, MAX_OPENED_BYTES, UnknownCompression};
 pub use error::{
-    BatchError, BuildError, CompressionError, MAX_TOLD_RECORDS, OpenError, ProducedError, RecordError,
+    BatchError, BuildError, CompressionError, MAX_REPORTED_RECORDS, OpenError, ProducedError, RecordError,
 };
 pub use header::{Attributes, BatchHeader, HEADER_BYTES, MAGIC, MAX_RECORDS_PER_BATCH, MIN_RECORD_BYTES};
 pub use iter::{HeaderIter, HeaderView, Headers, IntoRecords, Record, RecordIter, RecordView, Records};
 pub use patch::EmptiedRange;
+pub use record_check::{CheckProgress, RecordCheck};
 pub use split::{Split, split};
 pub use view::{Batch, BatchView};

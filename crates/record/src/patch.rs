@@ -136,7 +136,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_small_batch_lets_go_of_the_large_buffer_that_it_came_in() {
+    fn small_batch_releases_large_buffer() {
         let small = [7; 100];
         let mut frame = BytesMut::with_capacity(8192);
         frame.extend_from_slice(&small);
@@ -147,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn a_batch_that_fills_its_buffer_is_written_in_place_and_a_shared_one_is_copied() {
+    fn owned_buffer_is_reused_and_shared_is_copied() {
         let own = Bytes::from(vec![7; 1000]);
         let at = own.as_ptr();
         let mut written = writable(own);

@@ -88,7 +88,7 @@ mod tests {
     }
 
     #[test]
-    fn refuses_what_is_cut_short_too_long_or_too_large() {
+    fn refuses_truncated_overlong_and_out_of_range() {
         for bad in [&[][..], &[0x80], &[0xff; 10], &[0x80; 11]] {
             assert_eq!(take_i64(&mut &bad[..]), None, "{bad:?}");
         }

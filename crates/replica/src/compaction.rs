@@ -51,7 +51,7 @@ pub struct Policy {
     pub lag_ms: i64,
     /// Maximum time that any record may stay uncompacted, regardless of the dirty ratio, in
     /// milliseconds (`max.compaction.lag.ms`). `None` means no limit.
-    pub most_lag_ms: Option<i64>,
+    pub max_lag_ms: Option<i64>,
     /// Time that readers have to see a tombstone, in milliseconds (`delete.retention.ms`).
     pub delete_retention_ms: i64,
 }
@@ -73,7 +73,7 @@ impl Policy {
 
     /// True if it is worth compacting a log of `size_bytes` with the keys in `newest`, which came
     /// from `noted_bytes` of batches. The remaining new records may not be compacted yet.
-    pub fn is_worth(self, newest: &Newest, noted_bytes: u64, size_bytes: u64) -> bool {
+    pub fn is_worth(self, newest: &OffsetMap, noted_bytes: u64, size_bytes: u64) -> bool {
         newest.is_full || self.is_enough(noted_bytes, size_bytes)
     }
 
@@ -84,7 +84,7 @@ impl Policy {
 
 /// The part of a log that may be compacted, at one point in time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Settled {
+pub struct CleanableRange {
     /// The log start.
     pub log_start: Offset,
     /// Everything below this offset is committed and on this broker's stable storage.
@@ -96,7 +96,7 @@ pub struct Settled {
     pub cuts: u64,
 }
 
-impl Settled {
+impl CleanableRange {
     /// True if a batch that was in the log at `before` is still there.
     pub fn still_has(&self, before: &Self, batch: &BatchInfo) -> bool {
         self.cuts == before.cuts && !self.has_trimmed(before, batch)
@@ -116,12 +116,12 @@ impl Settled {
 /// The result of the compaction passes so far on one log. It is not persisted, so each log is
 /// scanned once after a restart.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct Cleaned {
+pub struct CleanerState {
     /// The log start at the last pass.
     log_start: Offset,
     until: Offset,
     /// Statistics of the compacted log below `until`.
-    left: Left,
+    left: RetainedStats,
     cuts: u64,
     /// True if the last pass ran out of room for keys.
     is_cut_short: bool,
@@ -135,7 +135,7 @@ pub struct Cleaned {
 
 /// Statistics of the data that remains after a pass.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub struct Left {
+pub struct RetainedStats {
     /// Total size in bytes.
     pub size_bytes: u64,
     /// Approximate size of the tombstones, in bytes.
@@ -146,7 +146,7 @@ pub struct Left {
     pub unread_bytes: u64,
 }
 
-impl Left {
+impl RetainedStats {
     /// Adds the statistics of the following batches.
     pub fn add(&mut self, next: &Self) {
         self.size_bytes += next.size_bytes;
@@ -156,7 +156,7 @@ impl Left {
     }
 
     /// Counts a kept record whose size is about `bytes`.
-    pub fn note(&mut self, newest: &Newest, record: Record, bytes: usize) {
+    pub fn note(&mut self, newest: &OffsetMap, record: Record, bytes: usize) {
         if record.is_deletion && record.key.is_some() && !newest.is_last(record) {
             self.deletions_bytes += bytes as u64;
             self.deletions_end = self.deletions_end.max(record.offset.next());
@@ -164,15 +164,20 @@ impl Left {
     }
 }
 
-impl Cleaned {
+impl CleanerState {
     /// Returns the policy that applies now. The dirty ratio drops to 0 if records have been
     /// uncompacted for too long, or if the last pass ran out of room for keys. Call this on every
     /// check, before [`CleanerState::is_due`].
-    pub fn asked(&mut self, policy: Policy, settled: &Settled, now_ms: Option<i64>) -> Policy {
+    pub fn effective_policy(
+        &mut self,
+        policy: Policy,
+        cleanable: &CleanableRange,
+        now_ms: Option<i64>,
+    ) -> Policy {
         // Use only 90% of max.compaction.lag.ms. Otherwise passes would run back to back when the
         // minimum lag equals the maximum.
-        let most_ms = policy.most_lag_ms.unwrap_or(i64::MAX) / 10 * 9;
-        self.young_since_ms = now_ms.map(|now_ms| now_ms.saturating_sub(policy.lag_ms.min(most_ms)));
+        let max_ms = policy.max_lag_ms.unwrap_or(i64::MAX) / 10 * 9;
+        self.young_since_ms = now_ms.map(|now_ms| now_ms.saturating_sub(policy.lag_ms.min(max_ms)));
         let at_once = Policy {
             dirty_ratio: 0.0,
             ..policy
@@ -180,13 +185,13 @@ impl Cleaned {
         if self.is_cut_short {
             return at_once;
         }
-        if settled.until <= self.from(settled) {
+        if cleanable.until <= self.from(cleanable) {
             self.new_since_ms = None;
         } else if let Some(now_ms) = now_ms {
             let since_ms = self.new_since_ms.map_or(now_ms, |since_ms| since_ms.min(now_ms));
             self.new_since_ms = Some(since_ms);
-            let is_late = |most_ms: i64| since_ms.saturating_add(most_ms) <= now_ms;
-            if policy.most_lag_ms.is_some_and(is_late) {
+            let is_late = |max_ms: i64| since_ms.saturating_add(max_ms) <= now_ms;
+            if policy.max_lag_ms.is_some_and(is_late) {
                 return at_once;
             }
         }
@@ -194,34 +199,34 @@ impl Cleaned {
     }
 
     /// True if enough of a log of `size_bytes` is uncompacted or consists of removable tombstones.
-    pub fn is_due(&self, size_bytes: u64, settled: &Settled, policy: Policy) -> bool {
-        let is_any_settled = settled.until > self.from(settled);
+    pub fn is_due(&self, size_bytes: u64, cleanable: &CleanableRange, policy: Policy) -> bool {
+        let is_any_settled = cleanable.until > self.from(cleanable);
         let new_bytes = if is_any_settled {
             // The compacted size is only an estimate, and at least one byte is known to be new.
             size_bytes
-                .saturating_sub(self.left_bytes(settled))
+                .saturating_sub(self.left_bytes(cleanable))
                 .max(1)
                 .min(size_bytes)
         } else {
             0
         };
-        policy.is_enough(new_bytes + self.outdated_bytes(settled), size_bytes)
+        policy.is_enough(new_bytes + self.outdated_bytes(cleanable), size_bytes)
     }
 
     /// Estimates how many bytes from the last pass are still in the log, given that retention
     /// removes the oldest part.
-    fn left_bytes(&self, settled: &Settled) -> u64 {
-        if self.cuts != settled.cuts {
+    fn left_bytes(&self, cleanable: &CleanableRange) -> u64 {
+        if self.cuts != cleanable.cuts {
             return 0;
         }
         let all = self.until.distance_from(self.log_start);
-        let rest = self.until.distance_from(settled.log_start.max(self.log_start));
+        let rest = self.until.distance_from(cleanable.log_start.max(self.log_start));
         (self.left.size_bytes as f64 * rest as f64 / all.max(1) as f64) as u64
     }
 
     /// Returns the size of the tombstones in the compacted range that may now be removed, in bytes.
-    pub fn outdated_bytes(&self, settled: &Settled) -> u64 {
-        if self.left.deletions_end <= settled.delete_horizon {
+    pub fn outdated_bytes(&self, cleanable: &CleanableRange) -> u64 {
+        if self.left.deletions_end <= cleanable.delete_horizon {
             self.left.deletions_bytes
         } else {
             0
@@ -231,8 +236,8 @@ impl Cleaned {
     /// Returns the offset below which the log has held no superseded record for
     /// `delete.retention.ms`. Call this periodically: a compacted range ages from the first call
     /// that sees it.
-    pub fn clean_end(&mut self, settled: &Settled, now_ms: i64, policy: Policy) -> Offset {
-        if self.cuts != settled.cuts || self.left.unread_bytes > 0 {
+    pub fn clean_end(&mut self, cleanable: &CleanableRange, now_ms: i64, policy: Policy) -> Offset {
+        if self.cuts != cleanable.cuts || self.left.unread_bytes > 0 {
             self.since.clear();
             return Offset::ZERO;
         }
@@ -253,34 +258,34 @@ impl Cleaned {
     }
 
     /// Returns the offset at which the next pass starts collecting keys.
-    pub fn from(&self, settled: &Settled) -> Offset {
-        if self.cuts == settled.cuts {
-            self.until.max(settled.log_start)
+    pub fn from(&self, cleanable: &CleanableRange) -> Offset {
+        if self.cuts == cleanable.cuts {
+            self.until.max(cleanable.log_start)
         } else {
-            settled.log_start
+            cleanable.log_start
         }
     }
 
     /// Records a finished pass. The log is compacted up to [`OffsetMap::until`], and the result is
     /// on stable storage.
-    pub fn done(&mut self, settled: &Settled, newest: &Newest, left: Left) {
-        if self.cuts != settled.cuts {
+    pub fn done(&mut self, cleanable: &CleanableRange, newest: &OffsetMap, left: RetainedStats) {
+        if self.cuts != cleanable.cuts {
             self.since.clear();
         }
-        self.log_start = settled.log_start;
+        self.log_start = cleanable.log_start;
         self.until = newest.until;
-        self.new_since_ms = self.young_since_ms.filter(|_| newest.until < settled.until);
+        self.new_since_ms = self.young_since_ms.filter(|_| newest.until < cleanable.until);
         self.left = left;
-        self.cuts = settled.cuts;
+        self.cuts = cleanable.cuts;
         self.is_cut_short = newest.is_full;
     }
 }
 
 /// Maps each key to the offset of its newest record, for the records that a pass has read so far.
 #[derive(Debug)]
-pub struct Newest {
+pub struct OffsetMap {
     offsets: HashMap<KeyHash, Offset>,
-    most_keys: usize,
+    max_keys: usize,
     from: Offset,
     until: Offset,
     log_end: Offset,
@@ -297,17 +302,17 @@ pub struct Record {
     pub is_deletion: bool,
 }
 
-impl Newest {
+impl OffsetMap {
     /// Creates an empty map for the given range, with room for `max_keys` (at least 1). Records
     /// below `from` are skipped.
-    pub fn new(settled: &Settled, from: Offset, most_keys: usize) -> Self {
+    pub fn new(cleanable: &CleanableRange, from: Offset, max_keys: usize) -> Self {
         Self {
             offsets: HashMap::new(),
-            most_keys,
-            delete_horizon: settled.delete_horizon,
+            max_keys,
+            delete_horizon: cleanable.delete_horizon,
             from,
             until: from,
-            log_end: settled.until,
+            log_end: cleanable.until,
             is_full: false,
         }
     }
@@ -323,7 +328,7 @@ impl Newest {
             return true;
         }
         if let Some(key) = key {
-            if self.offsets.len() >= self.most_keys && !self.offsets.contains_key(&key) {
+            if self.offsets.len() >= self.max_keys && !self.offsets.contains_key(&key) {
                 self.is_full = true;
                 return false;
             }
@@ -361,8 +366,9 @@ impl Newest {
     }
 
     fn is_outdated(&self, record: Record) -> bool {
-        let is_told_to_all = record.offset < self.delete_horizon || mutant::is_on(Mutant::DropDeletionsEarly);
-        record.is_deletion && record.key.is_some() && is_told_to_all && !self.is_last(record)
+        let is_below_horizon =
+            record.offset < self.delete_horizon || mutant::is_on(Mutant::DropDeletionsEarly);
+        record.is_deletion && record.key.is_some() && is_below_horizon && !self.is_last(record)
     }
 
     /// True if this was the last committed record when the pass began.
@@ -383,13 +389,13 @@ mod tests {
         Policy {
             dirty_ratio,
             lag_ms: 0,
-            most_lag_ms: None,
+            max_lag_ms: None,
             delete_retention_ms: 1_600,
         }
     }
 
-    fn settled(log_start: u64, until: u64, cuts: u64) -> Settled {
-        Settled {
+    fn cleanable(log_start: u64, until: u64, cuts: u64) -> CleanableRange {
+        CleanableRange {
             log_start: Offset(log_start),
             until: Offset(until),
             delete_horizon: Offset::ZERO,
@@ -397,8 +403,8 @@ mod tests {
         }
     }
 
-    fn anew(most_keys: usize) -> Newest {
-        Newest::new(&settled(0, 0, 0), Offset::ZERO, most_keys)
+    fn empty_map(max_keys: usize) -> OffsetMap {
+        OffsetMap::new(&cleanable(0, 0, 0), Offset::ZERO, max_keys)
     }
 
     fn with_value(key: Option<KeyHash>, offset: Offset) -> Record {
@@ -410,19 +416,19 @@ mod tests {
     }
 
     /// Returns the cleaner state after a first pass over the given range.
-    fn cleaned(settled: &Settled, newest: &Newest, size_bytes: u64) -> Cleaned {
-        let left = Left {
+    fn cleaned(cleanable: &CleanableRange, newest: &OffsetMap, size_bytes: u64) -> CleanerState {
+        let left = RetainedStats {
             size_bytes,
-            ..Left::default()
+            ..RetainedStats::default()
         };
-        let mut cleaned = Cleaned::default();
-        cleaned.done(settled, newest, left);
+        let mut cleaned = CleanerState::default();
+        cleaned.done(cleanable, newest, left);
         cleaned
     }
 
     /// Adds records with these keys at consecutive offsets from 0, and returns the offsets that are
     /// kept.
-    fn kept(newest: &mut Newest, keys: &[Option<KeyHash>]) -> Vec<u64> {
+    fn kept(newest: &mut OffsetMap, keys: &[Option<KeyHash>]) -> Vec<u64> {
         let records = || keys.iter().zip((0..).map(Offset));
         let _ = records().all(|(key, offset)| newest.note(*key, offset));
         records()
@@ -432,9 +438,9 @@ mod tests {
     }
 
     #[test]
-    fn the_newest_record_of_each_key_stays_and_every_one_without_a_key() {
+    fn keeps_newest_per_key_and_keyless_records() {
         let [a, b, c] = KEYS;
-        let mut newest = anew(10);
+        let mut newest = empty_map(10);
         assert_eq!(
             kept(&mut newest, &[a, b, a, None, c, b, None, a]),
             [3, 4, 5, 6, 7]
@@ -445,23 +451,23 @@ mod tests {
     }
 
     #[test]
-    fn with_too_little_room_a_pass_ends_early_and_still_gets_on() {
+    fn full_map_ends_pass_early_with_progress() {
         let [a, b, c] = KEYS;
         let log = [a, b, a, b, c, a];
-        let mut newest = anew(2);
+        let mut newest = empty_map(2);
         assert_eq!(kept(&mut newest, &log), [2, 3, 4, 5], "what is not noted stays");
         newest.passed(Offset(6));
         assert_eq!(newest.until(), Offset(4));
 
-        let now = settled(0, 6, 0);
+        let now = cleanable(0, 6, 0);
         let mut cleaned = cleaned(&now, &newest, 50);
-        let asked = cleaned.asked(share(1.0), &now, None);
-        let is_worth = asked.is_worth(&anew(2), 1, 100);
+        let effective_policy = cleaned.effective_policy(share(1.0), &now, None);
+        let is_worth = effective_policy.is_worth(&empty_map(2), 1, 100);
         assert!(
-            cleaned.is_due(100, &now, asked) && is_worth,
+            cleaned.is_due(100, &now, effective_policy) && is_worth,
             "there is more, however little it is"
         );
-        let mut newest = Newest::new(&now, cleaned.from(&now), 2);
+        let mut newest = OffsetMap::new(&now, cleaned.from(&now), 2);
         assert_eq!(
             kept(&mut newest, &log),
             [1, 3, 4, 5],
@@ -471,43 +477,43 @@ mod tests {
     }
 
     #[test]
-    fn a_log_is_due_when_enough_of_it_is_new() {
-        let mut newest = anew(10);
+    fn log_is_due_at_dirty_ratio() {
+        let mut newest = empty_map(10);
         newest.passed(Offset(100));
-        let now = settled(0, 100, 0);
-        let mut log = Cleaned::default();
-        let is_due = |log: &Cleaned, size_bytes, ratio| log.is_due(size_bytes, &now, share(ratio));
+        let now = cleanable(0, 100, 0);
+        let mut log = CleanerState::default();
+        let is_due = |log: &CleanerState, size_bytes, ratio| log.is_due(size_bytes, &now, share(ratio));
         assert!(!is_due(&log, 0, 0.0), "there is nothing");
         assert!(is_due(&log, 10, 1.0), "all of it is new");
         log = cleaned(&now, &newest, 1000);
         assert!(!is_due(&log, 2000, 0.0), "what is new is not committed");
-        let now = settled(0, 200, 0);
-        let is_due = |log: &Cleaned, size_bytes, ratio| log.is_due(size_bytes, &now, share(ratio));
+        let now = cleanable(0, 200, 0);
+        let is_due = |log: &CleanerState, size_bytes, ratio| log.is_due(size_bytes, &now, share(ratio));
         assert!(!is_due(&log, 1000, 0.1), "hardly anything is new");
         assert!(!is_due(&log, 1999, 0.5));
         assert!(is_due(&log, 2000, 0.5));
-        let now = settled(60, 200, 0);
+        let now = cleanable(60, 200, 0);
         let is_due = |size_bytes| log.is_due(size_bytes, &now, share(0.5));
         assert!(!is_due(400), "retention took the rest");
         assert!(is_due(800), "and as much came again");
-        let anew = settled(60, 200, 1);
-        assert!(log.is_due(400, &anew, share(1.0)), "the log is another one");
+        let empty_map = cleanable(60, 200, 1);
+        assert!(log.is_due(400, &empty_map, share(1.0)), "the log is another one");
     }
 
     #[test]
-    fn a_log_is_due_however_little_is_new_once_it_has_been_for_too_long() {
-        let mut newest = anew(10);
+    fn log_is_due_after_max_lag() {
+        let mut newest = empty_map(10);
         newest.passed(Offset(100));
-        let now = settled(0, 100, 0);
+        let now = cleanable(0, 100, 0);
         let mut log = cleaned(&now, &newest, 1000);
         let policy = Policy {
-            most_lag_ms: Some(60),
+            max_lag_ms: Some(60),
             ..share(0.5)
         };
-        let is_due = |log: &mut Cleaned, until, now_ms| {
-            let now = settled(0, until, 0);
-            let asked = log.asked(policy, &now, now_ms);
-            log.is_due(1001, &now, asked)
+        let is_due = |log: &mut CleanerState, until, now_ms| {
+            let now = cleanable(0, until, 0);
+            let effective_policy = log.effective_policy(policy, &now, now_ms);
+            log.is_due(1001, &now, effective_policy)
         };
         assert!(!is_due(&mut log, 100, Some(0)), "nothing is committed");
         assert!(!is_due(&mut log, 101, Some(50)) && !is_due(&mut log, 101, Some(109)));
@@ -517,43 +523,45 @@ mod tests {
         log.done(
             &now,
             &newest,
-            Left {
+            RetainedStats {
                 size_bytes: 1000,
-                ..Left::default()
+                ..RetainedStats::default()
             },
         );
         assert!(!is_due(&mut log, 102, Some(111)), "that is new since now");
 
         // The minimum lag equals the maximum, so records must be compacted as soon as they may be.
         let policy = Policy { lag_ms: 60, ..policy };
-        let now = settled(0, 200, 0);
-        log.asked(policy, &now, Some(1_000));
-        log.done(&now, &newest, Left::default());
-        let is_late = |log: &mut Cleaned, now_ms| log.asked(policy, &now, Some(now_ms)).dirty_ratio <= 0.0;
+        let now = cleanable(0, 200, 0);
+        log.effective_policy(policy, &now, Some(1_000));
+        log.done(&now, &newest, RetainedStats::default());
+        let is_late = |log: &mut CleanerState, now_ms| {
+            log.effective_policy(policy, &now, Some(now_ms)).dirty_ratio <= 0.0
+        };
         assert!(!is_late(&mut log, 1_005), "one pass does not follow the other");
         assert!(is_late(&mut log, 1_006));
     }
 
     #[test]
-    fn a_deletion_goes_when_no_replica_needs_it_and_a_log_of_them_is_due_for_that() {
+    fn removable_tombstones_are_dropped_and_trigger_pass() {
         let deletion = |offset| Record {
             is_deletion: true,
             ..with_value(KEYS[0], Offset(offset))
         };
-        let mut now = settled(0, 10, 0);
+        let mut now = cleanable(0, 10, 0);
         now.delete_horizon = Offset(5);
-        let mut newest = Newest::new(&now, Offset::ZERO, 10);
+        let mut newest = OffsetMap::new(&now, Offset::ZERO, 10);
         newest.passed(Offset(10));
         assert!(!newest.keeps(deletion(4)) && newest.keeps(deletion(5)));
         now.delete_horizon = Offset(10);
-        let last = Newest::new(&now, Offset::ZERO, 10);
+        let last = OffsetMap::new(&now, Offset::ZERO, 10);
         assert!(
             !last.keeps(deletion(8)) && last.keeps(deletion(9)),
             "the log's last stays"
         );
-        let mut left = Left::default();
+        let mut left = RetainedStats::default();
         left.note(&last, deletion(9), 10);
-        assert_eq!(left, Left::default(), "no pass is due for it");
+        assert_eq!(left, RetainedStats::default(), "no pass is due for it");
         left.note(&last, deletion(8), 10);
         assert_eq!((left.deletions_bytes, left.deletions_end), (10, Offset(9)));
         now.delete_horizon = Offset(5);
@@ -564,8 +572,8 @@ mod tests {
         };
         assert!(newest.keeps(keyless), "it deletes nothing");
 
-        let mut log = Cleaned::default();
-        let left = Left {
+        let mut log = CleanerState::default();
+        let left = RetainedStats {
             size_bytes: 100,
             deletions_bytes: 60,
             deletions_end: Offset(8),
@@ -578,15 +586,16 @@ mod tests {
     }
 
     #[test]
-    fn what_was_compacted_grows_old_in_steps_and_from_anew_after_a_loss() {
-        let mut now = settled(0, 100, 0);
-        let (mut newest, mut log) = (anew(10), Cleaned::default());
-        let clean_end = |log: &mut Cleaned, now: &Settled, at_ms| log.clean_end(now, at_ms, share(0.5)).0;
+    fn clean_end_ages_in_steps_and_resets_after_loss() {
+        let mut now = cleanable(0, 100, 0);
+        let (mut newest, mut log) = (empty_map(10), CleanerState::default());
+        let clean_end =
+            |log: &mut CleanerState, now: &CleanableRange, at_ms| log.clean_end(now, at_ms, share(0.5)).0;
         newest.passed(Offset(10));
-        log.done(&now, &newest, Left::default());
+        log.done(&now, &newest, RetainedStats::default());
         assert_eq!(clean_end(&mut log, &now, 1_000), 0);
         newest.passed(Offset(20));
-        log.done(&now, &newest, Left::default());
+        log.done(&now, &newest, RetainedStats::default());
         // The second pass is recorded only a full step after the first. A pass in between counts
         // towards the next step.
         assert_eq!(clean_end(&mut log, &now, 1_099), 0);
@@ -597,20 +606,20 @@ mod tests {
         assert!(log.since.len() <= STEPS as usize + 2, "{:?}", log.since);
         now.cuts += 1;
         assert_eq!(clean_end(&mut log, &now, 9_000), 0);
-        log.done(&now, &newest, Left::default());
+        log.done(&now, &newest, RetainedStats::default());
         assert_eq!(clean_end(&mut log, &now, 9_000), 0);
         assert_eq!(clean_end(&mut log, &now, 10_600), 20);
-        let unread = Left {
+        let unread = RetainedStats {
             unread_bytes: 1,
-            ..Left::default()
+            ..RetainedStats::default()
         };
         log.done(&now, &newest, unread);
         assert_eq!(clean_end(&mut log, &now, 99_000), 0, "an old record may be in it");
     }
 
     #[test]
-    fn a_log_is_not_read_for_what_may_not_be_compacted_yet() {
-        let newest = anew(1);
+    fn pass_is_skipped_if_records_are_too_young() {
+        let newest = empty_map(1);
         assert!(
             !share(0.0).is_worth(&newest, 0, 100),
             "all that is new is too young"
@@ -627,7 +636,7 @@ mod tests {
     }
 
     #[test]
-    fn records_stay_as_long_as_they_are_to_and_longer_if_nobody_knows_the_time() {
+    fn min_lag_holds_even_without_trusted_clock() {
         let policy = Policy {
             lag_ms: 1_000,
             ..share(0.5)
@@ -647,28 +656,31 @@ mod tests {
     }
 
     #[test]
-    fn what_was_cut_off_meanwhile_is_neither_clean_nor_replaced() {
-        let mut newest = anew(10);
+    fn truncated_range_is_neither_clean_nor_replaced() {
+        let mut newest = empty_map(10);
         newest.passed(Offset(100));
-        let before = settled(10, 100, 1);
+        let before = cleanable(10, 100, 1);
         let cleaned = cleaned(&before, &newest, 1000);
         assert_eq!(cleaned.from(&before), Offset(100));
-        assert_eq!(cleaned.from(&settled(10, 100, 2)), Offset(10));
-        assert_eq!(cleaned.from(&settled(200, 300, 1)), Offset(200));
+        assert_eq!(cleaned.from(&cleanable(10, 100, 2)), Offset(10));
+        assert_eq!(cleaned.from(&cleanable(200, 300, 1)), Offset(200));
 
         let batch = crate::log::tests::batch(50, 5, 1);
-        assert!(settled(50, 120, 1).still_has(&before, &batch));
-        assert!(!settled(51, 120, 1).still_has(&before, &batch), "it was trimmed");
+        assert!(cleanable(50, 120, 1).still_has(&before, &batch));
+        assert!(
+            !cleanable(51, 120, 1).still_has(&before, &batch),
+            "it was trimmed"
+        );
         assert!(
             [50, 55]
                 .iter()
-                .all(|start| !settled(*start, 120, 1).starts_within(&before, &batch))
+                .all(|start| !cleanable(*start, 120, 1).starts_within(&before, &batch))
         );
-        assert!(settled(51, 120, 1).starts_within(&before, &batch));
-        let inside = settled(52, 120, 1);
+        assert!(cleanable(51, 120, 1).starts_within(&before, &batch));
+        let inside = cleanable(52, 120, 1);
         assert!(inside.still_has(&inside, &batch) && !inside.starts_within(&inside, &batch));
         assert!(
-            !settled(10, 120, 2).still_has(&before, &batch),
+            !cleanable(10, 120, 2).still_has(&before, &batch),
             "it may be another one"
         );
     }

@@ -60,7 +60,7 @@ pub enum Effect {
     },
     /// Empty the log atomically and discard its leader epochs. It then starts and ends at `start`,
     /// even if that is below the old log start.
-    BeginAnew {
+    ResetLog {
         /// The new log start.
         start: Offset,
         /// The complete new producer state.

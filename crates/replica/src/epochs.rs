@@ -102,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn r5_an_epoch_ends_where_the_next_one_begins() {
+    fn r5_epoch_ends_where_next_begins() {
         let cache = cache(&[(1, 0), (3, 10), (7, 20)]);
         let end_of = |epoch| cache.end_of(LeaderEpoch(epoch), Offset(25));
         assert_eq!(end_of(1), (LeaderEpoch(1), Offset(10)));
@@ -111,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn r5_an_unknown_epoch_is_answered_by_the_one_before_it() {
+    fn r5_unknown_epoch_resolves_to_previous_one() {
         let cache = cache(&[(1, 0), (3, 10)]);
         assert_eq!(
             cache.end_of(LeaderEpoch(2), Offset(25)),
@@ -128,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn p21_only_a_new_epoch_makes_an_entry() {
+    fn p21_only_new_epoch_adds_entry() {
         let mut cache = cache(&[(1, 0)]);
         let mut batch = crate::log::tests::batch(5, 1, 1);
         assert_eq!(cache.replay(&batch), None);
@@ -142,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn truncation_and_trimming_keep_what_is_left() {
+    fn truncate_and_trim_keep_remaining_epochs() {
         let mut cache = cache(&[(1, 0), (3, 10), (7, 20)]);
         cache.truncate(Offset(20));
         assert_eq!(cache.latest(), Some(LeaderEpoch(3)));

@@ -22,7 +22,7 @@ use tidelog_types::limits::{MAX_GRPC_MESSAGE_BYTES, MAX_MAX_MESSAGE_BYTES};
 use tidelog_types::mutant::{self, Mutant};
 use tidelog_types::{ErrorCode, LeaderEpoch, TopicIdPartition};
 
-use crate::fetched::{Fetched, LogRange};
+use crate::fetch_result::{FetchResult, LogRange};
 use crate::messages::FollowerFetch;
 
 /// Size and delay limits for one follower's stream.
@@ -55,15 +55,15 @@ const _: () = assert!(
 
 /// The result of running a follower's fetch against a partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Found<B> {
+pub enum FetchAttempt<B> {
     /// A response that is ready to send, including its batches.
-    Answer(Fetched<B>),
+    PartitionResponse(FetchResult<B>),
     /// A response whose batches are no longer in memory and must be read from disk.
     OnDisk {
         /// The range to read.
         range: LogRange,
         /// The rest of the response.
-        answer: Fetched<LogRange>,
+        response: FetchResult<LogRange>,
     },
     /// No data yet. The partition signals when that changes.
     Nothing,
@@ -76,24 +76,24 @@ pub struct DiskRead {
     /// The range to read, up to [`Limits::partition_bytes`].
     pub range: LogRange,
     leader_epoch: LeaderEpoch,
-    answer: Fetched<LogRange>,
+    response: FetchResult<LogRange>,
 }
 
 /// The response to one partition's fetch.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Answer<B> {
+pub struct PartitionResponse<B> {
     pub partition: TopicIdPartition,
     /// The leader epoch of the fetch.
     pub leader_epoch: LeaderEpoch,
     /// The fetch result, or the error code if the fetch is refused.
-    pub result: Result<Fetched<B>, ErrorCode>,
+    pub result: Result<FetchResult<B>, ErrorCode>,
 }
 
 /// One message to the follower.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Message<B> {
     /// Responses to fetches.
-    pub answers: Vec<Answer<B>>,
+    pub responses: Vec<PartitionResponse<B>>,
     /// Partitions whose current high watermark the follower does not know. The driver looks up each
     /// one's progress, and skips the message if it has neither responses nor progress.
     pub progressed: Vec<TopicIdPartition>,
@@ -112,12 +112,12 @@ pub struct Feed<B> {
     /// Partitions whose fetch needs the disk, deferred while the read budget is used up.
     deferred: Queue,
     /// Responses whose disk read has finished.
-    finished: VecDeque<Answer<B>>,
+    finished: VecDeque<PartitionResponse<B>>,
     /// Size of `finished`, plus the maximum size of the reads in progress.
     reading_bytes: usize,
     /// Responses for the next message.
-    answers: Vec<Answer<B>>,
-    answer_bytes: usize,
+    responses: Vec<PartitionResponse<B>>,
+    response_bytes: usize,
     /// Partitions whose current high watermark the follower does not know.
     progressed: BTreeSet<TopicIdPartition>,
     /// Time at which `progressed` is sent even without a response to piggyback on.
@@ -147,8 +147,8 @@ impl<B> Feed<B> {
             deferred: Queue::default(),
             finished: VecDeque::new(),
             reading_bytes: 0,
-            answers: Vec::new(),
-            answer_bytes: 0,
+            responses: Vec::new(),
+            response_bytes: 0,
             progressed: BTreeSet::new(),
             flush_at: None,
             was_progressed: false,
@@ -180,10 +180,10 @@ impl<B> Feed<B> {
     /// [`Self::tried`]. Once this returns `None`, the driver takes the message.
     pub fn next_fetch(&mut self) -> Option<(TopicIdPartition, FollowerFetch)> {
         while self.has_room()
-            && let Some(answer) = self.finished.pop_front()
+            && let Some(response) = self.finished.pop_front()
         {
-            self.reading_bytes -= self.size(&answer);
-            self.add(answer);
+            self.reading_bytes -= self.size(&response);
+            self.add(response);
         }
         if !self.has_room() {
             return None;
@@ -203,38 +203,39 @@ impl<B> Feed<B> {
         &mut self,
         partition: TopicIdPartition,
         fetch: FollowerFetch,
-        found: Result<Found<B>, ErrorCode>,
+        attempt: Result<FetchAttempt<B>, ErrorCode>,
     ) -> Option<DiskRead> {
         let leader_epoch = fetch.leader_epoch;
-        let tells_progress = matches!(&found, Ok(Found::Answer(answer)) if answer.batches().is_some());
-        if std::mem::take(&mut self.was_progressed) && !tells_progress {
+        let carries_progress =
+            matches!(&attempt, Ok(FetchAttempt::PartitionResponse(response)) if response.batches().is_some());
+        if std::mem::take(&mut self.was_progressed) && !carries_progress {
             self.progressed.insert(partition);
         }
-        let result = match found {
-            Ok(Found::Nothing) => {
+        let result = match attempt {
+            Ok(FetchAttempt::Nothing) => {
                 self.keep(partition, fetch);
                 return None;
             }
-            Ok(Found::OnDisk { range, answer }) if self.may_read() => {
+            Ok(FetchAttempt::OnDisk { range, response }) if self.may_read() => {
                 self.reading_bytes += self.limits.partition_bytes;
                 return Some(DiskRead {
                     partition,
                     range,
                     leader_epoch,
-                    answer,
+                    response,
                 });
             }
-            Ok(Found::OnDisk { .. }) => {
+            Ok(FetchAttempt::OnDisk { .. }) => {
                 if !mutant::is_on(Mutant::DropDeferredFetch) {
                     self.keep(partition, fetch);
                     self.deferred.push(partition);
                 }
                 return None;
             }
-            Ok(Found::Answer(answer)) => Ok(answer),
+            Ok(FetchAttempt::PartitionResponse(response)) => Ok(response),
             Err(code) => Err(code),
         };
-        self.add(Answer {
+        self.add(PartitionResponse {
             partition,
             leader_epoch,
             result,
@@ -244,33 +245,33 @@ impl<B> Feed<B> {
 
     /// Reports the result of a disk read.
     pub fn read(&mut self, read: DiskRead, batches: Result<B, ErrorCode>) {
-        let answer = Answer {
+        let response = PartitionResponse {
             partition: read.partition,
             leader_epoch: read.leader_epoch,
-            result: batches.map(|batches| read.answer.map(|_| batches)),
+            result: batches.map(|batches| read.response.map(|_| batches)),
         };
-        self.reading_bytes = self.reading_bytes - self.limits.partition_bytes + self.size(&answer);
-        self.finished.push_back(answer);
+        self.reading_bytes = self.reading_bytes - self.limits.partition_bytes + self.size(&response);
+        self.finished.push_back(response);
     }
 
     /// Returns the next message, if there are responses or if high watermark updates have waited
     /// long enough.
     pub fn message(&mut self, now: Duration) -> Option<Message<B>> {
         let is_due = self.flush_at.take_if(|at| *at <= now).is_some();
-        if self.answers.is_empty() && (self.progressed.is_empty() || !is_due) {
+        if self.responses.is_empty() && (self.progressed.is_empty() || !is_due) {
             return None;
         }
         self.flush_at = None;
-        self.answer_bytes = 0;
+        self.response_bytes = 0;
         Some(Message {
-            answers: std::mem::take(&mut self.answers),
+            responses: std::mem::take(&mut self.responses),
             progressed: std::mem::take(&mut self.progressed).into_iter().collect(),
         })
     }
 
     /// Returns the time of the next work, or zero if there is work now.
     pub fn next_wake(&self) -> Option<Duration> {
-        let has_work = !self.answers.is_empty()
+        let has_work = !self.responses.is_empty()
             || !self.finished.is_empty()
             || !self.ready.is_empty()
             || (!self.deferred.is_empty() && self.may_read());
@@ -298,17 +299,17 @@ impl<B> Feed<B> {
     }
 
     fn has_room(&self) -> bool {
-        self.answer_bytes < self.limits.message_bytes
+        self.response_bytes < self.limits.message_bytes
     }
 
-    fn add(&mut self, answer: Answer<B>) {
-        self.answer_bytes += self.size(&answer);
-        self.answers.push(answer);
+    fn add(&mut self, response: PartitionResponse<B>) {
+        self.response_bytes += self.size(&response);
+        self.responses.push(response);
     }
 
-    fn size(&self, answer: &Answer<B>) -> usize {
-        let fetched = answer.result.as_ref().ok();
-        fetched.and_then(Fetched::batches).map_or(0, self.size_of)
+    fn size(&self, response: &PartitionResponse<B>) -> usize {
+        let fetched = response.result.as_ref().ok();
+        fetched.and_then(FetchResult::batches).map_or(0, self.size_of)
     }
 }
 

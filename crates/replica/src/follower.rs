@@ -6,9 +6,9 @@ use tidelog_types::mutant::{self, Mutant};
 use tidelog_types::{BatchInfo, BrokerId, LeaderEpoch, Offset, PartitionEpoch, ProducerId, ProducerState};
 
 use crate::effect::Effect;
-use crate::fetched::{DivergingEpoch, Fetched, Told};
+use crate::fetch_result::{DivergingEpoch, FetchResult, LeaderProgress};
 use crate::log::ReplicaLog;
-use crate::messages::{FetchPosition, FetchedFromLeader, InvalidFetch, TakenFromLeader};
+use crate::messages::{AcceptedFetch, FetchPosition, FetchedFromLeader, InvalidFetch};
 
 /// The state of a follower replica.
 #[derive(Debug, Clone)]
@@ -16,7 +16,7 @@ pub struct Follower {
     pub(crate) leader: BrokerId,
     pub(crate) epoch: LeaderEpoch,
     pub(crate) partition_epoch: PartitionEpoch,
-    pending: Option<Cut>,
+    pending: Option<PendingCut>,
     /// True once the leader has responded to a fetch with batches. This log is then a prefix of the
     /// leader's, and stays one for the rest of the epoch.
     is_prefix: bool,
@@ -24,9 +24,9 @@ pub struct Follower {
 
 /// A truncation or reset that waits until no write is in progress. Fetching is paused until then.
 #[derive(Debug, Clone, PartialEq, Eq)]
-enum Cut {
+enum PendingCut {
     /// Remove everything from `to` on.
-    Truncate { to: Offset, producers: Producers },
+    Truncate { to: Offset, producers: ProducerScan },
     /// Empty the log and restart it at `start`.
     Reset { start: Offset },
 }
@@ -34,9 +34,9 @@ enum Cut {
 /// Progress of the log scan that rebuilds producer state, for a truncation that cannot be undone
 /// from memory.
 #[derive(Debug, Clone, PartialEq, Eq)]
-enum Producers {
-    NotAsked,
-    Asked,
+enum ProducerScan {
+    NotRequested,
+    Requested,
     Scanned(Vec<ProducerState>),
 }
 
@@ -79,49 +79,49 @@ impl Follower {
         &mut self,
         log: &mut ReplicaLog,
         fetched: FetchedFromLeader<'_>,
-    ) -> Result<TakenFromLeader, InvalidFetch> {
+    ) -> Result<AcceptedFetch, InvalidFetch> {
         if fetched.leader_epoch != self.epoch || self.pending.is_some() {
             return Err(InvalidFetch::Stale {
                 answered: fetched.leader_epoch,
             });
         }
-        match fetched.answer {
-            Fetched::Batches { batches, told } => {
+        match fetched.response {
+            FetchResult::Batches { batches, progress } => {
                 self.validate(log, batches)?;
                 self.is_prefix = true;
-                let mut taken = append(log, batches, fetched.now);
-                follow_up(log, told, &mut taken.effects);
-                Ok(taken)
+                let mut accepted = append(log, batches, fetched.now);
+                follow_up(log, progress, &mut accepted.effects);
+                Ok(accepted)
             }
-            Fetched::Progress(told) => {
-                let mut taken = TakenFromLeader::default();
+            FetchResult::Progress(progress) => {
+                let mut accepted = AcceptedFetch::default();
                 if self.is_prefix {
-                    follow_up(log, told, &mut taken.effects);
+                    follow_up(log, progress, &mut accepted.effects);
                 }
-                Ok(taken)
+                Ok(accepted)
             }
             // This responds to an earlier fetch. The log has been truncated since.
-            Fetched::Diverging(_) if self.is_prefix => Err(InvalidFetch::Stale {
+            FetchResult::Diverging(_) if self.is_prefix => Err(InvalidFetch::Stale {
                 answered: fetched.leader_epoch,
             }),
-            Fetched::Diverging(diverging) => {
+            FetchResult::Diverging(diverging) => {
                 self.pending = Some(cut(log, diverging));
                 Ok(self.settled(log, fetched.now))
             }
             // This responds to an earlier fetch. The log has since been confirmed as a prefix of
             // the leader's.
-            Fetched::BeforeLogStart { log_start } if self.is_prefix && log_start <= log.log_end => {
+            FetchResult::BeforeLogStart { log_start } if self.is_prefix && log_start <= log.log_end => {
                 Err(InvalidFetch::Stale {
                     answered: fetched.leader_epoch,
                 })
             }
-            Fetched::BeforeLogStart { log_start } => {
+            FetchResult::BeforeLogStart { log_start } => {
                 // A log that still has a cached epoch must be reset, because the leader does not
                 // know that epoch.
-                let is_anew = log.epochs.latest().is_none();
-                let is_there = is_anew && log.log_start == log_start && log.log_end == log_start;
+                let has_no_epoch = log.epochs.latest().is_none();
+                let is_there = has_no_epoch && log.log_start == log_start && log.log_end == log_start;
                 if !is_there {
-                    self.pending = Some(Cut::Reset { start: log_start });
+                    self.pending = Some(PendingCut::Reset { start: log_start });
                 }
                 Ok(self.settled(log, fetched.now))
             }
@@ -131,11 +131,11 @@ impl Follower {
     /// Stores the producer states from a scan of the log up to `until`, if a truncation to that
     /// offset is still waiting for them.
     pub(crate) fn producers_rebuilt(&mut self, until: Offset, states: Vec<ProducerState>) {
-        if let Some(Cut::Truncate { to, producers }) = &mut self.pending
+        if let Some(PendingCut::Truncate { to, producers }) = &mut self.pending
             && *to == until
-            && *producers == Producers::Asked
+            && *producers == ProducerScan::Requested
         {
-            *producers = Producers::Scanned(states);
+            *producers = ProducerScan::Scanned(states);
         }
     }
 
@@ -146,18 +146,18 @@ impl Follower {
         }
         match &mut self.pending {
             None => return,
-            Some(Cut::Reset { start }) => log.reset(*start, effects),
-            Some(Cut::Truncate { to, producers }) => {
+            Some(PendingCut::Reset { start }) => log.reset(*start, effects),
+            Some(PendingCut::Truncate { to, producers }) => {
                 let to = *to;
                 let changes = if log.producers.can_truncate(to) {
                     log.producers.truncate(to, now)
                 } else if mutant::is_on(Mutant::SkipProducerRebuild) {
                     log.producers.rebuilt(log.producers.states(), to, now)
                 } else {
-                    match std::mem::replace(producers, Producers::Asked) {
-                        Producers::Scanned(states) => log.producers.rebuilt(states, to, now),
-                        Producers::Asked => return,
-                        Producers::NotAsked => {
+                    match std::mem::replace(producers, ProducerScan::Requested) {
+                        ProducerScan::Scanned(states) => log.producers.rebuilt(states, to, now),
+                        ProducerScan::Requested => return,
+                        ProducerScan::NotRequested => {
                             effects.push(Effect::RebuildProducers {
                                 from: log.log_start,
                                 until: to,
@@ -177,7 +177,7 @@ impl Follower {
     /// a prefix, only a fetch can report the durable end. The leader may never send batches on its
     /// own: with too few in-sync replicas it appends nothing, and waits for exactly this report
     /// (R7).
-    pub(crate) fn tell_again(&self, log: &ReplicaLog, effects: &mut Vec<Effect>) {
+    pub(crate) fn refetch_to_report(&self, log: &ReplicaLog, effects: &mut Vec<Effect>) {
         if !self.is_prefix
             && self.pending.is_none()
             && log.is_quiet()
@@ -187,10 +187,10 @@ impl Follower {
         }
     }
 
-    fn settled(&mut self, log: &mut ReplicaLog, now: Duration) -> TakenFromLeader {
-        let mut taken = TakenFromLeader::default();
-        self.settle(log, now, &mut taken.effects);
-        taken
+    fn settled(&mut self, log: &mut ReplicaLog, now: Duration) -> AcceptedFetch {
+        let mut accepted = AcceptedFetch::default();
+        self.settle(log, now, &mut accepted.effects);
+        accepted
     }
 
     fn validate(&self, log: &ReplicaLog, batches: &[BatchInfo]) -> Result<(), InvalidFetch> {
@@ -219,16 +219,16 @@ impl Follower {
 }
 
 /// Adopts the leader's high watermark, log start and delete horizon.
-fn follow_up(log: &mut ReplicaLog, told: Told, effects: &mut Vec<Effect>) {
-    log.advance_high_watermark(told.high_watermark.min(log.log_end), effects);
-    log.trim(told.log_start, effects);
-    log.raise_delete_horizon(told.delete_horizon);
+fn follow_up(log: &mut ReplicaLog, progress: LeaderProgress, effects: &mut Vec<Effect>) {
+    log.advance_high_watermark(progress.high_watermark.min(log.log_end), effects);
+    log.trim(progress.log_start, effects);
+    log.raise_delete_horizon(progress.delete_horizon);
 }
 
-fn append(log: &mut ReplicaLog, batches: &[BatchInfo], now: Duration) -> TakenFromLeader {
-    let mut taken = TakenFromLeader::default();
+fn append(log: &mut ReplicaLog, batches: &[BatchInfo], now: Duration) -> AcceptedFetch {
+    let mut accepted = AcceptedFetch::default();
     for batch in batches {
-        taken.epochs.extend(log.push(batch, now));
+        accepted.epochs.extend(log.push(batch, now));
     }
     let mut ids: Vec<ProducerId> = batches
         .iter()
@@ -237,11 +237,11 @@ fn append(log: &mut ReplicaLog, batches: &[BatchInfo], now: Duration) -> TakenFr
         .collect();
     ids.sort_unstable();
     ids.dedup();
-    taken.producers = ids
+    accepted.producers = ids
         .into_iter()
         .filter_map(|id| log.producers.get(id).cloned())
         .collect();
-    taken
+    accepted
 }
 
 /// Determines where to truncate a log that is not a prefix of its leader's. That is the end of the
@@ -250,9 +250,9 @@ fn append(log: &mut ReplicaLog, batches: &[BatchInfo], now: Duration) -> TakenFr
 /// A log without that epoch is truncated to the end of its own previous epoch, and then fetches
 /// again. The leader's end offset cannot be used in that case, because it may fall inside a batch
 /// of this log.
-fn cut(log: &ReplicaLog, diverging: DivergingEpoch) -> Cut {
+fn cut(log: &ReplicaLog, diverging: DivergingEpoch) -> PendingCut {
     if diverging.end_offset < log.log_start {
-        return Cut::Reset {
+        return PendingCut::Reset {
             start: diverging.end_offset,
         };
     }
@@ -265,8 +265,8 @@ fn cut(log: &ReplicaLog, diverging: DivergingEpoch) -> Cut {
         own_end
     };
     let to = target.min(own_end).min(log.log_end).max(log.log_start);
-    Cut::Truncate {
+    PendingCut::Truncate {
         to,
-        producers: Producers::NotAsked,
+        producers: ProducerScan::NotRequested,
     }
 }

@@ -7,10 +7,10 @@ use tidelog_types::mutant::{self, Mutant};
 use tidelog_types::{BatchInfo, BrokerEpoch, BrokerId, ErrorCode, LeaderEpoch, Offset, PartitionEpoch};
 
 use crate::effect::{Effect, LostProduces};
-use crate::fetched::{DivergingEpoch, Fetched, LogRange};
+use crate::fetch_result::{DivergingEpoch, FetchResult, LogRange};
 use crate::isr::{InFlight, IsrChangeOutcome, IsrProposal};
 use crate::log::ReplicaLog;
-use crate::messages::{AppendRequest, Appended, Assignment, FollowerDurable, FollowerFetch};
+use crate::messages::{AppendOutcome, AppendRequest, Assignment, FollowerDurable, FollowerFetch};
 use crate::producers::SequenceCheck;
 
 /// The state of a leader replica.
@@ -26,7 +26,7 @@ pub struct Leader {
     pub(crate) committed_start: Offset,
     /// The durable log start when this leadership began. No earlier committed deletion goes
     /// further. A replica must have deleted up to here to join the ISR.
-    began_from: Offset,
+    initial_durable_start: Offset,
     pub(crate) partition_epoch: PartitionEpoch,
     /// The committed ISR.
     pub(crate) isr: Vec<BrokerId>,
@@ -116,7 +116,7 @@ impl Leader {
             broker_epoch: assignment.broker_epoch,
             start_offset: log.log_end,
             committed_start: Offset::ZERO,
-            began_from: log.durable_start,
+            initial_durable_start: log.durable_start,
             partition_epoch: registration.partition_epoch,
             isr: registration.isr.clone(),
             joining: Vec::new(),
@@ -164,7 +164,7 @@ impl Leader {
         log: &mut ReplicaLog,
         request: &AppendRequest,
         now: Duration,
-    ) -> Result<Appended, ErrorCode> {
+    ) -> Result<AppendOutcome, ErrorCode> {
         let batch = &request.batch;
         let check = batch.producer.map(|stamp| {
             log.producers
@@ -178,7 +178,7 @@ impl Leader {
             if isr_too_small && log.high_watermark < end {
                 return Err(ErrorCode::NotEnoughReplicasAfterAppend);
             }
-            return Ok(Appended::Duplicate {
+            return Ok(AppendOutcome::Duplicate {
                 base_offset: original.base_offset,
                 end: if mutant::is_on(Mutant::AnswerDuplicateEarly) {
                     Offset::ZERO
@@ -217,7 +217,7 @@ impl Leader {
         let producer = batch
             .producer
             .and_then(|stamp| log.producers.get(stamp.id).cloned());
-        Ok(Appended::New {
+        Ok(AppendOutcome::New {
             info,
             epoch,
             producer,
@@ -231,16 +231,16 @@ impl Leader {
         fetch: &FollowerFetch,
         now: Duration,
         effects: &mut Vec<Effect>,
-    ) -> Result<Fetched<LogRange>, ErrorCode> {
+    ) -> Result<FetchResult<LogRange>, ErrorCode> {
         self.check_follower(fetch.broker, fetch.broker_epoch, log.log_end, now)?;
         let is_prefix = fetch.is_prefix || self.has_validated(fetch.broker);
         if fetch.fetch_offset < log.log_start || (!is_prefix && shares_nothing(log, fetch)) {
-            return Ok(Fetched::BeforeLogStart {
+            return Ok(FetchResult::BeforeLogStart {
                 log_start: log.log_start,
             });
         }
         if let Some(diverging) = diverging(log, fetch, self.epoch) {
-            return Ok(Fetched::Diverging(diverging));
+            return Ok(FetchResult::Diverging(diverging));
         }
         // Only at this point is the follower's durable data known to be part of this log.
         let durable = Durable {
@@ -251,12 +251,12 @@ impl Leader {
             clean_end: fetch.clean_end,
         };
         self.reached(log, fetch.broker, durable, now, effects);
-        Ok(Fetched::Batches {
+        Ok(FetchResult::Batches {
             batches: LogRange {
                 from: fetch.fetch_offset,
                 until: log.written_end,
             },
-            told: log.told(),
+            progress: log.leader_progress(),
         })
     }
 
@@ -272,12 +272,12 @@ impl Leader {
     ) -> Result<(), ErrorCode> {
         self.check_follower(durable.broker, durable.broker_epoch, log.log_end, now)?;
         if self.has_validated(durable.broker) {
-            let told = Durable {
+            let reported = Durable {
                 start: durable.durable_start,
                 end: durable.durable_end.min(log.log_end),
                 clean_end: durable.clean_end,
             };
-            self.reached(log, durable.broker, told, now, effects);
+            self.reached(log, durable.broker, reported, now, effects);
         }
         Ok(())
     }
@@ -341,7 +341,7 @@ impl Leader {
         log: &ReplicaLog,
         now: Duration,
         lag_time_max: Duration,
-        heard: &dyn Fn(BrokerId) -> Duration,
+        last_seen: &dyn Fn(BrokerId) -> Duration,
         effects: &mut Vec<Effect>,
     ) {
         if let Some(in_flight) = &mut self.in_flight {
@@ -359,7 +359,7 @@ impl Leader {
             // Compare with the written end, because followers cannot fetch what the leader has not
             // written yet.
             if progress.has(log.written_end) {
-                progress.caught_up_at = progress.caught_up_at.max(heard(*broker));
+                progress.caught_up_at = progress.caught_up_at.max(last_seen(*broker));
             }
             progress.is_stuck = now.saturating_sub(progress.caught_up_at) > lag_time_max;
             !progress.is_stuck
@@ -367,7 +367,7 @@ impl Leader {
         for (broker, progress) in &mut self.followers {
             // A follower is no longer stuck if it has nothing to fetch and its broker is responsive
             // again.
-            let is_back = || now.saturating_sub(heard(*broker)) <= lag_time_max;
+            let is_back = || now.saturating_sub(last_seen(*broker)) <= lag_time_max;
             progress.is_stuck &= !(progress.has(log.written_end) && is_back());
         }
         if staying.len() < self.isr.len() {
@@ -520,7 +520,7 @@ impl Leader {
                 && is_needed
                 && !progress.is_stuck
                 && progress.has(enough)
-                && progress.durable_start >= self.committed_start.max(self.began_from)
+                && progress.durable_start >= self.committed_start.max(self.initial_durable_start)
                 && self.is_registered_as(*broker, progress.broker_epoch)
             {
                 isr.push(*broker);

@@ -42,7 +42,7 @@ pub mod compaction;
 pub mod effect;
 pub mod epochs;
 pub mod feed;
-pub mod fetched;
+pub mod fetch_result;
 pub mod follower;
 pub mod isr;
 pub mod leader;
@@ -58,13 +58,13 @@ pub mod subscriptions;
 
 pub use effect::{Effect, LostProduces};
 pub use epochs::EpochCache;
-pub use fetched::{DivergingEpoch, Fetched, LogRange, Told};
+pub use fetch_result::{DivergingEpoch, FetchResult, LeaderProgress, LogRange};
 pub use isr::{IsrChangeOutcome, IsrProposal};
 pub use log::ReplicaLog;
 pub use messages::{
-    AppendRequest, Appended, Assignment, ConsumerRead, FetchPosition, FetchedFromLeader, FollowerDurable,
-    FollowerFetch, InvalidFetch, NewBatch, Progress,
+    AppendOutcome, AppendRequest, Assignment, ConsumerRead, FetchPosition, FetchedFromLeader,
+    FollowerDurable, FollowerFetch, InvalidFetch, NewBatch, Progress,
 };
 pub use producers::{IfForgotten, ProducerTable, SequenceCheck};
 pub use replica::{PartitionStatus, Replica, Settings};
-pub use silence::Silence;
+pub use silence::SilenceDetector;

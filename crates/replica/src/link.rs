@@ -55,37 +55,37 @@ pub enum LinkWork {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Step {
     /// Check which of these partitions still follow the leader. Pass the others to [`Link::gone`].
-    Look(Vec<TopicIdPartition>),
+    CheckMembers(Vec<TopicIdPartition>),
     /// Open a stream with this broker epoch, then call [`Link::opened`] or [`Link::closed`].
     Open(BrokerEpoch),
     /// Close the stream, then call [`Link::closed`].
-    Close(Closing),
+    Close(CloseReason),
     /// Send an empty message as a heartbeat. It may be skipped while the stream is full, because
     /// the queued messages serve the same purpose.
-    Beat,
+    Heartbeat,
 }
 
 /// The reason why the follower closes a stream.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Closing {
+pub enum CloseReason {
     /// The stream did not open in time.
     NotOpened,
     /// The stream was opened with a broker epoch that is no longer current.
-    RegisteredAnew,
+    Reregistered,
 }
 
-impl fmt::Display for Closing {
+impl fmt::Display for CloseReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::NotOpened => "the replication stream did not open",
-            Self::RegisteredAnew => "this broker was registered anew",
+            Self::Reregistered => "this broker was registered anew",
         })
     }
 }
 
 /// A query to a partition. It always requests the partition's leader, plus the items flagged here.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Ask {
+pub struct LinkQuery {
     pub partition: TopicIdPartition,
     /// True to request the next fetch ([`crate::Replica::next_fetch`]).
     pub fetch: bool,
@@ -98,7 +98,7 @@ pub struct Ask {
 
 /// A partition's reply to a [`LinkQuery`]. All fields are `None` if the partition is gone.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub struct Standing {
+pub struct LinkReply {
     /// The leader that the partition follows.
     pub follows: Option<BrokerId>,
     /// The next fetch, if it was requested and the partition may fetch.
@@ -125,7 +125,7 @@ impl Request {
 
 /// The outcome of applying a leader's response to a partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Taken {
+pub enum FetchOutcome {
     /// The partition may fetch again immediately.
     FetchOn,
     /// Nothing to do for now. Either the partition will queue itself when it may fetch, or the
@@ -135,11 +135,11 @@ pub enum Taken {
     Refused,
 }
 
-impl From<Result<bool, &InvalidFetch>> for Taken {
+impl From<Result<bool, &InvalidFetch>> for FetchOutcome {
     /// Converts the result of applying a response. `Ok(true)` means that the follower may fetch
     /// again immediately.
-    fn from(taken: Result<bool, &InvalidFetch>) -> Self {
-        match taken {
+    fn from(fetch_outcome: Result<bool, &InvalidFetch>) -> Self {
+        match fetch_outcome {
             Ok(true) => Self::FetchOn,
             Ok(false) | Err(InvalidFetch::Stale { .. }) => Self::Silent,
             Err(InvalidFetch::Gap { .. } | InvalidFetch::EpochOutOfOrder { .. }) => Self::Refused,
@@ -182,7 +182,7 @@ enum Phase {
         /// Earliest time at which to open a stream.
         open_at: Duration,
         /// True if the members have been checked since the last stream closed.
-        has_looked: bool,
+        has_checked: bool,
     },
     Opening {
         since: Duration,
@@ -210,7 +210,7 @@ impl Link {
             pause: Duration::ZERO,
             phase: Phase::Closed {
                 open_at: Duration::ZERO,
-                has_looked: false,
+                has_checked: false,
             },
         }
     }
@@ -238,26 +238,26 @@ impl Link {
             }
         }
         match &mut self.phase {
-            Phase::Closed { open_at, has_looked } => {
+            Phase::Closed { open_at, has_checked } => {
                 let epoch = registration?;
                 if self.members.is_empty() || *open_at > now {
                     return None;
                 }
-                if !std::mem::replace(has_looked, true) {
-                    return Some(Step::Look(self.dequeue_all()));
+                if !std::mem::replace(has_checked, true) {
+                    return Some(Step::CheckMembers(self.dequeue_all()));
                 }
                 self.phase = Phase::Opening { since: now, epoch };
                 Some(Step::Open(epoch))
             }
             Phase::Opening { epoch, .. } | Phase::Open { epoch, .. } if registration != Some(*epoch) => {
-                Some(Step::Close(Closing::RegisteredAnew))
+                Some(Step::Close(CloseReason::Reregistered))
             }
             Phase::Opening { since, .. } => {
-                (*since + OPEN_TIMEOUT <= now).then_some(Step::Close(Closing::NotOpened))
+                (*since + OPEN_TIMEOUT <= now).then_some(Step::Close(CloseReason::NotOpened))
             }
             Phase::Open { beat_at, .. } if *beat_at <= now => {
                 *beat_at = now + HEARTBEAT;
-                Some(Step::Beat)
+                Some(Step::Heartbeat)
             }
             Phase::Open { .. } => None,
         }
@@ -314,7 +314,7 @@ impl Link {
         };
         self.phase = Phase::Closed {
             open_at: now + self.pause * (1000 + jitter_per_mille) / 1000,
-            has_looked: false,
+            has_checked: false,
         };
     }
 
@@ -330,35 +330,35 @@ impl Link {
     }
 
     /// True if the stream is open and partitions are queued.
-    pub fn has_to_say(&self) -> bool {
+    pub fn has_pending(&self) -> bool {
         matches!(self.phase, Phase::Open { .. }) && !self.queue.is_empty()
     }
 
     /// Dequeues as many partitions as fit in one message. The driver queries each without holding
     /// the link's lock, and passes the replies to [`Self::request`].
-    pub fn ask(&mut self) -> Vec<Ask> {
-        if !self.has_to_say() {
+    pub fn take_queries(&mut self) -> Vec<LinkQuery> {
+        if !self.has_pending() {
             return Vec::new();
         }
         let count = self.queue.len().min(self.message_partitions);
         let members = &mut self.members;
-        let ask = |partition| Some(members.get_mut(&partition)?.dequeue(partition));
-        self.queue.drain(..count).filter_map(ask).collect()
+        let take_queries = |partition| Some(members.get_mut(&partition)?.dequeue(partition));
+        self.queue.drain(..count).filter_map(take_queries).collect()
     }
 
     /// Builds the message from the partitions' replies. It is empty if none has anything for this
     /// leader. Partitions that follow another leader, or none, are dropped.
-    pub fn request(&mut self, replies: Vec<(TopicIdPartition, Standing)>) -> Request {
+    pub fn request(&mut self, replies: Vec<(TopicIdPartition, LinkReply)>) -> Request {
         let leader = self.leader;
         let mut request = Request::default();
-        for (partition, standing) in replies {
-            if standing.follows != Some(leader) {
+        for (partition, reply) in replies {
+            if reply.follows != Some(leader) {
                 self.gone(&[partition]);
                 continue;
             }
             let with_id = |position| (partition, position);
-            request.fetches.extend(standing.fetch.map(with_id));
-            request.durable.extend(standing.durable.map(with_id));
+            request.fetches.extend(reply.fetch.map(with_id));
+            request.durable.extend(reply.durable.map(with_id));
         }
         request
     }
@@ -369,18 +369,18 @@ impl Link {
     }
 
     /// Reports the outcome of applying a fetch response to a partition.
-    pub fn taken(&mut self, partition: TopicIdPartition, taken: Taken, now: Duration) {
-        match taken {
-            Taken::FetchOn => self.queue(partition, LinkWork::Fetch),
+    pub fn fetch_outcome(&mut self, partition: TopicIdPartition, fetch_outcome: FetchOutcome, now: Duration) {
+        match fetch_outcome {
+            FetchOutcome::FetchOn => self.queue(partition, LinkWork::Fetch),
             // Query the partition again. It may have stopped following, and would otherwise never
             // be dropped.
-            Taken::Silent => {
+            FetchOutcome::Silent => {
                 if let Some(member) = self.members.get_mut(&partition) {
                     member.enqueue(partition, &mut self.queue);
                 }
             }
-            Taken::Refused if mutant::is_on(Mutant::ForgetRefusedFetch) => {}
-            Taken::Refused => {
+            FetchOutcome::Refused if mutant::is_on(Mutant::ForgetRefusedFetch) => {}
+            FetchOutcome::Refused => {
                 self.refused.push(partition);
                 self.retry_at.get_or_insert(now + RETRY);
             }
@@ -404,9 +404,9 @@ impl Member {
         }
     }
 
-    fn dequeue(&mut self, partition: TopicIdPartition) -> Ask {
+    fn dequeue(&mut self, partition: TopicIdPartition) -> LinkQuery {
         self.is_queued = false;
-        Ask {
+        LinkQuery {
             partition,
             fetch: std::mem::take(&mut self.fetch),
             durable: std::mem::take(&mut self.durable),

@@ -5,9 +5,9 @@ use std::time::Duration;
 use tidelog_types::mutant::{self, Mutant};
 use tidelog_types::{BatchInfo, EpochEntry, Offset, PartitionLog};
 
-use crate::compaction::Settled;
+use crate::compaction::CleanableRange;
 use crate::effect::Effect;
-use crate::fetched::Told;
+use crate::fetch_result::LeaderProgress;
 use crate::{EpochCache, ProducerTable};
 
 /// The in-memory state of a replica's log.
@@ -98,8 +98,8 @@ impl ReplicaLog {
     }
 
     /// Returns the offsets that a leader sends to its followers.
-    pub(crate) const fn told(&self) -> Told {
-        Told {
+    pub(crate) const fn leader_progress(&self) -> LeaderProgress {
+        LeaderProgress {
             high_watermark: self.high_watermark,
             log_start: self.log_start,
             delete_horizon: self.delete_horizon,
@@ -107,13 +107,13 @@ impl ReplicaLog {
     }
 
     /// Returns the range that may be [compacted](crate::compaction).
-    pub(crate) fn settled(&self) -> Settled {
+    pub(crate) fn cleanable_range(&self) -> CleanableRange {
         let committed = if mutant::is_on(Mutant::CompactUncommitted) {
             self.log_end
         } else {
             self.high_watermark
         };
-        Settled {
+        CleanableRange {
             log_start: self.log_start,
             // A follower's high watermark may be past what it has written.
             until: committed.min(self.durable_end),
@@ -242,7 +242,7 @@ impl ReplicaLog {
             self.is_quiet(),
             "R5: a log is reset only while nothing is under way"
         );
-        let producers = self.producers.begin_anew(start);
+        let producers = self.producers.reset(start);
         self.epochs.clear();
         self.log_start = start;
         self.log_end = start;
@@ -254,7 +254,7 @@ impl ReplicaLog {
         self.high_watermark = start;
         self.cut = Some(start);
         self.lose_compaction();
-        effects.push(Effect::BeginAnew { start, producers });
+        effects.push(Effect::ResetLog { start, producers });
     }
 
     /// Advances the log start, at most to the high watermark.
@@ -313,7 +313,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn trimming_stops_at_what_is_committed() {
+    fn trim_stops_at_high_watermark() {
         let state = PartitionLog {
             log_end: Offset(9),
             high_watermark: Offset(5),

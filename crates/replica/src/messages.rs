@@ -8,7 +8,7 @@ use tidelog_types::{
     ProducerState,
 };
 
-use crate::fetched::{Fetched, LogRange, Told};
+use crate::fetch_result::{FetchResult, LeaderProgress, LogRange};
 use crate::producers::IfForgotten;
 
 /// A partition's registration, with the parts of the metadata image that a replica needs.
@@ -65,7 +65,7 @@ pub struct AppendRequest {
 
 /// The outcome of an append.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Appended {
+pub enum AppendOutcome {
     /// The batch got its offsets. Fill in its base offset and leader epoch, and write it together
     /// with the epoch and producer changes.
     New {
@@ -132,11 +132,15 @@ impl FollowerFetch {
     /// has no batches, and the follower already knows both the leader's log start and that its log
     /// is a prefix. A follower that does not know this would keep deleted records and ignore
     /// progress updates.
-    pub fn must_wait(&self, answer: &Fetched<LogRange>) -> bool {
-        let Fetched::Batches { batches, told } = answer else {
+    pub fn must_wait(&self, response: &FetchResult<LogRange>) -> bool {
+        let FetchResult::Batches {
+            batches,
+            progress: offsets,
+        } = response
+        else {
             return false;
         };
-        let knows = |own: Offset| self.is_prefix && own >= told.log_start;
+        let knows = |own: Offset| self.is_prefix && own >= offsets.log_start;
         batches.is_empty() && self.log_start.is_none_or(knows)
     }
 }
@@ -187,7 +191,7 @@ pub struct FetchedFromLeader<'a> {
     /// The leader epoch of the corresponding fetch.
     pub leader_epoch: LeaderEpoch,
     /// The response, with the headers of its batches.
-    pub answer: Fetched<&'a [BatchInfo]>,
+    pub response: FetchResult<&'a [BatchInfo]>,
     /// The time of arrival.
     pub now: Duration,
 }
@@ -198,19 +202,19 @@ pub struct Progress {
     /// The leader's epoch.
     pub leader_epoch: LeaderEpoch,
     /// The leader's current offsets.
-    pub told: Told,
+    pub offsets: LeaderProgress,
 }
 
-impl<B> From<Progress> for Fetched<B> {
+impl<B> From<Progress> for FetchResult<B> {
     fn from(progress: Progress) -> Self {
-        Self::Progress(progress.told)
+        Self::Progress(progress.offsets)
     }
 }
 
 /// The result of accepting a leader's response. The batches must be written atomically with these
 /// epoch and producer changes.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct TakenFromLeader {
+pub struct AcceptedFetch {
     /// Leader epochs that begin with these batches.
     pub epochs: Vec<EpochEntry>,
     /// State of the changed producers after these batches, sorted by id.

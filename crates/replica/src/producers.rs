@@ -15,7 +15,7 @@ use tidelog_types::{
     BatchInfo, ErrorCode, Offset, ProducerId, ProducerStamp, ProducerState, RememberedBatch, Sequence,
 };
 
-use self::forgotten::Forgotten;
+use self::forgotten::ForgottenIds;
 
 mod forgotten;
 
@@ -24,12 +24,12 @@ mod forgotten;
 pub enum IfForgotten {
     /// The producer gets an error and starts a new epoch, so its batches are never stored out of
     /// order.
-    BeginsAnew,
+    BumpsEpoch,
     /// The producer continues its sequence, as Kafka's clients do.
-    GoesOn,
+    Continues,
     /// The producer continues its sequence even if it is new to this log. The sequence may come
     /// from a deleted topic of the same name.
-    GoesOnAnew,
+    AlwaysContinues,
     /// The producer must first resend an earlier batch that was refused. This batch must not take
     /// its place.
     MustWait,
@@ -49,12 +49,12 @@ pub enum SequenceCheck {
 /// The producers of one partition.
 #[derive(Debug, Clone, Default)]
 pub struct ProducerTable {
-    producers: HashMap<ProducerId, Remembered>,
+    producers: HashMap<ProducerId, ProducerEntry>,
     /// For each uncommitted batch, its producer's previous state. Oldest first.
     undo: VecDeque<Undo>,
     /// Every idempotent batch from this offset on has an undo record.
     undo_from: Offset,
-    forgotten: Forgotten,
+    forgotten: ForgottenIds,
 }
 
 /// The batches whose producer stamps must be kept, so that a replay of the log restores the full
@@ -92,7 +92,7 @@ impl ProducerChanges {
 }
 
 #[derive(Debug, Clone)]
-struct Remembered {
+struct ProducerEntry {
     state: ProducerState,
     /// Time of the producer's last append on this replica, or of the log's recovery.
     appended_at: Duration,
@@ -108,11 +108,11 @@ struct Undo {
 impl ProducerTable {
     /// The producers of a recovered log that ends at `log_end`.
     pub fn recovered(mut producers: Vec<ProducerState>, log_end: Offset, now: Duration) -> Self {
-        let forgotten = Forgotten::take_from(&mut producers);
+        let forgotten = ForgottenIds::take_from(&mut producers);
         let remembered = producers.into_iter().map(|state| {
             let id = state.id;
             let appended_at = now;
-            (id, Remembered { state, appended_at })
+            (id, ProducerEntry { state, appended_at })
         });
         Self {
             producers: remembered.collect(),
@@ -152,8 +152,8 @@ impl ProducerTable {
     pub fn check(&self, stamp: ProducerStamp, offset_count: u64, if_forgotten: IfForgotten) -> SequenceCheck {
         let Some(state) = self.get(stamp.id) else {
             return match (self.forgotten.may_include(stamp.id), if_forgotten) {
-                (true, IfForgotten::GoesOn) | (_, IfForgotten::GoesOnAnew) => SequenceCheck::Next,
-                (true, IfForgotten::BeginsAnew) => first_of_epoch(stamp, ErrorCode::UnknownProducerId),
+                (true, IfForgotten::Continues) | (_, IfForgotten::AlwaysContinues) => SequenceCheck::Next,
+                (true, IfForgotten::BumpsEpoch) => first_of_epoch(stamp, ErrorCode::UnknownProducerId),
                 (false, _) | (_, IfForgotten::MustWait) => {
                     first_of_epoch(stamp, ErrorCode::OutOfOrderSequenceNumber)
                 }
@@ -180,7 +180,7 @@ impl ProducerTable {
         });
         self.producers.insert(
             stamp.id,
-            Remembered {
+            ProducerEntry {
                 state,
                 appended_at: now,
             },
@@ -243,7 +243,7 @@ impl ProducerTable {
                 Some(state) => {
                     self.producers.insert(
                         undo.id,
-                        Remembered {
+                        ProducerEntry {
                             state,
                             appended_at: now,
                         },
@@ -262,11 +262,11 @@ impl ProducerTable {
     /// that offset. Returns the changes.
     pub fn rebuilt(&mut self, found: Vec<ProducerState>, log_end: Offset, now: Duration) -> ProducerChanges {
         let mut found: HashMap<_, _> = found.into_iter().map(|state| (state.id, state)).collect();
-        let is_cut = |_: &ProducerId, remembered: &mut Remembered| reaches(&remembered.state, log_end);
+        let is_cut = |_: &ProducerId, remembered: &mut ProducerEntry| reaches(&remembered.state, log_end);
         let cut: Vec<_> = self.producers.extract_if(is_cut).collect();
         let mut changes = ProducerChanges::default();
         let mut highest_trimmed = None;
-        for (id, Remembered { state: before, .. }) in cut {
+        for (id, ProducerEntry { state: before, .. }) in cut {
             // If the scan did not find the producer, its batches below the new end have been
             // deleted.
             let left = || without_tail(&before, log_end);
@@ -280,7 +280,7 @@ impl ProducerTable {
                 changes.changed.push(state.clone());
             }
             let appended_at = now;
-            self.producers.insert(id, Remembered { state, appended_at });
+            self.producers.insert(id, ProducerEntry { state, appended_at });
         }
         if let Some(highest) = highest_trimmed {
             self.forgotten.add(highest, &mut changes);
@@ -292,14 +292,14 @@ impl ProducerTable {
 
     /// Drops all producers, for a log that is reset to `start`. Returns the state to persist
     /// instead: a marker that any producer may have written below `start`.
-    pub fn begin_anew(&mut self, start: Offset) -> Vec<ProducerState> {
+    pub fn reset(&mut self, start: Offset) -> Vec<ProducerState> {
         *self = Self {
             undo_from: start,
             ..Self::default()
         };
         let mut changes = ProducerChanges::default();
         if start > Offset::ZERO {
-            self.forgotten.add(Forgotten::ANYBODY, &mut changes);
+            self.forgotten.add(ForgottenIds::MAX_ID, &mut changes);
         }
         changes.changed
     }
@@ -310,7 +310,7 @@ impl ProducerTable {
     /// old data must not lose its protection against duplicates.
     pub fn expire(&mut self, now: Duration, expiration: Duration) -> ProducerChanges {
         let uncommitted: HashSet<_> = self.undo.iter().map(|undo| undo.id).collect();
-        let is_idle = |id: &ProducerId, remembered: &mut Remembered| {
+        let is_idle = |id: &ProducerId, remembered: &mut ProducerEntry| {
             let is_old = now.saturating_sub(remembered.appended_at) >= expiration;
             is_old && !uncommitted.contains(id)
         };
@@ -373,7 +373,7 @@ fn check_in_epoch(
     let is_behind = behind.rem_euclid(1 << 31) < 1 << 30;
     // A producer that continued after its state was dropped may still send batches that precede the
     // first accepted one. They must not be reported as stored.
-    let has_all_before = if_forgotten == IfForgotten::BeginsAnew || begins_its_epoch(state);
+    let has_all_before = if_forgotten == IfForgotten::BumpsEpoch || begins_its_epoch(state);
     if is_behind && has_all_before {
         SequenceCheck::Refused(ErrorCode::DuplicateSequenceNumber)
     } else {

@@ -8,17 +8,17 @@ use tidelog_types::{
     BrokerId, ErrorCode, LeaderEpoch, Offset, PartitionEpoch, PartitionLog, ProducerState, Refusal,
 };
 
-use crate::compaction::Settled;
+use crate::compaction::CleanableRange;
 use crate::effect::{Effect, LostProduces};
-use crate::fetched::{Fetched, LogRange};
+use crate::fetch_result::{FetchResult, LogRange};
 use crate::follower::Follower;
 use crate::isr::{IsrChangeOutcome, IsrProposal};
 use crate::leader::Leader;
-use crate::link::{Ask, Standing};
+use crate::link::{LinkQuery, LinkReply};
 use crate::log::ReplicaLog;
 use crate::messages::{
-    AppendRequest, Appended, Assignment, ConsumerRead, FetchPosition, FetchedFromLeader, FollowerDurable,
-    FollowerFetch, InvalidFetch, NewBatch, Progress, TakenFromLeader,
+    AcceptedFetch, AppendOutcome, AppendRequest, Assignment, ConsumerRead, FetchPosition, FetchedFromLeader,
+    FollowerDurable, FollowerFetch, InvalidFetch, NewBatch, Progress,
 };
 use crate::offline::{Idle, Offline};
 use crate::producers::{IfForgotten, NeededStamps, SequenceCheck};
@@ -154,7 +154,7 @@ impl Replica {
     }
 
     /// Assigns offsets to a client's batch, or detects that it is a duplicate.
-    pub fn append(&mut self, request: &AppendRequest, now: Duration) -> Result<Appended, Refusal> {
+    pub fn append(&mut self, request: &AppendRequest, now: Duration) -> Result<AppendOutcome, Refusal> {
         self.check_epoch(request.leader_epoch)?;
         let result = match &mut self.role {
             Role::Leader(leader) => leader.append(&mut self.log, request, now),
@@ -167,7 +167,7 @@ impl Replica {
     /// append for its own reasons, because a refusal claims that nothing was appended.
     pub fn is_duplicate(&self, batch: &NewBatch) -> bool {
         let producers = &self.log.producers;
-        let check = |stamp| producers.check(stamp, batch.offset_count, IfForgotten::BeginsAnew);
+        let check = |stamp| producers.check(stamp, batch.offset_count, IfForgotten::BumpsEpoch);
         self.is_leader() && matches!(batch.producer.map(check), Some(SequenceCheck::Duplicate(_)))
     }
 
@@ -193,7 +193,7 @@ impl Replica {
             Role::Follower(follower) if moved || was_cutting => {
                 follower.settle(&mut self.log, now, &mut effects);
                 if moved {
-                    follower.tell_again(&self.log, &mut effects);
+                    follower.refetch_to_report(&self.log, &mut effects);
                 }
             }
             Role::Leader(_) | Role::Follower(_) | Role::Offline(_) => {}
@@ -213,7 +213,7 @@ impl Replica {
             Role::Leader(leader) => leader.advance(&mut self.log, &mut effects),
             Role::Follower(follower) => {
                 follower.settle(&mut self.log, now, &mut effects);
-                follower.tell_again(&self.log, &mut effects);
+                follower.refetch_to_report(&self.log, &mut effects);
             }
             Role::Offline(_) => {}
         }
@@ -225,7 +225,7 @@ impl Replica {
         &mut self,
         fetch: &FollowerFetch,
         now: Duration,
-    ) -> Result<(Fetched<LogRange>, Vec<Effect>), Refusal> {
+    ) -> Result<(FetchResult<LogRange>, Vec<Effect>), Refusal> {
         self.check_follower_epoch(fetch.leader_epoch)?;
         let mut effects = Vec::new();
         let result = match &mut self.role {
@@ -233,7 +233,7 @@ impl Replica {
             Role::Follower(_) | Role::Offline(_) => return Err(self.not_leader()),
         };
         match result {
-            Ok(answer) => Ok((answer, effects)),
+            Ok(response) => Ok((response, effects)),
             Err(code) => Err(refusal(code)),
         }
     }
@@ -281,24 +281,24 @@ impl Replica {
     }
 
     /// Replies to a query from the link to this replica's leader.
-    pub fn standing(&self, ask: Ask) -> Standing {
-        Standing {
+    pub fn link_reply(&self, query: LinkQuery) -> LinkReply {
+        LinkReply {
             follows: self.follows(),
-            fetch: self.next_fetch().filter(|_| ask.fetch),
-            durable: self.durable_report().filter(|_| ask.durable),
+            fetch: self.next_fetch().filter(|_| query.fetch),
+            durable: self.durable_report().filter(|_| query.durable),
         }
     }
 
     /// On a leader, returns the progress update for followers that get no batches.
     pub fn progress(&self) -> Option<Progress> {
-        self.is_leader().then(|| self.stands())
+        self.is_leader().then(|| self.current_progress())
     }
 
     /// Returns the log's offsets for [retention](crate::retention), or `None` if this replica is
     /// not the leader.
     pub fn expires(&self) -> Option<Progress> {
         if mutant::is_on(Mutant::ExpireOnFollowers) {
-            return Some(self.stands());
+            return Some(self.current_progress());
         }
         self.progress()
     }
@@ -308,7 +308,7 @@ impl Replica {
     /// below `end`. A tombstone is removed once all replicas have reported this.
     pub fn cleaned_to(&mut self, end: Offset) -> Vec<Effect> {
         let mut effects = Vec::new();
-        let end = end.min(self.log.settled().until);
+        let end = end.min(self.log.cleanable_range().until);
         if end <= self.log.clean_end {
             return effects;
         }
@@ -317,7 +317,7 @@ impl Replica {
             Role::Leader(leader) => leader.raise_delete_horizon(&mut self.log, &mut effects),
             Role::Follower(follower) => {
                 effects.push(Effect::CleanEnd(end));
-                follower.tell_again(&self.log, &mut effects);
+                follower.refetch_to_report(&self.log, &mut effects);
             }
             Role::Offline(_) => {}
         }
@@ -325,8 +325,8 @@ impl Replica {
     }
 
     /// Returns the range of the log that may be [compacted](crate::compaction), in any role.
-    pub fn settled(&self) -> Settled {
-        self.log.settled()
+    pub fn cleanable_range(&self) -> CleanableRange {
+        self.log.cleanable_range()
     }
 
     /// Returns the batches below `until` that must keep their producer stamps when compaction
@@ -335,21 +335,21 @@ impl Replica {
         self.log.producers.needed_stamps(until)
     }
 
-    fn stands(&self) -> Progress {
+    fn current_progress(&self) -> Progress {
         Progress {
             leader_epoch: self.leader().1,
-            told: self.log.told(),
+            offsets: self.log.leader_progress(),
         }
     }
 
     /// Applies a leader's response, either completely or not at all.
-    pub fn fetched(&mut self, fetched: FetchedFromLeader<'_>) -> Result<TakenFromLeader, InvalidFetch> {
+    pub fn fetched(&mut self, fetched: FetchedFromLeader<'_>) -> Result<AcceptedFetch, InvalidFetch> {
         match &mut self.role {
             Role::Follower(follower) => {
-                let mut taken = follower.fetched(&mut self.log, fetched)?;
-                taken.may_fetch_on =
-                    follower.next_fetch(&self.log).is_some() && !taken.effects.contains(&Effect::FetchAgain);
-                Ok(taken)
+                let mut accepted = follower.fetched(&mut self.log, fetched)?;
+                accepted.may_fetch_on = follower.next_fetch(&self.log).is_some()
+                    && !accepted.effects.contains(&Effect::FetchAgain);
+                Ok(accepted)
             }
             Role::Leader(_) | Role::Offline(_) => Err(InvalidFetch::Stale {
                 answered: fetched.leader_epoch,
@@ -390,10 +390,16 @@ impl Replica {
 
     /// Performs periodic ISR maintenance. `last_seen` returns the time of a broker's last sign of
     /// life.
-    pub fn tick(&mut self, now: Duration, heard: &dyn Fn(BrokerId) -> Duration) -> Vec<Effect> {
+    pub fn tick(&mut self, now: Duration, last_seen: &dyn Fn(BrokerId) -> Duration) -> Vec<Effect> {
         let mut effects = Vec::new();
         if let Role::Leader(leader) = &mut self.role {
-            leader.tick(&self.log, now, self.settings.lag_time_max, heard, &mut effects);
+            leader.tick(
+                &self.log,
+                now,
+                self.settings.lag_time_max,
+                last_seen,
+                &mut effects,
+            );
         }
         effects
     }
@@ -663,19 +669,19 @@ impl Replica {
     }
 
     /// R6, R7: a follower's request is valid only in the leader epoch that it carries.
-    fn check_follower_epoch(&self, asked: LeaderEpoch) -> Result<(), Refusal> {
-        if mutant::is_on(Mutant::JoinFromOlderEpoch) && asked < self.leader().1 {
+    fn check_follower_epoch(&self, requested: LeaderEpoch) -> Result<(), Refusal> {
+        if mutant::is_on(Mutant::JoinFromOlderEpoch) && requested < self.leader().1 {
             return Ok(());
         }
-        self.check_epoch(Some(asked))
+        self.check_epoch(Some(requested))
     }
 
     /// R6: checks a request's leader epoch. Older and newer epochs each get their own error,
     /// distinct from the one for a wrong broker.
-    fn check_epoch(&self, asked: Option<LeaderEpoch>) -> Result<(), Refusal> {
+    fn check_epoch(&self, requested: Option<LeaderEpoch>) -> Result<(), Refusal> {
         let (leader, epoch) = self.leader();
-        let Some(asked) = asked else { return Ok(()) };
-        let (code, what) = match asked.cmp(&epoch) {
+        let Some(requested) = requested else { return Ok(()) };
+        let (code, what) = match requested.cmp(&epoch) {
             Ordering::Equal => return Ok(()),
             Ordering::Less => (
                 ErrorCode::FencedLeaderEpoch,
@@ -686,7 +692,7 @@ impl Replica {
                 "this broker has not heard of that leader epoch yet; try again",
             ),
         };
-        let message = format!("asked in leader epoch {asked}, but it is {epoch} here: {what}");
+        let message = format!("asked in leader epoch {requested}, but it is {epoch} here: {what}");
         Err(Refusal::new(code, message).with_leader(leader.map(|leader| (leader, epoch))))
     }
 

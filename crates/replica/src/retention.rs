@@ -19,15 +19,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use tidelog_types::mutant::{self, Mutant};
 use tidelog_types::{LogInterval, LogIntervals, Offset, TopicIdPartition, UNKNOWN_APPEND_MS};
 
-use crate::fetched::Told;
+use crate::fetch_result::LeaderProgress;
 
 /// Number of a log's intervals examined in one check.
-pub const LOOK_INTERVALS: usize = 512;
+pub const INTERVALS_PER_CHECK: usize = 512;
 /// Maximum bytes deleted in one check, unless a single interval is larger.
 const MAX_STEP_BYTES: u64 = 1024 * 1024 * 1024;
 /// The minimum pause between two time-based checks of a log is its retention time divided by this
 /// number.
-const LOOKS_PER_RETENTION: i64 = 100;
+const CHECKS_PER_RETENTION: i64 = 100;
 /// A time change larger than this between two calls, in either direction, is treated as a clock
 /// jump. In milliseconds.
 const JUMP_MS: u64 = 60_000;
@@ -48,14 +48,14 @@ pub struct Policy {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Plan {
     /// The records to delete, if any.
-    pub expired: Option<Expired>,
+    pub expired: Option<ExpiredRange>,
     /// The next check of the log, or `None` to check when its high watermark moves.
-    pub next: Option<NextLook>,
+    pub next: Option<NextCheck>,
 }
 
 /// The oldest part of a log, to be deleted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Expired {
+pub struct ExpiredRange {
     /// The new log start: a batch's base offset, or the high watermark.
     pub log_start: Offset,
     /// Size of the deleted part in bytes, accurate to within one interval.
@@ -97,14 +97,14 @@ impl Moment {
 
 /// Triggers for the next check of a log. The first one reached applies.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct NextLook {
+pub struct NextCheck {
     /// Wall-clock time in milliseconds since 1970, or [`i64::MAX`] for never.
     pub at_ms: i64,
     /// Log size in bytes, or [`u64::MAX`] for never.
     pub at_bytes: u64,
 }
 
-impl NextLook {
+impl NextCheck {
     /// No check until the partition is explicitly rescheduled.
     pub const NEVER: Self = Self {
         at_ms: i64::MAX,
@@ -117,18 +117,18 @@ impl NextLook {
 }
 
 /// Decides which part of a log to delete at `moment`. `bounds` must have been read before `log`.
-pub fn plan(log: &LogIntervals, bounds: Told, policy: Policy, moment: Moment) -> Plan {
-    let aged = policy.ms.map_or(Goes::NOTHING, |ms| aged(log, ms, moment));
-    let surplus = policy
-        .bytes
-        .map_or(Goes::NOTHING, |bytes| surplus(log, bytes, bounds.high_watermark));
-    let (goes, reason) = if aged >= surplus {
+pub fn plan(log: &LogIntervals, bounds: LeaderProgress, policy: Policy, moment: Moment) -> Plan {
+    let aged = policy.ms.map_or(Deletion::NOTHING, |ms| aged(log, ms, moment));
+    let surplus = policy.bytes.map_or(Deletion::NOTHING, |bytes| {
+        surplus(log, bytes, bounds.high_watermark)
+    });
+    let (deletion, reason) = if aged >= surplus {
         (aged, Reason::Time)
     } else {
         (surplus, Reason::Size)
     };
-    let (log_start, size_bytes, is_all) = cut(log, bounds, goes);
-    let expired = (log_start > bounds.log_start).then_some(Expired {
+    let (log_start, size_bytes, is_all) = cut(log, bounds, deletion);
+    let expired = (log_start > bounds.log_start).then_some(ExpiredRange {
         log_start,
         size_bytes,
         reason,
@@ -137,9 +137,9 @@ pub fn plan(log: &LogIntervals, bounds: Told, policy: Policy, moment: Moment) ->
     let next = if log_start >= bounds.high_watermark {
         None
     } else if is_all {
-        next_look(log, goes, policy, moment)
+        next_check(log, deletion, policy, moment)
     } else {
-        Some(NextLook::SOON)
+        Some(NextCheck::SOON)
     };
     Plan { expired, next }
 }
@@ -147,18 +147,18 @@ pub fn plan(log: &LogIntervals, bounds: Told, policy: Policy, moment: Moment) ->
 /// Returns the append time for replicated batches. It is the leader's append time, so that
 /// replicating a log preserves its age. It is capped at `now_ms`, in case the leader's clock is
 /// ahead.
-pub fn copied_ms(told_ms: Option<i64>, now_ms: i64) -> i64 {
-    told_ms.map_or(now_ms, |told| told.min(now_ms))
+pub fn copied_ms(leader_ms: Option<i64>, now_ms: i64) -> i64 {
+    leader_ms.map_or(now_ms, |reported| reported.min(now_ms))
 }
 
 /// The extent of a deletion: a number of oldest intervals, and possibly the tail.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-struct Goes {
+struct Deletion {
     intervals: usize,
     tail: bool,
 }
 
-impl Goes {
+impl Deletion {
     const NOTHING: Self = Self {
         intervals: 0,
         tail: false,
@@ -170,29 +170,29 @@ impl Goes {
 /// An interval with an append time in the future was appended while the clock was ahead, so its
 /// real time is unknown. It is deleted together with the next interval that is known to be old. The
 /// same applies to an interval without an append time.
-fn aged(log: &LogIntervals, ms: i64, moment: Moment) -> Goes {
+fn aged(log: &LogIntervals, ms: i64, moment: Moment) -> Deletion {
     let now_ms = moment.now_ms;
     let is_old = |append_ms: i64| append_ms.saturating_add(ms) < now_ms;
-    let mut goes = Goes::NOTHING;
+    let mut deletion = Deletion::NOTHING;
     for (interval, number) in log.intervals.iter().zip(1..) {
         let is_known = interval.append_ms < UNKNOWN_APPEND_MS;
         let append_ms = since(moment.known_ms(interval.append_ms), interval.max_timestamp_ms);
         if is_old(append_ms) {
-            goes.intervals = number;
+            deletion.intervals = number;
         } else if is_known && append_ms <= now_ms {
-            return goes;
+            return deletion;
         }
     }
-    goes.tail = log.tail.is_some_and(|tail| {
+    deletion.tail = log.tail.is_some_and(|tail| {
         if tail.size_bytes == 0 {
-            return goes.intervals == log.intervals.len();
+            return deletion.intervals == log.intervals.len();
         }
         is_old(since(moment.known_ms(tail.append_ms), tail.max_timestamp_ms))
     });
-    if goes.tail {
-        goes.intervals = log.intervals.len();
+    if deletion.tail {
+        deletion.intervals = log.intervals.len();
     }
-    goes
+    deletion
 }
 
 fn since(append_ms: i64, max_timestamp_ms: i64) -> i64 {
@@ -205,13 +205,13 @@ fn since(append_ms: i64, max_timestamp_ms: i64) -> i64 {
 
 /// Returns the oldest intervals that can be deleted while the log keeps at least `bytes`. The last
 /// committed batch is kept.
-fn surplus(log: &LogIntervals, bytes: u64, high_watermark: Offset) -> Goes {
+fn surplus(log: &LogIntervals, bytes: u64, high_watermark: Offset) -> Deletion {
     let mut rest = log.size_bytes;
     let without = |interval: &&LogInterval| {
         rest = rest.saturating_sub(interval.size_bytes);
         rest >= bytes && interval.last_batch < high_watermark
     };
-    Goes {
+    Deletion {
         intervals: log.intervals.iter().take_while(without).count(),
         tail: false,
     }
@@ -219,7 +219,7 @@ fn surplus(log: &LogIntervals, bytes: u64, high_watermark: Offset) -> Goes {
 
 /// Returns the new log start, the number of bytes deleted, and whether the deletion is complete. A
 /// deletion larger than one step is spread over several checks.
-fn cut(log: &LogIntervals, bounds: Told, goes: Goes) -> (Offset, u64, bool) {
+fn cut(log: &LogIntervals, bounds: LeaderProgress, deletion: Deletion) -> (Offset, u64, bool) {
     let committed = |offset: Offset| {
         if mutant::is_on(Mutant::DeleteUncommitted) {
             offset
@@ -229,7 +229,7 @@ fn cut(log: &LogIntervals, bounds: Told, goes: Goes) -> (Offset, u64, bool) {
     };
     let (mut log_start, mut size_bytes) = (bounds.log_start, 0_u64);
     // Skip the interval whose last batch is the log start. It was counted when it was deleted.
-    let going = log.intervals.iter().take(goes.intervals);
+    let going = log.intervals.iter().take(deletion.intervals);
     for interval in going.filter(|interval| interval.last_batch > bounds.log_start) {
         let more = size_bytes.saturating_add(interval.size_bytes);
         if size_bytes > 0 && more > MAX_STEP_BYTES {
@@ -237,21 +237,21 @@ fn cut(log: &LogIntervals, bounds: Told, goes: Goes) -> (Offset, u64, bool) {
         }
         (log_start, size_bytes) = (committed(interval.last_batch), more);
     }
-    if let Some(tail) = log.tail.filter(|_| goes.tail) {
+    if let Some(tail) = log.tail.filter(|_| deletion.tail) {
         log_start = log_start.max(bounds.high_watermark);
         size_bytes = size_bytes.saturating_add(tail.size_bytes);
     }
     // The deletion is incomplete if it covers all intervals examined and the log has more.
-    let is_all = log.tail.is_some() || goes.intervals < log.intervals.len();
+    let is_all = log.tail.is_some() || deletion.intervals < log.intervals.len();
     (log_start, size_bytes, is_all)
 }
 
 /// Returns the triggers for checking the oldest remaining data, or `None` if nothing remains.
-fn next_look(log: &LogIntervals, goes: Goes, policy: Policy, moment: Moment) -> Option<NextLook> {
+fn next_check(log: &LogIntervals, deletion: Deletion, policy: Policy, moment: Moment) -> Option<NextCheck> {
     let at_ms = match policy.ms {
         Some(ms) => {
-            let pause_ms = (ms / LOOKS_PER_RETENTION).clamp(PAUSE_MS.0, PAUSE_MS.1);
-            let old_ms = oldest_ms(log, goes, moment)?.saturating_add(ms);
+            let pause_ms = (ms / CHECKS_PER_RETENTION).clamp(PAUSE_MS.0, PAUSE_MS.1);
+            let old_ms = oldest_ms(log, deletion, moment)?.saturating_add(ms);
             // The data expires one millisecond after `old_ms`.
             let next_ms = moment.now_ms.saturating_add(pause_ms);
             old_ms.saturating_add(1).max(next_ms)
@@ -260,20 +260,20 @@ fn next_look(log: &LogIntervals, goes: Goes, policy: Policy, moment: Moment) -> 
     };
     // The last deleted interval leaves its last batch behind, and still counts until that batch is
     // deleted too.
-    let first = goes.intervals.saturating_sub(1);
-    let counted = log.intervals.iter().take(goes.intervals + 1).skip(first);
+    let first = deletion.intervals.saturating_sub(1);
+    let counted = log.intervals.iter().take(deletion.intervals + 1).skip(first);
     let first_bytes: u64 = counted.map(|interval| interval.size_bytes).sum();
     let at_bytes = policy
         .bytes
         .map_or(u64::MAX, |bytes| bytes.saturating_add(first_bytes.max(1)));
-    Some(NextLook { at_ms, at_bytes })
+    Some(NextCheck { at_ms, at_bytes })
 }
 
 /// Returns the append time of the oldest remaining data. Intervals with a time in the future are
 /// skipped, because they are deleted with the data after them.
-fn oldest_ms(log: &LogIntervals, goes: Goes, moment: Moment) -> Option<i64> {
-    let intervals = log.intervals[goes.intervals..].iter();
-    let tail = log.tail.filter(|tail| tail.size_bytes > 0 && !goes.tail);
+fn oldest_ms(log: &LogIntervals, deletion: Deletion, moment: Moment) -> Option<i64> {
+    let intervals = log.intervals[deletion.intervals..].iter();
+    let tail = log.tail.filter(|tail| tail.size_bytes > 0 && !deletion.tail);
     let ages = intervals
         .map(|interval| interval.append_ms)
         .chain(tail.map(|tail| tail.append_ms))
@@ -286,8 +286,8 @@ fn oldest_ms(log: &LogIntervals, goes: Goes, moment: Moment) -> Option<i64> {
 /// Schedules retention checks for the partitions that a broker leads. Between checks a partition
 /// costs only its entry here, and an empty log has no entry.
 #[derive(Debug, Default)]
-pub struct Agenda {
-    waiting: BTreeMap<TopicIdPartition, NextLook>,
+pub struct RetentionSchedule {
+    waiting: BTreeMap<TopicIdPartition, NextCheck>,
     by_time: BTreeSet<(i64, TopicIdPartition)>,
     /// Time at which the first check was due.
     since_ms: Option<i64>,
@@ -295,11 +295,11 @@ pub struct Agenda {
     now_ms: Option<i64>,
 }
 
-impl Agenda {
+impl RetentionSchedule {
     /// Schedules a check as soon as possible. Call this when this broker becomes the partition's
     /// leader, or when the topic's settings change.
     pub fn soon(&mut self, partition: TopicIdPartition) {
-        self.put(partition, NextLook::SOON);
+        self.put(partition, NextCheck::SOON);
     }
 
     /// Removes a partition that this broker no longer leads, or that is being checked.
@@ -342,7 +342,7 @@ impl Agenda {
 
     /// Schedules the next check after one has finished. If the partition was rescheduled during the
     /// check, that schedule is kept.
-    pub fn looked(&mut self, partition: TopicIdPartition, next: Option<NextLook>) {
+    pub fn checked(&mut self, partition: TopicIdPartition, next: Option<NextCheck>) {
         if let Some(next) = next
             && !self.waiting.contains_key(&partition)
         {
@@ -350,7 +350,7 @@ impl Agenda {
         }
     }
 
-    fn put(&mut self, partition: TopicIdPartition, next: NextLook) {
+    fn put(&mut self, partition: TopicIdPartition, next: NextCheck) {
         self.forget(partition);
         self.waiting.insert(partition, next);
         if next.at_ms < i64::MAX {

@@ -8,23 +8,23 @@ use tidelog_types::BrokerId;
 /// Detects when a broker goes silent. Idle partitions do not request ticks, so their leaders would
 /// keep that broker in the ISR. When this fires, every partition needs one tick.
 #[derive(Debug, Default)]
-pub struct Silence {
+pub struct SilenceDetector {
     silent: BTreeSet<BrokerId>,
 }
 
-impl Silence {
+impl SilenceDetector {
     /// True if a broker has gone silent since the last call, meaning that its last sign of life is
     /// older than `lag_time_max`. `last_seen` lists every broker with the time of its last sign of
     /// life.
     pub fn begins(
         &mut self,
-        heard: impl IntoIterator<Item = (BrokerId, Duration)>,
+        last_seen: impl IntoIterator<Item = (BrokerId, Duration)>,
         lag_time_max: Duration,
         now: Duration,
     ) -> bool {
         let mut begins = false;
-        for (broker, heard) in heard {
-            if now.saturating_sub(heard) > lag_time_max {
+        for (broker, last_seen) in last_seen {
+            if now.saturating_sub(last_seen) > lag_time_max {
                 begins |= self.silent.insert(broker);
             } else {
                 self.silent.remove(&broker);
@@ -39,13 +39,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_silence_is_told_once() {
+    fn each_silence_is_reported_once() {
         let [one, two] = [1, 2].map(|broker| BrokerId::new(broker).unwrap());
         let at = Duration::from_secs;
-        let mut silence = Silence::default();
-        let mut begins = |heard: [u64; 2], now| {
-            let heard = [(one, at(heard[0])), (two, at(heard[1]))];
-            silence.begins(heard, at(10), at(now))
+        let mut silence = SilenceDetector::default();
+        let mut begins = |last_seen: [u64; 2], now| {
+            let last_seen = [(one, at(last_seen[0])), (two, at(last_seen[1]))];
+            silence.begins(last_seen, at(10), at(now))
         };
         assert!(!begins([0, 0], 10));
         assert!(begins([0, 5], 11));

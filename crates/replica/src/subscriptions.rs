@@ -52,7 +52,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_fetch_that_waits_is_answered_once_whatever_an_older_stream_says_after_it() {
+    fn waiting_fetch_wakes_once_despite_older_stream() {
         let mut subscriptions = Subscriptions::default();
         subscriptions.fetched("new", true, |_| true);
         subscriptions.fetched("old", true, |_| true);

@@ -36,15 +36,15 @@ pub(crate) struct OffsetsTopic {
 
 /// Per-mille probabilities of coordinator errors that machine faults do not cause.
 #[derive(Debug, Clone, Copy, Default)]
-pub(crate) struct Mishaps {
+pub(crate) struct CoordinatorFaults {
     /// The broker's session lapses briefly before a command.
     pub(crate) lapse: u64,
     /// The log refuses the first records of a decision.
     pub(crate) full_log: u64,
     /// The log refuses the rest of a partly appended decision.
-    pub(crate) cut_decision: u64,
+    pub(crate) partial_decision: u64,
     /// A member stops reading its stream.
-    pub(crate) deaf_member: u64,
+    pub(crate) slow_member: u64,
 }
 
 /// All parameters that are drawn before a run starts.
@@ -83,7 +83,7 @@ pub(crate) struct Config {
     pub(crate) restored_after: Duration,
     /// True if acknowledged records are on at least two disks, so that one disk may be lost.
     pub(crate) survives_disk_loss: bool,
-    pub(crate) mishaps: Mishaps,
+    pub(crate) coordinator_faults: CoordinatorFaults,
     /// True if clients act only on a scenario's instructions until the scenario ends.
     pub(crate) is_directed: bool,
 }
@@ -153,11 +153,11 @@ impl Config {
             faults,
             restored_after: random.millis(100, 6000),
             survives_disk_loss,
-            mishaps: Mishaps {
+            coordinator_faults: CoordinatorFaults {
                 lapse: 2,
                 full_log: 2,
-                cut_decision: 100,
-                deaf_member: 2,
+                partial_decision: 100,
+                slow_member: 2,
             },
             is_directed: false,
         }
@@ -197,7 +197,7 @@ impl Config {
             faults: 0,
             restored_after: Duration::from_hours(24),
             survives_disk_loss: true,
-            mishaps: Mishaps::default(),
+            coordinator_faults: CoordinatorFaults::default(),
             is_directed: true,
         }
     }

@@ -3,12 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use tidelog_history::event::{Life, SendId, Value};
+use tidelog_history::event::{Incarnation, SendId, Value};
 use tidelog_types::{BrokerId, LeaderEpoch, TopicIdPartition};
 
 use crate::broker::Timer;
 use crate::config::Config;
-use crate::faults::Relief;
+use crate::faults::FaultStep;
 use crate::message::{Address, Message, Site};
 use crate::network::{Item, Network};
 use crate::random::Random;
@@ -17,7 +17,7 @@ use crate::schedule::Schedule;
 
 /// An event in the simulation's schedule.
 #[derive(Debug)]
-pub(crate) enum Happening {
+pub(crate) enum SimEvent {
     /// An item arrives at one end of a connection.
     Wire {
         connection: u64,
@@ -29,7 +29,7 @@ pub(crate) enum Happening {
     Datagram {
         from: Address,
         to: Site,
-        life: Option<Life>,
+        incarnation: Option<Incarnation>,
         message: Message,
     },
     /// A dial arrives.
@@ -46,13 +46,13 @@ pub(crate) enum Happening {
         refused: bool,
     },
     /// Checks whether a connection has been stuck for too long.
-    Patience {
+    StuckCheck {
         connection: u64,
     },
     /// A timer of a broker process fires.
     Broker {
         broker: BrokerId,
-        life: Life,
+        incarnation: Incarnation,
         timer: Timer,
     },
     /// A client's periodic tick.
@@ -61,14 +61,14 @@ pub(crate) enum Happening {
     CatchUp(BrokerId),
     Fault,
     /// A fault is repaired, or takes its next step.
-    Relief(Relief),
+    FaultStep(FaultStep),
 }
 
 /// State shared by all parts of a run.
 pub(crate) struct Context {
     pub(crate) now: Duration,
     pub(crate) random: Random,
-    pub(crate) schedule: Schedule<Happening>,
+    pub(crate) schedule: Schedule<SimEvent>,
     pub(crate) network: Network,
     pub(crate) history: Recorder,
     pub(crate) config: Config,
@@ -138,12 +138,12 @@ impl Context {
     }
 
     /// Schedules an event after a delay.
-    pub(crate) fn later(&mut self, after: Duration, what: Happening) {
+    pub(crate) fn later(&mut self, after: Duration, what: SimEvent) {
         self.schedule.plan(self.now + after, what);
     }
 
     /// Adds an event to the history of the run.
-    pub(crate) fn record(&mut self, what: tidelog_history::What) {
+    pub(crate) fn record(&mut self, what: tidelog_history::EventKind) {
         self.history.record(self.now, what);
     }
 }

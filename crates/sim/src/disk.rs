@@ -48,7 +48,7 @@ impl Batch {
     }
 }
 
-impl disk::Stored for Batch {
+impl disk::StoredBatch for Batch {
     fn info(&self) -> &BatchInfo {
         &self.info
     }

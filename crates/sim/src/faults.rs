@@ -20,9 +20,9 @@ use tidelog_types::{BrokerId, TopicIdPartition};
 
 use crate::broker::Process;
 use crate::config::Config;
-use crate::context::Happening;
+use crate::context::SimEvent;
 use crate::message::Site;
-use crate::network::Cut;
+use crate::network::NetworkCut;
 use crate::random::Random;
 use crate::world::{VOTERS, World};
 
@@ -91,21 +91,21 @@ const KINDS: [(Kind, u64); 27] = [
 
 /// Time allowed for operations in progress to finish once everything is repaired. Much longer than
 /// a graceful stop.
-const WHOLE_WITHIN: Duration = Duration::from_secs(30);
+const HEAL_TIMEOUT: Duration = Duration::from_secs(30);
 /// Interval between checks of whether the cluster is healthy.
-const LOOK: Duration = Duration::from_millis(20);
+const CHECK_INTERVAL: Duration = Duration::from_millis(20);
 /// Interval between checks of whether a broker is still marked for its disk.
-const LOOK_AT_DISKS: Duration = Duration::from_millis(500);
+const DISK_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 /// A scheduled follow-up to a fault, usually its repair.
 #[derive(Debug)]
-pub(crate) enum Relief {
+pub(crate) enum FaultStep {
     Restart(BrokerId),
     Resume(BrokerId),
-    Heal(Vec<Cut>),
+    Heal(Vec<NetworkCut>),
     FastDisk(BrokerId),
     /// Resets a wall clock to the true time.
-    RightClock(BrokerId),
+    ResetClock(BrokerId),
     /// Clears a broker's disk mark. Repeats periodically.
     Unmark(BrokerId),
     Crash(BrokerId),
@@ -115,7 +115,7 @@ pub(crate) enum Relief {
     Balance,
 }
 
-impl Relief {
+impl FaultStep {
     /// True if this continues a fault instead of ending it.
     fn breaks(&self) -> bool {
         matches!(self, Self::Crash(_) | Self::Pause(..) | Self::Balance)
@@ -128,7 +128,7 @@ pub(crate) struct Nemesis {
     kinds: Vec<(Kind, u64)>,
     left: u32,
     /// True once no new faults are injected.
-    is_over: bool,
+    is_stopped: bool,
     /// True once all faults are also repaired.
     is_healed: bool,
     /// The broker whose disk was lost, until the new disk has caught up.
@@ -157,7 +157,7 @@ impl Nemesis {
         Self {
             kinds,
             left: config.faults,
-            is_over: false,
+            is_stopped: false,
             is_healed: false,
             lost: None,
             clock_in_doubt_until: Duration::ZERO,
@@ -165,8 +165,8 @@ impl Nemesis {
     }
 
     /// True once faults have ended. Brokers that exit are then restarted at once.
-    pub(crate) fn is_over(&self) -> bool {
-        self.is_over
+    pub(crate) fn is_stopped(&self) -> bool {
+        self.is_stopped
     }
 
     /// True once every broker is up and none will go down again.
@@ -201,11 +201,11 @@ impl World {
             0 => self.context.random.micros(0, mean / 6),
             _ => self.context.random.micros(mean / 3, mean * 2),
         };
-        self.context.later(after, Happening::Fault);
+        self.context.later(after, SimEvent::Fault);
     }
 
     /// True once all faults have been injected.
-    pub(crate) fn is_through(&self) -> bool {
+    pub(crate) fn are_faults_done(&self) -> bool {
         self.nemesis.left == 0
     }
 
@@ -220,7 +220,7 @@ impl World {
         let kind = self.nemesis.pick(&mut self.context.random);
         if self.inflict(kind) {
             self.nemesis.left -= 1;
-            self.context.history.seen.faults += 1;
+            self.context.history.stats.faults += 1;
         }
         if self.nemesis.left > 0 {
             self.next_fault();
@@ -228,39 +228,39 @@ impl World {
     }
 
     /// Runs a scheduled repair or fault step.
-    pub(crate) fn relieve(&mut self, relief: Relief) {
+    pub(crate) fn run_fault_step(&mut self, step: FaultStep) {
         // Healing has removed all cuts. Any cut that exists now was made deliberately afterwards.
-        let is_late = relief.breaks() || matches!(relief, Relief::Heal(_));
-        if self.nemesis.is_over && is_late {
+        let is_late = step.breaks() || matches!(step, FaultStep::Heal(_));
+        if self.nemesis.is_stopped && is_late {
             return;
         }
-        match relief {
-            Relief::Restart(broker) => self.start(Self::index_of(broker)),
-            Relief::Resume(broker) => self.resume(Self::index_of(broker)),
-            Relief::Crash(broker) => {
+        match step {
+            FaultStep::Restart(broker) => self.start(Self::index_of(broker)),
+            FaultStep::Resume(broker) => self.resume(Self::index_of(broker)),
+            FaultStep::Crash(broker) => {
                 self.crash(Self::index_of(broker));
                 self.restart_later(broker, 50, 1500);
             }
-            Relief::Pause(broker, time) => {
+            FaultStep::Pause(broker, time) => {
                 self.pause(Self::index_of(broker));
                 self.context
-                    .later(time, Happening::Relief(Relief::Resume(broker)));
+                    .later(time, SimEvent::FaultStep(FaultStep::Resume(broker)));
             }
-            Relief::Balance => {
+            FaultStep::Balance => {
                 let leader = self.metadata_leader().or_else(|| self.some_broker());
                 let process = leader.and_then(|leader| self.hosts[Self::index_of(leader)].process.as_mut());
                 if let Some(process) = process {
                     process.elect_preferred(&mut self.context);
                 }
             }
-            Relief::Unmark(broker) => self.unmark(broker),
-            Relief::Heal(cuts) => {
+            FaultStep::Unmark(broker) => self.unmark(broker),
+            FaultStep::Heal(cuts) => {
                 for cut in cuts {
                     self.context.heal(Some(cut));
                 }
             }
-            Relief::RightClock(broker) => self.set_clock(broker, 0),
-            Relief::FastDisk(broker) => {
+            FaultStep::ResetClock(broker) => self.set_clock(broker, 0),
+            FaultStep::FastDisk(broker) => {
                 let host = &mut self.hosts[Self::index_of(broker)];
                 host.is_slow = false;
                 if let Some(process) = &mut host.process {
@@ -273,13 +273,13 @@ impl World {
     /// Repairs everything for good. Cancels scheduled faults and waits for those in progress to
     /// end.
     pub(crate) fn heal_everything(&mut self) {
-        self.nemesis.is_over = true;
+        self.nemesis.is_stopped = true;
         self.nemesis.left = 0;
         self.context.heal(None);
         for index in 0..self.hosts.len() {
             let broker = self.hosts[index].broker;
-            self.relieve(Relief::FastDisk(broker));
-            self.relieve(Relief::RightClock(broker));
+            self.run_fault_step(FaultStep::FastDisk(broker));
+            self.run_fault_step(FaultStep::ResetClock(broker));
             if let Some(process) = &mut self.hosts[index].process {
                 process.fails_next_sync = false;
             }
@@ -287,15 +287,15 @@ impl World {
             self.start(index);
         }
         self.clients.calm(&self.context);
-        let until = self.context.now + WHOLE_WITHIN;
-        while !self.is_whole() && self.context.now < until {
-            let next = self.context.now + LOOK;
+        let until = self.context.now + HEAL_TIMEOUT;
+        while !self.is_healthy() && self.context.now < until {
+            let next = self.context.now + CHECK_INTERVAL;
             if !self.run_until(next) {
                 return;
             }
         }
         self.note_partitions();
-        if self.is_whole() {
+        if self.is_healthy() {
             self.nemesis.is_healed = true;
         } else {
             let why = "a broker that was stopped, or paused, does not come back";
@@ -304,7 +304,7 @@ impl World {
     }
 
     /// True if every broker is running and none is paused or stopping.
-    fn is_whole(&self) -> bool {
+    fn is_healthy(&self) -> bool {
         self.hosts.iter().all(|host| {
             let stays = |process: &Process| !process.is_stopping();
             !host.is_paused && host.process.as_ref().is_some_and(stays)
@@ -370,7 +370,7 @@ impl World {
     fn restart_later(&mut self, broker: BrokerId, low: u64, high: u64) {
         let after = self.context.random.millis(low, high);
         self.context
-            .later(after, Happening::Relief(Relief::Restart(broker)));
+            .later(after, SimEvent::FaultStep(FaultStep::Restart(broker)));
     }
 
     fn crash_some(&mut self, low: u64, high: u64) -> bool {
@@ -409,7 +409,7 @@ impl World {
         for broker in self.context.config.broker_ids() {
             after += self.context.random.millis(50, 2500);
             self.context
-                .later(after, Happening::Relief(Relief::Crash(broker)));
+                .later(after, SimEvent::FaultStep(FaultStep::Crash(broker)));
         }
         true
     }
@@ -428,16 +428,17 @@ impl World {
             _ => self.context.random.millis(600, 9000),
         };
         self.context
-            .later(after, Happening::Relief(Relief::Resume(broker)));
+            .later(after, SimEvent::FaultStep(FaultStep::Resume(broker)));
         true
     }
 
-    fn cut_for_a_while(&mut self, cuts: Vec<Cut>) {
+    fn cut_for_a_while(&mut self, cuts: Vec<NetworkCut>) {
         for cut in &cuts {
             self.context.network.cut(*cut, self.context.now);
         }
         let after = self.context.random.millis(200, 9000);
-        self.context.later(after, Happening::Relief(Relief::Heal(cuts)));
+        self.context
+            .later(after, SimEvent::FaultStep(FaultStep::Heal(cuts)));
     }
 
     /// Picks a random broker, with a bias towards leaders.
@@ -455,11 +456,11 @@ impl World {
     }
 
     /// Permanently cuts all dials to one broker. It can still dial the others.
-    pub(crate) fn deafen_one(&mut self) -> Option<BrokerId> {
+    pub(crate) fn make_one_unreachable(&mut self) -> Option<BrokerId> {
         let broker = self.some_important_broker()?;
         for other in self.others(broker) {
             let now = self.context.now;
-            self.context.network.cut(Cut::Dials(other, broker), now);
+            self.context.network.cut(NetworkCut::Dials(other, broker), now);
         }
         Some(broker)
     }
@@ -474,7 +475,7 @@ impl World {
         if self.context.random.per_mille(300) {
             others = self.context.random.pick(&others).into_iter().collect();
         }
-        let cuts = others.into_iter().map(|other| Cut::Dials(other, broker));
+        let cuts = others.into_iter().map(|other| NetworkCut::Dials(other, broker));
         self.cut_for_a_while(cuts.collect());
         true
     }
@@ -492,10 +493,10 @@ impl World {
         let mut paths = Vec::new();
         for other in others {
             if one_way != 0 {
-                paths.push(Cut::Path(site, other));
+                paths.push(NetworkCut::Path(site, other));
             }
             if one_way != 1 {
-                paths.push(Cut::Path(other, site));
+                paths.push(NetworkCut::Path(other, site));
             }
         }
         self.cut_for_a_while(paths);
@@ -512,9 +513,9 @@ impl World {
 
     fn cut(&mut self, both_ways: bool) -> bool {
         let (one, other) = self.two_brokers();
-        let mut paths = vec![Cut::Path(one, other)];
+        let mut paths = vec![NetworkCut::Path(one, other)];
         if both_ways {
-            paths.push(Cut::Path(other, one));
+            paths.push(NetworkCut::Path(other, one));
         }
         self.cut_for_a_while(paths);
         true
@@ -526,14 +527,17 @@ impl World {
             return false;
         };
         let broker = Site::Broker(broker);
-        self.cut_for_a_while(vec![Cut::Path(client, broker), Cut::Path(broker, client)]);
+        self.cut_for_a_while(vec![
+            NetworkCut::Path(client, broker),
+            NetworkCut::Path(broker, client),
+        ]);
         true
     }
 
     fn sever(&mut self) -> bool {
         let (one, other) = self.two_brokers();
         let clients = self.clients.sites();
-        let heard = if self.context.random.per_mille(400) {
+        let events = if self.context.random.per_mille(400) {
             self.context
                 .random
                 .pick(&clients)
@@ -541,9 +545,9 @@ impl World {
         } else {
             Some(self.context.sever_between(one, other))
         };
-        let heard = heard.unwrap_or_default();
-        let is_severed = !heard.is_empty();
-        self.tell_all(heard);
+        let events = events.unwrap_or_default();
+        let is_severed = !events.is_empty();
+        self.deliver_all(events);
         is_severed
     }
 
@@ -613,7 +617,7 @@ impl World {
         }
         let after = self.context.random.millis(1000, 9000);
         self.context
-            .later(after, Happening::Relief(Relief::FastDisk(broker)));
+            .later(after, SimEvent::FaultStep(FaultStep::FastDisk(broker)));
         true
     }
 
@@ -634,7 +638,7 @@ impl World {
         self.set_clock(broker, ahead_ms);
         let after = self.context.random.millis(500, 12_000);
         self.context
-            .later(after, Happening::Relief(Relief::RightClock(broker)));
+            .later(after, SimEvent::FaultStep(FaultStep::ResetClock(broker)));
         true
     }
 
@@ -673,7 +677,7 @@ impl World {
             let until = self.context.now + after;
             if self.hosts[index].marked_until.replace(until).is_none() {
                 self.context
-                    .later(after, Happening::Relief(Relief::Unmark(broker)));
+                    .later(after, SimEvent::FaultStep(FaultStep::Unmark(broker)));
             }
         }
         is_marked
@@ -690,8 +694,10 @@ impl World {
         if is_marked && until.is_some_and(|until| until <= self.context.now) {
             self.mark(broker, DiskPace::Healthy);
         }
-        self.context
-            .later(LOOK_AT_DISKS, Happening::Relief(Relief::Unmark(broker)));
+        self.context.later(
+            DISK_CHECK_INTERVAL,
+            SimEvent::FaultStep(FaultStep::Unmark(broker)),
+        );
     }
 
     /// Has the metadata leader, if there is one, mark a broker's disk.
@@ -755,7 +761,7 @@ impl World {
         if [Some(preferred), Some(leader)].contains(&metadata_leader) {
             return false;
         }
-        let path = Cut::Path(Site::Broker(leader), Site::Broker(preferred));
+        let path = NetworkCut::Path(Site::Broker(leader), Site::Broker(preferred));
         self.context.network.cut(path, self.context.now);
         let until = self.context.now + Duration::from_millis(400);
         self.clients.hurry(id, until);
@@ -766,13 +772,13 @@ impl World {
         let crash_at = balance_at + random.millis(25, 200);
         let heal_at = crash_at + random.millis(1, 2000);
         let steps = [
-            (pause_at, Relief::Pause(leader, pause)),
-            (balance_at, Relief::Balance),
-            (crash_at, Relief::Crash(preferred)),
-            (heal_at, Relief::Heal(vec![path])),
+            (pause_at, FaultStep::Pause(leader, pause)),
+            (balance_at, FaultStep::Balance),
+            (crash_at, FaultStep::Crash(preferred)),
+            (heal_at, FaultStep::Heal(vec![path])),
         ];
         for (after, step) in steps {
-            self.context.later(after, Happening::Relief(step));
+            self.context.later(after, SimEvent::FaultStep(step));
         }
         true
     }

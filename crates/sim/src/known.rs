@@ -1,18 +1,17 @@
-//! The seeds and invariants that catch each mutant. `tidelog-sim --all-mutants` searches for them
-//! again, and prints the lines for this file and for the table in `docs/replication.md`.
-//! `--known-mutants` runs them.
+//! The seed or test that catches each mutant. `tidelog-sim --all-mutants` searches for the seeds
+//! again and prints these lines. `--known-mutants` runs them.
 
 use std::fmt::Display;
 
 use tidelog_history::Invariant;
 use tidelog_types::mutant::Mutant;
 
-use crate::recorder::Broken;
-use crate::recorder::Broken::Invariant as By;
+use crate::recorder::FailureKind;
+use crate::recorder::FailureKind::Invariant as By;
 
 /// The first seed that catches each mutant, and the resulting failure. A panic also counts as
 /// caught.
-pub const KNOWN: [(Mutant, u64, Broken); 51] = [
+pub const KNOWN: [(Mutant, u64, FailureKind); 51] = [
     (Mutant::AcknowledgeBeforeSync, 0, By(Invariant::P18)),
     (Mutant::CountUnsyncedLeader, 0, By(Invariant::P18)),
     (Mutant::ResumeOldEpoch, 0, By(Invariant::P20)),
@@ -130,16 +129,16 @@ pub fn simulated() -> impl Iterator<Item = Mutant> {
 }
 
 /// Formats one line of [`KNOWN`].
-pub fn line(mutant: Mutant, seed: u64, broken: Broken) -> String {
+pub fn line(mutant: Mutant, seed: u64, broken: FailureKind) -> String {
     let by = match broken {
-        Broken::Invariant(invariant) => format!("By(Invariant::{invariant})"),
-        Broken::Panic => "Broken::Panic".to_owned(),
+        FailureKind::Invariant(invariant) => format!("By(Invariant::{invariant})"),
+        FailureKind::Panic => "FailureKind::Panic".to_owned(),
     };
     format!("    (Mutant::{mutant:?}, {seed}, {by}),")
 }
 
 /// Formats each mutant with the seed or test that catches it, and the broken invariant.
-pub fn table(found: &[(Mutant, u64, Broken)]) -> String {
+pub fn table(found: &[(Mutant, u64, FailureKind)]) -> String {
     let row = |mutant: Mutant, seed: &dyn Display, by: &dyn Display| {
         let name = mutant.name().trim_start_matches("mutant:");
         format!("| {name} | {seed} | {by} |\n")

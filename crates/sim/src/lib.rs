@@ -64,7 +64,7 @@ pub mod scenario;
 mod schedule;
 mod world;
 
-pub use recorder::{Broken, Options, Seen};
+pub use recorder::{FailureKind, Options, RunStats};
 pub use run::{Verdict, Violation, run};
 pub use scenario::{Cluster, Scenario};
 pub use tidelog_cluster::FeatureLevel;

@@ -15,7 +15,7 @@ const PROGRESS: Duration = Duration::from_secs(10);
 /// The seeds that are run by default.
 const SEEDS: Range<u64> = 0..200;
 /// Number of seeds between two updates of the resume file.
-const NOTED: u64 = 200;
+const RESUME_STEP: u64 = 200;
 
 /// Deterministic simulation of whole clusters.
 #[derive(Debug, Parser)]
@@ -83,7 +83,7 @@ fn begin(arguments: &Arguments) -> Result<bool, String> {
     let mut report = Report::default();
     let mut from = seeds.start;
     let step = if arguments.resume.is_some() {
-        NOTED
+        RESUME_STEP
     } else {
         u64::MAX
     };
@@ -92,7 +92,7 @@ fn begin(arguments: &Arguments) -> Result<bool, String> {
         let last = std::sync::Mutex::new(Instant::now());
         let part = run_seeds(from..to, arguments.jobs, prepare, |report| show(report, &last));
         report.runs += part.runs;
-        report.seen.add(&part.seen);
+        report.stats.add(&part.stats);
         report.elapsed += part.elapsed;
         report.failed = part.failed;
         from = to;
@@ -188,7 +188,7 @@ mod mutants {
 
     use tidelog_sim::known::{KNOWN, line, own, simulated, table};
     use tidelog_sim::report::run_seeds;
-    use tidelog_sim::{Broken, Options, run};
+    use tidelog_sim::{FailureKind, Options, run};
     use tidelog_types::mutant::{Mutant, switch_here};
 
     use super::Arguments;
@@ -261,13 +261,13 @@ mod mutants {
 
     /// Returns the first seed that catches a mutant, and the failure. If the mutant has a required
     /// invariant, only that one counts.
-    fn hunt(mutant: Mutant, mut seeds: Range<u64>, jobs: usize) -> Option<(u64, Broken)> {
+    fn hunt(mutant: Mutant, mut seeds: Range<u64>, jobs: usize) -> Option<(u64, FailureKind)> {
         while !seeds.is_empty() {
             let report = run_seeds(seeds.clone(), jobs, || switch_here(Some(mutant)), |_| ());
             switch_here(None);
             let failed = report.failed?;
             let broken = failed.violation?.broken;
-            if own(mutant).is_none_or(|invariant| broken == Broken::Invariant(invariant)) {
+            if own(mutant).is_none_or(|invariant| broken == FailureKind::Invariant(invariant)) {
                 return Some((failed.seed, broken));
             }
             seeds.start = failed.seed + 1;

@@ -5,12 +5,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tidelog_cluster::clocks::ClusterTime;
-use tidelog_cluster::sessions::HeartbeatAnswer;
+use tidelog_cluster::sessions::HeartbeatReply;
 use tidelog_cluster::{Command, FeatureLevel, MetadataIndex, Outcome};
 use tidelog_group::{AssignmentVersion, CommitFailure, Effect, Join, MemberEpoch, MemberId, OffsetToCommit};
-use tidelog_history::event::{Life, Value};
+use tidelog_history::event::{Incarnation, Value};
 use tidelog_replica::Progress;
-use tidelog_replica::feed::Answer as FollowerAnswer;
+use tidelog_replica::feed::PartitionResponse as FollowerAnswer;
 use tidelog_replica::link::Request;
 use tidelog_types::{
     BrokerEpoch, BrokerId, GroupId, LeaderEpoch, Offset, ProducerId, ProducerStamp, Refusal, TopicIdPartition,
@@ -30,7 +30,7 @@ pub(crate) enum Site {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Address {
     pub(crate) site: Site,
-    pub(crate) life: Life,
+    pub(crate) incarnation: Incarnation,
 }
 
 impl Address {
@@ -64,30 +64,30 @@ pub(crate) enum Message {
         id: u64,
         command: Arc<Command>,
     },
-    Proposed {
+    ProposalResult {
         id: u64,
-        result: Proposed,
+        result: ProposalResult,
     },
     Heartbeat(Heartbeat),
-    HeartbeatAnswer {
+    HeartbeatResponse {
         sequence: u64,
-        answer: HeartbeatAnswer,
+        response: HeartbeatReply,
         /// The cluster time, if enough brokers agree on it.
         time: Option<ClusterTime>,
     },
     /// A follower's request. An empty one is a keepalive.
     ReplicaFetch(Request),
-    ReplicaAnswer {
-        answers: Vec<FollowerAnswer<Vec<Batch>>>,
+    ReplicaResponse {
+        responses: Vec<FollowerAnswer<Vec<Batch>>>,
         progress: Vec<(TopicIdPartition, Progress)>,
     },
-    Ask {
+    ClientRequest {
         id: u64,
-        ask: Ask,
+        request: ClientRequest,
     },
-    Answer {
+    ClientResponse {
         id: u64,
-        answer: Answer,
+        response: ClientResponse,
     },
     Produce {
         attempt: u64,
@@ -101,17 +101,17 @@ pub(crate) enum Message {
         attempt: u64,
         result: Result<(Offset, LeaderEpoch), Refusal>,
     },
-    Member(MemberSays),
+    Member(MemberMessage),
     Coordinator(Effect),
 }
 
 impl Message {
     /// True for a response to a connectionless request. It returns over the path that the request
     /// took.
-    pub(crate) fn is_answer(&self) -> bool {
+    pub(crate) fn is_response(&self) -> bool {
         match self {
-            Self::Raft(message) => message.is_answer(),
-            Self::Proposed { .. } | Self::Answer { .. } => true,
+            Self::Raft(message) => message.is_response(),
+            Self::ProposalResult { .. } | Self::ClientResponse { .. } => true,
             _ => false,
         }
     }
@@ -125,16 +125,16 @@ pub(crate) struct Heartbeat {
     /// The brokers that the sender cannot reach.
     pub(crate) unreachable: Vec<BrokerId>,
     /// The metadata index up to which the sender has removed purged topics.
-    pub(crate) acted: MetadataIndex,
+    pub(crate) purged_index: MetadataIndex,
     /// The sender's wall clock time.
     pub(crate) wall_ms: i64,
     /// The feature level that the sender's binary supports.
-    pub(crate) speaks: FeatureLevel,
+    pub(crate) supported_level: FeatureLevel,
 }
 
 /// The result of a proposal.
 #[derive(Debug, Clone)]
-pub(crate) enum Proposed {
+pub(crate) enum ProposalResult {
     Applied(Outcome),
     NotLeader,
     Indeterminate,
@@ -149,7 +149,7 @@ pub(crate) struct Payload {
 
 /// A client's request.
 #[derive(Debug, Clone)]
-pub(crate) enum Ask {
+pub(crate) enum ClientRequest {
     Metadata,
     InitProducer,
     Fetch {
@@ -185,7 +185,7 @@ pub(crate) enum Ask {
 
 /// A broker's response.
 #[derive(Debug, Clone)]
-pub(crate) enum Answer {
+pub(crate) enum ClientResponse {
     /// Every partition and its leader, as known to this broker.
     Metadata(Vec<(TopicIdPartition, Option<BrokerId>, LeaderEpoch)>),
     Producer(ProducerId),
@@ -209,7 +209,7 @@ pub(crate) enum Answer {
 
 /// A message from a member on its stream.
 #[derive(Debug, Clone)]
-pub(crate) enum MemberSays {
+pub(crate) enum MemberMessage {
     Join(Box<Join>),
     Heartbeat(MemberEpoch),
     Revoked {

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use tidelog_types::BrokerId;
 
-use crate::context::{Context, Happening};
+use crate::context::{Context, SimEvent};
 use crate::message::{Address, Lane, Message, Site};
 
 /// One end of a connection.
@@ -30,7 +30,7 @@ pub(crate) enum Item {
 
 /// A network event delivered to a process or client.
 #[derive(Debug, Clone)]
-pub(crate) enum Heard {
+pub(crate) enum NetworkEvent {
     /// A peer opened a connection to this process.
     Accepted {
         handle: Handle,
@@ -40,7 +40,7 @@ pub(crate) enum Heard {
     /// An outgoing connection has been established.
     Opened(Handle),
     /// A message on a connection.
-    Said(Handle, Message),
+    Received(Handle, Message),
     /// A connection was closed, or could not be established.
     Closed(Handle),
     /// A message without a connection.
@@ -49,13 +49,13 @@ pub(crate) enum Heard {
     Dialled { id: u64, refused: bool },
 }
 
-impl Heard {
+impl NetworkEvent {
     /// Returns the connection that the event belongs to.
     pub(crate) fn handle(&self) -> Option<Handle> {
         match self {
             Self::Accepted { handle, .. }
             | Self::Opened(handle)
-            | Self::Said(handle, _)
+            | Self::Received(handle, _)
             | Self::Closed(handle) => Some(*handle),
             Self::Datagram(..) | Self::Dialled { .. } => None,
         }
@@ -90,7 +90,7 @@ pub(crate) struct Network {
 
 /// A network cut that can be healed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Cut {
+pub(crate) enum NetworkCut {
     /// Nothing gets from one site to the other.
     Path(Site, Site),
     /// The first broker cannot dial the second. This affects both directions of the connections
@@ -124,12 +124,12 @@ impl Network {
     }
 
     /// Applies a cut.
-    pub(crate) fn cut(&mut self, cut: Cut, now: Duration) {
+    pub(crate) fn cut(&mut self, cut: NetworkCut, now: Duration) {
         match cut {
-            Cut::Path(from, to) => {
+            NetworkCut::Path(from, to) => {
                 self.cut.insert((from, to));
             }
-            Cut::Dials(from, to) => {
+            NetworkCut::Dials(from, to) => {
                 self.cut_dials.entry((from, to)).or_insert(now);
             }
         }
@@ -168,7 +168,7 @@ impl Context {
         };
         let there = Address {
             site: Site::Broker(to),
-            life: from.life,
+            incarnation: from.incarnation,
         };
         let ends = [end(from), end(there)];
         self.network
@@ -179,7 +179,7 @@ impl Context {
     }
 
     /// Sends a message on a connection. It is dropped if the connection is gone.
-    pub(crate) fn say(&mut self, handle: Handle, message: Message) {
+    pub(crate) fn send_on(&mut self, handle: Handle, message: Message) {
         self.put(handle.connection, 1 - handle.side, Item::Message(message));
     }
 
@@ -196,16 +196,16 @@ impl Context {
         &mut self,
         from: Address,
         to: Site,
-        life: Option<tidelog_history::event::Life>,
+        incarnation: Option<tidelog_history::event::Incarnation>,
         message: Message,
     ) {
         let at = self.now + self.delay(from.site, to);
         self.schedule.plan(
             at,
-            Happening::Datagram {
+            SimEvent::Datagram {
                 from,
                 to,
-                life,
+                incarnation,
                 message,
             },
         );
@@ -214,7 +214,7 @@ impl Context {
     /// Probes whether a process is listening at a broker's address.
     pub(crate) fn dial(&mut self, from: Address, to: BrokerId, id: u64) {
         let at = self.now + self.delay(from.site, Site::Broker(to));
-        self.schedule.plan(at, Happening::Dial { from, to, id });
+        self.schedule.plan(at, SimEvent::Dial { from, to, id });
     }
 
     fn put(&mut self, id: u64, side: usize, item: Item) {
@@ -229,7 +229,7 @@ impl Context {
             let at = end.clear_at;
             self.schedule.plan(
                 at,
-                Happening::Wire {
+                SimEvent::Wire {
                     connection: id,
                     side,
                     item,
@@ -246,14 +246,14 @@ impl Context {
         side: usize,
         item: Item,
         listener: impl Fn(Site) -> Listener,
-    ) -> Option<(Address, Heard)> {
+    ) -> Option<(Address, NetworkEvent)> {
         let connection = self.network.connections.get(&id)?;
         if !self.network.path(connection, side) || !connection.ends[side].held.is_empty() {
-            let patience = self.random.millis(1500, 8000);
+            let timeout = self.random.millis(1500, 8000);
             let connection = self.network.connections.get_mut(&id)?;
             connection.ends[side].held.push_back(item);
-            let at = self.now + patience;
-            self.schedule.plan(at, Happening::Patience { connection: id });
+            let at = self.now + timeout;
+            self.schedule.plan(at, SimEvent::StuckCheck { connection: id });
             return None;
         }
         self.deliver(id, side, item, listener)
@@ -265,7 +265,7 @@ impl Context {
         side: usize,
         item: Item,
         listener: impl Fn(Site) -> Listener,
-    ) -> Option<(Address, Heard)> {
+    ) -> Option<(Address, NetworkEvent)> {
         let handle = Handle { connection: id, side };
         let connection = self.network.connections.get_mut(&id)?;
         let end = &mut connection.ends[side];
@@ -275,7 +275,7 @@ impl Context {
                     end.address = address;
                     let (from, lane) = (connection.ends[1 - side].address, connection.lane);
                     self.put(id, 1 - side, Item::Accept);
-                    Some((address, Heard::Accepted { handle, from, lane }))
+                    Some((address, NetworkEvent::Accepted { handle, from, lane }))
                 }
                 None => {
                     end.is_open = false;
@@ -283,12 +283,14 @@ impl Context {
                     None
                 }
             },
-            Item::Accept => end.is_open.then_some((end.address, Heard::Opened(handle))),
-            Item::Message(message) => end.is_open.then_some((end.address, Heard::Said(handle, message))),
+            Item::Accept => end.is_open.then_some((end.address, NetworkEvent::Opened(handle))),
+            Item::Message(message) => end
+                .is_open
+                .then_some((end.address, NetworkEvent::Received(handle, message))),
             Item::Close => {
                 let connection = self.network.connections.remove(&id)?;
                 let end = &connection.ends[side];
-                end.is_open.then_some((end.address, Heard::Closed(handle)))
+                end.is_open.then_some((end.address, NetworkEvent::Closed(handle)))
             }
         }
     }
@@ -311,7 +313,7 @@ impl Context {
     }
 
     /// Breaks a connection that is still stuck after its timeout. Returns the resulting events.
-    pub(crate) fn lose_patience(&mut self, id: u64) -> Vec<(Address, Heard)> {
+    pub(crate) fn time_out_if_stuck(&mut self, id: u64) -> Vec<(Address, NetworkEvent)> {
         let stuck = self
             .network
             .connections
@@ -321,7 +323,7 @@ impl Context {
     }
 
     /// Breaks every connection between two sites. Items in transit are lost.
-    pub(crate) fn sever_between(&mut self, one: Site, other: Site) -> Vec<(Address, Heard)> {
+    pub(crate) fn sever_between(&mut self, one: Site, other: Site) -> Vec<(Address, NetworkEvent)> {
         let between = |connection: &Connection| {
             let sites = connection.ends.each_ref().map(|end| end.address.site);
             sites == [one, other] || sites == [other, one]
@@ -336,24 +338,24 @@ impl Context {
         ids.into_iter().flat_map(|id| self.sever(id)).collect()
     }
 
-    fn sever(&mut self, id: u64) -> Vec<(Address, Heard)> {
+    fn sever(&mut self, id: u64) -> Vec<(Address, NetworkEvent)> {
         let Some(connection) = self.network.connections.remove(&id) else {
             return Vec::new();
         };
         let ends = connection.ends.into_iter().enumerate();
         ends.filter(|(_, end)| end.is_open)
-            .map(|(side, end)| (end.address, Heard::Closed(Handle { connection: id, side })))
+            .map(|(side, end)| (end.address, NetworkEvent::Closed(Handle { connection: id, side })))
             .collect()
     }
 
     /// Heals one cut, or all cuts for `None`. Held items are then delivered.
-    pub(crate) fn heal(&mut self, cut: Option<Cut>) {
+    pub(crate) fn heal(&mut self, cut: Option<NetworkCut>) {
         let network = &mut self.network;
         match cut {
-            Some(Cut::Path(from, to)) => {
+            Some(NetworkCut::Path(from, to)) => {
                 network.cut.remove(&(from, to));
             }
-            Some(Cut::Dials(from, to)) => {
+            Some(NetworkCut::Dials(from, to)) => {
                 network.cut_dials.remove(&(from, to));
             }
             None => {

@@ -12,7 +12,7 @@ thread_local! {
     /// True while this thread is in a run.
     static RUNNING: Cell<bool> = const { Cell::new(false) };
     /// The message of the run's panic.
-    static SAID: RefCell<Option<String>> = const { RefCell::new(None) };
+    static MESSAGE: RefCell<Option<String>> = const { RefCell::new(None) };
 }
 
 /// Runs `act` and returns the panic message as an error if it panics. Changes made before the panic
@@ -22,7 +22,7 @@ pub(crate) fn caught(act: impl FnOnce()) -> Result<(), String> {
     RUNNING.set(true);
     let done = catch_unwind(AssertUnwindSafe(act));
     RUNNING.set(false);
-    done.map_err(|_| SAID.take().unwrap_or_default())
+    done.map_err(|_| MESSAGE.take().unwrap_or_default())
 }
 
 fn hook() {
@@ -37,7 +37,7 @@ fn hook() {
             if backtrace.status() == BacktraceStatus::Captured {
                 eprintln!("{backtrace}");
             }
-            SAID.set(Some(panic.to_string().replace('\n', " ")));
+            MESSAGE.set(Some(panic.to_string().replace('\n', " ")));
         }));
     });
 }

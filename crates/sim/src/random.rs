@@ -57,7 +57,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_seed_gives_the_same_numbers_for_ever() {
+    fn same_seed_gives_same_numbers() {
         let mut random = Random::new(1);
         let numbers = [random.below(1000), random.below(1000), random.below(1000)];
         let mut again = Random::new(1);

@@ -6,7 +6,7 @@ use std::fmt::{self, Debug};
 use std::time::Duration;
 
 use tidelog_history::event::Name;
-use tidelog_history::{Checker, Digest, Event, Invariant, Violation, What};
+use tidelog_history::{Checker, Digest, Event, EventKind, Invariant, Violation};
 use tidelog_types::{LeaderEpoch, Offset, PartitionIndex};
 
 /// Number of events kept for display with a violation.
@@ -14,7 +14,7 @@ const KEPT: usize = 400;
 
 /// Coverage counters of a run. A run proves nothing about situations that it never reached.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Seen {
+pub struct RunStats {
     /// Events in the history.
     pub events: u64,
     /// Faults that were injected.
@@ -52,7 +52,7 @@ pub struct Seen {
     /// Metadata leaders that stepped down because they were unreachable.
     pub resignations: u64,
     /// Runs in which one broker became unreachable and the others carried on.
-    pub deafened: u64,
+    pub unreachable_runs: u64,
     /// Voters that lost their disk and were replaced by a new directory.
     pub voters_replaced: u64,
     /// Coordinators that began to serve.
@@ -101,7 +101,7 @@ pub struct Seen {
     pub recovery_ms: u64,
 }
 
-impl Seen {
+impl RunStats {
     /// Adds another run's counters. For times, the maximum is kept.
     pub fn add(&mut self, other: &Self) {
         for ((_, sum), (_, more)) in self.fields().into_iter().zip(other.figures()) {
@@ -144,7 +144,10 @@ impl Seen {
             ("logs of coordinators cut", &mut self.cut_logs),
             ("metadata leaderships", &mut self.metadata_leaders),
             ("metadata leaders that gave up", &mut self.resignations),
-            ("runs with a broker that nobody reached", &mut self.deafened),
+            (
+                "runs with a broker that nobody reached",
+                &mut self.unreachable_runs,
+            ),
             ("voters replaced", &mut self.voters_replaced),
             ("coordinators loaded", &mut self.coordinators),
             ("members removed", &mut self.members_removed),
@@ -183,13 +186,13 @@ pub struct Options {
 
 /// The way in which a run failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Broken {
+pub enum FailureKind {
     Invariant(Invariant),
     /// A failed assertion or any other panic.
     Panic,
 }
 
-impl fmt::Display for Broken {
+impl fmt::Display for FailureKind {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Invariant(invariant) => f.pad(invariant.name()),
@@ -200,8 +203,8 @@ impl fmt::Display for Broken {
 
 /// The first violation in a run.
 #[derive(Debug, Clone)]
-pub(crate) struct Breach {
-    pub(crate) broken: Broken,
+pub(crate) struct Failure {
+    pub(crate) broken: FailureKind,
     pub(crate) what: String,
 }
 
@@ -211,21 +214,21 @@ pub(crate) struct Recorder {
     checker: Checker,
     kept: VecDeque<Event>,
     digest: Digest,
-    pub(crate) seen: Seen,
+    pub(crate) stats: RunStats,
     /// The first violation, if any.
-    pub(crate) violation: Option<Breach>,
+    pub(crate) violation: Option<Failure>,
     /// The highest metadata index whose changes are in the history.
     pub(crate) metadata_index: u64,
     /// For each partition of the offsets topic, the offset up to which membership events are in the
     /// history.
     members: BTreeMap<PartitionIndex, Offset>,
     /// Records that coordinators appended because of member timeouts.
-    silent: BTreeSet<Place>,
+    silent: BTreeSet<RecordPosition>,
 }
 
 /// The position of a coordinator's record in the log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Place {
+pub(crate) struct RecordPosition {
     /// The partition of the offsets topic.
     pub(crate) partition: PartitionIndex,
     /// The leader epoch in which the record was appended.
@@ -242,7 +245,7 @@ impl Recorder {
             checker: Checker::new(),
             kept: VecDeque::with_capacity(KEPT),
             digest: Digest::default(),
-            seen: Seen::default(),
+            stats: RunStats::default(),
             violation: None,
             metadata_index: 0,
             members: BTreeMap::new(),
@@ -251,9 +254,9 @@ impl Recorder {
     }
 
     /// Records an event and checks it.
-    pub(crate) fn record(&mut self, at: Duration, what: What) {
-        let event = Event { at, what };
-        self.seen.events += 1;
+    pub(crate) fn record(&mut self, at: Duration, what: EventKind) {
+        let event = Event { at, kind: what };
+        self.stats.events += 1;
         if self.options.digest {
             self.digest.take(&event);
         }
@@ -285,16 +288,16 @@ impl Recorder {
     /// Reports an invariant violation that no event shows.
     pub(crate) fn fail(&mut self, invariant: Invariant, why: &str) {
         let what = format!("{invariant}: {why}");
-        self.break_off(Broken::Invariant(invariant), what);
+        self.break_off(FailureKind::Invariant(invariant), what);
     }
 
     /// Records a failure. Only the first one is kept.
-    pub(crate) fn break_off(&mut self, broken: Broken, what: String) {
-        self.violation.get_or_insert(Breach { broken, what });
+    pub(crate) fn break_off(&mut self, broken: FailureKind, what: String) {
+        self.violation.get_or_insert(Failure { broken, what });
     }
 
     fn violated(&mut self, violation: &Violation) {
-        let broken = Broken::Invariant(violation.invariant);
+        let broken = FailureKind::Invariant(violation.invariant);
         self.break_off(broken, violation.to_string());
     }
 
@@ -314,23 +317,23 @@ impl Recorder {
     }
 
     /// Marks a coordinator's record as caused by a member timeout.
-    pub(crate) fn was_silent(&mut self, place: Place) {
+    pub(crate) fn note_timeout(&mut self, place: RecordPosition) {
         self.silent.insert(place);
     }
 
     /// Records the membership event of a replicated record, unless it is already in the history.
     /// The removal of a member that left is skipped, because the member records that itself.
-    pub(crate) fn became(&mut self, at: Duration, place: Place, what: What) {
+    pub(crate) fn record_membership(&mut self, at: Duration, place: RecordPosition, what: EventKind) {
         let known = self.members.entry(place.partition).or_default();
         if place.end <= *known {
             return;
         }
         *known = place.end;
-        let is_removal = matches!(what, What::MemberRemoved { .. });
+        let is_removal = matches!(what, EventKind::MemberRemoved { .. });
         if is_removal && !self.silent.remove(&place) {
             return;
         }
-        self.seen.members_removed += u64::from(is_removal);
+        self.stats.members_removed += u64::from(is_removal);
         self.record(at, what);
     }
 }

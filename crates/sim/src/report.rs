@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use crate::recorder::{Broken, Options, Seen};
+use crate::recorder::{FailureKind, Options, RunStats};
 use crate::run::{Verdict, run};
 
 /// Number of history lines shown with a violation.
@@ -18,7 +18,7 @@ pub struct Report {
     /// Number of runs.
     pub runs: u64,
     /// Combined counters of all runs.
-    pub seen: Seen,
+    pub stats: RunStats,
     /// The failed run with the lowest seed.
     pub failed: Option<Verdict>,
     /// Total elapsed time.
@@ -66,7 +66,7 @@ impl Report {
     /// Adds a run.
     pub fn take(&mut self, verdict: Verdict) {
         self.runs += 1;
-        self.seen.add(&verdict.seen);
+        self.stats.add(&verdict.stats);
         let is_first = self
             .failed
             .as_ref()
@@ -88,7 +88,7 @@ impl Report {
         if minutes > 0.0 {
             line("runs a minute", (self.runs as f64 / minutes) as u64);
         }
-        for (what, figure) in self.seen.figures() {
+        for (what, figure) in self.stats.figures() {
             line(what, figure);
         }
         text
@@ -104,8 +104,8 @@ pub fn describe(verdict: &Verdict, mutant: Option<&str>) -> String {
             let _ = writeln!(text, "{line}");
         }
         let panic = match violation.broken {
-            Broken::Invariant(_) => "",
-            Broken::Panic => "panic: ",
+            FailureKind::Invariant(_) => "",
+            FailureKind::Panic => "panic: ",
         };
         let _ = writeln!(text, "\nseed {}: {panic}{}", verdict.seed, violation.what);
         let mutant = mutant

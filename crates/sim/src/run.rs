@@ -3,34 +3,34 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use tidelog_history::event::Owed;
-use tidelog_history::{Invariant, What};
+use tidelog_history::event::Obligation;
+use tidelog_history::{EventKind, Invariant};
 use tidelog_types::{BrokerId, TopicIdPartition};
 
 use crate::config::TopicSpec;
 use crate::panics;
-use crate::recorder::{Breach, Broken, Options, Recorder, Seen};
+use crate::recorder::{Failure, FailureKind, Options, Recorder, RunStats};
 use crate::world::World;
 
 /// Time within which a healed cluster must accept writes and reads on every partition (L31).
 const ALIVE_WITHIN: Duration = Duration::from_secs(30);
 /// Time within which other brokers must take over the partitions of an unreachable leader (L31).
-const SUCCEEDED_WITHIN: Duration = Duration::from_secs(12);
+const FAILOVER_WITHIN: Duration = Duration::from_secs(12);
 /// Time allowed for clients to find the new leaders.
 const FOUND_WITHIN: Duration = Duration::from_secs(5);
 /// Per-mille share of runs in which a broker of the healed cluster is made unreachable.
-const DEAFENED_PER_MILLE: u64 = 150;
+const UNREACHABLE_PER_MILLE: u64 = 150;
 /// Time allowed for the cluster and the clients to settle afterwards.
 const SETTLED_WITHIN: Duration = Duration::from_secs(90);
 /// Interval between checks of a wait condition.
-const LOOK: Duration = Duration::from_millis(50);
+const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The result of a run.
 #[derive(Debug, Clone)]
 pub struct Verdict {
     pub seed: u64,
     /// The run's coverage counters.
-    pub seen: Seen,
+    pub stats: RunStats,
     /// A digest of the whole history, if `Options::digest` was set.
     pub digest: u64,
     /// The failure, if there was one.
@@ -41,7 +41,7 @@ pub struct Verdict {
 #[derive(Debug, Clone)]
 pub struct Violation {
     /// The kind of failure.
-    pub broken: Broken,
+    pub broken: FailureKind,
     /// A description of the failure.
     pub what: String,
     /// The latest events of the history, as lines of text.
@@ -49,7 +49,7 @@ pub struct Violation {
 }
 
 /// A missed deadline: the invariant that promises it, and a description.
-pub(crate) type Late = (Invariant, String);
+pub(crate) type MissedDeadline = (Invariant, String);
 
 /// Runs a seed.
 pub fn run(seed: u64, options: Options) -> Verdict {
@@ -57,7 +57,11 @@ pub fn run(seed: u64, options: Options) -> Verdict {
 }
 
 /// Runs `live` on the world of a seed. A panic becomes the run's failure.
-fn run_with(seed: u64, options: Options, live: impl FnOnce(&mut World) -> Result<(), Late>) -> Verdict {
+fn run_with(
+    seed: u64,
+    options: Options,
+    live: impl FnOnce(&mut World) -> Result<(), MissedDeadline>,
+) -> Verdict {
     let mut world = None;
     let lived = panics::caught(|| {
         let world = world.insert(World::new(seed, options));
@@ -68,58 +72,61 @@ fn run_with(seed: u64, options: Options, live: impl FnOnce(&mut World) -> Result
     });
     let mut history = world.map_or_else(|| Recorder::new(options), |world| world.context.history);
     if let Err(panic) = lived {
-        history.break_off(Broken::Panic, panic);
+        history.break_off(FailureKind::Panic, panic);
     }
-    let violation = history.violation.take().map(|Breach { broken, what }| Violation {
-        broken,
-        what,
-        tail: history.tail(),
-    });
+    let violation = history
+        .violation
+        .take()
+        .map(|Failure { broken, what }| Violation {
+            broken,
+            what,
+            tail: history.tail(),
+        });
     Verdict {
         seed,
-        seen: history.seen,
+        stats: history.stats,
         digest: history.digest(),
         violation,
     }
 }
 
 /// Builds a liveness violation (L31).
-fn late(why: impl Into<String>) -> Late {
+fn late(why: impl Into<String>) -> MissedDeadline {
     (Invariant::L31, why.into())
 }
 
 impl World {
     /// Drives a whole run. Fails if something does not happen in time.
-    fn live(&mut self) -> Result<(), Late> {
+    fn live(&mut self) -> Result<(), MissedDeadline> {
         self.wait(Duration::from_secs(20), |world| world.has_topics())
             .ok_or_else(|| late("the cluster did not come about"))?;
         self.begin_faults();
         let faulty = self.context.config.faulty * 3;
-        self.wait(faulty, |world| world.is_through());
+        self.wait(faulty, |world| world.are_faults_done());
         let rest = self.context.random.millis(500, 4000);
         let until = self.context.now + rest;
         self.run_until(until);
-        if self.context.random.per_mille(DEAFENED_PER_MILLE) {
-            self.go_on_without_one()?;
+        if self.context.random.per_mille(UNREACHABLE_PER_MILLE) {
+            self.run_with_unreachable_broker()?;
         }
         self.end_well()
     }
 
     /// Heals the cluster, then makes one broker unreachable while it can still dial the others. The
     /// others must serve every partition that they can without it.
-    fn go_on_without_one(&mut self) -> Result<(), Late> {
+    fn run_with_unreachable_broker(&mut self) -> Result<(), MissedDeadline> {
         self.heal_everything();
         self.wait(ALIVE_WITHIN, |world| {
             world.has_topics() && world.is_in_sync() && world.has_recovered_disks()
         })
         .ok_or_else(|| late("not every replica comes to be in sync"))?;
-        let Some(deaf) = self.deafen_one() else {
+        let Some(unreachable) = self.make_one_unreachable() else {
             return Ok(());
         };
-        let until = self.context.now + SUCCEEDED_WITHIN;
+        let until = self.context.now + FAILOVER_WITHIN;
         self.run_until(until);
         let image = self.newest_image();
-        let is_other = |replica: &&BrokerId| **replica != deaf;
+        let is_other = |replica: &&BrokerId| **replica != unreachable;
         let can_do_without = |id: &TopicIdPartition| {
             let known = image.as_ref().and_then(|image| image.partition(*id));
             known.is_some_and(|known| {
@@ -140,19 +147,19 @@ impl World {
             .ok_or_else(|| {
                 let awaiting = &self.context.awaiting;
                 late(format!(
-                    "without broker {deaf}, which nobody reaches, nothing is acknowledged in {awaiting:?}"
+                    "without broker {unreachable}, which nobody reaches, nothing is acknowledged in {awaiting:?}"
                 ))
             })?;
-        self.context.history.seen.deafened += 1;
+        self.context.history.stats.unreachable_runs += 1;
         self.context.heal(None);
         Ok(())
     }
 
     /// Heals everything. From then on every partition must be served, and clients and brokers must
     /// converge.
-    pub(crate) fn end_well(&mut self) -> Result<(), Late> {
+    pub(crate) fn end_well(&mut self) -> Result<(), MissedDeadline> {
         self.heal_everything();
-        let owed = self.partitions().into_iter().map(|partition| Owed {
+        let owed = self.partitions().into_iter().map(|partition| Obligation {
             partition,
             reads: true,
             writes: true,
@@ -160,13 +167,13 @@ impl World {
         let owed = owed.collect();
         self.context.awaiting = self.partitions().into_iter().collect();
         let healed = self.context.now;
-        self.context.record(What::Healed { owed });
+        self.context.record(EventKind::Healed { owed });
         self.context.healed = self.context.fresh();
         self.clients.visit(&mut self.context);
         self.wait(ALIVE_WITHIN, |world| world.context.awaiting.is_empty())
             .ok_or_else(|| late(format!("nothing is acknowledged in {:?}", self.context.awaiting)))?;
         let recovery = self.context.now.saturating_sub(healed);
-        self.context.history.seen.recovery_ms = recovery.as_millis() as u64;
+        self.context.history.stats.recovery_ms = recovery.as_millis() as u64;
         self.wait(ALIVE_WITHIN, |world| world.clients.have_visited())
             .ok_or_else(|| late("not every partition is read"))?;
         self.settle()
@@ -174,7 +181,7 @@ impl World {
 
     /// Waits until all sends have ended, all records have been read, and the group has consumed
     /// everything.
-    fn settle(&mut self) -> Result<(), Late> {
+    fn settle(&mut self) -> Result<(), MissedDeadline> {
         let until = self.context.now + Duration::from_secs(1);
         self.run_until(until);
         self.clients.stop_sending();
@@ -209,7 +216,7 @@ impl World {
         }
         // All brokers are up, because going down after healing is a violation.
         let up = self.hosts.iter().map(|host| host.broker).collect();
-        self.context.record(What::Ended { up });
+        self.context.record(EventKind::Ended { up });
         Ok(())
     }
 
@@ -232,13 +239,13 @@ impl World {
 
     /// Advances time until the condition holds. Returns `None` on timeout. A violation also ends
     /// the wait.
-    fn wait(&mut self, within: Duration, mut is_so: impl FnMut(&mut Self) -> bool) -> Option<()> {
+    fn wait(&mut self, within: Duration, mut condition: impl FnMut(&mut Self) -> bool) -> Option<()> {
         let until = self.context.now + within;
-        while !is_so(self) {
+        while !condition(self) {
             if self.context.now >= until {
                 return None;
             }
-            let next = (self.context.now + LOOK).min(until);
+            let next = (self.context.now + CHECK_INTERVAL).min(until);
             if !self.run_until(next) {
                 return Some(());
             }
@@ -253,17 +260,17 @@ mod tests {
     use crate::report::describe;
 
     #[test]
-    fn a_panic_fails_its_seed_with_what_happened_before() {
+    fn panic_fails_seed_and_keeps_event_tail() {
         let verdict = run_with(7, Options::default(), |world| {
             world.run_until(Duration::from_secs(1));
             panic!("a rule is broken");
         });
         let violation = verdict.violation.as_ref().unwrap();
-        assert_eq!(violation.broken, Broken::Panic);
+        assert_eq!(violation.broken, FailureKind::Panic);
         assert!(violation.what.contains("a rule is broken"), "{}", violation.what);
         assert!(violation.what.contains(file!()), "{}", violation.what);
-        assert_eq!(violation.tail.len() as u64, verdict.seen.events.min(400));
-        assert!(verdict.seen.events > 0);
+        assert_eq!(violation.tail.len() as u64, verdict.stats.events.min(400));
+        assert!(verdict.stats.events > 0);
         let told = describe(&verdict, Some("mutant:read-above-high-watermark"));
         let newest = violation.tail.last().unwrap();
         let command = "cargo xtask sim --seed 7 --mutant mutant:read-above-high-watermark --trace";
@@ -273,13 +280,13 @@ mod tests {
     }
 
     #[test]
-    fn what_is_broken_before_a_panic_is_what_counts() {
+    fn violation_before_panic_takes_precedence() {
         let verdict = run_with(7, Options::default(), |world| {
             world.context.history.fail(Invariant::L31, "late");
             panic!("and then this");
         });
         let violation = verdict.violation.unwrap();
-        assert_eq!(violation.broken, Broken::Invariant(Invariant::L31));
+        assert_eq!(violation.broken, FailureKind::Invariant(Invariant::L31));
         assert_eq!(violation.what, "L31: late");
     }
 }

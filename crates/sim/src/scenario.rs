@@ -29,7 +29,7 @@
 
 mod clients;
 mod faults;
-mod look;
+mod inspect;
 mod topics;
 mod upgrades;
 
@@ -39,7 +39,7 @@ use std::time::Duration;
 use tidelog_cluster::FeatureLevel;
 use tidelog_history::event::{SendId, Value};
 
-pub use clients::Sent;
+pub use clients::SentRecord;
 
 use crate::config::Config;
 use crate::random::Random;
@@ -50,9 +50,9 @@ use crate::world::World;
 pub const SEED: &str = "TIDELOG_SCENARIO_SEED";
 
 /// Default timeout for every wait.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 /// Interval between checks of a wait condition.
-const LOOK: Duration = Duration::from_millis(2);
+const CHECK_INTERVAL: Duration = Duration::from_millis(2);
 /// Number of recent events shown with a failure.
 const SHOWN: usize = 60;
 
@@ -85,7 +85,7 @@ impl Scenario {
     }
 
     /// Sets the retention time of all topics added so far.
-    pub fn keeping(mut self, time: Duration) -> Self {
+    pub fn with_retention(mut self, time: Duration) -> Self {
         for topic in &mut self.config.topics {
             topic.retention_ms = Some(time.as_millis() as u64);
         }
@@ -137,7 +137,7 @@ impl Scenario {
             sends: BTreeMap::new(),
             has_ended: false,
         };
-        cluster.until(Cluster::is_whole);
+        cluster.until(Cluster::is_healthy);
         cluster
     }
 }
@@ -170,19 +170,19 @@ impl Cluster {
     /// # Panics
     /// If the condition does not hold within 30 seconds, or an invariant is violated.
     #[track_caller]
-    pub fn until(&mut self, is_so: impl FnMut(&Self) -> bool) -> Duration {
-        self.within(PATIENCE, is_so)
+    pub fn until(&mut self, condition: impl FnMut(&Self) -> bool) -> Duration {
+        self.within(TIMEOUT, condition)
     }
 
     /// Like [`Self::until`], with an explicit timeout.
     #[track_caller]
-    pub fn within(&mut self, time: Duration, mut is_so: impl FnMut(&Self) -> bool) -> Duration {
+    pub fn within(&mut self, time: Duration, mut condition: impl FnMut(&Self) -> bool) -> Duration {
         let began = self.world.context.now;
-        while !is_so(self) {
+        while !condition(self) {
             if self.world.context.now >= began + time {
                 self.fail(&format!("what is waited for did not happen within {time:?}"));
             }
-            self.pass(LOOK);
+            self.pass(CHECK_INTERVAL);
         }
         self.world.context.now.saturating_sub(began)
     }
@@ -192,13 +192,13 @@ impl Cluster {
     /// # Panics
     /// If the condition is false at any point, or an invariant is violated.
     #[track_caller]
-    pub fn throughout(&mut self, time: Duration, mut is_so: impl FnMut(&Self) -> bool) {
+    pub fn throughout(&mut self, time: Duration, mut condition: impl FnMut(&Self) -> bool) {
         let until = self.world.context.now + time;
         while self.world.context.now < until {
-            if !is_so(self) {
+            if !condition(self) {
                 self.fail(&format!("what is to stay so for {time:?} is so no longer"));
             }
-            self.pass(LOOK);
+            self.pass(CHECK_INTERVAL);
         }
     }
 
@@ -220,8 +220,8 @@ impl Cluster {
 
     #[track_caller]
     fn fail_if_broken(&self) {
-        if let Some(breach) = &self.world.context.history.violation {
-            self.fail(&breach.what);
+        if let Some(failure) = &self.world.context.history.violation {
+            self.fail(&failure.what);
         }
     }
 
@@ -230,7 +230,7 @@ impl Cluster {
         panic!(
             "{what}. Seen instead, after {:?}:\n{}",
             self.world.context.now,
-            self.picture()
+            self.summary()
         )
     }
 }

@@ -10,7 +10,7 @@ use std::time::Duration;
 /// `places`.
 #[derive(Debug)]
 pub(crate) struct Schedule<T> {
-    heap: BinaryHeap<Reverse<Planned>>,
+    heap: BinaryHeap<Reverse<HeapEntry>>,
     next_sequence: u64,
     places: Vec<Option<T>>,
     free: Vec<usize>,
@@ -18,7 +18,7 @@ pub(crate) struct Schedule<T> {
 
 /// A heap entry, ordered by time and then by sequence number.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct Planned {
+struct HeapEntry {
     at: Duration,
     sequence: u64,
     place: usize,
@@ -44,7 +44,7 @@ impl<T> Schedule<T> {
             self.places.push(Some(what));
             self.places.len() - 1
         };
-        self.heap.push(Reverse(Planned {
+        self.heap.push(Reverse(HeapEntry {
             at,
             sequence: self.next_sequence,
             place,
@@ -57,7 +57,7 @@ impl<T> Schedule<T> {
         if self.heap.peek()?.0.at > until {
             return None;
         }
-        let Reverse(Planned { at, place, .. }) = self.heap.pop()?;
+        let Reverse(HeapEntry { at, place, .. }) = self.heap.pop()?;
         self.free.push(place);
         self.places[place].take().map(|what| (at, what))
     }
@@ -68,7 +68,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_planned_for_one_moment_happens_in_the_order_of_planning() {
+    fn simultaneous_events_keep_insertion_order() {
         let mut schedule = Schedule::new();
         let at = Duration::from_millis;
         for (when, what) in [(5, 'c'), (1, 'a'), (5, 'd'), (2, 'b')] {

@@ -4,18 +4,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tidelog_cluster::{ClusterImage, FeatureLevel};
-use tidelog_history::event::Life;
-use tidelog_history::{Invariant, What};
+use tidelog_history::event::Incarnation;
+use tidelog_history::{EventKind, Invariant};
 use tidelog_types::{BrokerId, DirectoryId};
 
-use crate::broker::{Disks, Ended, Process, Timer};
+use crate::broker::{Disks, ExitReason, Process, Timer};
 use crate::clients::Clients;
 use crate::config::Config;
-use crate::context::{Context, Happening};
+use crate::context::{Context, SimEvent};
 use crate::disk::Disk;
-use crate::faults::{Nemesis, Relief};
+use crate::faults::{FaultStep, Nemesis};
 use crate::message::{Address, Site};
-use crate::network::Heard;
+use crate::network::NetworkEvent;
 use crate::raft::{LogEntry, MetadataDisk, Payload, node_id};
 use crate::random::Random;
 use crate::recorder::{Options, Recorder};
@@ -32,28 +32,28 @@ pub(crate) struct Host {
     pub(crate) is_paused: bool,
     /// True while a resumed process works through its backlog.
     is_catching_up: bool,
-    stalled: Vec<Stalled>,
+    backlog: Vec<QueuedEvent>,
     pub(crate) is_slow: bool,
     /// Offset of the wall clock from the true time, in milliseconds.
     pub(crate) ahead_ms: i64,
     /// The feature level that the installed binary supports.
-    pub(crate) speaks: FeatureLevel,
+    pub(crate) supported_level: FeatureLevel,
     /// End of the period for which the broker's disk is marked as slow, if it ever was.
     pub(crate) marked_until: Option<Duration>,
 }
 
 /// An event queued for a paused process.
-enum Stalled {
-    Heard(Heard),
+enum QueuedEvent {
+    Network(NetworkEvent),
     Timer(Timer),
 }
 
-impl Stalled {
+impl QueuedEvent {
     /// True if the two events must be handled in arrival order: they are on the same connection, or
     /// both are timers.
     fn is_ordered_with(&self, other: &Self) -> bool {
         match (self, other) {
-            (Self::Heard(one), Self::Heard(other)) => {
+            (Self::Network(one), Self::Network(other)) => {
                 one.handle().is_some_and(|handle| other.handle() == Some(handle))
             }
             (Self::Timer(_), Self::Timer(_)) => true,
@@ -68,7 +68,7 @@ pub(crate) struct World {
     pub(crate) hosts: Vec<Host>,
     pub(crate) clients: Clients,
     pub(crate) nemesis: Nemesis,
-    lives: u32,
+    incarnations: u32,
 }
 
 impl World {
@@ -90,7 +90,7 @@ impl World {
             hosts,
             clients,
             nemesis,
-            lives: 0,
+            incarnations: 0,
         };
         for index in 0..world.hosts.len() {
             world.start(index);
@@ -106,7 +106,7 @@ impl World {
                 return true;
             };
             self.context.now = at;
-            self.happen(what);
+            self.handle_event(what);
         }
         false
     }
@@ -151,10 +151,16 @@ impl World {
         let Some(disks) = self.hosts[index].disks.take() else {
             return;
         };
-        self.lives += 1;
+        self.incarnations += 1;
         let host = &mut self.hosts[index];
-        let life = Life(self.lives);
-        let mut process = Process::start(host.broker, life, host.speaks, disks, &mut self.context);
+        let incarnation = Incarnation(self.incarnations);
+        let mut process = Process::start(
+            host.broker,
+            incarnation,
+            host.supported_level,
+            disks,
+            &mut self.context,
+        );
         process.is_slow = host.is_slow;
         process.ahead_ms = host.ahead_ms;
         host.process = Some(process);
@@ -189,7 +195,7 @@ impl World {
             metadata: MetadataDisk::default(),
         };
         let broker = host.broker;
-        self.context.record(What::DiskLost { broker, node });
+        self.context.record(EventKind::DiskLost { broker, node });
     }
 
     /// Freezes a machine's process.
@@ -206,7 +212,7 @@ impl World {
         if host.is_paused && !host.is_catching_up {
             host.is_catching_up = true;
             let broker = host.broker;
-            self.context.later(Duration::ZERO, Happening::CatchUp(broker));
+            self.context.later(Duration::ZERO, SimEvent::CatchUp(broker));
         }
     }
 
@@ -215,31 +221,35 @@ impl World {
             return;
         }
         for _ in 0..self.context.random.between(1, 6) {
-            let count = self.hosts[index].stalled.len() as u64;
+            let count = self.hosts[index].backlog.len() as u64;
             if count == 0 {
                 self.hosts[index].is_paused = false;
                 self.hosts[index].is_catching_up = false;
                 return;
             }
             let any = self.context.random.below(count) as usize;
-            let stalled = &mut self.hosts[index].stalled;
-            let first = stalled
+            let backlog = &mut self.hosts[index].backlog;
+            let first = backlog
                 .iter()
-                .position(|earlier| earlier.is_ordered_with(&stalled[any]));
-            match stalled.remove(first.unwrap_or(any)) {
-                Stalled::Heard(heard) => self.with(index, |process, context| process.hear(heard, context)),
-                Stalled::Timer(timer) => self.with(index, |process, context| process.fire(timer, context)),
+                .position(|earlier| earlier.is_ordered_with(&backlog[any]));
+            match backlog.remove(first.unwrap_or(any)) {
+                QueuedEvent::Network(event) => {
+                    self.with(index, |process, context| process.receive(event, context));
+                }
+                QueuedEvent::Timer(timer) => {
+                    self.with(index, |process, context| process.fire(timer, context));
+                }
             }
         }
         let broker = self.hosts[index].broker;
         let after = self.context.random.micros(10, 300);
-        self.context.later(after, Happening::CatchUp(broker));
+        self.context.later(after, SimEvent::CatchUp(broker));
     }
 
     /// Delivers network events to their recipients.
-    pub(crate) fn tell_all(&mut self, heard: Vec<(Address, Heard)>) {
-        for (address, heard) in heard {
-            self.tell(address, heard);
+    pub(crate) fn deliver_all(&mut self, event: Vec<(Address, NetworkEvent)>) {
+        for (address, event) in event {
+            self.deliver(address, event);
         }
     }
 
@@ -248,9 +258,9 @@ impl World {
         let broker = self.hosts[index].broker;
         self.hosts[index].is_paused = false;
         self.hosts[index].is_catching_up = false;
-        self.hosts[index].stalled.clear();
+        self.hosts[index].backlog.clear();
         self.context.die(process.address);
-        self.context.record(What::Crashed { broker });
+        self.context.record(EventKind::Crashed { broker });
         if self.nemesis.is_healed() {
             let why = format!("broker {broker} goes down after everything is healed");
             self.context.history.fail(Invariant::L31, &why);
@@ -258,9 +268,9 @@ impl World {
         Some(process.into_disks())
     }
 
-    fn happen(&mut self, what: Happening) {
+    fn handle_event(&mut self, what: SimEvent) {
         match what {
-            Happening::Wire {
+            SimEvent::Wire {
                 connection,
                 side,
                 item,
@@ -273,32 +283,32 @@ impl World {
                     }
                     Site::Client(_) => None,
                 };
-                if let Some((address, heard)) = self.context.arrive(connection, side, item, listener) {
-                    self.tell(address, heard);
+                if let Some((address, event)) = self.context.arrive(connection, side, item, listener) {
+                    self.deliver(address, event);
                 }
             }
-            Happening::Datagram {
+            SimEvent::Datagram {
                 from,
                 to,
-                life,
+                incarnation,
                 message,
-            } => self.datagram(from, to, life, message),
-            Happening::Dial { from, to, id } => {
+            } => self.datagram(from, to, incarnation, message),
+            SimEvent::Dial { from, to, id } => {
                 let site = Site::Broker(to);
                 let network = &self.context.network;
                 if !network.is_cut(from.site, site) && !network.is_dial_cut(from.site, site) {
                     let refused = self.hosts[Self::index_of(to)].process.is_none();
                     let at = self.context.now + self.context.delay(site, from.site);
-                    let answer = Happening::Dialled {
+                    let response = SimEvent::Dialled {
                         from: site,
                         to: from,
                         id,
                         refused,
                     };
-                    self.context.schedule.plan(at, answer);
+                    self.context.schedule.plan(at, response);
                 }
             }
-            Happening::Dialled {
+            SimEvent::Dialled {
                 from,
                 to,
                 id,
@@ -306,38 +316,48 @@ impl World {
             } => {
                 let network = &self.context.network;
                 if !network.is_cut(from, to.site) && !network.is_dial_cut(to.site, from) {
-                    self.tell(to, Heard::Dialled { id, refused });
+                    self.deliver(to, NetworkEvent::Dialled { id, refused });
                 }
             }
-            Happening::Patience { connection } => {
-                let heard = self.context.lose_patience(connection);
-                self.tell_all(heard);
+            SimEvent::StuckCheck { connection } => {
+                let event = self.context.time_out_if_stuck(connection);
+                self.deliver_all(event);
             }
-            Happening::Broker { broker, life, timer } => {
+            SimEvent::Broker {
+                broker,
+                incarnation,
+                timer,
+            } => {
                 let index = Self::index_of(broker);
                 let host = &mut self.hosts[index];
                 if host
                     .process
                     .as_ref()
-                    .is_none_or(|process| process.address.life != life)
+                    .is_none_or(|process| process.address.incarnation != incarnation)
                 {
                     return;
                 }
                 if host.is_paused {
-                    host.stalled.push(Stalled::Timer(timer));
+                    host.backlog.push(QueuedEvent::Timer(timer));
                 } else {
                     self.with(index, |process, context| process.fire(timer, context));
                 }
             }
-            Happening::Client(id) => self.clients.tick(id, &mut self.context),
-            Happening::CatchUp(broker) => self.catch_up(Self::index_of(broker)),
-            Happening::Fault => self.fault(),
-            Happening::Relief(relief) => self.relieve(relief),
+            SimEvent::Client(id) => self.clients.tick(id, &mut self.context),
+            SimEvent::CatchUp(broker) => self.catch_up(Self::index_of(broker)),
+            SimEvent::Fault => self.fault(),
+            SimEvent::FaultStep(step) => self.run_fault_step(step),
         }
     }
 
-    fn datagram(&mut self, from: Address, to: Site, life: Option<Life>, message: crate::message::Message) {
-        let (dialler, callee) = if message.is_answer() {
+    fn datagram(
+        &mut self,
+        from: Address,
+        to: Site,
+        incarnation: Option<Incarnation>,
+        message: crate::message::Message,
+    ) {
+        let (dialler, callee) = if message.is_response() {
             (to, from.site)
         } else {
             (from.site, to)
@@ -349,22 +369,23 @@ impl World {
         let address = match to {
             Site::Client(_) => Some(Address {
                 site: to,
-                life: Life(0),
+                incarnation: Incarnation(0),
             }),
             Site::Broker(broker) => {
                 let process = self.hosts[Self::index_of(broker)].process.as_ref();
                 process.map(|process| process.address)
             }
         };
-        let known = address.filter(|address| life.is_none_or(|life| life == address.life));
+        let known = address
+            .filter(|address| incarnation.is_none_or(|incarnation| incarnation == address.incarnation));
         if let Some(address) = known {
-            self.tell(address, Heard::Datagram(from, message));
+            self.deliver(address, NetworkEvent::Datagram(from, message));
         }
     }
 
-    fn tell(&mut self, address: Address, heard: Heard) {
+    fn deliver(&mut self, address: Address, event: NetworkEvent) {
         match address.site {
-            Site::Client(id) => self.clients.hear(id, heard, &mut self.context),
+            Site::Client(id) => self.clients.receive(id, event, &mut self.context),
             Site::Broker(broker) => {
                 let index = Self::index_of(broker);
                 let host = &mut self.hosts[index];
@@ -376,9 +397,9 @@ impl World {
                     return;
                 }
                 if host.is_paused {
-                    host.stalled.push(Stalled::Heard(heard));
+                    host.backlog.push(QueuedEvent::Network(event));
                 } else {
-                    self.with(index, |process, context| process.hear(heard, context));
+                    self.with(index, |process, context| process.receive(event, context));
                 }
             }
         }
@@ -391,19 +412,19 @@ impl World {
         act(process, &mut self.context);
         match process.ended {
             None => return,
-            Some(Ended::DiskFailed) => self.crash(index),
-            Some(Ended::Stopped) => {
+            Some(ExitReason::DiskFailed) => self.crash(index),
+            Some(ExitReason::Stopped) => {
                 self.hosts[index].disks = self.end(index);
             }
         }
         let broker = self.hosts[index].broker;
-        let after = if self.nemesis.is_over() {
+        let after = if self.nemesis.is_stopped() {
             Duration::ZERO
         } else {
             self.context.random.millis(100, 4000)
         };
         self.context
-            .later(after, Happening::Relief(Relief::Restart(broker)));
+            .later(after, SimEvent::FaultStep(FaultStep::Restart(broker)));
     }
 }
 
@@ -434,10 +455,10 @@ fn hosts(context: &mut Context) -> Vec<Host> {
         }),
         is_paused: false,
         is_catching_up: false,
-        stalled: Vec::new(),
+        backlog: Vec::new(),
         is_slow: false,
         ahead_ms: 0,
-        speaks: context.config.feature_level,
+        supported_level: context.config.feature_level,
         marked_until: None,
     };
     directories.into_iter().enumerate().map(host).collect()

@@ -7,7 +7,7 @@ use tidelog_sim::{Options, run};
 use tidelog_types::mutant::switch_here;
 
 #[test]
-fn every_mutant_is_noticed_as_it_is_known_to_be() {
+fn every_mutant_is_caught_by_known_seed() {
     assert!(
         simulated().eq(KNOWN.map(|(mutant, ..)| mutant)),
         "each has its known seed"

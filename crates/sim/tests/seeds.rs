@@ -2,19 +2,19 @@
 //! simulation exists to test.
 
 use tidelog_sim::report::{describe, run_seeds};
-use tidelog_sim::{Options, Seen, run};
+use tidelog_sim::{Options, RunStats, run};
 
 /// Number of seeds in a test run. `cargo xtask sim` can run any number.
 const SEEDS: u64 = 200;
 
 #[test]
-fn invariants_hold_and_the_runs_get_somewhere() {
+fn invariants_hold_and_coverage_is_reached() {
     let report = run_seeds(0..SEEDS, 2, || (), |_| ());
     if let Some(failed) = &report.failed {
         panic!("{}", describe(failed, None));
     }
     assert_eq!(report.runs, SEEDS);
-    let least = Seen {
+    let least = RunStats {
         events: 2_000_000,
         faults: 20 * SEEDS,
         operations: 500_000,
@@ -33,7 +33,7 @@ fn invariants_hold_and_the_runs_get_somewhere() {
         cut_logs: 300,
         metadata_leaders: 500,
         resignations: 20,
-        deafened: 10,
+        unreachable_runs: 10,
         voters_replaced: 40,
         coordinators: 1000,
         members_removed: 500,
@@ -58,7 +58,7 @@ fn invariants_hold_and_the_runs_get_somewhere() {
         forgetful_disks: 20,
         recovery_ms: 1,
     };
-    let seen = report.seen;
+    let seen = report.stats;
     let figures = seen.figures().into_iter().zip(least.figures());
     for ((what, seen), (_, least)) in figures {
         assert!(
@@ -70,7 +70,7 @@ fn invariants_hold_and_the_runs_get_somewhere() {
 }
 
 #[test]
-fn a_seed_gives_the_same_history_to_the_byte() {
+fn same_seed_gives_identical_history() {
     let options = Options {
         digest: true,
         ..Options::default()
@@ -79,7 +79,7 @@ fn a_seed_gives_the_same_history_to_the_byte() {
     for seed in 0..6 {
         let (first, second) = (run(seed, options), run(seed, options));
         assert_eq!(first.digest, second.digest, "seed {seed}");
-        assert_eq!(first.seen, second.seen, "seed {seed}");
+        assert_eq!(first.stats, second.stats, "seed {seed}");
         digests.push(first.digest);
     }
     digests.sort_unstable();

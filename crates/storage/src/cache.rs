@@ -243,7 +243,7 @@ mod tests {
     }
 
     #[test]
-    fn reads_whole_batches_from_the_one_that_holds_the_offset() {
+    fn read_starts_at_batch_containing_offset() {
         let cache = TailCache::new(10 * COST);
         for base in [10, 20, 30] {
             put(&cache, A, base, 10);
@@ -271,7 +271,7 @@ mod tests {
     }
 
     #[test]
-    fn for_room_the_oldest_of_all_partitions_goes() {
+    fn oldest_batch_overall_is_evicted() {
         let cache = TailCache::new(3 * COST);
         put(&cache, A, 0, 1);
         put(&cache, B, 0, 1);
@@ -284,7 +284,7 @@ mod tests {
     }
 
     #[test]
-    fn truncated_batches_are_gone_and_their_marks_do_no_harm() {
+    fn truncation_removes_batches_and_stale_marks_are_harmless() {
         let cache = TailCache::new(3 * COST);
         put(&cache, A, 0, 10);
         put(&cache, A, 10, 10);
@@ -304,7 +304,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_replaced_is_forgotten_and_the_run_goes_on() {
+    fn replaced_batches_are_dropped_and_run_continues() {
         let cache = TailCache::new(9 * COST);
         for base in [0, 10, 20] {
             put(&cache, A, base, 10);
@@ -318,7 +318,7 @@ mod tests {
     }
 
     #[test]
-    fn a_run_has_no_hole() {
+    fn gap_starts_new_run() {
         let cache = TailCache::new(9 * COST);
         put(&cache, A, 0, 1);
         put(&cache, A, 7, 1);

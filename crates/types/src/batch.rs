@@ -75,7 +75,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_stamp_is_what_a_header_can_hold() {
+    fn stamp_is_limited_to_header_ranges() {
         for fields in [(0, 0, 0), (i64::MAX, i16::MAX, i32::MAX)] {
             let (id, epoch, sequence) = fields;
             let stamp = ProducerStamp::from_wire(id, epoch, sequence).unwrap();

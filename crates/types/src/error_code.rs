@@ -246,7 +246,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_code_is_found_by_its_number_and_named_once() {
+    fn codes_round_trip_and_have_unique_names() {
         let mut names = std::collections::HashSet::new();
         for code in ErrorCode::ALL {
             assert_eq!(ErrorCode::from_number(code.number()), Some(*code));

@@ -186,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn names_and_literal_addresses_are_read_and_written_back() {
+    fn names_and_ip_addresses_round_trip() {
         for text in [
             "localhost:7171",
             "broker_1.flights-2.example:1",
@@ -203,7 +203,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_address_is_refused_with_the_reason() {
+    fn invalid_address_is_refused_with_reason() {
         let not = |text: &str| parse(text).unwrap_err();
         for text in ["", "HOST", "host:", ":7171", "[::1]", "[::1]7171", "["] {
             assert_eq!(not(text), InvalidHostPort::NotHostPort(text.to_owned()));
@@ -233,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn urls_are_refused_and_those_of_tls_say_so() {
+    fn urls_are_refused_with_tls_hint() {
         for text in ["http://h:7171", "kafka://h:1", "://"] {
             assert_eq!(parse(text), Err(InvalidHostPort::Scheme(text.to_owned())));
         }
@@ -244,7 +244,7 @@ mod tests {
     }
 
     #[test]
-    fn any_port_and_every_interface_are_for_binding() {
+    fn port_zero_and_wildcard_are_for_binding() {
         assert_eq!(HostPort::parse_bind("0.0.0.0:0").unwrap().port(), 0);
         for here in ["127.0.0.1:1", "127.9.9.9:1", "localhost:1", "[::1]:1"] {
             assert!(HostPort::parse_bind(here).unwrap().is_loopback(), "{here}");

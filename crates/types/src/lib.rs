@@ -28,13 +28,13 @@ pub mod host_port;
 pub mod ids;
 pub mod limits;
 pub mod log_state;
-mod meant;
 mod murmur2;
 pub mod mutant;
 pub mod names;
 pub mod offset;
 pub mod partition;
 pub mod printable;
+mod topic_id_check;
 
 pub use batch::{BatchInfo, ProducerStamp};
 pub use error_code::{ErrorCode, Refusal};
@@ -47,10 +47,10 @@ pub use log_state::{
     EpochEntry, LogInterval, LogIntervals, LogTail, PartitionLog, ProducerState, RememberedBatch,
     UNKNOWN_APPEND_MS,
 };
-pub use meant::check_topic_id;
 pub use murmur2::{coordinator_partition, murmur2, partition_for_key};
 pub use mutant::Mutant;
 pub use names::{GroupId, InvalidName, TopicName};
 pub use offset::{BrokerEpoch, LeaderEpoch, Offset, PartitionEpoch, ProducerEpoch, Sequence};
 pub use partition::PartitionRegistration;
 pub use printable::Printable;
+pub use topic_id_check::check_topic_id;

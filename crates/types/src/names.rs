@@ -139,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn the_cluster_keeps_some_names_for_itself() {
+    fn internal_topic_names_are_reserved() {
         let internal = |name: &str| name.parse::<TopicName>().unwrap().is_internal();
         assert!(internal("__consumer_offsets") && internal("__audit") && internal("__transaction_state"));
         assert!(!internal("__CruiseControlMetrics") && !internal("orders"));

@@ -133,7 +133,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_sequence_wraps_to_zero_after_the_largest_signed_number() {
+    fn sequence_wraps_to_zero_after_i32_max() {
         let last = Sequence::from_wire(i32::MAX).unwrap();
         assert_eq!(last.advanced_by(1), Sequence::ZERO);
         assert_eq!(last.advanced_by(3).to_wire(), 2);

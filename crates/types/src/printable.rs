@@ -41,7 +41,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_would_change_a_terminal_is_escaped_and_all_else_stays() {
+    fn only_terminal_control_characters_are_escaped() {
         for (text, shown) in [
             ("Gruppe ü/1 \\ \"日本\" 🦀", "Gruppe ü/1 \\ \"日本\" 🦀"),
             ("a\nforged", "a\\nforged"),

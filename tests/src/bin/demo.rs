@@ -30,7 +30,7 @@ const KILL: f64 = 0.4;
 const THIRD_MEMBER: f64 = 0.6;
 const RESTART: f64 = 0.7;
 /// Interval between progress bar updates.
-const LOOK: Duration = Duration::from_millis(100);
+const REDRAW_INTERVAL: Duration = Duration::from_millis(100);
 /// Time allowed for the group to read the remaining records.
 const CATCH_UP: Duration = Duration::from_mins(1);
 
@@ -153,7 +153,7 @@ impl Demo {
         self.join("three");
         self.acknowledged(total, RESTART).await?;
         self.cluster.broker(victim).start()?;
-        self.say(&format!("broker {victim} is started again"));
+        self.announce(&format!("broker {victim} is started again"));
 
         let load = self.watch(loading, victim).await?;
         let caught_up_in = self.catch_up(total).await?;
@@ -176,7 +176,7 @@ impl Demo {
         let ledger = Arc::clone(&self.ledger);
         self.members
             .push(Member::join(self.client.clone(), GROUP, TOPIC, name, ledger));
-        self.say(&format!("member {name} joined"));
+        self.announce(&format!("member {name} joined"));
     }
 
     /// Waits until the fraction `part` of the load is acknowledged.
@@ -208,7 +208,7 @@ impl Demo {
             at: Instant::now(),
             partitions,
         });
-        self.say(&format!("broker {leader} was killed (SIGKILL)"));
+        self.announce(&format!("broker {leader} was killed (SIGKILL)"));
         Ok(leader)
     }
 
@@ -219,7 +219,7 @@ impl Demo {
         let mut back = std::pin::pin!(back);
         let mut is_back = false;
         let mut loading = loading;
-        let mut ticks = tokio::time::interval(LOOK);
+        let mut ticks = tokio::time::interval(REDRAW_INTERVAL);
         let load = loop {
             tokio::select! {
                 load = &mut loading => break load??,
@@ -227,7 +227,7 @@ impl Demo {
                     result?;
                     is_back = true;
                     let seconds = restarted.elapsed().as_secs_f64();
-                    self.say(&format!("broker {victim} serves again, in sync after {seconds:.1} s"));
+                    self.announce(&format!("broker {victim} serves again, in sync after {seconds:.1} s"));
                 }
                 _ = ticks.tick() => {
                     self.show();
@@ -236,13 +236,13 @@ impl Demo {
         };
         if !is_back {
             back.await?;
-            self.say(&format!("broker {victim} serves again and is in sync"));
+            self.announce(&format!("broker {victim} serves again and is in sync"));
         }
         Ok(load)
     }
 
     async fn catch_up(&self, total: usize) -> Result<Duration> {
-        self.say("everything is acknowledged; the group reads the rest");
+        self.announce("everything is acknowledged; the group reads the rest");
         let began = Instant::now();
         wait::until("the group to have read everything", CATCH_UP, async || {
             self.show();
@@ -264,7 +264,7 @@ impl Demo {
         acknowledged
     }
 
-    fn say(&self, what: &str) {
+    fn announce(&self, what: &str) {
         let at = self.show();
         if self.progress.is_hidden() {
             eprintln!("[{at} acknowledged] {what}");

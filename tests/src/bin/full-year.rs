@@ -21,7 +21,7 @@ const GROUP: &str = "year";
 const PARTITIONS: u32 = 6;
 const REPLICATION_FACTOR: u32 = 3;
 /// Timeout for each step.
-const PATIENCE: Duration = Duration::from_mins(3);
+const TIMEOUT: Duration = Duration::from_mins(3);
 /// The ranges of the load, as fractions, in which the two kills happen at a random moment.
 const KILLS: [std::ops::Range<f64>; 2] = [0.1..0.4, 0.55..0.85];
 /// The fraction of the load at which the group grows to three members.
@@ -117,7 +117,7 @@ impl Year {
             report.produced,
             began.elapsed().as_secs_f64()
         );
-        wait::until("the group to have read everything", PATIENCE, async || {
+        wait::until("the group to have read everything", TIMEOUT, async || {
             let read = self.ledger.lock().rows_read();
             ensure!(read == self.total, "{read} of {} are read", self.total);
             Ok(())
@@ -159,7 +159,7 @@ impl Year {
 
     async fn acknowledged(&self, part: f64) -> Result<()> {
         let enough = (self.total as f64 * part) as usize;
-        wait::until("acknowledgements", PATIENCE, async || {
+        wait::until("acknowledgements", TIMEOUT, async || {
             let now = self.ledger.lock().rows_acknowledged();
             ensure!(now >= enough, "{now} of {enough}");
             Ok(())
@@ -183,7 +183,7 @@ impl Year {
     }
 
     async fn in_sync(&self) -> Result<()> {
-        in_sync(&self.client, TOPIC, REPLICATION_FACTOR, PATIENCE).await
+        in_sync(&self.client, TOPIC, REPLICATION_FACTOR, TIMEOUT).await
     }
 
     async fn committed_to_the_end(&self) -> Result<()> {

@@ -3,12 +3,12 @@
 use std::process::ExitCode;
 
 use clap::Parser;
-use tidelog_tests::group::member::{Order, run};
+use tidelog_tests::group::member::{MemberOptions, run};
 
 #[derive(Parser)]
 struct Args {
     #[command(flatten)]
-    order: Order,
+    order: MemberOptions,
 }
 
 #[tokio::main]

@@ -23,7 +23,7 @@ const ROUNDS: usize = 10;
 /// Number of records produced before the next broker is upgraded.
 const BETWEEN: usize = 1000;
 /// Time allowed for reading after all records are sent.
-const PATIENCE: Duration = Duration::from_mins(1);
+const TIMEOUT: Duration = Duration::from_mins(1);
 /// The old program's error message for a data directory at the new level.
 const TOO_NEW: &str = "has format 2, this program knows 1; run the version that wrote it";
 /// A topic config that only the new level has.
@@ -105,7 +105,7 @@ async fn run() -> Result<()> {
         run.total
     );
     let total = run.total;
-    let rest = Duration::from_secs(args.seconds) + PATIENCE;
+    let rest = Duration::from_secs(args.seconds) + TIMEOUT;
     wait::until("the group to read everything", rest, async || {
         let rows = read.lock().rows_read();
         ensure!(rows == total, "{rows} of {total}");
@@ -128,7 +128,7 @@ async fn replace(run: &mut Run, id: u32, program: Option<&Path>) -> Result<()> {
     broker.run_program(program);
     broker.start()?;
     broker.wait_ready(READY).await?;
-    run.everybody_in_sync().await?;
+    run.wait_in_sync().await?;
     let enough = run.acknowledged() + BETWEEN;
     ensure!(
         enough <= run.total,
@@ -178,10 +178,10 @@ async fn is_refused(broker: &mut Broker, program: Option<&Path>) -> Result<()> {
     broker.run_program(program);
     broker.start()?;
     let code = broker.wait_ended(READY).await?;
-    let said = broker.log_tail();
+    let log = broker.log_tail();
     ensure!(
-        code != Some(0) && said.contains(TOO_NEW),
-        "it ended with {code:?}: {said}"
+        code != Some(0) && log.contains(TOO_NEW),
+        "it ended with {code:?}: {log}"
     );
     Ok(())
 }

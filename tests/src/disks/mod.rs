@@ -41,7 +41,7 @@ impl SlowDisks {
     }
 
     /// Restores normal disk behaviour. Does nothing if the disk is already normal.
-    pub fn mend(&self, broker: &Broker) -> Result<()> {
+    pub fn heal(&self, broker: &Broker) -> Result<()> {
         match std::fs::remove_file(signal_of(broker)) {
             Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
                 Err(error).context("mending a disk")

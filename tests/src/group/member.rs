@@ -12,7 +12,7 @@ use tidelog_client::{
 };
 use tokio::signal::unix::{SignalKind, signal};
 
-use super::told::{Diary, Happened, now_us};
+use super::event_log::{EventLog, MemberEvent, now_us};
 use crate::scenario::RowHeader;
 
 /// Interval between a member's commits.
@@ -22,7 +22,7 @@ const CLOSE: Duration = Duration::from_secs(30);
 
 /// The command-line options of a member.
 #[derive(Debug, Clone, clap::Args)]
-pub struct Order {
+pub struct MemberOptions {
     /// The bootstrap brokers.
     #[arg(long)]
     pub bootstrap: String,
@@ -42,8 +42,8 @@ pub struct Order {
 type Positions = Arc<Mutex<BTreeMap<TopicPartition, u64>>>;
 
 /// Reads until SIGTERM.
-pub async fn run(order: Order) -> Result<()> {
-    let diary = Arc::new(Diary::begin(&order.diary)?);
+pub async fn run(order: MemberOptions) -> Result<()> {
+    let diary = Arc::new(EventLog::begin(&order.diary)?);
     let positions = Positions::default();
     let client = Client::builder([order.bootstrap.as_str()])
         .client_id(&order.name)
@@ -61,7 +61,7 @@ pub async fn run(order: Order) -> Result<()> {
         .build()
         .await
         .context("joining the group")?;
-    diary.note(Happened::Joined);
+    diary.note(MemberEvent::Joined);
     let mut stop = signal(SignalKind::terminate())?;
     let mut commits = tokio::time::interval(COMMIT_INTERVAL);
     loop {
@@ -72,7 +72,7 @@ pub async fn run(order: Order) -> Result<()> {
                 let record = record.context("reading")?;
                 let row = record.headers.last(RowHeader::NAME).flatten();
                 let row = RowHeader::parse(row.context("a record without its number")?)?;
-                diary.note(Happened::Delivered {
+                diary.note(MemberEvent::Delivered {
                     partition: record.partition,
                     offset: record.offset,
                     row,
@@ -85,11 +85,11 @@ pub async fn run(order: Order) -> Result<()> {
         }
     }
     consumer.close(CLOSE).await.context("leaving the group")?;
-    diary.note(Happened::Left);
+    diary.note(MemberEvent::Left);
     Ok(())
 }
 
-async fn commit(diary: &Diary, consumer: &Consumer, positions: &Positions) {
+async fn commit(diary: &EventLog, consumer: &Consumer, positions: &Positions) {
     let offsets = processed(&positions.lock(), |_| true);
     if !offsets.is_empty() {
         let asked_us = now_us();
@@ -111,7 +111,7 @@ fn processed(
 }
 
 fn note(
-    diary: &Diary,
+    diary: &EventLog,
     asked_us: u64,
     offsets: Vec<(TopicPartition, u64)>,
     result: tidelog_client::Result<()>,
@@ -120,16 +120,16 @@ fn note(
         .into_iter()
         .map(|(partition, offset)| (partition.partition.0, offset));
     diary.note(match result {
-        Ok(()) => Happened::Committed {
+        Ok(()) => MemberEvent::Committed {
             asked_us,
             offsets: plain.collect(),
         },
-        Err(error) => Happened::NotCommitted(error.to_string()),
+        Err(error) => MemberEvent::NotCommitted(error.to_string()),
     });
 }
 
 struct Hooks {
-    diary: Arc<Diary>,
+    diary: Arc<EventLog>,
     positions: Positions,
 }
 
@@ -142,7 +142,7 @@ impl RebalanceListener for Hooks {
         let mut positions = self.positions.lock();
         positions.extend(partitions.iter().map(|partition| (partition.clone(), 0)));
         drop(positions);
-        self.diary.note(Happened::Assigned(numbers(partitions)));
+        self.diary.note(MemberEvent::Assigned(numbers(partitions)));
         Box::pin(std::future::ready(()))
     }
 
@@ -157,7 +157,7 @@ impl RebalanceListener for Hooks {
             self.positions
                 .lock()
                 .retain(|partition, _| !partitions.contains(partition));
-            self.diary.note(Happened::Revoked(numbers(partitions)));
+            self.diary.note(MemberEvent::Revoked(numbers(partitions)));
         })
     }
 
@@ -165,7 +165,7 @@ impl RebalanceListener for Hooks {
         self.positions
             .lock()
             .retain(|partition, _| !partitions.contains(partition));
-        self.diary.note(Happened::Lost(numbers(partitions)));
+        self.diary.note(MemberEvent::Lost(numbers(partitions)));
         Box::pin(std::future::ready(()))
     }
 }

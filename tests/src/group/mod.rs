@@ -6,7 +6,7 @@
 //! - [`process`]: a test's handle to a member process
 //! - [`checker`]: checks the logged events against the group's guarantees
 
-pub mod judge;
+pub mod checker;
+pub mod event_log;
 pub mod member;
 pub mod process;
-pub mod told;

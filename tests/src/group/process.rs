@@ -9,7 +9,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use rustix::process::{Pid, Signal};
 
-use super::told::{self, Happened, Told, now_us};
+use super::event_log::{self, LoggedEvent, MemberEvent, now_us};
 use crate::wait;
 
 /// Time allowed for a graceful exit.
@@ -77,17 +77,17 @@ impl MemberProcess {
     }
 
     /// Returns the events that the member has logged so far.
-    pub fn told(&self) -> Result<Vec<Told>> {
-        told::read(&self.diary)
+    pub fn logged(&self) -> Result<Vec<LoggedEvent>> {
+        event_log::read(&self.diary)
     }
 
     /// Returns the partitions that the member believes it owns.
     pub fn owned(&self) -> Result<BTreeSet<u32>> {
         let mut owned = BTreeSet::new();
-        for told in self.told()? {
-            match told.what {
-                Happened::Assigned(partitions) => owned.extend(partitions),
-                Happened::Revoked(partitions) | Happened::Lost(partitions) => {
+        for logged in self.logged()? {
+            match logged.what {
+                MemberEvent::Assigned(partitions) => owned.extend(partitions),
+                MemberEvent::Revoked(partitions) | MemberEvent::Lost(partitions) => {
                     owned.retain(|partition| !partitions.contains(partition));
                 }
                 _ => {}

@@ -150,7 +150,7 @@ impl Node {
                 return Ok(Some(status));
             }
             let mut client = KafkaClient::connect(&address).await?;
-            let listed = client.ask(12, &MetadataRequest::default()).await?.brokers.len();
+            let listed = client.call(12, &MetadataRequest::default()).await?.brokers.len();
             ensure!(listed == brokers, "it lists {listed} of {brokers} brokers");
             Ok(None)
         })

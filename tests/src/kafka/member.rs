@@ -52,13 +52,13 @@ impl Member {
     }
 
     /// Signals the member to commit and leave, without waiting.
-    pub fn tell_to_stop(&mut self) {
+    pub fn request_stop(&mut self) {
         drop(self.child.stdin.take());
     }
 
     /// Makes the member commit and leave, and waits for its exit.
     pub fn stop(&mut self) -> Result<()> {
-        self.tell_to_stop();
+        self.request_stop();
         let ended = self.child.wait()?;
         ensure!(ended.success(), "{} ended with {ended}", self.name);
         Ok(())

@@ -24,7 +24,7 @@ use crate::cluster::{Broker, Cluster};
 /// Broker arguments that enable a Kafka listener on any free port.
 pub const LISTEN: [&str; 2] = ["--kafka-listen", "127.0.0.1:0"];
 /// Timeout for a response that the broker has no reason to delay.
-const PATIENCE: Duration = Duration::from_secs(30);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Returns the Kafka address of a broker that was started with [`LISTEN`].
 pub fn address(broker: &Broker) -> Result<String> {
@@ -43,12 +43,12 @@ pub fn addresses(cluster: &Cluster) -> Result<String> {
 /// A connection to one broker. Responses are read in order of arrival.
 pub struct KafkaClient {
     io: TcpStream,
-    asked: i32,
+    correlation_id: i32,
 }
 
 /// A sent request that awaits its response.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Sent {
+pub struct PendingRequest {
     number: i32,
     version: i16,
 }
@@ -58,32 +58,35 @@ impl KafkaClient {
     pub async fn connect(address: &str) -> Result<Self> {
         let io = TcpStream::connect(address).await?;
         io.set_nodelay(true)?;
-        Ok(Self { io, asked: 0 })
+        Ok(Self {
+            io,
+            correlation_id: 0,
+        })
     }
 
     /// Sends a request, and waits for its response.
-    pub async fn ask<R: Request>(&mut self, version: i16, request: &R) -> Result<R::Response> {
+    pub async fn call<R: Request>(&mut self, version: i16, request: &R) -> Result<R::Response> {
         let sent = self.send(version, request).await?;
-        self.answer::<R>(sent).await
+        self.response::<R>(sent).await
     }
 
     /// Sends a request.
-    pub async fn send<R: Request>(&mut self, version: i16, request: &R) -> Result<Sent> {
-        self.asked += 1;
+    pub async fn send<R: Request>(&mut self, version: i16, request: &R) -> Result<PendingRequest> {
+        self.correlation_id += 1;
         let mut frame = BytesMut::new();
         frame.put_i32(0);
         RequestHeader::default()
             .with_request_api_key(R::KEY)
             .with_request_api_version(version)
-            .with_correlation_id(self.asked)
+            .with_correlation_id(self.correlation_id)
             .with_client_id(Some(StrBytes::from_static_str("test")))
             .encode(&mut frame, R::header_version(version))?;
         request.encode(&mut frame, version)?;
         let length = frame.len() as i32 - 4;
         frame[..4].copy_from_slice(&length.to_be_bytes());
         self.send_raw(&frame).await?;
-        Ok(Sent {
-            number: self.asked,
+        Ok(PendingRequest {
+            number: self.correlation_id,
             version,
         })
     }
@@ -94,7 +97,7 @@ impl KafkaClient {
     }
 
     /// Reads the next response, which must belong to the request `sent`.
-    pub async fn answer<R: Request>(&mut self, sent: Sent) -> Result<R::Response> {
+    pub async fn response<R: Request>(&mut self, sent: PendingRequest) -> Result<R::Response> {
         let api = ApiKey::try_from(R::KEY).ok().context("an API of Kafka")?;
         let mut frame = self
             .next()
@@ -108,19 +111,19 @@ impl KafkaClient {
             header.correlation_id,
             sent.number
         );
-        let answer = R::Response::decode(&mut frame, sent.version)?;
+        let response = R::Response::decode(&mut frame, sent.version)?;
         ensure!(
             frame.is_empty(),
             "{} bytes follow the answer to {api:?}",
             frame.len()
         );
-        Ok(answer)
+        Ok(response)
     }
 
     /// Returns the next raw response without its length prefix, or `None` if the broker closed the
     /// connection.
     pub async fn next(&mut self) -> Result<Option<Bytes>> {
-        timeout(PATIENCE, self.read())
+        timeout(RESPONSE_TIMEOUT, self.read())
             .await
             .context("waiting for an answer")?
     }

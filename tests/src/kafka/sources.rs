@@ -74,8 +74,8 @@ async fn fetched(folder: &Path, name: &str, version: &str) -> Result<PathBuf> {
         "cargo does not fetch {name}: {}",
         String::from_utf8_lossy(&output.stderr)
     );
-    let told: Value = serde_json::from_slice(&output.stdout)?;
-    let packages = told["packages"].as_array().context("packages")?;
+    let metadata: Value = serde_json::from_slice(&output.stdout)?;
+    let packages = metadata["packages"].as_array().context("packages")?;
     let found = packages.iter().find(|package| package["name"] == name);
     let manifest = found.and_then(|found| found["manifest_path"].as_str());
     let sources = Path::new(manifest.context("the crate's sources")?).parent();

@@ -38,7 +38,7 @@ impl Member {
     pub fn join(client: Client, group: &str, topic: &str, name: &str, ledger: SharedLedger) -> Self {
         let read = Arc::new(AtomicUsize::new(0));
         let stop = CancellationToken::new();
-        let reading = Reading {
+        let member_task = MemberTask {
             client,
             group: group.to_owned(),
             topic: topic.to_owned(),
@@ -50,7 +50,7 @@ impl Member {
             name: name.to_owned(),
             read,
             stop,
-            task: tokio::spawn(reading.run()),
+            task: tokio::spawn(member_task.run()),
         }
     }
 
@@ -72,7 +72,7 @@ impl Member {
     }
 }
 
-struct Reading {
+struct MemberTask {
     client: Client,
     group: String,
     topic: String,
@@ -81,7 +81,7 @@ struct Reading {
     stop: CancellationToken,
 }
 
-impl Reading {
+impl MemberTask {
     async fn run(self) -> Result<()> {
         let mut consumer = self
             .client

@@ -19,13 +19,13 @@ const PACE: Duration = Duration::from_millis(5);
 /// The probe producers, one per partition.
 pub struct Probes {
     partitions: u32,
-    acknowledged: Arc<Mutex<BTreeMap<u32, Acknowledged>>>,
+    acknowledged: Arc<Mutex<BTreeMap<u32, AckTimes>>>,
     tasks: JoinSet<Result<()>>,
     stop: CancellationToken,
 }
 
 #[derive(Debug)]
-struct Acknowledged {
+struct AckTimes {
     /// The send time of the newest acknowledged record.
     sent_at: Instant,
     /// The time of the last acknowledgement.
@@ -124,9 +124,9 @@ impl Probes {
     }
 }
 
-fn note(acknowledged: &mut BTreeMap<u32, Acknowledged>, partition: u32, sent_at: Instant) {
+fn note(acknowledged: &mut BTreeMap<u32, AckTimes>, partition: u32, sent_at: Instant) {
     let now = Instant::now();
-    let known = acknowledged.entry(partition).or_insert(Acknowledged {
+    let known = acknowledged.entry(partition).or_insert(AckTimes {
         sent_at,
         at: now,
         longest_wait: Duration::ZERO,

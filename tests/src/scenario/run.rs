@@ -15,7 +15,7 @@ use crate::ledger::Ledger;
 use crate::{flights, replicas, wait};
 
 /// Timeout for progress of the load, and for replicas to catch up.
-const PATIENCE: Duration = Duration::from_secs(90);
+const TIMEOUT: Duration = Duration::from_secs(90);
 
 /// A cluster of three brokers, and the load on it.
 pub struct Run {
@@ -63,7 +63,7 @@ impl Run {
 
     /// Waits until at least `enough` records are acknowledged.
     pub async fn until_acknowledged(&self, enough: usize) -> Result<()> {
-        wait::until("acknowledgements", PATIENCE, async || {
+        wait::until("acknowledgements", TIMEOUT, async || {
             let now = self.acknowledged();
             ensure!(now >= enough, "{now} of {enough}");
             Ok(())
@@ -78,8 +78,8 @@ impl Run {
     }
 
     /// Waits until each partition has all of its replicas in sync.
-    pub async fn everybody_in_sync(&self) -> Result<()> {
-        in_sync(&self.client, Self::TOPIC, 3, PATIENCE).await
+    pub async fn wait_in_sync(&self) -> Result<()> {
+        in_sync(&self.client, Self::TOPIC, 3, TIMEOUT).await
     }
 
     /// Waits for the load to end, reads everything, and checks it against the acknowledgements.
@@ -89,7 +89,7 @@ impl Run {
         ensure!(report.produced == self.total, "{report:?}");
         let ledger = Arc::clone(&self.ledger);
         let reader = Member::join(self.client.clone(), "reader", Self::TOPIC, "reader", ledger);
-        wait::until("everything to be read", PATIENCE, async || {
+        wait::until("everything to be read", TIMEOUT, async || {
             let read = self.ledger.lock().rows_read();
             ensure!(read == self.total, "{read} of {}", self.total);
             Ok(())

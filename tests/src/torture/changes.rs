@@ -16,25 +16,25 @@ use tokio::time::{MissedTickBehavior, interval, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::BROKERS;
-use super::expected::Expected;
+use super::expected::ExpectedRecords;
 use crate::scenario::in_sync;
 use crate::{replicas, wait};
 
 const TOPIC: &str = "torture-changes";
 const FIRST_PARTITIONS: u32 = 2;
 /// Maximum number of partitions of the topic.
-const MOST_PARTITIONS: u32 = 8;
+const MAX_PARTITIONS: u32 = 8;
 /// Number of records written between two changes.
 const RECORDS: u64 = 200;
 /// Minimum time between two changes.
 const PACE: Duration = Duration::from_secs(1);
 /// Time for which each step is retried. Faults last up to 12 s, and may follow one another.
-const PATIENCE: Duration = Duration::from_mins(2);
+const TIMEOUT: Duration = Duration::from_mins(2);
 /// A deletion that is faster than this succeeded on its first attempt.
-const AT_ONCE: Duration = Duration::from_secs(2);
+const FIRST_ATTEMPT_WITHIN: Duration = Duration::from_secs(2);
 /// Number of most recently deleted topics to look for on the disks. Older ones have had more time
 /// to be removed.
-const LOOKED_FOR: usize = 10;
+const CHECKED_DELETIONS: usize = 10;
 
 /// A change to the topic.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -42,7 +42,7 @@ enum Change {
     DeleteRecords,
     AddPartitions,
     Restore,
-    MakeAnew,
+    Recreate,
 }
 
 impl Change {
@@ -50,7 +50,7 @@ impl Change {
         Self::DeleteRecords,
         Self::AddPartitions,
         Self::Restore,
-        Self::MakeAnew,
+        Self::Recreate,
     ];
 
     const fn name(self) -> &'static str {
@@ -58,7 +58,7 @@ impl Change {
             Self::DeleteRecords => "delete records",
             Self::AddPartitions => "add partitions",
             Self::Restore => "delete and restore",
-            Self::MakeAnew => "delete and make anew",
+            Self::Recreate => "delete and make anew",
         }
     }
 }
@@ -77,7 +77,7 @@ impl Changes {
             random: StdRng::seed_from_u64(seed),
             topic: created.topic_id.context("a created topic has an id")?,
             partitions: FIRST_PARTITIONS,
-            expected: Expected::default(),
+            expected: ExpectedRecords::default(),
             next_number: 0,
             deleted: Vec::new(),
             counts: BTreeMap::new(),
@@ -101,11 +101,11 @@ impl Changes {
     /// of the deleted topics. Returns how often each change was made.
     pub async fn settle(&mut self, data_dirs: &[&Path]) -> Result<Vec<(&'static str, usize)>> {
         let operator = (&mut self.task).await??;
-        in_sync(&operator.client, TOPIC, BROKERS, PATIENCE).await?;
-        operator.look().await?;
-        wait::until("deleted topics to leave the disks", PATIENCE, async || {
+        in_sync(&operator.client, TOPIC, BROKERS, TIMEOUT).await?;
+        operator.verify().await?;
+        wait::until("deleted topics to leave the disks", TIMEOUT, async || {
             for dir in data_dirs {
-                for topic in operator.deleted.iter().rev().take(LOOKED_FOR) {
+                for topic in operator.deleted.iter().rev().take(CHECKED_DELETIONS) {
                     ensure!(!replicas::holds(dir, *topic)?, "{} holds {topic}", dir.display());
                 }
             }
@@ -128,7 +128,7 @@ struct Operator {
     random: StdRng,
     topic: TopicId,
     partitions: u32,
-    expected: Expected,
+    expected: ExpectedRecords,
     /// The number of the next record. Numbers are unique across all topics.
     next_number: u64,
     /// Earlier topics of this name, which were deleted permanently.
@@ -156,18 +156,18 @@ impl Operator {
 
     async fn turn(&mut self, change: Change) -> Result<()> {
         self.write().await?;
-        self.look().await?;
+        self.verify().await?;
         match change {
             Change::DeleteRecords => self.delete_records().await?,
             Change::AddPartitions => self.add_partitions().await?,
             Change::Restore => self.restore().await?,
-            Change::MakeAnew => self.make_anew().await?,
+            Change::Recreate => self.recreate().await?,
         }
-        self.look().await
+        self.verify().await
     }
 
     async fn write(&mut self) -> Result<()> {
-        let producer = self.client.producer().delivery_timeout(PATIENCE).build().await?;
+        let producer = self.client.producer().delivery_timeout(TIMEOUT).build().await?;
         let mut open = Vec::new();
         for number in self.next_number..self.next_number + RECORDS {
             let partition = (number % u64::from(self.partitions)) as u32;
@@ -188,15 +188,15 @@ impl Operator {
     }
 
     /// Reads the whole topic, and checks it against the expected records.
-    async fn look(&self) -> Result<()> {
-        let (mut consumer, ends) = wait::until("a reader", PATIENCE, async || {
+    async fn verify(&self) -> Result<()> {
+        let (mut consumer, ends) = wait::until("a reader", TIMEOUT, async || {
             let consumer = self.reader().await?;
             let ends = consumer.end_offsets().await?;
             Ok((consumer, ends))
         })
         .await?;
         let mut found = BTreeMap::new();
-        while let Some(record) = timeout(PATIENCE, consumer.recv_until(&ends)).await?? {
+        while let Some(record) = timeout(TIMEOUT, consumer.recv_until(&ends)).await?? {
             let value = record.value.context("a record without a value")?;
             let number = std::str::from_utf8(&value)?.parse()?;
             let before = found.insert((record.partition, record.offset), number);
@@ -213,7 +213,7 @@ impl Operator {
     async fn delete_records(&mut self) -> Result<()> {
         let partition = self.random.random_range(0..self.partitions);
         let to = self.random.random_range(self.expected.bounds(partition));
-        let start = wait::until("records to be deleted", PATIENCE, async || {
+        let start = wait::until("records to be deleted", TIMEOUT, async || {
             let mut partitions = self.client.partitions(TOPIC).await?.into_iter();
             let found = partitions.find(|found| found.partition.0 == partition);
             let place = found.context("the partition is not known")?;
@@ -227,11 +227,11 @@ impl Operator {
 
     async fn add_partitions(&mut self) -> Result<()> {
         let wanted = self.partitions + 1;
-        if wanted > MOST_PARTITIONS {
+        if wanted > MAX_PARTITIONS {
             return Ok(());
         }
         let admin = self.client.admin();
-        wait::until("another partition", PATIENCE, async || {
+        wait::until("another partition", TIMEOUT, async || {
             // The response to a successful attempt may be lost.
             let added = admin.add_partitions(TOPIC, wanted).await;
             let found = admin.describe_topic(TOPIC).await?;
@@ -249,7 +249,7 @@ impl Operator {
     async fn restore(&mut self) -> Result<()> {
         let admin = self.client.admin();
         let (began, began_ms) = (Instant::now(), now_ms()?);
-        wait::until("the topic to be deleted", PATIENCE, async || {
+        wait::until("the topic to be deleted", TIMEOUT, async || {
             let deleted = admin.delete_topic(self.topic).await;
             if deleted.is_ok() {
                 return Ok(());
@@ -263,12 +263,12 @@ impl Operator {
             Ok(())
         })
         .await?;
-        if began.elapsed() >= AT_ONCE {
+        if began.elapsed() >= FIRST_ATTEMPT_WITHIN {
             // An earlier attempt may still be in flight to the metadata leader over a cut link, and
             // would delete the restored topic again.
-            return self.make_anew().await;
+            return self.recreate().await;
         }
-        wait::until("the topic to be restored", PATIENCE, async || {
+        wait::until("the topic to be restored", TIMEOUT, async || {
             if let Err(error) = admin.restore_topic(self.topic, None).await {
                 // The response to a successful attempt may be lost. This client knows of the
                 // deletion and refreshes its metadata, so a reader can be built only if the restore
@@ -282,10 +282,10 @@ impl Operator {
         Ok(())
     }
 
-    async fn make_anew(&mut self) -> Result<()> {
+    async fn recreate(&mut self) -> Result<()> {
         let admin = self.client.admin();
         let old = self.topic;
-        self.topic = wait::until("another topic of the name", PATIENCE, async || {
+        self.topic = wait::until("another topic of the name", TIMEOUT, async || {
             let deleted = admin.delete_topic_at_once(old).await;
             let created = admin.create_topic(new_topic()).await;
             if let Ok(created) = created {
@@ -298,10 +298,10 @@ impl Operator {
             Ok(found)
         })
         .await?;
-        self.count(Change::MakeAnew);
+        self.count(Change::Recreate);
         self.deleted.push(old);
         self.partitions = FIRST_PARTITIONS;
-        self.expected = Expected::default();
+        self.expected = ExpectedRecords::default();
         Ok(())
     }
 }

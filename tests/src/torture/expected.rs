@@ -11,7 +11,7 @@ type Place = (u32, u64);
 
 /// The numbered records of one topic.
 #[derive(Debug, Default)]
-pub struct Expected {
+pub struct ExpectedRecords {
     acknowledged: BTreeMap<Place, u64>,
     /// Numbers of records that may be stored.
     unknown: BTreeSet<u64>,
@@ -19,7 +19,7 @@ pub struct Expected {
     starts: BTreeMap<u32, u64>,
 }
 
-impl Expected {
+impl ExpectedRecords {
     /// Notes that a record was acknowledged at `place`.
     pub fn acknowledged(&mut self, place: Place, number: u64) {
         self.acknowledged.insert(place, number);
@@ -89,8 +89,8 @@ impl Expected {
 mod tests {
     use super::*;
 
-    fn some() -> Expected {
-        let mut some = Expected::default();
+    fn some() -> ExpectedRecords {
+        let mut some = ExpectedRecords::default();
         (0..4).for_each(|number| some.acknowledged((0, number), 10 + number));
         some.unknown(14);
         some
@@ -101,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn everything_acknowledged_is_found_and_nothing_else_but_what_may_be_stored() {
+    fn check_requires_acknowledged_and_allows_only_unknown_records() {
         let some = some();
         some.check(&found(0..4)).expect("all of it");
         some.check(&found(0..5)).expect("the last may be stored");

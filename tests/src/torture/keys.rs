@@ -26,18 +26,18 @@ const NEVER_RESTS: usize = 10;
 /// Time between two records of a key.
 const PACE: Duration = Duration::from_millis(250);
 /// Timeout for sending a record, and for receiving the next one.
-const PATIENCE: Duration = Duration::from_mins(1);
+const TIMEOUT: Duration = Duration::from_mins(1);
 
 /// The send outcomes of one key's records, which are numbered from 1.
 #[derive(Debug, Clone, Default)]
-struct Fates {
+struct KeyOutcomes {
     sent: u64,
     acknowledged: u64,
     /// Records that may have been stored, or may still be stored later.
     unknown: Vec<u64>,
 }
 
-impl Fates {
+impl KeyOutcomes {
     fn note(&mut self, number: u64, is_stored: bool) {
         if is_stored {
             self.acknowledged = number;
@@ -73,7 +73,7 @@ fn value_of(number: u64) -> Option<u64> {
 pub struct Keys {
     /// The topic's id.
     pub topic: TopicId,
-    fates: Arc<Mutex<Vec<Fates>>>,
+    outcomes: Arc<Mutex<Vec<KeyOutcomes>>>,
     task: JoinHandle<Result<()>>,
 }
 
@@ -87,11 +87,11 @@ impl Keys {
             .config("min.cleanable.dirty.ratio", "0")
             .config("delete.retention.ms", "10000");
         let created = client.admin().create_topic(topic).await?;
-        let fates = Arc::new(Mutex::new(vec![Fates::default(); KEYS]));
-        let task = tokio::spawn(write(client.clone(), Arc::clone(&fates), stop.clone()));
+        let outcomes = Arc::new(Mutex::new(vec![KeyOutcomes::default(); KEYS]));
+        let task = tokio::spawn(write(client.clone(), Arc::clone(&outcomes), stop.clone()));
         Ok(Self {
             topic: created.topic_id.context("a created topic has an id")?,
-            fates,
+            outcomes,
             task,
         })
     }
@@ -101,29 +101,33 @@ impl Keys {
     pub async fn check(&mut self, client: &Client) -> Result<u64> {
         (&mut self.task).await??;
         let found = read(client).await?;
-        let fates = self.fates.lock();
-        for (key, fates) in fates.iter().enumerate() {
+        let outcomes = self.outcomes.lock();
+        for (key, outcomes) in outcomes.iter().enumerate() {
             let value = found.get(&key).copied();
             ensure!(
-                fates.allow(value),
-                "key {key} of {TOPIC} is left with {value:?}, and its records were {fates:?}"
+                outcomes.allow(value),
+                "key {key} of {TOPIC} is left with {value:?}, and its records were {outcomes:?}"
             );
         }
-        Ok(fates.iter().map(|fates| fates.acknowledged).sum())
+        Ok(outcomes.iter().map(|outcomes| outcomes.acknowledged).sum())
     }
 }
 
-async fn write(client: Client, fates: Arc<Mutex<Vec<Fates>>>, stop: CancellationToken) -> Result<()> {
+async fn write(
+    client: Client,
+    outcomes: Arc<Mutex<Vec<KeyOutcomes>>>,
+    stop: CancellationToken,
+) -> Result<()> {
     let mut pace = tokio::time::interval(PACE);
     pace.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     while !stop.is_cancelled() {
-        let producer = client.producer().delivery_timeout(PATIENCE).build().await?;
+        let producer = client.producer().delivery_timeout(TIMEOUT).build().await?;
         let mut is_usable = true;
         while is_usable && !stop.is_cancelled() {
             pace.tick().await;
             let mut open: Vec<_> = (0..KEYS).collect();
-            open.retain(|key| fates.lock()[*key].sent < last_of(*key));
-            let sent = join_all(open.into_iter().map(|key| send(&producer, key, &fates))).await;
+            open.retain(|key| outcomes.lock()[*key].sent < last_of(*key));
+            let sent = join_all(open.into_iter().map(|key| send(&producer, key, &outcomes))).await;
             is_usable = sent.into_iter().all(|is_stored| is_stored);
         }
     }
@@ -131,11 +135,11 @@ async fn write(client: Client, fates: Arc<Mutex<Vec<Fates>>>, stop: Cancellation
 }
 
 /// Sends the next record of a key. Returns true if it was acknowledged.
-async fn send(producer: &Producer, key: usize, fates: &Mutex<Vec<Fates>>) -> bool {
+async fn send(producer: &Producer, key: usize, outcomes: &Mutex<Vec<KeyOutcomes>>) -> bool {
     let number = {
-        let fates = &mut fates.lock()[key];
-        fates.sent += 1;
-        fates.sent
+        let outcomes = &mut outcomes.lock()[key];
+        outcomes.sent += 1;
+        outcomes.sent
     };
     let record = Record::to(TOPIC).key(key.to_string());
     let record = match value_of(number) {
@@ -143,7 +147,7 @@ async fn send(producer: &Producer, key: usize, fates: &Mutex<Vec<Fates>>) -> boo
         None => record,
     };
     let is_stored = producer.send(record).await.is_ok();
-    fates.lock()[key].note(number, is_stored);
+    outcomes.lock()[key].note(number, is_stored);
     is_stored
 }
 
@@ -152,7 +156,7 @@ async fn read(client: &Client) -> Result<BTreeMap<usize, u64>> {
     let mut consumer = client.consumer().topic(TOPIC, OffsetAt::Earliest).build().await?;
     let ends = consumer.end_offsets().await?;
     let mut values = BTreeMap::new();
-    while let Some(record) = tokio::time::timeout(PATIENCE, consumer.recv_until(&ends)).await?? {
+    while let Some(record) = tokio::time::timeout(TIMEOUT, consumer.recv_until(&ends)).await?? {
         let number = |bytes: &[u8]| anyhow::Ok(std::str::from_utf8(bytes)?.parse::<u64>()?);
         let key = number(&record.key.context("a record without a key")?)? as usize;
         match record.value {
@@ -168,16 +172,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_key_is_left_with_its_last_value_or_with_one_of_unknown_fate() {
-        let mut fates = Fates::default();
-        assert!(fates.allow(None) && !fates.allow(Some(1)));
-        fates.sent = 8;
-        (1..=5).for_each(|number| fates.note(number, true));
-        fates.note(6, false);
-        fates.note(7, true);
-        assert!(fates.allow(None), "the last one that is known deletes it");
-        assert!(fates.allow(Some(8)), "its fate is open");
-        assert!(fates.allow(Some(6)), "it may have come late");
-        assert!(!fates.allow(Some(5)), "an older value is back");
+    fn key_ends_with_last_or_unacknowledged_value() {
+        let mut outcomes = KeyOutcomes::default();
+        assert!(outcomes.allow(None) && !outcomes.allow(Some(1)));
+        outcomes.sent = 8;
+        (1..=5).for_each(|number| outcomes.note(number, true));
+        outcomes.note(6, false);
+        outcomes.note(7, true);
+        assert!(outcomes.allow(None), "the last one that is known deletes it");
+        assert!(outcomes.allow(Some(8)), "its fate is open");
+        assert!(outcomes.allow(Some(6)), "it may have come late");
+        assert!(!outcomes.allow(Some(5)), "an older value is back");
     }
 }

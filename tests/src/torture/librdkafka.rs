@@ -21,10 +21,10 @@ pub struct Librdkafka {
 }
 
 /// The standard input of a librdkafka process.
-pub struct Told(ChildStdin);
+pub struct ProcessInput(ChildStdin);
 
 /// The standard output of a librdkafka process. Dropping this kills the process.
-pub struct Tells {
+pub struct ProcessOutput {
     lines: Lines<BufReader<ChildStdout>>,
     process: Child,
 }
@@ -39,7 +39,7 @@ impl Librdkafka {
     }
 
     /// Starts a process in the given role: `send`, `read` or `join`.
-    pub fn start(&self, role: &str, words: &[String]) -> Result<(Told, Tells)> {
+    pub fn start(&self, role: &str, words: &[String]) -> Result<(ProcessInput, ProcessOutput)> {
         let mut process = Command::new(&self.python)
             .arg(python::kafka_programs().join("recorded.py"))
             .args([role, &self.brokers, TOPIC])
@@ -49,22 +49,22 @@ impl Librdkafka {
             .kill_on_drop(true)
             .spawn()
             .context("starting librdkafka")?;
-        let told = Told(process.stdin.take().context("its standard input")?);
+        let input = ProcessInput(process.stdin.take().context("its standard input")?);
         let lines = BufReader::new(process.stdout.take().context("its standard output")?).lines();
-        Ok((told, Tells { lines, process }))
+        Ok((input, ProcessOutput { lines, process }))
     }
 }
 
-impl Told {
+impl ProcessInput {
     /// Sends one line to the process.
-    pub async fn tell(&mut self, line: &str) -> Result<()> {
+    pub async fn send_line(&mut self, line: &str) -> Result<()> {
         let line = format!("{line}\n");
         let written = self.0.write_all(line.as_bytes()).await;
         written.context("telling librdkafka what to do")
     }
 }
 
-impl Tells {
+impl ProcessOutput {
     /// Returns the next line, or `None` after a clean exit. If the process fails, the reason is on
     /// standard error.
     pub async fn next(&mut self) -> Result<Option<String>> {

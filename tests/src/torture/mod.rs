@@ -177,14 +177,14 @@ pub async fn run(plan: Plan) -> Result<Report> {
                 let folder = nemesis.keep();
                 return Err(error.context(format!("the brokers' data and logs are in {}", folder.display())));
             }
-            done = nemesis.strike(&client, plan.only, &mut random) => {
+            done = nemesis.inject(&client, plan.only, &mut random) => {
                 done.with_context(|| format!("the brokers' data and logs are in {}", nemesis.keep().display()))?;
             }
         }
         members.change(&mut random).await?;
     }
     let faults = nemesis.counts();
-    let settled = settle::settle(settle::Running {
+    let settled = settle::settle(settle::ActiveRun {
         nemesis,
         client,
         topic,

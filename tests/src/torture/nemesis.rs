@@ -17,12 +17,12 @@ use super::rollback::Rollback;
 use super::senders::Recovery;
 use crate::cluster::{Cluster, READY};
 use crate::disks::SlowDisks;
-use crate::links::{Links, Way};
+use crate::links::{Direction, Links};
 use crate::small_disk::SmallDisk;
 
 /// Duration of a fault in milliseconds, from below a broker's session timeout (6 s) to well above
 /// it.
-const AWAY_MS: std::ops::Range<u64> = 300..12_000;
+const FAULT_MS: std::ops::Range<u64> = 300..12_000;
 /// Duration of the calm after a fault, in milliseconds.
 const CALM_MS: std::ops::Range<u64> = 500..5_000;
 
@@ -121,10 +121,10 @@ impl Fault {
     }
 
     /// Picks a fault by weight, but repeats none until each has been used once.
-    fn draw(struck: &BTreeMap<Self, usize>, random: &mut StdRng) -> Self {
+    fn draw(injected: &BTreeMap<Self, usize>, random: &mut StdRng) -> Self {
         let mut choices = Self::ALL.to_vec();
-        if struck.len() < choices.len() {
-            choices.retain(|(fault, _)| !struck.contains_key(fault));
+        if injected.len() < choices.len() {
+            choices.retain(|(fault, _)| !injected.contains_key(fault));
         }
         let total: u32 = choices.iter().map(|(_, weight)| weight).sum();
         let mut at = random.random_range(0..total);
@@ -169,13 +169,13 @@ impl Nemesis {
     }
 
     /// Injects one fault, heals it, and waits briefly. The fault is random unless `only` names it.
-    pub async fn strike(&mut self, client: &Client, only: Option<Fault>, random: &mut StdRng) -> Result<()> {
+    pub async fn inject(&mut self, client: &Client, only: Option<Fault>, random: &mut StdRng) -> Result<()> {
         let fault = only.unwrap_or_else(|| Fault::draw(&self.counts, random));
         *self.counts.entry(fault).or_default() += 1;
-        self.recovery.ends();
+        self.recovery.cancel();
         let one = random.random_range(1..=BROKERS);
         let other = 1 + (one + random.random_range(0..BROKERS - 1)) % BROKERS;
-        let away = Duration::from_millis(random.random_range(AWAY_MS));
+        let away = Duration::from_millis(random.random_range(FAULT_MS));
         let calm = Duration::from_millis(random.random_range(CALM_MS));
         if fault == Fault::FillDisk {
             self.disk.fill(random.random_range(LEFT_BYTES))?;
@@ -190,7 +190,7 @@ impl Nemesis {
         }
         tokio::time::sleep(away).await;
         self.heal().await?;
-        self.recovery.begins();
+        self.recovery.start();
         if let Some(rollback) = rollback {
             rollback.check(client).await?;
         }
@@ -199,9 +199,9 @@ impl Nemesis {
     }
 
     async fn begin(&mut self, fault: Fault, one: u32, other: u32) -> Result<()> {
-        let everybody_but = |broker: u32| (1..=BROKERS).filter(move |id| *id != broker);
-        let to = |broker: u32| everybody_but(broker).map(move |id| -> Way { (id, broker) });
-        let from = |broker: u32| everybody_but(broker).map(move |id| -> Way { (broker, id) });
+        let all_except = |broker: u32| (1..=BROKERS).filter(move |id| *id != broker);
+        let to = |broker: u32| all_except(broker).map(move |id| -> Direction { (id, broker) });
+        let from = |broker: u32| all_except(broker).map(move |id| -> Direction { (broker, id) });
         match fault {
             Fault::Kill => self.kill(&[one]),
             Fault::KillTwo => self.kill(&[one, other]),
@@ -229,7 +229,7 @@ impl Nemesis {
                 Ok(())
             }
             Fault::CutInbound => {
-                self.links.deafen(one);
+                self.links.block_inbound(one);
                 Ok(())
             }
             Fault::PauseAndKill => {
@@ -257,11 +257,11 @@ impl Nemesis {
 
     /// Heals all faults, and restarts stopped brokers. Fails if a broker does not come up.
     pub async fn heal(&mut self) -> Result<()> {
-        self.links.mend();
+        self.links.heal();
         self.disk.make_room()?;
         for id in 1..=BROKERS {
             let broker = self.cluster.broker(id);
-            self.syncs.mend(broker)?;
+            self.syncs.heal(broker)?;
             if broker.pid().is_some() {
                 broker.signal(Signal::CONT)?;
             }
@@ -299,11 +299,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_fault_strikes_before_any_strikes_twice() {
-        let (mut struck, mut random) = (BTreeMap::new(), StdRng::seed_from_u64(1));
+    fn every_fault_is_injected_before_any_repeats() {
+        let (mut injected, mut random) = (BTreeMap::new(), StdRng::seed_from_u64(1));
         for _ in Fault::value_variants() {
-            struck.insert(Fault::draw(&struck, &mut random), 1);
+            injected.insert(Fault::draw(&injected, &mut random), 1);
         }
-        assert!(struck.keys().eq(Fault::value_variants()), "{struck:?}");
+        assert!(injected.keys().eq(Fault::value_variants()), "{injected:?}");
     }
 }

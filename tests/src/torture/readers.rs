@@ -8,13 +8,13 @@ use anyhow::{Context, Result};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use tidelog_client::{Consumer, OffsetAt};
-use tidelog_history::What;
+use tidelog_history::EventKind;
 use tidelog_history::event::{ReadRecord, Reader, Value};
 use tidelog_types::{LeaderEpoch, Offset};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
-use super::librdkafka::{Tells, Told, numbers};
+use super::librdkafka::{ProcessInput, ProcessOutput, numbers};
 use super::recorder::Recorder;
 use super::senders::{EPOCH, number_of};
 use super::{Clients, Kind, PARTITIONS, Topic};
@@ -22,7 +22,7 @@ use super::{Clients, Kind, PARTITIONS, Topic};
 /// The client of each concurrent reader.
 const READERS: [Kind; 2] = [Kind::Tidelog, Kind::Librdkafka];
 /// Time for which a reader runs before it restarts, in seconds.
-const LIFE: std::ops::Range<u64> = 2..15;
+const LIFETIME_SECS: std::ops::Range<u64> = 2..15;
 
 /// The running readers.
 pub struct Readers {
@@ -40,7 +40,7 @@ impl Readers {
     ) -> Self {
         let mut tasks = JoinSet::new();
         for (number, kind) in (0..).zip(READERS) {
-            let reading = Reading {
+            let reader_task = ReaderTask {
                 kind,
                 clients: clients.clone(),
                 topic: topic.clone(),
@@ -48,7 +48,7 @@ impl Readers {
                 random: StdRng::seed_from_u64(seed.wrapping_add(u64::from(number))),
                 furthest: BTreeMap::new(),
             };
-            tasks.spawn(reading.run(number, stop.clone()));
+            tasks.spawn(reader_task.run(number, stop.clone()));
         }
         Self { tasks }
     }
@@ -62,7 +62,7 @@ impl Readers {
     }
 }
 
-struct Reading {
+struct ReaderTask {
     kind: Kind,
     clients: Clients,
     topic: Topic,
@@ -72,16 +72,16 @@ struct Reading {
     furthest: BTreeMap<u32, u64>,
 }
 
-impl Reading {
+impl ReaderTask {
     async fn run(mut self, number: u32, stop: CancellationToken) -> Result<()> {
         for life in 0.. {
             if stop.is_cancelled() {
                 break;
             }
             let reader = Reader(number + life * READERS.len() as u32);
-            let time = Duration::from_secs(self.random.random_range(LIFE));
+            let time = Duration::from_secs(self.random.random_range(LIFETIME_SECS));
             let working = async {
-                self.ask_ends().await;
+                self.query_ends().await;
                 self.read(reader).await
             };
             tokio::select! {
@@ -96,9 +96,9 @@ impl Reading {
     /// Queries and records the partitions' end offsets. Tidelog's senders share this client, and it
     /// sends the newest epoch that it knows. So every record acknowledged to it earlier, in any
     /// epoch, must lie before the end. A query that times out records no response.
-    async fn ask_ends(&self) {
+    async fn query_ends(&self) {
         for partition in &self.topic.partitions {
-            let request = self.recorder.ask(|request| What::EndAsked {
+            let request = self.recorder.note_request(|request| EventKind::EndRequested {
                 request,
                 partition: self.topic.named(partition.partition.0),
                 leader_epoch: Some(EPOCH),
@@ -108,7 +108,7 @@ impl Reading {
                 continue;
             };
             let end = ends[partition];
-            self.recorder.note(What::EndAnswered {
+            self.recorder.note(EventKind::EndReturned {
                 request,
                 offset: Offset(end.offset),
                 leader_epoch: LeaderEpoch(end.leader_epoch),
@@ -128,7 +128,7 @@ impl Reading {
         loop {
             let (partition, offset, value) = source.next().await?;
             let from = next.insert(partition, offset + 1).unwrap_or(offset);
-            self.recorder.note(What::Read {
+            self.recorder.note(EventKind::Read {
                 reader,
                 partition: self.topic.named(partition),
                 from: Offset(from),
@@ -167,7 +167,7 @@ impl Reading {
 enum Source {
     Tidelog(Consumer),
     /// The process reads for as long as its standard input is open.
-    Librdkafka(Box<(Told, Tells)>),
+    Librdkafka(Box<(ProcessInput, ProcessOutput)>),
 }
 
 impl Source {

@@ -6,7 +6,7 @@ use std::time::Instant;
 
 use parking_lot::Mutex;
 use tidelog_history::event::Request;
-use tidelog_history::{Checker, Event, What};
+use tidelog_history::{Checker, Event, EventKind};
 use tokio::sync::watch;
 
 /// Number of recent events kept for error messages.
@@ -52,12 +52,12 @@ impl Recorder {
     }
 
     /// Records an event.
-    pub fn note(&self, what: What) {
+    pub fn note(&self, what: EventKind) {
         self.take(&mut self.0.state.lock(), what);
     }
 
     /// Records the start of a request. Returns the id by which its response refers to it.
-    pub fn ask(&self, what: impl FnOnce(Request) -> What) -> Request {
+    pub fn note_request(&self, what: impl FnOnce(Request) -> EventKind) -> Request {
         let mut state = self.0.state.lock();
         state.next_request += 1;
         let request = Request(state.next_request);
@@ -91,10 +91,10 @@ impl Recorder {
         }
     }
 
-    fn take(&self, state: &mut State, what: What) {
+    fn take(&self, state: &mut State, what: EventKind) {
         let event = Event {
             at: self.0.began.elapsed(),
-            what,
+            kind: what,
         };
         if state.recent.len() == KEPT {
             state.recent.pop_front();

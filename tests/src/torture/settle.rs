@@ -7,14 +7,14 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 use tidelog_client::{Client, OffsetAt};
-use tidelog_history::What;
-use tidelog_history::event::{Owed, ReadRecord};
+use tidelog_history::EventKind;
+use tidelog_history::event::{Obligation, ReadRecord};
 use tidelog_types::{BrokerId, Offset};
 use tokio_util::sync::CancellationToken;
 
 use super::changes::Changes;
 use super::keys::Keys;
-use super::members::{GROUP, Members, look_at_commits};
+use super::members::{GROUP, Members, record_committed_offsets};
 use super::nemesis::Nemesis;
 use super::readers::Readers;
 use super::recorder::Recorder;
@@ -26,12 +26,12 @@ use crate::{replicas, wait};
 
 /// Timeout for each step. A member that died without leaving holds its partitions for its session
 /// of 45 s.
-const PATIENCE: Duration = Duration::from_mins(2);
+const TIMEOUT: Duration = Duration::from_mins(2);
 /// Time after healing within which every partition must serve the load again (L31).
-const LIVES_WITHIN: Duration = Duration::from_secs(30);
+const RECOVERY_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// All running parts of a torture run.
-pub struct Running {
+pub struct ActiveRun {
     /// The nemesis, which holds the brokers.
     pub nemesis: Nemesis,
     pub client: Client,
@@ -52,7 +52,7 @@ pub struct Running {
 }
 
 /// Runs the final checks. On failure the error names the folder with the brokers' logs.
-pub async fn settle(mut running: Running) -> Result<Report> {
+pub async fn settle(mut running: ActiveRun) -> Result<Report> {
     let settled = running.settle().await;
     let violated = running.recorder.violation();
     if let Some(reason) = violated {
@@ -68,40 +68,40 @@ pub async fn settle(mut running: Running) -> Result<Report> {
     })
 }
 
-impl Running {
+impl ActiveRun {
     async fn settle(&mut self) -> Result<Report> {
         self.nemesis.heal().await?;
         let recovery = Arc::clone(self.senders.recovery());
-        recovery.begins();
-        let owed = |partition| Owed {
+        recovery.start();
+        let owed = |partition| Obligation {
             partition,
             reads: true,
             writes: true,
         };
-        self.recorder.note(What::Healed {
+        self.recorder.note(EventKind::Healed {
             owed: self.topic.all_named().into_iter().map(owed).collect(),
         });
-        self.lives(&recovery).await?;
+        self.wait_for_recovery(&recovery).await?;
         self.stop.cancel();
         self.senders.done().await?;
         self.readers.done().await?;
         let keyed = self.keys.check(&self.client).await?;
         let dirs = self.nemesis.cluster().brokers().iter().map(Broker::data_dir);
         let changes = self.changes.settle(&dirs.collect::<Vec<_>>()).await?;
-        in_sync(&self.client, TOPIC, BROKERS, PATIENCE).await?;
+        in_sync(&self.client, TOPIC, BROKERS, TIMEOUT).await?;
 
         let ends = self.read_to_the_ends().await?;
-        wait::until("the group to be handed everything", PATIENCE, async || {
+        wait::until("the group to be handed everything", TIMEOUT, async || {
             self.members.have_everything(&ends)
         })
         .await?;
         self.members.leave().await?;
-        look_at_commits(&self.client, &self.topic, &self.recorder).await;
-        self.recorder.note(What::GroupSettled {
+        record_committed_offsets(&self.client, &self.topic, &self.recorder).await;
+        self.recorder.note(EventKind::GroupSettled {
             group: GROUP.into(),
             partitions: self.topic.all_named(),
         });
-        self.recorder.note(What::Ended {
+        self.recorder.note(EventKind::Ended {
             up: (1..=BROKERS).filter_map(BrokerId::new).collect(),
         });
         self.recorder.finish();
@@ -122,11 +122,15 @@ impl Running {
 
     /// Waits until every partition acknowledges again (L31). The history checker verifies the reads
     /// and writes.
-    async fn lives(&self, recovery: &Recovery) -> Result<()> {
-        wait::until("every partition to acknowledge again", LIVES_WITHIN, async || {
-            ensure!(recovery.is_over(), "not every partition did");
-            Ok(())
-        })
+    async fn wait_for_recovery(&self, recovery: &Recovery) -> Result<()> {
+        wait::until(
+            "every partition to acknowledge again",
+            RECOVERY_TIMEOUT,
+            async || {
+                ensure!(recovery.is_complete(), "not every partition did");
+                Ok(())
+            },
+        )
         .await
     }
 
@@ -141,7 +145,7 @@ impl Running {
         let ends = consumer.end_offsets().await?;
         let mut records: BTreeMap<u32, Vec<ReadRecord>> =
             (0..PARTITIONS).map(|number| (number, Vec::new())).collect();
-        while let Some(record) = tokio::time::timeout(PATIENCE, consumer.recv_until(&ends)).await?? {
+        while let Some(record) = tokio::time::timeout(TIMEOUT, consumer.recv_until(&ends)).await?? {
             let read = ReadRecord {
                 offset: Offset(record.offset),
                 value: number_of(record.value.as_ref())?,
@@ -151,7 +155,7 @@ impl Running {
         let mut reached = BTreeMap::new();
         for (number, records) in records {
             let end = records.last().map_or(0, |last| last.offset.0 + 1);
-            self.recorder.note(What::ReadToEnd {
+            self.recorder.note(EventKind::ReadToEnd {
                 partition: self.topic.named(number),
                 log_start: Offset::ZERO,
                 end: Offset(end),
@@ -173,6 +177,6 @@ impl Running {
         for dir in &dirs {
             replicas::verify(dir)?;
         }
-        replicas::compare_but(&dirs, Some(self.keys.topic))
+        replicas::compare_except(&dirs, Some(self.keys.topic))
     }
 }

@@ -17,7 +17,7 @@ use tidelog_tests::{ports, wait};
 const SMALL: &[&str] = &["--config", "max.message.bytes=2000"];
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn wrong_words_from_a_user_are_refused_and_the_rest_goes_on() -> Result<()> {
+async fn bad_user_input_is_refused_and_rest_continues() -> Result<()> {
     let cluster = Cluster::start(1).await?;
     let program = Program::of(&cluster);
     program.ok(&[&["topic", "create", "small", "-p", "1"][..], SMALL].concat())?;
@@ -86,7 +86,7 @@ async fn wrong_words_from_a_user_are_refused_and_the_rest_goes_on() -> Result<()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_damaged_batch_is_refused_by_itself() -> Result<()> {
+async fn corrupt_batch_is_refused_individually() -> Result<()> {
     let cluster = Cluster::start(1).await?;
     Program::of(&cluster).ok(&["topic", "create", "t", "-p", "2"])?;
     let mut log = LogClient::connect(format!("http://{}", cluster.brokers()[0].client_address())).await?;
@@ -138,7 +138,7 @@ async fn a_damaged_batch_is_refused_by_itself() -> Result<()> {
 
 /// The checksum is correct, but the batch's contents are unreadable.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_poisoned_batch_is_refused_and_its_partition_stays_readable() -> Result<()> {
+async fn poisoned_batch_is_refused_and_partition_stays_readable() -> Result<()> {
     let cluster = Cluster::start(1).await?;
     let program = Program::of(&cluster);
     program.ok(&["topic", "create", "t", "-p", "2"])?;
@@ -200,7 +200,7 @@ async fn a_poisoned_batch_is_refused_and_its_partition_stays_readable() -> Resul
 /// A large compressed batch takes long to validate, but later batches on the stream must still be
 /// appended after it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn batches_of_a_stream_keep_their_order_whatever_they_take_to_be_checked() -> Result<()> {
+async fn stream_order_is_independent_of_validation_time() -> Result<()> {
     let cluster = Cluster::start(1).await?;
     Program::of(&cluster).ok(&["topic", "create", "t", "-p", "1"])?;
     let mut log = LogClient::connect(format!("http://{}", cluster.brokers()[0].client_address())).await?;
@@ -221,14 +221,14 @@ async fn batches_of_a_stream_keep_their_order_whatever_they_take_to_be_checked()
         .into_inner();
     let mut offsets = std::collections::BTreeMap::new();
     // The stream ends after the last response, because the client's half has ended.
-    let told = async {
+    let collect_offsets = async {
         while let Some(answer) = answers.message().await? {
             assert_eq!(answer.partitions[0].error, None);
             offsets.insert(answer.correlation_id, answer.partitions[0].base_offset);
         }
         anyhow::Ok(())
     };
-    tokio::time::timeout(READY, told)
+    tokio::time::timeout(READY, collect_offsets)
         .await
         .context("the stream does not end")??;
     let offsets: Vec<u64> = offsets.into_values().collect();
@@ -398,7 +398,7 @@ impl Server<'_> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_broker_that_cannot_be_what_it_is_told_refuses_with_the_remedy() -> Result<()> {
+async fn misconfigured_broker_refuses_to_start_with_remedy() -> Result<()> {
     let mut ours = Cluster::start(3).await?;
     let mut theirs = Cluster::start(3).await?;
     for cluster in [&mut ours, &mut theirs] {

@@ -30,7 +30,7 @@ fn lines() -> Result<String> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_week_of_flights_goes_in_and_comes_out() -> Result<()> {
+async fn week_of_flights_round_trips() -> Result<()> {
     let mut cluster = Cluster::start(3).await?;
     let program = Program::of(&cluster);
     program.ok(&[
@@ -59,9 +59,9 @@ async fn a_week_of_flights_goes_in_and_comes_out() -> Result<()> {
     );
 
     reads_in_a_group(&program)?;
-    looks_after_the_group(&program, &cluster)?;
+    manages_the_group(&program, &cluster)?;
     reads_to_the_end(&program)?;
-    ends_on_a_topic_that_is_written_to_without_a_pause(&program)?;
+    until_end_stops_on_busy_topic(&program)?;
     alters_the_topic(&program)?;
     measures(&program)?;
     shows_the_cluster(&program, &mut cluster).await?;
@@ -143,7 +143,7 @@ fn reads_in_a_group(program: &Program) -> Result<()> {
 
 /// Tests the group commands. The group must be at the end of the topic and have no members, and is
 /// left in that state.
-fn looks_after_the_group(program: &Program, cluster: &Cluster) -> Result<()> {
+fn manages_the_group(program: &Program, cluster: &Cluster) -> Result<()> {
     let reset = ["group", "reset-offsets", "g"];
     let would = program.json(&[&reset[..], &["--to-earliest", "-o", "json"]].concat())?;
     assert_eq!(
@@ -292,12 +292,12 @@ fn reads_to_the_end(program: &Program) -> Result<()> {
     assert_eq!(one, "0:5");
     let none = program.ok(&["consume", "flights", "--from", "latest", "--until-end"])?;
     assert_eq!(none, "");
-    let unsaid = program.run(&["consume", "flights", "--until-end"])?;
-    assert_eq!(unsaid.status.code(), Some(2), "{}", stderr(&unsaid));
+    let without_from = program.run(&["consume", "flights", "--until-end"])?;
+    assert_eq!(without_from.status.code(), Some(2), "{}", stderr(&without_from));
     Ok(())
 }
 
-fn ends_on_a_topic_that_is_written_to_without_a_pause(program: &Program) -> Result<()> {
+fn until_end_stops_on_busy_topic(program: &Program) -> Result<()> {
     let mut flood = program
         .command(&[
             "bench",
@@ -312,7 +312,7 @@ fn ends_on_a_topic_that_is_written_to_without_a_pause(program: &Program) -> Resu
         .stderr(Stdio::null())
         .spawn()?;
     let count = ["consume", "flood", "--from", "beginning", "-f", "", "--until-end"];
-    let read = until_something_is_there(program).and_then(|()| program.ok(&count));
+    let read = wait_for_first_record(program).and_then(|()| program.ok(&count));
     let still_running = flood.try_wait()?.is_none();
     flood.kill()?;
     flood.wait()?;
@@ -322,7 +322,7 @@ fn ends_on_a_topic_that_is_written_to_without_a_pause(program: &Program) -> Resu
     Ok(())
 }
 
-fn until_something_is_there(program: &Program) -> Result<()> {
+fn wait_for_first_record(program: &Program) -> Result<()> {
     let deadline = std::time::Instant::now() + Duration::from_secs(30);
     let one = ["consume", "flood", "--from", "beginning", "-n", "1", "-f", ""];
     while !program.run(&one)?.status.success() {
@@ -360,8 +360,8 @@ fn alters_the_topic(program: &Program) -> Result<()> {
         "min.insync.replicas",
     ])?;
 
-    let refused = |words: &[&str], code, says: &[&str]| {
-        tidelog_tests::program::refused(&program.run(&[&alter[..], words].concat())?, code, says)
+    let refused = |words: &[&str], code, fragments: &[&str]| {
+        tidelog_tests::program::refused(&program.run(&[&alter[..], words].concat())?, code, fragments)
     };
     refused(
         &["--config", "retention.ms=-5"],
@@ -443,7 +443,7 @@ fn measures(program: &Program) -> Result<()> {
 }
 
 #[test]
-fn dev_is_a_cluster_in_one_process_that_keeps_its_data() -> Result<()> {
+fn dev_runs_cluster_in_one_process_keeping_data() -> Result<()> {
     let folder = tempfile::tempdir()?;
     let ports = ports::reserve_together(&[0, 1, 2, 3, 100, 101, 102, 103, 200, 201, 202, 203])?;
     let port = ports[0].get().to_string();
@@ -486,10 +486,10 @@ fn dev_is_a_cluster_in_one_process_that_keeps_its_data() -> Result<()> {
         let (_, since) = said.split_once("to stop").context("no word of how to stop it")?;
         ensure!(!since.contains("WARN") && !since.contains("ERROR"), "{said}");
     }
-    dev_needs_nobody_to_read_what_it_says(folder.path(), &port)
+    dev_survives_unwritable_stderr(folder.path(), &port)
 }
 
-fn dev_needs_nobody_to_read_what_it_says(folder: &Path, port: &str) -> Result<()> {
+fn dev_survives_unwritable_stderr(folder: &Path, port: &str) -> Result<()> {
     let (_unread, full) = streams::full_pipe()?;
     for (what, stderr) in [
         ("closed", streams::closed_pipe()?),
@@ -526,7 +526,7 @@ fn dev_needs_nobody_to_read_what_it_says(folder: &Path, port: &str) -> Result<()
 }
 
 #[test]
-fn nobody_there_is_3_and_says_where_it_looked() -> Result<()> {
+fn unreachable_cluster_exits_3_and_names_address() -> Result<()> {
     let program = Program::at("127.0.0.1:1");
     let began = std::time::Instant::now();
     let output = program.run(&["topic", "list", "--timeout", "1"])?;

@@ -16,9 +16,9 @@ const KEYS: usize = 500;
 const ROUNDS: usize = 20;
 const VALUE_BYTES: usize = 200;
 /// Timeout for anything that must eventually happen.
-const SOON: Duration = Duration::from_mins(1);
+const TIMEOUT: Duration = Duration::from_mins(1);
 /// Maximum disk usage on one broker with one value per key, in bytes.
-const MOST_BYTES: u64 = (KEYS * VALUE_BYTES * 3 / 2) as u64;
+const MAX_BYTES: u64 = (KEYS * VALUE_BYTES * 3 / 2) as u64;
 
 async fn start(configs: &[(&str, &str)]) -> Result<(Cluster, Client)> {
     let cluster = Cluster::start(3).await?;
@@ -53,7 +53,7 @@ async fn read(client: &Client) -> Result<(BTreeMap<String, usize>, usize)> {
     let mut consumer = client.consumer().topic(TOPIC, OffsetAt::Earliest).build().await?;
     let (mut values, mut count) = (BTreeMap::new(), 0);
     loop {
-        let record = tokio::time::timeout(SOON, consumer.recv()).await??;
+        let record = tokio::time::timeout(TIMEOUT, consumer.recv()).await??;
         let key = String::from_utf8(record.key.context("a key")?.to_vec())?;
         let value = String::from_utf8(record.value.context("a value")?.to_vec())?;
         values.insert(key, value.trim().parse()?);
@@ -65,7 +65,7 @@ async fn read(client: &Client) -> Result<(BTreeMap<String, usize>, usize)> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_line_without_a_key_fails_alone() -> Result<()> {
+async fn line_without_key_fails_alone() -> Result<()> {
     let (cluster, client) = start(&[]).await?;
     let line = |number| match number {
         700 => "\n".to_owned(),
@@ -73,27 +73,30 @@ async fn a_line_without_a_key_fails_alone() -> Result<()> {
     };
     let lines: String = (0..5_000).map(line).collect();
     let produced = Program::of(&cluster).run_with_input(&["produce", TOPIC, "-K", ":"], &lines)?;
-    let said = String::from_utf8(produced.stderr)?;
-    ensure!(said.contains("4999 record(s) acknowledged, 1 failed"), "{said}");
-    ensure!(said.contains("has no key"), "{said}");
+    let errors = String::from_utf8(produced.stderr)?;
+    ensure!(
+        errors.contains("4999 record(s) acknowledged, 1 failed"),
+        "{errors}"
+    );
+    ensure!(errors.contains("has no key"), "{errors}");
     let end = described(&client).await?.high_watermark;
     ensure!(end == Some(4_999), "{end:?}");
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_last_value_of_each_key_is_left_on_every_broker() -> Result<()> {
+async fn last_value_per_key_remains_on_every_broker() -> Result<()> {
     let (mut cluster, client) = start(&[("min.cleanable.dirty.ratio", "0.1")]).await?;
     for round in 0..ROUNDS {
         write(&client, round).await?;
     }
     for broker in cluster.brokers() {
-        wait::until("a compacted log", SOON, async || {
-            let (_, told) = http_get(&broker.http_address(), "/metrics")?;
+        wait::until("a compacted log", TIMEOUT, async || {
+            let (_, printed) = http_get(&broker.http_address(), "/metrics")?;
             let series = format!("tidelog_log_size_bytes{{topic=\"{TOPIC}\"}} ");
-            let size = told.lines().find_map(|line| line.strip_prefix(&series));
+            let size = printed.lines().find_map(|line| line.strip_prefix(&series));
             let size: u64 = size.context("no size")?.parse()?;
-            ensure!(size <= MOST_BYTES, "broker {} has {size} bytes", broker.id);
+            ensure!(size <= MAX_BYTES, "broker {} has {size} bytes", broker.id);
             Ok(())
         })
         .await?;
@@ -105,7 +108,7 @@ async fn the_last_value_of_each_key_is_left_on_every_broker() -> Result<()> {
 
     let leader = described(&client).await?.leader.context("a leader")?;
     cluster.broker(leader).kill()?;
-    wait::until("another leader", SOON, async || {
+    wait::until("another leader", TIMEOUT, async || {
         ensure!(
             described(&client)
                 .await?
@@ -121,7 +124,7 @@ async fn the_last_value_of_each_key_is_left_on_every_broker() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_a_compacted_topic_cannot_do_is_refused_with_the_reason() -> Result<()> {
+async fn unsupported_operations_are_refused_with_reason() -> Result<()> {
     let (_cluster, client) = start(&[]).await?;
     let producer = client.producer().build().await?;
     let refused = producer
@@ -154,19 +157,19 @@ fn on_disk(cluster: &Cluster, broker: u32, keys: &[&str]) -> Result<Vec<String>>
     let mut brokers = cluster.brokers().iter();
     let broker = brokers.find(|known| known.id == broker).context("a broker")?;
     let dir = broker.data_dir().to_string_lossy().into_owned();
-    let told = Program::of(cluster).ok(&["log", "dump", &dir, "--records", "--format", "%k=%v\\n"])?;
+    let printed = Program::of(cluster).ok(&["log", "dump", &dir, "--records", "--format", "%k=%v\\n"])?;
     let is_of = |line: &&str| line.split_once('=').is_some_and(|(key, _)| keys.contains(&key));
-    Ok(told.lines().filter(is_of).map(ToOwned::to_owned).collect())
+    Ok(printed.lines().filter(is_of).map(ToOwned::to_owned).collect())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_key_that_is_deleted_while_a_broker_is_down_stays_deleted() -> Result<()> {
+async fn key_deleted_during_broker_downtime_stays_deleted() -> Result<()> {
     let configs = [
         ("min.cleanable.dirty.ratio", "0"),
         ("delete.retention.ms", "1000"),
     ];
     let (mut cluster, client) = start(&configs).await?;
-    let isr = wait::until("all to be in sync", SOON, async || {
+    let isr = wait::until("all to be in sync", TIMEOUT, async || {
         let isr = described(&client).await?.isr;
         ensure!(isr.len() == 3, "{isr:?}");
         Ok(isr)
@@ -191,15 +194,15 @@ async fn a_key_that_is_deleted_while_a_broker_is_down_stays_deleted() -> Result<
         Ok(())
     };
     let others: Vec<u32> = isr.iter().copied().filter(|broker| broker != away).collect();
-    let told = ["gone=", "kept=2"];
-    wait::until("the value to go", SOON, async || {
-        have(&cluster, &others, &told).await
+    let printed = ["gone=", "kept=2"];
+    wait::until("the value to go", TIMEOUT, async || {
+        have(&cluster, &others, &printed).await
     })
     .await?;
     ensure!(on_disk(&cluster, *away, &["gone"])? == ["gone=1"]);
 
     cluster.broker(*away).start()?;
-    wait::until("its deletion to go", SOON, async || {
+    wait::until("its deletion to go", TIMEOUT, async || {
         have(&cluster, &isr, &["kept=2"]).await
     })
     .await?;
@@ -211,14 +214,14 @@ async fn a_key_that_is_deleted_while_a_broker_is_down_stays_deleted() -> Result<
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_deletion_at_the_end_of_a_log_stays_until_a_record_follows() -> Result<()> {
+async fn tombstone_at_log_end_stays_until_next_record() -> Result<()> {
     let configs = [("min.cleanable.dirty.ratio", "0"), ("delete.retention.ms", "0")];
     let (mut cluster, client) = start(&configs).await?;
     let producer = client.producer().build().await?;
     producer.send(Record::to(TOPIC).key("gone").value("1")).await?;
     producer.send(Record::to(TOPIC).key("gone")).await?;
     let all_have = async |cluster: &Cluster, records: &[&str]| {
-        wait::until("the rest to go", SOON, async || {
+        wait::until("the rest to go", TIMEOUT, async || {
             for broker in cluster.brokers() {
                 let found = on_disk(cluster, broker.id, &["gone", "next"])?;
                 ensure!(found == records, "broker {} has {found:?}", broker.id);

@@ -15,7 +15,7 @@ use tidelog_types::{DirectoryId, ErrorCode};
 
 const TOPIC: &str = "records";
 const VALUE_BYTES: usize = 20_000;
-const PATIENCE: Duration = Duration::from_mins(1);
+const TIMEOUT: Duration = Duration::from_mins(1);
 /// The exit code that means that restarting will not help.
 const UNUSABLE: i32 = 7;
 /// The remedy in the error message for a damaged directory.
@@ -39,7 +39,7 @@ async fn send(client: &Client, numbers: std::ops::Range<u64>) -> Result<()> {
         let record = Record::to(TOPIC).partition(0).value(value(number));
         producer.send(record).await?;
     }
-    Ok(producer.close(PATIENCE).await?)
+    Ok(producer.close(TIMEOUT).await?)
 }
 
 /// Flips one bit in a broker's first log file. `place` picks the byte, given the file's bytes and
@@ -75,7 +75,7 @@ async fn directory_of(client: &Client, id: u32) -> Result<DirectoryId> {
 }
 
 async fn wait_isr(client: &Client, members: usize) -> Result<()> {
-    wait::until("the in-sync replicas", PATIENCE, async || {
+    wait::until("the in-sync replicas", TIMEOUT, async || {
         let topic = client.admin().describe_topic(TOPIC).await?;
         let isr = &topic.partitions[0].isr;
         ensure!(isr.len() == members, "{isr:?}");
@@ -85,7 +85,7 @@ async fn wait_isr(client: &Client, members: usize) -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_damaged_follower_refuses_to_start_and_is_replaced_as_its_error_says() -> Result<()> {
+async fn damaged_follower_refuses_start_and_is_replaced() -> Result<()> {
     let mut cluster = Cluster::start(3).await?;
     let client = connect(&cluster).await?;
     let topic = NewTopic::new(TOPIC).partitions(1).replication_factor(3);
@@ -152,7 +152,7 @@ async fn a_damaged_follower_refuses_to_start_and_is_replaced_as_its_error_says()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn damage_that_a_read_meets_is_named_and_nothing_behind_it_is_handed_out() -> Result<()> {
+async fn read_reports_damage_and_returns_nothing_beyond() -> Result<()> {
     const RECORDS: u64 = 100;
     let mut cluster = Cluster::start(1).await?;
     let client = connect(&cluster).await?;
@@ -186,7 +186,7 @@ async fn damage_that_a_read_meets_is_named_and_nothing_behind_it_is_handed_out()
             }
         }
     };
-    let (read, error) = tokio::time::timeout(PATIENCE, reading)
+    let (read, error) = tokio::time::timeout(TIMEOUT, reading)
         .await
         .context("no answer")??;
     ensure!(
@@ -211,7 +211,7 @@ async fn damage_that_a_read_meets_is_named_and_nothing_behind_it_is_handed_out()
     // accepts writes.
     let mut consumer = client.consumer().partition(TOPIC, 0, read - 1).build().await?;
     ensure!(consumer.recv().await?.offset == read - 1);
-    match tokio::time::timeout(PATIENCE, consumer.recv()).await? {
+    match tokio::time::timeout(TIMEOUT, consumer.recv()).await? {
         Err(error) if error.code() == Some(ErrorCode::CorruptMessage) => {}
         other => bail!("{other:?}"),
     }
@@ -220,7 +220,7 @@ async fn damage_that_a_read_meets_is_named_and_nothing_behind_it_is_handed_out()
 
 /// A damaged log cannot be compacted, and grows until its disk is replaced.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_metric_tells_of_a_damaged_log_that_is_not_compacted_as_others_are() -> Result<()> {
+async fn metric_reports_damaged_uncompactable_log() -> Result<()> {
     const KEYS: u64 = 4;
     let mut cluster = Cluster::start(3).await?;
     let client = connect(&cluster).await?;
@@ -244,27 +244,27 @@ async fn a_metric_tells_of_a_damaged_log_that_is_not_compacted_as_others_are() -
     let compacted = ConfigChange::default().set("cleanup.policy", "compact");
     let compacted = compacted.set("min.cleanable.dirty.ratio", "0");
     client.admin().alter_topic_configs(TOPIC, compacted).await?;
-    let most_bytes = (KEYS + 2) * VALUE_BYTES as u64;
-    all_are_compacted_but(&cluster, Some(damaged), most_bytes).await?;
+    let max_bytes = (KEYS + 2) * VALUE_BYTES as u64;
+    all_are_compacted_but(&cluster, Some(damaged), max_bytes).await?;
 
     cluster.broker(damaged).stop().await?;
     std::fs::rename(&data_dir, data_dir.with_extension("damaged"))?;
     cluster.broker(damaged).start()?;
     cluster.broker(damaged).wait_ready(READY).await?;
     wait_isr(&client, 3).await?;
-    all_are_compacted_but(&cluster, None, most_bytes).await
+    all_are_compacted_but(&cluster, None, max_bytes).await
 }
 
 /// Waits until the log of every broker except `damaged` is at most `max_bytes`, and `damaged`
 /// reports that its log cannot be compacted.
-async fn all_are_compacted_but(cluster: &Cluster, damaged: Option<u32>, most_bytes: u64) -> Result<()> {
-    wait::until("logs to be compacted", PATIENCE, async || {
+async fn all_are_compacted_but(cluster: &Cluster, damaged: Option<u32>, max_bytes: u64) -> Result<()> {
+    wait::until("logs to be compacted", TIMEOUT, async || {
         for broker in cluster.brokers() {
-            let size = figure(broker, "tidelog_log_size_bytes{topic=\"records\"}")?;
-            let uncleanable = figure(broker, "tidelog_uncleanable_partitions")?;
+            let size = metric(broker, "tidelog_log_size_bytes{topic=\"records\"}")?;
+            let uncleanable = metric(broker, "tidelog_uncleanable_partitions")?;
             let is_damaged = damaged == Some(broker.id);
             ensure!(
-                (size > most_bytes) == is_damaged && uncleanable == u64::from(is_damaged),
+                (size > max_bytes) == is_damaged && uncleanable == u64::from(is_damaged),
                 "broker {}: {size} bytes, {uncleanable} logs cannot be compacted",
                 broker.id
             );
@@ -274,9 +274,9 @@ async fn all_are_compacted_but(cluster: &Cluster, damaged: Option<u32>, most_byt
     .await
 }
 
-fn figure(broker: &Broker, name: &str) -> Result<u64> {
-    let (_, told) = http_get(&broker.http_address(), "/metrics")?;
-    let line = told.lines().find_map(|line| line.strip_prefix(name));
+fn metric(broker: &Broker, name: &str) -> Result<u64> {
+    let (_, metrics) = http_get(&broker.http_address(), "/metrics")?;
+    let line = metrics.lines().find_map(|line| line.strip_prefix(name));
     Ok(line.with_context(|| format!("no {name}"))?.trim().parse()?)
 }
 
@@ -293,7 +293,7 @@ fn beginning(folder: &Path, with: &str) -> Result<PathBuf> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_supervisor_learns_from_the_exit_code_that_a_directory_is_damaged() -> Result<()> {
+async fn exit_code_signals_damaged_directory() -> Result<()> {
     let mut cluster = Cluster::start(1).await?;
     let client = connect(&cluster).await?;
     client

@@ -11,7 +11,7 @@ use tidelog_tests::scenario::in_sync;
 
 const TOPIC: &str = "orders";
 /// Timeout for each step.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 /// Number of times that the leader is killed right after its response.
 const KILLS: u64 = 6;
 
@@ -41,7 +41,7 @@ async fn log_start(client: &Client, partition: &TopicPartition) -> Result<u64> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_acknowledged_deletion_outlives_its_leader() -> Result<()> {
+async fn acknowledged_deletion_outlives_leader() -> Result<()> {
     let (mut cluster, client, partition) = start().await?;
     let admin = client.admin();
     for round in 1..=KILLS {
@@ -59,23 +59,23 @@ async fn an_acknowledged_deletion_outlives_its_leader() -> Result<()> {
         );
         cluster.broker(leader).start()?;
         cluster.broker(leader).wait_ready(READY).await?;
-        in_sync(&client, TOPIC, 3, PATIENCE).await?;
+        in_sync(&client, TOPIC, 3, TIMEOUT).await?;
     }
     let mut consumer = client.consumer().topic(TOPIC, OffsetAt::Earliest).build().await?;
-    let first = tokio::time::timeout(PATIENCE, consumer.recv()).await??;
+    let first = tokio::time::timeout(TIMEOUT, consumer.recv()).await??;
     ensure!(first.offset == KILLS * 4 - 1);
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn replicas_are_equal_though_some_have_deleted_records_on_their_disks() -> Result<()> {
+async fn replicas_compare_equal_despite_deleted_records_on_disk() -> Result<()> {
     let (mut cluster, client, partition) = start().await?;
     cluster.broker(3).stop().await?;
     send(&client, 5).await?;
     client.admin().delete_records([(partition, 3)]).await?;
     cluster.broker(3).start()?;
     cluster.broker(3).wait_ready(READY).await?;
-    in_sync(&client, TOPIC, 3, PATIENCE).await?;
+    in_sync(&client, TOPIC, 3, TIMEOUT).await?;
     for id in 1..=3 {
         cluster.broker(id).stop().await?;
     }
@@ -88,7 +88,7 @@ async fn replicas_are_equal_though_some_have_deleted_records_on_their_disks() ->
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_topic_is_trimmed_on_the_command_line() -> Result<()> {
+async fn topic_is_trimmed_from_command_line() -> Result<()> {
     let (cluster, client, partition) = start().await?;
     send(&client, 5).await?;
     let program = Program::of(&cluster);
@@ -116,11 +116,11 @@ async fn a_topic_is_trimmed_on_the_command_line() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_trim_inside_a_batch_is_exact_on_every_replica() -> Result<()> {
+async fn trim_inside_batch_is_exact_on_every_replica() -> Result<()> {
     let (mut cluster, client, partition) = start().await?;
     // Broker 3 will have to copy a log that starts inside its only batch.
     cluster.broker(3).stop().await?;
-    let producer = client.producer().linger(PATIENCE).build().await?;
+    let producer = client.producer().linger(TIMEOUT).build().await?;
     let mut deliveries = Vec::new();
     for number in 0..1000 {
         deliveries.push(
@@ -138,14 +138,14 @@ async fn a_trim_inside_a_batch_is_exact_on_every_replica() -> Result<()> {
     for (started, stopped) in [(3, 1), (1, 2), (2, 3)] {
         cluster.broker(started).start()?;
         cluster.broker(started).wait_ready(READY).await?;
-        in_sync(&client, TOPIC, 3, PATIENCE).await?;
+        in_sync(&client, TOPIC, 3, TIMEOUT).await?;
         cluster.broker(stopped).stop().await?;
         for from in [OffsetAt::Earliest, OffsetAt::Timestamp(0)] {
             let found = admin.list_offsets([(partition.clone(), from)]).await?;
             ensure!(found[&partition].offset == 500, "{from:?}: {found:?}");
         }
         let mut consumer = client.consumer().topic(TOPIC, OffsetAt::Earliest).build().await?;
-        let first = tokio::time::timeout(PATIENCE, consumer.recv()).await??;
+        let first = tokio::time::timeout(TIMEOUT, consumer.recv()).await??;
         ensure!(first.offset == 500 && first.value.as_deref() == Some(b"500"));
     }
     let dirs: Vec<_> = cluster.brokers().iter().map(Broker::data_dir).collect();

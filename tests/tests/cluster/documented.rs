@@ -52,21 +52,21 @@ const ELSEWHERE: &[(&str, &str)] = &[
 ];
 
 /// Timeout for the commands of one document, in seconds.
-const PATIENCE_S: &str = "300";
+const TIMEOUT_S: &str = "300";
 /// The ports on which the documents' brokers listen.
 const PORTS: [u16; 12] = [
     7171, 7172, 7173, 7271, 7272, 7273, 7371, 7372, 7373, 9092, 9192, 9292,
 ];
 
 #[test]
-fn the_documents_commands_work_in_their_order() -> Result<()> {
+fn documented_commands_work_in_order() -> Result<()> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..").canonicalize()?;
-    let stage = Stage::set(&root)?;
+    let sandbox = Sandbox::create(&root)?;
     let _held = ports::documented()?;
     for name in DOCUMENTS {
         free_ports()?;
         let script = Document::read(&root, name)?.script();
-        stage.run(name, &script)?;
+        sandbox.run(name, &script)?;
     }
     Ok(())
 }
@@ -86,7 +86,7 @@ fn every_page_with_commands_is_run() -> Result<()> {
 }
 
 #[test]
-fn the_readmes_program_is_one_of_the_examples() -> Result<()> {
+fn readme_program_matches_example() -> Result<()> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
     let page = std::fs::read_to_string(root.join("docs/rust-client.md"))?;
     let example = std::fs::read_to_string(root.join("crates/client/examples/worker.rs"))?;
@@ -100,13 +100,13 @@ fn the_readmes_program_is_one_of_the_examples() -> Result<()> {
 }
 
 /// The folder in which the commands run.
-struct Stage {
+struct Sandbox {
     folder: tempfile::TempDir,
     path: String,
 }
 
-impl Stage {
-    fn set(root: &Path) -> Result<Self> {
+impl Sandbox {
+    fn create(root: &Path) -> Result<Self> {
         let folder = tempfile::tempdir()?;
         // Link the repository without its build folder, so that `target/release` cannot shadow the
         // program under test.
@@ -168,7 +168,7 @@ impl Stage {
         // exited.
         std::fs::write(&file, format!("{script}wait\n"))?;
         let output = Command::new("timeout")
-            .args(["--kill-after", "10", PATIENCE_S, "bash"])
+            .args(["--kill-after", "10", TIMEOUT_S, "bash"])
             .arg(&file)
             .current_dir(self.folder.path())
             .env("PATH", &self.path)

@@ -11,7 +11,7 @@ use tidelog_tests::program::examples;
 use tokio::io::{AsyncBufReadExt, BufReader};
 
 /// Timeout for an example's expected output.
-const PATIENCE: Duration = Duration::from_mins(1);
+const TIMEOUT: Duration = Duration::from_mins(1);
 
 fn example(name: &str) -> Result<PathBuf> {
     let program = examples()?.join(name);
@@ -38,7 +38,7 @@ fn run(name: &str, cluster: &Cluster) -> Result<String> {
     Ok(out)
 }
 
-fn says(out: &str, lines: &[&str]) -> Result<()> {
+fn ensure_contains(out: &str, lines: &[&str]) -> Result<()> {
     for line in lines {
         ensure!(out.contains(line), "no {line:?} in {out}");
     }
@@ -46,10 +46,10 @@ fn says(out: &str, lines: &[&str]) -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn every_order_has_its_effect_in_every_service_once() -> Result<()> {
+async fn each_order_takes_effect_once_per_service() -> Result<()> {
     let cluster = Cluster::start(3).await?;
     let out = run("order_service", &cluster)?;
-    says(
+    ensure_contains(
         &out,
         &[
             "payment is scaled from one member to three",
@@ -58,15 +58,15 @@ async fn every_order_has_its_effect_in_every_service_once() -> Result<()> {
         ],
     )?;
     for member in ["inventory-1", "payment-1", "payment-2", "payment-3", "shipping-1"] {
-        says(&out, &[&format!("{member} was handed")])?;
+        ensure_contains(&out, &[&format!("{member} was handed")])?;
     }
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_short_examples_show_what_they_say() -> Result<()> {
+async fn short_examples_print_expected_output() -> Result<()> {
     let cluster = Cluster::start(1).await?;
-    says(
+    ensure_contains(
         &run("dead_letter", &cluster)?,
         &[
             "charged 12.50",
@@ -75,7 +75,7 @@ async fn the_short_examples_show_what_they_say() -> Result<()> {
             "dead letter \"bank is down\" from payments-0@3, tried 4 time(s): the bank does not answer",
         ],
     )?;
-    says(
+    ensure_contains(
         &run("json", &cluster)?,
         &[
             "Reading { sensor: \"roof\", celsius: 21.5, humidity: None }",
@@ -83,7 +83,7 @@ async fn the_short_examples_show_what_they_say() -> Result<()> {
             "no reading: key must be a string",
         ],
     )?;
-    says(
+    ensure_contains(
         &run("headers", &cluster)?,
         &[
             "ada = mathematician at 1700000000000",
@@ -92,7 +92,7 @@ async fn the_short_examples_show_what_they_say() -> Result<()> {
             "ada = null at",
         ],
     )?;
-    says(
+    ensure_contains(
         &run("errors", &cluster)?,
         &[
             "MendTheCaller: bootstrap address \"localhost\" is not an address",
@@ -106,7 +106,7 @@ async fn the_short_examples_show_what_they_say() -> Result<()> {
 }
 
 #[tokio::test]
-async fn the_readmes_worker_says_what_it_waits_for() -> Result<()> {
+async fn readme_worker_logs_what_it_waits_for() -> Result<()> {
     let nobody = tidelog_tests::ports::reserve()?;
     let mut worker = tokio::process::Command::new(example("worker")?)
         .arg(format!("127.0.0.1:{}", nobody.get()))
@@ -115,7 +115,7 @@ async fn the_readmes_worker_says_what_it_waits_for() -> Result<()> {
         .kill_on_drop(true)
         .spawn()?;
     let mut lines = BufReader::new(worker.stderr.take().context("its errors are ours")?).lines();
-    let first = tokio::time::timeout(PATIENCE, lines.next_line()).await??;
+    let first = tokio::time::timeout(TIMEOUT, lines.next_line()).await??;
     let first = first.unwrap_or_default();
     ensure!(
         first.contains("WARN") && first.contains("cannot be reached"),
@@ -126,7 +126,7 @@ async fn the_readmes_worker_says_what_it_waits_for() -> Result<()> {
 
 /// Runs twice, because the second run finds the topic and the group that the first one created.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_readmes_worker_reads_what_it_published_and_ends_in_order() -> Result<()> {
+async fn readme_worker_reads_own_record_and_exits_cleanly() -> Result<()> {
     let cluster = Cluster::start(1).await?;
     let client = Client::builder(cluster.bootstrap()).connect().await?;
     for _ in 0..2 {
@@ -145,9 +145,9 @@ async fn the_readmes_worker_reads_what_it_published_and_ends_in_order() -> Resul
             }
             bail!("it ended without a record")
         };
-        tokio::time::timeout(PATIENCE, working).await??;
+        tokio::time::timeout(TIMEOUT, working).await??;
         interrupt(&worker)?;
-        let status = tokio::time::timeout(PATIENCE, worker.wait()).await??;
+        let status = tokio::time::timeout(TIMEOUT, worker.wait()).await??;
         ensure!(status.success(), "the worker ended with {status}");
         let group = client.admin().describe_group("invoices").await?;
         ensure!(group.members.is_empty(), "it left: {group:?}");
@@ -157,13 +157,13 @@ async fn the_readmes_worker_reads_what_it_published_and_ends_in_order() -> Resul
 
 fn interrupt(process: &tokio::process::Child) -> Result<()> {
     let id = process.id().context("the process has ended")?;
-    let asked = Command::new("kill").args(["-INT", &id.to_string()]).status()?;
-    ensure!(asked.success(), "the signal could not be sent");
+    let status = Command::new("kill").args(["-INT", &id.to_string()]).status()?;
+    ensure!(status.success(), "the signal could not be sent");
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_service_that_is_asked_to_end_commits_what_it_did() -> Result<()> {
+async fn signalled_service_commits_its_work() -> Result<()> {
     let cluster = Cluster::start(1).await?;
     let client = Client::builder(cluster.bootstrap()).connect().await?;
     for topic in ["orders", "invoices"] {
@@ -189,7 +189,7 @@ async fn a_service_that_is_asked_to_end_commits_what_it_did() -> Result<()> {
         .build()
         .await?;
     for number in 0..10 {
-        let invoice = tokio::time::timeout(PATIENCE, invoices.recv()).await??;
+        let invoice = tokio::time::timeout(TIMEOUT, invoices.recv()).await??;
         ensure!(invoice.value.as_deref() == Some(number.to_string().as_bytes()));
     }
     let id = service.id().context("the service has ended")?;
@@ -197,7 +197,7 @@ async fn a_service_that_is_asked_to_end_commits_what_it_did() -> Result<()> {
     ensure!(asked.success(), "the signal could not be sent");
     let out = service.stdout.take().context("its output is ours")?;
     let mut lines = BufReader::new(out).lines();
-    let status = tokio::time::timeout(PATIENCE, service.wait()).await??;
+    let status = tokio::time::timeout(TIMEOUT, service.wait()).await??;
     let mut last = String::new();
     while let Some(line) = lines.next_line().await? {
         last = line;

@@ -16,7 +16,7 @@ use tidelog_tests::wait;
 
 const TOPIC: &str = "orders";
 const GROUP: &str = "inventory";
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 async fn create(client: &Client) -> Result<()> {
     client
@@ -41,7 +41,7 @@ fn is_foreign(error: &Error, names: &[String]) -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_client_whose_cluster_is_gone_joins_no_other_that_came_to_its_address() -> Result<()> {
+async fn client_rejects_other_cluster_at_same_address() -> Result<()> {
     let mut cluster = Cluster::start(1).await?;
     let address = cluster.bootstrap()[0].clone();
     let client = Client::builder([address.clone()]).connect().await?;
@@ -54,8 +54,8 @@ async fn a_client_whose_cluster_is_gone_joins_no_other_that_came_to_its_address(
         .auto_offset_reset(OffsetReset::Earliest);
     let mut member = group.build().await?;
     let mut reader = client.consumer().topic(TOPIC, OffsetAt::Earliest).build().await?;
-    tokio::time::timeout(PATIENCE, member.recv()).await??;
-    tokio::time::timeout(PATIENCE, reader.recv()).await??;
+    tokio::time::timeout(TIMEOUT, member.recv()).await??;
+    tokio::time::timeout(TIMEOUT, reader.recv()).await??;
 
     // Start another cluster at the same address, with a topic of the same name.
     let broker = cluster.broker(1);
@@ -69,11 +69,11 @@ async fn a_client_whose_cluster_is_gone_joins_no_other_that_came_to_its_address(
     let names = [id(&client), id(&theirs), address.clone()];
     ensure!(names[0] != names[1], "it is the same cluster");
 
-    let sent = tokio::time::timeout(PATIENCE, producer.send(Record::to(TOPIC).value("stray"))).await?;
+    let sent = tokio::time::timeout(TIMEOUT, producer.send(Record::to(TOPIC).value("stray"))).await?;
     is_foreign(&sent.expect_err("a record for another cluster"), &names)?;
-    let handed = tokio::time::timeout(PATIENCE, member.recv()).await?;
+    let handed = tokio::time::timeout(TIMEOUT, member.recv()).await?;
     is_foreign(&handed.expect_err("a record of another cluster"), &names)?;
-    let handed = tokio::time::timeout(PATIENCE, reader.recv()).await?;
+    let handed = tokio::time::timeout(TIMEOUT, reader.recv()).await?;
     is_foreign(&handed.expect_err("a record of another cluster"), &names)?;
     let described = client.admin().describe_cluster().await;
     is_foreign(&described.expect_err("another cluster"), &names)?;
@@ -83,7 +83,7 @@ async fn a_client_whose_cluster_is_gone_joins_no_other_that_came_to_its_address(
     is_foreign(&joined.expect_err("another cluster's group"), &names)?;
     // A new producer opens its own stream, without a metadata response before it.
     let another = client.producer().build().await?;
-    let sent = tokio::time::timeout(PATIENCE, another.send(Record::to(TOPIC).value("stray"))).await?;
+    let sent = tokio::time::timeout(TIMEOUT, another.send(Record::to(TOPIC).value("stray"))).await?;
     is_foreign(&sent.expect_err("a record for another cluster"), &names)?;
 
     // Nothing reached the other cluster.
@@ -100,7 +100,7 @@ async fn a_client_whose_cluster_is_gone_joins_no_other_that_came_to_its_address(
 
 /// A program that pipes a log into `tidelog produce` must notice that its records no longer arrive.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn produce_ends_when_another_cluster_is_at_its_address() -> Result<()> {
+async fn produce_exits_when_address_changes_cluster() -> Result<()> {
     let mut cluster = Cluster::start(1).await?;
     let program = Program::of(&cluster);
     program.ok(&["topic", "create", TOPIC, "-p", "1"])?;
@@ -128,7 +128,7 @@ async fn until_another_cluster(cluster: &mut Cluster, running: &mut Child) -> Re
     std::fs::remove_dir_all(broker.data_dir())?;
     broker.start()?;
     cluster.wait_ready(READY).await?;
-    wait::until("the program to end", PATIENCE, async || {
+    wait::until("the program to end", TIMEOUT, async || {
         // A write error is expected once the program has exited.
         let _ = writeln!(input, "stray");
         running.try_wait()?.context("it runs")?;
@@ -138,7 +138,7 @@ async fn until_another_cluster(cluster: &mut Cluster, running: &mut Child) -> Re
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn bootstrap_addresses_of_two_clusters_are_refused_by_name() -> Result<()> {
+async fn bootstrap_addresses_of_two_clusters_are_refused() -> Result<()> {
     let (one, two) = (Cluster::start(1).await?, Cluster::start(1).await?);
     let both = [one.bootstrap(), two.bootstrap()].concat();
     let mut names = Vec::new();
@@ -168,17 +168,17 @@ async fn bootstrap_addresses_of_two_clusters_are_refused_by_name() -> Result<()>
 /// A broker advertises the addresses of another cluster's client, peer and HTTP listeners. Commands
 /// must name the broker, the address, and the listener that responded.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_advertised_address_where_somebody_else_answers_is_named() -> Result<()> {
+async fn advertised_address_of_wrong_listener_is_reported() -> Result<()> {
     let mut other = Cluster::start(1).await?;
     let other = other.broker(1);
-    let doors = [
+    let wrong_listeners = [
         (other.client_address(), "belongs to cluster"),
         (other.peer_address(), "the peer listener of broker 1"),
         (other.http_address(), "the HTTP listener of broker 1"),
     ];
     let mut extra = Vec::new();
     let mut listeners = Vec::new();
-    for (at, (door, finds)) in doors.iter().enumerate() {
+    for (at, (door, finds)) in wrong_listeners.iter().enumerate() {
         let port = ports::reserve()?;
         extra.push("--listen".to_owned());
         extra.push(format!("l{at}=127.0.0.1:{}@{door}", port.get()));
@@ -197,14 +197,14 @@ async fn an_advertised_address_where_somebody_else_answers_is_named() -> Result<
             &["consume", TOPIC, "-g", GROUP],
             &["cluster", "status"],
         ] {
-            says(&program, words, &["broker 1", door, "that it advertises", finds])?;
+            ensure_reports(&program, words, &["broker 1", door, "that it advertises", finds])?;
         }
     }
     Ok(())
 }
 
 /// Runs a command until a line of its standard error contains all of `parts`.
-fn says(program: &Program, words: &[&str], parts: &[&str]) -> Result<()> {
+fn ensure_reports(program: &Program, words: &[&str], parts: &[&str]) -> Result<()> {
     let mut command = program.command(words)?;
     command
         .stdin(Stdio::piped())
@@ -215,18 +215,19 @@ fn says(program: &Program, words: &[&str], parts: &[&str]) -> Result<()> {
     // A command that needs no input may already have exited.
     let _ = writeln!(input, "a line");
     drop(input);
-    let said = BufReader::new(running.stderr.take().context("no standard error")?);
+    let errors = BufReader::new(running.stderr.take().context("no standard error")?);
     let (line, lines) = mpsc::channel();
     let reader = thread::spawn(move || {
-        said.lines()
+        errors
+            .lines()
             .map_while(Result::ok)
-            .try_for_each(|said| line.send(said))
+            .try_for_each(|errors| line.send(errors))
     });
-    let mut heard = Vec::new();
-    let says_all = |line: &String| parts.iter().all(|part| line.contains(part));
-    while !heard.last().is_some_and(says_all) {
-        match lines.recv_timeout(PATIENCE) {
-            Ok(line) => heard.push(line),
+    let mut received = Vec::new();
+    let has_all_parts = |line: &String| parts.iter().all(|part| line.contains(part));
+    while !received.last().is_some_and(has_all_parts) {
+        match lines.recv_timeout(TIMEOUT) {
+            Ok(line) => received.push(line),
             Err(_) => break,
         }
     }
@@ -234,7 +235,11 @@ fn says(program: &Program, words: &[&str], parts: &[&str]) -> Result<()> {
     running.wait()?;
     // The reader thread ends, because the pipe's write end is closed.
     let _ = reader.join();
-    let heard_it = heard.last().is_some_and(says_all);
-    ensure!(heard_it, "{words:?} did not say {parts:?}: {}", heard.join("\n"));
+    let is_found = received.last().is_some_and(has_all_parts);
+    ensure!(
+        is_found,
+        "{words:?} did not say {parts:?}: {}",
+        received.join("\n")
+    );
     Ok(())
 }

@@ -21,7 +21,7 @@ const DELETED: &str = "deleted";
 const VALUE_BYTES: usize = 16 * 1024;
 /// Maximum number of unacknowledged records. Together they exceed the reserve of a test disk.
 const IN_FLIGHT: usize = 2000;
-const PATIENCE: Duration = Duration::from_secs(90);
+const TIMEOUT: Duration = Duration::from_secs(90);
 
 /// Returns an incompressible value that depends only on the record's number.
 fn value(number: u64) -> Bytes {
@@ -38,18 +38,18 @@ fn value(number: u64) -> Bytes {
 }
 
 /// The number of every acknowledged record, by topic, partition and offset.
-type Acknowledged = HashMap<(String, u32, u64), u64>;
+type AcknowledgedRecords = HashMap<(String, u32, u64), u64>;
 
-struct Filling {
+struct FullDiskCluster {
     // Must be dropped before the cluster, which can remove its folders only after the unmount.
     disks: Vec<SmallDisk>,
     cluster: Cluster,
     client: Client,
-    acknowledged: Acknowledged,
+    acknowledged: AcknowledgedRecords,
     next: u64,
 }
 
-impl Filling {
+impl FullDiskCluster {
     /// Starts three brokers on disks of these sizes, with two topics. Without `reserve`, the
     /// reserve is a twentieth of the disk.
     async fn begin(sizes_mib: [u32; 3], reserve: Option<&str>) -> Result<Self> {
@@ -82,7 +82,7 @@ impl Filling {
             cluster,
             client,
             disks,
-            acknowledged: Acknowledged::new(),
+            acknowledged: AcknowledgedRecords::new(),
             next: 0,
         })
     }
@@ -171,7 +171,7 @@ impl Filling {
             );
             Ok(())
         };
-        tokio::time::timeout(PATIENCE, reading)
+        tokio::time::timeout(TIMEOUT, reading)
             .await
             .context("reading takes too long")?
     }
@@ -194,13 +194,13 @@ impl Filling {
             member.close(Duration::from_secs(5)).await?;
             Ok(())
         };
-        tokio::time::timeout(PATIENCE, reading)
+        tokio::time::timeout(TIMEOUT, reading)
             .await
             .context("the group takes too long")?
     }
 
     /// Waits until records are accepted again.
-    async fn wait_taken(&mut self, partitions: &[u32]) -> Result<()> {
+    async fn wait_until_accepted(&mut self, partitions: &[u32]) -> Result<()> {
         for _ in 0..20 {
             if self.fill(partitions, 3 * partitions.len()).await?.is_none() {
                 return Ok(());
@@ -216,7 +216,7 @@ impl Filling {
         let topic = NewTopic::new("gone").partitions(1).replication_factor(3);
         admin.create_topic(topic).await?;
         admin.delete_topic_at_once("gone").await?;
-        wait::until("room to be kept", PATIENCE, async || {
+        wait::until("room to be kept", TIMEOUT, async || {
             for broker in self.cluster.brokers() {
                 let ballast = broker.data_dir().join("ballast");
                 let is_made = std::fs::metadata(&ballast).is_ok_and(|file| file.len() > 0);
@@ -240,7 +240,7 @@ impl Filling {
         tails.collect::<Vec<_>>().join("\n")
     }
 
-    fn everybody_runs(&mut self) -> Result<()> {
+    fn ensure_all_running(&mut self) -> Result<()> {
         for id in 1..=3 {
             let broker = self.cluster.broker(id);
             ensure!(broker.is_running()?, "broker {id} ended: {}", broker.log_tail());
@@ -249,7 +249,7 @@ impl Filling {
     }
 
     async fn isr_of_all(&self, member: u32, is_in: bool) -> Result<()> {
-        wait::until("the ISR to follow", PATIENCE, async || {
+        wait::until("the ISR to follow", TIMEOUT, async || {
             let topic = self.client.admin().describe_topic(KEPT).await?;
             let other = topic
                 .partitions
@@ -263,72 +263,72 @@ impl Filling {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_full_disk_refuses_produces_and_recovers_when_a_topic_is_deleted() -> Result<()> {
-    let mut filling = Filling::begin([300, 300, 300], None).await?;
+async fn full_disk_refuses_produces_until_topic_is_deleted() -> Result<()> {
+    let mut fixture = FullDiskCluster::begin([300, 300, 300], None).await?;
     let all = [0, 1, 2];
-    filling.fill_up(&all).await?;
+    fixture.fill_up(&all).await?;
 
     // The health check reports the problem, and reads and admin calls keep working.
-    let health = Program::of(&filling.cluster).run(&["cluster", "health"])?;
-    let told = stderr(&health);
-    ensure!(health.status.code() == Some(5), "{:?}: {told}", health.status);
-    ensure!(told.contains("produces are refused"), "{told}");
-    filling.everybody_runs()?;
+    let health = Program::of(&fixture.cluster).run(&["cluster", "health"])?;
+    let report = stderr(&health);
+    ensure!(health.status.code() == Some(5), "{:?}: {report}", health.status);
+    ensure!(report.contains("produces are refused"), "{report}");
+    fixture.ensure_all_running()?;
     for topic in [KEPT, DELETED] {
-        filling.check(topic).await?;
+        fixture.check(topic).await?;
     }
     // An eighth of this reserve is less than the memtables use, so groups may be refused as well.
     // The error must then name the reason.
-    if let Err(error) = filling.a_group_reads_and_commits("while-full").await {
+    if let Err(error) = fixture.a_group_reads_and_commits("while-full").await {
         let refused = format!("{error:#}");
         ensure!(refused.contains("DISK_FULL"), "not refused by name: {refused}");
     }
     let more = NewTopic::new("more").partitions(1).replication_factor(3);
-    filling.client.admin().create_topic(more).await?;
+    fixture.client.admin().create_topic(more).await?;
 
     // A broker that dies now can restart, because there is enough space to replay its WAL.
-    filling.cluster.broker(2).kill()?;
-    filling.cluster.broker(2).start()?;
-    filling.cluster.broker(2).wait_ready(READY).await?;
-    filling.isr_of_all(2, true).await?;
-    filling.check(KEPT).await?;
+    fixture.cluster.broker(2).kill()?;
+    fixture.cluster.broker(2).start()?;
+    fixture.cluster.broker(2).wait_ready(READY).await?;
+    fixture.isr_of_all(2, true).await?;
+    fixture.check(KEPT).await?;
 
-    filling.client.admin().delete_topic_at_once(DELETED).await?;
-    filling.acknowledged.retain(|place, _| place.0 == KEPT);
-    wait::until("space to be freed", PATIENCE, async || {
-        let free = filling.free();
+    fixture.client.admin().delete_topic_at_once(DELETED).await?;
+    fixture.acknowledged.retain(|place, _| place.0 == KEPT);
+    wait::until("space to be freed", TIMEOUT, async || {
+        let free = fixture.free();
         ensure!(free.iter().all(|free| *free > 60 << 20), "{free:?}");
         Ok(())
     })
     .await?;
     let again = NewTopic::new(DELETED).partitions(3).replication_factor(3);
-    filling.client.admin().create_topic(again).await?;
-    filling.wait_taken(&all).await?;
-    filling.a_group_reads_and_commits("while-full").await?;
-    filling.everybody_runs()?;
+    fixture.client.admin().create_topic(again).await?;
+    fixture.wait_until_accepted(&all).await?;
+    fixture.a_group_reads_and_commits("while-full").await?;
+    fixture.ensure_all_running()?;
     for topic in [KEPT, DELETED] {
-        filling.check(topic).await?;
+        fixture.check(topic).await?;
     }
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn groups_go_on_while_clients_are_refused() -> Result<()> {
+async fn groups_work_while_produces_are_refused() -> Result<()> {
     // Half of the reserve is twice the data in flight, so followers do not reach it with what they
     // still fetch after the leaders start refusing.
-    let mut filling = Filling::begin([450, 450, 450], Some("128MiB")).await?;
-    filling.fill_up(&[0, 1, 2]).await?;
-    let grouped = filling.a_group_reads_and_commits("while-full").await;
-    let told = || {
-        let free = filling.free();
-        format!("with {free:?} bytes free; the brokers say:\n{}", filling.logs())
+    let mut fixture = FullDiskCluster::begin([450, 450, 450], Some("128MiB")).await?;
+    fixture.fill_up(&[0, 1, 2]).await?;
+    let grouped = fixture.a_group_reads_and_commits("while-full").await;
+    let report = || {
+        let free = fixture.free();
+        format!("with {free:?} bytes free; the brokers say:\n{}", fixture.logs())
     };
-    grouped.with_context(told)?;
-    filling.everybody_runs()
+    grouped.with_context(report)?;
+    fixture.ensure_all_running()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_disk_that_can_hold_no_more_files_is_a_full_one() -> Result<()> {
+async fn disk_without_free_inodes_counts_as_full() -> Result<()> {
     let mut cluster = Cluster::prepare(1, false, &[])?;
     let disk = SmallDisk::mount_for_files(cluster.brokers()[0].data_dir(), 800, 3000)?;
     cluster
@@ -343,12 +343,12 @@ async fn a_disk_that_can_hold_no_more_files_is_a_full_one() -> Result<()> {
             .create_topic(NewTopic::new(topic).partitions(1))
             .await?;
     }
-    let patient = client.producer().delivery_timeout(PATIENCE).build().await?;
+    let patient = client.producer().delivery_timeout(TIMEOUT).build().await?;
     patient.send(Record::to(KEPT).value("before")).await?;
     // After a deletion the broker checks what it can reserve for its next start.
     client.admin().delete_topic_at_once(DELETED).await?;
     let kept = cluster.brokers()[0].data_dir().join("ballast-files");
-    wait::until("files to be kept", PATIENCE, async || {
+    wait::until("files to be kept", TIMEOUT, async || {
         ensure!(kept.exists(), "there are none");
         Ok(())
     })
@@ -358,12 +358,12 @@ async fn a_disk_that_can_hold_no_more_files_is_a_full_one() -> Result<()> {
     let program = Program::of(&cluster);
     let is_refusing = async || {
         let health = program.run(&["cluster", "health"])?;
-        let told = stderr(&health);
-        ensure!(health.status.code() == Some(5), "{:?}: {told}", health.status);
-        ensure!(told.contains("more files"), "{told}");
+        let report = stderr(&health);
+        ensure!(health.status.code() == Some(5), "{:?}: {report}", health.status);
+        ensure!(report.contains("more files"), "{report}");
         Ok(())
     };
-    wait::until("the cluster to say so", PATIENCE, is_refusing).await?;
+    wait::until("the cluster to say so", TIMEOUT, is_refusing).await?;
     let hasty = client.producer().delivery_timeout(Duration::from_secs(3));
     let refused = hasty.build().await?.send(Record::to(KEPT).value("while")).await;
     let refused = refused.err().context("a record was taken")?.to_string();
@@ -371,10 +371,10 @@ async fn a_disk_that_can_hold_no_more_files_is_a_full_one() -> Result<()> {
     let input = tempfile::NamedTempFile::new()?;
     std::fs::write(&input, "while\n")?;
     let input = input.path().to_string_lossy();
-    wait::until("produce to say why it waits", PATIENCE, async || {
-        let told = stderr(&program.run(&["produce", KEPT, &input, "--timeout", "3"])?);
+    wait::until("produce to say why it waits", TIMEOUT, async || {
+        let report = stderr(&program.run(&["produce", KEPT, &input, "--timeout", "3"])?);
         let is_warning = |line: &str| line.contains("are waiting") && line.contains("DISK_FULL");
-        ensure!(told.lines().any(is_warning), "{told}");
+        ensure!(report.lines().any(is_warning), "{report}");
         Ok(())
     })
     .await?;
@@ -393,41 +393,41 @@ async fn a_disk_that_can_hold_no_more_files_is_a_full_one() -> Result<()> {
 /// Other programs may fill a disk to its last byte, so that no database can be opened. The brokers
 /// still start, and deleting a topic makes room for new records.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn brokers_start_on_disks_without_a_free_byte_and_delete_topics_there() -> Result<()> {
-    let mut filling = Filling::begin([800, 800, 800], Some("200MiB")).await?;
+async fn brokers_start_and_delete_topics_on_full_disks() -> Result<()> {
+    let mut fixture = FullDiskCluster::begin([800, 800, 800], Some("200MiB")).await?;
     let all = [0, 1, 2];
     // 260 MB of this data go to the topic that will be deleted.
-    let refused = filling.fill(&all, 24_000).await?;
+    let refused = fixture.fill(&all, 24_000).await?;
     ensure!(refused.is_none(), "there is room: {refused:?}");
-    filling.wait_for_ballast().await?;
-    filling.cluster.kill_all()?;
-    for disk in &filling.disks {
+    fixture.wait_for_ballast().await?;
+    fixture.cluster.kill_all()?;
+    for disk in &fixture.disks {
         disk.fill(0)?;
     }
-    ensure!(filling.free() == [0, 0, 0], "{:?}", filling.free());
+    ensure!(fixture.free() == [0, 0, 0], "{:?}", fixture.free());
 
-    filling.cluster.start_all()?;
-    filling.cluster.wait_ready(READY).await?;
-    let refused = filling.fill(&all, 3).await?.context("there is no room")?;
+    fixture.cluster.start_all()?;
+    fixture.cluster.wait_ready(READY).await?;
+    let refused = fixture.fill(&all, 3).await?.context("there is no room")?;
     ensure!(refused.contains("DISK_FULL"), "not refused by name: {refused}");
-    filling.check(KEPT).await?;
+    fixture.check(KEPT).await?;
 
-    filling.client.admin().delete_topic_at_once(DELETED).await?;
-    filling.acknowledged.retain(|place, _| place.0 == KEPT);
+    fixture.client.admin().delete_topic_at_once(DELETED).await?;
+    fixture.acknowledged.retain(|place, _| place.0 == KEPT);
     let again = NewTopic::new(DELETED).partitions(3).replication_factor(3);
-    filling.client.admin().create_topic(again).await?;
-    filling.wait_taken(&all).await?;
-    filling.everybody_runs()?;
-    filling.check(KEPT).await
+    fixture.client.admin().create_topic(again).await?;
+    fixture.wait_until_accepted(&all).await?;
+    fixture.ensure_all_running()?;
+    fixture.check(KEPT).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_follower_with_a_full_disk_leaves_the_isr_and_returns() -> Result<()> {
-    let mut filling = Filling::begin([500, 500, 250], None).await?;
+async fn follower_with_full_disk_leaves_and_rejoins_isr() -> Result<()> {
+    let mut fixture = FullDiskCluster::begin([500, 500, 250], None).await?;
     // Use only partitions led by the two larger brokers, so that only the follower's reserve
     // applies on the small one.
-    let topic = filling.client.admin().describe_topic(KEPT).await?;
-    let other = filling.client.admin().describe_topic(DELETED).await?;
+    let topic = fixture.client.admin().describe_topic(KEPT).await?;
+    let other = fixture.client.admin().describe_topic(DELETED).await?;
     let led_elsewhere: Vec<u32> = (0..3)
         .filter(|index| {
             [&topic, &other].iter().all(|topic| {
@@ -440,33 +440,33 @@ async fn a_follower_with_a_full_disk_leaves_the_isr_and_returns() -> Result<()> 
     ensure!(!led_elsewhere.is_empty(), "{topic:?} {other:?}");
 
     // 240 MB: more than the small disk can hold, but less than the others can.
-    let refused = filling.fill(&led_elsewhere, 15_000).await?;
+    let refused = fixture.fill(&led_elsewhere, 15_000).await?;
     ensure!(refused.is_none(), "the others have room: {refused:?}");
-    eprintln!("bytes free: {:?}", filling.free());
-    filling.everybody_runs()?;
+    eprintln!("bytes free: {:?}", fixture.free());
+    fixture.ensure_all_running()?;
     // The small broker may have one partition completely, but then lacks data of others.
     let mut is_short = false;
     for topic in [KEPT, DELETED] {
-        let topic = filling.client.admin().describe_topic(topic).await?;
+        let topic = fixture.client.admin().describe_topic(topic).await?;
         let mut filled = led_elsewhere
             .iter()
             .map(|index| &topic.partitions[*index as usize]);
         is_short |= filled.any(|partition| !partition.isr.contains(&3));
     }
     ensure!(is_short, "it cannot hold all of this");
-    filling.check(KEPT).await?;
+    fixture.check(KEPT).await?;
 
-    filling.client.admin().delete_topic_at_once(DELETED).await?;
-    filling.acknowledged.retain(|place, _| place.0 == KEPT);
-    filling.isr_of_all(3, true).await?;
-    filling.everybody_runs()?;
-    filling.check(KEPT).await
+    fixture.client.admin().delete_topic_at_once(DELETED).await?;
+    fixture.acknowledged.retain(|place, _| place.0 == KEPT);
+    fixture.isr_of_all(3, true).await?;
+    fixture.ensure_all_running()?;
+    fixture.check(KEPT).await
 }
 
 /// The remaining topic shares its log file with the deleted one, and there is no room to move its
 /// batches.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_deletion_without_room_to_move_batches_stops_no_broker() -> Result<()> {
+async fn deletion_without_room_to_move_stops_no_broker() -> Result<()> {
     let mut cluster = Cluster::prepare(1, false, &[])?;
     // With this disk size, log files are 24 MiB.
     let disk = SmallDisk::mount(cluster.brokers()[0].data_dir(), 6000)?;
@@ -494,7 +494,7 @@ async fn a_deletion_without_room_to_move_batches_stops_no_broker() -> Result<()>
     disk.shrink_to_leave(6 << 20)?;
     client.admin().delete_topic_at_once(DELETED).await?;
     let broker = cluster.broker(1);
-    wait::until("the broker to say that it has no room", PATIENCE, async || {
+    wait::until("the broker to say that it has no room", TIMEOUT, async || {
         let said = broker.log_tail();
         ensure!(said.contains("no room to move live batches"), "{said}");
         Ok(())

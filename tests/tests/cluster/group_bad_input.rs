@@ -24,7 +24,7 @@ use tonic::transport::Channel;
 const TOPIC: &str = "orders";
 const PARTITIONS: u32 = 3;
 /// Timeout for each step.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 /// Number of times that a member joins and dies.
 const DEATHS: usize = 200;
 /// Kafka's limit for a commit's metadata, in bytes.
@@ -32,8 +32,8 @@ const MAX_METADATA: usize = 4096;
 
 /// A member that speaks the protocol directly, so that it can send requests that the library would
 /// not.
-struct Raw {
-    say: mpsc::Sender<v1::SessionRequest>,
+struct RawMember {
+    sender: mpsc::Sender<v1::SessionRequest>,
     events: Streaming<v1::SessionEvent>,
 }
 
@@ -61,7 +61,7 @@ impl Bench {
         })
     }
 
-    async fn join(&self, group: &str, subscription: v1::Subscribe) -> Result<Raw> {
+    async fn join(&self, group: &str, subscription: v1::Subscribe) -> Result<RawMember> {
         let join = v1::Join {
             group_id: group.to_owned(),
             subscription: Some(subscription),
@@ -70,19 +70,19 @@ impl Bench {
         self.join_as(join).await
     }
 
-    async fn join_as(&self, join: v1::Join) -> Result<Raw> {
-        let (say, said) = mpsc::channel(16);
+    async fn join_as(&self, join: v1::Join) -> Result<RawMember> {
+        let (sender, receiver) = mpsc::channel(16);
         let join = v1::SessionRequest {
             request: Some(Request::Join(join)),
         };
-        say.send(join).await?;
+        sender.send(join).await?;
         let events = self
             .groups
             .clone()
-            .session(ReceiverStream::new(said))
+            .session(ReceiverStream::new(receiver))
             .await?
             .into_inner();
-        Ok(Raw { say, events })
+        Ok(RawMember { sender, events })
     }
 
     async fn commit(
@@ -101,9 +101,9 @@ impl Bench {
     }
 }
 
-impl Raw {
+impl RawMember {
     async fn next(&mut self) -> Result<Event> {
-        let event = tokio::time::timeout(PATIENCE, self.events.message()).await??;
+        let event = tokio::time::timeout(TIMEOUT, self.events.message()).await??;
         event.and_then(|event| event.event).context("the stream ended")
     }
 
@@ -153,16 +153,16 @@ fn offset(partition: u32, offset: u64, metadata: usize) -> v1::OffsetToCommit {
     }
 }
 
-fn check(error: &v1::Error, code: ErrorCode, says: &str) -> Result<()> {
+fn check(error: &v1::Error, code: ErrorCode, fragment: &str) -> Result<()> {
     ensure!(
-        error.code == code.number() && error.message.contains(says),
-        "{error:?} instead of {code} with {says:?}"
+        error.code == code.number() && error.message.contains(fragment),
+        "{error:?} instead of {code} with {fragment:?}"
     );
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_subscription_that_cannot_be_is_refused_by_itself() -> Result<()> {
+async fn invalid_subscription_is_refused() -> Result<()> {
     let bench = Bench::start().await?;
     let refused = async |subscription| bench.join("g", subscription).await?.refused().await;
     let regex = |regex: &str| v1::Subscribe {
@@ -210,7 +210,7 @@ async fn a_subscription_that_cannot_be_is_refused_by_itself() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_topic_that_does_not_exist_yet_is_said_and_waited_for() -> Result<()> {
+async fn missing_topic_is_reported_and_awaited() -> Result<()> {
     let bench = Bench::start().await?;
     let mut member = bench.join("early", topics(&["later"])).await?;
     member.joined().await?;
@@ -233,7 +233,7 @@ async fn a_topic_that_does_not_exist_yet_is_said_and_waited_for() -> Result<()> 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_commit_is_refused_for_what_is_wrong_with_it_alone() -> Result<()> {
+async fn each_invalid_commit_gets_its_own_error() -> Result<()> {
     let bench = Bench::start().await?;
     let mut first = bench.join("g", topics(&[TOPIC])).await?;
     let joined = first.joined().await?;
@@ -304,7 +304,7 @@ async fn a_commit_is_refused_for_what_is_wrong_with_it_alone() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_commit_beyond_the_end_is_out_of_range_for_the_next_reader() -> Result<()> {
+async fn commit_beyond_end_is_out_of_range_later() -> Result<()> {
     let bench = Bench::start().await?;
     let producer = bench.client.producer().build().await?;
     producer
@@ -320,25 +320,23 @@ async fn a_commit_beyond_the_end_is_out_of_range_for_the_next_reader() -> Result
         .topics([TOPIC])
         .auto_offset_reset(OffsetReset::None);
     let mut consumer = strict.build().await?;
-    let error = tokio::time::timeout(PATIENCE, consumer.recv())
-        .await?
-        .unwrap_err();
+    let error = tokio::time::timeout(TIMEOUT, consumer.recv()).await?.unwrap_err();
     assert_eq!(error.code(), Some(ErrorCode::OffsetOutOfRange), "{error}");
-    consumer.close(PATIENCE).await?;
+    consumer.close(TIMEOUT).await?;
     let lenient = bench
         .client
         .group("ahead")
         .topics([TOPIC])
         .auto_offset_reset(OffsetReset::Earliest);
     let mut consumer = lenient.build().await?;
-    let record = tokio::time::timeout(PATIENCE, consumer.recv()).await??;
+    let record = tokio::time::timeout(TIMEOUT, consumer.recv()).await??;
     assert_eq!(record.value.as_deref(), Some(&b"only one"[..]));
     Ok(())
 }
 
 /// Returns a group in the same offsets partition as `group`, so that the same coordinator task
 /// serves both.
-fn beside(group: &str) -> Result<String> {
+fn group_in_same_partition(group: &str) -> Result<String> {
     let partition = |group: &str| Ok::<_, anyhow::Error>(coordinator_partition(&group.parse()?));
     let wanted = partition(group)?;
     for number in 0..1_000 {
@@ -351,9 +349,9 @@ fn beside(group: &str) -> Result<String> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_member_that_joins_and_dies_in_a_loop_holds_up_nobody_else() -> Result<()> {
+async fn crash_looping_member_does_not_block_others() -> Result<()> {
     let bench = Bench::start().await?;
-    let steady_group = beside("churned")?;
+    let steady_group = group_in_same_partition("churned")?;
     let mut steady = bench.join(&steady_group, topics(&[TOPIC])).await?;
     let joined = steady.joined().await?;
     steady.assigned().await?;
@@ -373,20 +371,20 @@ async fn a_member_that_joins_and_dies_in_a_loop_holds_up_nobody_else() -> Result
         ensure!(described.members.len() == count, "{}", described.members.len());
         Ok(())
     };
-    wait::until("the dead to be removed", PATIENCE, async || has_members(1).await).await?;
+    wait::until("the dead to be removed", TIMEOUT, async || has_members(1).await).await?;
     let leave = v1::SessionRequest {
         request: Some(Request::Leave(v1::Leave::default())),
     };
-    resident.say.send(leave).await?;
-    wait::until("the resident's farewell", PATIENCE, async || has_members(0).await).await
+    resident.sender.send(leave).await?;
+    wait::until("the resident's farewell", TIMEOUT, async || has_members(0).await).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_group_takes_a_thousand_members_and_refuses_the_next() -> Result<()> {
-    const MOST: usize = 1_000;
+async fn group_refuses_member_beyond_one_thousand() -> Result<()> {
+    const MAX_MEMBERS: usize = 1_000;
     let bench = Bench::start().await?;
     let mut members = JoinSet::new();
-    for _ in 0..MOST {
+    for _ in 0..MAX_MEMBERS {
         let mut member = bench.join("crowd", topics(&[TOPIC])).await?;
         member.joined().await?;
         // Each member keeps receiving events until the end of the test.
@@ -400,7 +398,10 @@ async fn a_group_takes_a_thousand_members_and_refuses_the_next() -> Result<()> {
     assert_eq!(assigned.partitions[0].partitions.len(), PARTITIONS as usize);
     let described = bench.client.admin().describe_group("crowd").await?;
     let owned: usize = described.members.iter().map(|member| member.assigned.len()).sum();
-    assert_eq!((described.members.len(), owned), (MOST, PARTITIONS as usize));
+    assert_eq!(
+        (described.members.len(), owned),
+        (MAX_MEMBERS, PARTITIONS as usize)
+    );
     Ok(())
 }
 
@@ -408,7 +409,7 @@ async fn a_group_takes_a_thousand_members_and_refuses_the_next() -> Result<()> {
 const FORGED: [&str; 3] = ["quiet\nbilling  stable", "\u{1b}[2J", "abc\u{202e}fed"];
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_id_that_would_forge_a_line_is_refused_and_a_name_is_shown_as_what_it_is() -> Result<()> {
+async fn control_characters_in_ids_are_refused_or_escaped() -> Result<()> {
     let bench = Bench::start().await?;
     let refused = async |join: v1::Join| -> Result<()> {
         let error = bench.join_as(join).await?.refused().await?;

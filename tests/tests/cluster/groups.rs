@@ -15,9 +15,9 @@ use tidelog_proto::v1;
 use tidelog_proto::v1::groups_client::GroupsClient;
 use tidelog_tests::cluster::{Cluster, Layout, READY};
 use tidelog_tests::flights;
-use tidelog_tests::group::judge::{Line, Silent, judge};
+use tidelog_tests::group::checker::{Line, SilentMembers, verify};
+use tidelog_tests::group::event_log::{MemberEvent, now_us};
 use tidelog_tests::group::process::{End, MemberProcess};
-use tidelog_tests::group::told::{Happened, now_us};
 use tidelog_tests::ledger::Ledger;
 use tidelog_tests::scenario::{Load, SharedLedger, in_sync};
 use tidelog_tests::wait;
@@ -31,7 +31,7 @@ const BROKERS: u32 = 3;
 const SESSION: Duration = Duration::from_secs(6);
 const HEARTBEAT: Duration = Duration::from_secs(1);
 /// Timeout for each step.
-const PATIENCE: Duration = Duration::from_secs(90);
+const TIMEOUT: Duration = Duration::from_secs(90);
 /// Number of times that the week's flights are sent, and the load's duration, which outlasts all
 /// changes.
 const ROUNDS: usize = 6;
@@ -42,11 +42,11 @@ struct Scene {
     client: Client,
     folder: TempDir,
     members: Vec<MemberProcess>,
-    silent: Silent,
+    silent: SilentMembers,
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_group_grows_shrinks_and_loses_members_and_coordinators() -> Result<()> {
+async fn group_survives_scaling_and_member_and_coordinator_loss() -> Result<()> {
     let mut scene = Scene::start().await?;
     let ledger = SharedLedger::default();
     let load = Load {
@@ -87,7 +87,7 @@ async fn a_group_grows_shrinks_and_loses_members_and_coordinators() -> Result<()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_committed_offset_keeps_the_note_that_came_with_it() -> Result<()> {
+async fn committed_offset_keeps_its_metadata() -> Result<()> {
     let cluster = Cluster::start(1).await?;
     let client = Client::builder(cluster.bootstrap()).connect().await?;
     client
@@ -106,7 +106,7 @@ async fn a_committed_offset_keeps_the_note_that_came_with_it() -> Result<()> {
         .await?
         .send(Record::to(TOPIC).value("one"))
         .await?;
-    let record = tokio::time::timeout(PATIENCE, consumer.recv()).await??;
+    let record = tokio::time::timeout(TIMEOUT, consumer.recv()).await??;
     let offset = OffsetAndMetadata::new(record.offset + 1).metadata("checkpoint 7");
     consumer
         .commit_offsets([(record.topic_partition(), offset)])
@@ -118,7 +118,7 @@ async fn a_committed_offset_keeps_the_note_that_came_with_it() -> Result<()> {
         (1, "checkpoint 7")
     );
     assert_eq!(committed[0].leader_epoch, Some(record.leader_epoch));
-    Ok(consumer.close(PATIENCE).await?)
+    Ok(consumer.close(TIMEOUT).await?)
 }
 
 impl Scene {
@@ -144,7 +144,7 @@ impl Scene {
             client,
             folder: tempfile::tempdir()?,
             members: Vec::new(),
-            silent: Silent::new(),
+            silent: SilentMembers::new(),
         })
     }
 
@@ -173,7 +173,7 @@ impl Scene {
 
     /// Waits until the running members share all partitions among them.
     async fn settled(&mut self) -> Result<()> {
-        wait::until("the members to share all partitions", PATIENCE, async || {
+        wait::until("the members to share all partitions", TIMEOUT, async || {
             let mut all = BTreeSet::new();
             let (mut count, mut members, mut owners) = (0, 0, 0);
             for member in self.running() {
@@ -210,8 +210,8 @@ impl Scene {
 
     /// Kills the group's coordinator with SIGKILL, and restarts it at once.
     async fn kill_coordinator(&mut self) -> Result<()> {
-        in_sync(&self.client, TOPIC, BROKERS, PATIENCE).await?;
-        in_sync(&self.client, "__consumer_offsets", BROKERS, PATIENCE).await?;
+        in_sync(&self.client, TOPIC, BROKERS, TIMEOUT).await?;
+        in_sync(&self.client, "__consumer_offsets", BROKERS, TIMEOUT).await?;
         let (id, _) = self.coordinator().await?;
         let broker = self.cluster.broker(id);
         broker.kill()?;
@@ -221,7 +221,7 @@ impl Scene {
 
     /// Returns the id and address of the group's coordinator.
     async fn coordinator(&self) -> Result<(u32, String)> {
-        wait::until("a coordinator", PATIENCE, async || {
+        wait::until("a coordinator", TIMEOUT, async || {
             let address = self.cluster.bootstrap()[0].clone();
             let request = v1::FindCoordinatorRequest {
                 group_ids: vec![GROUP.to_owned()],
@@ -247,18 +247,18 @@ impl Scene {
         ensure!(!owned.is_empty(), "{name} owns nothing that could be taken away");
         self.member(name)?.signal(Signal::STOP)?;
         self.silent.insert(name.to_owned(), now_us());
-        wait::until("the silent member's removal", PATIENCE, async || {
+        wait::until("the silent member's removal", TIMEOUT, async || {
             ensure!(self.known(name).await?.is_none(), "it is still a member");
             Ok(())
         })
         .await?;
         self.zombie_commit_is_refused(&before, &owned).await?;
         self.member(name)?.signal(Signal::CONT)?;
-        let lost = |told: &[Happened]| told.iter().any(|what| matches!(what, Happened::Lost(_)));
-        wait::until("the member to hear of its removal", PATIENCE, async || {
-            let told = self.member(name)?.told()?;
-            let told: Vec<Happened> = told.into_iter().map(|told| told.what).collect();
-            ensure!(lost(&told), "it lost nothing yet");
+        let lost = |logged: &[MemberEvent]| logged.iter().any(|what| matches!(what, MemberEvent::Lost(_)));
+        wait::until("the member to hear of its removal", TIMEOUT, async || {
+            let logged = self.member(name)?.logged()?;
+            let logged: Vec<MemberEvent> = logged.into_iter().map(|logged| logged.what).collect();
+            ensure!(lost(&logged), "it lost nothing yet");
             Ok(())
         })
         .await?;
@@ -296,11 +296,11 @@ impl Scene {
     /// Waits until every acknowledged record was delivered to some member.
     async fn have_read(&mut self, ledger: &Mutex<Ledger>) -> Result<()> {
         let rows = ledger.lock().rows_acknowledged();
-        wait::until("everything to be read", PATIENCE, async || {
+        wait::until("everything to be read", TIMEOUT, async || {
             let mut read = BTreeSet::new();
             for member in &mut self.members {
-                for told in member.told()? {
-                    if let Happened::Delivered { row, .. } = told.what {
+                for logged in member.logged()? {
+                    if let MemberEvent::Delivered { row, .. } = logged.what {
                         read.insert(row);
                     }
                 }
@@ -315,23 +315,23 @@ impl Scene {
         let mut lines = Vec::new();
         let mut ledger = ledger.lock();
         for member in &self.members {
-            for told in member.told()? {
-                if let Happened::Delivered {
+            for logged in member.logged()? {
+                if let MemberEvent::Delivered {
                     partition,
                     offset,
                     row,
-                } = told.what
+                } = logged.what
                 {
                     ledger.deliver(row, (partition, offset));
                 }
                 lines.push(Line {
                     member: member.name.clone(),
-                    told,
+                    logged,
                 });
             }
         }
-        let patience = SESSION.saturating_sub(HEARTBEAT).as_micros() as u64;
-        let summary = judge(lines, &self.silent, patience)?;
+        let session_timeout_us = SESSION.saturating_sub(HEARTBEAT).as_micros() as u64;
+        let summary = verify(lines, &self.silent, session_timeout_us)?;
         let sums = ledger.sums();
         println!("{summary:?}, {sums:?}");
         ensure!(sums.lost == 0 && sums.stored_twice == 0, "{sums:?}");

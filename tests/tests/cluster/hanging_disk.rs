@@ -13,19 +13,19 @@ use tidelog_tests::wait;
 
 const TOPIC: &str = "ledger";
 const PARTITIONS: u32 = 6;
-const PATIENCE: Duration = Duration::from_mins(1);
+const TIMEOUT: Duration = Duration::from_mins(1);
 /// Time after which a write or sync counts as stalled, in milliseconds.
 const STALL_MS: &str = "3000";
 /// Deadline for other brokers to acknowledge all partitions.
-const ELSEWHERE: Duration = Duration::from_secs(12);
+const FAILOVER_TIMEOUT: Duration = Duration::from_secs(12);
 /// Deadline for the exit of a broker whose disk hangs permanently: the stall limit plus twelve
 /// times that limit.
-const ENDED: Duration = Duration::from_secs(50);
+const EXIT_TIMEOUT: Duration = Duration::from_secs(50);
 
 /// Extra delay of each sync on the slow disk.
 const SLOW_SYNC: Duration = Duration::from_millis(400);
 /// Deadline for detecting a slow disk, which takes a minute.
-const FOUND: Duration = Duration::from_mins(2);
+const DETECTION_TIMEOUT: Duration = Duration::from_mins(2);
 
 struct Bench {
     cluster: Cluster,
@@ -52,12 +52,12 @@ impl Bench {
             disks,
             client,
         };
-        bench.everybody_in_sync().await?;
+        bench.wait_in_sync().await?;
         Ok(bench)
     }
 
-    async fn everybody_in_sync(&self) -> Result<()> {
-        in_sync(&self.client, TOPIC, 3, PATIENCE).await
+    async fn wait_in_sync(&self) -> Result<()> {
+        in_sync(&self.client, TOPIC, 3, TIMEOUT).await
     }
 
     async fn metadata_leader(&self) -> Result<u32> {
@@ -96,12 +96,12 @@ impl Bench {
             "broker {victim} leads nothing"
         );
         self.disks.hang(self.cluster.broker(victim))?;
-        let took = tokio::time::timeout(ELSEWHERE, self.acknowledge_all())
+        let took = tokio::time::timeout(FAILOVER_TIMEOUT, self.acknowledge_all())
             .await
             .context("some partition is not acknowledged")??;
         println!("acknowledged by others after {} ms", took.as_millis());
         // The queried broker may be the last to learn of the new leaders.
-        let left = ELSEWHERE.saturating_sub(took);
+        let left = FAILOVER_TIMEOUT.saturating_sub(took);
         wait::until("other leaders", left, async || {
             ensure!(
                 !self.leaders().await?.contains(&victim),
@@ -114,7 +114,7 @@ impl Bench {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_broker_whose_disk_hangs_steps_aside_and_comes_back_with_it() -> Result<()> {
+async fn broker_with_hanging_disk_steps_down_and_recovers() -> Result<()> {
     let mut bench = Bench::start().await?;
     let leader = bench.metadata_leader().await?;
     let victim = 1 + leader % 3;
@@ -123,19 +123,19 @@ async fn a_broker_whose_disk_hangs_steps_aside_and_comes_back_with_it() -> Resul
         bench.metadata_leader().await? == leader,
         "a disk of another broker is none of the metadata leader's business"
     );
-    bench.disks.mend(bench.cluster.broker(victim))?;
+    bench.disks.heal(bench.cluster.broker(victim))?;
     bench.cluster.broker(victim).wait_ready(READY).await?;
-    bench.everybody_in_sync().await?;
+    bench.wait_in_sync().await?;
     bench.acknowledge_all().await.map(drop)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_broker_whose_disk_is_far_slower_than_the_others_leads_nothing_and_leaves_isrs() -> Result<()> {
+async fn slow_disk_broker_loses_leaderships_and_leaves_isrs() -> Result<()> {
     let bench = Bench::start().await?;
     let victim = bench.metadata_leader().await?;
     let broker = bench.cluster.brokers().iter().find(|broker| broker.id == victim);
     bench.disks.slow_down(broker.context("a broker")?, SLOW_SYNC)?;
-    wait::until("the slow disk to be found", FOUND, async || {
+    wait::until("the slow disk to be found", DETECTION_TIMEOUT, async || {
         // Disks can only be compared under load.
         bench.acknowledge_all().await?;
         let topic = bench.client.admin().describe_topic(TOPIC).await?;
@@ -153,7 +153,7 @@ async fn a_broker_whose_disk_is_far_slower_than_the_others_leads_nothing_and_lea
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_metadata_leader_whose_disk_hangs_is_succeeded_and_its_process_ends() -> Result<()> {
+async fn hanging_metadata_leader_is_replaced_and_exits() -> Result<()> {
     let mut bench = Bench::start().await?;
     let victim = bench.metadata_leader().await?;
     let began = Instant::now();
@@ -163,7 +163,7 @@ async fn a_metadata_leader_whose_disk_hangs_is_succeeded_and_its_process_ends() 
         "it still leads the metadata"
     );
     let broker = bench.cluster.broker(victim);
-    let exit = broker.wait_ended(ENDED).await?;
+    let exit = broker.wait_ended(EXIT_TIMEOUT).await?;
     println!("ended after {} ms", began.elapsed().as_millis());
     let last_words = broker.log_tail();
     assert_eq!(exit, Some(1), "{last_words}");
@@ -171,29 +171,29 @@ async fn a_metadata_leader_whose_disk_hangs_is_succeeded_and_its_process_ends() 
         last_words.contains("a sync of the ") && last_words.contains("dmesg"),
         "it does not say what hung and what to do: {last_words}"
     );
-    bench.disks.mend(bench.cluster.broker(victim))?;
+    bench.disks.heal(bench.cluster.broker(victim))?;
     bench.cluster.broker(victim).start()?;
-    bench.everybody_in_sync().await
+    bench.wait_in_sync().await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn voters_whose_syncs_outlast_a_heartbeat_elect_a_leader() -> Result<()> {
+async fn voters_with_slow_syncs_elect_leader() -> Result<()> {
     let mut bench = Bench::start().await?;
-    let old = wait::until("a leader", PATIENCE, async || bench.metadata_leader().await).await?;
+    let old = wait::until("a leader", TIMEOUT, async || bench.metadata_leader().await).await?;
     for id in 1..=3 {
         bench
             .disks
             .slow_down(bench.cluster.broker(id), Duration::from_millis(300))?;
     }
     bench.cluster.broker(old).kill()?;
-    wait::until("other leaders", PATIENCE, async || {
+    wait::until("other leaders", TIMEOUT, async || {
         ensure!(!bench.leaders().await?.contains(&old), "broker {old} still leads");
         Ok(())
     })
     .await?;
     for id in 1..=3 {
-        bench.disks.mend(bench.cluster.broker(id))?;
+        bench.disks.heal(bench.cluster.broker(id))?;
     }
     bench.cluster.broker(old).start()?;
-    bench.everybody_in_sync().await
+    bench.wait_in_sync().await
 }

@@ -17,7 +17,7 @@ use tidelog_tests::scenario::in_sync;
 use tidelog_tests::{kafka, python, wait};
 
 /// Timeout for a group whose members start slowly.
-const PATIENCE: Duration = Duration::from_mins(1);
+const TIMEOUT: Duration = Duration::from_mins(1);
 const CODECS: [&str; 5] = ["none", "gzip", "snappy", "lz4", "zstd"];
 
 /// A client library, and the interpreter in which it is installed.
@@ -83,7 +83,7 @@ fn gather(read: &Receiver<Read>, numbers: Range<u32>) -> Result<BTreeMap<String,
         BTreeMap::new(),
     );
     while !missing.is_empty() {
-        let next = read.recv_timeout(PATIENCE);
+        let next = read.recv_timeout(TIMEOUT);
         let (name, value) = next.with_context(|| format!("{missing:?} did not come"))?;
         ensure!(
             missing.remove(&value),
@@ -95,7 +95,7 @@ fn gather(read: &Receiver<Read>, numbers: Range<u32>) -> Result<BTreeMap<String,
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn members_of_different_libraries_share_a_group() -> Result<()> {
+async fn members_of_different_libraries_share_group() -> Result<()> {
     const GROUP: &str = "of-all";
     let libraries = Library::all()?;
     let (_cluster, address, program) = start().await?;
@@ -123,7 +123,7 @@ async fn members_of_different_libraries_share_a_group() -> Result<()> {
 fn gather_at_least(read: &Receiver<Read>, numbers: Range<u32>) -> Result<()> {
     let mut missing: BTreeSet<_> = numbers.map(|number| number.to_string()).collect();
     while !missing.is_empty() {
-        let next = read.recv_timeout(PATIENCE);
+        let next = read.recv_timeout(TIMEOUT);
         let (_, value) = next.with_context(|| format!("{missing:?} did not come"))?;
         missing.remove(&value);
     }
@@ -132,7 +132,7 @@ fn gather_at_least(read: &Receiver<Read>, numbers: Range<u32>) -> Result<()> {
 
 /// Each broker leads some partitions, and one of them coordinates the group.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_group_reads_on_though_each_broker_is_killed() -> Result<()> {
+async fn group_keeps_reading_while_each_broker_is_killed() -> Result<()> {
     const GROUP: &str = "of-survivors";
     let libraries = Library::all()?;
     let (mut cluster, _, program) = start().await?;
@@ -152,7 +152,7 @@ async fn a_group_reads_on_though_each_broker_is_killed() -> Result<()> {
         gather_at_least(&read, first..first + 200)?;
         cluster.broker(broker).start()?;
         cluster.wait_ready(READY).await?;
-        in_sync(&client, "shared", 3, PATIENCE).await?;
+        in_sync(&client, "shared", 3, TIMEOUT).await?;
     }
     stable(&program, GROUP, 4).await?;
     all_committed(&program, GROUP, 600).await?;
@@ -186,10 +186,10 @@ fn produce(program: &Program, numbers: Range<u32>) -> Result<()> {
 
 /// Waits until a group is stable with this number of members.
 async fn stable(program: &Program, group: &str, members: usize) -> Result<()> {
-    wait::until("a stable group", PATIENCE, async || {
+    wait::until("a stable group", TIMEOUT, async || {
         let group = program.json(&["group", "describe", group, "-o", "json"])?;
-        let told = (group["state"].as_str(), group["members"].as_array().map(Vec::len));
-        ensure!(told == (Some("Stable"), Some(members)), "{group}");
+        let actual = (group["state"].as_str(), group["members"].as_array().map(Vec::len));
+        ensure!(actual == (Some("Stable"), Some(members)), "{group}");
         Ok(())
     })
     .await
@@ -197,7 +197,7 @@ async fn stable(program: &Program, group: &str, members: usize) -> Result<()> {
 
 /// Waits until the group has committed `records` records and has no lag.
 async fn all_committed(program: &Program, group: &str, records: u64) -> Result<()> {
-    wait::until("everything committed", PATIENCE, async || {
+    wait::until("everything committed", TIMEOUT, async || {
         let group = program.json(&["group", "describe", group, "-o", "json"])?;
         let offsets = group["offsets"].as_array().context("offsets")?;
         let sum = |of: &str| {
@@ -215,7 +215,7 @@ async fn all_committed(program: &Program, group: &str, records: u64) -> Result<(
 /// KIP-848: Kafka's clients poll for assignments and Tidelog's have them pushed, but both are equal
 /// members.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn members_of_kafka_and_of_tidelog_share_a_group() -> Result<()> {
+async fn kafka_and_tidelog_members_share_group() -> Result<()> {
     const GROUP: &str = "of-both";
     let (_cluster, address, program) = start().await?;
     program.ok(&["topic", "create", "shared", "-p", "8"])?;
@@ -297,7 +297,7 @@ fn records(lines: &str) -> Result<Vec<Value>> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_each_client_writes_each_other_reads() -> Result<()> {
+async fn every_client_reads_every_other_clients_records() -> Result<()> {
     let libraries = Library::all()?;
     let (_cluster, address, program) = start().await?;
 

@@ -21,9 +21,9 @@ const STOP: Duration = Duration::from_secs(30);
 const CHATTY: &[&str] = &["--log", "trace,openraft=trace"];
 
 /// A broker process that is killed when it is dropped.
-struct Running(Child);
+struct BrokerProcess(Child);
 
-impl Drop for Running {
+impl Drop for BrokerProcess {
     fn drop(&mut self) {
         // Errors are ignored: normally the process has already exited.
         let _ = self.0.kill();
@@ -31,8 +31,8 @@ impl Drop for Running {
     }
 }
 
-impl Running {
-    fn ask_to_stop(&self) -> Result<()> {
+impl BrokerProcess {
+    fn request_stop(&self) -> Result<()> {
         let pid = Pid::from_raw(i32::try_from(self.0.id())?).context("a process id above 0")?;
         Ok(rustix::process::kill_process(pid, Signal::TERM)?)
     }
@@ -58,10 +58,10 @@ async fn ready(address: &str) -> Result<()> {
 }
 
 /// Starts a broker that logs heavily to `stderr`.
-async fn chatty(cluster: &mut Cluster, stderr: Stdio) -> Result<Running> {
+async fn chatty(cluster: &mut Cluster, stderr: Stdio) -> Result<BrokerProcess> {
     let broker = cluster.broker(1);
     let mut command = broker.command()?;
-    let running = Running(command.stdout(Stdio::null()).stderr(stderr).spawn()?);
+    let running = BrokerProcess(command.stdout(Stdio::null()).stderr(stderr).spawn()?);
     ready(&broker.http_address()).await?;
     Ok(running)
 }
@@ -81,7 +81,7 @@ fn works(program: &Program) -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_broker_serves_and_stops_in_order_whatever_became_of_standard_error() -> Result<()> {
+async fn broker_serves_and_stops_despite_unwritable_stderr() -> Result<()> {
     let mut cluster = Cluster::prepare(1, false, CHATTY)?;
     let program = Program::of(&cluster);
     let (_unread, full) = full_pipe()?;
@@ -92,14 +92,14 @@ async fn a_broker_serves_and_stops_in_order_whatever_became_of_standard_error() 
     ] {
         let mut running = chatty(&mut cluster, stderr).await.context(what)?;
         works(&program).context(what)?;
-        running.ask_to_stop()?;
+        running.request_stop()?;
         running.stops().await.context(what)?;
     }
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_broker_tells_how_many_lines_of_its_log_are_lost_when_they_are_read_again() -> Result<()> {
+async fn broker_reports_number_of_dropped_log_lines() -> Result<()> {
     let mut cluster = Cluster::prepare(1, false, CHATTY)?;
     let program = Program::of(&cluster);
     let (mut reader, writer) = full_pipe()?;
@@ -125,7 +125,7 @@ async fn a_broker_tells_how_many_lines_of_its_log_are_lost_when_they_are_read_ag
         Ok(())
     })
     .await?;
-    running.ask_to_stop()?;
+    running.request_stop()?;
     running.stops().await?;
     read.join()
         .map_err(|_| anyhow::anyhow!("the reader panicked"))??;

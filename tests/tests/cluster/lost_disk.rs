@@ -13,10 +13,10 @@ use tidelog_tests::wait;
 const TOPIC: &str = "kept";
 const RECORDS: usize = 500;
 /// Time allowed for a broker with an empty directory to join every ISR.
-const PATIENCE: Duration = Duration::from_mins(1);
+const TIMEOUT: Duration = Duration::from_mins(1);
 
 async fn metadata_leader(program: &Program) -> Result<u32> {
-    wait::until("a metadata leader", PATIENCE, async || {
+    wait::until("a metadata leader", TIMEOUT, async || {
         let status = program.json(&["cluster", "status", "-o", "json"])?;
         let leader = status["metadata_leader"].as_u64().filter(|leader| *leader > 0);
         Ok(u32::try_from(leader.with_context(|| format!("{status}"))?)?)
@@ -61,7 +61,7 @@ async fn loses_its_disk(led_the_metadata: bool) -> Result<()> {
     let client = Client::builder(cluster.bootstrap()).connect().await?;
     let topic = NewTopic::new(TOPIC).partitions(3).replication_factor(3);
     client.admin().create_topic(topic).await?;
-    in_sync(&client, TOPIC, 3, PATIENCE).await?;
+    in_sync(&client, TOPIC, 3, TIMEOUT).await?;
     produce(&program, 0)?;
 
     let leader = metadata_leader(&program).await?;
@@ -70,8 +70,8 @@ async fn loses_its_disk(led_the_metadata: bool) -> Result<()> {
     std::fs::remove_dir_all(cluster.broker(victim).data_dir())?;
     produce(&program, RECORDS)?;
     cluster.broker(victim).start()?;
-    cluster.broker(victim).wait_ready(PATIENCE).await?;
-    in_sync(&client, TOPIC, 3, PATIENCE).await?;
+    cluster.broker(victim).wait_ready(TIMEOUT).await?;
+    in_sync(&client, TOPIC, 3, TIMEOUT).await?;
     produce(&program, 2 * RECORDS)?;
 
     // Kill the other two and restart only one, so that the majority and the ISR depend on the new
@@ -81,21 +81,21 @@ async fn loses_its_disk(led_the_metadata: bool) -> Result<()> {
         cluster.broker(*other).kill()?;
     }
     cluster.broker(others[0]).start()?;
-    cluster.broker(others[0]).wait_ready(PATIENCE).await?;
+    cluster.broker(others[0]).wait_ready(TIMEOUT).await?;
     produce(&program, 3 * RECORDS)?;
     read_all(&program, 4 * RECORDS)?;
     cluster.broker(others[1]).start()?;
     cluster.wait_ready(READY).await?;
-    in_sync(&client, TOPIC, 3, PATIENCE).await?;
+    in_sync(&client, TOPIC, 3, TIMEOUT).await?;
     read_all(&program, 4 * RECORDS)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_broker_that_lost_its_data_directory_rejoins_and_nothing_is_lost() -> Result<()> {
+async fn broker_rejoins_after_losing_data_directory() -> Result<()> {
     loses_its_disk(false).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_metadata_leader_that_lost_its_data_directory_rejoins_and_nothing_is_lost() -> Result<()> {
+async fn metadata_leader_rejoins_after_losing_data_directory() -> Result<()> {
     loses_its_disk(true).await
 }

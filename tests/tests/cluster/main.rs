@@ -1,6 +1,7 @@
 //! Tests against real brokers, one module per subject. They form one test binary, because each
 //! binary takes seconds to compile and link.
 
+mod administration;
 mod bad_input;
 mod command_line;
 mod compaction;
@@ -14,9 +15,8 @@ mod group_bad_input;
 mod groups;
 mod hanging_disk;
 mod kafka_clients;
-mod log_amounts;
+mod log_volume;
 mod logging;
-mod looking_after;
 mod lost_disk;
 mod one_way;
 mod packages;
@@ -27,5 +27,5 @@ mod shipped;
 mod signals;
 mod starting;
 mod survival;
-mod topic_made_anew;
+mod topic_recreated;
 mod topics_change;

@@ -13,9 +13,9 @@ use tidelog_tests::{ports, wait};
 const TOPIC: &str = "one-way";
 const PARTITIONS: u32 = 6;
 /// Maximum time on an idle machine until other brokers serve the unreachable broker's partitions.
-const SUCCEEDED_WITHIN: Duration = Duration::from_secs(12);
+const FAILOVER_WITHIN: Duration = Duration::from_secs(12);
 /// Timeout for each step on a busy machine.
-const PATIENCE: Duration = Duration::from_secs(40);
+const TIMEOUT: Duration = Duration::from_secs(40);
 /// Maximum wait for partitions that the fault does not affect. Without a reachable metadata leader,
 /// all partitions would stop permanently after the 6 s session.
 const UNDISTURBED: Duration = Duration::from_secs(5);
@@ -35,9 +35,9 @@ fn elections(cluster: &Cluster) -> Result<usize> {
 }
 
 /// Waits until a broker's `/readyz` reports that it is not ready for this reason.
-async fn says(address: &str, reason: &str) -> Result<()> {
+async fn wait_for_unready_reason(address: &str, reason: &str) -> Result<()> {
     let began = Instant::now();
-    wait::until("the reason at /readyz", PATIENCE, async || {
+    wait::until("the reason at /readyz", TIMEOUT, async || {
         let (status, body) = http_get(address, "/readyz")?;
         ensure!(status == 503 && body.contains(reason), "{status}: {body}");
         Ok(())
@@ -58,35 +58,35 @@ async fn led_by(client: &Client, broker: u32) -> Result<(Vec<u32>, Vec<u32>)> {
     Ok((numbers(led), numbers(others)))
 }
 
-async fn goes_on_without_a_deaf_broker(leads_the_metadata: bool) -> Result<()> {
+async fn survives_unreachable_broker(leads_the_metadata: bool) -> Result<()> {
     let (mut cluster, links) = start_cluster(3, false).await?;
     let client = Client::builder(cluster.bootstrap()).connect().await?;
     let topic = NewTopic::new(TOPIC).partitions(PARTITIONS).replication_factor(3);
     client.admin().create_topic(topic).await?;
-    in_sync(&client, TOPIC, 3, PATIENCE).await?;
+    in_sync(&client, TOPIC, 3, TIMEOUT).await?;
     let leader = client.admin().describe_cluster().await?.metadata_leader;
     let leader = leader.context("a metadata leader")?;
-    let deaf = if leads_the_metadata {
+    let unreachable_id = if leads_the_metadata {
         leader
     } else {
         leader % 3 + 1
     };
-    let (led, others) = led_by(&client, deaf).await?;
-    ensure!(!led.is_empty(), "broker {deaf} leads no partition");
+    let (led, others) = led_by(&client, unreachable_id).await?;
+    ensure!(!led.is_empty(), "broker {unreachable_id} leads no partition");
     let probes = Probes::start(&client, TOPIC, PARTITIONS).await?;
-    probes.all_acknowledge(PATIENCE).await?;
+    probes.all_acknowledge(TIMEOUT).await?;
 
     let before = elections(&cluster)?;
     probes.longest_wait(&others);
     let began = Instant::now();
-    links.deafen(deaf);
-    let waited = probes.acknowledged_since(&led, began, PATIENCE).await?;
-    says(&cluster.broker(deaf).http_address(), "cannot dial").await?;
+    links.block_inbound(unreachable_id);
+    let waited = probes.acknowledged_since(&led, began, TIMEOUT).await?;
+    wait_for_unready_reason(&cluster.broker(unreachable_id).http_address(), "cannot dial").await?;
     // Wait longer than a session, to show that the others do not merely rely on their old session.
-    tokio::time::sleep(SUCCEEDED_WITHIN.saturating_sub(began.elapsed())).await;
+    tokio::time::sleep(FAILOVER_WITHIN.saturating_sub(began.elapsed())).await;
     let disturbed = probes.longest_wait(&others);
     println!(
-        "nobody reaches broker {deaf}: its partitions waited {} ms, the others' {} ms",
+        "nobody reaches broker {unreachable_id}: its partitions waited {} ms, the others' {} ms",
         waited.as_millis(),
         disturbed.as_millis()
     );
@@ -98,27 +98,27 @@ async fn goes_on_without_a_deaf_broker(leads_the_metadata: bool) -> Result<()> {
     ensure!((elected > 0) == leads_the_metadata, "{elected} election(s)");
 
     let before = elections(&cluster)?;
-    links.mend();
-    cluster.wait_ready(PATIENCE).await?;
-    in_sync(&client, TOPIC, 3, PATIENCE).await?;
-    probes.all_acknowledge(PATIENCE).await?;
+    links.heal();
+    cluster.wait_ready(TIMEOUT).await?;
+    in_sync(&client, TOPIC, 3, TIMEOUT).await?;
+    probes.all_acknowledge(TIMEOUT).await?;
     let elected = elections(&cluster)? - before;
     ensure!(elected == 0, "healing causes {elected} election(s)");
     probes.stop().await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_broker_that_nobody_reaches_is_succeeded_and_unseats_no_metadata_leader() -> Result<()> {
-    goes_on_without_a_deaf_broker(false).await
+async fn unreachable_broker_is_replaced_without_election() -> Result<()> {
+    survives_unreachable_broker(false).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_metadata_leader_that_nobody_reaches_is_succeeded_and_the_others_go_on() -> Result<()> {
-    goes_on_without_a_deaf_broker(true).await
+async fn unreachable_metadata_leader_is_replaced() -> Result<()> {
+    survives_unreachable_broker(true).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_broker_may_return_at_another_address_and_says_if_nobody_reaches_it_there() -> Result<()> {
+async fn moved_broker_rejoins_and_reports_unreachable_address() -> Result<()> {
     let mut cluster = Cluster::lay_out(&Layout {
         voters: 3,
         ..Layout::of(4)
@@ -132,26 +132,26 @@ async fn a_broker_may_return_at_another_address_and_says_if_nobody_reaches_it_th
     for voter in 1..=3 {
         cluster.broker(voter).wait_ready(READY).await?;
     }
-    says(&http, &wrong).await?;
+    wait_for_unready_reason(&http, &wrong).await?;
 
     let client = Client::builder(cluster.bootstrap()).connect().await?;
     cluster.broker(4).kill()?;
     let port = right.rsplit_once(':').context("a port")?.1.parse()?;
     cluster.broker(4).advertise_peer(port);
     cluster.broker(4).start()?;
-    cluster.broker(4).wait_ready(PATIENCE).await?;
+    cluster.broker(4).wait_ready(TIMEOUT).await?;
     let topic = NewTopic::new(TOPIC).partitions(PARTITIONS).replication_factor(4);
     client.admin().create_topic(topic).await?;
-    in_sync(&client, TOPIC, 4, PATIENCE).await?;
+    in_sync(&client, TOPIC, 4, TIMEOUT).await?;
     let probes = Probes::start(&client, TOPIC, PARTITIONS).await?;
-    probes.all_acknowledge(PATIENCE).await?;
+    probes.all_acknowledge(TIMEOUT).await?;
 
     cluster.broker(4).kill()?;
     cluster.broker(4).move_peer()?;
     let began = Instant::now();
     cluster.broker(4).start()?;
-    cluster.broker(4).wait_ready(PATIENCE).await?;
-    in_sync(&client, TOPIC, 4, PATIENCE).await?;
+    cluster.broker(4).wait_ready(TIMEOUT).await?;
+    in_sync(&client, TOPIC, 4, TIMEOUT).await?;
     println!(
         "a broker that returns at another address is in sync after {} ms",
         began.elapsed().as_millis()
@@ -160,7 +160,7 @@ async fn a_broker_may_return_at_another_address_and_says_if_nobody_reaches_it_th
     cluster.broker(4).kill()?;
     cluster.broker(4).advertise_peer(nobody.get());
     cluster.broker(4).start()?;
-    says(&http, &wrong).await?;
-    probes.all_acknowledge(PATIENCE).await?;
+    wait_for_unready_reason(&http, &wrong).await?;
+    probes.all_acknowledge(TIMEOUT).await?;
     probes.stop().await
 }

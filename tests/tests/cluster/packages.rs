@@ -31,7 +31,7 @@ fn in_a_container(script: &str) -> Result<()> {
 }
 
 #[test]
-fn the_deb_serves_and_keeps_records_when_purged() -> Result<()> {
+fn deb_serves_and_keeps_records_when_purged() -> Result<()> {
     // The container has no systemd: `start` runs the unit's command as the unit's user.
     in_a_container(
         r#"
@@ -51,7 +51,7 @@ fn the_deb_serves_and_keeps_records_when_purged() -> Result<()> {
 }
 
 #[test]
-fn the_archive_serves_without_a_cpp_library() -> Result<()> {
+fn archive_serves_without_cpp_library() -> Result<()> {
     in_a_container(
         "
         rm /usr/lib/*/libstdc++.so*

@@ -12,7 +12,7 @@ use tidelog_tests::cluster::Cluster;
 use tidelog_tests::program::{Program, refused, stderr};
 use tidelog_tests::wait;
 
-const SOON: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 fn topic(program: &Program, name: &str, partitions: &str) -> Result<()> {
     program.ok(&["topic", "create", name, "-p", partitions])?;
@@ -50,7 +50,7 @@ fn bare(record: &Value) -> Value {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn records_of_every_shape_go_there_and_back() -> Result<()> {
+async fn records_of_every_shape_round_trip() -> Result<()> {
     let cluster = Cluster::start(1).await?;
     let program = Program::of(&cluster);
     json_is_a_round_trip(&program)?;
@@ -158,13 +158,13 @@ fn a_file_is_a_record(program: &Program) -> Result<()> {
 
     let bounded = ["produce", "files", "--max-request-size", "1MiB"];
     let output = program.run_with_input(&bounded, &format!("ok\n{line}\n"))?;
-    let said = stderr(&output);
-    assert_eq!(output.status.code(), Some(1), "{said}");
-    ensure!(said.contains("raise --max-request-size"), "{said}");
+    let errors = stderr(&output);
+    assert_eq!(output.status.code(), Some(1), "{errors}");
+    ensure!(errors.contains("raise --max-request-size"), "{errors}");
     // Failed records do not count as throughput.
     ensure!(
-        said.contains("1 record(s) acknowledged, 1 failed, 2 bytes"),
-        "{said}"
+        errors.contains("1 record(s) acknowledged, 1 failed, 2 bytes"),
+        "{errors}"
     );
     Ok(())
 }
@@ -200,29 +200,29 @@ fn a_broken_line_is_named(program: &Program) -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn failures_alike_are_told_once() -> Result<()> {
+async fn similar_failures_are_reported_once() -> Result<()> {
     let cluster = Cluster::start(1).await?;
     let program = Program::of(&cluster);
     program.ok(&["topic", "create", "t", "-p", "1", "-c", "max.message.bytes=2000"])?;
     let line = |longer: usize| format!("{}\n", "x".repeat(3000 + longer));
     let lines: String = (0..300).map(line).collect();
     let output = program.run_with_input(&["produce", "t", "--batch-size", "0"], &lines)?;
-    let said = stderr(&output);
-    assert_eq!(output.status.code(), Some(1), "{said}");
-    ensure!(said.lines().count() <= 4, "{said}");
+    let errors = stderr(&output);
+    assert_eq!(output.status.code(), Some(1), "{errors}");
+    ensure!(errors.lines().count() <= 4, "{errors}");
     ensure!(
-        said.contains("300 of 300 record(s) were not acknowledged"),
-        "{said}"
+        errors.contains("300 of 300 record(s) were not acknowledged"),
+        "{errors}"
     );
     ensure!(
-        said.contains("0 record(s) acknowledged, 300 failed, 0 bytes"),
-        "{said}"
+        errors.contains("0 record(s) acknowledged, 300 failed, 0 bytes"),
+        "{errors}"
     );
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn reading_begins_and_ends_where_it_is_told() -> Result<()> {
+async fn reading_starts_and_ends_as_requested() -> Result<()> {
     let cluster = Cluster::start(1).await?;
     let program = Program::of(&cluster);
     from_beyond_the_end(&program)?;
@@ -380,8 +380,8 @@ fn a_group_that_committed_needs_no_from(program: &Program) -> Result<()> {
     topic(program, "held", "2")?;
     produced(program, &["held", "-p", "0"], "a\nb\n")?;
     let group = ["consume", "held", "-g", "reader"];
-    let unsaid = program.run(&[&group[..], &["-n", "1"]].concat())?;
-    refused(&unsaid, 2, &["reader", "held-0", "--from beginning"])?;
+    let without_from = program.run(&[&group[..], &["-n", "1"]].concat())?;
+    refused(&without_from, 2, &["reader", "held-0", "--from beginning"])?;
     assert_eq!(
         program.ok(&[&group[..], &["--from", "beginning", "-n", "1"]].concat())?,
         "a\n"
@@ -395,7 +395,7 @@ fn a_group_that_committed_needs_no_from(program: &Program) -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_second_member_ends_when_the_group_is_at_the_ends() -> Result<()> {
+async fn second_member_exits_when_group_reaches_end() -> Result<()> {
     let cluster = Cluster::start(1).await?;
     let program = Program::of(&cluster);
     topic(&program, "t", "1")?;
@@ -411,7 +411,7 @@ async fn a_second_member_ends_when_the_group_is_at_the_ends() -> Result<()> {
         for _ in 0..lines {
             output.next().context("no line")??;
         }
-        let owns = wait::until("the first to own the partition", SOON, async || {
+        let owns = wait::until("the first to own the partition", TIMEOUT, async || {
             let described = program.json(&["group", "describe", group, "-o", "json"])?;
             let text = described["members"].to_string();
             ensure!(text.contains("\"t"), "{text}");
@@ -443,7 +443,7 @@ async fn a_second_member_ends_when_the_group_is_at_the_ends() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_topic_that_does_not_exist_is_said_and_waited_for_as_long_as_asked() -> Result<()> {
+async fn missing_topic_is_reported_and_awaited_until_timeout() -> Result<()> {
     let cluster = Cluster::start(1).await?;
     let program = Program::of(&cluster);
     topic(&program, "orders", "1")?;
@@ -459,10 +459,10 @@ async fn a_topic_that_does_not_exist_is_said_and_waited_for_as_long_as_asked() -
             "{words:?} took {:?}",
             began.elapsed()
         );
-        let said = stderr(&output);
+        let errors = stderr(&output);
         ensure!(
-            said.contains("waiting up to 3 s") && said.contains("did you mean \"orders\"?"),
-            "{words:?}: {said}"
+            errors.contains("waiting up to 3 s") && errors.contains("did you mean \"orders\"?"),
+            "{words:?}: {errors}"
         );
         refused_at_last(&output, &["no topic \"ordrs\"", "tidelog topic create ordrs"])?;
     }
@@ -473,19 +473,19 @@ async fn a_topic_that_does_not_exist_is_said_and_waited_for_as_long_as_asked() -
         .stderr(Stdio::piped())
         .spawn()?;
     waiting.stdin.take().context("no input")?.write_all(b"a\n")?;
-    let mut said = BufReader::new(waiting.stderr.take().context("no standard error")?).lines();
-    let first = said.next().context("it says nothing")??;
+    let mut errors = BufReader::new(waiting.stderr.take().context("no standard error")?).lines();
+    let first = errors.next().context("it says nothing")??;
     ensure!(first.contains("no topic \"later\""), "{first}");
     topic(&program, "later", "1")?;
-    ensure!(waiting.wait()?.success(), "{:?}", said.collect::<Vec<_>>());
+    ensure!(waiting.wait()?.success(), "{:?}", errors.collect::<Vec<_>>());
     assert_eq!(all(&program, "later")?.len(), 1);
     Ok(())
 }
 
 fn refused_at_last(output: &std::process::Output, words: &[&str]) -> Result<()> {
-    let said = stderr(output);
-    assert_eq!(output.status.code(), Some(4), "{said}");
-    let last = said.lines().last().context("it says nothing")?;
+    let errors = stderr(output);
+    assert_eq!(output.status.code(), Some(4), "{errors}");
+    let last = errors.lines().last().context("it says nothing")?;
     for word in words {
         ensure!(last.contains(word), "{last:?} does not say {word:?}");
     }
@@ -493,7 +493,7 @@ fn refused_at_last(output: &std::process::Output, words: &[&str]) -> Result<()> 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_timeout_is_heeded_by_records_too() -> Result<()> {
+async fn timeout_also_applies_to_records() -> Result<()> {
     let mut cluster = Cluster::start(1).await?;
     let program = Program::of(&cluster);
     topic(&program, "t", "1")?;
@@ -512,19 +512,22 @@ async fn a_timeout_is_heeded_by_records_too() -> Result<()> {
     drop(input);
     let began = Instant::now();
     let output = child.wait_with_output()?;
-    let said = stderr(&output);
+    let errors = stderr(&output);
     ensure!(
         began.elapsed() < Duration::from_secs(15),
-        "{:?}: {said}",
+        "{:?}: {errors}",
         began.elapsed()
     );
-    assert_eq!(output.status.code(), Some(1), "{said}");
-    ensure!(said.contains("2 of 3 record(s) were not acknowledged"), "{said}");
+    assert_eq!(output.status.code(), Some(1), "{errors}");
+    ensure!(
+        errors.contains("2 of 3 record(s) were not acknowledged"),
+        "{errors}"
+    );
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn bench_says_what_it_leaves() -> Result<()> {
+async fn bench_reports_whether_topic_is_kept() -> Result<()> {
     let cluster = Cluster::start(1).await?;
     let program = Program::of(&cluster);
     let run = |words: &[&str]| -> Result<String> {
@@ -545,7 +548,7 @@ async fn bench_says_what_it_leaves() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn bench_shows_on_a_terminal_how_far_it_is() -> Result<()> {
+async fn bench_shows_progress_on_terminal() -> Result<()> {
     let cluster = Cluster::start(1).await?;
     let program = Program::of(&cluster);
     let binary = tidelog_tests::cluster::binary()?;
@@ -577,7 +580,7 @@ async fn bench_shows_on_a_terminal_how_far_it_is() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn who_waits_for_another_members_partitions_is_told_so() -> Result<()> {
+async fn waiting_for_other_members_partitions_is_reported() -> Result<()> {
     let cluster = Cluster::start(1).await?;
     let program = Program::of(&cluster);
     topic(&program, "t", "1")?;
@@ -602,8 +605,8 @@ async fn who_waits_for_another_members_partitions_is_told_so() -> Result<()> {
 }
 
 async fn waits_for_the_first(second: &mut Child, first: &mut Consumer) -> Result<()> {
-    let mut said = BufReader::new(second.stderr.take().context("no standard error")?).lines();
-    let waits = move || said.find_map(|line| line.ok().filter(|line| line.contains("waiting for other")));
+    let mut errors = BufReader::new(second.stderr.take().context("no standard error")?).lines();
+    let waits = move || errors.find_map(|line| line.ok().filter(|line| line.contains("waiting for other")));
     let waits = tokio::task::spawn_blocking(waits).await?;
     let waits = waits.context("it did not say what it waits for")?;
     for part in [
@@ -617,7 +620,7 @@ async fn waits_for_the_first(second: &mut Child, first: &mut Consumer) -> Result
         first.mark(&record);
     }
     first.commit().await?;
-    wait::until("the second to end", SOON, async || {
+    wait::until("the second to end", TIMEOUT, async || {
         let ended = second.try_wait()?.context("it runs")?;
         ensure!(ended.success(), "{ended}");
         Ok(())
@@ -627,14 +630,17 @@ async fn waits_for_the_first(second: &mut Child, first: &mut Consumer) -> Result
 
 /// Otherwise each line after the first refusal would wait for the full timeout again.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn produce_ends_when_its_topic_is_gone() -> Result<()> {
+async fn produce_exits_when_topic_is_deleted() -> Result<()> {
     let cluster = Cluster::start(1).await?;
     let program = Program::of(&cluster);
-    let said = ends_without_topic(&program, &[]).await?;
-    ensure!(said.contains("1 record(s) acknowledged"), "{said}");
+    let errors = ends_without_topic(&program, &[]).await?;
+    ensure!(errors.contains("1 record(s) acknowledged"), "{errors}");
     // With a rate limit, the command has read all lines by the time it has tried a few.
-    let said = ends_without_topic(&program, &["--rate", "2"]).await?;
-    ensure!(said.contains("record(s) that were read were not sent"), "{said}");
+    let errors = ends_without_topic(&program, &["--rate", "2"]).await?;
+    ensure!(
+        errors.contains("record(s) that were read were not sent"),
+        "{errors}"
+    );
     Ok(())
 }
 
@@ -656,7 +662,7 @@ async fn ends_without_topic(program: &Program, flags: &[&str]) -> Result<String>
 async fn after_its_topic(program: &Program, running: &mut Child) -> Result<()> {
     let mut input = running.stdin.take().context("no input")?;
     writeln!(input, "first")?;
-    wait::until("the first record", SOON, async || {
+    wait::until("the first record", TIMEOUT, async || {
         let read = program.run(&["consume", "gone", "--from", "beginning", "--until-end"])?;
         ensure!(read.stdout == b"first\n", "{}", stderr(&read));
         Ok(())
@@ -667,7 +673,7 @@ async fn after_its_topic(program: &Program, running: &mut Child) -> Result<()> {
         writeln!(input, "{number}")?;
     }
     // This timeout is far below the three seconds per line that retrying every line would take.
-    wait::until("the program to end", SOON, async || {
+    wait::until("the program to end", TIMEOUT, async || {
         running.try_wait()?.context("it runs")?;
         Ok(())
     })

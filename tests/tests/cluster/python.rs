@@ -8,21 +8,21 @@ use tidelog_tests::cluster::Cluster;
 use tidelog_tests::python;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn plain_records_make_the_round_trip() -> Result<()> {
-    let said = run_client("roundtrip.py").await?;
+async fn plain_records_round_trip() -> Result<()> {
+    let printed = run_client("roundtrip.py").await?;
     assert!(
-        said.contains("202 plain records produced and read back"),
-        "{said}"
+        printed.contains("202 plain records produced and read back"),
+        "{printed}"
     );
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_group_shares_a_topic() -> Result<()> {
-    let said = run_client("group.py").await?;
+async fn group_shares_topic() -> Result<()> {
+    let printed = run_client("group.py").await?;
     assert!(
-        said.contains("200 records read by a group of two, each once"),
-        "{said}"
+        printed.contains("200 records read by a group of two, each once"),
+        "{printed}"
     );
     Ok(())
 }
@@ -46,7 +46,7 @@ async fn run_client(program: &str) -> Result<String> {
 }
 
 #[test]
-fn the_programs_say_how_they_are_used() -> Result<()> {
+fn programs_print_usage() -> Result<()> {
     for program in ["roundtrip.py", "group.py"] {
         let run = |words: &[&str]| {
             Command::new(interpreter()?)
@@ -63,9 +63,12 @@ fn the_programs_say_how_they_are_used() -> Result<()> {
         );
         for wrong in [&[][..], &["."], &[".", "127.0.0.1:1"]] {
             let refused = run(wrong)?;
-            let said = String::from_utf8_lossy(&refused.stderr);
-            assert_eq!(refused.status.code(), Some(2), "{said}");
-            assert!(said.contains("usage:") && !said.contains("Traceback"), "{said}");
+            let printed = String::from_utf8_lossy(&refused.stderr);
+            assert_eq!(refused.status.code(), Some(2), "{printed}");
+            assert!(
+                printed.contains("usage:") && !printed.contains("Traceback"),
+                "{printed}"
+            );
         }
     }
     Ok(())

@@ -10,7 +10,7 @@ use tidelog_tests::cluster::{Cluster, READY, http_get};
 use tidelog_tests::wait;
 
 /// Timeout for anything that must eventually happen.
-const SOON: Duration = Duration::from_mins(1);
+const TIMEOUT: Duration = Duration::from_mins(1);
 /// 1 January 2262 in milliseconds since 1970, which is near the limit of 64-bit nanoseconds.
 const FAR_AHEAD_MS: i64 = 9_214_646_400_000;
 
@@ -43,7 +43,7 @@ async fn partition(client: &Client, topic: &str) -> Result<PartitionDescription>
 
 /// Waits until a log is empty and still ends at `end`.
 async fn until_empty(client: &Client, topic: &str, end: u64) -> Result<()> {
-    wait::until("an empty log", SOON, async || {
+    wait::until("an empty log", TIMEOUT, async || {
         let log = partition(client, topic).await?;
         let bounds = (log.log_start, log.high_watermark, log.size_bytes);
         ensure!(bounds == (Some(end), Some(end), Some(0)), "{topic} is {bounds:?}");
@@ -56,9 +56,13 @@ async fn until_empty(client: &Client, topic: &str, end: u64) -> Result<()> {
 async fn until_begins_everywhere(cluster: &Cluster, topic: &str, log_start: u64) -> Result<()> {
     let wanted = format!("tidelog_log_start_offset{{topic=\"{topic}\",partition=\"0\"}} {log_start}\n");
     for broker in cluster.brokers() {
-        wait::until("a follower's log start", SOON, async || {
-            let (_, told) = http_get(&broker.http_address(), "/metrics/detail")?;
-            ensure!(told.contains(&wanted), "broker {} tells no {wanted}", broker.id);
+        wait::until("a follower's log start", TIMEOUT, async || {
+            let (_, metrics) = http_get(&broker.http_address(), "/metrics/detail")?;
+            ensure!(
+                metrics.contains(&wanted),
+                "broker {} tells no {wanted}",
+                broker.id
+            );
             Ok(())
         })
         .await?;
@@ -67,7 +71,7 @@ async fn until_begins_everywhere(cluster: &Cluster, topic: &str, log_start: u64)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_idle_topic_is_emptied_on_every_replica_and_goes_on_where_it_ended() -> Result<()> {
+async fn idle_topic_is_emptied_everywhere_and_keeps_offsets() -> Result<()> {
     let cluster = Cluster::start(3).await?;
     let client = Client::builder(cluster.bootstrap()).connect().await?;
     let producer = client.producer().build().await?;
@@ -94,7 +98,7 @@ async fn an_idle_topic_is_emptied_on_every_replica_and_goes_on_where_it_ended() 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_leaders_clock_that_jumps_ten_years_deletes_nothing_and_is_told_of() -> Result<()> {
+async fn leader_clock_jump_deletes_nothing_and_is_reported() -> Result<()> {
     const YEARS: Duration = Duration::from_hours(10 * 365 * 24);
     /// Deadline for the jump to become visible to operators.
     const ALARM: Duration = Duration::from_secs(10);
@@ -110,8 +114,8 @@ async fn a_leaders_clock_that_jumps_ten_years_deletes_nothing_and_is_told_of() -
     clocks.put_forward(cluster.broker(leader), YEARS)?;
     let http = cluster.broker(leader).http_address();
     wait::until("an alarm", ALARM, async || {
-        let (_, told) = http_get(&http, "/metrics")?;
-        let skew = told
+        let (_, metrics) = http_get(&http, "/metrics")?;
+        let skew = metrics
             .lines()
             .find_map(|line| line.strip_prefix("tidelog_clock_skew_seconds "));
         let skew: f64 = skew.context("the skew of its clock")?.parse()?;
@@ -137,7 +141,7 @@ async fn a_leaders_clock_that_jumps_ten_years_deletes_nothing_and_is_told_of() -
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_next_leader_goes_by_what_the_topic_asks_now() -> Result<()> {
+async fn new_leader_applies_current_retention() -> Result<()> {
     let mut cluster = Cluster::start(3).await?;
     let client = Client::builder(cluster.bootstrap()).connect().await?;
     let producer = client.producer().build().await?;

@@ -13,7 +13,7 @@ fn holds(program: &[u8], text: &str) -> bool {
 /// are enabled. Cargo unifies features within a build, so this test inspects the binary and not the
 /// manifests.
 #[test]
-fn no_rule_can_be_broken_in_the_program() -> Result<()> {
+fn shipped_binary_has_no_mutants_or_crash_points() -> Result<()> {
     let program = std::fs::read(binary()?)?;
     ensure!(
         holds(&program, "NOT_ENOUGH_REPLICAS_AFTER_APPEND"),

@@ -14,12 +14,12 @@ use tidelog_tests::wait;
 
 /// Time allowed for a command to exit after the first signal, with some slack for a busy machine.
 const GRACE: Duration = Duration::from_secs(8);
-const SOON: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A command that is killed when it is dropped.
-struct Running(Child);
+struct RunningCommand(Child);
 
-impl Drop for Running {
+impl Drop for RunningCommand {
     fn drop(&mut self) {
         // Errors are ignored: normally the process has already exited.
         let _ = self.0.kill();
@@ -27,7 +27,7 @@ impl Drop for Running {
     }
 }
 
-impl Running {
+impl RunningCommand {
     fn start(mut command: Command) -> Result<Self> {
         Ok(Self(command.stderr(Stdio::piped()).spawn()?))
     }
@@ -43,33 +43,33 @@ impl Running {
         let began = Instant::now();
         self.signal(signal)?;
         let child = &mut self.0;
-        let status = wait::until("a command's end", SOON, async || {
+        let status = wait::until("a command's end", TIMEOUT, async || {
             child.try_wait()?.context("the process is still there")
         })
         .await?;
         ensure!(began.elapsed() < GRACE, "it took {:?}", began.elapsed());
-        let mut said = String::new();
+        let mut errors = String::new();
         self.0
             .stderr
             .take()
             .context("no standard error")?
-            .read_to_string(&mut said)?;
-        Ok((status, said))
+            .read_to_string(&mut errors)?;
+        Ok((status, errors))
     }
 
     /// Sends a signal, and checks that the command exits as interrupted and prints these words.
     async fn is_interrupted(&mut self, signal: Signal, words: &[&str]) -> Result<()> {
-        let (status, said) = self.ends_after(signal).await?;
-        ensure!(status.code() == Some(130), "it ended with {status}: {said}");
+        let (status, errors) = self.ends_after(signal).await?;
+        ensure!(status.code() == Some(130), "it ended with {status}: {errors}");
         for word in words {
-            ensure!(said.contains(word), "it does not say {word:?}: {said}");
+            ensure!(errors.contains(word), "it does not say {word:?}: {errors}");
         }
         Ok(())
     }
 }
 
 async fn committed(program: &Program, group: &str, at_least: u64) -> Result<()> {
-    wait::until("a group's commit", SOON, async || {
+    wait::until("a group's commit", TIMEOUT, async || {
         let described = program.json(&["group", "describe", group, "-o", "json"])?;
         let offsets = described["offsets"].as_array().context("no offsets")?;
         let sum: u64 = offsets
@@ -83,14 +83,14 @@ async fn committed(program: &Program, group: &str, at_least: u64) -> Result<()> 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn produce_says_what_is_left_when_no_broker_answers() -> Result<()> {
+async fn interrupted_produce_reports_unacknowledged_records() -> Result<()> {
     let mut cluster = Cluster::start(1).await?;
     let program = Program::of(&cluster);
     program.ok(&["topic", "create", "t", "-p", "1"])?;
     for signal in [Signal::INT, Signal::TERM] {
         let mut command = program.command(&["produce", "t", "-o", "json"])?;
         command.stdin(Stdio::piped()).stdout(Stdio::piped());
-        let mut running = Running::start(command)?;
+        let mut running = RunningCommand::start(command)?;
         let mut input = running.0.stdin.take().context("no input")?;
         let mut acknowledged = BufReader::new(running.0.stdout.take().context("no output")?).lines();
         input.write_all(b"one\ntwo\n")?;
@@ -102,18 +102,18 @@ async fn produce_says_what_is_left_when_no_broker_answers() -> Result<()> {
         // are enqueued once the fourth has left the pipe.
         for lines in ["three\nfour\nfive\n", "six\n"] {
             input.write_all(lines.as_bytes())?;
-            wait::until("the input to be read", SOON, async || {
+            wait::until("the input to be read", TIMEOUT, async || {
                 let left = rustix::io::ioctl_fionread(&input)?;
                 ensure!(left == 0, "{left} bytes are left in the pipe");
                 Ok(())
             })
             .await?;
         }
-        let (status, said) = running.ends_after(signal).await?;
-        assert_eq!(status.code(), Some(130), "{said}");
-        ensure!(said.contains("2 record(s) acknowledged"), "{said}");
+        let (status, errors) = running.ends_after(signal).await?;
+        assert_eq!(status.code(), Some(130), "{errors}");
+        ensure!(errors.contains("2 record(s) acknowledged"), "{errors}");
         // It is a matter of timing which records were in flight when the broker died.
-        let left = said.lines().find(|line| line.contains("interrupted"));
+        let left = errors.lines().find(|line| line.contains("interrupted"));
         let left = left.context("it does not say what is left")?;
         let counts = left
             .split_whitespace()
@@ -121,19 +121,19 @@ async fn produce_says_what_is_left_when_no_broker_answers() -> Result<()> {
         let sum: u64 = counts.sum();
         ensure!((3..=4).contains(&sum), "{left}");
         cluster.start_all()?;
-        cluster.wait_ready(SOON).await?;
+        cluster.wait_ready(TIMEOUT).await?;
     }
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn produce_that_waits_for_input_ends_at_once() -> Result<()> {
+async fn produce_waiting_for_input_exits_at_once() -> Result<()> {
     let cluster = Cluster::start(1).await?;
     let program = Program::of(&cluster);
     program.ok(&["topic", "create", "t", "-p", "1"])?;
     let mut command = program.command(&["produce", "t", "-o", "json"])?;
     command.stdin(Stdio::piped()).stdout(Stdio::piped());
-    let mut running = Running::start(command)?;
+    let mut running = RunningCommand::start(command)?;
     let mut input = running.0.stdin.take().context("no input")?;
     input.write_all(b"one\n")?;
     let mut first = String::new();
@@ -144,13 +144,13 @@ async fn produce_that_waits_for_input_ends_at_once() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn consume_into_a_full_pipe_leaves_its_group_and_commits_nothing_unwritten() -> Result<()> {
+async fn blocked_consume_leaves_group_without_committing_unwritten() -> Result<()> {
     let cluster = Cluster::start(1).await?;
     let program = Program::of(&cluster);
     program.ok(&["topic", "create", "t", "-p", "1"])?;
     let sent = program.run_with_input(&["produce", "t"], "one\ntwo\nthree\n")?;
     ensure!(sent.status.success());
-    for (words, says) in [
+    for (words, fragment) in [
         (
             &["consume", "t", "--from", "beginning"][..],
             "perhaps not written",
@@ -163,11 +163,11 @@ async fn consume_into_a_full_pipe_leaves_its_group_and_commits_nothing_unwritten
         let (mut unread, full) = full_pipe()?;
         let mut command = program.command(words)?;
         command.stdout(full);
-        let mut running = Running::start(command)?;
+        let mut running = RunningCommand::start(command)?;
         // The command prints nothing, so only its effect on the group, or its blocked write, shows
         // that it is running.
         let group = words.contains(&"-g");
-        wait::until("the consumer to be at work", SOON, async || {
+        wait::until("the consumer to be at work", TIMEOUT, async || {
             if group {
                 let described = program.json(&["group", "describe", "g", "-o", "json"])?;
                 ensure!(
@@ -181,7 +181,7 @@ async fn consume_into_a_full_pipe_leaves_its_group_and_commits_nothing_unwritten
         })
         .await?;
         running
-            .is_interrupted(Signal::TERM, &["3 record(s)", says])
+            .is_interrupted(Signal::TERM, &["3 record(s)", fragment])
             .await?;
         let mut written = Vec::new();
         unread.read_to_end(&mut written)?;
@@ -205,7 +205,7 @@ fn is_writing(pid: u32) -> Result<bool> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn consume_commits_what_was_written_and_says_nothing_of_it() -> Result<()> {
+async fn consume_silently_commits_written_records() -> Result<()> {
     let cluster = Cluster::start(1).await?;
     let program = Program::of(&cluster);
     program.ok(&["topic", "create", "t", "-p", "1"])?;
@@ -213,18 +213,18 @@ async fn consume_commits_what_was_written_and_says_nothing_of_it() -> Result<()>
     ensure!(sent.status.success());
     let mut command = program.command(&["consume", "t", "-g", "g", "--from", "beginning"])?;
     command.stdout(Stdio::piped());
-    let mut running = Running::start(command)?;
+    let mut running = RunningCommand::start(command)?;
     let mut lines = BufReader::new(running.0.stdout.take().context("no output")?).lines();
     for expected in ["one", "two"] {
         assert_eq!(lines.next().context("no line")??, expected);
     }
-    let (status, said) = running.ends_after(Signal::INT).await?;
-    assert_eq!((status.code(), said.as_str()), (Some(130), ""));
+    let (status, errors) = running.ends_after(Signal::INT).await?;
+    assert_eq!((status.code(), errors.as_str()), (Some(130), ""));
     committed(&program, "g", 2).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn bench_shows_what_was_done_and_deletes_its_topic() -> Result<()> {
+async fn interrupted_bench_prints_results_and_deletes_topic() -> Result<()> {
     let cluster = Cluster::start(1).await?;
     let program = Program::of(&cluster);
     for words in [
@@ -233,8 +233,8 @@ async fn bench_shows_what_was_done_and_deletes_its_topic() -> Result<()> {
     ] {
         let mut command = program.command(words)?;
         command.stdout(Stdio::piped());
-        let mut running = Running::start(command)?;
-        wait::until("records", SOON, async || {
+        let mut running = RunningCommand::start(command)?;
+        wait::until("records", TIMEOUT, async || {
             let described = program.json(&["topic", "describe", "load", "-o", "json"])?;
             let partitions = described["partitions"].as_array().context("no partitions")?;
             ensure!(
@@ -280,24 +280,24 @@ fn heeding_hangups(command: &Command) -> Command {
 }
 
 /// Starts a new member of the group. Returns its process, its remaining output, and its first line.
-async fn member(program: &Program) -> Result<(Running, impl Read, String)> {
+async fn member(program: &Program) -> Result<(RunningCommand, impl Read, String)> {
     let consume = program.command(&["consume", "t", "-g", "g", "--from", "beginning"])?;
     let mut command = heeding_hangups(&consume);
     command.stdout(Stdio::piped());
-    let mut running = Running::start(command)?;
+    let mut running = RunningCommand::start(command)?;
     let mut output = BufReader::new(running.0.stdout.take().context("no output")?);
     let read = tokio::task::spawn_blocking(move || {
         let mut line = String::new();
         output.read_line(&mut line).map(|_| (output, line))
     });
     // This timeout is shorter than the session of a dead member.
-    let read = tokio::time::timeout(SOON, read).await;
+    let read = tokio::time::timeout(TIMEOUT, read).await;
     let (output, line) = read.context("a member reads nothing")???;
     Ok((running, output, line))
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_member_that_was_killed_or_lost_its_terminal_is_not_waited_for() -> Result<()> {
+async fn killed_or_hung_up_member_is_not_awaited() -> Result<()> {
     let cluster = Cluster::start(1).await?;
     let program = Program::of(&cluster);
     program.ok(&["topic", "create", "t", "-p", "1"])?;
@@ -308,8 +308,8 @@ async fn a_member_that_was_killed_or_lost_its_terminal_is_not_waited_for() -> Re
     program.run_with_input(&["produce", "t"], "two\n")?;
     let (mut left, _output, line) = member(&program).await?;
     ensure!(!line.is_empty(), "it ended");
-    let (status, said) = left.ends_after(Signal::HUP).await?;
-    assert_eq!(status.code(), Some(130), "{said}");
+    let (status, errors) = left.ends_after(Signal::HUP).await?;
+    assert_eq!(status.code(), Some(130), "{errors}");
     // The printed records are committed, and the member has left the group.
     let group = program.json(&["group", "describe", "g", "-o", "json"])?;
     ensure!(group["members"].as_array().is_some_and(Vec::is_empty), "{group}");

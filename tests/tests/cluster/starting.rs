@@ -10,26 +10,26 @@ use tidelog_tests::cluster::Cluster;
 use tidelog_tests::program::Program;
 use tidelog_tests::wait;
 
-const SOON: Duration = Duration::from_mins(1);
+const TIMEOUT: Duration = Duration::from_mins(1);
 
 #[tokio::test]
-async fn topic_list_waits_until_the_cluster_has_formed() -> Result<()> {
+async fn topic_list_waits_for_cluster_to_form() -> Result<()> {
     let mut cluster = Cluster::prepare(3, false, &[])?;
     cluster.broker(1).start()?;
     let program = Program::at(&cluster.broker(1).client_address());
     let mut list = program.command(&["topic", "list", "--timeout", "60"])?;
     let mut list = list.stdout(Stdio::null()).stderr(Stdio::piped()).spawn()?;
-    let mut said = BufReader::new(list.stderr.take().context("no stderr")?).lines();
-    let waits = said.any(|line| line.is_ok_and(|line| line.contains("waiting for the cluster to form")));
+    let mut errors = BufReader::new(list.stderr.take().context("no stderr")?).lines();
+    let waits = errors.any(|line| line.is_ok_and(|line| line.contains("waiting for the cluster to form")));
     cluster.broker(2).start()?;
     cluster.broker(3).start()?;
-    let rest: Vec<_> = said.collect();
+    let rest: Vec<_> = errors.collect();
     ensure!(list.wait()?.success() && waits, "{rest:?}");
     Ok(())
 }
 
 #[tokio::test]
-async fn a_broker_with_an_unusable_directory_stays_if_told_to() -> Result<()> {
+async fn broker_with_unusable_directory_stays_up_if_configured() -> Result<()> {
     let mut cluster = Cluster::start(2).await?;
     cluster.kill_all()?;
     let other = cluster.broker(2).data_dir().to_owned();
@@ -38,7 +38,7 @@ async fn a_broker_with_an_unusable_directory_stays_if_told_to() -> Result<()> {
     std::fs::rename(other, broker.data_dir())?;
     broker.set_env("TIDELOG_STAY_WHEN_UNUSABLE", "true");
     broker.start()?;
-    wait::until("the reason", SOON, async || {
+    wait::until("the reason", TIMEOUT, async || {
         let log = broker.log_tail();
         ensure!(log.contains("serves nothing until"), "{log}");
         Ok(())
@@ -46,6 +46,6 @@ async fn a_broker_with_an_unusable_directory_stays_if_told_to() -> Result<()> {
     .await?;
     ensure!(broker.is_running()?);
     broker.signal(Signal::TERM)?;
-    assert_eq!(broker.wait_ended(SOON).await?, Some(7));
+    assert_eq!(broker.wait_ended(TIMEOUT).await?, Some(7));
     Ok(())
 }

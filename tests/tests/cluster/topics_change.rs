@@ -20,7 +20,7 @@ const TOPIC: &str = "orders";
 const GROUP: &str = "billing";
 const RECORDS: usize = 300;
 /// Timeout for each step.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 async fn start() -> Result<(Cluster, Client)> {
     let cluster = Cluster::start(3).await?;
@@ -43,7 +43,7 @@ async fn fill(client: &Client, topic: &str) -> Result<()> {
                 .await?,
         );
     }
-    Ok(producer.close(PATIENCE).await?)
+    Ok(producer.close(TIMEOUT).await?)
 }
 
 /// Reads all values of a topic from the start.
@@ -51,7 +51,7 @@ async fn read_all(client: &Client, topic: &str) -> Result<BTreeSet<String>> {
     let mut consumer = client.consumer().topic(topic, OffsetAt::Earliest).build().await?;
     let ends = consumer.end_offsets().await?;
     let mut read = BTreeSet::new();
-    while let Some(record) = tokio::time::timeout(PATIENCE, consumer.recv_until(&ends)).await?? {
+    while let Some(record) = tokio::time::timeout(TIMEOUT, consumer.recv_until(&ends)).await?? {
         read.insert(text(record.value));
     }
     Ok(read)
@@ -66,13 +66,13 @@ fn numbers() -> BTreeSet<String> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_broker_that_was_down_when_a_topic_was_deleted_removes_it_when_it_is_back() -> Result<()> {
+async fn returning_broker_removes_topic_deleted_meanwhile() -> Result<()> {
     const OTHER: &str = "payments";
     let (mut cluster, client) = start().await?;
     let (deleted, kept) = (create(&client, TOPIC, 3).await?, create(&client, OTHER, 1).await?);
     for topic in [TOPIC, OTHER] {
         fill(&client, topic).await?;
-        in_sync(&client, topic, 3, PATIENCE).await?;
+        in_sync(&client, topic, 3, TIMEOUT).await?;
     }
     let folder = cluster.broker(3).data_dir().to_owned();
     let held = |topic: TopicId| -> Result<usize> {
@@ -85,20 +85,20 @@ async fn a_broker_that_was_down_when_a_topic_was_deleted_removes_it_when_it_is_b
     ensure!(held(deleted)? > 0, "the broker is down and has what it had");
     cluster.broker(3).start()?;
     cluster.broker(3).wait_ready(READY).await?;
-    wait::until("the deleted topic's records to go", PATIENCE, async || {
+    wait::until("the deleted topic's records to go", TIMEOUT, async || {
         let left = held(deleted)?;
         ensure!(left == 0, "{left} partitions are left");
         Ok(())
     })
     .await?;
     ensure!(held(kept)? > 0, "nobody deleted the other topic");
-    in_sync(&client, OTHER, 3, PATIENCE).await?;
+    in_sync(&client, OTHER, 3, TIMEOUT).await?;
     ensure!(read_all(&client, OTHER).await? == numbers());
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_restored_topic_has_every_record_config_and_committed_offset() -> Result<()> {
+async fn restored_topic_keeps_records_configs_and_offsets() -> Result<()> {
     const NEW_NAME: &str = "orders-of-before";
     let (mut cluster, client) = start().await?;
     let admin = client.admin();
@@ -114,7 +114,7 @@ async fn a_restored_topic_has_every_record_config_and_committed_offset() -> Resu
     ensure!(deleted.topic_id == Some(id) && deleted.restorable_until_ms.is_some());
     // Any broker may respond, and it may learn of the deletion later than the broker that handled
     // it.
-    wait::until("the deleted topic is listed", PATIENCE, async || {
+    wait::until("the deleted topic is listed", TIMEOUT, async || {
         let listed = admin.list_deleted_topics().await?;
         let is_listed = listed.len() == 1 && listed[0].name == TOPIC && listed[0].topic_id == id;
         ensure!(is_listed, "{listed:?}");
@@ -142,7 +142,7 @@ async fn a_restored_topic_has_every_record_config_and_committed_offset() -> Resu
             .get("max.message.bytes")
             .is_some_and(|bytes| bytes == "2000000")
     );
-    wait::until("the offsets under the new name", PATIENCE, async || {
+    wait::until("the offsets under the new name", TIMEOUT, async || {
         let mut committed = admin.group_offsets(GROUP).await?;
         committed.sort_by_key(|one| one.partition.clone());
         let known: Vec<_> = committed
@@ -172,7 +172,7 @@ fn place(topic: &str, partition: u32) -> TopicPartition {
 
 /// A long-running producer keeps working across a deletion and a restore.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_producer_goes_on_with_a_topic_that_was_deleted_and_restored() -> Result<()> {
+async fn producer_continues_after_delete_and_restore() -> Result<()> {
     let (_cluster, client) = start().await?;
     create(&client, TOPIC, 1).await?;
     let producer = client.producer().build().await?;
@@ -195,12 +195,12 @@ async fn a_producer_goes_on_with_a_topic_that_was_deleted_and_restored() -> Resu
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_id_that_no_topic_has_is_refused_and_not_tried_for_as_long_as_a_call_may_take() -> Result<()> {
+async fn unknown_topic_id_fails_without_long_retries() -> Result<()> {
     let cluster = Cluster::start(1).await?;
     let client = Client::builder(cluster.bootstrap()).connect().await?;
-    let admin = client.admin().timeout(2 * PATIENCE);
+    let admin = client.admin().timeout(2 * TIMEOUT);
     let nobody = TopicId::from_slice(&[7; 16]).context("an id")?;
-    let deleted = tokio::time::timeout(PATIENCE, admin.delete_topic(nobody)).await?;
+    let deleted = tokio::time::timeout(TIMEOUT, admin.delete_topic(nobody)).await?;
     let refused = deleted.expect_err("there is no such topic");
     ensure!(refused.code() == Some(ErrorCode::UnknownTopicId), "{refused:?}");
     ensure!(!refused.is_retriable());
@@ -221,14 +221,14 @@ impl Member {
                 read.lock().insert(text(record.value));
                 consumer.commit().await?;
             }
-            Ok(consumer.close(PATIENCE).await?)
+            Ok(consumer.close(TIMEOUT).await?)
         });
         Self { task }
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_group_that_begins_at_the_end_reads_all_that_goes_to_partitions_added_under_load() -> Result<()> {
+async fn group_starting_at_end_reads_added_partitions_completely() -> Result<()> {
     let (_cluster, client) = start().await?;
     create(&client, TOPIC, 3).await?;
     let (read, stop) = (
@@ -243,7 +243,7 @@ async fn a_group_that_begins_at_the_end_reads_all_that_goes_to_partitions_added_
             .auto_offset_reset(OffsetReset::Latest);
         consumers.push(group.build().await?);
     }
-    wait::until("both members to know where they begin", PATIENCE, async || {
+    wait::until("both members to know where they begin", TIMEOUT, async || {
         // A partition that changes owner before any commit starts at its end again.
         for consumer in &mut consumers {
             assert!(futures::FutureExt::now_or_never(consumer.recv()).is_none());
@@ -278,7 +278,7 @@ async fn a_group_that_begins_at_the_end_reads_all_that_goes_to_partitions_added_
     for number in 0.. {
         let value = number.to_string();
         let record = Record::to(TOPIC).key(value.clone()).value(value.clone());
-        let stored = tokio::time::timeout(PATIENCE, producer.send(record)).await??;
+        let stored = tokio::time::timeout(TIMEOUT, producer.send(record)).await??;
         partitions.insert(stored.partition);
         sent.insert(value);
         after += usize::from(partitions.len() == 6);
@@ -293,7 +293,7 @@ async fn a_group_that_begins_at_the_end_reads_all_that_goes_to_partitions_added_
         refused.code() == Some(ErrorCode::InvalidPartitions),
         "{refused:?}"
     );
-    let all_read = wait::until("everything to be read", PATIENCE, async || {
+    let all_read = wait::until("everything to be read", TIMEOUT, async || {
         let read = read.lock();
         let missing: Vec<_> = sent.difference(&read).take(5).collect();
         ensure!(missing.is_empty(), "{missing:?} of {}", sent.len());
@@ -308,7 +308,7 @@ async fn a_group_that_begins_at_the_end_reads_all_that_goes_to_partitions_added_
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_is_done_while_a_broker_is_down_is_told_as_done() -> Result<()> {
+async fn change_while_broker_is_down_is_reported_done() -> Result<()> {
     let (mut cluster, client) = start().await?;
     let topic = NewTopic::new(TOPIC).partitions(6).replication_factor(1);
     client.admin().create_topic(topic).await?;
@@ -318,8 +318,8 @@ async fn what_is_done_while_a_broker_is_down_is_told_as_done() -> Result<()> {
     admin.delete_topic(TOPIC).await?;
     let restored = admin.restore_topic(TOPIC, None).await.map(|_| ());
     let grown = admin.add_partitions(TOPIC, 9).await;
-    for told in [restored, grown] {
-        let error = told.err().context("leaders are missing, and nobody says so")?;
+    for outcome in [restored, grown] {
+        let error = outcome.err().context("leaders are missing, and nobody says so")?;
         ensure!(error.message().contains("it is done"), "{error}");
     }
     let partitions = admin.describe_topic(TOPIC).await?.partitions.len();

@@ -16,13 +16,13 @@ use kafka_protocol::protocol::StrBytes;
 use tidelog_tests::kafka::KafkaClient;
 
 /// Exercises one of these features' APIs in the given version.
-pub(crate) async fn ask(client: &mut KafkaClient, key: ApiKey, version: i16) -> Result<()> {
+pub(crate) async fn exercise(client: &mut KafkaClient, key: ApiKey, version: i16) -> Result<()> {
     let ada = StrBytes::from_static_str("ada");
     let (code, message, expected) = match key {
         ApiKey::AlterPartitionReassignments => {
             let topic = ReassignableTopic::default().with_partitions(vec![ReassignablePartition::default()]);
             let request = AlterPartitionReassignmentsRequest::default().with_topics(vec![topic]);
-            let answer = client.ask(version, &request).await?.responses[0]
+            let answer = client.call(version, &request).await?.responses[0]
                 .partitions
                 .remove(0);
             (answer.error_code, answer.error_message, (39, "reassignments"))
@@ -31,37 +31,37 @@ pub(crate) async fn ask(client: &mut KafkaClient, key: ApiKey, version: i16) -> 
             let entity = EntityData::default().with_entity_name(Some(ada.clone()));
             let entry = EntryData::default().with_entity(vec![entity]);
             let request = AlterClientQuotasRequest::default().with_entries(vec![entry]);
-            let answer = client.ask(version, &request).await?.entries.remove(0);
+            let answer = client.call(version, &request).await?.entries.remove(0);
             ensure!(answer.entity[0].entity_name == Some(ada), "{answer:?}");
             (answer.error_code, answer.error_message, (42, "quotas"))
         }
         ApiKey::DescribeUserScramCredentials => {
             let request = DescribeUserScramCredentialsRequest::default().with_users(None);
-            let all = client.ask(version, &request).await?;
+            let all = client.call(version, &request).await?;
             ensure!(all.error_code == 0 && all.results.is_empty(), "{all:?}");
             let request = request.with_users(Some(vec![UserName::default().with_name(ada)]));
-            let answer = client.ask(version, &request).await?.results.remove(0);
+            let answer = client.call(version, &request).await?.results.remove(0);
             (answer.error_code, answer.error_message, (91, "SCRAM"))
         }
         ApiKey::AlterUserScramCredentials => {
             let user = ScramCredentialUpsertion::default().with_name(ada.clone());
             let request = AlterUserScramCredentialsRequest::default().with_upsertions(vec![user]);
-            let answer = client.ask(version, &request).await?.results.remove(0);
+            let answer = client.call(version, &request).await?.results.remove(0);
             ensure!(answer.user == ada, "{answer:?}");
             (answer.error_code, answer.error_message, (33, "SCRAM"))
         }
         ApiKey::UpdateFeatures => {
-            let kept = client.ask(version, &group_version(1)).await?;
+            let kept = client.call(version, &group_version(1)).await?;
             ensure!(
                 kept.error_code == 0 && kept.results.len() == usize::from(version < 2),
                 "{kept:?}"
             );
-            let answer = client.ask(version, &group_version(0)).await?;
+            let answer = client.call(version, &group_version(0)).await?;
             (answer.error_code, answer.error_message, (42, "feature"))
         }
         ApiKey::ListTransactions => {
             let request = ListTransactionsRequest::default().with_producer_id_filters(vec![ProducerId(7)]);
-            let all = client.ask(version, &request).await?;
+            let all = client.call(version, &request).await?;
             ensure!(
                 all.error_code == 0 && all.transaction_states.is_empty(),
                 "{all:?}"

@@ -32,7 +32,7 @@ fn new(name: &str) -> CreatableTopic {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn kafka_w21_w23_a_topic_is_made_with_defaults_and_told_in_full() -> Result<()> {
+async fn kafka_w21_w23_created_topic_reports_its_defaults() -> Result<()> {
     let (_cluster, address) = serve(&[]).await?;
     let mut client = KafkaClient::connect(&address).await?;
     let config = CreatableTopicConfig::default()
@@ -50,7 +50,7 @@ async fn kafka_w21_w23_a_topic_is_made_with_defaults_and_told_in_full() -> Resul
     let request = CreateTopicsRequest::default()
         .with_topics(topics)
         .with_timeout_ms(10_000);
-    let answer = client.ask(7, &request).await?;
+    let answer = client.call(7, &request).await?;
     let codes: Vec<_> = answer.topics.iter().map(|topic| topic.error_code).collect();
     ensure!(codes == [0, 38, 37, 39, 42, 42], "{answer:?}");
     let made = &answer.topics[0];
@@ -79,7 +79,7 @@ async fn describe(
     let request = DescribeConfigsRequest::default()
         .with_resources(vec![resource])
         .with_include_synonyms(true);
-    let mut answer = client.ask(4, &request).await?;
+    let mut answer = client.call(4, &request).await?;
     let configs = answer.results.remove(0).configs.into_iter();
     Ok(configs.map(|config| (config.name.to_string(), config)).collect())
 }
@@ -91,19 +91,19 @@ async fn alter(client: &mut KafkaClient, configs: Vec<AlterableConfig>) -> Resul
         .with_resource_name(text("t"))
         .with_configs(configs);
     let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
-    let answer = client.ask(1, &request).await?;
+    let answer = client.call(1, &request).await?;
     Ok(answer.responses[0].error_code)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn kafka_w22_configs_are_told_as_asked_and_changed_one_by_one() -> Result<()> {
+async fn kafka_w22_configs_are_described_and_altered_individually() -> Result<()> {
     const LONG: i8 = 5;
     const LIST: i8 = 7;
     let (_cluster, address) = serve(&[]).await?;
     let mut client = KafkaClient::connect(&address).await?;
-    let asked = describe(&mut client, Some(&["retention.ms", "nosuch"])).await?;
-    ensure!(asked.len() == 1, "{asked:?}");
-    let retention = &asked["retention.ms"];
+    let described = describe(&mut client, Some(&["retention.ms", "nosuch"])).await?;
+    ensure!(described.len() == 1, "{described:?}");
+    let retention = &described["retention.ms"];
     ensure!(
         retention.config_type == LONG && retention.synonyms.len() == 1,
         "{retention:?}"
@@ -112,7 +112,7 @@ async fn kafka_w22_configs_are_told_as_asked_and_changed_one_by_one() -> Result<
         .with_resource_type(4)
         .with_configuration_keys(None);
     let request = DescribeConfigsRequest::default().with_resources(vec![of_all_brokers]);
-    let changed = &client.ask(4, &request).await?.results[0];
+    let changed = &client.call(4, &request).await?.results[0];
     ensure!(
         changed.error_code == 0 && changed.configs.is_empty(),
         "{changed:?}"
@@ -198,26 +198,26 @@ async fn kafka_w22_configs_are_told_as_asked_and_changed_one_by_one() -> Result<
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn kafka_w15_w35_a_topic_is_made_when_it_is_asked_for_where_that_is_set() -> Result<()> {
+async fn kafka_w15_w35_topic_is_auto_created_if_enabled() -> Result<()> {
     let named = |name: &str| {
         let named = MetadataRequestTopic::default().with_name(Some(topic(name)));
         MetadataRequest::default().with_topics(Some(vec![named]))
     };
     let (mut cluster, address) = serve(&[]).await?;
     let mut client = KafkaClient::connect(&address).await?;
-    let wished = named("new").with_allow_auto_topic_creation(true);
-    ensure!(client.ask(12, &wished).await?.topics[0].error_code == 3);
+    let auto_create = named("new").with_allow_auto_topic_creation(true);
+    ensure!(client.call(12, &auto_create).await?.topics[0].error_code == 3);
 
     cluster.broker(1).stop().await?;
     cluster
         .broker(1)
         .set_env("TIDELOG__KAFKA__AUTO_CREATE_TOPICS", "true");
     cluster.start_all()?;
-    cluster.wait_ready(super::PATIENCE).await?;
+    cluster.wait_ready(super::TIMEOUT).await?;
     let mut client = KafkaClient::connect(&kafka::address(cluster.broker(1))?).await?;
     let unwished = named("new").with_allow_auto_topic_creation(false);
-    ensure!(client.ask(12, &unwished).await?.topics[0].error_code == 3);
-    let made = client.ask(12, &wished).await?;
+    ensure!(client.call(12, &unwished).await?.topics[0].error_code == 3);
+    let made = client.call(12, &auto_create).await?;
     let partitions = &made.topics[0].partitions;
     ensure!(partitions.len() == 3, "{made:?}");
     ensure!(
@@ -230,12 +230,12 @@ async fn kafka_w15_w35_a_topic_is_made_when_it_is_asked_for_where_that_is_set() 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn kafka_w39_a_client_is_sent_to_the_listener_that_it_came_in_by() -> Result<()> {
+async fn kafka_w39_metadata_advertises_clients_own_listener() -> Result<()> {
     let port = ports::reserve()?;
     let outside = format!("out=127.0.0.1:{}@outside.example:19092", port.get());
     let (_cluster, address) = serve(&["--kafka-listen", &outside]).await?;
     let inside = address.clone();
-    for (connect_to, told) in [
+    for (connect_to, advertised) in [
         (address, inside),
         (
             format!("127.0.0.1:{}", port.get()),
@@ -243,43 +243,46 @@ async fn kafka_w39_a_client_is_sent_to_the_listener_that_it_came_in_by() -> Resu
         ),
     ] {
         let mut client = KafkaClient::connect(&connect_to).await?;
-        let metadata = client.ask(12, &MetadataRequest::default()).await?;
+        let metadata = client.call(12, &MetadataRequest::default()).await?;
         let [broker] = &metadata.brokers[..] else {
             bail!("one broker: {metadata:?}");
         };
         ensure!(
-            format!("{}:{}", &*broker.host, broker.port) == told,
+            format!("{}:{}", &*broker.host, broker.port) == advertised,
             "{metadata:?}"
         );
         let request = FindCoordinatorRequest::default().with_key(text("group"));
-        let found = client.ask(2, &request).await?;
-        ensure!(format!("{}:{}", &*found.host, found.port) == told, "{found:?}");
+        let found = client.call(2, &request).await?;
+        ensure!(
+            format!("{}:{}", &*found.host, found.port) == advertised,
+            "{found:?}"
+        );
     }
     Ok(())
 }
 
 /// `bootstrap.controllers` may name a broker by mistake. Java's client treats this code as fatal.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn who_looks_for_controllers_is_told_that_there_are_only_brokers() -> Result<()> {
+async fn describe_cluster_refuses_controller_endpoint_type() -> Result<()> {
     let (_cluster, address) = serve(&[]).await?;
     let mut client = KafkaClient::connect(&address).await?;
     for (kind, code) in [(1, 0), (2, 114), (3, 115)] {
         let request = DescribeClusterRequest::default().with_endpoint_type(kind);
-        let answer = client.ask(1, &request).await?;
+        let answer = client.call(1, &request).await?;
         ensure!(answer.error_code == code, "{answer:?}");
     }
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_broker_shows_its_log_level() -> Result<()> {
+async fn broker_reports_its_log_level() -> Result<()> {
     let (_cluster, address) = serve(&["--log", "warn,tidelog=debug"]).await?;
     let mut client = KafkaClient::connect(&address).await?;
     let loggers = DescribeConfigsResource::default()
         .with_resource_type(8)
         .with_resource_name(text("1"));
     let request = DescribeConfigsRequest::default().with_resources(vec![loggers]);
-    let answer = client.ask(4, &request).await?;
+    let answer = client.call(4, &request).await?;
     let root = answer.results[0].configs.first().context("no logger")?;
     ensure!(
         (root.name.as_str(), root.value.as_deref(), root.config_source) == ("root", Some("WARN"), 6),
@@ -289,7 +292,7 @@ async fn a_broker_shows_its_log_level() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_brokers_throttle_can_be_cleared_but_not_set() -> Result<()> {
+async fn broker_throttle_can_be_cleared_but_not_set() -> Result<()> {
     let (_cluster, address) = serve(&[]).await?;
     let mut client = KafkaClient::connect(&address).await?;
     for (operation, value, code) in [(1, None, 0), (0, Some("1000"), 42)] {
@@ -302,7 +305,7 @@ async fn a_brokers_throttle_can_be_cleared_but_not_set() -> Result<()> {
             .with_resource_name(text("1"))
             .with_configs(vec![change]);
         let request = IncrementalAlterConfigsRequest::default().with_resources(vec![broker]);
-        let answer = client.ask(1, &request).await?;
+        let answer = client.call(1, &request).await?;
         ensure!(answer.responses[0].error_code == code, "{answer:?}");
     }
     Ok(())

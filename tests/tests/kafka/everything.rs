@@ -32,13 +32,13 @@ use super::{batch, members, offsets, polled, produce_to, serve, tools, topic};
 const TOPICS: [&str; 2] = ["t", "missing"];
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn every_api_is_answered_in_each_version() -> Result<()> {
+async fn every_api_responds_in_each_version() -> Result<()> {
     let (_cluster, address) = serve(&[]).await?;
     let mut client = KafkaClient::connect(&address).await?;
-    let told = client.ask(0, &ApiVersionsRequest::default()).await?;
-    ensure!(told.api_keys.len() >= 16, "{told:?}");
+    let advertised = client.call(0, &ApiVersionsRequest::default()).await?;
+    ensure!(advertised.api_keys.len() >= 16, "{advertised:?}");
     let documented = std::fs::read_to_string("../docs/kafka.md")?;
-    for api in told.api_keys {
+    for api in advertised.api_keys {
         let key = ApiKey::try_from(api.api_key).map_err(|()| anyhow::anyhow!("{api:?}"))?;
         // Older versions are advertised only for clients that check for them.
         let first = if key == ApiKey::Produce {
@@ -49,23 +49,23 @@ async fn every_api_is_answered_in_each_version() -> Result<()> {
         let row = format!("| {key:?} | {first} to {} |\n", api.max_version);
         ensure!(documented.contains(&row), "docs/kafka.md lacks {row}");
         for version in first..=api.max_version {
-            ask(&mut client, key, version).await?;
+            exercise(&mut client, key, version).await?;
         }
     }
     Ok(())
 }
 
-async fn ask(client: &mut KafkaClient, key: ApiKey, version: i16) -> Result<()> {
+async fn exercise(client: &mut KafkaClient, key: ApiKey, version: i16) -> Result<()> {
     match key {
         ApiKey::Produce => {
             for name in TOPICS {
                 let request = produce_to(name, -1, batch(Compression::None, &[b"v"])?);
-                let answer = client.ask(version, &request).await?;
+                let answer = client.call(version, &request).await?;
                 let code = answer.responses[0].partition_responses[0].error_code;
                 ensure!([0, 3].contains(&code), "{key:?} {version}: {code}");
             }
         }
-        ApiKey::Fetch => drop(client.ask(version, &fetch()).await?),
+        ApiKey::Fetch => drop(client.call(version, &fetch()).await?),
         ApiKey::ListOffsets => {
             let topics = TOPICS.map(|name| {
                 let at = |timestamp| ListOffsetsPartition::default().with_timestamp(timestamp);
@@ -74,13 +74,13 @@ async fn ask(client: &mut KafkaClient, key: ApiKey, version: i16) -> Result<()> 
                     .with_partitions(vec![at(-1), at(-2), at(1)])
             });
             let request = ListOffsetsRequest::default().with_topics(topics.into());
-            drop(client.ask(version, &request).await?);
+            drop(client.call(version, &request).await?);
         }
         ApiKey::Metadata => {
             let named = ["t", "missing", "no name"]
                 .map(|name| MetadataRequestTopic::default().with_name(Some(topic(name))));
             let request = MetadataRequest::default().with_topics(Some(named.into()));
-            let answer = client.ask(version, &request).await?;
+            let answer = client.call(version, &request).await?;
             let codes: Vec<_> = answer.topics.iter().map(|topic| topic.error_code).collect();
             ensure!(codes == [0, 3, 17], "{key:?} {version}: {codes:?}");
         }
@@ -91,11 +91,11 @@ async fn ask(client: &mut KafkaClient, key: ApiKey, version: i16) -> Result<()> 
                 ..4 => request.with_key(keys[0].clone()),
                 _ => request.with_coordinator_keys(keys.into()),
             };
-            drop(client.ask(version, &request).await?);
+            drop(client.call(version, &request).await?);
         }
         ApiKey::OffsetCommit => {
             let request = offsets::commit("group", 5);
-            let answer = client.ask(version, &request).await?;
+            let answer = client.call(version, &request).await?;
             ensure!(answer.topics[0].partitions[0].error_code == 0, "{answer:?}");
         }
         ApiKey::OffsetFetch => {
@@ -107,13 +107,13 @@ async fn ask(client: &mut KafkaClient, key: ApiKey, version: i16) -> Result<()> 
             let request = ApiVersionsRequest::default()
                 .with_client_software_name(name.clone())
                 .with_client_software_version(name);
-            drop(client.ask(version, &request).await?);
+            drop(client.call(version, &request).await?);
         }
         ApiKey::InitProducerId => {
             let request = InitProducerIdRequest::default().with_transactional_id(None);
-            ensure!(client.ask(version, &request).await?.error_code == 0);
+            ensure!(client.call(version, &request).await?.error_code == 0);
         }
-        ApiKey::DescribeCluster => drop(client.ask(version, &DescribeClusterRequest::default()).await?),
+        ApiKey::DescribeCluster => drop(client.call(version, &DescribeClusterRequest::default()).await?),
         ApiKey::OffsetForLeaderEpoch => {
             let topics = TOPICS.map(|name| {
                 OffsetForLeaderTopic::default()
@@ -121,13 +121,13 @@ async fn ask(client: &mut KafkaClient, key: ApiKey, version: i16) -> Result<()> 
                     .with_partitions(vec![OffsetForLeaderPartition::default().with_leader_epoch(1)])
             });
             let request = OffsetForLeaderEpochRequest::default().with_topics(topics.into());
-            drop(client.ask(version, &request).await?);
+            drop(client.call(version, &request).await?);
         }
         ApiKey::JoinGroup | ApiKey::SyncGroup | ApiKey::Heartbeat | ApiKey::LeaveGroup => {
-            members::ask(client, key, version).await?;
+            members::exercise(client, key, version).await?;
         }
         ApiKey::ConsumerGroupHeartbeat | ApiKey::ConsumerGroupDescribe => {
-            polled::ask(client, key, version).await?;
+            polled::exercise(client, key, version).await?;
         }
         ApiKey::ListGroups | ApiKey::DescribeGroups | ApiKey::DeleteGroups | ApiKey::OffsetDelete => {
             members::administer(client, key, version).await?;
@@ -139,7 +139,7 @@ async fn ask(client: &mut KafkaClient, key: ApiKey, version: i16) -> Result<()> 
         | ApiKey::DescribeConfigs
         | ApiKey::AlterConfigs
         | ApiKey::IncrementalAlterConfigs => administer(client, key, version).await?,
-        _ => tools::ask(client, key, version).await?,
+        _ => tools::exercise(client, key, version).await?,
     }
     Ok(())
 }
@@ -169,7 +169,7 @@ async fn administer(client: &mut KafkaClient, key: ApiKey, version: i16) -> Resu
             let request = CreateTopicsRequest::default()
                 .with_topics(topics.into())
                 .with_validate_only(true);
-            let answer = client.ask(version, &request).await?;
+            let answer = client.call(version, &request).await?;
             let codes: Vec<_> = answer.topics.iter().map(|topic| topic.error_code).collect();
             ensure!(codes == [36, 0], "{key:?} {version}: {codes:?}");
         }
@@ -180,7 +180,7 @@ async fn administer(client: &mut KafkaClient, key: ApiKey, version: i16) -> Resu
                 _ => DeleteTopicsRequest::default()
                     .with_topics(vec![DeleteTopicState::default().with_name(Some(name))]),
             };
-            drop(client.ask(version, &request).await?);
+            drop(client.call(version, &request).await?);
         }
         ApiKey::DeleteRecords => {
             let topics = TOPICS.map(|name| {
@@ -191,7 +191,7 @@ async fn administer(client: &mut KafkaClient, key: ApiKey, version: i16) -> Resu
             let request = DeleteRecordsRequest::default()
                 .with_topics(topics.into())
                 .with_timeout_ms(10_000);
-            drop(client.ask(version, &request).await?);
+            drop(client.call(version, &request).await?);
         }
         ApiKey::CreatePartitions => {
             let topics = TOPICS.map(|name| {
@@ -203,7 +203,7 @@ async fn administer(client: &mut KafkaClient, key: ApiKey, version: i16) -> Resu
             let request = CreatePartitionsRequest::default()
                 .with_topics(topics.into())
                 .with_validate_only(true);
-            drop(client.ask(version, &request).await?);
+            drop(client.call(version, &request).await?);
         }
         ApiKey::DescribeConfigs => {
             let resources = TOPICS.map(of).map(|(kind, name)| {
@@ -215,7 +215,7 @@ async fn administer(client: &mut KafkaClient, key: ApiKey, version: i16) -> Resu
             let request = DescribeConfigsRequest::default()
                 .with_resources(resources.into())
                 .with_include_synonyms(true);
-            drop(client.ask(version, &request).await?);
+            drop(client.call(version, &request).await?);
         }
         ApiKey::AlterConfigs => {
             let resources = TOPICS.map(of).map(|(kind, name)| {
@@ -226,7 +226,7 @@ async fn administer(client: &mut KafkaClient, key: ApiKey, version: i16) -> Resu
             let request = AlterConfigsRequest::default()
                 .with_resources(resources.into())
                 .with_validate_only(true);
-            drop(client.ask(version, &request).await?);
+            drop(client.call(version, &request).await?);
         }
         ApiKey::IncrementalAlterConfigs => {
             let resources = TOPICS.map(of).map(|(kind, name)| {
@@ -241,7 +241,7 @@ async fn administer(client: &mut KafkaClient, key: ApiKey, version: i16) -> Resu
             let request = IncrementalAlterConfigsRequest::default()
                 .with_resources(resources.into())
                 .with_validate_only(true);
-            drop(client.ask(version, &request).await?);
+            drop(client.call(version, &request).await?);
         }
         other => anyhow::bail!("{other:?} is announced, and this test does not ask it"),
     }

@@ -14,7 +14,7 @@ use tidelog_tests::program::Program;
 use tidelog_tests::wait;
 use uuid::Uuid;
 
-use super::{PATIENCE, batch, serve, store, topic};
+use super::{TIMEOUT, batch, serve, store, topic};
 
 /// Builds a fetch for partitions of `t`, each given as (partition, offset, maximum bytes).
 fn fetch(partitions: &[(i32, i64, i32)]) -> FetchRequest {
@@ -35,7 +35,7 @@ fn fetch(partitions: &[(i32, i64, i32)]) -> FetchRequest {
 }
 
 async fn read(client: &mut KafkaClient, request: &FetchRequest) -> Result<Vec<PartitionData>> {
-    let mut answer = client.ask(12, request).await?;
+    let mut answer = client.call(12, request).await?;
     ensure!(answer.error_code == 0 && answer.session_id == 0, "{answer:?}");
     Ok(answer.responses.remove(0).partitions)
 }
@@ -52,7 +52,7 @@ fn offsets(partition: &PartitionData) -> Result<Vec<u64>> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn kafka_w8_w9_w10_w12_whole_batches_come_and_one_whatever_its_size() -> Result<()> {
+async fn kafka_w8_w9_w10_w12_fetch_returns_whole_batches() -> Result<()> {
     let (_cluster, address) = serve(&[]).await?;
     let mut client = KafkaClient::connect(&address).await?;
     let large = batch(Compression::None, &[&vec![b'a'; 20_000], b"b", b"c"])?;
@@ -81,7 +81,7 @@ async fn kafka_w8_w9_w10_w12_whole_batches_come_and_one_whatever_its_size() -> R
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn kafka_w11_w13_what_waits_ends_in_time_and_names_every_partition() -> Result<()> {
+async fn kafka_w11_w13_long_poll_times_out_listing_partitions() -> Result<()> {
     let (cluster, address) = serve(&[]).await?;
     Program::of(&cluster).ok(&["topic", "add-partitions", "t", "--to", "3"])?;
     let mut client = KafkaClient::connect(&address).await?;
@@ -108,7 +108,7 @@ async fn kafka_w11_w13_what_waits_ends_in_time_and_names_every_partition() -> Re
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn kafka_w17_an_offset_is_found_by_the_record_and_not_by_its_batch() -> Result<()> {
+async fn kafka_w17_timestamp_lookup_finds_record_not_batch() -> Result<()> {
     let (_cluster, address) = serve(&[]).await?;
     let mut client = KafkaClient::connect(&address).await?;
     for codec in [Compression::None, Compression::Zstd] {
@@ -122,7 +122,7 @@ async fn kafka_w17_an_offset_is_found_by_the_record_and_not_by_its_batch() -> Re
             .with_name(topic("t"))
             .with_partitions(vec![partition]);
         let request = ListOffsetsRequest::default().with_topics(vec![topic]);
-        let answer = client.ask(8, &request).await?;
+        let answer = client.call(8, &request).await?;
         let found = &answer.topics[0].partitions[0];
         Ok::<_, anyhow::Error>((found.error_code, found.offset, found.timestamp))
     };
@@ -136,14 +136,14 @@ async fn kafka_w17_an_offset_is_found_by_the_record_and_not_by_its_batch() -> Re
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn kafka_w14_w31_w34_w38_topics_are_known_by_epoch_and_id() -> Result<()> {
+async fn kafka_w14_w31_w34_w38_epoch_and_id_checks() -> Result<()> {
     let (cluster, address) = serve(&[]).await?;
     let mut client = KafkaClient::connect(&address).await?;
     let none = MetadataRequest::default().with_topics(Some(Vec::new()));
-    ensure!(client.ask(12, &none).await?.topics.is_empty());
+    ensure!(client.call(12, &none).await?.topics.is_empty());
     let named = MetadataRequestTopic::default().with_name(Some(topic("t")));
     let known = client
-        .ask(12, &none.clone().with_topics(Some(vec![named.clone()])))
+        .call(12, &none.clone().with_topics(Some(vec![named.clone()])))
         .await?;
     ensure!(
         known.controller_id.0 == 1 && known.brokers.len() == 1,
@@ -162,7 +162,7 @@ async fn kafka_w14_w31_w34_w38_topics_are_known_by_epoch_and_id() -> Result<()> 
         request
     };
     let mut read = async |id, epoch| {
-        let answer = client.ask(16, &by_id(id, epoch)).await?;
+        let answer = client.call(16, &by_id(id, epoch)).await?;
         Ok::<_, anyhow::Error>(answer.responses[0].partitions[0].error_code)
     };
     let (id, epoch) = (known.topic_id, known.partitions[0].leader_epoch);
@@ -173,20 +173,22 @@ async fn kafka_w14_w31_w34_w38_topics_are_known_by_epoch_and_id() -> Result<()> 
     program.ok(&["topic", "delete", "t", "--yes"])?;
     program.ok(&["topic", "create", "t", "-p", "1"])?;
     ensure!(read(id, -1).await? == 100);
-    let anew = client.ask(12, &none.with_topics(Some(vec![named]))).await?;
+    let anew = client.call(12, &none.with_topics(Some(vec![named]))).await?;
     ensure!(anew.topics[0].topic_id != id);
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn kafka_w36_a_session_is_declined_and_an_unknown_one_refused() -> Result<()> {
+async fn kafka_w36_sessions_are_declined_or_refused() -> Result<()> {
     let (_cluster, address) = serve(&[]).await?;
     let mut client = KafkaClient::connect(&address).await?;
-    let wished = fetch(&[(0, 0, 1000)]).with_max_wait_ms(0);
-    let answer = client.ask(12, &wished.clone().with_session_epoch(0)).await?;
+    let base_request = fetch(&[(0, 0, 1000)]).with_max_wait_ms(0);
+    let answer = client
+        .call(12, &base_request.clone().with_session_epoch(0))
+        .await?;
     ensure!((answer.error_code, answer.session_id) == (0, 0));
     let answer = client
-        .ask(12, &wished.with_session_id(7).with_session_epoch(1))
+        .call(12, &base_request.with_session_id(7).with_session_epoch(1))
         .await?;
     ensure!(answer.error_code == 70 && answer.responses.is_empty());
     // kafka-go never uses a session, and sends id -1 and epoch -1.
@@ -195,15 +197,15 @@ async fn kafka_w36_a_session_is_declined_and_an_unknown_one_refused() -> Result<
     let found = read(&mut client, &of_none).await?;
     ensure!(offsets(&found[0])? == [0], "{found:?}");
     // Java's consumer closes its session with an empty fetch, and waits for the response.
-    let goodbye = fetch(&[]).with_topics(Vec::new()).with_session_epoch(-1);
-    let answer = client.ask(12, &goodbye.with_max_wait_ms(60_000)).await?;
+    let close_session = fetch(&[]).with_topics(Vec::new()).with_session_epoch(-1);
+    let answer = client.call(12, &close_session.with_max_wait_ms(60_000)).await?;
     ensure!(answer.error_code == 0 && answer.responses.is_empty());
     Ok(())
 }
 
 /// Unread responses fill the memory that all responses share.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn who_does_not_take_its_answers_holds_up_nobody() -> Result<()> {
+async fn client_not_reading_responses_blocks_no_others() -> Result<()> {
     const BATCH_BYTES: usize = 900_000;
     let (_cluster, address) = serve(&[]).await?;
     let mut client = KafkaClient::connect(&address).await?;
@@ -224,7 +226,7 @@ async fn who_does_not_take_its_answers_holds_up_nobody() -> Result<()> {
     }
     let mut some = fetch(&[(0, 0, 4 << 20)]);
     some.max_bytes = 4 << 20;
-    wait::until("an answer of several batches", PATIENCE, async || {
+    wait::until("an answer of several batches", TIMEOUT, async || {
         let found = read(&mut client, &some).await?;
         let batches = offsets(&found[0])?.len();
         ensure!(batches == 4, "{batches}");

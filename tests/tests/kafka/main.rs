@@ -27,7 +27,7 @@ use tidelog_tests::kafka::{self, KafkaClient};
 use tidelog_tests::program::Program;
 
 /// Timeout for anything that the broker has no reason to delay.
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Starts one broker with a topic `t` of one partition.
 async fn serve(extra: &[&str]) -> Result<(Cluster, String)> {
@@ -73,7 +73,7 @@ async fn store(client: &mut KafkaClient, records: Bytes) -> Result<()> {
 
 /// Appends a batch to `t`. Returns its base offset, or the error code.
 async fn produce(client: &mut KafkaClient, records: Bytes) -> Result<Result<i64, i16>> {
-    let answer = client.ask(9, &produce_to("t", -1, records)).await?;
+    let answer = client.call(9, &produce_to("t", -1, records)).await?;
     let topic = answer.responses.first().context("an answer for the topic")?;
     let partition = topic
         .partition_responses

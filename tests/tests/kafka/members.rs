@@ -14,10 +14,10 @@ use tidelog_tests::wait;
 
 use super::offsets::group_id;
 use super::order::long_poll;
-use super::{PATIENCE, serve};
+use super::{TIMEOUT, serve};
 
 const UNKNOWN_MEMBER: i16 = 25;
-const NAMED: i16 = 79;
+const MEMBER_ID_REQUIRED: i16 = 79;
 
 fn text(text: &str) -> StrBytes {
     StrBytes::from_string(text.to_owned())
@@ -44,24 +44,24 @@ fn leave(group: &str, version: i16, member: &str) -> LeaveGroupRequest {
 }
 
 /// Exercises an API as a member that the group does not know.
-pub(crate) async fn ask(client: &mut KafkaClient, key: ApiKey, version: i16) -> Result<()> {
+pub(crate) async fn exercise(client: &mut KafkaClient, key: ApiKey, version: i16) -> Result<()> {
     let (group, member) = (group_id("classic"), text("nobody"));
     let code = match key {
-        ApiKey::JoinGroup => client.ask(version, &join("classic", "nobody")).await?.error_code,
+        ApiKey::JoinGroup => client.call(version, &join("classic", "nobody")).await?.error_code,
         ApiKey::SyncGroup => {
             let request = SyncGroupRequest::default()
                 .with_group_id(group)
                 .with_member_id(member);
-            client.ask(version, &request).await?.error_code
+            client.call(version, &request).await?.error_code
         }
         ApiKey::Heartbeat => {
             let request = HeartbeatRequest::default()
                 .with_group_id(group)
                 .with_member_id(member);
-            client.ask(version, &request).await?.error_code
+            client.call(version, &request).await?.error_code
         }
         ApiKey::LeaveGroup => {
-            let answer = client.ask(version, &leave("classic", version, "nobody")).await?;
+            let answer = client.call(version, &leave("classic", version, "nobody")).await?;
             answer
                 .members
                 .first()
@@ -77,23 +77,23 @@ pub(crate) async fn administer(client: &mut KafkaClient, key: ApiKey, version: i
     let missing = vec![group_id("missing")];
     match key {
         ApiKey::ListGroups => {
-            let answer = client.ask(version, &ListGroupsRequest::default()).await?;
+            let answer = client.call(version, &ListGroupsRequest::default()).await?;
             ensure!(answer.error_code == 0, "{answer:?}");
         }
         ApiKey::DescribeGroups => {
             let request = DescribeGroupsRequest::default().with_groups(missing);
-            let answer = client.ask(version, &request).await?;
-            let told = (&*answer.groups[0].group_state, answer.groups[0].error_code);
-            ensure!(told == ("Dead", if version < 6 { 0 } else { 69 }), "{answer:?}");
+            let answer = client.call(version, &request).await?;
+            let actual = (&*answer.groups[0].group_state, answer.groups[0].error_code);
+            ensure!(actual == ("Dead", if version < 6 { 0 } else { 69 }), "{answer:?}");
         }
         ApiKey::OffsetDelete => {
             let request = OffsetDeleteRequest::default().with_group_id(group_id("missing"));
-            let answer = client.ask(version, &request).await?;
+            let answer = client.call(version, &request).await?;
             ensure!(answer.error_code == 69, "{answer:?}");
         }
         _ => {
             let request = DeleteGroupsRequest::default().with_groups_names(missing);
-            let answer = client.ask(version, &request).await?;
+            let answer = client.call(version, &request).await?;
             ensure!(answer.results[0].error_code == 69, "{answer:?}");
         }
     }
@@ -103,7 +103,7 @@ pub(crate) async fn administer(client: &mut KafkaClient, key: ApiKey, version: i
 /// Java's consumer lists its topics once for each of two protocols. Here there are 3,000 names of
 /// 48 characters.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_member_may_name_thousands_of_topics() -> Result<()> {
+async fn member_may_subscribe_to_thousands_of_topics() -> Result<()> {
     let (_cluster, address) = serve(&[]).await?;
     let mut client = KafkaClient::connect(&address).await?;
     let protocols = ["range", "cooperative-sticky"].map(|name| {
@@ -112,29 +112,29 @@ async fn a_member_may_name_thousands_of_topics() -> Result<()> {
             .with_metadata(vec![b'a'; 3_000 * 50].into())
     });
     let join = |member: &str| join("g", member).with_protocols(protocols.to_vec());
-    let member = wait::until("a coordinator", PATIENCE, async || {
-        let named = client.ask(9, &join("")).await?;
-        ensure!(named.error_code == NAMED, "{named:?}");
+    let member = wait::until("a coordinator", TIMEOUT, async || {
+        let named = client.call(9, &join("")).await?;
+        ensure!(named.error_code == MEMBER_ID_REQUIRED, "{named:?}");
         Ok(named.member_id)
     })
     .await?;
-    let joined = client.ask(9, &join(&member)).await?;
+    let joined = client.call(9, &join(&member)).await?;
     ensure!(joined.error_code == 0, "{}", joined.error_code);
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_member_joins_is_assigned_and_leaves() -> Result<()> {
+async fn member_joins_gets_assignment_and_leaves() -> Result<()> {
     let (_cluster, address) = serve(&[]).await?;
     let mut client = KafkaClient::connect(&address).await?;
-    let named = client.ask(9, &join("g", "")).await?;
+    let named = client.call(9, &join("g", "")).await?;
     ensure!(
-        named.error_code == NAMED && !named.member_id.is_empty(),
+        named.error_code == MEMBER_ID_REQUIRED && !named.member_id.is_empty(),
         "{named:?}"
     );
     let member = named.member_id.to_string();
     ensure!(member.starts_with("test-"), "{member}");
-    let joined = client.ask(9, &join("g", &member)).await?;
+    let joined = client.call(9, &join("g", &member)).await?;
     ensure!((joined.error_code, joined.generation_id) == (0, 1), "{joined:?}");
     ensure!(
         joined.leader == joined.member_id && &*joined.members[0].metadata == b"wishes",
@@ -149,39 +149,39 @@ async fn a_member_joins_is_assigned_and_leaves() -> Result<()> {
         .with_member_id(text(&member))
         .with_protocol_name(Some(text("range")))
         .with_assignments(vec![assignment]);
-    let synced = client.ask(5, &sync).await?;
+    let synced = client.call(5, &sync).await?;
     ensure!(
         (synced.error_code, &*synced.assignment) == (0, &b"everything"[..]),
         "{synced:?}"
     );
     let request = DescribeGroupsRequest::default().with_groups(vec![group_id("g")]);
-    let described = client.ask(5, &request).await?;
-    let (group, told) = (&described.groups[0], &described.groups[0].members[0]);
+    let described = client.call(5, &request).await?;
+    let (group, actual) = (&described.groups[0], &described.groups[0].members[0]);
     ensure!(
         (&*group.group_state, &*group.protocol_data) == ("Stable", "range"),
         "{group:?}"
     );
     ensure!(
-        &*told.client_id == "test" && &*told.member_assignment == b"everything",
-        "{told:?}"
+        &*actual.client_id == "test" && &*actual.member_assignment == b"everything",
+        "{actual:?}"
     );
-    let left = client.ask(4, &leave("g", 4, &member)).await?;
+    let left = client.call(4, &leave("g", 4, &member)).await?;
     ensure!(left.members[0].error_code == 0, "{left:?}");
-    let gone = client.ask(5, &sync).await?;
+    let gone = client.call(5, &sync).await?;
     ensure!(gone.error_code == UNKNOWN_MEMBER, "{gone:?}");
     Ok(())
 }
 
 /// Java's consumer sends LeaveGroup and closes the connection, even if requests are still pending.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_member_that_closes_without_waiting_has_left() -> Result<()> {
+async fn leave_takes_effect_despite_immediate_close() -> Result<()> {
     const SESSION_MS: i32 = 60_000;
     let (_cluster, address) = serve(&[]).await?;
     let mut client = KafkaClient::connect(&address).await?;
-    let named = client.ask(9, &join("g", "")).await?;
+    let named = client.call(9, &join("g", "")).await?;
     let member = named.member_id.to_string();
     let joins = join("g", &member).with_session_timeout_ms(SESSION_MS);
-    let joined = client.ask(9, &joins).await?;
+    let joined = client.call(9, &joins).await?;
     ensure!(joined.error_code == 0, "{joined:?}");
     client.send(12, &long_poll(0)).await?;
     client.send(4, &leave("g", 4, &member)).await?;
@@ -189,8 +189,8 @@ async fn a_member_that_closes_without_waiting_has_left() -> Result<()> {
 
     let mut other = KafkaClient::connect(&address).await?;
     let request = DescribeGroupsRequest::default().with_groups(vec![group_id("g")]);
-    wait::until("the group is empty", PATIENCE, async || {
-        let described = other.ask(5, &request).await?;
+    wait::until("the group is empty", TIMEOUT, async || {
+        let described = other.call(5, &request).await?;
         let state = &*described.groups[0].group_state;
         ensure!(state == "Empty" || state == "Dead", "{described:?}");
         Ok(())

@@ -52,7 +52,7 @@ pub(crate) async fn committed(
         let request = OffsetFetchRequest::default()
             .with_group_id(id)
             .with_topics(Some(vec![topic]));
-        let answer = client.ask(version, &request).await?;
+        let answer = client.call(version, &request).await?;
         let found = answer.topics.iter().flat_map(|topic| &topic.partitions);
         let found = found.map(|found| {
             ensure!(found.metadata.is_some(), "{found:?}");
@@ -69,7 +69,7 @@ pub(crate) async fn committed(
         .with_member_epoch(-1)
         .with_topics(Some(vec![topic]));
     let request = OffsetFetchRequest::default().with_groups(vec![of_group]);
-    let answer = client.ask(version, &request).await?;
+    let answer = client.call(version, &request).await?;
     let group = &answer.groups[0];
     let found = group.topics.iter().flat_map(|topic| &topic.partitions);
     let found = found.map(|found| {
@@ -82,7 +82,7 @@ pub(crate) async fn committed(
 /// kafkajs resets a group by committing offset -2, and then starts at the offset that it fetches.
 /// If it gets no offset, it goes to the end and commits that.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_group_that_was_reset_to_the_beginning_reads_everything() -> Result<()> {
+async fn group_reset_to_beginning_reads_everything() -> Result<()> {
     const BEGINNING: i64 = -2;
     let (cluster, address) = serve(&[]).await?;
     let program = Program::of(&cluster);
@@ -90,12 +90,12 @@ async fn a_group_that_was_reset_to_the_beginning_reads_everything() -> Result<()
     ensure!(produced.status.success(), "{produced:?}");
     let mut client = KafkaClient::connect(&address).await?;
     wait::until("the commit of the end", Duration::from_secs(20), async || {
-        let answer = client.ask(8, &commit("readers", 5)).await?;
+        let answer = client.call(8, &commit("readers", 5)).await?;
         ensure!(answer.topics[0].partitions[0].error_code == 0, "{answer:?}");
         Ok(())
     })
     .await?;
-    let answer = client.ask(8, &commit("readers", BEGINNING)).await?;
+    let answer = client.call(8, &commit("readers", BEGINNING)).await?;
     ensure!(answer.topics[0].partitions[0].error_code == 0, "{answer:?}");
     for version in [1, 7, 9] {
         let found = committed(&mut client, version, "readers", &[0]).await?;
@@ -112,7 +112,7 @@ async fn a_group_that_was_reset_to_the_beginning_reads_everything() -> Result<()
 
 /// Clients commit all their partitions in one request.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_commit_may_be_larger_than_what_a_coordinator_takes_at_a_time() -> Result<()> {
+async fn commit_may_exceed_coordinator_request_limit() -> Result<()> {
     let (cluster, address) = serve(&[]).await?;
     Program::of(&cluster).ok(&["topic", "add-partitions", "t", "--to", "100"])?;
     let mut client = KafkaClient::connect(&address).await?;
@@ -127,7 +127,7 @@ async fn a_commit_may_be_larger_than_what_a_coordinator_takes_at_a_time() -> Res
         })
         .collect();
     wait::until("the commit", Duration::from_secs(20), async || {
-        let answer = client.ask(8, &request).await?;
+        let answer = client.call(8, &request).await?;
         let partitions = &answer.topics[0].partitions;
         let refused = partitions.iter().find(|partition| partition.error_code != 0);
         ensure!(partitions.len() == 100 && refused.is_none(), "{refused:?}");
@@ -140,7 +140,7 @@ async fn a_commit_may_be_larger_than_what_a_coordinator_takes_at_a_time() -> Res
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn kafka_w16_what_was_never_committed_is_no_error() -> Result<()> {
+async fn kafka_w16_missing_commit_is_no_error() -> Result<()> {
     const NEVER: (i64, i16) = (-1, 0);
     let (cluster, address) = serve(&[]).await?;
     let program = Program::of(&cluster);
@@ -153,14 +153,14 @@ async fn kafka_w16_what_was_never_committed_is_no_error() -> Result<()> {
         });
         ensure!(found.await? == [NEVER; 3], "version {version}");
     }
-    let answer = client.ask(8, &commit("new", 5)).await?;
+    let answer = client.call(8, &commit("new", 5)).await?;
     ensure!(answer.topics[0].partitions[0].error_code == 0, "{answer:?}");
     let found = committed(&mut client, 7, "new", &[1, 0]).await?;
     ensure!(found == [NEVER, (5, 0)], "{found:?}");
-    let answer = client.ask(8, &commit("new", -1)).await?;
+    let answer = client.call(8, &commit("new", -1)).await?;
     ensure!(answer.topics[0].partitions[0].error_code == 0, "{answer:?}");
     ensure!(committed(&mut client, 7, "new", &[0]).await? == [NEVER]);
-    client.ask(8, &commit("new", 5)).await?;
+    client.call(8, &commit("new", 5)).await?;
     // A partition that is newer than the group is read from its start, regardless of the client's
     // reset policy.
     program.ok(&["topic", "add-partitions", "t", "--to", "2"])?;
@@ -174,20 +174,23 @@ async fn kafka_w16_what_was_never_committed_is_no_error() -> Result<()> {
         found == [(1, 0)],
         "where nothing is a client might go to the end: {found:?}"
     );
-    let told = program.ok(&["group", "describe", "new", "-o", "json"])?;
-    ensure!(told.contains("\"t\""), "both protocols know one group: {told}");
+    let description = program.ok(&["group", "describe", "new", "-o", "json"])?;
+    ensure!(
+        description.contains("\"t\""),
+        "both protocols know one group: {description}"
+    );
     // Tools query the group's type, and treat a dead group as nonexistent.
-    let listed = client.ask(5, &ListGroupsRequest::default()).await?;
+    let listed = client.call(5, &ListGroupsRequest::default()).await?;
     let listed = &listed.groups[0];
     ensure!(
         (&*listed.protocol_type, &*listed.group_type) == ("", "classic"),
         "{listed:?}"
     );
     let request = DescribeGroupsRequest::default().with_groups(vec![group_id("new")]);
-    let described = client.ask(5, &request).await?;
+    let described = client.call(5, &request).await?;
     ensure!(&*described.groups[0].group_state == "Empty", "{described:?}");
     let request = ConsumerGroupDescribeRequest::default().with_group_ids(vec![group_id("new")]);
-    let described = client.ask(1, &request).await?;
+    let described = client.call(1, &request).await?;
     ensure!(described.groups[0].error_code == 69, "it is none: {described:?}");
     Ok(())
 }

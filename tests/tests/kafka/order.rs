@@ -12,7 +12,7 @@ use tidelog_tests::kafka::KafkaClient;
 use tidelog_tests::wait;
 
 use super::offsets::{commit, committed};
-use super::{PATIENCE, batch, produce, produce_to, serve, store, topic};
+use super::{TIMEOUT, batch, produce, produce_to, serve, store, topic};
 
 /// Builds a fetch of `t` from offset `from` that waits up to half a second for records.
 pub(crate) fn long_poll(from: i64) -> FetchRequest {
@@ -30,7 +30,7 @@ pub(crate) fn long_poll(from: i64) -> FetchRequest {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn kafka_w6_answers_leave_in_the_order_of_their_requests() -> Result<()> {
+async fn kafka_w6_responses_keep_request_order() -> Result<()> {
     let (_cluster, address) = serve(&[]).await?;
     let mut client = KafkaClient::connect(&address).await?;
     let fetch = client.send(12, &long_poll(0)).await?;
@@ -41,26 +41,26 @@ async fn kafka_w6_answers_leave_in_the_order_of_their_requests() -> Result<()> {
 
     // A produce request queued behind a long poll is appended at once, and completes the poll.
     let began = Instant::now();
-    let fetched = client.answer::<FetchRequest>(fetch).await?;
+    let fetched = client.response::<FetchRequest>(fetch).await?;
     let records = fetched.responses[0].partitions[0].records.as_ref();
     ensure!(records.is_some_and(|records| !records.is_empty()), "{fetched:?}");
     ensure!(began.elapsed().as_millis() < 450, "{:?}", began.elapsed());
-    let produced = client.answer::<ProduceRequest>(produce).await?;
+    let produced = client.response::<ProduceRequest>(produce).await?;
     ensure!(produced.responses[0].partition_responses[0].error_code == 0);
-    client.answer::<MetadataRequest>(metadata).await?;
-    client.answer::<ApiVersionsRequest>(versions).await?;
+    client.response::<MetadataRequest>(metadata).await?;
+    client.response::<ApiVersionsRequest>(versions).await?;
     Ok(())
 }
 
 /// Java's consumer commits asynchronously after every poll, and its heartbeats queue behind those
 /// commits.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn commits_do_not_wait_for_what_was_asked_before() -> Result<()> {
+async fn commits_do_not_wait_for_earlier_requests() -> Result<()> {
     let (_cluster, address) = serve(&[]).await?;
     let mut client = KafkaClient::connect(&address).await?;
     let mut other = KafkaClient::connect(&address).await?;
-    wait::until("a coordinator", PATIENCE, async || {
-        let answer = other.ask(8, &commit("g", 1)).await?;
+    wait::until("a coordinator", TIMEOUT, async || {
+        let answer = other.call(8, &commit("g", 1)).await?;
         ensure!(answer.topics[0].partitions[0].error_code == 0, "{answer:?}");
         Ok(())
     })
@@ -71,28 +71,28 @@ async fn commits_do_not_wait_for_what_was_asked_before() -> Result<()> {
     for offset in 2..30 {
         commits.push(client.send(8, &commit("g", offset)).await?);
     }
-    wait::until("the last commit", PATIENCE, async || {
+    wait::until("the last commit", TIMEOUT, async || {
         let found = committed(&mut other, 7, "g", &[0]).await?;
         ensure!(found == [(29, 0)], "{found:?}");
         Ok(())
     })
     .await?;
     store(&mut other, batch(Compression::None, &[b"v"])?).await?;
-    client.answer::<FetchRequest>(fetch).await?;
+    client.response::<FetchRequest>(fetch).await?;
     for sent in commits {
-        let answer = client.answer::<OffsetCommitRequest>(sent).await?;
+        let answer = client.response::<OffsetCommitRequest>(sent).await?;
         ensure!(answer.topics[0].partitions[0].error_code == 0, "{answer:?}");
     }
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn kafka_w7_what_needs_no_acknowledgement_is_not_answered() -> Result<()> {
+async fn kafka_w7_acks_zero_gets_no_response() -> Result<()> {
     let (_cluster, address) = serve(&[]).await?;
     let mut client = KafkaClient::connect(&address).await?;
     let unanswered = produce_to("t", 0, batch(Compression::None, &[b"a", b"b"])?);
     client.send(9, &unanswered).await?;
-    client.ask(12, &MetadataRequest::default()).await?;
+    client.call(12, &MetadataRequest::default()).await?;
     let next = produce(&mut client, batch(Compression::None, &[b"c"])?).await?;
     ensure!(next == Ok(2), "{next:?}");
 
@@ -105,7 +105,7 @@ async fn kafka_w7_what_needs_no_acknowledgement_is_not_answered() -> Result<()> 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_is_no_request_ends_its_connection_and_no_other() -> Result<()> {
+async fn malformed_request_closes_only_its_connection() -> Result<()> {
     let (cluster, address) = serve(&[]).await?;
     let mut other = KafkaClient::connect(&address).await?;
     let too_long = (200_i32 << 20).to_be_bytes();
@@ -123,9 +123,9 @@ async fn what_is_no_request_ends_its_connection_and_no_other() -> Result<()> {
         client.send_raw(&bytes).await?;
         ensure!(client.next().await?.is_none(), "{bytes:?} was answered");
     }
-    other.ask(12, &MetadataRequest::default()).await?;
+    other.call(12, &MetadataRequest::default()).await?;
     let broker = &cluster.brokers()[0];
-    wait::until("the broker to say so", PATIENCE, async || {
+    wait::until("the broker to say so", TIMEOUT, async || {
         let log = serde_json::to_string(&broker.log_lines()?)?;
         ensure!(log.contains("Produce of version 2 is not served"), "{log}");
         Ok(())

@@ -17,7 +17,7 @@ use tidelog_tests::scenario::in_sync;
 use tidelog_tests::wait;
 use tidelog_types::{ProducerEpoch, ProducerId, ProducerStamp, Sequence};
 
-use super::{PATIENCE, batch, produce, produce_to, serve, store, topic};
+use super::{TIMEOUT, batch, produce, produce_to, serve, store, topic};
 
 const CORRUPT: i16 = 2;
 const OUT_OF_ORDER: i16 = 45;
@@ -33,13 +33,13 @@ async fn stored(client: &mut KafkaClient, from: i64) -> Result<Bytes> {
     let request = FetchRequest::default()
         .with_max_bytes(1 << 20)
         .with_topics(vec![topic]);
-    let mut answer = client.ask(12, &request).await?;
+    let mut answer = client.call(12, &request).await?;
     let partition = answer.responses.remove(0).partitions.remove(0);
     partition.records.context("records")
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn batches_are_stored_as_they_were_sent_with_every_codec() -> Result<()> {
+async fn batches_are_stored_unchanged_with_every_codec() -> Result<()> {
     let (_cluster, address) = serve(&[]).await?;
     let mut client = KafkaClient::connect(&address).await?;
     for (codec, offset) in Compression::ALL.into_iter().zip((0..).step_by(2)) {
@@ -54,7 +54,7 @@ async fn batches_are_stored_as_they_were_sent_with_every_codec() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn kafka_w1_a_batch_without_its_largest_timestamp_gets_it() -> Result<()> {
+async fn kafka_w1_missing_max_timestamp_is_filled_in() -> Result<()> {
     const MAX_TIMESTAMP: std::ops::Range<usize> = 35..43;
     let (_cluster, address) = serve(&[]).await?;
     let mut client = KafkaClient::connect(&address).await?;
@@ -71,7 +71,7 @@ async fn kafka_w1_a_batch_without_its_largest_timestamp_gets_it() -> Result<()> 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn kafka_w33_what_a_topic_does_not_take_is_refused_by_kafkas_codes() -> Result<()> {
+async fn kafka_w33_refusals_use_kafka_error_codes() -> Result<()> {
     let (cluster, address) = serve(&[]).await?;
     let program = Program::of(&cluster);
     program.ok(&[
@@ -107,7 +107,7 @@ async fn kafka_w33_what_a_topic_does_not_take_is_refused_by_kafkas_codes() -> Re
         ("__consumer_offsets", -1, 9, small, 17),
         ("t", -1, 6, batch(Compression::Zstd, &[&[b'a'; 600]])?, 76),
     ] {
-        let answer = client.ask(version, &produce_to(name, acks, records)).await?;
+        let answer = client.call(version, &produce_to(name, acks, records)).await?;
         let partition = &answer.responses[0].partition_responses[0];
         ensure!(
             (partition.error_code, partition.base_offset) == (code, -1),
@@ -138,13 +138,13 @@ fn numbered(id: i64, sequence: i32) -> Result<Bytes> {
 /// Requests a new producer id.
 async fn new_producer(client: &mut KafkaClient) -> Result<i64> {
     let request = InitProducerIdRequest::default().with_transactional_id(None);
-    let given = client.ask(4, &request).await?;
+    let given = client.call(4, &request).await?;
     ensure!(given.error_code == 0, "{given:?}");
     Ok(given.producer_id.0)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn kafka_w20_each_of_the_last_five_batches_is_known_again() -> Result<()> {
+async fn kafka_w20_last_five_batches_are_deduplicated() -> Result<()> {
     let (_cluster, address) = serve(&[]).await?;
     let mut client = KafkaClient::connect(&address).await?;
     let id = new_producer(&mut client).await?;
@@ -163,7 +163,7 @@ async fn kafka_w20_each_of_the_last_five_batches_is_known_again() -> Result<()> 
 
 /// Kafka's clients continue their sequence, and some treat a refusal as fatal for the producer.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn kafka_w18_a_producer_that_its_leader_has_never_seen_goes_on() -> Result<()> {
+async fn kafka_w18_producer_unknown_to_leader_continues() -> Result<()> {
     let mut cluster = Cluster::prepare(3, false, &kafka::LISTEN)?;
     cluster.start_all()?;
     cluster.wait_ready(READY).await?;
@@ -180,7 +180,7 @@ async fn kafka_w18_a_producer_that_its_leader_has_never_seen_goes_on() -> Result
         "min.insync.replicas=1",
     ])?;
     let client = Client::builder(cluster.bootstrap()).connect().await?;
-    in_sync(&client, "t", 2, PATIENCE).await?;
+    in_sync(&client, "t", 2, TIMEOUT).await?;
     let described = program.json(&["topic", "describe", "t", "-o", "json"])?;
     let partition = &described["partitions"][0];
     let leader = partition["leader"].as_u64().context("a leader")?;
@@ -206,10 +206,10 @@ async fn kafka_w18_a_producer_that_its_leader_has_never_seen_goes_on() -> Result
     std::fs::remove_dir_all(cluster.broker(other).data_dir())?;
     cluster.broker(other).start()?;
     cluster.broker(other).wait_ready(READY).await?;
-    in_sync(&client, "t", 2, PATIENCE).await?;
+    in_sync(&client, "t", 2, TIMEOUT).await?;
     cluster.broker(leader).kill()?;
     let mut at_other = KafkaClient::connect(&kafka::address(cluster.broker(other))?).await?;
-    wait::until("the next batch", PATIENCE, async || {
+    wait::until("the next batch", TIMEOUT, async || {
         let next = produce(&mut at_other, numbered(id, 4)?).await?;
         ensure!(next == Ok(3), "{next:?}");
         Ok(())
@@ -225,7 +225,7 @@ async fn kafka_w18_a_producer_that_its_leader_has_never_seen_goes_on() -> Result
 
 /// Kafka's clients track sequences by topic name, and librdkafka treats a refusal here as fatal.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn kafka_w18_a_producer_goes_on_in_a_topic_that_was_made_anew() -> Result<()> {
+async fn kafka_w18_producer_continues_in_recreated_topic() -> Result<()> {
     let (cluster, address) = serve(&[]).await?;
     let mut client = KafkaClient::connect(&address).await?;
     let id = new_producer(&mut client).await?;
@@ -238,7 +238,7 @@ async fn kafka_w18_a_producer_goes_on_in_a_topic_that_was_made_anew() -> Result<
     // The first batch is corrupted in transit, and the next one must not take its place.
     let mut torn = numbered(id, 3)?.to_vec();
     *torn.last_mut().context("a byte")? ^= 1;
-    wait::until("the new topic", PATIENCE, async || {
+    wait::until("the new topic", TIMEOUT, async || {
         let refused = produce(&mut client, torn.clone().into()).await?;
         ensure!(refused == Err(CORRUPT), "{refused:?}");
         Ok(())
@@ -254,15 +254,15 @@ async fn kafka_w18_a_producer_goes_on_in_a_topic_that_was_made_anew() -> Result<
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn kafka_w37_nobody_is_told_to_wait() -> Result<()> {
+async fn kafka_w37_throttle_time_is_always_zero() -> Result<()> {
     let (_cluster, address) = serve(&[]).await?;
     let mut client = KafkaClient::connect(&address).await?;
     let records = batch(Compression::None, &[&[b'a'; 1000][..]; 100])?;
     for _ in 0..20 {
-        let produced = client.ask(9, &produce_to("t", -1, records.clone())).await?;
+        let produced = client.call(9, &produce_to("t", -1, records.clone())).await?;
         ensure!(produced.throttle_time_ms == 0, "{produced:?}");
     }
-    let fetched = client.ask(12, &FetchRequest::default()).await?;
+    let fetched = client.call(12, &FetchRequest::default()).await?;
     ensure!(fetched.throttle_time_ms == 0, "{fetched:?}");
     Ok(())
 }
@@ -270,7 +270,7 @@ async fn kafka_w37_nobody_is_told_to_wait() -> Result<()> {
 /// librdkafka retries every code except this one until the transaction times out. Java's client
 /// gets a different code, for which it shows the error message.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn transactions_are_refused_for_good_and_in_words() -> Result<()> {
+async fn transactions_are_refused_permanently_with_reason() -> Result<()> {
     let (_cluster, address) = serve(&[]).await?;
     let mut client = KafkaClient::connect(&address).await?;
     let key = StrBytes::from_static_str("mine");
@@ -278,13 +278,13 @@ async fn transactions_are_refused_for_good_and_in_words() -> Result<()> {
     let of_old = request.clone().with_key(key.clone());
     // kafkajs and kafka-go would not show the reason here, so they get it when the producer is
     // initialized.
-    ensure!(client.ask(2, &of_old).await?.error_code == 0);
+    ensure!(client.call(2, &of_old).await?.error_code == 0);
     let librdkafka = ApiVersionsRequest::default()
         .with_client_software_name(StrBytes::from_static_str("librdkafka"))
         .with_client_software_version(StrBytes::from_static_str("2.16.2"));
-    client.ask(3, &librdkafka).await?;
-    let old = client.ask(2, &of_old).await?;
-    let new = client.ask(4, &request.with_coordinator_keys(vec![key])).await?;
+    client.call(3, &librdkafka).await?;
+    let old = client.call(2, &of_old).await?;
+    let new = client.call(4, &request.with_coordinator_keys(vec![key])).await?;
     let new = &new.coordinators[0];
     for (code, message) in [
         (old.error_code - 53, &old.error_message),
@@ -298,11 +298,11 @@ async fn transactions_are_refused_for_good_and_in_words() -> Result<()> {
     }
     let transactional = Some(TransactionalId(StrBytes::from_static_str("mine")));
     let request = InitProducerIdRequest::default().with_transactional_id(transactional.clone());
-    let refused = client.ask(4, &request).await?;
+    let refused = client.call(4, &request).await?;
     ensure!(refused.error_code == 53, "{refused:?}");
     let records = batch(Compression::None, &[b"a"])?;
     let request = produce_to("t", -1, records).with_transactional_id(transactional);
-    let refused = client.ask(9, &request).await?;
+    let refused = client.call(9, &request).await?;
     ensure!(refused.responses[0].partition_responses[0].error_code == 53);
     Ok(())
 }
@@ -310,11 +310,11 @@ async fn transactions_are_refused_for_good_and_in_words() -> Result<()> {
 /// Some clients always send id 0 and epoch 0, and Kafka's broker ignores both. If two producers
 /// shared an id, both would be acknowledged but only the first one's records stored.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_producer_gets_an_id_of_its_own_whatever_it_says_it_has() -> Result<()> {
+async fn producer_gets_unique_id_regardless_of_request() -> Result<()> {
     let (_cluster, address) = serve(&[]).await?;
     let mut client = KafkaClient::connect(&address).await?;
     let owner = new_producer(&mut client).await?;
-    let ask = |id, epoch| {
+    let init_request = |id, epoch| {
         InitProducerIdRequest::default()
             .with_transactional_id(None)
             .with_producer_id(kafka_protocol::messages::ProducerId(id))
@@ -329,7 +329,7 @@ async fn a_producer_gets_an_id_of_its_own_whatever_it_says_it_has() -> Result<()
         (1 << 40, 3),
         (-5, -7),
     ] {
-        let given = client.ask(4, &ask(id, epoch)).await?;
+        let given = client.call(4, &init_request(id, epoch)).await?;
         ensure!(
             (given.error_code, given.producer_epoch) == (0, 0),
             "{id}, {epoch}: {given:?}"
@@ -342,14 +342,14 @@ async fn a_producer_gets_an_id_of_its_own_whatever_it_says_it_has() -> Result<()
         ensure!(base == Ok(offset), "producer {id}: {base:?}");
     }
     for (id, epoch) in [(-1, 0), (owner, -1)] {
-        let refused = client.ask(4, &ask(id, epoch)).await?;
+        let refused = client.call(4, &init_request(id, epoch)).await?;
         ensure!(refused.error_code == 42, "{id}, {epoch}: {refused:?}");
     }
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_one_protocol_writes_the_other_one_reads() -> Result<()> {
+async fn each_protocol_reads_records_of_other() -> Result<()> {
     let (cluster, address) = serve(&[]).await?;
     let program = Program::of(&cluster);
     let mut client = KafkaClient::connect(&address).await?;

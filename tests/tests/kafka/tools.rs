@@ -23,7 +23,7 @@ use tidelog_tests::program::Program;
 use tidelog_tests::wait;
 use tidelog_types::{ProducerEpoch, ProducerId, ProducerStamp, Sequence};
 
-use super::{PATIENCE, absent, batch, offsets, serve, store, topic};
+use super::{TIMEOUT, absent, batch, offsets, serve, store, topic};
 
 const UNKNOWN_TOPIC: i16 = 3;
 const ILLEGAL_SASL_STATE: i16 = 34;
@@ -31,49 +31,49 @@ const SECURITY_DISABLED: i16 = 54;
 const ELECTION_NOT_NEEDED: i16 = 84;
 
 /// Exercises one of these APIs in the given version.
-pub(crate) async fn ask(client: &mut KafkaClient, key: ApiKey, version: i16) -> Result<()> {
+pub(crate) async fn exercise(client: &mut KafkaClient, key: ApiKey, version: i16) -> Result<()> {
     let code = match key {
         ApiKey::SaslHandshake => {
             let request = SaslHandshakeRequest::default().with_mechanism(StrBytes::from_static_str("PLAIN"));
             (
-                client.ask(version, &request).await?.error_code,
+                client.call(version, &request).await?.error_code,
                 ILLEGAL_SASL_STATE,
             )
         }
         ApiKey::SaslAuthenticate => {
-            let answer = client.ask(version, &SaslAuthenticateRequest::default()).await?;
+            let answer = client.call(version, &SaslAuthenticateRequest::default()).await?;
             (answer.error_code, ILLEGAL_SASL_STATE)
         }
         ApiKey::DescribeAcls => {
-            let answer = client.ask(version, &DescribeAclsRequest::default()).await?;
+            let answer = client.call(version, &DescribeAclsRequest::default()).await?;
             (answer.error_code, SECURITY_DISABLED)
         }
         ApiKey::CreateAcls => {
             let request = CreateAclsRequest::default().with_creations(vec![AclCreation::default()]);
-            let answer = client.ask(version, &request).await?;
+            let answer = client.call(version, &request).await?;
             (answer.results[0].error_code, SECURITY_DISABLED)
         }
         ApiKey::DeleteAcls => {
             let request = DeleteAclsRequest::default().with_filters(vec![DeleteAclsFilter::default()]);
-            let answer = client.ask(version, &request).await?;
+            let answer = client.call(version, &request).await?;
             (answer.filter_results[0].error_code, SECURITY_DISABLED)
         }
         ApiKey::DescribeClientQuotas => {
             let answer = client
-                .ask(version, &DescribeClientQuotasRequest::default())
+                .call(version, &DescribeClientQuotasRequest::default())
                 .await?;
             ensure!(answer.entries.as_ref().is_some_and(Vec::is_empty), "{answer:?}");
             (answer.error_code, 0)
         }
         ApiKey::ListPartitionReassignments => {
             let request = ListPartitionReassignmentsRequest::default().with_topics(None);
-            let answer = client.ask(version, &request).await?;
+            let answer = client.call(version, &request).await?;
             ensure!(answer.topics.is_empty(), "{answer:?}");
             (answer.error_code, 0)
         }
         ApiKey::DescribeLogDirs => {
             let answer = client
-                .ask(version, &DescribeLogDirsRequest::default().with_topics(None))
+                .call(version, &DescribeLogDirsRequest::default().with_topics(None))
                 .await?;
             let directory = &answer.results[0];
             ensure!(
@@ -87,7 +87,7 @@ pub(crate) async fn ask(client: &mut KafkaClient, key: ApiKey, version: i16) -> 
             (directory.error_code, 0)
         }
         ApiKey::DescribeQuorum => {
-            let answer = client.ask(version, &DescribeQuorumRequest::default()).await?;
+            let answer = client.call(version, &DescribeQuorumRequest::default()).await?;
             let log = &answer.topics[0].partitions[0];
             ensure!(
                 log.leader_id.0 == 1 && log.current_voters.len() == 1,
@@ -101,7 +101,7 @@ pub(crate) async fn ask(client: &mut KafkaClient, key: ApiKey, version: i16) -> 
         }
         ApiKey::ListConfigResources => {
             let answer = client
-                .ask(version, &ListConfigResourcesRequest::default())
+                .call(version, &ListConfigResourcesRequest::default())
                 .await?;
             let names = answer.config_resources.iter();
             let names: Vec<_> = names.map(|found| found.resource_name.as_str()).collect();
@@ -118,21 +118,21 @@ pub(crate) async fn ask(client: &mut KafkaClient, key: ApiKey, version: i16) -> 
             let request = ElectLeadersRequest::default()
                 .with_topic_partitions(Some(vec![wanted]))
                 .with_timeout_ms(10_000);
-            let answer = client.ask(version, &request).await?;
+            let answer = client.call(version, &request).await?;
             let elected = &answer.replica_election_results[0].partition_result[0];
             (elected.error_code, ELECTION_NOT_NEEDED)
         }
         ApiKey::DescribeTopicPartitions => {
             let answer = client
-                .ask(version, &DescribeTopicPartitionsRequest::default())
+                .call(version, &DescribeTopicPartitionsRequest::default())
                 .await?;
             (answer.topics[0].error_code, 0)
         }
         ApiKey::DescribeProducers => {
-            let answer = client.ask(version, &producers_of(&[9])).await?;
+            let answer = client.call(version, &producers_of(&[9])).await?;
             (answer.topics[0].partitions[0].error_code, UNKNOWN_TOPIC)
         }
-        _ => return absent::ask(client, key, version).await,
+        _ => return absent::exercise(client, key, version).await,
     };
     ensure!(code.0 == code.1, "{key:?} {version}: {code:?}");
     Ok(())
@@ -140,24 +140,24 @@ pub(crate) async fn ask(client: &mut KafkaClient, key: ApiKey, version: i16) -> 
 
 /// Some clients ask whether they must authenticate, and continue if they need not.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn who_would_log_in_is_told_that_nobody_has_to_and_goes_on() -> Result<()> {
+async fn sasl_handshake_is_declined_and_connection_continues() -> Result<()> {
     let (_cluster, address) = serve(&[]).await?;
     for version in [0, 1] {
         let mut client = KafkaClient::connect(&address).await?;
-        ask(&mut client, ApiKey::SaslHandshake, version).await?;
-        ensure!(client.ask(0, &ApiVersionsRequest::default()).await?.error_code == 0);
+        exercise(&mut client, ApiKey::SaslHandshake, version).await?;
+        ensure!(client.call(0, &ApiVersionsRequest::default()).await?.error_code == 0);
     }
     Ok(())
 }
 
 /// Monitoring tools for Kafka would parse this topic's records in Kafka's format.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_topic_of_groups_is_not_shown() -> Result<()> {
+async fn offsets_topic_is_hidden() -> Result<()> {
     const HIDDEN: &str = "__consumer_offsets";
     let (cluster, address) = serve(&[]).await?;
     let mut client = KafkaClient::connect(&address).await?;
     wait::until("a commit", Duration::from_secs(20), async || {
-        let answer = client.ask(8, &offsets::commit("readers", 5)).await?;
+        let answer = client.call(8, &offsets::commit("readers", 5)).await?;
         ensure!(answer.topics[0].partitions[0].error_code == 0, "{answer:?}");
         Ok(())
     })
@@ -165,7 +165,7 @@ async fn the_topic_of_groups_is_not_shown() -> Result<()> {
     let listed = Program::of(&cluster).ok(&["topic", "describe", HIDDEN])?;
     ensure!(listed.contains(HIDDEN), "it is there: {listed}");
     let all = client
-        .ask(12, &MetadataRequest::default().with_topics(None))
+        .call(12, &MetadataRequest::default().with_topics(None))
         .await?;
     ensure!(
         all.topics.len() == 1 && all.topics[0].name == Some(topic("t")),
@@ -173,7 +173,7 @@ async fn the_topic_of_groups_is_not_shown() -> Result<()> {
     );
     let named = MetadataRequestTopic::default().with_name(Some(topic(HIDDEN)));
     let request = MetadataRequest::default().with_topics(Some(vec![named]));
-    let found = client.ask(12, &request).await?;
+    let found = client.call(12, &request).await?;
     ensure!(found.topics[0].error_code == UNKNOWN_TOPIC, "{found:?}");
     Ok(())
 }
@@ -187,13 +187,13 @@ async fn partitions_are_described_in_pages() -> Result<()> {
     let mut request = DescribeTopicPartitionsRequest::default()
         .with_topics(named.into())
         .with_response_partition_limit(2);
-    let mut told = Vec::new();
+    let mut described = Vec::new();
     loop {
-        let page = client.ask(0, &request).await?;
+        let page = client.call(0, &request).await?;
         for found in &page.topics {
             let name = found.name.as_ref().context("a name")?.to_string();
             let numbers = found.partitions.iter().map(|partition| partition.partition_index);
-            told.push((name, found.error_code, numbers.collect::<Vec<_>>()));
+            described.push((name, found.error_code, numbers.collect::<Vec<_>>()));
         }
         let Some(next) = page.next_cursor else { break };
         let cursor = kafka_protocol::messages::describe_topic_partitions_request::Cursor::default()
@@ -201,7 +201,7 @@ async fn partitions_are_described_in_pages() -> Result<()> {
             .with_partition_index(next.partition_index);
         request = request.with_cursor(Some(cursor));
     }
-    let told: Vec<_> = told
+    let described: Vec<_> = described
         .iter()
         .map(|(name, code, numbers)| (&**name, *code, &numbers[..]))
         .collect();
@@ -212,18 +212,18 @@ async fn partitions_are_described_in_pages() -> Result<()> {
         ("orders", 0, &[4]),
         ("t", 0, &[0]),
     ];
-    ensure!(told == expected, "{told:?}");
+    ensure!(described == expected, "{described:?}");
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_broker_tells_how_much_it_keeps_of_each_partition() -> Result<()> {
+async fn broker_reports_partition_sizes() -> Result<()> {
     let (_cluster, address) = serve(&[]).await?;
     let mut client = KafkaClient::connect(&address).await?;
     store(&mut client, batch(Compression::None, &[&[b'a'; 10_000]])?).await?;
     wait::until("its size", Duration::from_secs(20), async || {
         let answer = client
-            .ask(4, &DescribeLogDirsRequest::default().with_topics(None))
+            .call(4, &DescribeLogDirsRequest::default().with_topics(None))
             .await?;
         let size = answer.results[0].topics[0].partitions[0].partition_size;
         ensure!((10_000..11_000).contains(&size), "{answer:?}");
@@ -233,7 +233,7 @@ async fn a_broker_tells_how_much_it_keeps_of_each_partition() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_fenced_broker_is_listed_only_on_request() -> Result<()> {
+async fn fenced_broker_is_listed_only_on_request() -> Result<()> {
     let mut cluster = Cluster::prepare(3, false, &kafka::LISTEN)?;
     cluster.start_all()?;
     cluster.wait_ready(READY).await?;
@@ -242,8 +242,8 @@ async fn a_fenced_broker_is_listed_only_on_request() -> Result<()> {
     let all = [(1, false), (2, false), (3, true)];
     for (with_fenced, expected) in [(true, &all[..]), (false, &all[..2])] {
         let request = DescribeClusterRequest::default().with_include_fenced_brokers(with_fenced);
-        wait::until("the list of brokers", PATIENCE, async || {
-            let brokers = client.ask(2, &request).await?.brokers;
+        wait::until("the list of brokers", TIMEOUT, async || {
+            let brokers = client.call(2, &request).await?.brokers;
             let listed: Vec<_> = brokers
                 .iter()
                 .map(|one| (one.broker_id.0, one.is_fenced))
@@ -257,11 +257,11 @@ async fn a_fenced_broker_is_listed_only_on_request() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_partition_lists_its_producers_with_their_last_sequence() -> Result<()> {
+async fn partition_lists_producers_with_last_sequence() -> Result<()> {
     let (_cluster, address) = serve(&[]).await?;
     let mut client = KafkaClient::connect(&address).await?;
     let request = InitProducerIdRequest::default().with_transactional_id(None);
-    let id = client.ask(4, &request).await?.producer_id;
+    let id = client.call(4, &request).await?.producer_id;
     let mut builder = BatchBuilder::new(Compression::None);
     for timestamp_ms in [5, 6, 7] {
         builder.append(NewRecord::new(timestamp_ms, None, Some(b"v")))?;
@@ -272,7 +272,7 @@ async fn a_partition_lists_its_producers_with_their_last_sequence() -> Result<()
         base_sequence: Sequence::ZERO,
     };
     store(&mut client, builder.build(Some(stamp))?.into_bytes()).await?;
-    let answer = client.ask(0, &producers_of(&[0, 0])).await?;
+    let answer = client.call(0, &producers_of(&[0, 0])).await?;
     let partitions = answer.topics[0].partitions.iter();
     let listed: Vec<_> = partitions
         .flat_map(|partition| &partition.active_producers)
@@ -291,10 +291,10 @@ async fn every_broker_elects_leaders_and_lists_producers() -> Result<()> {
     let elect = ElectLeadersRequest::default().with_topic_partitions(None);
     for id in 1..=3 {
         let mut client = KafkaClient::connect(&kafka::address(cluster.broker(id))?).await?;
-        wait::until("answers without errors", PATIENCE, async || {
-            let answer = client.ask(0, &producers_of(&[0])).await?;
+        wait::until("answers without errors", TIMEOUT, async || {
+            let answer = client.call(0, &producers_of(&[0])).await?;
             ensure!(answer.topics[0].partitions[0].error_code == 0, "{answer:?}");
-            let answer = client.ask(2, &elect).await?;
+            let answer = client.call(2, &elect).await?;
             ensure!(answer.replica_election_results.is_empty(), "{answer:?}");
             Ok(())
         })

@@ -10,13 +10,13 @@ use tidelog_proto::v1::admin_client::AdminClient;
 use tidelog_proto::v1::log_client::LogClient;
 use tidelog_tests::cluster::{Broker, Cluster, READY};
 use tidelog_tests::http2::{
-    ByHand, CONTINUATION, END_HEADERS, END_STREAM, ENHANCE_YOUR_CALM, Frame, HEADERS, NEWEST, POST_TO_ROOT,
-    PROTOCOL_ERROR, RST_STREAM, WINDOW_UPDATE, call, frame, header, kept_header,
+    CONTINUATION, END_HEADERS, END_STREAM, ENHANCE_YOUR_CALM, Frame, HEADERS, NEWEST, POST_TO_ROOT,
+    PROTOCOL_ERROR, RST_STREAM, RawConnection, WINDOW_UPDATE, call, frame, header, kept_header,
 };
 use tokio_stream::StreamExt as _;
 use tonic::Code;
 
-use super::{Honest, PATIENCE, TOPIC, most_memory};
+use super::{HonestClient, TIMEOUT, TOPIC, peak_memory};
 
 const MIB: usize = 1024 * 1024;
 /// Total number of abusive streams, and the maximum per connection.
@@ -30,7 +30,7 @@ const MORE_MEMORY: u64 = 64;
 async fn abuse(address: &str, then: fn(u32) -> Vec<u8>, text: &str) -> Result<()> {
     let (mut opened, mut connections) = (0, 0);
     while opened < STREAMS {
-        let mut stranger = ByHand::connect(address).await?;
+        let mut stranger = RawConnection::connect(address).await?;
         let streams: Vec<u32> = (1..).step_by(2).take(ON_ONE).collect();
         for some in streams.chunks(100) {
             let open =
@@ -41,10 +41,10 @@ async fn abuse(address: &str, then: fn(u32) -> Vec<u8>, text: &str) -> Result<()
             }
             opened += some.len();
         }
-        let goodbye = stranger.goodbye(PATIENCE).await?;
+        let goaway = stranger.read_goaway(TIMEOUT).await?;
         ensure!(
-            goodbye.reason == ENHANCE_YOUR_CALM && goodbye.text == text,
-            "{goodbye:?}"
+            goaway.reason == ENHANCE_YOUR_CALM && goaway.text == text,
+            "{goaway:?}"
         );
         connections += 1;
     }
@@ -55,7 +55,7 @@ async fn abuse(address: &str, then: fn(u32) -> Vec<u8>, text: &str) -> Result<()
 /// Sends headers split over CONTINUATION frames, and checks that the broker ends the connection
 /// with this GOAWAY text.
 async fn headers_cost(address: &str, blocks: &[Vec<u8>], text: &str) -> Result<()> {
-    let mut stranger = ByHand::connect(address).await?;
+    let mut stranger = RawConnection::connect(address).await?;
     for (number, block) in blocks.iter().enumerate() {
         let kind = if number == 0 { HEADERS } else { CONTINUATION };
         let flags = if number + 1 == blocks.len() {
@@ -67,16 +67,16 @@ async fn headers_cost(address: &str, blocks: &[Vec<u8>], text: &str) -> Result<(
             break;
         }
     }
-    let goodbye = stranger.goodbye(PATIENCE).await?;
+    let goaway = stranger.read_goaway(TIMEOUT).await?;
     ensure!(
-        goodbye.reason == ENHANCE_YOUR_CALM && goodbye.text == text,
-        "{goodbye:?}"
+        goaway.reason == ENHANCE_YOUR_CALM && goaway.text == text,
+        "{goaway:?}"
     );
     Ok(())
 }
 
 /// Returns the first frame that the broker sends on a stream.
-pub(super) async fn answer(stranger: &mut ByHand, stream: u32) -> Result<Frame> {
+pub(super) async fn first_frame(stranger: &mut RawConnection, stream: u32) -> Result<Frame> {
     let answered = async {
         loop {
             let frame = stranger.next().await.context("the connection ended")?;
@@ -85,16 +85,16 @@ pub(super) async fn answer(stranger: &mut ByHand, stream: u32) -> Result<Frame> 
             }
         }
     };
-    tokio::time::timeout(PATIENCE, answered).await?
+    tokio::time::timeout(TIMEOUT, answered).await?
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn who_abuses_streams_or_headers_is_sent_away_and_takes_no_memory() -> Result<()> {
+async fn stream_or_header_abuse_disconnects_with_bounded_memory() -> Result<()> {
     let cluster = Cluster::start(1).await?;
-    let honest = Honest::first(&cluster).await?;
+    let honest = HonestClient::first(&cluster).await?;
     let broker = &cluster.brokers()[0];
     let address = broker.client_address();
-    let before = most_memory(broker)?;
+    let before = peak_memory(broker)?;
 
     // CVE-2023-44487: the client resets its streams. CVE-2025-8671: the client overflows a window,
     // which forces the broker to reset.
@@ -112,13 +112,13 @@ async fn who_abuses_streams_or_headers_is_sent_away_and_takes_no_memory() -> Res
     headers_cost(&address, &[bomb], "header_list_way_too_large").await?;
 
     // Slightly oversized headers fail only the request.
-    let mut wordy = ByHand::connect(&address).await?;
+    let mut wordy = RawConnection::connect(&address).await?;
     let block = [&POST_TO_ROOT[..], &large.repeat(5)].concat();
     wordy.send(&frame(HEADERS, 0, 1, &block[..12_000])).await;
     wordy
         .send(&frame(CONTINUATION, END_HEADERS, 1, &block[12_000..]))
         .await;
-    let refused = answer(&mut wordy, 1).await?;
+    let refused = first_frame(&mut wordy, 1).await?;
     ensure!(
         refused.kind == HEADERS && refused.flags & END_STREAM != 0,
         "{refused:?}"
@@ -126,22 +126,22 @@ async fn who_abuses_streams_or_headers_is_sent_away_and_takes_no_memory() -> Res
     // A path without a leading slash is invalid.
     let block = [&POST_TO_ROOT[..2], &header(":path", "tidelog.v1.Log/Fetch")].concat();
     wordy.send(&frame(HEADERS, END_HEADERS, 3, &block)).await;
-    let refused = answer(&mut wordy, 3).await?;
+    let refused = first_frame(&mut wordy, 3).await?;
     ensure!(
         refused.kind == RST_STREAM && refused.number() == PROTOCOL_ERROR,
         "{refused:?}"
     );
 
-    let more = most_memory(broker)? - before;
+    let more = peak_memory(broker)? - before;
     println!("{more} MiB more were held");
     ensure!(more < MORE_MEMORY, "{more} MiB more were held");
-    honest.went_on().await
+    honest.finish().await
 }
 
 /// Clients are not authenticated, so any client may send messages of the maximum size. The bound is
 /// on the total size of incomplete messages.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn requests_that_never_end_cost_their_sender_the_connection() -> Result<()> {
+async fn endless_requests_close_senders_connection() -> Result<()> {
     const PIECE_BYTES: usize = 16 * 1024;
     let mut cluster = Cluster::prepare(1, false, &[])?;
     // With this budget, incomplete messages may total four times the maximum message size.
@@ -150,11 +150,11 @@ async fn requests_that_never_end_cost_their_sender_the_connection() -> Result<()
         .set_env("TIDELOG__BROKER__MEMORY_BUDGET", "64MiB");
     cluster.start_all()?;
     cluster.wait_ready(READY).await?;
-    let honest = Honest::first(&cluster).await?;
+    let honest = HonestClient::first(&cluster).await?;
     let broker = &cluster.brokers()[0];
-    let before = most_memory(broker)?;
+    let before = peak_memory(broker)?;
 
-    let mut stranger = ByHand::connect(&broker.client_address()).await?;
+    let mut stranger = RawConnection::connect(&broker.client_address()).await?;
     // Each stream announces 60 MiB and sends the 7 MiB that its window allows: 7 GiB on 1,024
     // streams.
     let head = [&[0][..], &(60 * MIB as u32).to_be_bytes()].concat();
@@ -173,14 +173,14 @@ async fn requests_that_never_end_cost_their_sender_the_connection() -> Result<()
     }
     ensure!(cut, "{sent} bytes were taken");
     ensure!(sent > 200 * MIB && sent < 300 * MIB, "cut after {sent} bytes");
-    let more = most_memory(broker)? - before;
+    let more = peak_memory(broker)? - before;
     println!("{more} MiB more were held");
     ensure!(more < 400, "{more} MiB more were held");
-    honest.went_on().await
+    honest.finish().await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_compressed_message_is_not_opened() -> Result<()> {
+async fn compressed_message_is_refused() -> Result<()> {
     let cluster = Cluster::start(1).await?;
     let address = format!("http://{}", cluster.brokers()[0].client_address());
     let mut request = tonic::Request::new(v1::DescribeClusterRequest {});
@@ -214,7 +214,7 @@ fn one_record(correlation_id: u64) -> v1::ProduceRequest {
 /// libraries (h2 0.4.16 to 0.4.18) charge each frame the bytes by which it falls short of 256, and
 /// end the connection at 25,600.
 async fn cost_of_acknowledgements(broker: &Broker, count: u64) -> Result<usize> {
-    let mut client = ByHand::connect(&broker.client_address()).await?;
+    let mut client = RawConnection::connect(&broker.client_address()).await?;
     let open = frame(HEADERS, END_HEADERS, 1, &call("/tidelog.v1.Log/ProduceStream"));
     client.send(&open).await;
     for number in 0..count {
@@ -227,7 +227,7 @@ async fn cost_of_acknowledgements(broker: &Broker, count: u64) -> Result<usize> 
     }
     let (mut cost, mut frames, mut acknowledged) = (0, 0, Vec::new());
     while v1_messages(&acknowledged) < count as usize {
-        let frame = tokio::time::timeout(PATIENCE, client.next()).await?;
+        let frame = tokio::time::timeout(TIMEOUT, client.next()).await?;
         let frame = frame.context("the connection ended")?;
         if frame.kind == 0 && frame.stream == 1 {
             cost += 256_usize.saturating_sub(frame.payload.len());
@@ -251,7 +251,7 @@ fn v1_messages(mut bytes: &[u8]) -> usize {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn small_messages_of_clients_that_mean_well_cost_nobody_the_connection() -> Result<()> {
+async fn many_small_legitimate_messages_keep_connection_open() -> Result<()> {
     const REQUESTS: u64 = 40_000;
     let cluster = Cluster::start(1).await?;
     let client = Client::builder(cluster.bootstrap()).connect().await?;
@@ -269,7 +269,7 @@ async fn small_messages_of_clients_that_mean_well_cost_nobody_the_connection() -
     let requests = tokio_stream::iter((0..REQUESTS).map(one_record));
     let answers = log.produce_stream(requests).await?.into_inner();
     let answered = answers.take_while(Result::is_ok).fold(0, |count, _| count + 1);
-    let answered: u64 = tokio::time::timeout(2 * PATIENCE, answered).await?;
+    let answered: u64 = tokio::time::timeout(2 * TIMEOUT, answered).await?;
     ensure!(answered == REQUESTS, "{answered} were answered");
 
     // Each of these streams ends with an empty frame.

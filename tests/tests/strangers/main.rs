@@ -27,19 +27,19 @@ use tokio::task::JoinHandle;
 
 const TOPIC: &str = "t";
 /// Timeout for anything that must happen, on a machine that is busy with attacks.
-const PATIENCE: Duration = Duration::from_secs(40);
+const TIMEOUT: Duration = Duration::from_secs(40);
 /// Minimum number of records that the honest client sends, and the deadline for each
 /// acknowledgement.
 const RECORDS: u64 = 20;
-const ACKNOWLEDGED: Duration = Duration::from_secs(10);
+const ACK_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A well-behaved client that produces one record after another during an attack.
-struct Honest {
+struct HonestClient {
     stop: Arc<AtomicBool>,
     producing: JoinHandle<Result<(u64, Duration)>>,
 }
 
-impl Honest {
+impl HonestClient {
     /// Creates a topic, and starts producing to it.
     async fn first(cluster: &Cluster) -> Result<Self> {
         let client = Client::builder(cluster.bootstrap()).connect().await?;
@@ -70,12 +70,12 @@ impl Honest {
     }
 
     /// Stops the client, and checks that it was never blocked.
-    async fn went_on(self) -> Result<()> {
+    async fn finish(self) -> Result<()> {
         self.stop.store(true, Ordering::Relaxed);
         let (count, longest) = self.producing.await?.context("an honest client fails")?;
         println!("{count} records of an honest client, the slowest within {longest:?}");
         ensure!(
-            count > 10 && longest < ACKNOWLEDGED,
+            count > 10 && longest < ACK_TIMEOUT,
             "{count} records, {longest:?}"
         );
         Ok(())
@@ -83,7 +83,7 @@ impl Honest {
 }
 
 /// Returns the peak memory of a broker's process so far, in MiB.
-fn most_memory(broker: &Broker) -> Result<u64> {
+fn peak_memory(broker: &Broker) -> Result<u64> {
     let pid = broker.pid().context("the broker does not run")?;
     let status = std::fs::read_to_string(format!("/proc/{pid}/status"))?;
     let peak = status.lines().find_map(|line| line.strip_prefix("VmHWM:"));

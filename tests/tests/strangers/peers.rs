@@ -16,17 +16,17 @@ use tidelog_tests::cluster::Cluster;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Request, Status};
 
-use super::Honest;
+use super::HonestClient;
 
 /// A caller that claims to be a broker.
-struct Liar {
+struct Impostor {
     from: u32,
     to: u32,
     cluster: Option<String>,
     channel: Channel,
 }
 
-impl Liar {
+impl Impostor {
     fn call<T>(&self, message: T) -> Result<Request<T>> {
         let mut request = Request::new(message);
         let metadata = request.metadata_mut();
@@ -56,9 +56,9 @@ fn code<T>(answer: &Result<T, Status>) -> Code {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn nothing_is_done_for_a_broker_in_the_name_of_another() -> Result<()> {
+async fn broker_cannot_act_on_behalf_of_another() -> Result<()> {
     let cluster = Cluster::start(3).await?;
-    let honest = Honest::first(&cluster).await?;
+    let honest = HonestClient::first(&cluster).await?;
     let client = Client::builder(cluster.bootstrap()).connect().await?;
     let before = client.admin().describe_cluster().await?;
     let leader = before.metadata_leader.context("a metadata leader")?;
@@ -66,7 +66,7 @@ async fn nothing_is_done_for_a_broker_in_the_name_of_another() -> Result<()> {
     let victim = others.next().context("a victim")?;
     let from = others.next().context("a liar")?.broker_id;
     let address = cluster.brokers()[leader as usize - 1].peer_address();
-    let mut liar = Liar {
+    let mut impostor = Impostor {
         from,
         to: leader,
         cluster: before.cluster_id.map(|id| id.to_string()),
@@ -88,10 +88,12 @@ async fn nothing_is_done_for_a_broker_in_the_name_of_another() -> Result<()> {
         speaks: 2,
     });
     for command in [fence.clone(), register] {
-        ensure!(liar.proposes(command).await? == Code::PermissionDenied);
+        ensure!(impostor.proposes(command).await? == Code::PermissionDenied);
     }
-    let mut raft = RaftClient::new(liar.channel.clone());
-    let hello = raft.hello(liar.call(internal::HelloRequest::default())?).await?;
+    let mut raft = RaftClient::new(impostor.channel.clone());
+    let hello = raft
+        .hello(impostor.call(internal::HelloRequest::default())?)
+        .await?;
     let hello = hello.into_inner();
     let victims = |node: &u64| node >> 32 == u64::from(victim.broker_id);
     let node = hello.voter_node_ids.iter().copied().find(victims);
@@ -100,13 +102,13 @@ async fn nothing_is_done_for_a_broker_in_the_name_of_another() -> Result<()> {
         node_id: node.context("the victim votes")?,
         committed: false,
     });
-    let voted = raft.vote(liar.call(internal::VoteRequest {
+    let voted = raft.vote(impostor.call(internal::VoteRequest {
         to_node: hello.node_id,
         vote,
         last_log_id: None,
     })?);
     ensure!(code(&voted.await) == Code::PermissionDenied);
-    let appended = raft.append_entries(liar.call(internal::AppendEntriesRequest {
+    let appended = raft.append_entries(impostor.call(internal::AppendEntriesRequest {
         to_node: hello.node_id,
         vote,
         ..Default::default()
@@ -120,22 +122,24 @@ async fn nothing_is_done_for_a_broker_in_the_name_of_another() -> Result<()> {
         }),
         ..Default::default()
     };
-    let follows = liar.call(tokio_stream::iter([follows]))?;
-    let fetched = ReplicationClient::new(liar.channel.clone()).fetch(follows).await;
+    let follows = impostor.call(tokio_stream::iter([follows]))?;
+    let fetched = ReplicationClient::new(impostor.channel.clone())
+        .fetch(follows)
+        .await;
     ensure!(code(&fetched) == Code::PermissionDenied);
     // The peer listener does not serve produce or fetch requests for any caller.
-    let mut log = LogClient::new(liar.channel.clone());
-    let produced = log.produce(liar.call(v1::ProduceRequest::default())?).await;
+    let mut log = LogClient::new(impostor.channel.clone());
+    let produced = log.produce(impostor.call(v1::ProduceRequest::default())?).await;
     ensure!(code(&produced) == Code::Unimplemented);
-    let fetched = log.fetch(liar.call(v1::FetchRequest::default())?).await;
+    let fetched = log.fetch(impostor.call(v1::FetchRequest::default())?).await;
     ensure!(code(&fetched) == Code::Unimplemented);
-    liar.cluster = None;
-    ensure!(liar.proposes(fence).await? == Code::FailedPrecondition);
+    impostor.cluster = None;
+    ensure!(impostor.proposes(fence).await? == Code::FailedPrecondition);
 
     let after = client.admin().describe_cluster().await?;
     ensure!(after.metadata_term == before.metadata_term && after.metadata_leader == Some(leader));
     for (now, then) in after.brokers.iter().zip(&before.brokers) {
         ensure!(now.alive && now.broker_epoch == then.broker_epoch, "{now:?}");
     }
-    honest.went_on().await
+    honest.finish().await
 }

@@ -5,7 +5,7 @@ use tidelog_tests::cluster::Cluster;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
-use super::{Honest, PATIENCE, most_memory};
+use super::{HonestClient, TIMEOUT, peak_memory};
 
 const MIB: usize = 1024 * 1024;
 
@@ -16,7 +16,7 @@ async fn answer(http: &str, request: &[u8]) -> Result<String> {
     let _ = io.write_all(request).await;
     let mut read = Vec::new();
     // A reset also counts as the end.
-    let _ = tokio::time::timeout(PATIENCE, io.read_to_end(&mut read))
+    let _ = tokio::time::timeout(TIMEOUT, io.read_to_end(&mut read))
         .await
         .context("the broker keeps the connection")?;
     Ok(String::from_utf8_lossy(&read).into_owned())
@@ -34,15 +34,15 @@ async fn taken(http: &str, method: &str) -> Result<usize> {
             taken += chunk.len();
         }
     };
-    let sent = tokio::time::timeout(PATIENCE, sending).await;
+    let sent = tokio::time::timeout(TIMEOUT, sending).await;
     sent.context("the broker keeps the connection")?;
     Ok(taken)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_request_that_no_browser_sends_gets_one_answer_and_the_connection_ends() -> Result<()> {
+async fn abusive_request_gets_one_response_then_close() -> Result<()> {
     let cluster = Cluster::start(1).await?;
-    let honest = Honest::first(&cluster).await?;
+    let honest = HonestClient::first(&cluster).await?;
     let broker = &cluster.brokers()[0];
     let http = broker.http_address();
     let (long, longer) = ("x".repeat(3_000), "x".repeat(70_000));
@@ -98,13 +98,13 @@ async fn a_request_that_no_browser_sends_gets_one_answer_and_the_connection_ends
         ensure!(answer.matches("HTTP/1.1 ").count() == 1, "{lengths:?}: {answer}");
     }
 
-    let before = most_memory(broker)?;
+    let before = peak_memory(broker)?;
     for method in ["GET", "POST"] {
         // The limit covers the buffers of the two sockets.
         let taken = taken(&http, method).await?;
         ensure!(taken < 16 * MIB, "{method}: {taken} bytes");
     }
-    let more = most_memory(broker)? - before;
+    let more = peak_memory(broker)? - before;
     ensure!(more < 32, "{more} MiB more were held");
-    honest.went_on().await
+    honest.finish().await
 }

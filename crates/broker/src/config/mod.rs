@@ -132,7 +132,7 @@ pub struct ConnectionTimes {
     /// Idle timeout at the HTTP listener. It runs until the next request's headers are complete.
     pub http_idle: Duration,
     /// Time allowed between an HTTP request and the client having read its response.
-    pub http_answer: Duration,
+    pub http_response: Duration,
     /// Time allowed for the rest of a partially received message, at any listener.
     pub message: Duration,
 }
@@ -143,7 +143,7 @@ impl Default for ConnectionTimes {
             first_request: Duration::from_secs(10),
             idle: Duration::from_mins(10),
             http_idle: Duration::from_mins(1),
-            http_answer: Duration::from_secs(30),
+            http_response: Duration::from_secs(30),
             message: Duration::from_secs(30),
         }
     }
@@ -207,7 +207,7 @@ pub struct RaftTimes {
 
 /// A loaded configuration, with the origin of each value for display.
 #[derive(Debug)]
-pub struct Loaded {
+pub struct LoadedConfig {
     pub config: Config,
     /// Every key with its effective value, as TOML.
     pub effective: String,
@@ -217,7 +217,7 @@ pub struct Loaded {
 
 impl Config {
     /// Reads and validates the configuration.
-    pub fn load(sources: &Sources) -> Result<Loaded, ConfigError> {
+    pub fn load(sources: &Sources) -> Result<LoadedConfig, ConfigError> {
         let figment = figment(sources)?;
         let raw: RawConfig = figment
             .extract()
@@ -225,7 +225,7 @@ impl Config {
         let config = validate::validate(&raw)?;
         let effective =
             toml::to_string_pretty(&raw).map_err(|error| ConfigError::Malformed(error.to_string()))?;
-        Ok(Loaded {
+        Ok(LoadedConfig {
             config,
             effective,
             origins: origins(&figment, &raw)?,

@@ -15,7 +15,7 @@ fn minimal() -> Sources {
 }
 
 /// Loads the minimal configuration plus `more`, with `security.allow_open_network` set.
-fn with(more: impl IntoIterator<Item = (String, toml::Value)>) -> Result<Loaded, ConfigError> {
+fn with(more: impl IntoIterator<Item = (String, toml::Value)>) -> Result<LoadedConfig, ConfigError> {
     let mut sources = minimal();
     let open = toml::Value::Boolean(true);
     sources
@@ -30,7 +30,7 @@ fn refusal(more: (String, toml::Value)) -> String {
 }
 
 #[test]
-fn a_broker_that_names_nobody_is_a_cluster_of_one() {
+fn broker_without_voters_is_single_node_cluster() {
     let config = with([]).unwrap().config;
     assert_eq!(config.broker_id.get(), 2);
     assert_eq!(config.voters.len(), 1);
@@ -40,7 +40,7 @@ fn a_broker_that_names_nobody_is_a_cluster_of_one() {
 }
 
 #[test]
-fn voters_and_listeners_are_read_from_text() {
+fn voters_and_listeners_parse_from_text() {
     let config = with([
         flag("cluster.voters", "1=a:7172, 2=b:7272"),
         flag(
@@ -61,7 +61,7 @@ fn voters_and_listeners_are_read_from_text() {
 }
 
 #[test]
-fn a_file_is_overridden_by_flags_and_says_where_values_come_from() {
+fn flags_override_file_and_origins_are_reported() {
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("tidelog.toml");
     std::fs::write(
@@ -95,13 +95,13 @@ fn a_file_is_overridden_by_flags_and_says_where_values_come_from() {
 }
 
 #[test]
-fn an_unknown_key_is_an_error_that_names_it() {
+fn unknown_key_is_named_in_error() {
     let text = refusal(flag("broker.datadir", "x"));
     assert!(text.contains("datadir"), "{text}");
 }
 
 #[test]
-fn bad_values_are_refused_with_the_remedy() {
+fn bad_values_are_refused_with_remedy() {
     assert!(refusal(("broker.id".to_owned(), toml::Value::Integer(0))).contains("--node-id"));
     assert!(refusal(flag("broker.data_dir", "")).contains("--data-dir"));
     assert!(refusal(flag("cluster.voters", "1:7172")).contains("ID=HOST:PORT"));
@@ -121,7 +121,7 @@ fn bad_values_are_refused_with_the_remedy() {
 }
 
 #[test]
-fn what_is_advertised_can_be_connected_to() {
+fn advertised_address_must_be_connectable() {
     for bad in [
         "0.0.0.0:7171@h:0",
         "0.0.0.0:7171@h",
@@ -144,7 +144,7 @@ fn what_is_advertised_can_be_connected_to() {
 /// A wildcard address can be bound, but remote clients and brokers that dialled it would connect to
 /// themselves.
 #[test]
-fn an_address_of_every_interface_is_not_advertised() {
+fn wildcard_address_is_not_advertised() {
     for unspecified in ["0.0.0.0:7171", "[::]:7171", "h:1@0.0.0.0:7171"] {
         let text = refusal(flag("listeners.client", unspecified));
         assert!(
@@ -165,7 +165,7 @@ fn an_address_of_every_interface_is_not_advertised() {
 }
 
 #[test]
-fn other_hosts_are_let_in_only_if_that_was_asked_for() {
+fn non_loopback_listener_requires_allow_open_network() {
     for (key, value) in [
         ("listeners.client", "0.0.0.0:7171@h:7171"),
         ("listeners.kafka", "127.0.0.1:9092,out=0.0.0.0:9093@h:19092"),
@@ -185,7 +185,7 @@ fn other_hosts_are_let_in_only_if_that_was_asked_for() {
 }
 
 #[test]
-fn a_missing_file_is_named() {
+fn missing_file_is_named_in_error() {
     let error = Config::load(&Sources {
         file: Some("/nowhere/tidelog.toml".into()),
         ..minimal()
@@ -194,7 +194,7 @@ fn a_missing_file_is_named() {
 }
 
 #[test]
-fn brokers_of_dev_lie_100_ports_apart() {
+fn dev_brokers_are_100_ports_apart() {
     let config = Config::for_dev(2, 3, 7171, Path::new("d")).unwrap();
     assert_eq!(config.broker_id.get(), 3);
     assert_eq!(config.client_listeners[0].bind, "127.0.0.1:7371");
@@ -215,7 +215,7 @@ fn brokers_of_dev_lie_100_ports_apart() {
 }
 
 #[test]
-fn kafkas_clients_have_listeners_where_they_are_named() {
+fn kafka_listeners_exist_only_if_configured() {
     assert!(with([]).unwrap().config.kafka_listeners.is_empty());
     let config = with([flag(
         "listeners.kafka",
@@ -238,7 +238,7 @@ fn kafkas_clients_have_listeners_where_they_are_named() {
 }
 
 #[test]
-fn two_listeners_at_one_port_are_refused_before_anything_starts() {
+fn two_listeners_on_one_port_are_refused() {
     let same = refusal(flag("listeners.kafka", "127.0.0.1:7171"));
     assert!(
         same.contains("listeners.kafka") && same.contains("taken by listeners.client"),

@@ -78,7 +78,7 @@ pub(super) fn validate(raw: &RawConfig) -> Result<Config, ConfigError> {
         ));
     }
     let (client_listeners, kafka_listeners) = client_listeners(raw)?;
-    check_apart(raw)?;
+    check_port_conflicts(raw)?;
     let open_network = check_open_network(raw)?;
     Ok(Config {
         broker_id,
@@ -197,7 +197,7 @@ fn binds(raw: &RawConfig) -> impl Iterator<Item = (&'static str, &str)> {
 }
 
 /// Refuses two listeners on the same port. Port 0 (any free port) never conflicts.
-fn check_apart(raw: &RawConfig) -> Result<(), ConfigError> {
+fn check_port_conflicts(raw: &RawConfig) -> Result<(), ConfigError> {
     let mut bound: Vec<(&str, &str)> = Vec::new();
     for (key, address) in binds(raw) {
         let (host, port) = address.rsplit_once(':').unwrap_or((address, "0"));

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use tidelog_cluster::command::MarkBroker;
 use tidelog_cluster::ids::BrokerIncarnation;
-use tidelog_cluster::slow::{LOOK_INTERVAL, SyncTimes, Verdict};
+use tidelog_cluster::slow::{CHECK_INTERVAL, SyncTimes, Verdict};
 use tidelog_cluster::{Command, DiskPace};
 use tidelog_metadata::{Metadata, MetadataLeader};
 use tidelog_types::BrokerId;
@@ -31,26 +31,26 @@ impl Disks {
     }
 
     /// Records the median sync latency from a heartbeat. 0 means that there were no syncs.
-    pub(super) fn told(&self, broker: BrokerId, median_us: u64) {
+    pub(super) fn record(&self, broker: BrokerId, median_us: u64) {
         if median_us > 0 {
             let median = Duration::from_micros(median_us);
-            self.times.lock().told(broker, median, self.origin.elapsed());
+            self.times.lock().reported(broker, median, self.origin.elapsed());
         }
     }
 
     /// Checks for slow disks whenever this broker is the metadata leader, until the future is
     /// dropped. A broker with a slow disk is marked as `slow`.
-    pub(super) async fn judge(&self, metadata: Metadata, slow: DiskPace) {
-        let mut looks = ticks::every(LOOK_INTERVAL);
-        let mut office: Option<MetadataLeader> = None;
+    pub(super) async fn monitor(&self, metadata: Metadata, slow: DiskPace) {
+        let mut checks = ticks::every(CHECK_INTERVAL);
+        let mut leadership: Option<MetadataLeader> = None;
         loop {
-            looks.tick().await;
+            checks.tick().await;
             let now = metadata.leader().filter(|_| metadata.is_leader());
-            if now != office {
+            if now != leadership {
                 *self.times.lock() = SyncTimes::default();
-                office = now;
+                leadership = now;
             }
-            if office.is_none() {
+            if leadership.is_none() {
                 continue;
             }
             let image = metadata.image();
@@ -62,7 +62,7 @@ impl Disks {
                 metadata.abdicate("its disk is slower than the others'");
                 continue;
             }
-            let verdict = self.times.lock().look(&image, self.origin.elapsed());
+            let verdict = self.times.lock().check(&image, self.origin.elapsed());
             if let Some(verdict) = verdict {
                 mark(&metadata, verdict, slow).await;
             }

@@ -6,7 +6,9 @@ use std::time::Duration;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use tidelog_cluster::Command;
-use tidelog_cluster::duties::{DIAL_TIMEOUT, DialOf, Duties, Duty, Ground};
+use tidelog_cluster::failure_detector::{
+    DIAL_TIMEOUT, DetectorAction, FailureDetector, FenceReason, PendingDial,
+};
 use tidelog_cluster::ids::BrokerIncarnation;
 use tidelog_cluster::sessions::Dial;
 use tidelog_metadata::Metadata;
@@ -15,7 +17,7 @@ use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use super::acted::Told;
+use super::purge_reports::PurgeReports;
 use super::service::SessionEvent;
 use super::upkeep;
 use super::{ControllerConfig, PROPOSE_TIMEOUT};
@@ -27,7 +29,7 @@ const IDLE: Duration = Duration::from_hours(1);
 /// Runs the controller's work whenever this broker is the metadata leader.
 pub(super) async fn run(
     metadata: Metadata,
-    (config, told, clock): (ControllerConfig, Arc<Told>, WallClock),
+    (config, purge_reports, clock): (ControllerConfig, Arc<PurgeReports>, WallClock),
     mut events: mpsc::Receiver<SessionEvent>,
     tasks: TaskTracker,
     stop: CancellationToken,
@@ -37,12 +39,12 @@ pub(super) async fn run(
         let leader = *leaders.borrow_and_update();
         if let Some(leader) = leader.filter(|leader| leader.broker == metadata.broker()) {
             tracing::info!(term = leader.term, "this broker leads the metadata");
-            metadata.forget_spoken();
+            metadata.clear_supported_levels();
             let ended = stop.child_token();
             let leadership = Leadership {
                 metadata: metadata.clone(),
                 config,
-                told: Arc::clone(&told),
+                purge_reports: Arc::clone(&purge_reports),
                 clock: clock.clone(),
                 started: Instant::now(),
                 tasks: tasks.clone(),
@@ -71,7 +73,7 @@ pub(super) async fn run(
 pub(super) struct Leadership {
     metadata: Metadata,
     config: ControllerConfig,
-    told: Arc<Told>,
+    purge_reports: Arc<PurgeReports>,
     clock: WallClock,
     started: Instant,
     tasks: TaskTracker,
@@ -80,50 +82,50 @@ pub(super) struct Leadership {
 }
 
 /// A completed action of the failure detector.
-enum Done {
-    Dialled(DialOf, Dial),
-    Fenced(BrokerIncarnation, Ground),
+enum ActionOutcome {
+    Dialled(PendingDial, Dial),
+    Fenced(BrokerIncarnation, FenceReason),
 }
 
 impl Leadership {
-    /// Performs the actions that [`Duties`] returns, until the future is dropped or an input
-    /// channel closes.
+    /// Performs the actions that [`FailureDetector`] returns, until the future is dropped or an
+    /// input channel closes.
     async fn lead(&self, events: &mut mpsc::Receiver<SessionEvent>) {
         let mut images = self.metadata.subscribe();
         let image = Arc::clone(&images.borrow_and_update());
         let timeout = self.config.session_timeout;
-        let mut duties = Duties::begin(self.metadata.broker(), timeout, &image, self.now());
+        let mut detector = FailureDetector::begin(self.metadata.broker(), timeout, &image, self.now());
         let lost = self.metadata.lost_leader();
         if let Some((before, ago)) = lost.filter(|(_, ago)| *ago < timeout) {
-            duties.lost_before(before, ago, self.now());
+            detector.lost_before(before, ago, self.now());
         }
         let upkeep = upkeep::run(
             self.metadata.clone(),
-            (Arc::clone(&self.told), self.clock.clone()),
+            (Arc::clone(&self.purge_reports), self.clock.clone()),
             self.config,
         );
         self.spawn(upkeep);
-        let mut under_way = FuturesUnordered::new();
+        let mut in_flight = FuturesUnordered::new();
         loop {
-            while let Some(duty) = duties.advance(self.now()) {
-                under_way.push(self.perform(duty));
+            while let Some(action) = detector.advance(self.now()) {
+                in_flight.push(self.perform(action));
             }
-            let wake = duties.next_wake().unwrap_or_else(|| self.now() + IDLE);
+            let wake = detector.next_wake().unwrap_or_else(|| self.now() + IDLE);
             tokio::select! {
                 event = events.recv() => match event {
-                    Some(SessionEvent::Heard(broker)) => duties.heard(broker, self.now()),
-                    Some(SessionEvent::Broken(broker)) => duties.broken(broker, self.now()),
+                    Some(SessionEvent::Heartbeat(broker)) => detector.record_heartbeat(broker, self.now()),
+                    Some(SessionEvent::Broken(broker)) => detector.broken(broker, self.now()),
                     None => return,
                 },
                 changed = images.changed() => {
                     if changed.is_err() {
                         return;
                     }
-                    duties.follow(&images.borrow_and_update(), self.now());
+                    detector.follow(&images.borrow_and_update(), self.now());
                 }
-                Some(done) = under_way.next() => match done {
-                    Done::Dialled(dial, outcome) => duties.dialled(dial, outcome, self.now()),
-                    Done::Fenced(broker, ground) => duties.fencing_ended(broker, ground, self.now()),
+                Some(done) = in_flight.next() => match done {
+                    ActionOutcome::Dialled(dial, outcome) => detector.dialled(dial, outcome, self.now()),
+                    ActionOutcome::Fenced(broker, reason) => detector.fencing_ended(broker, reason, self.now()),
                 },
                 () = sleep_until(self.started + wake) => {}
             }
@@ -134,15 +136,15 @@ impl Leadership {
         self.started.elapsed()
     }
 
-    async fn perform(&self, duty: Duty) -> Done {
-        match duty {
-            Duty::Dial(dial) => {
+    async fn perform(&self, action: DetectorAction) -> ActionOutcome {
+        match action {
+            DetectorAction::Dial(dial) => {
                 let peers = self.metadata.peers();
-                Done::Dialled(dial, peers.dial(dial.broker.broker, DIAL_TIMEOUT).await)
+                ActionOutcome::Dialled(dial, peers.dial(dial.broker.broker, DIAL_TIMEOUT).await)
             }
-            Duty::Fence(broker, ground) => {
-                propose_fencing(&self.metadata, broker, ground).await;
-                Done::Fenced(broker, ground)
+            DetectorAction::Fence(broker, reason) => {
+                propose_fencing(&self.metadata, broker, reason).await;
+                ActionOutcome::Fenced(broker, reason)
             }
         }
     }
@@ -155,11 +157,11 @@ impl Leadership {
     }
 }
 
-async fn propose_fencing(metadata: &Metadata, broker: BrokerIncarnation, ground: Ground) {
-    let why = match ground {
-        Ground::Silent => "it was silent, or could not be reached, for a whole session",
-        Ground::Refuses => "its process is gone: connections are refused",
-        Ground::Gone => "it is gone: its connection was closed, and it cannot be dialled",
+async fn propose_fencing(metadata: &Metadata, broker: BrokerIncarnation, reason: FenceReason) {
+    let why = match reason {
+        FenceReason::Silent => "it was silent, or could not be reached, for a whole session",
+        FenceReason::Refuses => "its process is gone: connections are refused",
+        FenceReason::Gone => "it is gone: its connection was closed, and it cannot be dialled",
     };
     tracing::warn!(broker = %broker.broker, epoch = %broker.epoch, why, "fencing a broker");
     match metadata

@@ -22,9 +22,9 @@
 //! registration = Registration::start(metadata, RegistrationConfig { … })
 //! ReplicaManager follows registration.status() and metadata.subscribe(); client listeners open
 //!
-//! registration.drain(timeout)                        leaderships move away (R11); clients are told who leads
+//! registration.drain(timeout)                        leaderships move away (R11)
 //! client listeners close, replicas flush
-//! registration.leave(timeout)                        fenced by its own wish; no session any more
+//! registration.leave(timeout)                        fences the broker and ends its session
 //! controller.shutdown(); metadata.shutdown(); the peer listener closes last
 //! ```
 //!
@@ -35,9 +35,9 @@
 //! - `service`: the metadata leader's end of the session streams
 //! - `registration`, `session`, `status`: the broker's end
 
-mod acted;
 mod disks;
 mod leadership;
+mod purge_reports;
 mod registration;
 mod service;
 mod session;
@@ -63,8 +63,8 @@ pub use status::{BrokerStatus, SelfFence};
 
 use crate::clock::WallClock;
 
-use acted::Told;
 use disks::Disks;
+use purge_reports::PurgeReports;
 use service::SessionEvent;
 
 /// Maximum number of session events queued for the metadata leader's task.
@@ -106,7 +106,7 @@ pub struct Controller {
     metadata: Metadata,
     events: mpsc::Sender<SessionEvent>,
     disks: Arc<Disks>,
-    told: Arc<Told>,
+    purge_reports: Arc<PurgeReports>,
     tasks: TaskTracker,
     /// Stops the controller's tasks and all session streams.
     stop: CancellationToken,
@@ -118,10 +118,10 @@ impl Controller {
     pub fn start(metadata: Metadata, config: ControllerConfig, clock: WallClock) -> Self {
         let (events, received) = mpsc::channel(EVENT_QUEUE);
         let (tasks, stop) = (TaskTracker::new(), CancellationToken::new());
-        let told = Arc::new(Told::default());
+        let purge_reports = Arc::new(PurgeReports::default());
         tasks.spawn(leadership::run(
             metadata.clone(),
-            (config, Arc::clone(&told), clock),
+            (config, Arc::clone(&purge_reports), clock),
             received,
             tasks.clone(),
             stop.clone(),
@@ -130,15 +130,15 @@ impl Controller {
         tasks.spawn({
             let (disks, metadata, stop) = (Arc::clone(&disks), metadata.clone(), stop.clone());
             async move {
-                let judged = disks.judge(metadata, config.slow_disk);
-                stop.run_until_cancelled(judged).await;
+                let monitoring = disks.monitor(metadata, config.slow_disk);
+                stop.run_until_cancelled(monitoring).await;
             }
         });
         Self {
             metadata,
             events,
             disks,
-            told,
+            purge_reports,
             tasks,
             stop,
         }
@@ -146,11 +146,11 @@ impl Controller {
 
     /// Returns the session stream service for the peer listener.
     pub fn service(&self) -> ControllerService {
-        let (disks, told) = (Arc::clone(&self.disks), Arc::clone(&self.told));
+        let (disks, purge_reports) = (Arc::clone(&self.disks), Arc::clone(&self.purge_reports));
         service::service(
             self.metadata.clone(),
             self.events.clone(),
-            (disks, told),
+            (disks, purge_reports),
             self.stop.clone(),
         )
     }

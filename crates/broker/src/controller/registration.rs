@@ -20,10 +20,10 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use super::ControllerConfig;
-use super::session::{SessionNews, SessionStream, Told};
-use super::status::{BrokerStatus, SelfFence, Unreached};
+use super::session::{HeartbeatSources, SessionStream, StreamEvent};
+use super::status::{BrokerStatus, SelfFence, UnreachableReason};
 use crate::clock::WallClock;
-use crate::partition::ActedIndex;
+use crate::partition::PurgedIndex;
 
 /// Settings for a broker's registration and heartbeats.
 #[derive(Debug, Clone)]
@@ -36,7 +36,7 @@ pub struct RegistrationConfig {
     /// Latency statistics of the record database's disk. Heartbeats report its sync latency.
     pub disk: Arc<DiskWaits>,
     /// Progress in removing purged data, reported in heartbeats.
-    pub acted: ActedIndex,
+    pub purged: PurgedIndex,
     /// The broker's clock, which heartbeats compare with the other brokers' clocks.
     pub clock: WallClock,
 }
@@ -62,7 +62,7 @@ pub enum LeaveError {
 pub struct Registration {
     metadata: Metadata,
     status: Arc<watch::Sender<BrokerStatus>>,
-    unreached: Arc<Unreached>,
+    unreached: Arc<UnreachableReason>,
     fence: SelfFence,
     /// True while the disk is stalled. The session task pauses until the disk recovers.
     suspended: Arc<watch::Sender<bool>>,
@@ -168,7 +168,7 @@ impl Registration {
 struct SessionTask {
     metadata: Metadata,
     status: Arc<watch::Sender<BrokerStatus>>,
-    unreached: Arc<Unreached>,
+    unreached: Arc<UnreachableReason>,
     fence: SelfFence,
     suspended: watch::Receiver<bool>,
     config: RegistrationConfig,
@@ -177,14 +177,14 @@ struct SessionTask {
     started: Duration,
     session: BrokerSession,
     /// The proposal in flight. There is at most one.
-    proposed: Option<BoxFuture<'static, Proposed>>,
+    proposed: Option<BoxFuture<'static, ProposalOutcome>>,
     stream: Option<SessionStream>,
     /// Earliest time at which a new stream may be opened.
     open_at: Option<Instant>,
 }
 
 /// A finished proposal and its outcome.
-enum Proposed {
+enum ProposalOutcome {
     Registration(Result<Outcome<BrokerEpoch>, ProposeError>),
     Unfencing(BrokerIncarnation, Result<Outcome<()>, ProposeError>),
 }
@@ -214,7 +214,7 @@ impl SessionTask {
         loop {
             if *self.suspended.borrow_and_update() {
                 if let Some(lost) = self.session.disk_hangs()
-                    && self.perform(lost) == Goes::Ends
+                    && self.perform(lost) == Flow::Stop
                 {
                     return;
                 }
@@ -224,16 +224,16 @@ impl SessionTask {
             }
             let image = Arc::clone(&images.borrow_and_update());
             while let Some(step) = self.session.advance(self.now(), &image) {
-                if self.perform(step) == Goes::Ends {
+                if self.perform(step) == Flow::Stop {
                     return;
                 }
             }
-            self.tell();
+            self.publish_status();
             let registered = self.session.epoch();
             let wake = self.session.next_wake().map(|at| at.saturating_sub(self.now()));
             let may_open = registered.is_some() && self.stream.is_none();
             let lost = tokio::select! {
-                proposed = answered(&mut self.proposed) => self.fated(proposed),
+                proposed = proposal_outcome(&mut self.proposed) => self.on_proposal_outcome(proposed),
                 () = sleep(wake) => None,
                 _ = self.suspended.changed() => None,
                 changed = images.changed() => match changed {
@@ -253,10 +253,10 @@ impl SessionTask {
                     self.stream = opened;
                     None
                 }
-                news = next(&mut self.stream, registered, &self.metadata) => self.heard(news),
+                event = next(&mut self.stream, registered, &self.metadata) => self.on_stream_event(event),
             };
             if let Some(lost) = lost
-                && self.perform(lost) == Goes::Ends
+                && self.perform(lost) == Flow::Stop
             {
                 return;
             }
@@ -268,22 +268,22 @@ impl SessionTask {
         since_boot().saturating_sub(self.started)
     }
 
-    fn perform(&mut self, step: Step) -> Goes {
+    fn perform(&mut self, step: Step) -> Flow {
         match step {
             Step::Register => self.register(),
             Step::Unfence(incarnation) => self.unfence(incarnation),
             Step::Lost { epoch, why } => {
                 (self.proposed, self.stream, self.open_at) = (None, None, None);
                 self.fence.end();
-                self.tell();
+                self.publish_status();
                 if self.status.borrow().draining {
                     tracing::info!(%epoch, %why, "the session is lost while the broker is being stopped");
-                    return Goes::Ends;
+                    return Flow::Stop;
                 }
                 tracing::warn!(%epoch, %why, "the session is lost: registering anew");
             }
         }
-        Goes::On
+        Flow::Continue
     }
 
     fn register(&mut self) {
@@ -293,10 +293,10 @@ impl SessionTask {
             directory: metadata.directory(),
             peer_address: self.config.peer_address.clone(),
             listeners: self.config.listeners.clone(),
-            speaks: FeatureLevel::NEWEST,
+            supported_level: FeatureLevel::NEWEST,
         });
         self.proposed = Some(Box::pin(async move {
-            Proposed::Registration(metadata.propose(register, timeout).await)
+            ProposalOutcome::Registration(metadata.propose(register, timeout).await)
         }));
     }
 
@@ -304,15 +304,15 @@ impl SessionTask {
         let (metadata, timeout) = (self.metadata.clone(), self.config.timings.session_timeout);
         self.proposed = Some(Box::pin(async move {
             let unfence = proposal::unfence_broker(incarnation);
-            Proposed::Unfencing(incarnation, metadata.propose(unfence, timeout).await)
+            ProposalOutcome::Unfencing(incarnation, metadata.propose(unfence, timeout).await)
         }));
     }
 
     /// Handles the outcome or failure of a proposal.
-    fn fated(&mut self, proposed: Proposed) -> Option<Step> {
+    fn on_proposal_outcome(&mut self, proposed: ProposalOutcome) -> Option<Step> {
         let now = self.now();
         match proposed {
-            Proposed::Registration(Ok(Outcome { index, result })) => match result {
+            ProposalOutcome::Registration(Ok(Outcome { index, result })) => match result {
                 Ok(epoch) => {
                     tracing::info!(%epoch, "registered");
                     self.session.registered(epoch, index, now);
@@ -322,18 +322,18 @@ impl SessionTask {
                     self.session.not_registered(now);
                 }
             },
-            Proposed::Registration(Err(error)) => {
+            ProposalOutcome::Registration(Err(error)) => {
                 tracing::warn!(%error, "not registered yet");
                 self.session.not_registered(now);
             }
-            Proposed::Unfencing(incarnation, Ok(Outcome { index, result })) => match result {
+            ProposalOutcome::Unfencing(incarnation, Ok(Outcome { index, result })) => match result {
                 Ok(()) => self.session.unfenced(incarnation, index),
                 Err(refusal) => {
                     tracing::warn!(%refusal, "not unfenced");
                     return self.session.unfencing_refused(incarnation);
                 }
             },
-            Proposed::Unfencing(incarnation, Err(error)) => {
+            ProposalOutcome::Unfencing(incarnation, Err(error)) => {
                 tracing::warn!(%error, "not unfenced yet");
                 self.session.unfencing_failed(incarnation, now);
             }
@@ -341,9 +341,9 @@ impl SessionTask {
         None
     }
 
-    fn heard(&mut self, news: SessionNews) -> Option<Step> {
-        match news {
-            SessionNews::Answered {
+    fn on_stream_event(&mut self, event: StreamEvent) -> Option<Step> {
+        match event {
+            StreamEvent::Answered {
                 sent,
                 answer,
                 unreached,
@@ -359,7 +359,7 @@ impl SessionTask {
                 }
                 lost
             }
-            SessionNews::Broken(leader) => {
+            StreamEvent::Broken(leader) => {
                 // A metadata leader without a quorum ends every stream at once.
                 self.stream = None;
                 self.open_at = Some(Instant::now() + RETRY);
@@ -371,7 +371,7 @@ impl SessionTask {
 
     /// Publishes the broker's status. The broker serves only after a heartbeat of the current
     /// registration has been answered.
-    fn tell(&self) {
+    fn publish_status(&self) {
         let epoch = self.session.epoch();
         let fenced = !(self.session.is_unfenced() && self.fence.serves());
         self.status.send_if_modified(|status| {
@@ -397,18 +397,18 @@ impl SessionTask {
 
 /// Indicates whether the session task continues.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Goes {
-    On,
-    Ends,
+enum Flow {
+    Continue,
+    Stop,
 }
 
 /// Waits for the outcome of the proposal in flight. Never completes if there is none.
-async fn answered(proposed: &mut Option<BoxFuture<'static, Proposed>>) -> Proposed {
+async fn proposal_outcome(proposed: &mut Option<BoxFuture<'static, ProposalOutcome>>) -> ProposalOutcome {
     match proposed {
         Some(future) => {
-            let fate = future.await;
+            let outcome = future.await;
             *proposed = None;
-            fate
+            outcome
         }
         None => std::future::pending().await,
     }
@@ -434,9 +434,9 @@ async fn open(
     let opened = match metadata.leader() {
         Some(leader) => {
             let interval = config.timings.heartbeat_interval;
-            let about = Told {
+            let about = HeartbeatSources {
                 disk: Arc::clone(&config.disk),
-                acted: config.acted.clone(),
+                purged: config.purged.clone(),
                 clock: config.clock.clone(),
             };
             SessionStream::open(metadata, leader.broker, interval, about).await
@@ -454,9 +454,9 @@ async fn next(
     stream: &mut Option<SessionStream>,
     epoch: Option<BrokerEpoch>,
     metadata: &Metadata,
-) -> SessionNews {
+) -> StreamEvent {
     match (stream, epoch) {
-        (Some(stream), Some(epoch)) => stream.news(epoch, metadata).await,
+        (Some(stream), Some(epoch)) => stream.next_event(epoch, metadata).await,
         _ => std::future::pending().await,
     }
 }

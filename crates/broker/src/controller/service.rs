@@ -8,8 +8,8 @@ use futures::Stream;
 use parking_lot::Mutex;
 use tidelog_cluster::clocks::{Clocks, ClusterTime};
 use tidelog_cluster::ids::BrokerIncarnation;
-use tidelog_cluster::reaching::Reports;
-use tidelog_cluster::sessions::{HeartbeatAnswer, answers_heartbeats};
+use tidelog_cluster::reachability::Reports;
+use tidelog_cluster::sessions::{HeartbeatReply, answers_heartbeats};
 use tidelog_metadata::Metadata;
 use tidelog_metadata::peer::{IdentityCheck, PeerRequest};
 use tidelog_proto::internal::v1 as pb;
@@ -21,11 +21,11 @@ use tokio_util::sync::CancellationToken;
 use tonic::service::interceptor::InterceptedService;
 use tonic::{Request, Response, Status, Streaming};
 
-use super::acted::Told;
 use super::disks::Disks;
+use super::purge_reports::PurgeReports;
 
 /// Maximum number of responses queued for one broker.
-const ANSWER_QUEUE: usize = 8;
+const RESPONSE_QUEUE: usize = 8;
 
 /// The session stream service, as served by the peer listener.
 pub type ControllerService = InterceptedService<ControllerServer<Sessions>, IdentityCheck>;
@@ -33,7 +33,7 @@ pub type ControllerService = InterceptedService<ControllerServer<Sessions>, Iden
 /// Event that a session stream sends to the metadata leader's task.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum SessionEvent {
-    Heard(BrokerIncarnation),
+    Heartbeat(BrokerIncarnation),
     /// The stream ended, for any reason.
     Broken(BrokerIncarnation),
 }
@@ -42,14 +42,14 @@ pub(super) enum SessionEvent {
 pub struct Sessions {
     metadata: Metadata,
     events: mpsc::Sender<SessionEvent>,
-    reported: Arc<Reported>,
+    reported: Arc<BrokerReports>,
     disks: Arc<Disks>,
-    told: Arc<Told>,
+    purge_reports: Arc<PurgeReports>,
     stop: CancellationToken,
 }
 
 /// Reports from the brokers, shared by all streams.
-struct Reported {
+struct BrokerReports {
     origin: Instant,
     /// Peers that each broker cannot reach.
     reports: Mutex<Reports>,
@@ -59,7 +59,7 @@ struct Reported {
 pub(super) fn service(
     metadata: Metadata,
     events: mpsc::Sender<SessionEvent>,
-    (disks, told): (Arc<Disks>, Arc<Told>),
+    (disks, purge_reports): (Arc<Disks>, Arc<PurgeReports>),
     stop: CancellationToken,
 ) -> ControllerService {
     let check = metadata.peers().check();
@@ -67,46 +67,46 @@ pub(super) fn service(
         ControllerServer::new(Sessions {
             metadata,
             events,
-            reported: Arc::new(Reported {
+            reported: Arc::new(BrokerReports {
                 origin: Instant::now(),
                 reports: Mutex::default(),
                 clocks: Mutex::default(),
             }),
             disks,
-            told,
+            purge_reports,
             stop,
         }),
         check,
     )
 }
 
-type Answers = Pin<Box<dyn Stream<Item = Result<pb::SessionResponse, Status>> + Send>>;
+type ResponseStream = Pin<Box<dyn Stream<Item = Result<pb::SessionResponse, Status>> + Send>>;
 
 #[tonic::async_trait]
 impl Controller for Sessions {
-    type SessionStream = Answers;
+    type SessionStream = ResponseStream;
 
     async fn session(
         &self,
         request: Request<Streaming<pb::SessionRequest>>,
-    ) -> Result<Response<Answers>, Status> {
+    ) -> Result<Response<ResponseStream>, Status> {
         let from = PeerRequest::of(&request)?.from;
-        let (answers, answered) = mpsc::channel(ANSWER_QUEUE);
+        let (responses, receiver) = mpsc::channel(RESPONSE_QUEUE);
         let session = Session {
             metadata: self.metadata.clone(),
             events: self.events.clone(),
             reported: Arc::clone(&self.reported),
             disks: Arc::clone(&self.disks),
-            told: Arc::clone(&self.told),
+            purge_reports: Arc::clone(&self.purge_reports),
             broker: from,
-            answers,
+            responses,
             last: None,
         };
         let (heartbeats, stop) = (request.into_inner(), self.stop.clone());
         tokio::spawn(async move {
             stop.run_until_cancelled(session.serve(heartbeats)).await;
         });
-        Ok(Response::new(Box::pin(ReceiverStream::new(answered))))
+        Ok(Response::new(Box::pin(ReceiverStream::new(receiver))))
     }
 }
 
@@ -114,11 +114,11 @@ impl Controller for Sessions {
 struct Session {
     metadata: Metadata,
     events: mpsc::Sender<SessionEvent>,
-    reported: Arc<Reported>,
+    reported: Arc<BrokerReports>,
     disks: Arc<Disks>,
-    told: Arc<Told>,
+    purge_reports: Arc<PurgeReports>,
     broker: BrokerId,
-    answers: mpsc::Sender<Result<pb::SessionResponse, Status>>,
+    responses: mpsc::Sender<Result<pb::SessionResponse, Status>>,
     last: Option<BrokerIncarnation>,
 }
 
@@ -127,7 +127,7 @@ impl Session {
         while let Ok(Some(heartbeat)) = heartbeats.message().await {
             let answer = self.answer(heartbeat).await;
             let over = answer.is_err();
-            if self.answers.send(answer).await.is_err() || over {
+            if self.responses.send(answer).await.is_err() || over {
                 break;
             }
         }
@@ -157,21 +157,21 @@ impl Session {
             epoch: BrokerEpoch(heartbeat.broker_epoch),
         };
         self.last = Some(incarnation);
-        self.metadata.heard(self.broker);
+        self.metadata.note_call(self.broker);
         let unreached = self.unreached(&heartbeat.unreachable).await;
         let image = self.metadata.image();
-        let answer = HeartbeatAnswer::of(
+        let answer = HeartbeatReply::of(
             &image,
             incarnation,
             unreached.is_none(),
             since_quorum_ack.unwrap_or_default(),
         );
         if answer.keeps_session() {
-            self.disks.told(self.broker, heartbeat.median_sync_us);
-            self.told.heard(self.broker, heartbeat.acted_index);
-            self.metadata.speaks(self.broker, heartbeat.speaks);
-            let heard = self.events.send(SessionEvent::Heard(incarnation)).await;
-            heard.map_err(|_| Status::unavailable("the controller is shutting down"))?;
+            self.disks.record(self.broker, heartbeat.median_sync_us);
+            self.purge_reports.record(self.broker, heartbeat.acted_index);
+            self.metadata.note_supported_level(self.broker, heartbeat.speaks);
+            let sent = self.events.send(SessionEvent::Heartbeat(incarnation)).await;
+            sent.map_err(|_| Status::unavailable("the controller is shutting down"))?;
         }
         let time = self.time(heartbeat.wall_ms, image.unfenced());
         Ok(pb::SessionResponse {
@@ -191,7 +191,7 @@ impl Session {
         let now = self.reported.origin.elapsed();
         let mut clocks = self.reported.clocks.lock();
         if let Some(wall_ms) = wall_ms {
-            clocks.heard(self.broker, wall_ms, now);
+            clocks.record(self.broker, wall_ms, now);
         }
         clocks.time(unfenced.max(self.metadata.voters().len()), now)
     }
@@ -203,7 +203,7 @@ impl Session {
             let (image, now) = (self.metadata.image(), self.reported.origin.elapsed());
             let unreachable = unreachable.iter().filter_map(|id| BrokerId::new(*id));
             let mut reports = self.reported.reports.lock();
-            reports.heard(self.broker, unreachable, now);
+            reports.record(self.broker, unreachable, now);
             reports.against(self.broker, &image, now)
         };
         let peers = self.metadata.peers();

@@ -6,7 +6,7 @@ use std::time::Duration;
 use tidelog_cluster::FeatureLevel;
 use tidelog_cluster::clocks::ClusterTime;
 use tidelog_cluster::session::Heartbeats;
-use tidelog_cluster::sessions::HeartbeatAnswer;
+use tidelog_cluster::sessions::HeartbeatReply;
 use tidelog_metadata::peer::Lane;
 use tidelog_metadata::{Metadata, since_boot};
 use tidelog_proto::internal::v1 as pb;
@@ -19,7 +19,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::Streaming;
 
 use crate::clock::{WallClock, machine_ms};
-use crate::partition::ActedIndex;
+use crate::partition::PurgedIndex;
 
 /// Maximum number of heartbeats queued for sending.
 const HEARTBEAT_QUEUE: usize = 4;
@@ -30,32 +30,32 @@ const OPEN_TIMEOUT: Duration = Duration::from_secs(2);
 pub(super) struct SessionStream {
     leader: BrokerId,
     requests: mpsc::Sender<pb::SessionRequest>,
-    answers: Streaming<pb::SessionResponse>,
+    responses: Streaming<pb::SessionResponse>,
     /// Time at which the stream was opened. All times here are measured since boot, because the
     /// machine may be suspended while a heartbeat is in flight.
     opened: Duration,
     heartbeats: Heartbeats,
-    told: Told,
+    sources: HeartbeatSources,
 }
 
 /// Sources of the values that heartbeats report.
-pub(super) struct Told {
+pub(super) struct HeartbeatSources {
     /// Latency statistics of the broker's disk.
     pub(super) disk: Arc<DiskWaits>,
     /// Progress in removing purged data.
-    pub(super) acted: ActedIndex,
+    pub(super) purged: PurgedIndex,
     pub(super) clock: WallClock,
 }
 
 /// An event on the session stream.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum SessionNews {
+pub(super) enum StreamEvent {
     /// A heartbeat was answered.
     Answered {
         /// Send time of the heartbeat, as time since boot.
         sent: Duration,
         /// The leader's view of the registration.
-        answer: HeartbeatAnswer,
+        answer: HeartbeatReply,
         /// Reason why this broker is unreachable, if it is.
         unreached: Option<String>,
     },
@@ -69,13 +69,13 @@ impl SessionStream {
         metadata: &Metadata,
         leader: BrokerId,
         interval: Duration,
-        told: Told,
+        sources: HeartbeatSources,
     ) -> Option<Self> {
         let channel = metadata.peers().channel(leader, Lane::Control).ok()?;
         let (requests, sent) = mpsc::channel(HEARTBEAT_QUEUE);
         let mut client = ControllerClient::new(channel);
         let open = client.session(ReceiverStream::new(sent));
-        let answers = match tokio::time::timeout(OPEN_TIMEOUT, open).await {
+        let responses = match tokio::time::timeout(OPEN_TIMEOUT, open).await {
             Ok(Ok(response)) => response.into_inner(),
             Ok(Err(status)) => {
                 tracing::debug!(%leader, %status, "no session with the metadata leader");
@@ -86,32 +86,32 @@ impl SessionStream {
         Some(Self {
             leader,
             requests,
-            answers,
+            responses,
             opened: since_boot(),
             heartbeats: Heartbeats::new(interval, Duration::ZERO),
-            told,
+            sources,
         })
     }
 
     /// Sends heartbeats until an event occurs. Cancel-safe.
-    pub(super) async fn news(&mut self, epoch: BrokerEpoch, metadata: &Metadata) -> SessionNews {
+    pub(super) async fn next_event(&mut self, epoch: BrokerEpoch, metadata: &Metadata) -> StreamEvent {
         loop {
             let wake = self.heartbeats.next_wake();
             let since_opened = || since_boot().saturating_sub(self.opened);
             let due = wake.unwrap_or_default().saturating_sub(since_opened());
             tokio::select! {
-                answer = self.answers.message() => {
-                    let Ok(Some(answer)) = answer else { return SessionNews::Broken(self.leader) };
+                answer = self.responses.message() => {
+                    let Ok(Some(answer)) = answer else { return StreamEvent::Broken(self.leader) };
                     if let Some(sent) = self.heartbeats.answered(answer.sequence) {
                         if let Some(ms) = answer.time_ms {
                             let is_alone = answer.alone;
                             let time = ClusterTime { ms, is_alone };
-                            self.told.clock.told(time, self.opened + sent);
+                            self.sources.clock.set_cluster_time(time, self.opened + sent);
                         }
                         let unreached = Some(answer.unreached).filter(|why| !why.is_empty());
-                        return SessionNews::Answered {
+                        return StreamEvent::Answered {
                             sent: self.opened + sent,
-                            answer: HeartbeatAnswer {
+                            answer: HeartbeatReply {
                                 stale_epoch: answer.stale_epoch,
                                 fenced: answer.fenced,
                                 is_reached: unreached.is_none(),
@@ -129,13 +129,13 @@ impl SessionStream {
                         metadata_index: metadata.applied_index().0,
                         sequence,
                         unreachable: unreachable.into_iter().map(BrokerId::get).collect(),
-                        median_sync_us: self.told.disk.median_sync().map_or(0, |median| median.as_micros() as u64),
-                        acted_index: self.told.acted.get().0,
+                        median_sync_us: self.sources.disk.median_sync().map_or(0, |median| median.as_micros() as u64),
+                        acted_index: self.sources.purged.get().0,
                         wall_ms: Some(machine_ms()),
                         speaks: FeatureLevel::NEWEST.0,
                     };
                     if self.requests.try_send(heartbeat).is_err() {
-                        return SessionNews::Broken(self.leader);
+                        return StreamEvent::Broken(self.leader);
                     }
                 }
             }

@@ -31,7 +31,7 @@ impl BrokerStatus {
 
 /// Reason why other brokers cannot reach this one, as last reported by the metadata leader.
 #[derive(Debug, Default)]
-pub(super) struct Unreached(Mutex<Reason>);
+pub(super) struct UnreachableReason(Mutex<Reason>);
 
 #[derive(Debug, Default)]
 struct Reason {
@@ -40,7 +40,7 @@ struct Reason {
     is_logged: bool,
 }
 
-impl Unreached {
+impl UnreachableReason {
     pub(super) fn why(&self) -> Option<String> {
         self.0.lock().why.clone()
     }
@@ -78,7 +78,7 @@ pub struct SelfFence {
     until_ms: Arc<AtomicU64>,
     /// Send time of the last answered heartbeat, in milliseconds since boot, plus one. 0 before the
     /// first response.
-    heard_ms: Arc<AtomicU64>,
+    last_ack_ms: Arc<AtomicU64>,
 }
 
 impl SelfFence {
@@ -93,9 +93,9 @@ impl SelfFence {
 
     /// Returns the time since the last answered heartbeat was sent, or `None` before the first
     /// response.
-    pub fn since_heard(&self) -> Option<Duration> {
-        let heard_ms = self.heard_ms.load(Ordering::Acquire).checked_sub(1)?;
-        Some(since_boot().saturating_sub(Duration::from_millis(heard_ms)))
+    pub fn since_last_ack(&self) -> Option<Duration> {
+        let last_ack_ms = self.last_ack_ms.load(Ordering::Acquire).checked_sub(1)?;
+        Some(since_boot().saturating_sub(Duration::from_millis(last_ack_ms)))
     }
 
     /// Records that the heartbeat sent at `sent` was answered, which lets the broker serve until
@@ -103,7 +103,7 @@ impl SelfFence {
     pub(super) fn extend(&self, sent: Duration, until: Duration) {
         let until = until.as_millis() as u64;
         self.until_ms.fetch_max(until, Ordering::AcqRel);
-        self.heard_ms
+        self.last_ack_ms
             .fetch_max(sent.as_millis() as u64 + 1, Ordering::AcqRel);
     }
 
@@ -117,8 +117,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_report_of_being_unreached_is_no_warning() {
-        let unreached = Unreached::default();
+    fn single_unreachable_report_logs_no_warning() {
+        let unreached = UnreachableReason::default();
         let warns = [true, false, true, true, false].map(|is_reported| {
             unreached.note(is_reported.then(|| "refused".to_owned()));
             unreached.0.lock().is_logged
@@ -127,10 +127,10 @@ mod tests {
     }
 
     #[test]
-    fn the_fence_falls_a_session_after_the_answered_heartbeat_was_sent() {
+    fn self_fence_expires_one_session_after_heartbeat_send() {
         let fence = SelfFence::default();
         assert!(!fence.serves(), "before the first answer");
-        assert_eq!(fence.since_heard(), None);
+        assert_eq!(fence.since_last_ack(), None);
         let sent = since_boot();
         fence.extend(sent, sent + Duration::from_mins(1));
         assert!(fence.serves());
@@ -138,10 +138,10 @@ mod tests {
         assert!(!fence.serves_at(woken), "the machine slept for an hour");
         fence.end();
         assert!(!fence.serves());
-        let heard = fence.since_heard().unwrap();
+        let since_ack = fence.since_last_ack().unwrap();
         assert!(
-            heard < Duration::from_mins(1),
-            "what was heard stays heard: {heard:?}"
+            since_ack < Duration::from_mins(1),
+            "what was heard stays heard: {since_ack:?}"
         );
         // A response that arrives a whole session late does not extend the deadline.
         fence.extend(Duration::ZERO, Duration::ZERO);

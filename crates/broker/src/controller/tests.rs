@@ -18,7 +18,7 @@ use uuid::Uuid;
 
 use super::*;
 use crate::clock::WallClock;
-use crate::partition::ActedIndex;
+use crate::partition::PurgedIndex;
 
 const DEADLINE: Duration = Duration::from_secs(30);
 const PROPOSE: Duration = Duration::from_secs(10);
@@ -125,7 +125,7 @@ impl Cluster {
                 listeners: Vec::new(),
                 timings: self.timings,
                 disk: Arc::default(),
-                acted: ActedIndex::default(),
+                purged: PurgedIndex::default(),
                 clock: WallClock::default(),
             },
         );
@@ -201,7 +201,7 @@ impl Cluster {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn brokers_register_serve_and_get_the_internal_topic() {
+async fn brokers_register_serve_and_create_internal_topic() {
     let cluster = Cluster::start(3, Duration::from_secs(6)).await;
     let offsets = TopicName::consumer_offsets();
     cluster
@@ -225,7 +225,7 @@ async fn brokers_register_serve_and_get_the_internal_topic() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_dead_broker_is_fenced_by_its_refused_connections_and_the_metadata_leader_too() {
+async fn dead_broker_or_leader_is_fenced_on_refused_connections() {
     let session = Duration::from_secs(20);
     let mut cluster = Cluster::start(3, session).await;
     let leader = cluster.leader().await;
@@ -259,7 +259,7 @@ async fn a_dead_broker_is_fenced_by_its_refused_connections_and_the_metadata_lea
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_silent_broker_that_still_listens_is_fenced_by_time() {
+async fn silent_listening_broker_is_fenced_by_timeout() {
     let session = Duration::from_millis(1500);
     let cluster = Cluster::start(3, session).await;
     let leader = cluster.leader().await;
@@ -283,7 +283,7 @@ async fn a_silent_broker_that_still_listens_is_fenced_by_time() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_broker_that_cannot_be_dialled_loses_its_session_and_is_told_why() {
+async fn unreachable_broker_loses_session_and_learns_why() {
     let mut cluster = Cluster::start(3, Duration::from_millis(1500)).await;
     let leader = cluster.leader().await;
     let deaf = cluster.others(leader)[0];
@@ -297,7 +297,7 @@ async fn a_broker_that_cannot_be_dialled_loses_its_session_and_is_told_why() {
         .image(leader, "the deaf is fenced", |image| !image.is_unfenced(id(deaf)))
         .await;
     cluster.fenced(deaf).await;
-    let told = async {
+    let reported = async {
         loop {
             if let Some(why) = cluster.broker(deaf).registration.unreached() {
                 return why;
@@ -305,7 +305,7 @@ async fn a_broker_that_cannot_be_dialled_loses_its_session_and_is_told_why() {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     };
-    let why = soon("it is told why", told).await;
+    let why = soon("it is told why", reported).await;
     let address = &cluster.voters[&id(deaf)];
     assert!(
         why.contains(&format!("broker {leader} cannot dial {address}")),
@@ -316,7 +316,7 @@ async fn a_broker_that_cannot_be_dialled_loses_its_session_and_is_told_why() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_metadata_leader_without_a_quorum_fences_itself_though_it_answers_itself() {
+async fn metadata_leader_without_quorum_fences_itself() {
     let mut cluster = Cluster::start(3, Duration::from_millis(1500)).await;
     let leader = cluster.leader().await;
     cluster.serves(leader).await;
@@ -328,7 +328,7 @@ async fn a_metadata_leader_without_a_quorum_fences_itself_though_it_answers_itse
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_broker_that_nobody_answers_fences_itself() {
+async fn broker_without_heartbeat_responses_fences_itself() {
     let mut cluster = Cluster::start(3, Duration::from_millis(1500)).await;
     let leader = cluster.leader().await;
     let others = cluster.others(leader);
@@ -340,20 +340,21 @@ async fn a_broker_that_nobody_answers_fences_itself() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_living_broker_that_was_fenced_registers_anew() {
+async fn fenced_live_broker_registers_again() {
     let cluster = Cluster::start(3, Duration::from_secs(6)).await;
     let epoch = cluster.serves(2).await.epoch.unwrap();
     let fence = Command::FenceBroker(BrokerIncarnation { broker: id(2), epoch });
     let outcome = cluster.broker(1).metadata.propose(fence, PROPOSE).await.unwrap();
     outcome.result.unwrap();
     let mut status = cluster.broker(2).registration.status();
-    let anew = status.wait_for(|status| !status.fenced && status.epoch.is_some_and(|new| new > epoch));
-    soon("it serves under a new epoch", anew).await.unwrap();
+    let reregistered =
+        status.wait_for(|status| !status.fenced && status.epoch.is_some_and(|new| new > epoch));
+    soon("it serves under a new epoch", reregistered).await.unwrap();
     cluster.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn r11_leaderships_move_away_before_a_broker_leaves() {
+async fn r11_leaderships_move_away_before_broker_leaves() {
     let cluster = Cluster::start(3, Duration::from_secs(6)).await;
     let create = CreateTopic {
         name: "t".parse().unwrap(),

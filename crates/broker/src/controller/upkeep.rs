@@ -4,13 +4,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tidelog_cluster::Command;
-use tidelog_cluster::upkeep::{Moment, Upkeep, internal_topics};
+use tidelog_cluster::upkeep::{Upkeep, UpkeepInput, internal_topics};
 use tidelog_metadata::Metadata;
 use tidelog_types::TopicId;
 use tokio::time::Instant;
 use uuid::Uuid;
 
-use super::acted::Told;
+use super::purge_reports::PurgeReports;
 use super::{ControllerConfig, PROPOSE_TIMEOUT};
 use crate::clock::WallClock;
 
@@ -18,22 +18,26 @@ use crate::clock::WallClock;
 const IDLE: Duration = Duration::from_hours(1);
 
 /// Runs until the future is dropped or the metadata service stops.
-pub(super) async fn run(metadata: Metadata, (told, clock): (Arc<Told>, WallClock), config: ControllerConfig) {
+pub(super) async fn run(
+    metadata: Metadata,
+    (purge_reports, clock): (Arc<PurgeReports>, WallClock),
+    config: ControllerConfig,
+) {
     let started = Instant::now();
     let mut images = metadata.subscribe();
     let mut upkeep = Upkeep::begin(internal_topics(), config.balance_interval, Duration::ZERO);
     if !config.auto_finalize {
-        upkeep = upkeep.without_rising();
+        upkeep = upkeep.without_auto_upgrade();
     }
     loop {
         let image = Arc::clone(&images.borrow_and_update());
         let (voters, now) = (metadata.voters().len() as u32, started.elapsed());
-        let (acted, spoken) = (told.now(), metadata.spoken());
-        let moment = Moment {
+        let (purged, supported) = (purge_reports.snapshot(), metadata.supported_levels());
+        let moment = UpkeepInput {
             image: &image,
             voters,
-            acted: &acted,
-            spoken: &spoken,
+            purge_progress: &purged,
+            supported: &supported,
             now,
             wall_ms: clock.expiry_ms(),
         };

@@ -17,7 +17,7 @@ pub trait Kind: Send + Sync + 'static {
     /// The part of the cluster metadata that the machines depend on.
     type View: Send + Sync + 'static;
     /// Tracks a machine's pending requests and delivers its effects.
-    type Audience: Audience<Self::Machine>;
+    type Replies: Replies<Self::Machine>;
 
     /// Returns the name of the topic that stores the state.
     fn state_topic() -> TopicName;
@@ -46,7 +46,7 @@ pub trait Kind: Send + Sync + 'static {
 
 /// Tracks the pending requests of one machine and delivers its effects. Dropping it sends no
 /// replies.
-pub trait Audience<M: Machine>: Default + Send + 'static {
+pub trait Replies<M: Machine>: Default + Send + 'static {
     /// Type of the incoming requests.
     type Request: Send + 'static;
 
@@ -56,7 +56,7 @@ pub trait Audience<M: Machine>: Default + Send + 'static {
 
     /// Delivers an effect. If the recipient is not reading its messages, drops the recipient and
     /// returns the effect.
-    fn tell(&mut self, effect: M::Effect) -> Result<(), M::Effect>;
+    fn send(&mut self, effect: M::Effect) -> Result<(), M::Effect>;
 
     /// Refuses a request that can no longer be admitted.
     fn refuse(&mut self, request: Self::Request, why: &Refusal);

@@ -1,6 +1,6 @@
 //! Replays a partition into a state machine.
 
-use tidelog_coordinator::{LoadStep, Loading, Machine};
+use tidelog_coordinator::{LoadStep, Loader, Machine};
 use tidelog_record::{Batch, DEFAULT_OPENED_BYTES};
 use tidelog_types::{ErrorCode, LeaderEpoch, Offset, PartitionIndex, Refusal};
 
@@ -17,11 +17,11 @@ pub(super) async fn load<K: Kind, L: StateLog>(
     log: &L,
     partition: PartitionIndex,
     epoch: LeaderEpoch,
-    mut loading: Loading,
+    mut loader: Loader,
     machine: &mut K::Machine,
 ) -> Result<Option<usize>, Refusal> {
     let mut replayed_bytes = Some(0);
-    let mut step = loading.first();
+    let mut step = loader.first();
     let mut next = Offset::ZERO;
     loop {
         match step {
@@ -34,7 +34,7 @@ pub(super) async fn load<K: Kind, L: StateLog>(
                 let topic = K::state_topic();
                 return Err(damaged(format!(
                     "{topic}-{partition} ends at {end} and should end at {}",
-                    loading.end()
+                    loader.end()
                 )));
             }
         }
@@ -43,7 +43,7 @@ pub(super) async fn load<K: Kind, L: StateLog>(
             let more = replay::<K>(bytes.clone(), next, machine)?;
             replayed_bytes = replayed_bytes.zip(more).map(|(bytes, more)| bytes + more);
         }
-        step = loading.read(read.next.max(next), read.high_watermark);
+        step = loader.read(read.next.max(next), read.high_watermark);
     }
 }
 

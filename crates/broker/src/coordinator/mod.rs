@@ -26,7 +26,7 @@ mod replica_log;
 mod runtime;
 mod shard;
 
-pub use kind::{Audience, Kind};
+pub use kind::{Kind, Replies};
 pub use log::{ReadRecords, StateLog};
 pub use replica_log::ReplicaLog;
 pub use runtime::{Runtime, ShardHandle};

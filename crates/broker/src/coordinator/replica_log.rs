@@ -76,7 +76,7 @@ impl StateLog for ReplicaLog {
             leader_epoch: Some(epoch),
             batch,
             acks: Acks::All,
-            if_forgotten: IfForgotten::BeginsAnew,
+            if_forgotten: IfForgotten::BumpsEpoch,
             purpose: DiskUse::Groups,
             permit,
         };

@@ -12,7 +12,7 @@ use tokio::sync::{mpsc, watch};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use super::kind::{Audience, Kind};
+use super::kind::{Kind, Replies};
 use super::log::StateLog;
 use super::shard::{Phase, Shard, SharedPhase};
 use crate::partition::{Role, RoleChange};
@@ -20,7 +20,7 @@ use crate::partition::{Role, RoleChange};
 /// Maximum number of requests queued for one shard.
 const MAX_WAITING_REQUESTS: usize = 1024;
 
-type Request<K> = <<K as Kind>::Audience as Audience<<K as Kind>::Machine>>::Request;
+type Request<K> = <<K as Kind>::Replies as Replies<<K as Kind>::Machine>>::Request;
 
 /// The coordinators of one kind on this broker. Cheap to clone.
 pub struct Runtime<K: Kind, L> {
@@ -174,13 +174,13 @@ impl<K: Kind> ShardHandle<K> {
         match self.phase.get() {
             Phase::Serving => Ok(()),
             Phase::Loading => Err(K::Machine::refusal(NotServed::Loading)),
-            Phase::Ended => Err(K::Machine::refusal(NotServed::NotHere)),
+            Phase::Shutdown => Err(K::Machine::refusal(NotServed::NotHere)),
         }
     }
 
     /// Queues a request, waiting for space in the queue. An error means that the shard has ended
     /// and the request was dropped.
-    pub async fn ask(&self, request: Request<K>) -> Result<(), Refusal> {
+    pub async fn send(&self, request: Request<K>) -> Result<(), Refusal> {
         let sent = self.requests.send(request).await;
         sent.map_err(|_| K::Machine::refusal(NotServed::NotHere))
     }

@@ -5,20 +5,20 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
 use std::time::Duration;
 
-use tidelog_coordinator::leadership::LONGEST_PAUSE;
-use tidelog_coordinator::{Leadership, Machine, NotServed, Now, Step, Turn};
+use tidelog_coordinator::leadership::MAX_PAUSE;
+use tidelog_coordinator::{Executor, Leadership, Machine, NotServed, Now, Step};
 use tidelog_record::{Batch, BatchBuilder, Compression, NewRecord};
 use tidelog_types::{LeaderEpoch, Offset, PartitionIndex, Refusal};
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use super::kind::{Audience, Kind};
+use super::kind::{Kind, Replies};
 use super::load::load;
 use super::log::StateLog;
 
 /// Maximum number of requests handled before the high watermark and the timer are checked again.
-const REQUESTS_AT_ONCE: usize = 256;
+const MAX_REQUESTS_PER_ROUND: usize = 256;
 /// A load that takes at least this long is logged at info level.
 const LONG_LOAD: Duration = Duration::from_secs(1);
 /// Maximum size of one record batch, in bytes.
@@ -30,7 +30,7 @@ const BATCH_BYTES: usize = 8 * 1024 * 1024;
 pub(super) enum Phase {
     Loading,
     Serving,
-    Ended,
+    Shutdown,
 }
 
 /// A shard's phase, shared with its handles so that they can check it before queueing a request.
@@ -42,7 +42,7 @@ impl SharedPhase {
         match self.0.load(Ordering::Acquire) {
             0 => Phase::Loading,
             1 => Phase::Serving,
-            _ => Phase::Ended,
+            _ => Phase::Shutdown,
         }
     }
 
@@ -58,7 +58,7 @@ pub(super) struct Shard<K: Kind, L> {
     pub(super) partition: PartitionIndex,
     pub(super) epoch: LeaderEpoch,
     pub(super) leadership: Leadership,
-    pub(super) requests: mpsc::Receiver<<K::Audience as Audience<K::Machine>>::Request>,
+    pub(super) requests: mpsc::Receiver<<K::Replies as Replies<K::Machine>>::Request>,
     pub(super) view: watch::Receiver<Arc<K::View>>,
     pub(super) phase: Arc<SharedPhase>,
     /// Cancelled when the leadership ends or the broker stops.
@@ -93,7 +93,7 @@ impl<K: Kind, L: StateLog> Shard<K, L> {
                 break;
             }
         }
-        self.phase.set(Phase::Ended);
+        self.phase.set(Phase::Shutdown);
     }
 
     /// Loads all committed records into a new machine. Returns the machine and the number of bytes
@@ -102,8 +102,8 @@ impl<K: Kind, L: StateLog> Shard<K, L> {
         loop {
             let view = Arc::clone(&self.view.borrow_and_update());
             let mut machine = self.kind.machine(view);
-            let loading = self.leadership.load();
-            let error = match load::<K, L>(&self.log, self.partition, self.epoch, loading, &mut machine).await
+            let loader = self.leadership.load();
+            let error = match load::<K, L>(&self.log, self.partition, self.epoch, loader, &mut machine).await
             {
                 Ok(replayed_bytes) => return Ok((machine, replayed_bytes)),
                 Err(error) => error,
@@ -112,7 +112,7 @@ impl<K: Kind, L: StateLog> Shard<K, L> {
                 return Err(error);
             };
             let (partition, epoch, topic) = (self.partition, self.epoch, K::state_topic());
-            if pause < LONGEST_PAUSE {
+            if pause < MAX_PAUSE {
                 tracing::debug!(%topic, %partition, %epoch, %error, "cannot load this partition yet");
             } else {
                 tracing::warn!(%topic, %partition, %epoch, %error, "still cannot load this partition");
@@ -141,42 +141,42 @@ impl<K: Kind, L: StateLog> Shard<K, L> {
             log: &self.log,
             partition,
             epoch,
-            turn: Turn::new(
+            executor: Executor::new(
                 machine,
                 self.leadership.replay_until(),
                 replayed_bytes,
                 clock.now(&*self.log),
             ),
             clock,
-            audience: K::Audience::default(),
+            replies: K::Replies::default(),
         };
         let ended = worker
             .serve(&mut self.requests, &mut self.view, &self.cancel)
             .await;
-        let (turn, mut audience) = (worker.turn, worker.audience);
-        let loads_anew = match &ended {
-            Ended::Resigned => false,
-            Ended::Refused(error) => {
-                self.leadership.interrupted(error, turn.log_end()) && !self.cancel.is_cancelled()
+        let (executor, mut replies) = (worker.executor, worker.replies);
+        let reloads = match &ended {
+            Shutdown::Resigned => false,
+            Shutdown::Refused(error) => {
+                self.leadership.interrupted(error, executor.log_end()) && !self.cancel.is_cancelled()
             }
         };
-        let next = if loads_anew {
+        let next = if reloads {
             self.phase.set(Phase::Loading);
             Next::Load
         } else {
-            self.phase.set(Phase::Ended);
+            self.phase.set(Phase::Shutdown);
             self.requests.close();
             Next::End
         };
         let why = K::Machine::refusal(match ended {
-            Ended::Resigned => NotServed::NotHere,
-            Ended::Refused(error) => NotServed::Log(error),
+            Shutdown::Resigned => NotServed::NotHere,
+            Shutdown::Refused(error) => NotServed::Log(error),
         });
         tracing::debug!(%topic, %partition, %epoch, %why, ?next, "coordinating no more");
         while let Ok(request) = self.requests.try_recv() {
-            audience.refuse(request, &why);
+            replies.refuse(request, &why);
         }
-        audience.end(&why);
+        replies.end(&why);
         next
     }
 }
@@ -189,7 +189,7 @@ enum Next {
 }
 
 /// Reason why a shard stopped serving.
-enum Ended {
+enum Shutdown {
     /// The leadership ended, or the broker is stopping.
     Resigned,
     /// The log returned an error.
@@ -199,7 +199,7 @@ enum Ended {
 /// Indicates whether more requests may be queued.
 #[derive(Clone, Copy)]
 enum More {
-    Waits,
+    Maybe,
     No,
 }
 
@@ -207,58 +207,58 @@ struct Worker<'a, K: Kind, L> {
     log: &'a L,
     partition: PartitionIndex,
     epoch: LeaderEpoch,
-    turn: Turn<K::Machine>,
+    executor: Executor<K::Machine>,
     clock: Clock,
-    audience: K::Audience,
+    replies: K::Replies,
 }
 
 impl<K: Kind, L: StateLog> Worker<'_, K, L> {
     /// Serves until the leadership ends or the log returns an error, and returns which happened.
     async fn serve(
         &mut self,
-        requests: &mut mpsc::Receiver<<K::Audience as Audience<K::Machine>>::Request>,
+        requests: &mut mpsc::Receiver<<K::Replies as Replies<K::Machine>>::Request>,
         view: &mut watch::Receiver<Arc<K::View>>,
         cancel: &CancellationToken,
-    ) -> Ended {
+    ) -> Shutdown {
         let (partition, epoch) = (self.partition, self.epoch);
         loop {
-            let deadline = self.clock.instant(self.turn.next_deadline());
+            let deadline = self.clock.instant(self.executor.next_deadline());
             tokio::select! {
                 biased;
-                () = cancel.cancelled() => return Ended::Resigned,
-                moved = self.log.high_watermark_above(partition, epoch, self.turn.high_watermark()),
-                    if self.turn.awaits_replication() =>
+                () = cancel.cancelled() => return Shutdown::Resigned,
+                moved = self.log.high_watermark_above(partition, epoch, self.executor.high_watermark()),
+                    if self.executor.awaits_replication() =>
                 {
                     match moved {
-                        Ok(high_watermark) => self.turn.advance(high_watermark),
-                        Err(error) => return Ended::Refused(error),
+                        Ok(high_watermark) => self.executor.advance(high_watermark),
+                        Err(error) => return Shutdown::Refused(error),
                     }
                 }
                 request = requests.recv() => {
                     let mut next = request;
                     if next.is_none() {
-                        return Ended::Resigned;
+                        return Shutdown::Resigned;
                     }
-                    for _ in 0..REQUESTS_AT_ONCE {
+                    for _ in 0..MAX_REQUESTS_PER_ROUND {
                         let Some(request) = next.take().or_else(|| requests.try_recv().ok()) else { break };
                         // Check before every request: the previous one may have waited a long time
                         // for space in the log.
                         if let Err(error) = self.log.check(partition, epoch) {
-                            self.audience.refuse(request, &K::Machine::refusal(NotServed::Log(error.clone())));
-                            return Ended::Refused(error);
+                            self.replies.refuse(request, &K::Machine::refusal(NotServed::Log(error.clone())));
+                            return Shutdown::Refused(error);
                         }
-                        if let Some(command) = self.audience.admit(request, self.turn.machine()) {
-                            self.turn.take(command, self.clock.now(self.log));
-                            self.work(More::Waits).await;
+                        if let Some(command) = self.replies.admit(request, self.executor.machine()) {
+                            self.executor.take(command, self.clock.now(self.log));
+                            self.work(More::Maybe).await;
                         }
                     }
                 }
                 changed = view.changed() => {
                     if changed.is_err() {
-                        return Ended::Resigned;
+                        return Shutdown::Resigned;
                     }
                     let view = Arc::clone(&view.borrow_and_update());
-                    K::follow(self.turn.machine_mut(), view);
+                    K::follow(self.executor.machine_mut(), view);
                 }
                 () = tokio::time::sleep_until(deadline) => {}
             }
@@ -272,14 +272,14 @@ impl<K: Kind, L: StateLog> Worker<'_, K, L> {
         loop {
             let now = self.clock.now(self.log);
             let next = match more {
-                More::Waits => self.turn.next_given(now),
-                More::No => self.turn.next(now),
+                More::Maybe => self.executor.next_submitted(now),
+                More::No => self.executor.next(now),
             };
             let batch = match next {
                 None => return,
-                Some(Step::Tell(effect)) => {
-                    if let Err(effect) = self.audience.tell(effect) {
-                        self.turn.unheard(&effect);
+                Some(Step::Send(effect)) => {
+                    if let Err(effect) = self.replies.send(effect) {
+                        self.executor.undelivered(&effect);
                     }
                     continue;
                 }
@@ -287,24 +287,28 @@ impl<K: Kind, L: StateLog> Worker<'_, K, L> {
                     self.trim(log_start);
                     continue;
                 }
-                Some(Step::Append { records, as_one }) => batch::<K>(records, as_one, now.wall_ms),
+                Some(Step::Append {
+                    records,
+                    single_batch: as_one,
+                }) => batch::<K>(records, as_one, now.wall_ms),
             };
             let done = self.clock.now(self.log);
-            self.turn.took(done.monotonic.saturating_sub(now.monotonic), done);
+            self.executor
+                .took(done.monotonic.saturating_sub(now.monotonic), done);
             let batch = match batch {
                 Ok(batch) => batch,
                 Err(why) => {
-                    self.note_refusal(&why);
-                    self.turn.too_large(why);
+                    self.log_refusal(&why);
+                    self.executor.too_large(why);
                     continue;
                 }
             };
             let record_count = batch.info().offset_count() as usize;
             match self.log.append(self.partition, self.epoch, batch).await {
-                Ok(end) => self.turn.appended(record_count, end),
+                Ok(end) => self.executor.appended(record_count, end),
                 Err(error) => {
-                    self.note_refusal(&error);
-                    self.turn.refused(error);
+                    self.log_refusal(&error);
+                    self.executor.refused(error);
                 }
             }
         }
@@ -320,9 +324,9 @@ impl<K: Kind, L: StateLog> Worker<'_, K, L> {
 
     /// Logs a failed append. A client's command gets an error response, but the failure of a
     /// timer-driven command is only visible in the log, so it is a warning.
-    fn note_refusal(&self, why: &dyn Display) {
+    fn log_refusal(&self, why: &dyn Display) {
         let (partition, epoch, topic) = (self.partition, self.epoch, K::state_topic());
-        if self.turn.is_due() {
+        if self.executor.is_due() {
             tracing::warn!(
                 %topic, %partition, %epoch, %why,
                 "what is due could not be appended; it is tried again"
@@ -336,8 +340,8 @@ impl<K: Kind, L: StateLog> Worker<'_, K, L> {
     }
 }
 
-/// Builds a batch from as many leading records as fit. If `as_one` is set, fails unless all of them
-/// fit.
+/// Builds a batch from as many leading records as fit. If `single_batch` is set, fails unless all
+/// of them fit.
 fn batch<K: Kind>(
     records: &[<K::Machine as Machine>::Record],
     as_one: bool,
@@ -403,7 +407,7 @@ mod tests {
     }
 
     #[test]
-    fn a_decision_that_may_be_cut_is_appended_in_batches_that_fit() {
+    fn splittable_decision_is_appended_in_several_batches() {
         let records = many();
         let mut rest = &records[..];
         let mut sizes = Vec::new();
@@ -417,7 +421,7 @@ mod tests {
     }
 
     #[test]
-    fn a_decision_whose_records_belong_together_and_fit_no_batch_is_refused() {
+    fn oversized_atomic_decision_is_refused() {
         let records = many();
         let why = batch::<GroupKind>(&records, true, 0).unwrap_err();
         assert!(why.contains("40000 records"), "{why}");

@@ -14,10 +14,10 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use super::audience::{Receiver, Request};
 use super::kind::GroupKind;
+use super::replies::{Receiver, Request};
 use crate::coordinator::{Runtime, ShardHandle, StateLog};
-use crate::metrics::{GroupFigures, GroupProgress};
+use crate::metrics::{GroupProgress, GroupStats};
 
 /// Maximum number of events queued for one member's stream.
 const MAX_WAITING_EVENTS: usize = 64;
@@ -77,7 +77,7 @@ impl<L: StateLog> Groups<L> {
             join: Box::new(join),
         };
         shard
-            .ask(Request::Command(command, Some(Receiver::Stream(stream, sender))))
+            .send(Request::Command(command, Some(Receiver::Stream(stream, sender))))
             .await?;
         Ok(MemberStream {
             stream,
@@ -100,7 +100,7 @@ impl<L: StateLog> Groups<L> {
         let request = RequestId(self.next_id.fetch_add(1, Ordering::Relaxed));
         let (sender, reply) = oneshot::channel();
         let message = Request::Command(command(request), Some(Receiver::Reply(request, sender)));
-        self.shard(group)?.ask(message).await?;
+        self.shard(group)?.send(message).await?;
         Ok(PendingReply {
             reply,
             since: Instant::now(),
@@ -111,7 +111,7 @@ impl<L: StateLog> Groups<L> {
     pub async fn disconnect(&self, group: &GroupId, stream: StreamId) {
         if let Ok(shard) = self.shard(group) {
             let _ = shard
-                .ask(Request::Command(Command::Disconnected { stream }, None))
+                .send(Request::Command(Command::Disconnected { stream }, None))
                 .await;
         }
     }
@@ -137,7 +137,11 @@ impl<L: StateLog> Groups<L> {
                 shard.check()?;
                 read(&shard, move |coordinator| coordinator.list(after.as_ref(), max)).await
             };
-            groups.extend(listed.await.map_err(|error| list_lacks(partition, &error))?);
+            groups.extend(
+                listed
+                    .await
+                    .map_err(|error| incomplete_list_error(partition, &error))?,
+            );
         }
         groups.sort_by(|a, b| a.group.cmp(&b.group));
         groups.truncate(max);
@@ -146,17 +150,17 @@ impl<L: StateLog> Groups<L> {
 
     /// Collects the progress of this broker's groups for metrics. Skips partitions that are not
     /// loaded yet.
-    pub async fn figures(&self) -> GroupFigures {
-        let mut figures = GroupFigures::default();
+    pub async fn stats(&self) -> GroupStats {
+        let mut stats = GroupStats::default();
         for shard in self.runtime.shards().into_values() {
-            let rest = figures.rest();
+            let rest = stats.rest();
             if shard.check().is_ok()
                 && let Ok(more) = read(&shard, move |coordinator| progress(rest, coordinator)).await
             {
-                figures.add(more);
+                stats.add(more);
             }
         }
-        figures
+        stats
     }
 
     fn shard(&self, group: &GroupId) -> Result<ShardHandle<GroupKind>, Refusal> {
@@ -166,10 +170,10 @@ impl<L: StateLog> Groups<L> {
 
 /// Adds a coordinator's groups to `stats`. The coordinator is blocked meanwhile, so only the groups
 /// that still fit are read.
-fn progress(mut figures: GroupFigures, coordinator: &Coordinator) -> GroupFigures {
+fn progress(mut stats: GroupStats, coordinator: &Coordinator) -> GroupStats {
     let state = coordinator.committed();
     for (id, group) in state.groups() {
-        figures.take(state.offset_count(id), || GroupProgress {
+        stats.take(state.offset_count(id), || GroupProgress {
             group: id.clone(),
             members: group.member_count(),
             offsets: coordinator
@@ -184,12 +188,12 @@ fn progress(mut figures: GroupFigures, coordinator: &Coordinator) -> GroupFigure
                 .collect(),
         });
     }
-    figures
+    stats
 }
 
 /// Rewords a shard's error for a list request, where a message about a single group would make no
 /// sense.
-fn list_lacks(partition: PartitionIndex, error: &Refusal) -> Refusal {
+fn incomplete_list_error(partition: PartitionIndex, error: &Refusal) -> Refusal {
     let why = match error.code {
         ErrorCode::CoordinatorLoadInProgress => "this broker is still reading",
         _ => "this broker has just ceased to coordinate",
@@ -211,7 +215,7 @@ async fn read<T: Send + 'static>(
 ) -> Result<T, Refusal> {
     let (done, answer) = oneshot::channel();
     let read = Box::new(move |coordinator: &Coordinator| drop(done.send(read(coordinator))));
-    shard.ask(Request::Read(read)).await?;
+    shard.send(Request::Read(read)).await?;
     answer.await.map_err(|_| not_here())
 }
 
@@ -257,6 +261,6 @@ impl MemberStream {
     /// Queues a command of this stream. Returns false if the coordinator is gone.
     pub async fn send(&self, command: impl FnOnce(StreamId) -> Command) -> bool {
         let request = Request::Command(command(self.stream), None);
-        self.shard.ask(request).await.is_ok()
+        self.shard.send(request).await.is_ok()
     }
 }

@@ -7,8 +7,8 @@ use bytes::Bytes;
 use tidelog_group::{Coordinator, GroupConfig, Record, Topics};
 use tidelog_types::TopicName;
 
-use super::audience::GroupAudience;
 use super::codec;
+use super::replies::GroupReplies;
 use crate::coordinator::Kind;
 
 /// Group coordinators on `__consumer_offsets`, with the settings shared by all groups.
@@ -19,7 +19,7 @@ pub struct GroupKind {
 impl Kind for GroupKind {
     type Machine = Coordinator;
     type View = Topics;
-    type Audience = GroupAudience;
+    type Replies = GroupReplies;
 
     fn state_topic() -> TopicName {
         TopicName::consumer_offsets()

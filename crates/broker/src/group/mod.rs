@@ -8,15 +8,15 @@
 //! - `codec`: record encoding; the protobuf types stay there
 //! - `topics`: the cluster metadata that groups need
 
-mod audience;
 pub(crate) mod codec;
 mod handle;
 mod kind;
+mod replies;
 #[cfg(test)]
 pub(crate) mod tests;
 mod topics;
 
-pub use audience::{GroupAudience, Receiver, Request};
 pub use handle::{Groups, MemberStream, PendingReply};
 pub use kind::GroupKind;
+pub use replies::{GroupReplies, Receiver, Request};
 pub use topics::topics_of;

@@ -24,7 +24,7 @@ use crate::service::Caller;
 use crate::service::groups::GroupService;
 
 /// Longest wait for a condition before a test fails.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(crate) fn topics(names: &[(&str, u32)]) -> Arc<Topics> {
     let topic = |(n, (name, count)): (usize, &(&str, u32))| {
@@ -98,7 +98,7 @@ impl Rig {
                 tokio::task::yield_now().await;
             }
         };
-        tokio::time::timeout(PATIENCE, served)
+        tokio::time::timeout(TIMEOUT, served)
             .await
             .expect("the shard never served");
     }
@@ -137,7 +137,7 @@ impl Rig {
             let commit = groups
                 .commit(&Caller::test(), &group, member, None, offsets)
                 .await?;
-            groups.committed(&group, commit, PATIENCE).await
+            groups.committed(&group, commit, TIMEOUT).await
         })
     }
 
@@ -170,14 +170,14 @@ fn offset_to_commit(offset: u64) -> OffsetToCommit {
 }
 
 async fn next(events: &mut mpsc::Receiver<Effect>) -> Effect {
-    tokio::time::timeout(PATIENCE, events.recv())
+    tokio::time::timeout(TIMEOUT, events.recv())
         .await
         .expect("no event came")
         .expect("the stream ended")
 }
 
 #[tokio::test]
-async fn who_leads_nothing_coordinates_nothing() {
+async fn non_leader_is_not_coordinator() {
     let rig = Rig::new();
     assert_eq!(rig.committed().await, Err(ErrorCode::NotCoordinator));
     rig.elect(1);
@@ -190,7 +190,7 @@ async fn who_leads_nothing_coordinates_nothing() {
 /// A coordinator serves once it has replayed up to its leader epoch start offset (LESO) and the
 /// high watermark has reached it.
 #[tokio::test]
-async fn a_new_leader_serves_only_once_everything_before_it_is_replicated() {
+async fn new_leader_serves_after_earlier_records_replicate() {
     let rig = Rig::serving().await;
     for offset in 1..=20 {
         assert_eq!(rig.commit("inventory", offset).await.unwrap(), Ok(vec![]));
@@ -211,9 +211,9 @@ async fn a_new_leader_serves_only_once_everything_before_it_is_replicated() {
 }
 
 #[tokio::test]
-async fn a_log_is_cut_behind_a_snapshot_and_the_next_leader_knows_everything() {
+async fn next_leader_has_full_state_after_trim() {
     let rig = Rig::with(GroupConfig {
-        shortest_log_bytes: 4096,
+        min_log_bytes: 4096,
         ..GroupConfig::default()
     });
     rig.elect(1);
@@ -246,7 +246,7 @@ async fn a_log_is_cut_behind_a_snapshot_and_the_next_leader_knows_everything() {
 }
 
 #[tokio::test]
-async fn what_is_not_replicated_in_the_callers_time_is_answered_so() {
+async fn unreplicated_commit_times_out() {
     let rig = Rig::serving().await;
     rig.log.hold(rig.partition);
     let within = Duration::from_millis(50);
@@ -262,7 +262,7 @@ async fn what_is_not_replicated_in_the_callers_time_is_answered_so() {
 
 /// G12: reads return only state that cannot be lost.
 #[tokio::test]
-async fn what_is_not_replicated_is_neither_answered_nor_read() {
+async fn unreplicated_commit_is_neither_acknowledged_nor_read() {
     let rig = Rig::serving().await;
     assert_eq!(rig.commit("inventory", 1).await.unwrap(), Ok(vec![]));
     rig.log.hold(rig.partition);
@@ -299,7 +299,7 @@ async fn appends_are_pipelined() {
 }
 
 #[tokio::test]
-async fn a_refused_append_leaves_no_trace_and_is_retriable() {
+async fn refused_append_changes_nothing_and_is_retriable() {
     let rig = Rig::serving().await;
     rig.log.refuse(rig.partition, Some(ErrorCode::NotEnoughReplicas));
     let refused = rig.commit("inventory", 1).await.unwrap().unwrap_err();
@@ -314,7 +314,7 @@ async fn a_refused_append_leaves_no_trace_and_is_retriable() {
 }
 
 #[tokio::test]
-async fn losing_the_leadership_ends_every_stream() {
+async fn losing_leadership_ends_every_stream() {
     let rig = Rig::serving().await;
     let (_session, mut events) = rig.join("a").await;
     assert!(matches!(next(&mut events).await, Effect::Joined { .. }));
@@ -328,7 +328,7 @@ async fn losing_the_leadership_ends_every_stream() {
 /// The broker was deposed or isolated, but its shard was not notified. The shard must not serve
 /// stale state.
 #[tokio::test]
-async fn a_deposed_coordinator_notices_by_itself() {
+async fn deposed_coordinator_refuses_without_notification() {
     let rig = Rig::serving().await;
     rig.commit("inventory", 1).await.unwrap().unwrap();
     rig.log.elect(rig.partition, 2);
@@ -336,7 +336,7 @@ async fn a_deposed_coordinator_notices_by_itself() {
 }
 
 #[tokio::test]
-async fn members_are_told_when_topics_grow() {
+async fn added_partitions_are_pushed_to_members() {
     let rig = Rig::serving().await;
     let (_session, mut events) = rig.join("a").await;
     next(&mut events).await;
@@ -347,7 +347,7 @@ async fn members_are_told_when_topics_grow() {
 }
 
 #[tokio::test]
-async fn a_broken_stream_that_is_cut_off_leaves_its_member() {
+async fn disconnected_stream_keeps_its_member() {
     let rig = Rig::serving().await;
     let (session, mut events) = rig.join("a").await;
     next(&mut events).await;
@@ -357,7 +357,7 @@ async fn a_broken_stream_that_is_cut_off_leaves_its_member() {
 }
 
 #[tokio::test]
-async fn a_member_that_dies_during_a_push_is_removed_soon() {
+async fn member_dying_during_push_is_removed_soon() {
     let rig = Rig::with(GroupConfig {
         resume_timeout: Duration::ZERO,
         ..GroupConfig::default()
@@ -378,13 +378,13 @@ async fn a_member_that_dies_during_a_push_is_removed_soon() {
             tokio::task::yield_now().await;
         }
     };
-    tokio::time::timeout(PATIENCE, removed)
+    tokio::time::timeout(TIMEOUT, removed)
         .await
         .expect("the member was given a whole session");
 }
 
 #[tokio::test]
-async fn the_next_coordinator_knows_members_and_fences_by_their_epochs() {
+async fn next_coordinator_fences_by_member_epoch() {
     let rig = Rig::serving().await;
     let (_session, mut events) = rig.join("a").await;
     next(&mut events).await;
@@ -407,7 +407,7 @@ async fn the_next_coordinator_knows_members_and_fences_by_their_epochs() {
 /// An elected broker learns of its leadership before it may serve. The shard must survive that
 /// interval.
 #[tokio::test]
-async fn a_load_that_fails_for_a_while_is_tried_again() {
+async fn transient_load_failure_is_retried() {
     let rig = Rig::serving().await;
     assert_eq!(rig.commit("inventory", 7).await.unwrap(), Ok(vec![]));
     rig.log.fail_reads(
@@ -425,7 +425,7 @@ async fn a_load_that_fails_for_a_while_is_tried_again() {
 }
 
 #[tokio::test]
-async fn a_fence_that_passes_within_the_epoch_interrupts_the_coordinator_only() {
+async fn temporary_fence_only_interrupts_coordinator() {
     let rig = Rig::serving().await;
     assert_eq!(rig.commit("inventory", 1).await.unwrap(), Ok(vec![]));
     rig.log.hold(rig.partition);
@@ -433,8 +433,8 @@ async fn a_fence_that_passes_within_the_epoch_interrupts_the_coordinator_only() 
     let unanswered = rig.commit("inventory", 2);
     rig.appended_past(end).await;
     rig.log.fence(rig.partition, true);
-    let told = unanswered.await.unwrap().unwrap_err();
-    assert!(told.code.is_retriable(), "{told}");
+    let error = unanswered.await.unwrap().unwrap_err();
+    assert!(error.code.is_retriable(), "{error}");
     assert_eq!(rig.committed().await, Err(ErrorCode::CoordinatorLoadInProgress));
     rig.log.fence(rig.partition, false);
     rig.log.release(rig.partition);
@@ -448,21 +448,21 @@ async fn a_fence_that_passes_within_the_epoch_interrupts_the_coordinator_only() 
 
 /// G12: each request of a batch checks again that the broker still serves.
 #[tokio::test]
-async fn g12_a_read_behind_a_commit_that_found_the_leadership_gone_is_not_answered() {
+async fn g12_read_after_fenced_commit_is_refused() {
     let rig = Rig::serving().await;
     assert_eq!(rig.commit("inventory", 1).await.unwrap(), Ok(vec![]));
     rig.log.fence_by_append(rig.partition);
     let (service, caller) = (rig.service(), Caller::test());
     let commit = service.commit(&caller, &rig.group, None, None, vec![offset_to_commit(2)]);
-    let commit = async { service.committed(&rig.group, commit.await?, PATIENCE).await };
+    let commit = async { service.committed(&rig.group, commit.await?, TIMEOUT).await };
     let (committed, read) = tokio::join!(commit, rig.committed());
     assert!(committed.unwrap_err().code.is_retriable());
-    let told = read.expect_err("what is read may be another leader's past");
-    assert!(told.is_retriable(), "{told}");
+    let error = read.expect_err("what is read may be another leader's past");
+    assert!(error.is_retriable(), "{error}");
 }
 
 #[tokio::test]
-async fn a_damaged_record_stops_the_load() {
+async fn corrupt_record_stops_load() {
     let rig = Rig::new();
     let mut batch = BatchBuilder::new(Compression::None);
     batch
@@ -479,7 +479,7 @@ async fn a_damaged_record_stops_the_load() {
             tokio::task::yield_now().await;
         }
     };
-    tokio::time::timeout(PATIENCE, refused)
+    tokio::time::timeout(TIMEOUT, refused)
         .await
         .expect("a damaged log was served");
 }

@@ -15,7 +15,7 @@ use tonic::{Request, Response, Status};
 use super::callers::Callers;
 use super::deadline;
 use super::page::Page;
-use super::refusals::{answered, foreign_token, malformed};
+use super::refusals::{invalid_token, malformed, respond};
 use crate::service::topics::{
     ConfigChanges, MAX_CHANGE_WAIT, MAX_CREATE_WAIT, NewPartitions, NewTopic, TopicService,
 };
@@ -183,7 +183,7 @@ impl AdminApi {
         let mut page = Page::of(request.page);
         let first = match page.token() {
             "" => 0,
-            token => token.parse::<usize>().map_err(|_| foreign_token())?,
+            token => token.parse::<usize>().map_err(|_| invalid_token())?,
         };
         let entries = topic.partitions.iter().zip(0..).skip(first);
         let mut partitions = Vec::new();
@@ -204,14 +204,14 @@ impl AdminApi {
             internal: topic.name.is_internal(),
             configs: topic.configs.overrides().clone().into_iter().collect(),
             effective_configs: encode::effective_configs(&topic),
-            answered_by: Some(self.standing()),
+            answered_by: Some(self.broker_health()),
             partitions,
             next_token: if more { end.to_string() } else { String::new() },
         })
     }
 
-    fn standing(&self) -> v1::BrokerStanding {
-        encode::standing(self.service.about().standing())
+    fn broker_health(&self) -> v1::BrokerStanding {
+        encode::broker_health(self.service.about().current_health())
     }
 
     fn brokers(&self, caller: &Caller, image: &ClusterImage) -> Vec<v1::BrokerDescription> {
@@ -242,7 +242,7 @@ impl Admin for AdminApi {
     ) -> Result<Response<v1::MetadataResponse>, Status> {
         let caller = self.callers.of(&request);
         let answer = self.do_metadata(&caller, request.into_inner()).await;
-        Ok(answered(answer))
+        Ok(respond(answer))
     }
 
     async fn create_topic(
@@ -252,7 +252,7 @@ impl Admin for AdminApi {
         let caller = self.callers.of(&request);
         let within = deadline::within(request.metadata(), MAX_CREATE_WAIT);
         let answer = self.do_create(&caller, request.into_inner(), within).await;
-        Ok(answered(answer))
+        Ok(respond(answer))
     }
 
     async fn delete_topic(
@@ -262,7 +262,7 @@ impl Admin for AdminApi {
         let caller = self.callers.of(&request);
         let within = deadline::within(request.metadata(), MAX_CHANGE_WAIT);
         let answer = self.do_delete(&caller, request.into_inner(), within).await;
-        Ok(answered(answer))
+        Ok(respond(answer))
     }
 
     async fn restore_topic(
@@ -272,7 +272,7 @@ impl Admin for AdminApi {
         let caller = self.callers.of(&request);
         let within = deadline::within(request.metadata(), MAX_CREATE_WAIT);
         let answer = self.do_restore(&caller, request.into_inner(), within).await;
-        Ok(answered(answer))
+        Ok(respond(answer))
     }
 
     async fn add_partitions(
@@ -284,7 +284,7 @@ impl Admin for AdminApi {
         let answer = self
             .do_add_partitions(&caller, request.into_inner(), within)
             .await;
-        Ok(answered(answer))
+        Ok(respond(answer))
     }
 
     async fn alter_topic_configs(
@@ -294,7 +294,7 @@ impl Admin for AdminApi {
         let caller = self.callers.of(&request);
         let within = deadline::within(request.metadata(), MAX_CHANGE_WAIT);
         let altered = self.do_alter(&caller, request.into_inner(), within).await;
-        Ok(answered(altered.map(|index| v1::AlterTopicConfigsResponse {
+        Ok(respond(altered.map(|index| v1::AlterTopicConfigsResponse {
             error: None,
             metadata_index: index.0,
         })))
@@ -306,7 +306,7 @@ impl Admin for AdminApi {
     ) -> Result<Response<v1::DescribeTopicResponse>, Status> {
         let caller = self.callers.of(&request);
         let answer = self.do_describe(&caller, request.into_inner()).await;
-        Ok(answered(answer))
+        Ok(respond(answer))
     }
 
     async fn list_topics(
@@ -320,7 +320,7 @@ impl Admin for AdminApi {
             0 => MAX_PAGE_SIZE,
             size => size.min(MAX_PAGE_SIZE),
         } as usize;
-        let foreign = || malformed(foreign_token().message);
+        let foreign = || malformed(invalid_token().message);
         let token = Some(page.token.as_str()).filter(|token| !token.is_empty());
         let (topics, more) = if request.deleted {
             let after = token.map(|token| token.parse().map(TopicId));
@@ -339,7 +339,7 @@ impl Admin for AdminApi {
         Ok(Response::new(v1::ListTopicsResponse {
             topics: topics.iter().map(|topic| encode::summary(topic)).collect(),
             next_token,
-            answered_by: Some(self.standing()),
+            answered_by: Some(self.broker_health()),
         }))
     }
 
@@ -361,7 +361,7 @@ impl Admin for AdminApi {
             under_replicated: counts.under_replicated,
             under_min_isr: counts.under_min_isr,
             offline: counts.offline,
-            answered_by: Some(self.standing()),
+            answered_by: Some(self.broker_health()),
             missing_voters: missing.into_iter().map(BrokerId::get).collect(),
             feature_level: image.feature_level.0,
         }))
@@ -374,12 +374,10 @@ impl Admin for AdminApi {
         let caller = self.callers.of(&request);
         let within = deadline::within(request.metadata(), MAX_CHANGE_WAIT);
         let raised = self.service.raise_feature_level(&caller, within).await;
-        Ok(answered(raised.map(|(level, index)| {
-            v1::UpdateFeaturesResponse {
-                error: None,
-                metadata_index: index.0,
-                feature_level: level.0,
-            }
+        Ok(respond(raised.map(|(level, index)| v1::UpdateFeaturesResponse {
+            error: None,
+            metadata_index: index.0,
+            feature_level: level.0,
         })))
     }
 

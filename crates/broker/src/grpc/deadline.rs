@@ -14,15 +14,17 @@ const TIMEOUT: &str = "grpc-timeout";
 /// Returns the time available for a call: nine tenths of the caller's timeout, so that the response
 /// still arrives in time, and at most `longest`.
 pub(super) fn within(metadata: &MetadataMap, longest: Duration) -> Duration {
-    let given = metadata.get(TIMEOUT).and_then(|text| parsed(text.to_str().ok()?));
+    let given = metadata
+        .get(TIMEOUT)
+        .and_then(|text| parse_timeout(text.to_str().ok()?));
     given.map_or(longest, |given| (given / 10 * 9).min(longest))
 }
 
 /// Middleware that cancels a call if its response has not started when the caller's timeout
 /// expires.
-pub async fn keep(request: Request, next: Next) -> Response {
+pub async fn enforce(request: Request, next: Next) -> Response {
     let given = request.headers().get(TIMEOUT);
-    let Some(given) = given.and_then(|text| parsed(text.to_str().ok()?)) else {
+    let Some(given) = given.and_then(|text| parse_timeout(text.to_str().ok()?)) else {
         return next.run(request).await;
     };
     let answer = tokio::time::timeout(given, next.run(request)).await;
@@ -30,7 +32,7 @@ pub async fn keep(request: Request, next: Next) -> Response {
 }
 
 /// Parses a `grpc-timeout` value: up to eight digits and a unit.
-fn parsed(text: &str) -> Option<Duration> {
+fn parse_timeout(text: &str) -> Option<Duration> {
     let (digits, unit) = text.split_at_checked(text.len().checked_sub(1)?)?;
     let is_number = (1..=8).contains(&digits.len()) && digits.bytes().all(|byte| byte.is_ascii_digit());
     let amount: u64 = digits.parse().ok().filter(|_| is_number)?;
@@ -58,7 +60,7 @@ mod tests {
     }
 
     #[test]
-    fn a_caller_is_answered_before_it_gives_up() {
+    fn wait_ends_before_caller_timeout() {
         assert_eq!(given("5S"), Duration::from_millis(4_500));
         assert_eq!(given("5000m"), Duration::from_millis(4_500));
         assert_eq!(given("2000000u"), Duration::from_millis(1_800));
@@ -70,10 +72,10 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_timeout_is_none() {
+    fn invalid_timeout_is_ignored() {
         assert_eq!(within(&MetadataMap::new(), LONGEST), LONGEST);
         for wrong in ["", "S", "5", "5s", "-5S", "+5S", "123456789S", "5 S", "é"] {
-            assert_eq!(parsed(wrong), None, "{wrong:?}");
+            assert_eq!(parse_timeout(wrong), None, "{wrong:?}");
         }
     }
 }

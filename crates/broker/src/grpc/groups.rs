@@ -17,7 +17,7 @@ use tonic::{Request, Response, Status, Streaming};
 
 use super::callers::Callers;
 use super::deadline;
-use super::refusals::{answered, malformed, refusal};
+use super::refusals::{malformed, refusal, respond};
 use crate::coordinator::{ReplicaLog, StateLog};
 use crate::service::groups::{GroupService, MAX_REPLICATION_WAIT};
 use crate::service::{Caller, client_id};
@@ -208,7 +208,7 @@ impl<L: StateLog> Groups for GroupsApi<L> {
         let caller = self.callers.of(&request);
         let within = deadline::within(request.metadata(), MAX_REPLICATION_WAIT);
         let answer = self.do_commit(&caller, request.into_inner(), within).await;
-        Ok(answered(answer.map_err(|error| self.refusal(&caller, error))))
+        Ok(respond(answer.map_err(|error| self.refusal(&caller, error))))
     }
 
     async fn offsets(
@@ -217,7 +217,7 @@ impl<L: StateLog> Groups for GroupsApi<L> {
     ) -> Result<Response<v1::OffsetsResponse>, Status> {
         let caller = self.callers.of(&request);
         let answer = self.do_offsets(&caller, request.into_inner()).await;
-        Ok(answered(answer.map_err(|error| self.refusal(&caller, error))))
+        Ok(respond(answer.map_err(|error| self.refusal(&caller, error))))
     }
 
     async fn list(
@@ -227,7 +227,7 @@ impl<L: StateLog> Groups for GroupsApi<L> {
         let caller = self.callers.of(&request);
         let page = request.into_inner().page.unwrap_or_default();
         let answer = self.do_list(&caller, page).await;
-        Ok(answered(answer.map_err(|error| self.refusal(&caller, error))))
+        Ok(respond(answer.map_err(|error| self.refusal(&caller, error))))
     }
 
     async fn describe(

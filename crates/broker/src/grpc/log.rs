@@ -63,12 +63,12 @@ impl LogApi {
 
     async fn read(&self, caller: &Caller, request: v1::FetchRequest) -> (v1::FetchResponse, FetchPermit) {
         let wants_records = request.plain_records;
-        let (places, request, correlation_id) = decode::fetch(request);
+        let (keys, request, correlation_id) = decode::fetch(request);
         let max_bytes = request.max_bytes;
         let fetched = self.service.fetch(caller, request).await;
         let partitions = fetched.partitions.into_iter();
         let partitions = if wants_records {
-            let offsets = places.iter().map(|place| Offset(place.fetch_offset));
+            let offsets = keys.iter().map(|place| Offset(place.fetch_offset));
             let batches = offsets.zip(partitions).collect();
             self.service
                 .open_batches(batches, max_bytes, encode::record)
@@ -77,7 +77,7 @@ impl LogApi {
             partitions.map(|data| Ok((data?, Vec::new()))).collect()
         };
         let refusal = |error| refusal(caller, &self.service.image(), error);
-        let partitions = encode::fetched(places, partitions, refusal);
+        let partitions = encode::fetched(keys, partitions, refusal);
         let response = v1::FetchResponse {
             correlation_id,
             partitions,
@@ -91,7 +91,7 @@ impl LogApi {
         caller: &Caller,
         request: v1::ProduceRequest,
     ) -> impl Future<Output = v1::ProduceResponse> + Send + use<> {
-        let (places, request, correlation_id) = decode::produce(request);
+        let (keys, request, correlation_id) = decode::produce(request);
         let accepted = self.service.append(caller, request).await;
         let (service, caller) = (self.service.clone(), caller.clone());
         async move {
@@ -99,13 +99,13 @@ impl LogApi {
             let refusal = |error| refusal(&caller, &service.image(), error);
             v1::ProduceResponse {
                 correlation_id,
-                partitions: encode::produced(places, results, refusal),
+                partitions: encode::produced(keys, results, refusal),
             }
         }
     }
 }
 
-type Answers<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
+type ResponseStream<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 
 #[tonic::async_trait]
 impl Log for LogApi {
@@ -120,13 +120,13 @@ impl Log for LogApi {
         Ok(Response::new(encode::shortened(acknowledged.await)))
     }
 
-    type ProduceStreamStream = Answers<v1::ProduceResponse>;
+    type ProduceStreamStream = ResponseStream<v1::ProduceResponse>;
 
     async fn produce_stream(
         &self,
         request: Request<Streaming<v1::ProduceRequest>>,
     ) -> Result<Response<Self::ProduceStreamStream>, Status> {
-        let (answers, receiver) = mpsc::channel(MAX_UNSENT_ACKNOWLEDGEMENTS);
+        let (responses, receiver) = mpsc::channel(MAX_UNSENT_ACKNOWLEDGEMENTS);
         let (api, caller) = (self.clone(), self.callers.of(&request));
         let begin = move |request: v1::ProduceRequest| {
             let (api, caller) = (api.clone(), caller.clone());
@@ -136,7 +136,7 @@ impl Log for LogApi {
             }
         };
         let (requests, stop) = (request.into_inner(), self.stop.clone());
-        tokio::spawn(serve(requests, answers, stop, MAX_PRODUCES_IN_FLIGHT, begin));
+        tokio::spawn(serve(requests, responses, stop, MAX_PRODUCES_IN_FLIGHT, begin));
         Ok(Response::new(Box::pin(ReceiverStream::new(receiver))))
     }
 
@@ -151,13 +151,13 @@ impl Log for LogApi {
         Ok(Response::new(encode::shortened(response)))
     }
 
-    type FetchStreamStream = Answers<v1::FetchResponse>;
+    type FetchStreamStream = ResponseStream<v1::FetchResponse>;
 
     async fn fetch_stream(
         &self,
         request: Request<Streaming<v1::FetchRequest>>,
     ) -> Result<Response<Self::FetchStreamStream>, Status> {
-        let (answers, receiver) = mpsc::channel(MAX_UNSENT_FETCHES);
+        let (responses, receiver) = mpsc::channel(MAX_UNSENT_FETCHES);
         let (api, caller) = (self.clone(), self.callers.of(&request));
         let begin = move |request: v1::FetchRequest| {
             let (api, caller) = (api.clone(), caller.clone());
@@ -167,10 +167,11 @@ impl Log for LogApi {
             }
         };
         let (requests, stop) = (request.into_inner(), self.stop.clone());
-        tokio::spawn(serve(requests, answers, stop, MAX_FETCHES_IN_FLIGHT, begin));
+        tokio::spawn(serve(requests, responses, stop, MAX_FETCHES_IN_FLIGHT, begin));
         // The response's memory permit is released when the transport takes the response.
-        let answers = ReceiverStream::new(receiver).map(|answer| answer.map(|(response, _permit)| response));
-        Ok(Response::new(Box::pin(answers)))
+        let responses =
+            ReceiverStream::new(receiver).map(|answer| answer.map(|(response, _permit)| response));
+        Ok(Response::new(Box::pin(responses)))
     }
 
     async fn list_offsets(
@@ -181,13 +182,13 @@ impl Log for LogApi {
         let request = request.into_inner();
         check_count(request.partitions.len())?;
         let max_wait = Duration::from_millis(request.max_wait_ms.into());
-        let (places, queries) = decode::offset_queries(request.partitions);
-        let asked = self.service.list_offsets(&caller, queries, max_wait);
-        let Some(offsets) = self.stop.run_until_cancelled(asked).await else {
+        let (keys, queries) = decode::offset_queries(request.partitions);
+        let listing = self.service.list_offsets(&caller, queries, max_wait);
+        let Some(offsets) = self.stop.run_until_cancelled(listing).await else {
             return Err(stopping());
         };
         let refusal = |error| refusal(&caller, &self.service.image(), error);
-        let partitions = encode::offsets(places, offsets, refusal);
+        let partitions = encode::offsets(keys, offsets, refusal);
         Ok(Response::new(encode::shortened(v1::ListOffsetsResponse {
             partitions,
         })))
@@ -200,13 +201,13 @@ impl Log for LogApi {
         let caller = self.callers.of(&request);
         let request = request.into_inner();
         check_count(request.partitions.len())?;
-        let (places, partitions, timeout) = decode::delete_records(request);
+        let (keys, partitions, timeout) = decode::delete_records(request);
         let deleting = self.service.delete_records(&caller, partitions, timeout);
         let Some(deleted) = self.stop.run_until_cancelled(deleting).await else {
             return Err(stopping());
         };
         let refusal = |error| refusal(&caller, &self.service.image(), error);
-        let partitions = encode::deleted(places, deleted, refusal);
+        let partitions = encode::deleted(keys, deleted, refusal);
         Ok(Response::new(encode::shortened(v1::DeleteRecordsResponse {
             partitions,
         })))

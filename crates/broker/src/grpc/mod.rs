@@ -13,11 +13,11 @@
 
 pub mod admin;
 pub mod callers;
+pub mod cluster_check;
 pub mod deadline;
 pub mod for_brokers;
 pub mod groups;
 pub mod log;
-pub mod meant_for;
 pub mod other_brokers;
 mod page;
 mod refusals;

@@ -7,10 +7,10 @@ use prost::Message;
 use tidelog_proto::v1;
 
 /// Size limit of a unary response, in bytes. This is gRPC's default limit for a received message.
-pub(super) const UNARY_ANSWER_BYTES: usize = 4 * 1024 * 1024;
+pub(super) const MAX_UNARY_RESPONSE_BYTES: usize = 4 * 1024 * 1024;
 /// Space reserved for the fields other than the list, in bytes. Enough for any response, with a
 /// margin.
-const BESIDE_BYTES: usize = 512 * 1024;
+const RESERVED_BYTES: usize = 512 * 1024;
 /// Size of an entry's tag and length, in bytes.
 const FRAME_BYTES: usize = 6;
 
@@ -33,7 +33,7 @@ impl Page {
                 0 => usize::MAX,
                 size => size as usize,
             },
-            bytes_left: UNARY_ANSWER_BYTES - BESIDE_BYTES,
+            bytes_left: MAX_UNARY_RESPONSE_BYTES - RESERVED_BYTES,
             is_empty: true,
         }
     }
@@ -67,8 +67,8 @@ impl Page {
 /// Shortens errors, starting from the last, until a unary response that cannot be paged fits its
 /// limit. Removes the message, the list of offending records and the leader's address, which is
 /// also available from metadata. Error codes are kept.
-pub(super) fn shorten<'a>(answer_bytes: usize, errors: impl DoubleEndedIterator<Item = &'a mut v1::Error>) {
-    let mut excess = answer_bytes.saturating_sub(UNARY_ANSWER_BYTES);
+pub(super) fn shorten<'a>(response_bytes: usize, errors: impl DoubleEndedIterator<Item = &'a mut v1::Error>) {
+    let mut excess = response_bytes.saturating_sub(MAX_UNARY_RESPONSE_BYTES);
     for error in errors.rev() {
         if excess == 0 {
             return;
@@ -106,13 +106,13 @@ mod tests {
             ..Default::default()
         };
         if answer.groups.len() > 1 {
-            assert!(answer.encoded_len() < UNARY_ANSWER_BYTES);
+            assert!(answer.encoded_len() < MAX_UNARY_RESPONSE_BYTES);
         }
         (answer.groups.len(), more)
     }
 
     #[test]
-    fn a_page_ends_where_it_is_full() {
+    fn page_ends_when_full() {
         assert_eq!(filled(0, Vec::new()), (0, false));
         assert_eq!(filled(2, vec![summary(1); 3]), (2, true));
         assert_eq!(filled(3, vec![summary(1); 3]), (3, false));
@@ -124,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn refusals_are_shortened_from_the_last_one_on_until_it_is_enough() {
+    fn errors_are_shortened_from_last_until_response_fits() {
         let error = || v1::Error {
             code: 6,
             message: "m".repeat(1000),
@@ -145,9 +145,9 @@ mod tests {
         };
         let mut errors = vec![error(); 10_000];
         let before = answer(&errors).encoded_len();
-        assert!(before > UNARY_ANSWER_BYTES);
+        assert!(before > MAX_UNARY_RESPONSE_BYTES);
         shorten(before, errors.iter_mut());
-        assert!(answer(&errors).encoded_len() <= UNARY_ANSWER_BYTES);
+        assert!(answer(&errors).encoded_len() <= MAX_UNARY_RESPONSE_BYTES);
         assert_eq!(errors[0], error());
         assert_eq!(errors[9_999].message, "");
         assert!(errors.iter().all(|error| error.code == 6));

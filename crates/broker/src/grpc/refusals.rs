@@ -51,7 +51,7 @@ refusable! {
 }
 
 /// Builds the gRPC response from a request's result or refusal.
-pub(super) fn answered<A: Refusable>(answer: Result<A, impl Into<v1::Error>>) -> Response<A> {
+pub(super) fn respond<A: Refusable>(answer: Result<A, impl Into<v1::Error>>) -> Response<A> {
     Response::new(answer.unwrap_or_else(|error| A::refused(error.into())))
 }
 
@@ -76,7 +76,7 @@ pub(super) fn check_count(partitions: usize) -> Result<(), Status> {
 }
 
 /// Builds the refusal for a page token that this method did not issue.
-pub(super) fn foreign_token() -> Refusal {
+pub(super) fn invalid_token() -> Refusal {
     let text = "the page token is not one of this call: give the next_token of the page before, or none";
     Refusal::new(ErrorCode::InvalidRequest, text)
 }

@@ -14,7 +14,7 @@ use super::refusals::stopping;
 /// returns a future for the rest of the work, or a status that ends the stream.
 pub(super) async fn serve<Q, A, B, F>(
     mut requests: Streaming<Q>,
-    answers: mpsc::Sender<Result<A, Status>>,
+    responses: mpsc::Sender<Result<A, Status>>,
     stop: CancellationToken,
     max: usize,
     begin: impl Fn(Q) -> B + Send,
@@ -31,12 +31,12 @@ pub(super) async fn serve<Q, A, B, F>(
         tokio::select! {
             biased;
             () = stop.cancelled() => {
-                let _ = answers.send(Err(stopping())).await;
+                let _ = responses.send(Err(stopping())).await;
                 break;
             }
-            Some(answer) = running.next() => {
+            Some(response) = running.next() => {
                 // The client is gone. Work in flight continues without a response.
-                if answers.send(Ok(answer)).await.is_err() {
+                if responses.send(Ok(response)).await.is_err() {
                     break;
                 }
             }
@@ -44,7 +44,7 @@ pub(super) async fn serve<Q, A, B, F>(
                 Some(Ok(request)) => match begin(request).await {
                     Ok(rest) => running.push(rest),
                     Err(status) => {
-                        let _ = answers.send(Err(status)).await;
+                        let _ = responses.send(Err(status)).await;
                         break;
                     }
                 },

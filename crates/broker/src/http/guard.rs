@@ -16,7 +16,7 @@ const MAX_URI_BYTES: usize = 2 * 1024;
 /// Maximum `Content-Length` of a request, in bytes. The body is never read.
 const MAX_BODY_BYTES: u64 = 64 * 1024;
 /// Timeout for producing a response.
-const ANSWERED_WITHIN: Duration = Duration::from_secs(30);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// This listener serves no web pages, so browsers must not execute, frame, cache or share its
 /// responses.
@@ -41,22 +41,24 @@ pub(super) fn guarding(routes: Router, hosts: Hosts) -> Router {
     routes.layer(from_fn(move |request: Request, next: Next| {
         let hosts = Arc::clone(&hosts);
         async move {
-            let mut answer = match check(&request, &hosts) {
-                Ok(()) => tokio::time::timeout(ANSWERED_WITHIN, next.run(request))
+            let mut response = match check(&request, &hosts) {
+                Ok(()) => tokio::time::timeout(RESPONSE_TIMEOUT, next.run(request))
                     .await
                     .unwrap_or_else(|_| {
                         (StatusCode::SERVICE_UNAVAILABLE, "there was no answer in time\n").into_response()
                     }),
                 Err(refusal) => refusal.into_response(),
             };
-            if answer.status() == StatusCode::METHOD_NOT_ALLOWED {
+            if response.status() == StatusCode::METHOD_NOT_ALLOWED {
                 let allowed = HeaderValue::from_static("GET, HEAD");
-                answer.headers_mut().insert(header::ALLOW, allowed);
+                response.headers_mut().insert(header::ALLOW, allowed);
             }
             for (name, value) in HEADERS {
-                answer.headers_mut().insert(name, HeaderValue::from_static(value));
+                response
+                    .headers_mut()
+                    .insert(name, HeaderValue::from_static(value));
             }
-            answer
+            response
         }
     }))
 }

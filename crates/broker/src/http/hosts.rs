@@ -42,11 +42,11 @@ impl Hosts {
             (Some(authority), None) => Some((authority.clone(), authority.clone())),
             (None, None) => None,
         };
-        let Some((asked, host)) = named else {
+        let Some((target, host)) = named else {
             let text = "a request must name one host, in one header `Host`\n";
             return Err((StatusCode::BAD_REQUEST, text.to_owned()));
         };
-        match [asked, host].iter().find(|host| !self.has(host)) {
+        match [target, host].iter().find(|host| !self.has(host)) {
             None => Ok(()),
             Some(other) => {
                 let text = format!(
@@ -81,7 +81,7 @@ mod tests {
     }
 
     #[test]
-    fn a_request_names_one_host_of_this_cluster() {
+    fn request_must_name_one_known_host() {
         for host in [
             "127.0.0.1:7173",
             "10.1.2.3",
@@ -108,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn a_host_in_the_target_counts_too() {
+    fn host_in_uri_is_checked_too() {
         assert_eq!(code("http://alpha:7173/readyz", &[]), 200, "as in HTTP/2");
         assert_eq!(code("http://alpha/readyz", &["alpha"]), 200);
         assert_eq!(code("http://evil.example/readyz", &["alpha"]), 421);

@@ -17,29 +17,29 @@ use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use serde::Serialize;
 
-use crate::grpc::meant_for::not_for_clients;
+use crate::grpc::cluster_check::not_for_clients;
 use crate::health::Health;
 use crate::metrics::Detail;
 pub use hosts::Hosts;
 
 /// Source of the broker's metrics.
-pub trait Figures: Send + Sync + 'static {
+pub trait MetricsSource: Send + Sync + 'static {
     /// Renders the metrics in Prometheus' text format.
     fn expose(&self, detail: Detail) -> BoxFuture<'_, String>;
 }
 
 /// Progress of a broker's startup, which may take long: either the current step, or running.
-pub struct Standing {
+pub struct StartProgress {
     step: Mutex<&'static str>,
-    running: OnceLock<Running>,
+    running: OnceLock<RunningBroker>,
 }
 
-struct Running {
+struct RunningBroker {
     health: Arc<dyn Health>,
-    figures: Arc<dyn Figures>,
+    metrics: Arc<dyn MetricsSource>,
 }
 
-impl Standing {
+impl StartProgress {
     /// Begins at the given startup step, such as "opening the store".
     pub fn starting(step: &'static str) -> Arc<Self> {
         Arc::new(Self {
@@ -49,13 +49,13 @@ impl Standing {
     }
 
     /// Moves on to the next startup step.
-    pub fn goes_on_with(&self, step: &'static str) {
+    pub fn set_step(&self, step: &'static str) {
         *self.step.lock() = step;
     }
 
     /// Marks the broker as running. From now on, `health` and `metrics` provide the responses.
-    pub fn runs(&self, health: Arc<dyn Health>, figures: Arc<dyn Figures>) {
-        let _ = self.running.set(Running { health, figures });
+    pub fn set_running(&self, health: Arc<dyn Health>, metrics: Arc<dyn MetricsSource>) {
+        let _ = self.running.set(RunningBroker { health, metrics });
     }
 
     fn unready_reasons(&self) -> Vec<String> {
@@ -77,7 +77,7 @@ impl Standing {
             return (StatusCode::SERVICE_UNAVAILABLE, text).into_response();
         };
         let kind = "application/openmetrics-text; version=1.0.0; charset=utf-8";
-        let text = running.figures.expose(detail).await;
+        let text = running.metrics.expose(detail).await;
         ([(header::CONTENT_TYPE, kind)], text).into_response()
     }
 }
@@ -85,20 +85,21 @@ impl Standing {
 /// Builds the listener's routes.
 ///
 /// `sentence` describes the listener. It is returned for unknown paths and to gRPC clients.
-pub fn routes(standing: Arc<Standing>, hosts: Hosts, sentence: String) -> Router {
-    let metrics = |detail| async move |State(standing): State<Arc<Standing>>| standing.metrics(detail).await;
+pub fn routes(progress: Arc<StartProgress>, hosts: Hosts, sentence: String) -> Router {
+    let metrics =
+        |detail| async move |State(progress): State<Arc<StartProgress>>| progress.metrics(detail).await;
     let routes = Router::new()
         .route("/livez", get(livez))
         .route("/readyz", get(readyz))
         .route("/metrics", get(metrics(Detail::Topics)))
         .route("/metrics/detail", get(metrics(Detail::Partitions)))
-        .with_state(standing)
-        .fallback(async move |request: Request| elsewhere(&request, &sentence));
+        .with_state(progress)
+        .fallback(async move |request: Request| not_found(&request, &sentence));
     guard::guarding(routes, hosts)
 }
 
 /// Responds to an unknown path: with a gRPC status to a gRPC client, otherwise with 404.
-fn elsewhere(request: &Request, sentence: &str) -> Response {
+fn not_found(request: &Request, sentence: &str) -> Response {
     let text = format!("there is no {}: {sentence}", request.uri().path());
     if guard::is_grpc(request) {
         return not_for_clients(text).into_http();
@@ -124,8 +125,8 @@ async fn livez() -> Json<Report> {
     })
 }
 
-async fn readyz(State(standing): State<Arc<Standing>>) -> Response {
-    let reasons = standing.unready_reasons();
+async fn readyz(State(progress): State<Arc<StartProgress>>) -> Response {
+    let reasons = progress.unready_reasons();
     let (code, status) = if reasons.is_empty() {
         (StatusCode::OK, "ok")
     } else {
@@ -136,7 +137,7 @@ async fn readyz(State(standing): State<Arc<Standing>>) -> Response {
         Json(Report {
             status,
             reasons,
-            troubles: standing.troubles(),
+            troubles: progress.troubles(),
         }),
     )
         .into_response()

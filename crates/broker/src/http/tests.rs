@@ -18,15 +18,18 @@ impl Health for Broker {
     }
 }
 
-impl Figures for Broker {
+impl MetricsSource for Broker {
     fn expose(&self, detail: Detail) -> BoxFuture<'_, String> {
         Box::pin(std::future::ready(format!("tidelog_up 1 {detail:?}\n")))
     }
 }
 
-async fn answer(standing: Arc<Standing>, request: axum::http::request::Builder) -> (u16, HeaderMap, String) {
+async fn answer(
+    progress: Arc<StartProgress>,
+    request: axum::http::request::Builder,
+) -> (u16, HeaderMap, String) {
     let sentence = "this is the HTTP listener of broker 7".to_owned();
-    let mut routes = routes(standing, Hosts::default(), sentence);
+    let mut routes = routes(progress, Hosts::default(), sentence);
     let request = request.body(Body::empty()).unwrap();
     let answer = Service::<Request>::call(&mut routes, request).await.unwrap();
     let (head, body) = answer.into_parts();
@@ -42,37 +45,37 @@ fn get_of(path: &str) -> axum::http::request::Builder {
     Request::get(path).header(header::HOST, "localhost")
 }
 
-async fn ask(reasons: &[&str], path: &str) -> (u16, String) {
-    let standing = Standing::starting("opening the store");
+async fn get_running(reasons: &[&str], path: &str) -> (u16, String) {
+    let progress = StartProgress::starting("opening the store");
     let broker = Arc::new(Broker(reasons.iter().map(ToString::to_string).collect()));
-    standing.runs(broker.clone(), broker);
-    let (status, _, body) = answer(standing, get_of(path)).await;
+    progress.set_running(broker.clone(), broker);
+    let (status, _, body) = answer(progress, get_of(path)).await;
     (status, body)
 }
 
 #[tokio::test]
-async fn ready_means_200_and_not_ready_means_503_with_reasons() {
-    assert_eq!(ask(&[], "/readyz").await.0, 200);
-    let (status, body) = ask(&["not registered yet"], "/readyz").await;
+async fn readyz_returns_200_or_503_with_reasons() {
+    assert_eq!(get_running(&[], "/readyz").await.0, 200);
+    let (status, body) = get_running(&["not registered yet"], "/readyz").await;
     assert_eq!(status, 503);
     assert!(body.contains("not registered yet"), "{body}");
 }
 
 #[tokio::test]
-async fn a_broker_that_starts_is_alive_and_says_what_it_is_at() {
-    let standing = Standing::starting("opening the store");
-    assert_eq!(answer(Arc::clone(&standing), get_of("/livez")).await.0, 200);
-    let (status, _, body) = answer(Arc::clone(&standing), get_of("/readyz")).await;
+async fn starting_broker_is_live_and_reports_step() {
+    let progress = StartProgress::starting("opening the store");
+    assert_eq!(answer(Arc::clone(&progress), get_of("/livez")).await.0, 200);
+    let (status, _, body) = answer(Arc::clone(&progress), get_of("/readyz")).await;
     assert_eq!(status, 503);
     assert!(body.contains("starting: opening the store"), "{body}");
-    standing.goes_on_with("loading the replicas");
-    let (status, _, body) = answer(standing, get_of("/metrics")).await;
+    progress.set_step("loading the replicas");
+    let (status, _, body) = answer(progress, get_of("/metrics")).await;
     assert_eq!((status, body.as_str()), (503, "starting: loading the replicas\n"));
 }
 
 #[tokio::test]
-async fn what_is_not_there_says_what_is() {
-    let (status, body) = ask(&[], "/topics").await;
+async fn unknown_path_response_describes_listener() {
+    let (status, body) = get_running(&[], "/topics").await;
     assert_eq!(status, 404);
     assert_eq!(
         body,
@@ -85,23 +88,23 @@ async fn what_is_not_there_says_what_is() {
         "//metrics",
         "/metrics/",
     ] {
-        assert_eq!(ask(&[], path).await.0, 404, "{path}");
+        assert_eq!(get_running(&[], path).await.0, 404, "{path}");
     }
 }
 
 #[tokio::test]
-async fn a_broker_that_is_not_ready_is_alive_and_shows_metrics() {
-    assert_eq!(ask(&["starting"], "/livez").await.0, 200);
+async fn unready_broker_is_live_and_serves_metrics() {
+    assert_eq!(get_running(&["starting"], "/livez").await.0, 200);
     for (path, detail) in [("/metrics", "Topics"), ("/metrics/detail", "Partitions")] {
         assert_eq!(
-            ask(&["starting"], path).await,
+            get_running(&["starting"], path).await,
             (200, format!("tidelog_up 1 {detail}\n"))
         );
     }
 }
 
 #[tokio::test]
-async fn what_is_not_asked_for_as_it_should_be_is_refused() {
+async fn invalid_requests_are_refused() {
     let long = format!("/livez?{}", "x".repeat(2 * 1024));
     let host = (header::HOST, "localhost");
     let large = (header::CONTENT_LENGTH, "1073741824");
@@ -118,8 +121,8 @@ async fn what_is_not_asked_for_as_it_should_be_is_refused() {
         ),
         (Request::head("/livez").header(host.0.clone(), host.1), 200),
     ] {
-        let standing = Standing::starting("opening the store");
-        let (got, headers, body) = answer(standing, request).await;
+        let progress = StartProgress::starting("opening the store");
+        let (got, headers, body) = answer(progress, request).await;
         assert_eq!(got, status, "{body}");
         assert_eq!(headers[header::X_CONTENT_TYPE_OPTIONS], "nosniff");
         assert_eq!(headers[header::CACHE_CONTROL], "no-store");

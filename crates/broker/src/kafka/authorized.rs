@@ -19,7 +19,7 @@ const ALTER_CONFIGS: u8 = 11;
 const IDEMPOTENT_WRITE: u8 = 12;
 
 /// Value of the field when the client did not request it.
-const UNTOLD: i32 = i32::MIN;
+const OMITTED: i32 = i32::MIN;
 
 /// Kafka's operations on a topic, and the corresponding Tidelog operations.
 const TOPIC: [(u8, Operation); 8] = [
@@ -33,16 +33,16 @@ const TOPIC: [(u8, Operation); 8] = [
     (ALTER_CONFIGS, Operation::AlterConfigs),
 ];
 
-pub(super) fn topic(is_asked: bool, caller: &Caller, topic: &TopicName) -> i32 {
+pub(super) fn topic(is_requested: bool, caller: &Caller, topic: &TopicName) -> i32 {
     let may = |(_, operation): &(u8, Operation)| caller.check(*operation, topic).is_ok();
-    told(
-        is_asked,
+    bit_field(
+        is_requested,
         TOPIC.iter().filter(|one| may(one)).map(|(number, _)| *number),
     )
 }
 
 /// Returns the authorized operations on the cluster. Every caller may perform all of them.
-pub(super) fn cluster(is_asked: bool) -> i32 {
+pub(super) fn cluster(is_requested: bool) -> i32 {
     let all = [
         CREATE,
         ALTER,
@@ -52,19 +52,19 @@ pub(super) fn cluster(is_asked: bool) -> i32 {
         ALTER_CONFIGS,
         IDEMPOTENT_WRITE,
     ];
-    told(is_asked, all)
+    bit_field(is_requested, all)
 }
 
 /// Returns the authorized operations on a group. Every caller may perform all of them.
-pub(super) fn group(is_asked: bool) -> i32 {
-    told(is_asked, [READ, DELETE, DESCRIBE])
+pub(super) fn group(is_requested: bool) -> i32 {
+    bit_field(is_requested, [READ, DELETE, DESCRIBE])
 }
 
-fn told(is_asked: bool, operations: impl IntoIterator<Item = u8>) -> i32 {
-    if is_asked {
+fn bit_field(is_requested: bool, operations: impl IntoIterator<Item = u8>) -> i32 {
+    if is_requested {
         operations.into_iter().fold(0, |bits, number| bits | 1 << number)
     } else {
-        UNTOLD
+        OMITTED
     }
 }
 
@@ -73,7 +73,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_asked_for_is_told_and_an_internal_topic_is_read_alone() {
+    fn operations_reported_on_request_internal_topic_read_only() {
         let caller = Caller::test();
         let bits = |name: &TopicName| topic(true, &caller, name);
         assert_eq!(bits(&"orders".parse().unwrap()), 0b1101_1111_1000);

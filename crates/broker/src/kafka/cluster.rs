@@ -30,9 +30,9 @@ use crate::service::topics::NewTopic;
 
 /// Time to wait for the leaders of an auto-created topic. Some clients give up if the first
 /// response has no leader.
-const MADE_WITHIN: Duration = Duration::from_secs(1);
+const AUTO_CREATE_WAIT: Duration = Duration::from_secs(1);
 /// Maximum number of topics that one request can auto-create.
-const MAX_MADE: usize = 100;
+const MAX_AUTO_CREATED: usize = 100;
 /// Endpoint types of DescribeCluster, and the error codes for unsupported types. Clients treat
 /// these errors as fatal.
 const BROKERS: i8 = 1;
@@ -75,8 +75,8 @@ fn serving(
     brokers: &BTreeMap<BrokerId, Arc<BrokerImage>>,
     local: BrokerId,
 ) -> impl Iterator<Item = BrokerId> {
-    let is_out = brokers.get(&local).is_none_or(|local| local.fenced);
-    let serving = brokers.values().filter(move |broker| is_out || !broker.fenced);
+    let is_fenced = brokers.get(&local).is_none_or(|local| local.fenced);
+    let serving = brokers.values().filter(move |broker| is_fenced || !broker.fenced);
     serving.map(|broker| broker.id)
 }
 
@@ -98,7 +98,7 @@ pub(super) async fn metadata(call: Call, request: MetadataRequest) -> MetadataRe
         .topics
         .filter(|topics| call.version() > 0 || !topics.is_empty());
     if call.api.settings.auto_create_topics && (call.version() < 4 || request.allow_auto_topic_creation) {
-        make_missing(&call, named.as_deref().unwrap_or_default()).await;
+        create_missing(&call, named.as_deref().unwrap_or_default()).await;
     }
     // A broker that is fenced during the wait is listed once more. librdkafka forgets a partition's
     // new leader for up to a second if the same response drops the old leader.
@@ -106,20 +106,22 @@ pub(super) async fn metadata(call: Call, request: MetadataRequest) -> MetadataRe
     let image = call.api.topics.image_after_failovers().await;
     let nodes = nodes(&call, &image);
     listed.extend(nodes.clone());
-    let tells_operations = request.include_topic_authorized_operations;
+    let include_operations = request.include_topic_authorized_operations;
     let topics = match named {
         None => call
             .caller
             .topics(&image, None)
-            .map(|found| topic(&call, &nodes, tells_operations, found))
+            .map(|found| topic(&call, &nodes, include_operations, found))
             .collect(),
         Some(named) => {
             // Skip duplicates: the response can be many times larger than the request.
-            let mut told = HashSet::new();
-            let named = named.into_iter().map(|asked| Asked::of(&call, asked));
+            let mut seen = HashSet::new();
+            let named = named
+                .into_iter()
+                .map(|requested| RequestedTopic::of(&call, requested));
             named
-                .filter(|asked| told.insert(asked.clone()))
-                .map(|asked| named_topic(&call, &image, &nodes, tells_operations, asked))
+                .filter(|requested| seen.insert(requested.clone()))
+                .map(|requested| named_topic(&call, &image, &nodes, include_operations, requested))
                 .collect()
         }
     };
@@ -140,18 +142,18 @@ pub(super) async fn metadata(call: Call, request: MetadataRequest) -> MetadataRe
 }
 
 /// Creates the requested topics that do not exist. A failure shows up in the later topic lookup.
-async fn make_missing(call: &Call, named: &[MetadataRequestTopic]) {
+async fn create_missing(call: &Call, named: &[MetadataRequestTopic]) {
     let image = call.api.topics.image();
     let names = named.iter().filter_map(|topic| topic.name.as_ref());
     let names: HashSet<TopicName> = names
         .filter_map(|name| name.as_str().parse().ok())
         .filter(|name| !TopicName::is_internal(name) && image.topic_by_name(name).is_none())
-        .take(MAX_MADE)
+        .take(MAX_AUTO_CREATED)
         .collect();
     let made = names.into_iter().map(async |name| {
         let new = NewTopic {
             name: name.to_string(),
-            wait: Some(MADE_WITHIN),
+            wait: Some(AUTO_CREATE_WAIT),
             ..NewTopic::default()
         };
         let within = crate::service::topics::MAX_CHANGE_WAIT;
@@ -166,14 +168,14 @@ fn named_topic(
     call: &Call,
     image: &ClusterImage,
     nodes: &BTreeMap<BrokerId, Node>,
-    tells_operations: bool,
-    asked: Asked,
+    include_operations: bool,
+    requested: RequestedTopic,
 ) -> MetadataResponseTopic {
     let find = |topic: TopicRef| topic.find(image, &call.caller, Operation::Describe);
     let refused =
         |refused: Refusal| MetadataResponseTopic::default().with_error_code(call.code(refused.code));
-    match asked {
-        Asked::Name(name) => {
+    match requested {
+        RequestedTopic::Name(name) => {
             let found = match name.as_str().parse::<TopicName>() {
                 Ok(_) => find(TopicRef::named(name.as_str())),
                 Err(invalid) => Err(Refusal::new(
@@ -183,30 +185,30 @@ fn named_topic(
             };
             found.map_or_else(
                 |error| refused(error).with_name(Some(name)),
-                |found| topic(call, nodes, tells_operations, &found),
+                |found| topic(call, nodes, include_operations, &found),
             )
         }
-        Asked::Id(id) => find(TopicRef::Id(TopicId(id))).map_or_else(
+        RequestedTopic::Id(id) => find(TopicRef::Id(TopicId(id))).map_or_else(
             |error| refused(error).with_name(None).with_topic_id(id),
-            |found| topic(call, nodes, tells_operations, &found),
+            |found| topic(call, nodes, include_operations, &found),
         ),
     }
 }
 
 /// A topic named in a Metadata request.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
-enum Asked {
+enum RequestedTopic {
     Name(KafkaName),
     Id(Uuid),
 }
 
-impl Asked {
+impl RequestedTopic {
     /// Uses the topic id if the request version supports it and the client sent one.
-    fn of(call: &Call, asked: MetadataRequestTopic) -> Self {
-        if call.version() < 12 || asked.topic_id.is_nil() {
-            Self::Name(asked.name.unwrap_or_default())
+    fn of(call: &Call, requested: MetadataRequestTopic) -> Self {
+        if call.version() < 12 || requested.topic_id.is_nil() {
+            Self::Name(requested.name.unwrap_or_default())
         } else {
-            Self::Id(asked.topic_id)
+            Self::Id(requested.topic_id)
         }
     }
 }
@@ -214,7 +216,7 @@ impl Asked {
 fn topic(
     call: &Call,
     nodes: &BTreeMap<BrokerId, Node>,
-    tells_operations: bool,
+    include_operations: bool,
     topic: &TopicImage,
 ) -> MetadataResponseTopic {
     let partitions = topic.partitions.iter().zip(0..);
@@ -222,7 +224,7 @@ fn topic(
         .with_name(Some(KafkaName(text(topic.name.as_str()))))
         .with_topic_id(topic.id.0)
         .with_is_internal(topic.name.is_internal())
-        .with_topic_authorized_operations(authorized::topic(tells_operations, &call.caller, &topic.name))
+        .with_topic_authorized_operations(authorized::topic(include_operations, &call.caller, &topic.name))
         .with_partitions(
             partitions
                 .map(|(registration, index)| partition(call, nodes, registration, index))
@@ -301,7 +303,7 @@ pub(super) async fn find_coordinator(call: Call, request: FindCoordinatorRequest
     let find = |key: &StrBytes| {
         let found = coordinator(&call, &nodes, request.key_type, key);
         found.unwrap_or_else(|refused| {
-            let (code, message) = call.told(&refused);
+            let (code, message) = call.code_and_message(&refused);
             Coordinator::default()
                 .with_node_id(NodeId(-1))
                 .with_port(-1)
@@ -339,7 +341,9 @@ fn coordinator(
         TRANSACTION if call.version() >= 4 => {
             return Err(Refusal::new(ErrorCode::InvalidRequest, no_transactions().message));
         }
-        TRANSACTION if call.connection.shows_why.load(Ordering::Relaxed) => return Err(no_transactions()),
+        TRANSACTION if call.connection.shows_coordinator_error.load(Ordering::Relaxed) => {
+            return Err(no_transactions());
+        }
         // Other clients show no error without a coordinator. Name this broker, which refuses the
         // producer when it starts.
         TRANSACTION => call.api.topics.about().broker,
@@ -377,8 +381,8 @@ mod tests {
     }
 
     #[test]
-    fn a_broker_that_is_out_itself_names_all() {
-        let told = |fenced: [bool; 3]| {
+    fn fenced_broker_lists_all_brokers() {
+        let seen = |fenced: [bool; 3]| {
             let brokers = (1..).zip(fenced).map(|(number, fenced)| {
                 let broker = BrokerImage {
                     id: id(number),
@@ -395,8 +399,8 @@ mod tests {
             let brokers = brokers.collect();
             serving(&brokers, id(1)).map(BrokerId::get).collect::<Vec<_>>()
         };
-        assert_eq!(told([false, true, false]), [1, 3]);
-        assert_eq!(told([true, true, false]), [1, 2, 3]);
-        assert_eq!(told([true, true, true]), [1, 2, 3]);
+        assert_eq!(seen([false, true, false]), [1, 3]);
+        assert_eq!(seen([true, true, false]), [1, 2, 3]);
+        assert_eq!(seen([true, true, true]), [1, 2, 3]);
     }
 }

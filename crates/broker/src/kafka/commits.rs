@@ -12,22 +12,22 @@ use tidelog_kafka::{HELD_PER_BYTE, Request};
 use tidelog_types::limits::MAX_COMMIT_METADATA_BYTES;
 use tidelog_types::{ErrorCode, GroupId, LeaderEpoch, Offset, Refusal};
 
-use super::frames::Held;
+use super::frames::MemoryGuard;
 use super::groups::{codes, group_id, instance_id, member};
 use super::offsets::EARLIEST;
-use super::said::{Begun, at_once};
+use super::response::{PendingResponse, immediate};
 use super::{Call, partition_index};
 use crate::group::PendingReply;
-use crate::service::Decoded;
+use crate::service::DecodeResult;
 use crate::service::groups::MAX_REPLICATION_WAIT;
 
 /// Queues a commit at its coordinator. The returned future waits for the response.
-pub(super) async fn begin(call: Call, request: Request, held: &mut Held) -> Begun {
+pub(super) async fn begin(call: Call, request: Request, held: &mut MemoryGuard) -> PendingResponse {
     // The offsets are held twice: in the request, and by the coordinator.
     held.set(2 * HELD_PER_BYTE * request.size_bytes());
     let message = match call.read::<OffsetCommitRequest>(request) {
         Ok(message) => message,
-        Err(ended) => return at_once(ended),
+        Err(ended) => return immediate(ended),
     };
     let queued = queue(&call, &message).await;
     Box::pin(async move {
@@ -45,7 +45,7 @@ pub(super) async fn begin(call: Call, request: Request, held: &mut Held) -> Begu
             Ok(failures)
         };
         let committed = committed.await;
-        call.says::<OffsetCommitRequest>(&answer(&call, message, &committed))
+        call.respond::<OffsetCommitRequest>(&response(&call, message, &committed))
     })
 }
 
@@ -58,9 +58,9 @@ async fn queue(call: &Call, request: &OffsetCommitRequest) -> Result<(GroupId, V
         let partitions = topic.partitions.iter();
         partitions.map(|partition| to_commit(&topic.name, partition))
     });
-    let offsets = offsets.collect::<Decoded<_>>()?;
+    let offsets = offsets.collect::<DecodeResult<_>>()?;
     let mut parts = Vec::new();
-    for offsets in cut(offsets) {
+    for offsets in split(offsets) {
         let commit = call
             .api
             .groups
@@ -72,7 +72,7 @@ async fn queue(call: &Call, request: &OffsetCommitRequest) -> Result<(GroupId, V
 
 /// Splits offsets into parts that a coordinator accepts. The records of one commit must fit in a
 /// batch, and a Kafka client cannot be made to commit less at a time.
-fn cut(offsets: Vec<OffsetToCommit>) -> Vec<Vec<OffsetToCommit>> {
+fn split(offsets: Vec<OffsetToCommit>) -> Vec<Vec<OffsetToCommit>> {
     let mut parts = vec![Vec::new()];
     let mut metadata_bytes = 0;
     for offset in offsets {
@@ -90,7 +90,7 @@ fn cut(offsets: Vec<OffsetToCommit>) -> Vec<Vec<OffsetToCommit>> {
     parts
 }
 
-fn answer(
+fn response(
     call: &Call,
     request: OffsetCommitRequest,
     committed: &Result<Vec<CommitFailure>, Refusal>,
@@ -118,7 +118,7 @@ fn answer(
     OffsetCommitResponse::default().with_topics(topics.collect())
 }
 
-fn to_commit(topic: &TopicName, partition: &OffsetCommitRequestPartition) -> Decoded<OffsetToCommit> {
+fn to_commit(topic: &TopicName, partition: &OffsetCommitRequestPartition) -> DecodeResult<OffsetToCommit> {
     let metadata = partition.committed_metadata.as_ref();
     Ok(OffsetToCommit {
         topic: topic
@@ -149,7 +149,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_commit_of_whatever_size_is_cut_into_parts_that_are_taken() {
+    fn large_commit_is_split_into_acceptable_parts() {
         let offsets = |count: u32, metadata_bytes: usize| {
             let offset = |number| OffsetToCommit {
                 topic: "orders".parse().expect("a name"),
@@ -163,7 +163,7 @@ mod tests {
             (0..count).map(offset).collect::<Vec<_>>()
         };
         let parts = |all: Vec<OffsetToCommit>| {
-            let parts = cut(all.clone());
+            let parts = split(all.clone());
             assert_eq!(parts.concat(), all, "nothing is lost, or moved");
             parts.iter().map(Vec::len).collect::<Vec<_>>()
         };

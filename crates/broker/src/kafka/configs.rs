@@ -37,7 +37,7 @@ const DELETE: i8 = 1;
 const FROM_LOGGER: i8 = 6;
 const ROOT_LOGGER: &str = "root";
 /// Maximum number of concurrent changes per request.
-const AT_ONCE: usize = 32;
+const MAX_CONCURRENT: usize = 32;
 
 /// Returns Kafka's config source: topic override or default. Tidelog stores the default retention
 /// in each new topic, but reports it to Kafka clients as a default.
@@ -55,16 +55,16 @@ fn new_retention() -> String {
 
 pub(super) async fn describe(call: Call, request: DescribeConfigsRequest) -> DescribeConfigsResponse {
     // Skip duplicates: a resource's configs are many times larger than its name.
-    let mut told = HashSet::new();
+    let mut seen = HashSet::new();
     let resources = request.resources.into_iter();
     let resources =
-        resources.filter(|resource| told.insert((resource.resource_type, resource.resource_name.clone())));
+        resources.filter(|resource| seen.insert((resource.resource_type, resource.resource_name.clone())));
     let results = resources.map(|resource| {
         let described = describe_one(&call, &resource);
         let (code, message, configs) = match described {
             Ok(configs) => (0, None, configs),
             Err(refused) => {
-                let (code, message) = call.told(&refused);
+                let (code, message) = call.code_and_message(&refused);
                 (code, message, Vec::new())
             }
         };
@@ -93,7 +93,7 @@ fn describe_one(call: &Call, resource: &DescribeConfigsResource) -> Result<Vec<E
         }
         // An empty name requests the dynamic cluster-wide defaults. There are none.
         BROKER if resource.resource_name.is_empty() => Ok(Vec::new()),
-        BROKER => check_broker(call, &resource.resource_name).map(|()| of_broker(call)),
+        BROKER => check_broker(call, &resource.resource_name).map(|()| broker_configs(call)),
         LOGGERS => check_broker(call, &resource.resource_name).map(|()| vec![root_logger()]),
         // A group cannot override anything.
         GROUP => Ok(Vec::new()),
@@ -135,7 +135,7 @@ fn replication_factor(topic: &TopicImage) -> u32 {
 }
 
 /// Returns this broker's configs: its identity and the defaults for new topics.
-fn of_broker(call: &Call) -> Vec<EffectiveConfig> {
+fn broker_configs(call: &Call) -> Vec<EffectiveConfig> {
     let defaults = call.api.topics.defaults();
     let config = |name, value: String| EffectiveConfig {
         name,
@@ -205,14 +205,14 @@ pub(super) async fn replace(call: Call, request: AlterConfigsRequest) -> AlterCo
         let named = (resource.resource_type, &resource.resource_name);
         let changes = |topic: &TopicImage| Ok(replaced(topic, &resource.configs));
         let altered = alter_one(call, named, validate_only, changes).await;
-        let (code, message) = altered.map_or_else(|refused| call.told(&refused), |()| (0, None));
+        let (code, message) = altered.map_or_else(|refused| call.code_and_message(&refused), |()| (0, None));
         AlterConfigsResourceResponse::default()
             .with_error_code(code)
             .with_error_message(message)
             .with_resource_type(resource.resource_type)
             .with_resource_name(resource.resource_name.clone())
     });
-    let altered = stream::iter(altered).buffered(AT_ONCE).collect().await;
+    let altered = stream::iter(altered).buffered(MAX_CONCURRENT).collect().await;
     AlterConfigsResponse::default().with_responses(altered)
 }
 
@@ -258,14 +258,14 @@ pub(super) async fn alter(
         } else {
             alter_one(call, named, validate_only, changes).await
         };
-        let (code, message) = altered.map_or_else(|refused| call.told(&refused), |()| (0, None));
+        let (code, message) = altered.map_or_else(|refused| call.code_and_message(&refused), |()| (0, None));
         AlteredResource::default()
             .with_error_code(code)
             .with_error_message(message)
             .with_resource_type(resource.resource_type)
             .with_resource_name(resource.resource_name.clone())
     });
-    let altered = stream::iter(altered).buffered(AT_ONCE).collect().await;
+    let altered = stream::iter(altered).buffered(MAX_CONCURRENT).collect().await;
     IncrementalAlterConfigsResponse::default().with_responses(altered)
 }
 
@@ -354,7 +354,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn spaces_are_left_out_as_by_kafkas_broker() {
+    fn values_are_trimmed_like_kafka() {
         assert_eq!(trimmed(CLEANUP_POLICY, " compact, delete"), "compact,delete");
         assert_eq!(trimmed(RETENTION_MS, " 1000 "), "1000");
     }

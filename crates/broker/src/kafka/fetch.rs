@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use tidelog_kafka::fetched::{self, Fetched, FetchedPartition, FetchedTopic};
+use tidelog_kafka::fetch_response::{self, FetchResponseData, FetchedPartition, FetchedTopic};
 use tidelog_kafka::messages::FetchRequest;
 use tidelog_kafka::messages::fetch_request::FetchPartition;
 use tidelog_kafka::messages::fetch_response::{LeaderIdAndEpoch, NodeEndpoint};
@@ -10,52 +10,52 @@ use tidelog_kafka::{Request, messages};
 use tidelog_types::{BrokerId, ErrorCode, LeaderEpoch, Offset, Refusal};
 
 use super::cluster::{node_id, nodes};
-use super::said::Said;
+use super::response::Response;
 use super::{Call, millis, partition_index, topic_ref};
 use crate::partition::{FetchRequest as Fetch, PartitionData, PartitionFetch};
 use crate::service::fetch::PartitionRef;
-use crate::service::{Decoded, TopicRef};
+use crate::service::{DecodeResult, TopicRef};
 
 /// A requested topic and its partition indexes, to be echoed in the response.
-struct Place {
+struct TopicKey {
     name: messages::TopicName,
     id: uuid::Uuid,
     partitions: Vec<i32>,
 }
 
 /// Handles a fetch, waiting until enough data is available.
-pub(super) async fn answer(call: Call, request: Request) -> Said {
+pub(super) async fn handle(call: Call, request: Request) -> Response {
     let message = match call.read::<FetchRequest>(request) {
         Ok(message) => message,
         Err(ended) => return ended,
     };
     // A session epoch of 0 or less means a full fetch, whatever the session id.
     if message.session_epoch > 0 {
-        let none = Fetched {
+        let none = FetchResponseData {
             error_code: call.code(ErrorCode::FetchSessionIdNotFound),
-            ..Fetched::default()
+            ..FetchResponseData::default()
         };
-        return Said::Answer {
-            pieces: fetched::answer(&call.asked, none),
+        return Response::Frame {
+            pieces: fetch_response::encode(&call.info, none),
             permit: None,
         };
     }
-    let (places, fetch) = decode(message);
+    let (keys, fetch) = decode(message);
     let reading = call.api.log.fetch(&call.caller, fetch);
     let (partitions, permit) = match call.api.stop.run_until_cancelled(reading).await {
         Some(read) => (read.partitions, Some(read.permit)),
-        None => (stopping(&places), None),
+        None => (stopping(&keys), None),
     };
-    Said::Answer {
-        pieces: fetched::answer(&call.asked, encode(&call, places, partitions)),
+    Response::Frame {
+        pieces: fetch_response::encode(&call.info, encode(&call, keys, partitions)),
         permit,
     }
 }
 
 /// Returns the results for a fetch that is pending when the broker stops. The error makes the
 /// client look up the new leaders.
-fn stopping(places: &[Place]) -> Vec<Result<PartitionData, Refusal>> {
-    let partitions = places.iter().flat_map(|place| &place.partitions);
+fn stopping(keys: &[TopicKey]) -> Vec<Result<PartitionData, Refusal>> {
+    let partitions = keys.iter().flat_map(|key| &key.partitions);
     partitions
         .map(|_| {
             Err(Refusal::new(
@@ -66,28 +66,28 @@ fn stopping(places: &[Place]) -> Vec<Result<PartitionData, Refusal>> {
         .collect()
 }
 
-fn decode(message: FetchRequest) -> (Vec<Place>, Fetch<PartitionRef>) {
+fn decode(message: FetchRequest) -> (Vec<TopicKey>, Fetch<PartitionRef>) {
     let mut partitions = Vec::new();
-    let places = message.topics.into_iter().map(|topic| {
+    let keys = message.topics.into_iter().map(|topic| {
         let of = topic_ref(&topic.topic, topic.topic_id);
         partitions.extend(topic.partitions.iter().map(|fetch| decode_one(&of, fetch)));
-        Place {
+        TopicKey {
             name: topic.topic,
             id: topic.topic_id,
             partitions: topic.partitions.iter().map(|fetch| fetch.partition).collect(),
         }
     });
-    let places = places.collect();
+    let keys = keys.collect();
     let fetch = Fetch {
         max_wait: millis(message.max_wait_ms),
         min_bytes: bytes(message.min_bytes),
         max_bytes: bytes(message.max_bytes),
         partitions,
     };
-    (places, fetch)
+    (keys, fetch)
 }
 
-fn decode_one(topic: &TopicRef, fetch: &FetchPartition) -> Decoded<PartitionFetch<PartitionRef>> {
+fn decode_one(topic: &TopicRef, fetch: &FetchPartition) -> DecodeResult<PartitionFetch<PartitionRef>> {
     let fetch_offset = u64::try_from(fetch.fetch_offset).map(Offset).map_err(|_| {
         let text = format!("there is no offset {}: they begin at 0", fetch.fetch_offset);
         Refusal::new(ErrorCode::OffsetOutOfRange, text)
@@ -105,15 +105,19 @@ fn bytes(number: i32) -> usize {
     usize::try_from(number).unwrap_or_default()
 }
 
-fn encode(call: &Call, places: Vec<Place>, results: Vec<Result<PartitionData, Refusal>>) -> Fetched {
+fn encode(
+    call: &Call,
+    keys: Vec<TopicKey>,
+    results: Vec<Result<PartitionData, Refusal>>,
+) -> FetchResponseData {
     let mut results = results.into_iter();
     let mut leaders = BTreeSet::new();
-    let topics = places.into_iter().map(|place| {
-        let partitions = place.partitions.into_iter().zip(results.by_ref());
+    let topics = keys.into_iter().map(|key| {
+        let partitions = key.partitions.into_iter().zip(results.by_ref());
         let partitions = partitions.map(|(index, result)| encode_one(call, index, result, &mut leaders));
         FetchedTopic {
-            name: place.name,
-            id: place.id,
+            name: key.name,
+            id: key.id,
             partitions: partitions.collect(),
         }
     });
@@ -131,7 +135,7 @@ fn encode(call: &Call, places: Vec<Place>, results: Vec<Result<PartitionData, Re
         };
         nodes.into_values().map(endpoint).collect()
     };
-    Fetched {
+    FetchResponseData {
         error_code: 0,
         topics,
         endpoints,

@@ -10,17 +10,17 @@ use std::time::Duration;
 
 use bytes::{BufMut, Bytes};
 use thiserror::Error;
-use tidelog_kafka::Refused;
+use tidelog_kafka::ProtocolError;
 use tidelog_kafka::request::{HEAD_BYTES, frame_bytes};
 use tokio::io::{AsyncRead, AsyncReadExt, BufReader};
 use tokio::time::timeout;
 
-use crate::net::{Answering, Usage};
+use crate::net::{InFlightGuard, Usage};
 
 /// Read buffer size of a connection, in bytes. Most requests are shorter.
 const READ_AHEAD: usize = 2048;
 /// Maximum initial buffer size of a request, in bytes.
-const FIRST_ROOM: usize = 64 * 1024;
+const INITIAL_CAPACITY: usize = 64 * 1024;
 /// A full buffer grows by this factor, up to the request's length. Each step copies the buffer.
 const GROWTH: usize = 16;
 /// Size of the length prefix, which is not part of the frame.
@@ -28,30 +28,30 @@ const LENGTH_BYTES: usize = 4;
 
 /// Reason why no more requests can be read.
 #[derive(Debug, Error)]
-pub(super) enum Broken {
+pub(super) enum ReadError {
     #[error(transparent)]
-    Refused(#[from] Refused),
+    Refused(#[from] ProtocolError),
     #[error("a connection broke: {0}")]
     Io(#[from] io::Error),
     #[error("a request was not complete in time")]
-    Late,
+    TimedOut,
 }
 
 /// An undecoded request frame.
 pub(super) struct Frame {
     /// The frame without its length prefix.
     pub(super) bytes: Bytes,
-    pub(super) held: Held,
-    pub(super) answering: Answering,
+    pub(super) held: MemoryGuard,
+    pub(super) in_flight: InFlightGuard,
 }
 
 /// Accounts for the memory of one request until it is dropped.
-pub(super) struct Held {
+pub(super) struct MemoryGuard {
     usage: Arc<Usage>,
     bytes: usize,
 }
 
-impl Held {
+impl MemoryGuard {
     /// Updates the amount of memory that the request uses.
     pub(super) fn set(&mut self, bytes: usize) {
         self.usage.unfinished(self.bytes, bytes);
@@ -59,7 +59,7 @@ impl Held {
     }
 }
 
-impl Drop for Held {
+impl Drop for MemoryGuard {
     fn drop(&mut self) {
         self.set(0);
     }
@@ -69,40 +69,43 @@ impl Drop for Held {
 pub(super) struct Frames<R> {
     io: BufReader<R>,
     usage: Arc<Usage>,
-    patience: Duration,
+    frame_timeout: Duration,
 }
 
 impl<R: AsyncRead + Unpin> Frames<R> {
     /// `frame_timeout` limits the wait for the rest of a partially received frame.
-    pub(super) fn new(io: R, usage: Arc<Usage>, patience: Duration) -> Self {
+    pub(super) fn new(io: R, usage: Arc<Usage>, frame_timeout: Duration) -> Self {
         Self {
             io: BufReader::with_capacity(READ_AHEAD, io),
             usage,
-            patience,
+            frame_timeout,
         }
     }
 
     /// Reads the next frame. Returns `None` if the client has closed the connection.
-    pub(super) async fn next(&mut self) -> Result<Option<Frame>, Broken> {
+    pub(super) async fn next(&mut self) -> Result<Option<Frame>, ReadError> {
         let mut head = [0; HEAD_BYTES];
-        let come = self.io.read(&mut head).await?;
-        if come == 0 {
+        let received = self.io.read(&mut head).await?;
+        if received == 0 {
             return Ok(None);
         }
-        let patience = self.patience;
-        let rest = self.rest(head, come);
-        timeout(patience, rest).await.map_err(|_| Broken::Late)?.map(Some)
+        let frame_timeout = self.frame_timeout;
+        let rest = self.rest(head, received);
+        timeout(frame_timeout, rest)
+            .await
+            .map_err(|_| ReadError::TimedOut)?
+            .map(Some)
     }
 
-    async fn rest(&mut self, mut head: [u8; HEAD_BYTES], come: usize) -> Result<Frame, Broken> {
-        self.io.read_exact(&mut head[come..]).await?;
+    async fn rest(&mut self, mut head: [u8; HEAD_BYTES], received: usize) -> Result<Frame, ReadError> {
+        self.io.read_exact(&mut head[received..]).await?;
         let length = frame_bytes(head)?;
-        let answering = self.usage.request();
-        let mut held = Held {
+        let in_flight = self.usage.request();
+        let mut held = MemoryGuard {
             usage: Arc::clone(&self.usage),
             bytes: 0,
         };
-        let mut frame = Vec::with_capacity(length.min(FIRST_ROOM));
+        let mut frame = Vec::with_capacity(length.min(INITIAL_CAPACITY));
         frame.extend_from_slice(&head[LENGTH_BYTES..]);
         while frame.len() < length {
             let missing = length - frame.len();
@@ -117,7 +120,7 @@ impl<R: AsyncRead + Unpin> Frames<R> {
         Ok(Frame {
             bytes: frame.into(),
             held,
-            answering,
+            in_flight,
         })
     }
 }

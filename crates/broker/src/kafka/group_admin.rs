@@ -23,13 +23,13 @@ use super::{Call, authorized, text};
 use crate::service::groups::MAX_REPLICATION_WAIT;
 
 /// Maximum number of groups that one request describes or deletes concurrently.
-const AT_ONCE: usize = 32;
+const MAX_CONCURRENT: usize = 32;
 /// Kafka's names for the two group types.
 const CLASSIC: &str = "classic";
 const CONSUMER: &str = "consumer";
 /// Member types: a KIP-848 consumer, or unknown in versions without the field.
-const OF_KIP_848: i8 = 1;
-const UNTOLD: i8 = -1;
+const CONSUMER_MEMBER: i8 = 1;
+const UNKNOWN_MEMBER_TYPE: i8 = -1;
 
 pub(super) async fn list(call: Call, request: ListGroupsRequest) -> ListGroupsResponse {
     let has = |filter: &[StrBytes], word: &str| {
@@ -87,7 +87,7 @@ pub(super) async fn describe(call: Call, request: DescribeGroupsRequest) -> Desc
         );
         group.with_group_id(id)
     });
-    let groups = stream::iter(described).buffered(AT_ONCE).collect().await;
+    let groups = stream::iter(described).buffered(MAX_CONCURRENT).collect().await;
     DescribeGroupsResponse::default().with_groups(groups)
 }
 
@@ -103,8 +103,8 @@ async fn describe_one(call: &Call, id: &str) -> Result<DescribedGroup, Refusal> 
     };
     let members = classic.members.iter().map(|(id, (member, assignment))| {
         let protocols = member.protocols.iter();
-        let mut said = protocols.filter(|protocol| Some(&protocol.name) == classic.protocol.as_ref());
-        let metadata = said
+        let mut joined_with = protocols.filter(|protocol| Some(&protocol.name) == classic.protocol.as_ref());
+        let metadata = joined_with
             .next()
             .map(|protocol| Bytes::copy_from_slice(&protocol.metadata));
         let instance = member.instance_id.as_ref().map(|id| text(id.as_str()));
@@ -135,14 +135,14 @@ pub(super) async fn describe_consumers(
             .await
             .map(|group| group.with_authorized_operations(operations));
         let group = group.unwrap_or_else(|error| {
-            let (code, message) = call.told(&error);
+            let (code, message) = call.code_and_message(&error);
             consumers::DescribedGroup::default()
                 .with_error_code(code)
                 .with_error_message(message)
         });
         group.with_group_id(id)
     });
-    let groups = stream::iter(described).buffered(AT_ONCE).collect().await;
+    let groups = stream::iter(described).buffered(MAX_CONCURRENT).collect().await;
     ConsumerGroupDescribeResponse::default().with_groups(groups)
 }
 
@@ -155,19 +155,23 @@ async fn describe_consumer(call: &Call, id: &str) -> Result<consumers::Described
     }
     let topics = call.api.groups.topics();
     let members = group.members.iter().map(|member| {
-        let said = &member.value;
-        let names = said.subscription.topics().iter();
+        let joined_with = &member.value;
+        let names = joined_with.subscription.topics().iter();
         consumers::Member::default()
             .with_member_id(text(member.member.as_str()))
-            .with_instance_id(said.instance_id.as_ref().map(|id| text(id.as_str())))
+            .with_instance_id(joined_with.instance_id.as_ref().map(|id| text(id.as_str())))
             .with_member_epoch(member.epoch.0.cast_signed())
-            .with_client_id(text(&said.client_id))
-            .with_client_host(text(&said.client_host))
+            .with_client_id(text(&joined_with.client_id))
+            .with_client_host(text(&joined_with.client_host))
             .with_subscribed_topic_names(names.map(|name| TopicName(text(name.as_str()))).collect())
-            .with_subscribed_topic_regex(said.subscription.regex().map(text))
+            .with_subscribed_topic_regex(joined_with.subscription.regex().map(text))
             .with_assignment(assigned(&member.owned, &topics))
             .with_target_assignment(assigned(&member.target, &topics))
-            .with_member_type(if call.version() >= 1 { OF_KIP_848 } else { UNTOLD })
+            .with_member_type(if call.version() >= 1 {
+                CONSUMER_MEMBER
+            } else {
+                UNKNOWN_MEMBER_TYPE
+            })
     });
     let epoch = group.epoch.0.cast_signed();
     Ok(consumers::DescribedGroup::default()
@@ -194,7 +198,7 @@ fn missing(call: &Call, error: &Refusal) -> DescribedGroup {
     if error.code == ErrorCode::GroupIdNotFound && call.version() < 6 {
         return group;
     }
-    let (code, message) = call.told(error);
+    let (code, message) = call.code_and_message(error);
     group
         .with_error_code(code)
         .with_error_message(message.filter(|_| call.version() >= 6))
@@ -213,6 +217,6 @@ pub(super) async fn delete(call: Call, request: DeleteGroupsRequest) -> DeleteGr
             .with_group_id(id)
             .with_error_code(code)
     });
-    let results = stream::iter(deleted).buffered(AT_ONCE).collect().await;
+    let results = stream::iter(deleted).buffered(MAX_CONCURRENT).collect().await;
     DeleteGroupsResponse::default().with_results(results)
 }

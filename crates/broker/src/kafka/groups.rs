@@ -25,10 +25,10 @@ use crate::service::TopicRef;
 use crate::service::groups::{AsMember, MAX_REPLICATION_WAIT, NamedPartitions};
 
 /// Topics with their partition indexes.
-type Wanted = Vec<(TopicName, Vec<i32>)>;
+type RequestedPartitions = Vec<(TopicName, Vec<i32>)>;
 
 /// One partition's entry in the response. Without a commit, the offset is -1 and there is no error.
-struct Found {
+struct OffsetEntry {
     index: i32,
     offset: i64,
     leader_epoch: i32,
@@ -108,10 +108,10 @@ pub(super) async fn delete(call: Call, request: OffsetDeleteRequest) -> OffsetDe
     };
     let codes = codes(&call, &failures);
     let topics = request.topics.into_iter().map(|topic| {
-        let can_be = topic.name.as_str().parse::<KnownName>().is_ok();
+        let is_valid_name = topic.name.as_str().parse::<KnownName>().is_ok();
         let partitions = topic.partitions.iter().map(|partition| {
             let index = partition.partition_index;
-            let code = if can_be && index >= 0 {
+            let code = if is_valid_name && index >= 0 {
                 codes
                     .get(&(topic.name.as_str(), index))
                     .copied()
@@ -197,8 +197,8 @@ async fn fetch_one(
     call: &Call,
     group: &str,
     member: Result<AsMember, Refusal>,
-    wanted: Option<Wanted>,
-) -> (Vec<(TopicName, Vec<Found>)>, i16) {
+    wanted: Option<RequestedPartitions>,
+) -> (Vec<(TopicName, Vec<OffsetEntry>)>, i16) {
     let found = match (group_id(group), member) {
         (Ok(group), Ok(member)) => committed(call, group, member, wanted.as_ref()).await,
         (Err(refused), _) | (_, Err(refused)) => Err(refused),
@@ -207,7 +207,7 @@ async fn fetch_one(
         Ok(known) => (known, 0),
         Err(refused) => (BTreeMap::new(), call.code(refused.code)),
     };
-    let nothing = |index| Found {
+    let nothing = |index| OffsetEntry {
         index,
         offset: -1,
         leader_epoch: -1,
@@ -215,7 +215,7 @@ async fn fetch_one(
         error_code: if call.version() < 2 { code } else { 0 },
     };
     let Some(wanted) = wanted else {
-        let mut topics: BTreeMap<String, Vec<Found>> = BTreeMap::new();
+        let mut topics: BTreeMap<String, Vec<OffsetEntry>> = BTreeMap::new();
         for ((topic, _), found) in known {
             topics.entry(topic).or_default().push(found);
         }
@@ -244,13 +244,13 @@ async fn committed(
     call: &Call,
     group: GroupId,
     member: AsMember,
-    wanted: Option<&Wanted>,
-) -> Result<BTreeMap<(String, i32), Found>, Refusal> {
+    wanted: Option<&RequestedPartitions>,
+) -> Result<BTreeMap<(String, i32), OffsetEntry>, Refusal> {
     let partitions = |numbers: &[i32]| {
         let numbers = numbers.iter().filter_map(|number| u32::try_from(*number).ok());
         numbers.map(PartitionIndex).collect()
     };
-    let named = |wanted: &Wanted| {
+    let named = |wanted: &RequestedPartitions| {
         let named = wanted.iter().map(|(name, numbers)| NamedPartitions {
             topic: TopicRef::named(name.as_str()),
             partitions: partitions(numbers),
@@ -268,7 +268,7 @@ async fn committed(
     let committed = offsets.committed.into_iter().map(|found: NamedOffset| {
         let (place, index) = place(found.partition.topic.as_str(), found.partition.partition);
         let committed = found.committed;
-        let found = Found {
+        let found = OffsetEntry {
             index,
             offset: if committed.is_beginning {
                 EARLIEST
@@ -285,10 +285,10 @@ async fn committed(
     // their end.
     let topics = groups.topics();
     let name = |id: TopicId| topics.name(id).map(ToString::to_string);
-    let begins = begins(call, &offsets.from_log_start).await;
-    let added = begins.into_iter().filter_map(|(partition, log_start)| {
+    let log_starts = log_starts(call, &offsets.from_log_start).await;
+    let added = log_starts.into_iter().filter_map(|(partition, log_start)| {
         let (place, index) = place(&name(partition.topic_id)?, partition.partition);
-        let found = Found {
+        let found = OffsetEntry {
             index,
             offset: log_start.0.cast_signed(),
             leader_epoch: -1,
@@ -301,28 +301,28 @@ async fn committed(
 }
 
 /// Returns the log start offsets of `partitions`, or 0 if the leader does not respond.
-async fn begins(call: &Call, partitions: &BTreeSet<TopicIdPartition>) -> Vec<(TopicIdPartition, Offset)> {
+async fn log_starts(call: &Call, partitions: &BTreeSet<TopicIdPartition>) -> Vec<(TopicIdPartition, Offset)> {
     let image = call.api.topics.image();
     let by_topic = by_topic(partitions).into_iter();
-    let asked = by_topic.filter_map(|(id, numbers)| {
+    let lookups = by_topic.filter_map(|(id, numbers)| {
         let topic = image.topic(id)?;
         let at = |partition: &PartitionIndex| partition.0 as usize;
         let (first, last) = (at(numbers.first()?), at(numbers.last()?));
         Some(async move {
             let bounds = call.api.topics.bounds(topic, first..last + 1).await;
-            let begins = numbers.into_iter().map(|partition| {
+            let log_starts = numbers.into_iter().map(|partition| {
                 let bounds = bounds.get(at(&partition)).copied().flatten();
-                let begins = bounds.map_or(Offset(0), |bounds| bounds.log_start);
+                let log_starts = bounds.map_or(Offset(0), |bounds| bounds.log_start);
                 (
                     TopicIdPartition {
                         topic_id: id,
                         partition,
                     },
-                    begins,
+                    log_starts,
                 )
             });
-            begins.collect::<Vec<_>>()
+            log_starts.collect::<Vec<_>>()
         })
     });
-    join_all(asked).await.concat()
+    join_all(lookups).await.concat()
 }

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use tidelog_group::{
-    ClassicAnswer, ClassicAsk, ClassicGeneration, ClassicJoin, ClassicLeaver, ClassicProtocol, ClassicSync,
-    InstanceId, MemberDescription, MemberId,
+    ClassicGeneration, ClassicJoin, ClassicLeaver, ClassicProtocol, ClassicRequest, ClassicResponse,
+    ClassicSync, InstanceId, MemberDescription, MemberId,
 };
 use tidelog_kafka::StrBytes;
 use tidelog_kafka::messages::join_group_response::JoinGroupResponseMember;
@@ -19,29 +19,33 @@ use tidelog_types::printable::is_printable;
 use tidelog_types::{ErrorCode, GroupId, Refusal};
 
 use super::groups::{group_id, instance_id, known_member, member_id};
-use super::{Call, millis, once_ready, text};
+use super::{Call, millis, retry_until_ready, text};
 
 /// Time that a request waits for a coordinator that is still loading.
-const LOADS_WITHIN: Duration = Duration::from_secs(1);
+const LOAD_WAIT: Duration = Duration::from_secs(1);
 /// Maximum length of the client name within a member id, in bytes.
 const MAX_NAME_BYTES: usize = 200;
 
 /// First JoinGroup versions that assign a member id before the join, and that let the leader skip
 /// the assignment.
-const NAMES_FROM: i16 = 4;
-const SKIPS_FROM: i16 = 9;
+const MEMBER_ID_REQUIRED_FROM: i16 = 4;
+const SKIP_ASSIGNMENT_FROM: i16 = 9;
 
 impl Call {
     /// Sends a request to the group's local coordinator. Waits briefly if the coordinator is still
     /// loading, because older clients give up instead of retrying.
-    async fn ask(&self, group: &GroupId, asks: ClassicAsk) -> Result<ClassicAnswer, Refusal> {
-        let ask = |_| self.api.groups.classic(&self.caller, group, asks.clone());
-        once_ready(LOADS_WITHIN, ErrorCode::CoordinatorLoadInProgress, ask).await
+    async fn send_classic(
+        &self,
+        group: &GroupId,
+        request: ClassicRequest,
+    ) -> Result<ClassicResponse, Refusal> {
+        let send_classic = |_| self.api.groups.classic(&self.caller, group, request.clone());
+        retry_until_ready(LOAD_WAIT, ErrorCode::CoordinatorLoadInProgress, send_classic).await
     }
 }
 
 /// Builds the error for a response of the wrong type, which should never happen.
-fn other_answer(answer: &ClassicAnswer) -> Refusal {
+fn unexpected_response(answer: &ClassicResponse) -> Refusal {
     Refusal::new(
         ErrorCode::UnknownServerError,
         format!("a group's coordinator answered {answer:?}"),
@@ -57,17 +61,19 @@ pub(super) async fn join(call: Call, request: JoinGroupRequest) -> JoinGroupResp
             .with_member_id(member)
     };
     match join_one(&call, &request).await {
-        Ok(ClassicAnswer::Named(member)) => refused(ErrorCode::MemberIdRequired, text(member.as_str())),
-        Ok(ClassicAnswer::Joined(generation)) => joined(&generation),
+        Ok(ClassicResponse::MemberIdRequired(member)) => {
+            refused(ErrorCode::MemberIdRequired, text(member.as_str()))
+        }
+        Ok(ClassicResponse::Joined(generation)) => joined(&generation),
         other => {
-            let error = other.map_or_else(|error| error, |answer| other_answer(&answer));
+            let error = other.map_or_else(|error| error, |answer| unexpected_response(&answer));
             tracing::debug!(caller = %call.caller, group = %*request.group_id, %error, "a member was not taken");
             refused(error.code, request.member_id)
         }
     }
 }
 
-async fn join_one(call: &Call, request: &JoinGroupRequest) -> Result<ClassicAnswer, Refusal> {
+async fn join_one(call: &Call, request: &JoinGroupRequest) -> Result<ClassicResponse, Refusal> {
     let group = group_id(&request.group_id)?;
     let instance = instance_id(request.group_instance_id.as_ref())?;
     let name = instance
@@ -86,8 +92,8 @@ async fn join_one(call: &Call, request: &JoinGroupRequest) -> Result<ClassicAnsw
     let join = ClassicJoin {
         member: member_id(&request.member_id)?,
         fresh: fresh.parse().expect("a name and a UUID are an id"),
-        asks_for_id: call.version() >= NAMES_FROM,
-        may_skip_assignment: call.version() >= SKIPS_FROM,
+        requires_known_id: call.version() >= MEMBER_ID_REQUIRED_FROM,
+        may_skip_assignment: call.version() >= SKIP_ASSIGNMENT_FROM,
         instance_id: instance,
         client_id: call.caller.client_id.to_string(),
         client_host: call.caller.host(),
@@ -100,15 +106,16 @@ async fn join_one(call: &Call, request: &JoinGroupRequest) -> Result<ClassicAnsw
         protocol_type: request.protocol_type.as_str().into(),
         protocols: protocols.collect(),
     };
-    call.ask(&group, ClassicAsk::Join(Box::new(join))).await
+    call.send_classic(&group, ClassicRequest::Join(Box::new(join)))
+        .await
 }
 
 fn joined(generation: &ClassicGeneration) -> JoinGroupResponse {
-    let members = generation.members.iter().map(|wish| {
+    let members = generation.members.iter().map(|entry| {
         JoinGroupResponseMember::default()
-            .with_member_id(text(wish.member.as_str()))
-            .with_group_instance_id(wish.instance_id.as_ref().map(|id| text(id.as_str())))
-            .with_metadata(Bytes::copy_from_slice(&wish.metadata))
+            .with_member_id(text(entry.member.as_str()))
+            .with_group_instance_id(entry.instance_id.as_ref().map(|id| text(id.as_str())))
+            .with_metadata(Bytes::copy_from_slice(&entry.metadata))
     });
     JoinGroupResponse::default()
         .with_generation_id(generation.generation.cast_signed())
@@ -146,17 +153,20 @@ async fn sync_one(call: &Call, request: &SyncGroupRequest) -> Result<SyncGroupRe
         protocol: shared(&request.protocol_name),
         assignments: assignments.collect::<Result<_, Refusal>>()?,
     };
-    match call.ask(&group, ClassicAsk::Sync(Box::new(sync))).await? {
-        ClassicAnswer::Assigned(assigned) => Ok(SyncGroupResponse::default()
+    match call
+        .send_classic(&group, ClassicRequest::Sync(Box::new(sync)))
+        .await?
+    {
+        ClassicResponse::Assigned(assigned) => Ok(SyncGroupResponse::default()
             .with_protocol_type(Some(text(&assigned.protocol_type)))
             .with_protocol_name(assigned.protocol.as_deref().map(text))
             .with_assignment(Bytes::copy_from_slice(&assigned.assignment))),
-        other => Err(other_answer(&other)),
+        other => Err(unexpected_response(&other)),
     }
 }
 
 pub(super) async fn heartbeat(call: Call, request: HeartbeatRequest) -> HeartbeatResponse {
-    let code = match heard(&call, &request).await {
+    let code = match heartbeat_one(&call, &request).await {
         Ok(()) => 0,
         // The member is alive, and gets a fresh session once its coordinator has loaded.
         Err(error) if error.code == ErrorCode::CoordinatorLoadInProgress => 0,
@@ -165,16 +175,16 @@ pub(super) async fn heartbeat(call: Call, request: HeartbeatRequest) -> Heartbea
     HeartbeatResponse::default().with_error_code(code)
 }
 
-async fn heard(call: &Call, request: &HeartbeatRequest) -> Result<(), Refusal> {
+async fn heartbeat_one(call: &Call, request: &HeartbeatRequest) -> Result<(), Refusal> {
     let group = group_id(&request.group_id)?;
-    let beat = ClassicAsk::Heartbeat {
+    let beat = ClassicRequest::Heartbeat {
         member: known_member(&request.member_id)?,
         generation: request.generation_id,
         instance_id: instance_id(request.group_instance_id.as_ref())?,
     };
-    match call.ask(&group, beat).await? {
-        ClassicAnswer::Heard => Ok(()),
-        other => Err(other_answer(&other)),
+    match call.send_classic(&group, beat).await? {
+        ClassicResponse::HeartbeatOk => Ok(()),
+        other => Err(unexpected_response(&other)),
     }
 }
 
@@ -221,9 +231,12 @@ async fn leave_all(
         })
     };
     let members = named.iter().map(leaver).collect::<Result<Vec<_>, Refusal>>()?;
-    let mut left = match call.ask(&group, ClassicAsk::Leave(members.clone())).await? {
-        ClassicAnswer::Left(left) => left,
-        other => return Err(other_answer(&other)),
+    let mut left = match call
+        .send_classic(&group, ClassicRequest::Leave(members.clone()))
+        .await?
+    {
+        ClassicResponse::Left(left) => left,
+        other => return Err(unexpected_response(&other)),
     };
     if left.iter().any(Result::is_ok) {
         return Ok(left);

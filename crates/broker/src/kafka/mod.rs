@@ -17,12 +17,12 @@
 //!   APIs that Kafka's tools use; [`authorized`]: authorized operations
 //! - [`producers`]: idempotent producers, for tools; [`unsupported`]: features that Tidelog lacks
 
-mod absent;
 mod authorized;
 mod cluster;
 mod commits;
 mod configs;
-mod conversation;
+mod connection;
+mod consumer_heartbeat;
 mod dispatch;
 mod fetch;
 mod frames;
@@ -32,38 +32,38 @@ mod members;
 mod offsets;
 mod overtaking;
 mod partitions;
-mod polled;
 mod produce;
 mod producers;
+mod response;
 mod rope;
-mod said;
 mod tools;
 mod topics;
+mod unsupported;
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
-use tidelog_kafka::apis::Served;
-use tidelog_kafka::{Asked, Request, StrBytes, errors, messages};
+use tidelog_kafka::apis::ServedRequest;
+use tidelog_kafka::{Request, RequestInfo, StrBytes, errors, messages};
 use tidelog_types::{ErrorCode, PartitionIndex, Refusal, TopicId};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
-pub(crate) use self::conversation::Kafka;
+pub(crate) use self::connection::Kafka;
+use self::consumer_heartbeat::ConnectionMembers;
 use self::overtaking::RefusedBatches;
-use self::polled::ConnectionMembers;
-use self::said::Said;
+use self::response::Response;
 use crate::config::KafkaSettings;
 use crate::metrics::Metrics;
 use crate::service::groups::GroupService;
 use crate::service::log::LogService;
 use crate::service::topics::TopicService;
-use crate::service::{Caller, Decoded, Listener, TopicRef};
+use crate::service::{Caller, DecodeResult, Listener, TopicRef};
 
 /// Pause before an operation that is not ready yet is retried.
-const TRY_AGAIN: Duration = Duration::from_millis(100);
+const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The services and settings of one Kafka listener.
 pub(crate) struct KafkaApi {
@@ -86,7 +86,7 @@ struct Connection {
     refused: RefusedBatches,
     /// True if the client, judging by its software name, displays the error of a failed
     /// FindCoordinator.
-    shows_why: AtomicBool,
+    shows_coordinator_error: AtomicBool,
 }
 
 /// The context of a request: everything except its body.
@@ -95,34 +95,34 @@ struct Call {
     api: Arc<KafkaApi>,
     caller: Arc<Caller>,
     connection: Arc<Connection>,
-    asked: Asked,
+    info: RequestInfo,
 }
 
 impl Call {
     fn version(&self) -> i16 {
-        self.asked.version
+        self.info.version
     }
 
     /// Decodes the request body. A malformed body closes the connection.
-    fn read<M: Served>(&self, request: Request) -> Result<M, Said> {
+    fn read<M: ServedRequest>(&self, request: Request) -> Result<M, Response> {
         let decoded = request.decode::<M>();
-        decoded.map_err(|refused| self.api.ended_by(&refused, &self.caller))
+        decoded.map_err(|refused| self.api.close_for(&refused, &self.caller))
     }
 
-    fn says<M: Served>(&self, answer: &M::Answer) -> Said {
-        match self.asked.answer::<M>(answer) {
-            Ok(frame) => Said::answer(frame),
-            Err(refused) => self.api.ended_by(&refused, &self.caller),
+    fn respond<M: ServedRequest>(&self, response: &M::Response) -> Response {
+        match self.info.encode_response::<M>(response) {
+            Ok(frame) => Response::frame(frame),
+            Err(refused) => self.api.close_for(&refused, &self.caller),
         }
     }
 
     /// Converts an error code to one that this API version knows.
     fn code(&self, code: ErrorCode) -> i16 {
-        errors::code(code, self.asked.api.key, self.asked.version)
+        errors::code(code, self.info.api.key, self.info.version)
     }
 
     /// Returns the error code and the human-readable message of a refusal.
-    fn told(&self, refusal: &Refusal) -> (i16, Option<StrBytes>) {
+    fn code_and_message(&self, refusal: &Refusal) -> (i16, Option<StrBytes>) {
         (self.code(refusal.code), Some(text(&refusal.message)))
     }
 }
@@ -141,7 +141,7 @@ fn topic_ref(name: &messages::TopicName, id: uuid::Uuid) -> TopicRef {
 }
 
 /// Parses a partition index, which is signed on the wire.
-fn partition_index(number: i32) -> Decoded<PartitionIndex> {
+fn partition_index(number: i32) -> DecodeResult<PartitionIndex> {
     u32::try_from(number).map(PartitionIndex).map_err(|_| {
         let text = format!("there is no partition {number}: they are numbered from 0 on");
         Refusal::new(ErrorCode::UnknownTopicOrPartition, text)
@@ -161,7 +161,7 @@ fn millis(ms: i32) -> Duration {
 
 /// Retries `attempt` while it fails with `not_yet`, for at most `within`, because not all Kafka
 /// clients retry when they should. Each attempt is passed the remaining time.
-async fn once_ready<A, F>(
+async fn retry_until_ready<A, F>(
     within: Duration,
     not_yet: ErrorCode,
     mut attempt: impl FnMut(Duration) -> F,
@@ -172,8 +172,8 @@ where
     let deadline = Instant::now() + within;
     loop {
         match attempt(deadline.duration_since(Instant::now())).await {
-            Err(refused) if refused.code == not_yet && Instant::now() + TRY_AGAIN < deadline => {
-                sleep(TRY_AGAIN).await;
+            Err(refused) if refused.code == not_yet && Instant::now() + RETRY_INTERVAL < deadline => {
+                sleep(RETRY_INTERVAL).await;
             }
             done => return done,
         }
@@ -185,12 +185,12 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn kafka_w26_a_client_does_not_hear_that_its_coordinator_loads() {
+    async fn kafka_w26_coordinator_load_is_hidden_from_client() {
         const WITHIN: Duration = Duration::from_secs(1);
         let loading = ErrorCode::CoordinatorLoadInProgress;
         let ready_after = async |attempts: u32, otherwise: ErrorCode| {
             let mut tried = 0;
-            let ask = |_| {
+            let attempt = |_| {
                 tried += 1;
                 let refused = Refusal::new(if tried < 3 { loading } else { otherwise }, "");
                 std::future::ready(if tried == attempts {
@@ -199,7 +199,7 @@ mod tests {
                     Err(refused)
                 })
             };
-            let found = once_ready(WITHIN, loading, ask).await;
+            let found = retry_until_ready(WITHIN, loading, attempt).await;
             found.map_err(|refused| refused.code)
         };
         assert_eq!(ready_after(5, loading).await, Ok(5));

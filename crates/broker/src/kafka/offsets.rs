@@ -19,7 +19,7 @@ use super::{Call, change_timeout, partition_index};
 use crate::partition::{OffsetQuery, QueriedOffset};
 use crate::service::delete_records::PartitionDelete;
 use crate::service::offsets::{PartitionEpochQuery, PartitionOffsetQuery};
-use crate::service::{Decoded, TopicRef};
+use crate::service::{DecodeResult, TopicRef};
 
 /// Special timestamps of ListOffsets.
 const LATEST: i64 = -1;
@@ -28,7 +28,7 @@ const NEWEST: i64 = -3;
 /// The first offset on the broker's local disk, when older records are in tiered storage.
 const EARLIEST_LOCAL: i64 = -4;
 /// Time to wait for a new leader. Clients look up offsets as soon as a topic is created.
-const SETTLES_WITHIN: Duration = Duration::from_secs(1);
+const LEADER_WAIT: Duration = Duration::from_secs(1);
 /// DeleteRecords offset that means "up to the high watermark".
 const ALL: i64 = -1;
 
@@ -54,16 +54,16 @@ pub(super) async fn list(call: Call, request: ListOffsetsRequest) -> ListOffsets
             )
         }));
     }
-    let asked = call
+    let requested = call
         .api
         .log
-        .list_offsets(&call.caller, queries, SETTLES_WITHIN)
+        .list_offsets(&call.caller, queries, LEADER_WAIT)
         .await;
-    let mut answers = asked.into_iter();
+    let mut answers = requested.into_iter();
     let topics = request.topics.into_iter().map(|topic| {
         let partitions = topic.partitions.iter().zip(answers.by_ref());
-        let partitions = partitions.map(|(asked, answer)| {
-            listed(&call, asked.timestamp, answer).with_partition_index(asked.partition_index)
+        let partitions = partitions.map(|(requested, answer)| {
+            listed(&call, requested.timestamp, answer).with_partition_index(requested.partition_index)
         });
         let partitions = partitions.collect();
         ListOffsetsTopicResponse::default()
@@ -73,7 +73,7 @@ pub(super) async fn list(call: Call, request: ListOffsetsRequest) -> ListOffsets
     ListOffsetsResponse::default().with_topics(topics.collect())
 }
 
-fn at(timestamp: i64) -> Decoded<OffsetQuery> {
+fn at(timestamp: i64) -> DecodeResult<OffsetQuery> {
     match timestamp {
         LATEST => Ok(OffsetQuery::Latest),
         EARLIEST | EARLIEST_LOCAL => Ok(OffsetQuery::Earliest),
@@ -118,17 +118,17 @@ pub(super) async fn end_of_epoch(
 ) -> OffsetForLeaderEpochResponse {
     let topics = request.topics.into_iter().map(|topic| {
         let name = TopicRef::named(topic.topic.as_str());
-        let partitions = topic.partitions.iter().map(|asked| {
+        let partitions = topic.partitions.iter().map(|requested| {
             let end = |epoch| {
                 let query = PartitionEpochQuery {
                     topic: name.clone(),
-                    partition: partition_index(asked.partition)?,
-                    leader_epoch: epoch_of(asked.current_leader_epoch),
+                    partition: partition_index(requested.partition)?,
+                    leader_epoch: epoch_of(requested.current_leader_epoch),
                     epoch,
                 };
                 call.api.log.end_of_epoch(&call.caller, &query)
             };
-            let found = epoch_of(asked.leader_epoch).map_or(Ok(None), end);
+            let found = epoch_of(requested.leader_epoch).map_or(Ok(None), end);
             let (code, epoch, end) = match found {
                 Ok(Some((epoch, end))) => (0, epoch.0.cast_signed(), end.0.cast_signed()),
                 Ok(None) => (0, -1, -1),
@@ -136,7 +136,7 @@ pub(super) async fn end_of_epoch(
             };
             EpochEndOffset::default()
                 .with_error_code(code)
-                .with_partition(asked.partition)
+                .with_partition(requested.partition)
                 .with_leader_epoch(epoch)
                 .with_end_offset(end)
         });
@@ -170,13 +170,13 @@ pub(super) async fn delete_records(call: Call, request: DeleteRecordsRequest) ->
     let mut answers = deleted.into_iter();
     let topics = request.topics.into_iter().map(|topic| {
         let partitions = topic.partitions.iter().zip(answers.by_ref());
-        let partitions = partitions.map(|(asked, answer)| {
+        let partitions = partitions.map(|(requested, answer)| {
             let (code, low_watermark) = match answer {
                 Ok(deleted) => (0, deleted.log_start.0.cast_signed()),
                 Err(refused) => (call.code(refused.code), -1),
             };
             DeleteRecordsPartitionResult::default()
-                .with_partition_index(asked.partition_index)
+                .with_partition_index(requested.partition_index)
                 .with_low_watermark(low_watermark)
                 .with_error_code(code)
         });
@@ -188,7 +188,7 @@ pub(super) async fn delete_records(call: Call, request: DeleteRecordsRequest) ->
     DeleteRecordsResponse::default().with_topics(topics.collect())
 }
 
-fn before(offset: i64) -> Decoded<Option<Offset>> {
+fn before(offset: i64) -> DecodeResult<Option<Offset>> {
     match u64::try_from(offset) {
         Ok(offset) => Ok(Some(Offset(offset))),
         Err(_) if offset == ALL => Ok(None),

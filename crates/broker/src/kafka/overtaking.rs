@@ -14,29 +14,29 @@ use tidelog_types::{ProducerId, Sequence, TopicName as KnownName};
 
 /// Time after a refusal during which batches may still arrive that the client sent before it saw
 /// the error. Equal to the clients' request timeout.
-const ON_THEIR_WAY: Duration = Duration::from_secs(30);
+const IN_FLIGHT_WINDOW: Duration = Duration::from_secs(30);
 /// Maximum number of refused batches remembered per connection. Beyond it, the oldest is evicted.
 const MAX_REMEMBERED: usize = 1000;
 
 /// Identifies a sequence of batches: topic, partition and producer.
-type Place = (TopicName, i32, ProducerId);
+type ProducerKey = (TopicName, i32, ProducerId);
 
 /// A batch that an idempotent producer sent.
 #[derive(Clone)]
-pub(super) struct Sent {
-    place: Place,
+pub(super) struct SentBatch {
+    key: ProducerKey,
     first: Sequence,
     /// First sequence number of the next batch.
     next: Sequence,
 }
 
-impl Sent {
+impl SentBatch {
     /// Returns `None` if the batch is not from an idempotent producer, or if the topic name is too
     /// long.
     pub(super) fn new(topic: &TopicName, partition: i32, batch: &BatchHeader) -> Option<Self> {
         let stamp = batch.producer()?;
         (topic.len() <= KnownName::MAX_LEN).then(|| Self {
-            place: (topic.clone(), partition, stamp.id),
+            key: (topic.clone(), partition, stamp.id),
             first: stamp.base_sequence,
             next: stamp
                 .base_sequence
@@ -48,30 +48,30 @@ impl Sent {
 /// For each producer and partition with a refused batch on this connection: the next sequence
 /// number and the time of the refusal.
 #[derive(Default)]
-pub(super) struct RefusedBatches(Mutex<HashMap<Place, (Sequence, Instant)>>);
+pub(super) struct RefusedBatches(Mutex<HashMap<ProducerKey, (Sequence, Instant)>>);
 
 impl RefusedBatches {
     /// True if the batch directly follows a recently refused batch.
-    pub(super) fn has_one_before(&self, sent: &Sent) -> bool {
+    pub(super) fn follows_refused(&self, sent: &SentBatch) -> bool {
         let refused = self.0.lock();
-        let found = refused.get(&sent.place);
-        found.is_some_and(|(next, at)| sent.first == *next && at.elapsed() < ON_THEIR_WAY)
+        let found = refused.get(&sent.key);
+        found.is_some_and(|(next, at)| sent.first == *next && at.elapsed() < IN_FLIGHT_WINDOW)
     }
 
     /// Records that a batch was stored or refused.
-    pub(super) fn note(&self, sent: Sent, was_refused: bool) {
+    pub(super) fn record(&self, sent: SentBatch, was_refused: bool) {
         let mut refused = self.0.lock();
         if !was_refused {
-            refused.remove(&sent.place);
+            refused.remove(&sent.key);
             return;
         }
-        if refused.len() >= MAX_REMEMBERED && !refused.contains_key(&sent.place) {
+        if refused.len() >= MAX_REMEMBERED && !refused.contains_key(&sent.key) {
             let oldest = refused.iter().min_by_key(|(_, (_, at))| *at);
-            if let Some(oldest) = oldest.map(|(place, _)| place.clone()) {
+            if let Some(oldest) = oldest.map(|(key, _)| key.clone()) {
                 refused.remove(&oldest);
             }
         }
-        refused.insert(sent.place, (sent.next, Instant::now()));
+        refused.insert(sent.key, (sent.next, Instant::now()));
     }
 }
 
@@ -82,10 +82,10 @@ mod tests {
     use super::*;
 
     /// Builds a batch of one record.
-    fn sent(partition: i32, sequence: i32) -> Sent {
+    fn sent(partition: i32, sequence: i32) -> SentBatch {
         let first = Sequence::from_wire(sequence).unwrap();
-        Sent {
-            place: (
+        SentBatch {
+            key: (
                 TopicName(StrBytes::from_static_str("t")),
                 partition,
                 ProducerId(7),
@@ -96,28 +96,28 @@ mod tests {
     }
 
     #[test]
-    fn what_follows_a_refused_batch_waits_until_that_is_stored() {
+    fn batch_after_refused_batch_waits_for_it() {
         let refused = RefusedBatches::default();
-        let is_behind = |sequence| refused.has_one_before(&sent(0, sequence));
+        let is_behind = |sequence| refused.follows_refused(&sent(0, sequence));
         assert!(!is_behind(5));
-        refused.note(sent(0, 5), true);
+        refused.record(sent(0, 5), true);
         assert!(is_behind(6) && !is_behind(5));
-        refused.note(sent(0, 6), true);
+        refused.record(sent(0, 6), true);
         assert!(is_behind(7) && !is_behind(5));
-        assert!(!refused.has_one_before(&sent(1, 7)), "elsewhere");
+        assert!(!refused.follows_refused(&sent(1, 7)), "elsewhere");
         assert!(!is_behind(40), "it was stored by another broker meanwhile");
-        refused.note(sent(0, 5), false);
+        refused.record(sent(0, 5), false);
         assert!(!is_behind(6));
     }
 
     #[test]
-    fn the_oldest_refusal_is_forgotten_where_there_are_too_many() {
+    fn oldest_refusal_is_evicted_at_limit() {
         let refused = RefusedBatches::default();
         for partition in 0..=MAX_REMEMBERED as i32 {
-            refused.note(sent(partition, 5), true);
+            refused.record(sent(partition, 5), true);
         }
         assert_eq!(refused.0.lock().len(), MAX_REMEMBERED);
-        assert!(refused.has_one_before(&sent(MAX_REMEMBERED as i32, 6)));
-        assert!(!refused.has_one_before(&sent(0, 6)));
+        assert!(refused.follows_refused(&sent(MAX_REMEMBERED as i32, 6)));
+        assert!(!refused.follows_refused(&sent(0, 6)));
     }
 }

@@ -31,7 +31,7 @@ const ELIGIBLE_LEADERS_NOT_AVAILABLE: i16 = 83;
 const ELECTION_NOT_NEEDED: i16 = 84;
 
 /// Tidelog does not reassign replicas, so the list is always empty.
-pub(super) async fn list_moves(
+pub(super) async fn list_reassignments(
     _: Call,
     _: ListPartitionReassignmentsRequest,
 ) -> ListPartitionReassignmentsResponse {
@@ -167,8 +167,8 @@ pub(super) async fn elect_leaders(call: Call, request: ElectLeadersRequest) -> E
     let results = wanted.into_iter().map(|(name, partitions)| {
         let results = partitions.into_iter().map(|index| {
             let (code, message) = match outcome(&name, index) {
-                Ok(code) => (code, in_words(code).map(text)),
-                Err(refused) => call.told(&refused),
+                Ok(code) => (code, error_message(code).map(text)),
+                Err(refused) => call.code_and_message(&refused),
             };
             PartitionResult::default()
                 .with_partition_id(index)
@@ -204,7 +204,7 @@ fn code(is_preferred: bool, before: Option<&PartitionRegistration>, after: &Part
     }
 }
 
-fn in_words(code: i16) -> Option<&'static str> {
+fn error_message(code: i16) -> Option<&'static str> {
     match code {
         ELIGIBLE_LEADERS_NOT_AVAILABLE => Some(
             "no replica that has every acknowledged record is alive: start its broker, or set \

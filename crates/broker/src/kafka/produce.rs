@@ -14,36 +14,36 @@ use tidelog_replica::IfForgotten;
 use tidelog_types::{ErrorCode, Refusal};
 
 use super::cluster::{no_transactions, node_id, nodes};
-use super::frames::Held;
-use super::overtaking::Sent;
-use super::said::{Begun, Said, at_once};
-use super::{Call, millis, once_ready, partition_index};
-use crate::partition::{Acks, Produced};
+use super::frames::MemoryGuard;
+use super::overtaking::SentBatch;
+use super::response::{PendingResponse, Response, immediate};
+use super::{Call, millis, partition_index, retry_until_ready};
+use crate::partition::{Acks, AppendInfo};
 use crate::service::init_producer::{self, ProducerIdentity};
 use crate::service::produce::{PartitionProduce, ProduceData, ProduceRequest as Produce};
-use crate::service::{Decoded, TopicRef};
+use crate::service::{DecodeResult, TopicRef};
 
 /// First Produce version that may carry zstd batches.
 const ZSTD_FROM: i16 = 7;
 
 /// The topics and partitions of a request, in the order of their results.
-type Places = Vec<(TopicName, Vec<i32>)>;
+type TopicKeys = Vec<(TopicName, Vec<i32>)>;
 
 /// Appends a request's batches. The returned future waits for their acknowledgement. `held`
 /// accounts for the memory of that future, which excludes the appended records.
-pub(super) async fn begin(call: Call, request: Request, held: &mut Held) -> Begun {
+pub(super) async fn begin(call: Call, request: Request, held: &mut MemoryGuard) -> PendingResponse {
     let frame_bytes = request.size_bytes();
     let message = match call.read::<ProduceRequest>(request) {
         Ok(message) => message,
-        Err(ended) => return at_once(ended),
+        Err(ended) => return immediate(ended),
     };
     let acks = acks(message.acks);
-    let (places, mut produce) = decode(call.version(), frame_bytes, acks.clone(), message);
-    let sent = sent(&places, &produce.partitions);
+    let (keys, mut produce) = decode(call.version(), frame_bytes, acks.clone(), message);
+    let sent = sent(&keys, &produce.partitions);
     let refused = &call.connection.refused;
     for (sent, produce) in sent.iter().zip(&mut produce.partitions) {
         if let (Some(sent), Ok(produce)) = (sent, produce)
-            && refused.has_one_before(sent)
+            && refused.follows_refused(sent)
         {
             produce.if_forgotten = IfForgotten::MustWait;
         }
@@ -51,7 +51,7 @@ pub(super) async fn begin(call: Call, request: Request, held: &mut Held) -> Begu
     let accepted = call.api.log.append(&call.caller, produce).await;
     for (sent, was_refused) in sent.into_iter().zip(accepted.were_refused()) {
         if let Some(sent) = sent {
-            refused.note(sent, was_refused);
+            refused.record(sent, was_refused);
         }
     }
     held.set(accepted.refused_bytes());
@@ -60,9 +60,13 @@ pub(super) async fn begin(call: Call, request: Request, held: &mut Held) -> Begu
         if acks == Ok(Acks::None) {
             // With acks=0, closing the connection is the only way to report an error.
             let is_refused = results.iter().any(Result::is_err);
-            return if is_refused { Said::End } else { Said::Nothing };
+            return if is_refused {
+                Response::Close
+            } else {
+                Response::Nothing
+            };
         }
-        call.says::<ProduceRequest>(&encode(&call, places, results))
+        call.respond::<ProduceRequest>(&encode(&call, keys, results))
     })
 }
 
@@ -83,14 +87,14 @@ fn decode(
     frame_bytes: usize,
     acks: Result<Acks, Refusal>,
     message: ProduceRequest,
-) -> (Places, Produce) {
+) -> (TopicKeys, Produce) {
     let is_transactional = message.transactional_id.is_some();
     let refused = acks
         .as_ref()
         .err()
         .cloned()
         .or_else(|| is_transactional.then(no_transactions));
-    let mut places = Vec::with_capacity(message.topic_data.len());
+    let mut keys = Vec::with_capacity(message.topic_data.len());
     let mut partitions = Vec::new();
     for topic in message.topic_data {
         let named = TopicRef::named(topic.name.as_str());
@@ -105,26 +109,26 @@ fn decode(
         // Copy the name so that it does not keep the frame shared. The frame's records are modified
         // in place.
         let name = TopicName(super::text(topic.name.as_str()));
-        places.push((name, numbers));
+        keys.push((name, numbers));
     }
     let produce = Produce {
         acks: acks.unwrap_or(Acks::All),
         timeout: Some(millis(message.timeout_ms)),
         partitions,
     };
-    (places, produce)
+    (keys, produce)
 }
 
 /// Returns one entry per partition: its batch, if that is from an idempotent producer.
-fn sent(places: &Places, partitions: &[Decoded<PartitionProduce>]) -> Vec<Option<Sent>> {
-    let places = places
+fn sent(keys: &TopicKeys, partitions: &[DecodeResult<PartitionProduce>]) -> Vec<Option<SentBatch>> {
+    let keys = keys
         .iter()
         .flat_map(|(topic, numbers)| numbers.iter().map(move |number| (topic, *number)));
-    let sent = places.zip(partitions).map(|((topic, number), produce)| {
+    let sent = keys.zip(partitions).map(|((topic, number), produce)| {
         let ProduceData::Batch(batch) = &produce.as_ref().ok()?.data else {
             return None;
         };
-        Sent::new(topic, number, &BatchHeader::read(batch).ok()?)
+        SentBatch::new(topic, number, &BatchHeader::read(batch).ok()?)
     });
     sent.collect()
 }
@@ -135,7 +139,7 @@ fn decode_one(
     topic: &TopicRef,
     index: i32,
     records: Option<Bytes>,
-) -> Decoded<PartitionProduce> {
+) -> DecodeResult<PartitionProduce> {
     let mut records = records.unwrap_or_default();
     if records.len() < frame_bytes / 2 {
         // Copy a small batch. Otherwise it would pin the whole frame while it is cached.
@@ -152,15 +156,15 @@ fn decode_one(
         topic: topic.clone(),
         partition: partition_index(index)?,
         leader_epoch: None,
-        if_forgotten: IfForgotten::GoesOnAnew,
+        if_forgotten: IfForgotten::AlwaysContinues,
         data: ProduceData::Batch(records),
     })
 }
 
-fn encode(call: &Call, places: Places, results: Vec<Result<Produced, Refusal>>) -> ProduceResponse {
+fn encode(call: &Call, keys: TopicKeys, results: Vec<Result<AppendInfo, Refusal>>) -> ProduceResponse {
     let mut results = results.into_iter();
     let mut leaders = Vec::new();
-    let topics = places.into_iter().map(|(name, numbers)| {
+    let topics = keys.into_iter().map(|(name, numbers)| {
         let partitions = numbers.into_iter().zip(results.by_ref());
         let topic = TopicRef::named(name.as_str());
         let partitions = partitions.map(|(index, result)| {
@@ -200,7 +204,7 @@ fn encode_one(
     call: &Call,
     topic: &TopicRef,
     index: i32,
-    result: Result<Produced, Refusal>,
+    result: Result<AppendInfo, Refusal>,
 ) -> PartitionProduceResponse {
     let answer = PartitionProduceResponse::default().with_index(index);
     match result {
@@ -209,7 +213,7 @@ fn encode_one(
             .with_log_append_time_ms(-1)
             .with_log_start_offset(produced.log_start.0.cast_signed()),
         Err(refused) => {
-            let (code, message) = call.told(&refused);
+            let (code, message) = call.code_and_message(&refused);
             let at_fault = refused.records.iter();
             let at_fault = at_fault
                 .map(|&record| BatchIndexAndErrorMessage::default().with_batch_index(record.cast_signed()));
@@ -266,7 +270,7 @@ pub(super) async fn init_producer(call: Call, request: InitProducerIdRequest) ->
 /// code that no client treats as fatal here.
 async fn new_identity(call: &Call) -> Result<ProducerIdentity, Refusal> {
     const NOT_YET: ErrorCode = ErrorCode::CoordinatorLoadInProgress;
-    let ask = async |within| {
+    let attempt = async |within| {
         let given = call.api.log.init_producer(&call.caller, None, within);
         given.await.map_err(|refused| match refused.code {
             // The broker is not registered, or the metadata leader is missing or has changed.
@@ -277,7 +281,7 @@ async fn new_identity(call: &Call) -> Result<ProducerIdentity, Refusal> {
             _ => refused,
         })
     };
-    once_ready(init_producer::TIMEOUT, NOT_YET, ask).await
+    retry_until_ready(init_producer::TIMEOUT, NOT_YET, attempt).await
 }
 
 /// Checks that the request is for a new id without transactions. Like Kafka's broker, this ignores

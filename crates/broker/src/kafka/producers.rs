@@ -31,7 +31,7 @@ fn of_partition(call: &Call, topic: &TopicRef, index: i32) -> PartitionResponse 
     let mut answer = PartitionResponse::default().with_partition_index(index);
     match partition_index(index).and_then(|index| call.api.log.producers(&call.caller, topic, index)) {
         Ok(producers) => answer.active_producers = producers.iter().map(described).collect(),
-        Err(refused) => (answer.error_code, answer.error_message) = call.told(&refused),
+        Err(refused) => (answer.error_code, answer.error_message) = call.code_and_message(&refused),
     }
     answer
 }

@@ -55,7 +55,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_reads_as_one_whatever_is_taken_at_a_time() {
+    fn reads_as_one_buffer_at_any_step_size() {
         let pieces = ["ab", "", "cde", "", "f", ""].map(|piece| Bytes::from_static(piece.as_bytes()));
         for step in 1..=6 {
             let mut rope = Rope::new(pieces.to_vec());

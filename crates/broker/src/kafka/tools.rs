@@ -83,10 +83,10 @@ pub(super) async fn describe_disk(call: Call, request: DescribeLogDirsRequest) -
     let mut topics: BTreeMap<_, Vec<_>> = BTreeMap::new();
     for (partition, size_bytes) in call.api.log.sizes_here(&call.caller) {
         if is_wanted(&partition) {
-            let told = DescribeLogDirsPartition::default()
+            let entry = DescribeLogDirsPartition::default()
                 .with_partition_index(partition.partition.0.cast_signed())
                 .with_partition_size(size_bytes.cast_signed());
-            topics.entry(partition.topic).or_default().push(told);
+            topics.entry(partition.topic).or_default().push(entry);
         }
     }
     let topics = topics.into_iter().map(|(name, partitions)| {

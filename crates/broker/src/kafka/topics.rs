@@ -18,13 +18,13 @@ use tidelog_kafka::messages::{
 use tidelog_types::{ErrorCode, Refusal};
 
 use super::configs::{source, trimmed};
-use super::{Call, change_timeout, once_ready, text, topic_ref};
+use super::{Call, change_timeout, retry_until_ready, text, topic_ref};
 use crate::service::TopicRef;
 use crate::service::access::Operation;
 use crate::service::topics::{NewPartitions, NewTopic};
 
 /// Maximum number of concurrent changes per request.
-const AT_ONCE: usize = 32;
+const MAX_CONCURRENT: usize = 32;
 /// Error on which a change is retried: too few brokers are alive for the replicas. A restarting
 /// broker is soon back.
 const BROKERS_ARE_MISSING: ErrorCode = ErrorCode::LeaderNotAvailable;
@@ -32,7 +32,7 @@ const BROKERS_ARE_MISSING: ErrorCode = ErrorCode::LeaderNotAvailable;
 const DEFAULT: i32 = -1;
 
 /// Settings of a topic that was created or validated.
-struct Made {
+struct CreatedTopicInfo {
     id: uuid::Uuid,
     partitions: u32,
     replication_factor: u32,
@@ -60,7 +60,7 @@ pub(super) async fn create(call: Call, request: CreateTopicsRequest) -> CreateTo
         };
         created(call, name, made)
     });
-    let made = stream::iter(made).buffered(AT_ONCE).collect().await;
+    let made = stream::iter(made).buffered(MAX_CONCURRENT).collect().await;
     CreateTopicsResponse::default().with_topics(made)
 }
 
@@ -69,7 +69,7 @@ async fn create_one(
     topic: CreatableTopic,
     validate_only: bool,
     within: Duration,
-) -> Result<Made, Refusal> {
+) -> Result<CreatedTopicInfo, Refusal> {
     if !topic.assignments.is_empty() {
         let text = "brokers choose where replicas lie: say how many partitions and replicas, and assign none";
         return Err(Refusal::new(ErrorCode::InvalidReplicaAssignment, text));
@@ -90,17 +90,17 @@ async fn create_one(
     let topics = &call.api.topics;
     if validate_only {
         let would_be = topics.validate(&call.caller, new)?;
-        return Ok(Made {
+        return Ok(CreatedTopicInfo {
             id: uuid::Uuid::nil(),
             partitions: would_be.partitions,
             replication_factor: would_be.replication_factor,
-            configs: TopicConfigs::trusted(configs).of_new_topic(),
+            configs: TopicConfigs::trusted(configs).with_default_retention(),
         });
     }
     let create = |left| topics.create(&call.caller, new.clone(), left);
-    let (created, _) = once_ready(within, BROKERS_ARE_MISSING, create).await?;
+    let (created, _) = retry_until_ready(within, BROKERS_ARE_MISSING, create).await?;
     let found = topics.describe(&call.caller, &TopicRef::Id(created.topic_id));
-    Ok(Made {
+    Ok(CreatedTopicInfo {
         id: created.topic_id.0,
         partitions: created.partitions,
         replication_factor: created.replication_factor,
@@ -119,7 +119,7 @@ fn or_default(number: i32, code: ErrorCode) -> Result<Option<u32>, Refusal> {
     }
 }
 
-fn created(call: &Call, name: TopicName, made: Result<Made, Refusal>) -> CreatableTopicResult {
+fn created(call: &Call, name: TopicName, made: Result<CreatedTopicInfo, Refusal>) -> CreatableTopicResult {
     let answer = CreatableTopicResult::default().with_name(name);
     match made {
         Ok(made) => {
@@ -137,7 +137,7 @@ fn created(call: &Call, name: TopicName, made: Result<Made, Refusal>) -> Creatab
                 .with_configs((call.version() >= 5).then(|| configs.collect()))
         }
         Err(refused) => {
-            let (code, message) = call.told(&refused);
+            let (code, message) = call.code_and_message(&refused);
             answer
                 .with_error_code(code)
                 .with_error_message(message)
@@ -161,14 +161,14 @@ pub(super) async fn delete(call: Call, request: DeleteTopicsRequest) -> DeleteTo
         let deleted = call.api.topics.delete(&call.caller, &found, None, within).await;
         let mut answer = DeletableTopicResult::default().with_topic_id(topic.topic_id);
         if let Err(refused) = deleted {
-            (answer.error_code, answer.error_message) = call.told(&refused);
+            (answer.error_code, answer.error_message) = call.code_and_message(&refused);
         } else if let Some(known) = &known {
             answer.topic_id = known.id.0;
         }
         let known = known.map(|known| TopicName(text(known.name.as_str())));
         answer.with_name(known.or_else(|| topic.topic_id.is_nil().then_some(name)))
     });
-    let deleted = stream::iter(deleted).buffered(AT_ONCE).collect().await;
+    let deleted = stream::iter(deleted).buffered(MAX_CONCURRENT).collect().await;
     DeleteTopicsResponse::default().with_responses(deleted)
 }
 
@@ -178,13 +178,15 @@ pub(super) async fn add_partitions(call: Call, request: CreatePartitionsRequest)
     let added = request.topics.into_iter().map(|topic| async move {
         let name = topic.name.clone();
         let added = add_to_one(call, topic, validate_only, within).await;
-        let (code, message) = added.err().map_or((0, None), |refused| call.told(&refused));
+        let (code, message) = added
+            .err()
+            .map_or((0, None), |refused| call.code_and_message(&refused));
         CreatePartitionsTopicResult::default()
             .with_name(name)
             .with_error_code(code)
             .with_error_message(message)
     });
-    let added = stream::iter(added).buffered(AT_ONCE).collect().await;
+    let added = stream::iter(added).buffered(MAX_CONCURRENT).collect().await;
     CreatePartitionsResponse::default().with_results(added)
 }
 
@@ -212,7 +214,7 @@ async fn add_to_one(
         topics.validate_partitions(&call.caller, &topic, new)?;
     } else {
         let add = |left| topics.add_partitions(&call.caller, &topic, new, left);
-        once_ready(within, BROKERS_ARE_MISSING, add).await?;
+        retry_until_ready(within, BROKERS_ARE_MISSING, add).await?;
     }
     Ok(())
 }

@@ -83,7 +83,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn connections_are_told_by_listener_and_what_was_refused_by_reason() {
+    fn connections_are_labelled_by_listener_and_refusal_reason() {
         let connections = Connections::default();
         let mut registry = Registry::with_prefix("tidelog");
         connections.register(&mut registry);

@@ -34,7 +34,7 @@ pub struct GroupProgress {
 
 /// Statistics of the groups that a broker coordinates.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct GroupFigures {
+pub struct GroupStats {
     /// The groups that fit within the limit.
     groups: Vec<GroupProgress>,
     room: usize,
@@ -44,7 +44,7 @@ pub struct GroupFigures {
     pub readable: BTreeMap<TopicPartition, Range<Offset>>,
 }
 
-impl Default for GroupFigures {
+impl Default for GroupStats {
     fn default() -> Self {
         Self {
             groups: Vec::new(),
@@ -55,14 +55,14 @@ impl Default for GroupFigures {
     }
 }
 
-impl GroupFigures {
+impl GroupStats {
     /// Adds a group with offsets for `partitions` partitions, if they fit within the limit. Calls
     /// `progress` only in that case.
-    pub fn take(&mut self, partitions: usize, look: impl FnOnce() -> GroupProgress) {
+    pub fn take(&mut self, partitions: usize, progress: impl FnOnce() -> GroupProgress) {
         match self.room.checked_sub(partitions.max(1)) {
             Some(room) => {
                 self.room = room;
-                self.groups.push(look());
+                self.groups.push(progress());
             }
             None => self.left_out += partitions,
         }
@@ -116,7 +116,7 @@ impl GroupFigures {
         );
         for group in &self.groups {
             set(&members, vec![label(&group.group)], group.members as u64);
-            let mut sums: BTreeMap<&TopicName, Behind> = BTreeMap::new();
+            let mut sums: BTreeMap<&TopicName, GroupLag> = BTreeMap::new();
             for (partition, offset) in &group.offsets {
                 if let Some(behind) = self.behind(partition, *offset) {
                     let sum = sums.entry(&partition.topic).or_default();
@@ -171,11 +171,11 @@ impl GroupFigures {
     }
 
     /// Computes the lag of a group that committed `offset`. Deleted records do not count as lag.
-    fn behind(&self, partition: &TopicPartition, offset: Option<Offset>) -> Option<Behind> {
+    fn behind(&self, partition: &TopicPartition, offset: Option<Offset>) -> Option<GroupLag> {
         let readable = self.readable.get(partition)?;
         let offset = offset.unwrap_or(readable.start);
         let next = offset.max(readable.start);
-        Some(Behind {
+        Some(GroupLag {
             lag: readable.end.0.saturating_sub(next.0),
             lost: next.0 - offset.0,
         })
@@ -184,7 +184,7 @@ impl GroupFigures {
 
 /// A consumer group's lag, in records.
 #[derive(Debug, Clone, Copy, Default)]
-struct Behind {
+struct GroupLag {
     /// Records that the group has yet to read.
     lag: u64,
     /// Records that were deleted before the group read them.
@@ -225,9 +225,9 @@ mod tests {
         }
     }
 
-    fn figures() -> GroupFigures {
-        let mut figures = GroupFigures::default();
-        figures.take(3, || GroupProgress {
+    fn stats() -> GroupStats {
+        let mut stats = GroupStats::default();
+        stats.take(3, || GroupProgress {
             group: "billing".parse().unwrap(),
             members: 2,
             offsets: vec![
@@ -236,16 +236,16 @@ mod tests {
                 (partition("gone", 0), Some(Offset(9))),
             ],
         });
-        figures.readable = BTreeMap::from([
+        stats.readable = BTreeMap::from([
             (partition("orders", 0), Offset(0)..Offset(100)),
             (partition("orders", 1), Offset(0)..Offset(65)),
         ]);
-        figures
+        stats
     }
 
     #[test]
-    fn lag_is_told_a_topic_and_in_detail_a_partition() {
-        let text = figures().expose(Detail::Topics);
+    fn lag_is_per_topic_and_detailed_per_partition() {
+        let text = stats().expose(Detail::Topics);
         for line in [
             "tidelog_consumergroup_members{consumergroup=\"billing\"} 2",
             "tidelog_consumergroup_lag_sum{consumergroup=\"billing\",topic=\"orders\"} 60",
@@ -254,7 +254,7 @@ mod tests {
             assert!(text.contains(line), "{line} in {text}");
         }
         assert!(!text.contains("partition=\""), "{text}");
-        let text = figures().expose(Detail::Partitions);
+        let text = stats().expose(Detail::Partitions);
         for line in [
             "tidelog_consumergroup_lag{consumergroup=\"billing\",topic=\"orders\",partition=\"0\"} 60",
             "tidelog_consumergroup_lag{consumergroup=\"billing\",topic=\"orders\",partition=\"1\"} 0",
@@ -270,12 +270,12 @@ mod tests {
     }
 
     #[test]
-    fn what_was_deleted_unread_is_lost_and_no_lag() {
-        let mut figures = figures();
+    fn deleted_unread_records_count_as_lost_not_lag() {
+        let mut stats = stats();
         for (start, lag, lost) in [(40, 60, 0), (45, 55, 5), (100, 0, 60)] {
             let readable = Offset(start)..Offset(100);
-            figures.readable.insert(partition("orders", 0), readable);
-            let text = figures.expose(Detail::Topics);
+            stats.readable.insert(partition("orders", 0), readable);
+            let text = stats.expose(Detail::Topics);
             for (name, value) in [("lag_sum", lag), ("lost_records", lost)] {
                 let line = format!(
                     "tidelog_consumergroup_{name}{{consumergroup=\"billing\",topic=\"orders\"}} {value}\n"
@@ -286,16 +286,16 @@ mod tests {
     }
 
     #[test]
-    fn a_group_at_the_beginning_has_lost_nothing() {
-        let mut figures = GroupFigures::default();
-        figures.take(1, || GroupProgress {
+    fn group_at_beginning_has_lost_nothing() {
+        let mut stats = GroupStats::default();
+        stats.take(1, || GroupProgress {
             group: "billing".parse().unwrap(),
             members: 0,
             offsets: vec![(partition("orders", 0), None)],
         });
         let readable = Offset(45)..Offset(100);
-        figures.readable.insert(partition("orders", 0), readable);
-        let text = figures.expose(Detail::Topics);
+        stats.readable.insert(partition("orders", 0), readable);
+        let text = stats.expose(Detail::Topics);
         for (name, value) in [("lag_sum", 55), ("lost_records", 0)] {
             let line = format!(
                 "tidelog_consumergroup_{name}{{consumergroup=\"billing\",topic=\"orders\"}} {value}\n"
@@ -305,19 +305,19 @@ mod tests {
     }
 
     #[test]
-    fn more_than_one_answer_holds_is_counted() {
-        let mut figures = figures();
-        figures.take(MAX_PARTITIONS, || {
+    fn partitions_beyond_limit_are_counted() {
+        let mut stats = stats();
+        stats.take(MAX_PARTITIONS, || {
             panic!("what there is no room for is not looked at")
         });
         for _ in 0..MAX_PARTITIONS {
-            figures.take(0, || GroupProgress {
+            stats.take(0, || GroupProgress {
                 group: "empty".parse().unwrap(),
                 members: 1,
                 offsets: Vec::new(),
             });
         }
-        assert_eq!(figures.groups.len(), 1 + MAX_PARTITIONS - 3);
-        assert_eq!(figures.left_out, MAX_PARTITIONS);
+        assert_eq!(stats.groups.len(), 1 + MAX_PARTITIONS - 3);
+        assert_eq!(stats.left_out, MAX_PARTITIONS);
     }
 }

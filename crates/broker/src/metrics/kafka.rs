@@ -3,7 +3,7 @@
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::registry::Registry;
-use tidelog_kafka::Refused;
+use tidelog_kafka::ProtocolError;
 use tidelog_kafka::messages::ApiKey;
 
 /// Higher versions share one label, because a request can name any version.
@@ -26,19 +26,19 @@ impl RefusedRequests {
     }
 
     /// Counts a request, and returns true if it is the first with its labels.
-    pub(super) fn count(&self, refused: &Refused) -> bool {
+    pub(super) fn count(&self, refused: &ProtocolError) -> bool {
         self.refused.get_or_create(&labels(refused)).inc() == 0
     }
 }
 
-fn labels(refused: &Refused) -> Labels {
-    let (asked, reason) = match refused {
-        Refused::Length { .. } => (None, "length"),
-        Refused::Unsupported { key, version, .. } => (Some((*key, *version)), "unsupported"),
-        Refused::Malformed { key, version, .. } => (Some((*key, *version)), "malformed"),
-        Refused::Unsayable { key, version, .. } => (Some((*key, *version)), "unsayable"),
+fn labels(refused: &ProtocolError) -> Labels {
+    let (api_version, reason) = match refused {
+        ProtocolError::Length { .. } => (None, "length"),
+        ProtocolError::Unsupported { key, version, .. } => (Some((*key, *version)), "unsupported"),
+        ProtocolError::Malformed { key, version, .. } => (Some((*key, *version)), "malformed"),
+        ProtocolError::Unencodable { key, version, .. } => (Some((*key, *version)), "unsayable"),
     };
-    let known = asked.and_then(|(key, version)| Some((ApiKey::try_from(key).ok()?, version)));
+    let known = api_version.and_then(|(key, version)| Some((ApiKey::try_from(key).ok()?, version)));
     let api = known.map_or_else(|| "unknown".to_owned(), |(key, _)| format!("{key:?}"));
     let version = known.filter(|(_, version)| (0..=MAX_VERSION).contains(version));
     let version = version.map_or_else(|| "unknown".to_owned(), |(_, version)| version.to_string());
@@ -51,8 +51,8 @@ mod tests {
 
     use super::*;
 
-    fn unsupported(key: i16, version: i16) -> Refused {
-        Refused::Unsupported {
+    fn unsupported(key: i16, version: i16) -> ProtocolError {
+        ProtocolError::Unsupported {
             key,
             version,
             correlation_id: 1,
@@ -60,7 +60,7 @@ mod tests {
     }
 
     #[test]
-    fn kafka_w42_an_old_client_is_counted_by_what_it_asked() {
+    fn kafka_w42_unsupported_requests_counted_by_api_version() {
         let requests = RefusedRequests::default();
         let mut registry = Registry::with_prefix("tidelog");
         requests.register(&mut registry);

@@ -20,7 +20,7 @@ type Series = Family<Labels, Gauge<u64, AtomicU64>>;
 
 /// Statistics of one replica's log on this broker.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct LogFigure {
+pub struct LogStat {
     /// Total size of the log's batches, in bytes.
     pub size_bytes: u64,
     /// The first readable offset.
@@ -29,9 +29,9 @@ pub struct LogFigure {
 
 /// Statistics of all logs on this broker.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct LogFigures {
+pub struct LogStats {
     /// The logs whose topics exist in the metadata.
-    pub logs: BTreeMap<TopicPartition, LogFigure>,
+    pub logs: BTreeMap<TopicPartition, LogStat>,
     /// Bytes deleted by this broker's retention decisions.
     pub deleted: DeletedBytes,
     /// Bytes removed from the logs by compaction.
@@ -40,7 +40,7 @@ pub struct LogFigures {
     pub uncleanable_partitions: u64,
 }
 
-impl LogFigures {
+impl LogStats {
     /// Renders the metrics as text, without the EOF marker.
     pub fn expose(&self, detail: Detail) -> String {
         let mut registry = Registry::with_prefix("tidelog");
@@ -122,7 +122,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn sizes_are_told_a_topic_and_in_detail_a_partition() {
+    fn sizes_are_per_topic_and_detailed_per_partition() {
         let log = |index, size_bytes| {
             let partition = TopicPartition {
                 topic: "orders".parse().unwrap(),
@@ -131,13 +131,13 @@ mod tests {
             let log_start = Offset(7);
             (
                 partition,
-                LogFigure {
+                LogStat {
                     size_bytes,
                     log_start,
                 },
             )
         };
-        let figures = LogFigures {
+        let stats = LogStats {
             logs: [log(0, 100), log(1, 20)].into(),
             deleted: DeletedBytes {
                 by_time: 5,
@@ -146,7 +146,7 @@ mod tests {
             compacted_bytes: 9,
             uncleanable_partitions: 1,
         };
-        let text = figures.expose(Detail::Topics);
+        let text = stats.expose(Detail::Topics);
         for line in [
             "tidelog_log_size_bytes{topic=\"orders\"} 120",
             "tidelog_retention_deleted_bytes_total{reason=\"time\"} 5",
@@ -157,7 +157,7 @@ mod tests {
             assert!(text.contains(line), "{line} in {text}");
         }
         assert!(!text.contains("partition=\""), "{text}");
-        let text = figures.expose(Detail::Partitions);
+        let text = stats.expose(Detail::Partitions);
         for line in [
             "tidelog_log_size_bytes{topic=\"orders\",partition=\"1\"} 20",
             "tidelog_log_start_offset{topic=\"orders\",partition=\"0\"} 7",

@@ -15,9 +15,9 @@ use prometheus_client::registry::Registry;
 
 pub(crate) use connections::ConnectionCounts;
 use connections::Connections;
-pub use groups::{GroupFigures, GroupProgress};
+pub use groups::{GroupProgress, GroupStats};
 use kafka::RefusedRequests;
-pub use logs::{LogFigure, LogFigures};
+pub use logs::{LogStat, LogStats};
 
 /// Level of detail of a scrape.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -40,7 +40,7 @@ pub struct Metrics {
     pub fetched_bytes: Counter,
     produce_seconds: Histogram,
     connections: Connections,
-    refused_of_kafka: RefusedRequests,
+    kafka_refusal: RefusedRequests,
     gauges: Gauges,
     registry: Registry,
 }
@@ -131,8 +131,8 @@ impl Metrics {
         );
         let connections = Connections::default();
         connections.register(&mut registry);
-        let refused_of_kafka = RefusedRequests::default();
-        refused_of_kafka.register(&mut registry);
+        let kafka_refusal = RefusedRequests::default();
+        kafka_refusal.register(&mut registry);
         let gauges = Gauges::default();
         gauges.register(&mut registry);
         Self {
@@ -142,7 +142,7 @@ impl Metrics {
             fetched_bytes,
             produce_seconds,
             connections,
-            refused_of_kafka,
+            kafka_refusal,
             gauges,
             registry,
         }
@@ -155,8 +155,8 @@ impl Metrics {
 
     /// Counts a Kafka request that closes its connection. Returns true if it is the first of its
     /// kind.
-    pub(crate) fn refused_of_kafka(&self, refused: &tidelog_kafka::Refused) -> bool {
-        self.refused_of_kafka.count(refused)
+    pub(crate) fn kafka_refusal(&self, refused: &tidelog_kafka::ProtocolError) -> bool {
+        self.kafka_refusal.count(refused)
     }
 
     /// Records the latency of an acknowledged batch.
@@ -169,8 +169,8 @@ impl Metrics {
     pub fn expose(
         &self,
         snapshot: &Snapshot,
-        logs: &LogFigures,
-        groups: &GroupFigures,
+        logs: &LogStats,
+        groups: &GroupStats,
         detail: Detail,
     ) -> String {
         const NEVER: &str = "writing to a String cannot fail";
@@ -283,7 +283,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn figures_carry_prefix_unit_and_value() {
+    fn metrics_have_prefix_unit_and_value() {
         let metrics = Metrics::new();
         metrics.produced_bytes.inc_by(42);
         metrics.produced_in(Duration::from_millis(3));
@@ -293,8 +293,8 @@ mod tests {
         };
         let text = metrics.expose(
             &snapshot,
-            &LogFigures::default(),
-            &GroupFigures::default(),
+            &LogStats::default(),
+            &GroupStats::default(),
             Detail::Topics,
         );
         assert_eq!(text.matches("# EOF").count(), 1, "{text}");

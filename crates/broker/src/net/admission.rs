@@ -17,7 +17,7 @@ use std::collections::{BTreeSet, HashMap};
 use std::net::{IpAddr, Ipv6Addr};
 
 /// Maximum number of addresses searched for an idle connection.
-const LOOKED_AT: usize = 16;
+const MAX_ADDRESSES_SCANNED: usize = 16;
 
 /// Limits on concurrent connections.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -36,10 +36,10 @@ pub(crate) struct ConnectionId(u64);
 
 /// Result of admitting a connection.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Admitted {
+pub(crate) struct AdmitOutcome {
     pub(crate) id: ConnectionId,
     /// The connection that must be closed to make room.
-    pub(crate) instead_of: Option<ConnectionId>,
+    pub(crate) evicted: Option<ConnectionId>,
 }
 
 /// The cap that caused a connection to be refused.
@@ -56,12 +56,12 @@ pub(crate) struct Admission {
     next: u64,
     /// Source network of each connection.
     open: HashMap<ConnectionId, Network>,
-    networks: HashMap<Network, Held>,
+    networks: HashMap<Network, AddressConnections>,
     /// Networks with waiting connections, ordered by their number and then by the oldest one. The
     /// last entry is evicted first.
-    crowds: BTreeSet<(usize, Reverse<ConnectionId>, Network)>,
+    by_waiting: BTreeSet<(usize, Reverse<ConnectionId>, Network)>,
     /// All networks, ordered by number of connections.
-    holders: BTreeSet<(usize, Network)>,
+    by_open: BTreeSet<(usize, Network)>,
     waiting: usize,
 }
 
@@ -80,18 +80,18 @@ impl Network {
 
 /// The connections from one address.
 #[derive(Debug, Default)]
-struct Held {
+struct AddressConnections {
     waiting: BTreeSet<ConnectionId>,
     /// Connections that have made a request.
     served: BTreeSet<ConnectionId>,
 }
 
-impl Held {
+impl AddressConnections {
     fn open(&self) -> usize {
         self.waiting.len() + self.served.len()
     }
 
-    fn crowd(&self, network: Network) -> Option<(usize, Reverse<ConnectionId>, Network)> {
+    fn waiting_key(&self, network: Network) -> Option<(usize, Reverse<ConnectionId>, Network)> {
         let oldest = *self.waiting.first()?;
         Some((self.waiting.len(), Reverse(oldest), network))
     }
@@ -104,8 +104,8 @@ impl Admission {
             next: 0,
             open: HashMap::new(),
             networks: HashMap::new(),
-            crowds: BTreeSet::new(),
-            holders: BTreeSet::new(),
+            by_waiting: BTreeSet::new(),
+            by_open: BTreeSet::new(),
             waiting: 0,
         }
     }
@@ -117,23 +117,23 @@ impl Admission {
         &mut self,
         address: IpAddr,
         is_idle: impl Fn(ConnectionId) -> bool,
-    ) -> Result<Admitted, Full> {
+    ) -> Result<AdmitOutcome, Full> {
         let network = Network::of(address);
-        let idle = |held: &Held| held.served.iter().copied().find(|id| is_idle(*id));
+        let idle = |held: &AddressConnections| held.served.iter().copied().find(|id| is_idle(*id));
         let held = self.networks.get(&network);
-        let instead_of = if let Some(held) = held.filter(|held| held.open() >= self.caps.per_address) {
+        let evicted = if let Some(held) = held.filter(|held| held.open() >= self.caps.per_address) {
             let oldest = held.waiting.first().copied();
             Some(oldest.or_else(|| idle(held)).ok_or(Full::Address)?)
         } else if self.open.len() >= self.caps.all || self.waiting >= self.caps.waiting {
-            let oldest = self.crowds.last().map(|(_, oldest, _)| oldest.0);
-            let holders = self.holders.iter().rev().take(LOOKED_AT);
-            let mut held = holders.filter_map(|(_, network)| self.networks.get(network));
+            let oldest = self.by_waiting.last().map(|(_, oldest, _)| oldest.0);
+            let by_open = self.by_open.iter().rev().take(MAX_ADDRESSES_SCANNED);
+            let mut held = by_open.filter_map(|(_, network)| self.networks.get(network));
             Some(oldest.or_else(|| held.find_map(idle)).ok_or(Full::All)?)
         } else {
             None
         };
-        if let Some(id) = instead_of {
-            self.left(id);
+        if let Some(id) = evicted {
+            self.remove(id);
         }
         let id = ConnectionId(self.next);
         self.next += 1;
@@ -141,7 +141,7 @@ impl Admission {
         self.change(network, |held| {
             held.waiting.insert(id);
         });
-        Ok(Admitted { id, instead_of })
+        Ok(AdmitOutcome { id, evicted })
     }
 
     /// Records that a connection has made a request. It cannot be evicted while a request is in
@@ -157,7 +157,7 @@ impl Admission {
     }
 
     /// Removes a closed connection. Does nothing if it was already evicted.
-    pub(crate) fn left(&mut self, id: ConnectionId) {
+    pub(crate) fn remove(&mut self, id: ConnectionId) {
         if let Some(network) = self.open.remove(&id) {
             self.change(network, |held| {
                 held.waiting.remove(&id);
@@ -167,20 +167,20 @@ impl Admission {
     }
 
     /// Applies a change to one address's connections and updates the indexes.
-    fn change(&mut self, network: Network, change: impl FnOnce(&mut Held)) {
+    fn change(&mut self, network: Network, change: impl FnOnce(&mut AddressConnections)) {
         let held = self.networks.entry(network).or_default();
-        if let Some(crowd) = held.crowd(network) {
-            self.crowds.remove(&crowd);
+        if let Some(waiting_key) = held.waiting_key(network) {
+            self.by_waiting.remove(&waiting_key);
         }
-        self.holders.remove(&(held.open(), network));
+        self.by_open.remove(&(held.open(), network));
         self.waiting -= held.waiting.len();
         change(held);
         self.waiting += held.waiting.len();
-        self.crowds.extend(held.crowd(network));
+        self.by_waiting.extend(held.waiting_key(network));
         if held.open() == 0 {
             self.networks.remove(&network);
         } else {
-            self.holders.insert((held.open(), network));
+            self.by_open.insert((held.open(), network));
         }
     }
 }
@@ -202,11 +202,11 @@ mod tests {
     /// Returns the ids of the new connection and of the evicted one.
     fn arrive(admission: &mut Admission, address: IpAddr) -> Result<(u64, Option<u64>), Full> {
         let admitted = admission.arrive(address, |_| false)?;
-        Ok((admitted.id.0, admitted.instead_of.map(|id| id.0)))
+        Ok((admitted.id.0, admitted.evicted.map(|id| id.0)))
     }
 
     #[test]
-    fn beyond_those_that_may_wait_the_oldest_gives_way() {
+    fn oldest_is_evicted_at_waiting_cap() {
         let mut admission = Admission::new(CAPS);
         for id in 0..3 {
             assert_eq!(arrive(&mut admission, host(1)), Ok((id, None)));
@@ -226,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn a_flood_closes_its_own_and_not_the_honest_one() {
+    fn flood_evicts_only_its_own_connections() {
         let mut admission = Admission::new(Caps {
             all: 20,
             per_address: 10,
@@ -235,14 +235,14 @@ mod tests {
         let honest = admission.arrive(host(9), |_| false).unwrap().id;
         for last in 0..200 {
             let admitted = admission.arrive(host(last % 3), |_| false).unwrap();
-            assert_ne!(admitted.instead_of, Some(honest));
+            assert_ne!(admitted.evicted, Some(honest));
         }
         assert_eq!(admission.open.len(), 8);
         assert!(admission.open.contains_key(&honest));
     }
 
     #[test]
-    fn an_address_is_refused_where_all_that_it_has_is_in_use() {
+    fn address_at_cap_with_busy_connections_is_refused() {
         let mut admission = Admission::new(CAPS);
         for id in 0..4 {
             assert_eq!(arrive(&mut admission, host(1)), Ok((id, None)));
@@ -259,7 +259,7 @@ mod tests {
         admission.requested(ConnectionId(5));
         admission.requested(ConnectionId(6));
         assert_eq!(arrive(&mut admission, host(3)), Err(Full::All));
-        admission.left(ConnectionId(0));
+        admission.remove(ConnectionId(0));
         assert_eq!(arrive(&mut admission, host(1)), Ok((7, None)));
         assert_eq!(
             arrive(&mut admission, host(1)),
@@ -269,22 +269,22 @@ mod tests {
     }
 
     #[test]
-    fn what_ended_is_forgotten_and_ending_twice_changes_nothing() {
+    fn closed_connection_is_removed_idempotently() {
         let mut admission = Admission::new(CAPS);
         let ids: Vec<ConnectionId> = (0..20)
             .map(|last| admission.arrive(host(last), |_| false).unwrap().id)
             .collect();
         for id in ids.iter().chain(&ids) {
-            admission.left(*id);
+            admission.remove(*id);
             admission.requested(*id);
         }
         assert_eq!((admission.open.len(), admission.waiting), (0, 0));
-        assert!(admission.networks.is_empty() && admission.crowds.is_empty());
-        assert!(admission.holders.is_empty());
+        assert!(admission.networks.is_empty() && admission.by_waiting.is_empty());
+        assert!(admission.by_open.is_empty());
     }
 
     #[test]
-    fn where_nobody_waits_an_idle_one_of_the_largest_crowd_gives_way() {
+    fn idle_connection_of_largest_address_is_evicted() {
         let mut admission = Admission::new(CAPS);
         for (id, from) in [1, 1, 1, 2, 2, 3].into_iter().enumerate() {
             assert_eq!(arrive(&mut admission, host(from)), Ok((id as u64, None)));
@@ -292,11 +292,11 @@ mod tests {
         }
         let mut come = |from, idle: &[u64]| {
             let admitted = admission.arrive(host(from), |id| idle.contains(&id.0));
-            let admitted = admitted.map(|admitted| (admitted.id, admitted.instead_of));
+            let admitted = admitted.map(|admitted| (admitted.id, admitted.evicted));
             if let Ok((id, _)) = admitted {
                 admission.requested(id);
             }
-            admitted.map(|(_, instead_of)| instead_of.map(|id| id.0))
+            admitted.map(|(_, evicted)| evicted.map(|id| id.0))
         };
         assert_eq!(come(4, &[]), Err(Full::All));
         assert_eq!(come(4, &[5, 4, 2, 1]), Ok(Some(1)));
@@ -308,7 +308,7 @@ mod tests {
     }
 
     #[test]
-    fn a_host_is_one_address_however_many_it_gave_itself() {
+    fn host_with_many_addresses_counts_as_one() {
         let network = |text: &str| Network::of(text.parse().unwrap());
         assert_eq!(network("2001:db8:1:2::1"), network("2001:db8:1:2:ffff:1:2:3"));
         assert_ne!(network("2001:db8:1:2::1"), network("2001:db8:1:3::1"));

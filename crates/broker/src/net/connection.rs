@@ -8,35 +8,35 @@ use tokio::net::TcpStream;
 use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
 
-use super::deadlines::{Deadlines, Late, Verdict};
-use super::gate::{Gone, Place};
-use super::sniff::{Door, Sniffed};
+use super::deadlines::{Deadlines, TimeoutKind, Verdict};
+use super::gate::{CloseGuard, Slot};
+use super::sniff::{ListenerHint, SniffedStream};
 use super::usage::Usage;
 use crate::metrics::ConnectionCounts;
 
 /// The protocol that a listener serves.
 pub(crate) trait Protocol: Send + Sync + 'static {
     /// Serves a client's requests until the connection ends.
-    fn speak(&self, talk: Talk) -> impl Future<Output = ()> + Send;
+    fn serve(&self, context: ConnectionContext) -> impl Future<Output = ()> + Send;
 }
 
 /// A connection, as passed to its protocol.
-pub(crate) struct Talk {
-    pub(crate) io: Sniffed,
+pub(crate) struct ConnectionContext {
+    pub(crate) io: SniffedStream,
     /// The protocol reports each request here.
     pub(crate) usage: Arc<Usage>,
     /// Time allowed for the rest of a partially received request.
-    pub(crate) patience: Duration,
+    pub(crate) message_timeout: Duration,
     /// Cancelled to start a graceful shutdown: requests in flight are completed, and no new ones
     /// are accepted.
-    pub(crate) go: CancellationToken,
+    pub(crate) shutdown: CancellationToken,
 }
 
 /// An admitted connection.
 pub(super) struct Connection {
-    pub(super) place: Place,
+    pub(super) slot: Slot,
     /// Signals that this connection is evicted in favour of another.
-    pub(super) give_way: oneshot::Receiver<Gone>,
+    pub(super) evict: oneshot::Receiver<CloseGuard>,
     pub(super) counts: ConnectionCounts,
     pub(super) deadlines: Deadlines,
     /// Cancelled when the listener stops.
@@ -45,68 +45,68 @@ pub(super) struct Connection {
 
 impl Connection {
     /// Serves requests until either side closes the connection.
-    pub(super) async fn serve(self, protocol: &impl Protocol, io: TcpStream, door: Arc<Door>) {
+    pub(super) async fn serve(self, protocol: &impl Protocol, io: TcpStream, hint: Arc<ListenerHint>) {
         let _open = self.counts.open();
-        let usage = Usage::new(self.place);
-        let conversation = Conversation {
+        let usage = Usage::new(self.slot);
+        let watchdog = Watchdog {
             usage: &usage,
             counts: &self.counts,
             deadlines: self.deadlines,
             stop: &self.stop,
-            go: CancellationToken::new(),
+            shutdown: CancellationToken::new(),
         };
-        let talk = Talk {
-            io: Sniffed::new(io, door),
+        let context = ConnectionContext {
+            io: SniffedStream::new(io, hint),
             usage: Arc::clone(&usage),
-            patience: self.deadlines.message,
-            go: conversation.go.clone(),
+            message_timeout: self.deadlines.message,
+            shutdown: watchdog.shutdown.clone(),
         };
         // The guard is dropped when this function returns, which notifies the connection waiting
         // for the slot that the socket is closed.
-        let _gone = conversation.hold(protocol.speak(talk), self.give_way).await;
-        usage.place().left();
+        let _gone = watchdog.run(protocol.serve(context), self.evict).await;
+        usage.slot().release();
     }
 }
 
-struct Conversation<'a> {
+struct Watchdog<'a> {
     usage: &'a Arc<Usage>,
     counts: &'a ConnectionCounts,
     deadlines: Deadlines,
     stop: &'a CancellationToken,
-    go: CancellationToken,
+    shutdown: CancellationToken,
 }
 
-impl Conversation<'_> {
+impl Watchdog<'_> {
     /// Runs the protocol and enforces the deadlines until the socket is closed. If the connection
     /// was evicted, returns the guard that notifies its successor.
-    async fn hold(
+    async fn run(
         &self,
-        spoken: impl Future<Output = ()>,
-        mut give_way: oneshot::Receiver<Gone>,
-    ) -> Option<Gone> {
-        let mut spoken = pin!(spoken);
-        let mut look = pin!(tokio::time::sleep(self.deadlines.first_request));
-        let mut told = None;
+        serving: impl Future<Output = ()>,
+        mut evict: oneshot::Receiver<CloseGuard>,
+    ) -> Option<CloseGuard> {
+        let mut serving = pin!(serving);
+        let mut timer = pin!(tokio::time::sleep(self.deadlines.first_request));
+        let mut shutdown_at = None;
         loop {
             tokio::select! {
-                () = spoken.as_mut() => return None,
-                gone = &mut give_way => return gone.ok(),
-                () = self.stop.cancelled(), if told.is_none() => {
-                    self.go.cancel();
-                    told = Some(self.usage.since().elapsed());
-                    look.as_mut().reset(tokio::time::Instant::now());
+                () = serving.as_mut() => return None,
+                gone = &mut evict => return gone.ok(),
+                () = self.stop.cancelled(), if shutdown_at.is_none() => {
+                    self.shutdown.cancel();
+                    shutdown_at = Some(self.usage.since().elapsed());
+                    timer.as_mut().reset(tokio::time::Instant::now());
                 }
-                () = look.as_mut() => {
+                () = timer.as_mut() => {
                     let age = self.usage.since().elapsed();
-                    match self.deadlines.judge(self.usage.seen(told), age) {
-                        Verdict::LookAt(age) => look.as_mut().reset(self.usage.since() + age),
-                        Verdict::Tell(late) => {
-                            self.note(late);
-                            self.go.cancel();
-                            told = Some(age);
+                    match self.deadlines.check(self.usage.activity(shutdown_at), age) {
+                        Verdict::CheckAt(age) => timer.as_mut().reset(self.usage.since() + age),
+                        Verdict::Shutdown(late) => {
+                            self.count_timeout(late);
+                            self.shutdown.cancel();
+                            shutdown_at = Some(age);
                         }
                         Verdict::Close(late) => {
-                            self.note(late);
+                            self.count_timeout(late);
                             return None;
                         }
                     }
@@ -115,13 +115,13 @@ impl Conversation<'_> {
         }
     }
 
-    fn note(&self, late: Late) {
+    fn count_timeout(&self, late: TimeoutKind) {
         let reason = match late {
-            Late::Request => "no_request",
-            Late::Answer => "answer_not_taken",
+            TimeoutKind::Request => "no_request",
+            TimeoutKind::Response => "answer_not_taken",
             // Closing an idle connection is no refusal. A connection that ignores the shutdown was
             // already counted when the shutdown began.
-            Late::Idle | Late::Going => return,
+            TimeoutKind::Idle | TimeoutKind::Shutdown => return,
         };
         self.counts.refused(reason);
     }

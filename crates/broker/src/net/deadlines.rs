@@ -20,7 +20,7 @@ pub(crate) struct Deadlines {
     pub(crate) idle: Option<Duration>,
     /// Time allowed with requests in flight while none of them starts or ends. `None` means no
     /// limit.
-    pub(crate) answer: Option<Duration>,
+    pub(crate) response: Option<Duration>,
     /// Time allowed for the rest of a partially received message.
     pub(crate) message: Duration,
 }
@@ -28,64 +28,69 @@ pub(crate) struct Deadlines {
 /// Time that a connection gets to close after a graceful shutdown, once no request is in flight.
 const GRACE: Duration = Duration::from_secs(1);
 /// Interval for checking a connection that has no deadline.
-const SELDOM: Duration = Duration::from_mins(1);
+const RECHECK_INTERVAL: Duration = Duration::from_mins(1);
 
 /// A connection's activity so far. Times are measured from when it was accepted.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(super) struct Seen {
+pub(super) struct Activity {
     /// True if the connection has made a request.
     pub(super) requested: bool,
     /// Number of requests in flight.
-    pub(super) answering: usize,
+    pub(super) in_flight: usize,
     /// Last time a request started or ended.
     pub(super) changed: Duration,
     /// Time at which the graceful shutdown started.
-    pub(super) told: Option<Duration>,
+    pub(super) shutdown_at: Option<Duration>,
 }
 
 /// The action to take on a connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Verdict {
     /// Do nothing, and check again when the connection has this age.
-    LookAt(Duration),
+    CheckAt(Duration),
     /// Start a graceful shutdown.
-    Tell(Late),
+    Shutdown(TimeoutKind),
     /// Close the connection immediately.
-    Close(Late),
+    Close(TimeoutKind),
 }
 
 /// The timeout that a connection exceeded.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Late {
+pub(super) enum TimeoutKind {
     /// It sent no first request.
     Request,
     /// It sent no further request.
     Idle,
     /// It did not read its response.
-    Answer,
+    Response,
     /// It did not close after a graceful shutdown.
-    Going,
+    Shutdown,
 }
 
 impl Deadlines {
     /// Returns the action for a connection with this activity and age.
-    pub(super) fn judge(&self, seen: Seen, age: Duration) -> Verdict {
-        let (late, due) = match seen {
-            Seen { answering: 1.., .. } => match self.answer {
-                Some(answer) => (Late::Answer, seen.changed + answer),
-                None => return Verdict::LookAt(age + seen.told.map_or(SELDOM, |_| GRACE)),
+    pub(super) fn check(&self, activity: Activity, age: Duration) -> Verdict {
+        let (late, due) = match activity {
+            Activity { in_flight: 1.., .. } => match self.response {
+                Some(response) => (TimeoutKind::Response, activity.changed + response),
+                None => {
+                    return Verdict::CheckAt(age + activity.shutdown_at.map_or(RECHECK_INTERVAL, |_| GRACE));
+                }
             },
-            Seen { told: Some(told), .. } => (Late::Going, told.max(seen.changed) + GRACE),
-            Seen { requested: false, .. } => (Late::Request, self.first_request),
+            Activity {
+                shutdown_at: Some(shutdown_at),
+                ..
+            } => (TimeoutKind::Shutdown, shutdown_at.max(activity.changed) + GRACE),
+            Activity { requested: false, .. } => (TimeoutKind::Request, self.first_request),
             _ => match self.idle {
-                Some(idle) => (Late::Idle, seen.changed + idle),
-                None => return Verdict::LookAt(age + SELDOM),
+                Some(idle) => (TimeoutKind::Idle, activity.changed + idle),
+                None => return Verdict::CheckAt(age + RECHECK_INTERVAL),
             },
         };
         match late {
-            _ if age < due => Verdict::LookAt(due),
-            Late::Request | Late::Idle => Verdict::Tell(late),
-            Late::Answer | Late::Going => Verdict::Close(late),
+            _ if age < due => Verdict::CheckAt(due),
+            TimeoutKind::Request | TimeoutKind::Idle => Verdict::Shutdown(late),
+            TimeoutKind::Response | TimeoutKind::Shutdown => Verdict::Close(late),
         }
     }
 }
@@ -101,73 +106,85 @@ mod tests {
     const GRPC: Deadlines = Deadlines {
         first_request: secs(10),
         idle: Some(secs(600)),
-        answer: None,
+        response: None,
         message: secs(30),
     };
-    const SILENT: Seen = Seen {
+    const SILENT: Activity = Activity {
         requested: false,
-        answering: 0,
+        in_flight: 0,
         changed: Duration::ZERO,
-        told: None,
+        shutdown_at: None,
     };
 
     #[test]
-    fn who_asks_nothing_is_told_to_go_and_then_closed() {
-        assert_eq!(GRPC.judge(SILENT, secs(0)), Verdict::LookAt(secs(10)));
-        assert_eq!(GRPC.judge(SILENT, secs(10)), Verdict::Tell(Late::Request));
-        let told = Seen {
-            told: Some(secs(10)),
+    fn connection_without_request_is_shut_down_then_closed() {
+        assert_eq!(GRPC.check(SILENT, secs(0)), Verdict::CheckAt(secs(10)));
+        assert_eq!(
+            GRPC.check(SILENT, secs(10)),
+            Verdict::Shutdown(TimeoutKind::Request)
+        );
+        let shutdown_at = Activity {
+            shutdown_at: Some(secs(10)),
             ..SILENT
         };
-        assert_eq!(GRPC.judge(told, secs(10)), Verdict::LookAt(secs(11)));
-        assert_eq!(GRPC.judge(told, secs(11)), Verdict::Close(Late::Going));
+        assert_eq!(GRPC.check(shutdown_at, secs(10)), Verdict::CheckAt(secs(11)));
+        assert_eq!(
+            GRPC.check(shutdown_at, secs(11)),
+            Verdict::Close(TimeoutKind::Shutdown)
+        );
     }
 
     #[test]
-    fn a_stream_may_take_for_ever_even_after_its_connection_was_told_to_go() {
-        let fetching = Seen {
+    fn stream_may_outlive_graceful_shutdown() {
+        let fetching = Activity {
             requested: true,
-            answering: 1,
+            in_flight: 1,
             changed: secs(3),
-            told: None,
+            shutdown_at: None,
         };
-        let told = Seen {
-            told: Some(secs(9)),
+        let shutdown_at = Activity {
+            shutdown_at: Some(secs(9)),
             ..fetching
         };
         for age in [secs(3), secs(700), secs(1_000_000)] {
-            assert_eq!(GRPC.judge(fetching, age), Verdict::LookAt(age + SELDOM));
-            assert_eq!(GRPC.judge(told, age), Verdict::LookAt(age + GRACE));
+            assert_eq!(
+                GRPC.check(fetching, age),
+                Verdict::CheckAt(age + RECHECK_INTERVAL)
+            );
+            assert_eq!(GRPC.check(shutdown_at, age), Verdict::CheckAt(age + GRACE));
         }
     }
 
     #[test]
-    fn an_idle_connection_goes_after_its_last_answer() {
-        let idle = Seen {
+    fn idle_timeout_runs_from_last_response() {
+        let idle = Activity {
             requested: true,
-            answering: 0,
+            in_flight: 0,
             changed: secs(100),
-            told: None,
+            shutdown_at: None,
         };
-        assert_eq!(GRPC.judge(idle, secs(699)), Verdict::LookAt(secs(700)));
-        assert_eq!(GRPC.judge(idle, secs(700)), Verdict::Tell(Late::Idle));
+        assert_eq!(GRPC.check(idle, secs(699)), Verdict::CheckAt(secs(700)));
+        assert_eq!(GRPC.check(idle, secs(700)), Verdict::Shutdown(TimeoutKind::Idle));
         let peers = Deadlines { idle: None, ..GRPC };
-        assert_eq!(peers.judge(idle, secs(700)), Verdict::LookAt(secs(700) + SELDOM));
+        assert_eq!(
+            peers.check(idle, secs(700)),
+            Verdict::CheckAt(secs(700) + RECHECK_INTERVAL)
+        );
     }
 
     #[test]
-    fn who_does_not_take_an_answer_is_closed_where_answers_are_short() {
+    fn unread_response_closes_connection_after_timeout() {
         let http = Deadlines {
-            answer: Some(secs(30)),
+            response: Some(secs(30)),
             ..GRPC
         };
-        let asked = Seen {
+        let busy = Activity {
             requested: true,
-            answering: 1,
+            in_flight: 1,
             changed: secs(5),
-            told: None,
+            shutdown_at: None,
         };
-        assert_eq!(http.judge(asked, secs(34)), Verdict::LookAt(secs(35)));
-        assert_eq!(http.judge(asked, secs(35)), Verdict::Close(Late::Answer));
+        assert_eq!(http.check(busy, secs(34)), Verdict::CheckAt(secs(35)));
+        assert_eq!(http.check(busy, secs(35)), Verdict::Close(TimeoutKind::Response));
     }
 }

@@ -15,10 +15,10 @@ use super::admission::{Admission, Caps, ConnectionId, Full};
 use crate::metrics::ConnectionCounts;
 
 /// Minimum interval between log lines about refused connections.
-const LOGGED_EVERY: Duration = Duration::from_secs(1);
+const LOG_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Held by an evicted connection until its socket is closed.
-pub(super) type Gone = oneshot::Sender<()>;
+pub(super) type CloseGuard = oneshot::Sender<()>;
 
 /// Admits connections to listeners that share their caps.
 pub(crate) struct Gate {
@@ -31,37 +31,37 @@ pub(crate) struct Gate {
 struct Inner {
     admission: Admission,
     open: HashMap<ConnectionId, OpenConnection>,
-    complaint: Complaint,
+    log_limiter: LogLimiter,
 }
 
 struct OpenConnection {
     /// Signals eviction to the connection.
-    give_way: oneshot::Sender<Gone>,
-    under_way: Arc<UnderWay>,
+    evict: oneshot::Sender<CloseGuard>,
+    load: Arc<ConnectionLoad>,
     counts: ConnectionCounts,
 }
 
 /// Counters of a connection's work in progress.
 #[derive(Default)]
-pub(super) struct UnderWay {
+pub(super) struct ConnectionLoad {
     /// Size of its incomplete messages, in bytes.
     unfinished: AtomicUsize,
     /// Number of its requests in flight.
-    pub(super) answering: AtomicUsize,
+    pub(super) in_flight: AtomicUsize,
 }
 
 /// Rate limiter for log lines, which counts the suppressed ones.
 #[derive(Default)]
-struct Complaint {
+struct LogLimiter {
     logged: Option<Instant>,
     since: u64,
 }
 
 /// A connection's slot, released on drop.
-pub(super) struct Place {
+pub(super) struct Slot {
     gate: Arc<Gate>,
     id: ConnectionId,
-    pub(super) under_way: Arc<UnderWay>,
+    pub(super) load: Arc<ConnectionLoad>,
 }
 
 /// Reason why a connection was refused or evicted.
@@ -70,7 +70,7 @@ enum Reason {
     /// A connection cap was reached.
     Full(Full),
     /// It had no request in flight and was evicted for a new connection.
-    GaveWay,
+    Evicted,
 }
 
 impl Reason {
@@ -79,7 +79,7 @@ impl Reason {
         match self {
             Self::Full(Full::All) => "connections",
             Self::Full(Full::Address) => "address",
-            Self::GaveWay => "gave_way",
+            Self::Evicted => "gave_way",
         }
     }
 }
@@ -93,7 +93,7 @@ impl Gate {
             inner: Mutex::new(Inner {
                 admission: Admission::new(caps),
                 open: HashMap::new(),
-                complaint: Complaint::default(),
+                log_limiter: LogLimiter::default(),
             }),
         })
     }
@@ -104,59 +104,59 @@ impl Gate {
         self: &Arc<Self>,
         remote: SocketAddr,
         counts: &ConnectionCounts,
-    ) -> Option<(Place, oneshot::Receiver<Gone>)> {
-        let under_way = Arc::new(UnderWay::default());
-        let (admitted, give_way, other) = {
+    ) -> Option<(Slot, oneshot::Receiver<CloseGuard>)> {
+        let load = Arc::new(ConnectionLoad::default());
+        let (admitted, evict, other) = {
             let mut guard = self.inner.lock();
             let inner = &mut *guard;
             let is_idle = |id| {
                 let open = inner.open.get(&id);
-                open.is_some_and(|open| open.under_way.answering.load(Ordering::Acquire) == 0)
+                open.is_some_and(|open| open.load.in_flight.load(Ordering::Acquire) == 0)
             };
             match inner.admission.arrive(remote.ip(), is_idle) {
                 Ok(admitted) => {
-                    let (sender, give_way) = oneshot::channel();
+                    let (sender, evict) = oneshot::channel();
                     let open = OpenConnection {
-                        give_way: sender,
-                        under_way: Arc::clone(&under_way),
+                        evict: sender,
+                        load: Arc::clone(&load),
                         counts: counts.clone(),
                     };
                     inner.open.insert(admitted.id, open);
-                    let other = admitted.instead_of.and_then(|id| inner.open.remove(&id));
-                    (admitted, give_way, other)
+                    let other = admitted.evicted.and_then(|id| inner.open.remove(&id));
+                    (admitted, evict, other)
                 }
                 Err(full) => {
                     drop(guard);
-                    self.turned_away(Reason::Full(full), remote.ip(), counts);
+                    self.count_refusal(Reason::Full(full), remote.ip(), counts);
                     return None;
                 }
             }
         };
-        let place = Place {
+        let slot = Slot {
             gate: Arc::clone(self),
             id: admitted.id,
-            under_way,
+            load,
         };
         if let Some(other) = other {
-            self.turned_away(Reason::GaveWay, remote.ip(), counts);
+            self.count_refusal(Reason::Evicted, remote.ip(), counts);
             let (gone, closed) = oneshot::channel();
-            if other.give_way.send(gone).is_ok() {
+            if other.evict.send(gone).is_ok() {
                 let _ = closed.await;
             }
         }
-        Some((place, give_way))
+        Some((slot, evict))
     }
 
     /// If incomplete messages exceed their total limit, closes the connection that holds the most
     /// bytes. Connections that are already closing do not count.
-    fn relieve(&self) {
-        let held = |open: &OpenConnection| open.under_way.unfinished.load(Ordering::Relaxed);
+    fn shed_largest(&self) {
+        let held = |open: &OpenConnection| open.load.unfinished.load(Ordering::Relaxed);
         let mut inner = self.inner.lock();
         if inner.open.values().map(held).sum::<usize>() <= self.max_unfinished {
             return;
         }
-        let most = inner.open.iter().max_by_key(|(_, open)| held(open));
-        let Some(open) = most.map(|(&id, _)| id).and_then(|id| inner.open.remove(&id)) else {
+        let largest = inner.open.iter().max_by_key(|(_, open)| held(open));
+        let Some(open) = largest.map(|(&id, _)| id).and_then(|id| inner.open.remove(&id)) else {
             return;
         };
         drop(inner);
@@ -168,13 +168,13 @@ impl Gate {
              take too much"
         );
         let (gone, _) = oneshot::channel();
-        let _ = open.give_way.send(gone);
+        let _ = open.evict.send(gone);
     }
 
     /// Counts a failed `accept`, and logs it at the same limited rate as refusals.
     pub(super) fn cannot_accept(&self, error: &io::Error, counts: &ConnectionCounts) {
         counts.refused("resources");
-        if self.inner.lock().complaint.due(Instant::now()).is_some() {
+        if self.inner.lock().log_limiter.due(Instant::now()).is_some() {
             let listener = counts.listener();
             tracing::error!(listener, %error, "no connection can be taken; trying again");
         }
@@ -182,9 +182,9 @@ impl Gate {
 
     /// Counts a refusal or eviction caused by a connection from `remote`. Logs at most once per
     /// second.
-    fn turned_away(&self, reason: Reason, remote: IpAddr, counts: &ConnectionCounts) {
+    fn count_refusal(&self, reason: Reason, remote: IpAddr, counts: &ConnectionCounts) {
         counts.refused(reason.name());
-        let Some(others) = self.inner.lock().complaint.due(Instant::now()) else {
+        let Some(others) = self.inner.lock().log_limiter.due(Instant::now()) else {
             return;
         };
         tracing::warn!(
@@ -198,10 +198,10 @@ impl Gate {
     }
 }
 
-impl Complaint {
+impl LogLimiter {
     /// If another line may be logged, returns the number of events suppressed since the last one.
     fn due(&mut self, now: Instant) -> Option<u64> {
-        if self.logged.is_some_and(|logged| now - logged < LOGGED_EVERY) {
+        if self.logged.is_some_and(|logged| now - logged < LOG_INTERVAL) {
             self.since += 1;
             return None;
         }
@@ -210,7 +210,7 @@ impl Complaint {
     }
 }
 
-impl Place {
+impl Slot {
     /// Records that the connection has made a request.
     pub(super) fn requested(&self) {
         self.gate.inner.lock().admission.requested(self.id);
@@ -218,26 +218,26 @@ impl Place {
 
     /// Records that one of the connection's incomplete messages changed size, in bytes.
     pub(super) fn unfinished(&self, before: usize, now: usize) {
-        for count in [&self.under_way.unfinished, &self.gate.unfinished] {
+        for count in [&self.load.unfinished, &self.gate.unfinished] {
             // For a decrease, the addition wraps around to the correct value.
             count.fetch_add(now.wrapping_sub(before), Ordering::Relaxed);
         }
         if now > before && self.gate.unfinished.load(Ordering::Relaxed) > self.gate.max_unfinished {
-            self.gate.relieve();
+            self.gate.shed_largest();
         }
     }
 
     /// Releases the slot after the connection's socket is closed.
-    pub(super) fn left(&self) {
+    pub(super) fn release(&self) {
         let mut inner = self.gate.inner.lock();
-        inner.admission.left(self.id);
+        inner.admission.remove(self.id);
         inner.open.remove(&self.id);
     }
 }
 
-impl Drop for Place {
+impl Drop for Slot {
     fn drop(&mut self) {
-        self.left();
+        self.release();
     }
 }
 
@@ -246,11 +246,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_flood_is_logged_once_a_second() {
-        let mut complaint = Complaint::default();
+    fn flood_is_logged_once_per_second() {
+        let mut log_limiter = LogLimiter::default();
         let start = Instant::now();
         let lines: Vec<u64> = (0..2_500)
-            .filter_map(|ms| complaint.due(start + Duration::from_millis(ms)))
+            .filter_map(|ms| log_limiter.due(start + Duration::from_millis(ms)))
             .collect();
         assert_eq!(lines, [0, 999, 999]);
     }

@@ -15,15 +15,15 @@ use hyper::{Request, Response};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
 use tidelog_metadata::peer::{CONNECTION_WINDOW_BYTES, MAX_FRAME_BYTES, STREAM_WINDOW_BYTES};
-use tidelog_proto::framing::HeadsApart;
+use tidelog_proto::framing::SplitPrefixBody;
 use tonic::codegen::Service;
 use tonic::transport::server::Connected;
 
-use super::connection::{Protocol, Talk};
+use super::connection::{ConnectionContext, Protocol};
 use super::http2;
 use super::inbound::inbound;
-use super::received::Received;
-use super::usage::{Answer, Usage};
+use super::received::MeteredBody;
+use super::usage::{ResponseBody, Usage};
 
 /// Maximum number of concurrent requests per gRPC connection.
 const MAX_STREAMS: u32 = 4096;
@@ -68,28 +68,31 @@ impl Http {
 }
 
 impl Protocol for Http {
-    async fn speak(&self, talk: Talk) {
-        let Talk {
+    async fn serve(&self, context: ConnectionContext) {
+        let ConnectionContext {
             io,
             usage,
-            patience,
-            go,
-        } = talk;
+            message_timeout,
+            shutdown,
+        } = context;
         let ends = io.connect_info();
         let handler = Handler {
             routes: self.routes.clone(),
             usage,
-            patience,
+            message_timeout,
         };
         let ended = match &self.server {
             Server::Grpc(server, keep_alive) => {
                 let answer = |request: Request<RecvStream>| {
-                    let (mut request, stream) = apart(request);
+                    let (mut request, stream) = split_body(request);
                     request.extensions_mut().insert(ends.clone());
                     let (body, ahead) = inbound(stream);
-                    (handler.answer(request.map(|()| HeadsApart::new(body))), ahead)
+                    (
+                        handler.answer(request.map(|()| SplitPrefixBody::new(body))),
+                        ahead,
+                    )
                 };
-                let served = http2::serve(server, io, *keep_alive, &go, answer).await;
+                let served = http2::serve(server, io, *keep_alive, &shutdown, answer).await;
                 served.map_err(Into::into)
             }
             Server::Web(server) => {
@@ -100,7 +103,7 @@ impl Protocol for Http {
                 let mut connection = pin!(server.serve_connection(TokioIo::new(io), service));
                 tokio::select! {
                     ended = connection.as_mut() => ended,
-                    () = go.cancelled() => {
+                    () = shutdown.cancelled() => {
                         connection.as_mut().graceful_shutdown();
                         connection.await
                     }
@@ -113,7 +116,7 @@ impl Protocol for Http {
     }
 }
 
-fn apart<B>(request: Request<B>) -> (Request<()>, B) {
+fn split_body<B>(request: Request<B>) -> (Request<()>, B) {
     let (head, body) = request.into_parts();
     (Request::from_parts(head, ()), body)
 }
@@ -122,26 +125,27 @@ fn apart<B>(request: Request<B>) -> (Request<()>, B) {
 struct Handler {
     routes: Router,
     usage: Arc<Usage>,
-    patience: Duration,
+    message_timeout: Duration,
 }
 
 impl Handler {
     fn answer<B>(
         &self,
         request: Request<B>,
-    ) -> impl Future<Output = Result<Response<Answer>, Infallible>> + Send + use<B>
+    ) -> impl Future<Output = Result<Response<ResponseBody>, Infallible>> + Send + use<B>
     where
         B: Body<Data = Bytes, Error: Into<BoxError>> + Send + Unpin + 'static,
     {
-        let answering = self.usage.request();
-        let request = request.map(|body| Received::new(body, Arc::clone(&self.usage), self.patience));
+        let in_flight = self.usage.request();
+        let request =
+            request.map(|body| MeteredBody::new(body, Arc::clone(&self.usage), self.message_timeout));
         let mut routes = self.routes.clone();
         async move {
-            poll_fn(|context| Service::<Request<Received<B>>>::poll_ready(&mut routes, context)).await?;
+            poll_fn(|context| Service::<Request<MeteredBody<B>>>::poll_ready(&mut routes, context)).await?;
             let answer = routes.call(request).await?;
-            Ok(answer.map(|body| Answer {
+            Ok(answer.map(|body| ResponseBody {
                 body,
-                _answering: answering,
+                _in_flight: in_flight,
             }))
         }
     }

@@ -28,8 +28,8 @@ pub(super) async fn serve<A, B, C>(
     server: &Builder,
     io: impl AsyncRead + AsyncWrite + Unpin,
     keep_alive: Duration,
-    go: &CancellationToken,
-    answer: impl Fn(Request<RecvStream>) -> (A, C),
+    shutdown: &CancellationToken,
+    handle: impl Fn(Request<RecvStream>) -> (A, C),
 ) -> Result<(), h2::Error>
 where
     A: Future<Output = Result<Response<B>, Infallible>> + Send + 'static,
@@ -38,21 +38,21 @@ where
 {
     let mut connection = server.handshake(io).await?;
     let mut silence = pin!(silence(connection.ping_pong(), keep_alive));
-    let mut going = false;
+    let mut is_closing = false;
     loop {
         tokio::select! {
             accepted = connection.accept() => {
                 let Some(accepted) = accepted else { return Ok(()) };
                 let (request, respond) = accepted?;
-                let (answering, beside) = answer(request);
+                let (pending, beside) = handle(request);
                 tokio::spawn(async move {
-                    if let Err(error) = while_polling(beside, reply(respond, answering)).await {
+                    if let Err(error) = while_polling(beside, reply(respond, pending)).await {
                         tracing::debug!(%error, "an answer was not taken");
                     }
                 });
             }
-            () = go.cancelled(), if !going => {
-                going = true;
+            () = shutdown.cancelled(), if !is_closing => {
+                is_closing = true;
                 connection.graceful_shutdown();
             }
             () = silence.as_mut() => {
@@ -91,17 +91,17 @@ async fn silence(pings: Option<PingPong>, keep_alive: Duration) {
 /// Sends the response to a request, unless the client cancels the request.
 async fn reply<B>(
     mut respond: SendResponse<Bytes>,
-    answering: impl Future<Output = Result<Response<B>, Infallible>>,
+    pending: impl Future<Output = Result<Response<B>, Infallible>>,
 ) -> Result<(), h2::Error>
 where
     B: Body<Data = Bytes, Error: Display> + Unpin,
 {
-    let answer = tokio::select! {
+    let handle = tokio::select! {
         biased;
-        Ok(answer) = answering => answer,
+        Ok(handle) = pending => handle,
         reset = poll_fn(|context| respond.poll_reset(context)) => return reset.map(|_| ()),
     };
-    let (head, body) = answer.into_parts();
+    let (head, body) = handle.into_parts();
     let is_empty = body.is_end_stream();
     let stream = respond.send_response(Response::from_parts(head, ()), is_empty)?;
     if is_empty {
@@ -134,7 +134,7 @@ where
             Ok(data) => {
                 let is_last = body.is_end_stream();
                 if !data.is_empty() {
-                    room(&mut stream).await?;
+                    wait_for_capacity(&mut stream).await?;
                 }
                 stream.send_data(data, is_last)?;
                 if is_last {
@@ -153,7 +153,7 @@ where
 
 /// Waits until the stream has capacity for at least one byte. h2 sends the rest of a frame as
 /// capacity becomes available, and the next frame waits for that.
-async fn room(stream: &mut SendStream<Bytes>) -> Result<(), h2::Error> {
+async fn wait_for_capacity(stream: &mut SendStream<Bytes>) -> Result<(), h2::Error> {
     stream.reserve_capacity(1);
     while stream.capacity() == 0 {
         match poll_fn(|context| stream.poll_capacity(context)).await {
@@ -177,7 +177,7 @@ mod tests {
     use super::super::inbound::inbound;
     use super::*;
 
-    const PATIENCE: Duration = Duration::from_mins(1);
+    const TIMEOUT: Duration = Duration::from_mins(1);
     /// A small record in a message of its own.
     const FRAME: [u8; 28] = [7; 28];
 
@@ -185,60 +185,62 @@ mod tests {
     /// the byte count. All other paths respond immediately.
     fn start(io: tokio::io::DuplexStream) -> Arc<Notify> {
         let read = Arc::new(Notify::new());
-        let told = Arc::clone(&read);
+        let resume = Arc::clone(&read);
         tokio::spawn(async move {
-            let answer = |request: Request<RecvStream>| {
+            let handle = |request: Request<RecvStream>| {
                 let is_slow = request.uri().path() == "/slow";
                 let (mut body, ahead) = inbound(request.into_body());
-                let told = Arc::clone(&told);
-                let answering = async move {
-                    let mut come = 0;
+                let resume = Arc::clone(&resume);
+                let pending = async move {
+                    let mut received = 0;
                     if is_slow {
-                        told.notified().await;
+                        resume.notified().await;
                         while let Some(frame) =
                             poll_fn(|context| Pin::new(&mut body).poll_frame(context)).await
                         {
-                            come += frame.unwrap().into_data().unwrap().len();
+                            received += frame.unwrap().into_data().unwrap().len();
                         }
                     }
-                    Ok(Response::new(Text::from(come.to_string())))
+                    Ok(Response::new(Text::from(received.to_string())))
                 };
-                (answering, ahead)
+                (pending, ahead)
             };
-            let go = CancellationToken::new();
-            serve(&grpc_server(), io, PATIENCE, &go, answer).await.unwrap();
+            let shutdown = CancellationToken::new();
+            serve(&grpc_server(), io, TIMEOUT, &shutdown, handle)
+                .await
+                .unwrap();
         });
         read
     }
 
-    async fn text(answer: h2::client::ResponseFuture) -> String {
-        let mut body = timeout(PATIENCE, answer).await.unwrap().unwrap().into_body();
-        let data = timeout(PATIENCE, body.data()).await.unwrap().unwrap().unwrap();
+    async fn text(handle: h2::client::ResponseFuture) -> String {
+        let mut body = timeout(TIMEOUT, handle).await.unwrap().unwrap().into_body();
+        let data = timeout(TIMEOUT, body.data()).await.unwrap().unwrap().unwrap();
         String::from_utf8(data.to_vec()).unwrap()
     }
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-    async fn who_sends_small_messages_too_fast_is_held_back_by_its_window_alone() {
+    async fn fast_small_message_sender_is_throttled_by_window() {
         let (near, far) = tokio::io::duplex(1024 * 1024);
         let read = start(far);
         let (mut client, connection) = h2::client::handshake(near).await.unwrap();
         tokio::spawn(connection);
-        let mut ask = async |path: &str, ends| {
+        let mut send_request = async |path: &str, ends| {
             let uri = format!("http://broker{path}");
             let request = Request::builder().method(Method::POST).uri(uri).body(()).unwrap();
             client = client.clone().ready().await.unwrap();
             client.send_request(request, ends).unwrap()
         };
-        assert_eq!(text(ask("/first", true).await.0).await, "0");
+        assert_eq!(text(send_request("/first", true).await.0).await, "0");
 
         // Send as much as the window allows while the handler is not reading.
-        let (answer, mut stream) = ask("/slow", false).await;
+        let (handle, mut stream) = send_request("/slow", false).await;
         let mut sent = 0;
         while sent < tidelog_metadata::peer::STREAM_WINDOW_BYTES as usize {
             stream.reserve_capacity(FRAME.len());
             if stream.capacity() == 0 {
                 let more = poll_fn(|context| stream.poll_capacity(context));
-                timeout(PATIENCE, more).await.unwrap().unwrap().unwrap();
+                timeout(TIMEOUT, more).await.unwrap().unwrap().unwrap();
             }
             let size = stream.capacity().min(FRAME.len());
             stream
@@ -246,15 +248,19 @@ mod tests {
                 .unwrap();
             sent += size;
         }
-        assert_eq!(text(ask("/other", true).await.0).await, "0", "others go on");
+        assert_eq!(
+            text(send_request("/other", true).await.0).await,
+            "0",
+            "others go on"
+        );
         read.notify_one();
         stream.reserve_capacity(1);
-        timeout(PATIENCE, poll_fn(|context| stream.poll_capacity(context)))
+        timeout(TIMEOUT, poll_fn(|context| stream.poll_capacity(context)))
             .await
             .unwrap()
             .unwrap()
             .unwrap();
         stream.send_data(Bytes::from_static(b"."), true).unwrap();
-        assert_eq!(text(answer).await, (sent + 1).to_string());
+        assert_eq!(text(handle).await, (sent + 1).to_string());
     }
 }

@@ -28,7 +28,7 @@ const PIECE_BYTES: usize = 64 * 1024;
 
 /// Received data that the handler has not consumed yet.
 #[derive(Default)]
-struct Waiting {
+struct BodyBuffer {
     pieces: VecDeque<Bytes>,
     /// Coalesced small frames that follow the last chunk.
     small: BytesMut,
@@ -36,11 +36,11 @@ struct Waiting {
     end: Option<Result<(), h2::Error>>,
     handler: Option<Waker>,
     /// True if the handler has dropped the body.
-    is_left: bool,
+    is_abandoned: bool,
     reader: Option<Waker>,
 }
 
-impl Waiting {
+impl BodyBuffer {
     fn put(&mut self, data: Bytes) {
         if data.len() <= SMALL_BYTES {
             self.small.extend_from_slice(&data);
@@ -68,25 +68,25 @@ impl Waiting {
 
 /// The request body, as read by its handler.
 pub(super) struct Inbound {
-    waiting: Arc<Mutex<Waiting>>,
+    buffer: Arc<Mutex<BodyBuffer>>,
     window: FlowControl,
 }
 
 /// Returns a request's body and its read-ahead future. The future must be polled until the response
 /// is sent.
 pub(super) fn inbound(mut stream: RecvStream) -> (Inbound, impl Future<Output = ()> + Send) {
-    let waiting = Arc::new(Mutex::new(Waiting::default()));
+    let buffer = Arc::new(Mutex::new(BodyBuffer::default()));
     let body = Inbound {
-        waiting: Arc::clone(&waiting),
+        buffer: Arc::clone(&buffer),
         window: stream.flow_control().clone(),
     };
-    (body, read_ahead(stream, Reader(waiting)))
+    (body, read_ahead(stream, Reader(buffer)))
 }
 
 async fn read_ahead(mut stream: RecvStream, reader: Reader) {
     poll_fn(|context| {
         loop {
-            if reader.is_left(context) {
+            if reader.is_abandoned(context) {
                 return Poll::Ready(());
             }
             let Poll::Ready(data) = stream.poll_data(context) else {
@@ -94,7 +94,7 @@ async fn read_ahead(mut stream: RecvStream, reader: Reader) {
             };
             let end = match data {
                 Some(Ok(data)) => {
-                    reader.tell(|waiting| waiting.put(data));
+                    reader.update(|buffer| buffer.put(data));
                     continue;
                 }
                 // The client has its response and stops sending (RFC 9113, 8.1).
@@ -102,7 +102,7 @@ async fn read_ahead(mut stream: RecvStream, reader: Reader) {
                 Some(Err(error)) => Err(error),
                 None => Ok(()),
             };
-            reader.tell(|waiting| waiting.end = Some(end));
+            reader.update(|buffer| buffer.end = Some(end));
             return Poll::Ready(());
         }
     })
@@ -110,14 +110,14 @@ async fn read_ahead(mut stream: RecvStream, reader: Reader) {
 }
 
 /// The read-ahead side of the buffer. Dropping it ends the body, so the handler always sees an end.
-struct Reader(Arc<Mutex<Waiting>>);
+struct Reader(Arc<Mutex<BodyBuffer>>);
 
 impl Reader {
-    fn tell(&self, change: impl FnOnce(&mut Waiting)) {
+    fn update(&self, change: impl FnOnce(&mut BodyBuffer)) {
         let handler = {
-            let mut waiting = self.0.lock();
-            change(&mut waiting);
-            waiting.handler.take()
+            let mut buffer = self.0.lock();
+            change(&mut buffer);
+            buffer.handler.take()
         };
         if let Some(handler) = handler {
             handler.wake();
@@ -126,32 +126,32 @@ impl Reader {
 
     /// True if the handler has dropped the body. Registers the reader to be woken when that
     /// happens.
-    fn is_left(&self, context: &Context<'_>) -> bool {
-        let mut waiting = self.0.lock();
-        if !waiting
+    fn is_abandoned(&self, context: &Context<'_>) -> bool {
+        let mut buffer = self.0.lock();
+        if !buffer
             .reader
             .as_ref()
             .is_some_and(|known| known.will_wake(context.waker()))
         {
-            waiting.reader = Some(context.waker().clone());
+            buffer.reader = Some(context.waker().clone());
         }
-        waiting.is_left
+        buffer.is_abandoned
     }
 }
 
 impl Drop for Reader {
     fn drop(&mut self) {
-        self.tell(|waiting| {
-            waiting.end.get_or_insert_with(|| Err(Reason::CANCEL.into()));
+        self.update(|buffer| {
+            buffer.end.get_or_insert_with(|| Err(Reason::CANCEL.into()));
         });
     }
 }
 
 impl Drop for Inbound {
     fn drop(&mut self) {
-        let mut waiting = self.waiting.lock();
-        waiting.is_left = true;
-        if let Some(reader) = waiting.reader.take() {
+        let mut buffer = self.buffer.lock();
+        buffer.is_abandoned = true;
+        if let Some(reader) = buffer.reader.take() {
             reader.wake();
         }
     }
@@ -165,25 +165,25 @@ impl Body for Inbound {
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, h2::Error>>> {
-        let mut waiting = self.waiting.lock();
-        if let Some(data) = waiting.take() {
-            drop(waiting);
+        let mut buffer = self.buffer.lock();
+        if let Some(data) = buffer.take() {
+            drop(buffer);
             // This fails only if the stream, and with it the window, is gone.
             let _ = self.window.release_capacity(data.len());
             return Poll::Ready(Some(Ok(Frame::data(data))));
         }
-        match &mut waiting.end {
+        match &mut buffer.end {
             Some(end) => Poll::Ready(std::mem::replace(end, Ok(())).err().map(Err)),
             None => {
-                waiting.handler = Some(context.waker().clone());
+                buffer.handler = Some(context.waker().clone());
                 Poll::Pending
             }
         }
     }
 
     fn is_end_stream(&self) -> bool {
-        let waiting = self.waiting.lock();
-        waiting.is_empty() && matches!(waiting.end, Some(Ok(())))
+        let buffer = self.buffer.lock();
+        buffer.is_empty() && matches!(buffer.end, Some(Ok(())))
     }
 }
 
@@ -192,18 +192,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn small_frames_wait_together_and_in_order_with_large_ones() {
-        let mut waiting = Waiting::default();
+    fn small_frames_are_coalesced_in_order() {
+        let mut buffer = BodyBuffer::default();
         let large = Bytes::from(vec![b'x'; SMALL_BYTES + 1]);
         for data in [&b"a"[..], b"b", &large, b"c", b"d"] {
-            waiting.put(Bytes::copy_from_slice(data));
+            buffer.put(Bytes::copy_from_slice(data));
         }
-        let taken: Vec<Bytes> = std::iter::from_fn(|| waiting.take()).collect();
+        let taken: Vec<Bytes> = std::iter::from_fn(|| buffer.take()).collect();
         assert_eq!(taken, [Bytes::from("ab"), large, Bytes::from("cd")]);
-        assert!(waiting.is_empty());
+        assert!(buffer.is_empty());
         for _ in 0..3 * PIECE_BYTES {
-            waiting.put(Bytes::from_static(b"."));
+            buffer.put(Bytes::from_static(b"."));
         }
-        assert_eq!(waiting.pieces.len(), 3);
+        assert_eq!(buffer.pieces.len(), 3);
     }
 }

@@ -11,16 +11,16 @@ use tokio_util::task::TaskTracker;
 use super::connection::{Connection, Protocol};
 use super::deadlines::Deadlines;
 use super::gate::Gate;
-use super::sniff::Door;
+use super::sniff::ListenerHint;
 use crate::metrics::ConnectionCounts;
 
 /// Pause after a failed `accept`, so that closing connections can free resources.
-const REST: Duration = Duration::from_millis(50);
+const ACCEPT_BACKOFF: Duration = Duration::from_millis(50);
 
 /// A bound listener and the limits for its connections.
 pub(crate) struct Listener<P> {
     pub(crate) socket: TcpListener,
-    pub(crate) door: Arc<Door>,
+    pub(crate) hint: Arc<ListenerHint>,
     pub(crate) gate: Arc<Gate>,
     pub(crate) counts: ConnectionCounts,
     pub(crate) deadlines: Deadlines,
@@ -40,12 +40,12 @@ impl<P: Protocol> Listener<P> {
                 Err(error) => {
                     if !ended_early(&error) {
                         self.gate.cannot_accept(&error, &self.counts);
-                        stop.run_until_cancelled(tokio::time::sleep(REST)).await;
+                        stop.run_until_cancelled(tokio::time::sleep(ACCEPT_BACKOFF)).await;
                     }
                     continue;
                 }
             };
-            let Some((place, give_way)) = self.gate.admit(remote, &self.counts).await else {
+            let Some((slot, evict)) = self.gate.admit(remote, &self.counts).await else {
                 continue;
             };
             // Disable Nagle's algorithm: a single-record produce must not wait for more data to
@@ -54,15 +54,15 @@ impl<P: Protocol> Listener<P> {
                 tracing::debug!(%error, %remote, "TCP_NODELAY");
             }
             let connection = Connection {
-                place,
-                give_way,
+                slot,
+                evict,
                 counts: self.counts.clone(),
                 deadlines: self.deadlines,
                 stop: stop.clone(),
             };
-            let (protocol, door) = (Arc::clone(&protocol), Arc::clone(&self.door));
+            let (protocol, hint) = (Arc::clone(&protocol), Arc::clone(&self.hint));
             self.tasks
-                .spawn(async move { connection.serve(&*protocol, io, door).await });
+                .spawn(async move { connection.serve(&*protocol, io, hint).await });
         }
     }
 }

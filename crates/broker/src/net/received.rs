@@ -15,16 +15,16 @@ use std::time::Duration;
 use axum::BoxError;
 use bytes::Bytes;
 use hyper::body::{Body, Frame, SizeHint};
-use tidelog_proto::framing::Messages;
+use tidelog_proto::framing::MessageScanner;
 use tokio::time::{Instant, Sleep};
 use tonic::Status;
 
 use super::usage::Usage;
 
 /// A request body that counts the bytes of its incomplete message.
-pub(super) struct Received<B> {
+pub(super) struct MeteredBody<B> {
     body: B,
-    messages: Messages,
+    messages: MessageScanner,
     /// Size of the incomplete message at the last count, in bytes.
     unfinished: usize,
     usage: Arc<Usage>,
@@ -34,11 +34,11 @@ pub(super) struct Received<B> {
     deadline: Option<(u64, Pin<Box<Sleep>>)>,
 }
 
-impl<B> Received<B> {
+impl<B> MeteredBody<B> {
     pub(super) fn new(body: B, usage: Arc<Usage>, timeout: Duration) -> Self {
         Self {
             body,
-            messages: Messages::default(),
+            messages: MessageScanner::default(),
             unfinished: 0,
             usage,
             timeout,
@@ -72,13 +72,13 @@ impl<B> Received<B> {
     }
 }
 
-impl<B> Drop for Received<B> {
+impl<B> Drop for MeteredBody<B> {
     fn drop(&mut self) {
         self.count(0);
     }
 }
 
-impl<B> Body for Received<B>
+impl<B> Body for MeteredBody<B>
 where
     B: Body<Data = Bytes, Error: Into<BoxError>> + Unpin,
 {

@@ -48,7 +48,7 @@ const MAX_KAFKA_VERSION: u16 = 40;
 
 /// The protocol that a listener serves.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Serves {
+pub(crate) enum ListenerKind {
     Grpc,
     /// HTTP/1 and HTTP/2.
     Http,
@@ -98,15 +98,15 @@ impl Kind {
 
 /// Description of a listener, for clients that connect to the wrong one.
 #[derive(Debug)]
-pub(crate) struct Door {
-    serves: Serves,
+pub(crate) struct ListenerHint {
+    serves: ListenerKind,
     /// Text such as "this is the peer listener of broker 2 …; clients use …".
     sentence: String,
     logged: [AtomicBool; 5],
 }
 
-impl Door {
-    pub(crate) fn new(serves: Serves, sentence: String) -> Arc<Self> {
+impl ListenerHint {
+    pub(crate) fn new(serves: ListenerKind, sentence: String) -> Arc<Self> {
         Arc::new(Self {
             serves,
             sentence,
@@ -121,16 +121,18 @@ impl Door {
 
     const fn expects(&self, kind: Kind) -> bool {
         match (self.serves, kind) {
-            (Serves::Grpc | Serves::Http, Kind::Http2) | (Serves::Http, Kind::Http1) => true,
+            (ListenerKind::Grpc | ListenerKind::Http, Kind::Http2) | (ListenerKind::Http, Kind::Http1) => {
+                true
+            }
             // Some clients send a request's length separately. Invalid requests are detected later.
-            (Serves::Kafka, kind) => matches!(kind, Kind::Kafka | Kind::Unknown),
+            (ListenerKind::Kafka, kind) => matches!(kind, Kind::Kafka | Kind::Unknown),
             _ => false,
         }
     }
 
     /// Handles an unexpected protocol and logs its first occurrence. Unless a server here can
     /// respond in that protocol, the connection is refused, with an explanation if possible.
-    fn receive(&self, kind: Kind, remote: Option<SocketAddr>) -> State {
+    fn on_unexpected(&self, kind: Kind, remote: Option<SocketAddr>) -> State {
         if !self.logged[kind as usize].swap(true, Ordering::Relaxed) {
             let remote = remote.map_or_else(|| "an unknown address".to_owned(), |remote| remote.to_string());
             tracing::warn!(
@@ -140,15 +142,15 @@ impl Door {
                 self.sentence
             );
         }
-        let answer = match kind {
+        let response = match kind {
             Kind::Http2 => return State::Admitted(kind),
-            Kind::Http1 => self.http1_answer().into_bytes(),
+            Kind::Http1 => self.http1_response().into_bytes(),
             _ => Vec::new(),
         };
-        State::Refused { answer, written: 0 }
+        State::Refused { response, written: 0 }
     }
 
-    fn http1_answer(&self) -> String {
+    fn http1_response(&self) -> String {
         let text = format!("{}\n", self.sentence);
         format!(
             "HTTP/1.1 400 Bad Request\r\ncontent-type: text/plain; charset=utf-8\r\ncontent-length: {}\r\n\
@@ -159,21 +161,21 @@ impl Door {
 }
 
 /// A TCP stream whose first bytes are inspected.
-pub(crate) struct Sniffed {
+pub(crate) struct SniffedStream {
     io: TcpStream,
     state: State,
 }
 
 enum State {
     /// Nothing has been read or written.
-    First(Arc<Door>),
+    First(Arc<ListenerHint>),
     /// The connection is being served.
     Admitted(Kind),
     /// The connection is refused with `response`, of which `written` bytes have been sent.
-    Refused { answer: Vec<u8>, written: usize },
+    Refused { response: Vec<u8>, written: usize },
 }
 
-impl fmt::Debug for Sniffed {
+impl fmt::Debug for SniffedStream {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Sniffed")
             .field("io", &self.io)
@@ -181,11 +183,11 @@ impl fmt::Debug for Sniffed {
     }
 }
 
-impl Sniffed {
-    pub(super) fn new(io: TcpStream, door: Arc<Door>) -> Self {
+impl SniffedStream {
+    pub(super) fn new(io: TcpStream, hint: Arc<ListenerHint>) -> Self {
         Self {
             io,
-            state: State::First(door),
+            state: State::First(hint),
         }
     }
 
@@ -198,7 +200,7 @@ impl Sniffed {
     /// Returns whether the connection is admitted. Pending until its first bytes arrive and any
     /// refusal has been written.
     fn poll_admitted(&mut self, context: &mut Context<'_>) -> Poll<io::Result<bool>> {
-        if let State::First(door) = &self.state {
+        if let State::First(hint) = &self.state {
             let mut room = [0; 24];
             let mut first = ReadBuf::new(&mut room);
             ready!(self.io.poll_peek(context, &mut first))?;
@@ -206,17 +208,17 @@ impl Sniffed {
             // A client that closed without sending anything did nothing wrong.
             self.state = if first.filled().is_empty() {
                 State::Admitted(Kind::Unknown)
-            } else if door.expects(kind) {
+            } else if hint.expects(kind) {
                 State::Admitted(kind)
             } else {
-                door.receive(kind, self.io.peer_addr().ok())
+                hint.on_unexpected(kind, self.io.peer_addr().ok())
             };
         }
         match &mut self.state {
             State::First(_) | State::Admitted(_) => Poll::Ready(Ok(true)),
-            State::Refused { answer, written } => {
-                while *written < answer.len() {
-                    *written += ready!(Pin::new(&mut self.io).poll_write(context, &answer[*written..]))?;
+            State::Refused { response, written } => {
+                while *written < response.len() {
+                    *written += ready!(Pin::new(&mut self.io).poll_write(context, &response[*written..]))?;
                 }
                 Poll::Ready(Ok(false))
             }
@@ -224,7 +226,7 @@ impl Sniffed {
     }
 }
 
-impl AsyncRead for Sniffed {
+impl AsyncRead for SniffedStream {
     /// A refused connection reads as EOF.
     fn poll_read(
         mut self: Pin<&mut Self>,
@@ -243,7 +245,7 @@ impl AsyncRead for Sniffed {
     }
 }
 
-impl AsyncWrite for Sniffed {
+impl AsyncWrite for SniffedStream {
     /// An HTTP/2 server writes before it reads. Writes wait until the client's protocol is known.
     fn poll_write(
         mut self: Pin<&mut Self>,
@@ -280,7 +282,7 @@ impl AsyncWrite for Sniffed {
     }
 }
 
-impl Connected for Sniffed {
+impl Connected for SniffedStream {
     type ConnectInfo = TcpConnectInfo;
 
     fn connect_info(&self) -> TcpConnectInfo {
@@ -298,7 +300,7 @@ mod tests {
     const API_VERSIONS: &[u8] = b"\0\0\0\x16\0\x12\0\x03\0\0\0\x01\0\x07rdkafka\0\0\0\0\0";
 
     #[test]
-    fn a_connection_is_known_by_its_first_bytes() {
+    fn protocol_is_detected_from_first_bytes() {
         for (first, kind) in [
             (HTTP2_PREFACE, Kind::Http2),
             (b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\x12", Kind::Http2),
@@ -320,77 +322,83 @@ mod tests {
 
     /// Sends `sent` to a server that writes before it reads, as in HTTP/2. Returns the bytes that
     /// the server read and the bytes that the client read.
-    async fn conversation(serves: Serves, said: &[u8]) -> (Vec<u8>, Vec<u8>) {
+    async fn exchange(serves: ListenerKind, sent: &[u8]) -> (Vec<u8>, Vec<u8>) {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let mut client = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
         let (io, _) = listener.accept().await.unwrap();
-        let mut server = Sniffed::new(io, Door::new(serves, "this is the peer listener".to_owned()));
+        let mut server = SniffedStream::new(
+            io,
+            ListenerHint::new(serves, "this is the peer listener".to_owned()),
+        );
         let served = async {
-            let mut heard = Vec::new();
+            let mut received = Vec::new();
             server.write_all(b"settings").await.unwrap();
-            server.read_to_end(&mut heard).await.unwrap();
+            server.read_to_end(&mut received).await.unwrap();
             drop(server);
-            heard
+            received
         };
-        let asked = async {
+        let requesting = async {
             let mut read = Vec::new();
-            client.write_all(said).await.unwrap();
+            client.write_all(sent).await.unwrap();
             client.shutdown().await.unwrap();
             client.read_to_end(&mut read).await.unwrap();
             read
         };
-        tokio::join!(served, asked)
+        tokio::join!(served, requesting)
     }
 
     #[tokio::test]
-    async fn what_is_served_passes_and_what_is_not_is_answered_as_far_as_it_can_be() {
-        let (heard, read) = conversation(Serves::Grpc, HTTP2_PREFACE).await;
+    async fn expected_protocol_passes_and_others_get_hint() {
+        let (received, read) = exchange(ListenerKind::Grpc, HTTP2_PREFACE).await;
         assert_eq!(
-            (heard.as_slice(), read.as_slice()),
+            (received.as_slice(), read.as_slice()),
             (HTTP2_PREFACE, &b"settings"[..])
         );
         let get = b"GET / HTTP/1.1\r\n\r\n";
-        let (heard, read) = conversation(Serves::Http, get).await;
-        assert_eq!((heard.as_slice(), read.as_slice()), (&get[..], &b"settings"[..]));
+        let (received, read) = exchange(ListenerKind::Http, get).await;
+        assert_eq!(
+            (received.as_slice(), read.as_slice()),
+            (&get[..], &b"settings"[..])
+        );
 
-        let (heard, read) = conversation(Serves::Grpc, get).await;
-        assert_eq!(heard, b"", "the server of gRPC does not see it");
+        let (received, read) = exchange(ListenerKind::Grpc, get).await;
+        assert_eq!(received, b"", "the server of gRPC does not see it");
         let read = String::from_utf8(read).unwrap();
         assert!(read.starts_with("HTTP/1.1 400 Bad Request\r\n"), "{read}");
         assert!(read.ends_with("\r\n\r\nthis is the peer listener\n"), "{read}");
         // At a Kafka listener, a gRPC client is handled by a separate server.
-        for said in [
+        for sent in [
             API_VERSIONS,
             &API_VERSIONS[..1],
             &API_VERSIONS[..4],
             b"",
             HTTP2_PREFACE,
         ] {
-            let (heard, read) = conversation(Serves::Kafka, said).await;
-            assert_eq!((heard.as_slice(), read.as_slice()), (said, &b"settings"[..]));
+            let (received, read) = exchange(ListenerKind::Kafka, sent).await;
+            assert_eq!((received.as_slice(), read.as_slice()), (sent, &b"settings"[..]));
         }
-        let (heard, read) = conversation(Serves::Kafka, get).await;
-        assert!(heard.is_empty() && read.ends_with(b"this is the peer listener\n"));
+        let (received, read) = exchange(ListenerKind::Kafka, get).await;
+        assert!(received.is_empty() && read.ends_with(b"this is the peer listener\n"));
         for silent in [API_VERSIONS, b"\x16\x03\x01\x02\0\x01"] {
-            for serves in [Serves::Grpc, Serves::Http] {
-                assert_eq!(conversation(serves, silent).await, (Vec::new(), Vec::new()));
+            for serves in [ListenerKind::Grpc, ListenerKind::Http] {
+                assert_eq!(exchange(serves, silent).await, (Vec::new(), Vec::new()));
             }
         }
     }
 
     #[tokio::test]
-    async fn a_kind_is_logged_once_a_listener() {
-        let door = Door::new(Serves::Grpc, String::new());
-        let logged = |door: &Door| {
-            door.logged
+    async fn each_protocol_is_logged_once_per_listener() {
+        let hint = ListenerHint::new(ListenerKind::Grpc, String::new());
+        let logged = |hint: &ListenerHint| {
+            hint.logged
                 .iter()
                 .filter(|logged| logged.load(Ordering::Relaxed))
                 .count()
         };
         for _ in 0..3 {
-            door.receive(Kind::Kafka, None);
-            door.receive(Kind::Tls, None);
+            hint.on_unexpected(Kind::Kafka, None);
+            hint.on_unexpected(Kind::Tls, None);
         }
-        assert_eq!(logged(&door), 2);
+        assert_eq!(logged(&hint), 2);
     }
 }

@@ -11,23 +11,23 @@ use bytes::Bytes;
 use hyper::body::{Frame, SizeHint};
 use tokio::time::Instant;
 
-use super::deadlines::Seen;
-use super::gate::Place;
+use super::deadlines::Activity;
+use super::gate::Slot;
 
 /// The request activity of one connection.
 pub(crate) struct Usage {
     since: Instant,
-    place: Place,
+    slot: Slot,
     requested: AtomicBool,
     /// Last time a request started or ended, in milliseconds since the connection was accepted.
     changed_ms: AtomicU64,
 }
 
 impl Usage {
-    pub(super) fn new(place: Place) -> Arc<Self> {
+    pub(super) fn new(slot: Slot) -> Arc<Self> {
         Arc::new(Self {
             since: Instant::now(),
-            place,
+            slot,
             requested: AtomicBool::new(false),
             changed_ms: AtomicU64::new(0),
         })
@@ -38,39 +38,39 @@ impl Usage {
         self.since
     }
 
-    pub(super) fn place(&self) -> &Place {
-        &self.place
+    pub(super) fn slot(&self) -> &Slot {
+        &self.slot
     }
 
     /// Returns the activity so far. The caller supplies `shutdown_at`, which only the connection's
     /// task knows.
-    pub(super) fn seen(&self, told: Option<Duration>) -> Seen {
-        Seen {
+    pub(super) fn activity(&self, shutdown_at: Option<Duration>) -> Activity {
+        Activity {
             requested: self.requested.load(Ordering::Acquire),
-            answering: self.answering().load(Ordering::Acquire),
+            in_flight: self.in_flight().load(Ordering::Acquire),
             changed: Duration::from_millis(self.changed_ms.load(Ordering::Acquire)),
-            told,
+            shutdown_at,
         }
     }
 
     /// Records a new request. It counts as in flight until the returned guard is dropped.
-    pub(crate) fn request(self: &Arc<Self>) -> Answering {
-        self.answering().fetch_add(1, Ordering::AcqRel);
+    pub(crate) fn request(self: &Arc<Self>) -> InFlightGuard {
+        self.in_flight().fetch_add(1, Ordering::AcqRel);
         self.changed();
         if !self.requested.load(Ordering::Acquire) && !self.requested.swap(true, Ordering::AcqRel) {
-            self.place.requested();
+            self.slot.requested();
         }
-        Answering(Arc::clone(self))
+        InFlightGuard(Arc::clone(self))
     }
 
     /// Records that a request's incomplete message changed size, in bytes.
     pub(crate) fn unfinished(&self, before: usize, now: usize) {
-        self.place.unfinished(before, now);
+        self.slot.unfinished(before, now);
     }
 
     /// Returns the counter of requests in flight.
-    fn answering(&self) -> &AtomicUsize {
-        &self.place.under_way.answering
+    fn in_flight(&self) -> &AtomicUsize {
+        &self.slot.load.in_flight
     }
 
     fn changed(&self) {
@@ -80,22 +80,22 @@ impl Usage {
 }
 
 /// Guard that counts a request as in flight.
-pub(crate) struct Answering(Arc<Usage>);
+pub(crate) struct InFlightGuard(Arc<Usage>);
 
-impl Drop for Answering {
+impl Drop for InFlightGuard {
     fn drop(&mut self) {
         self.0.changed();
-        self.0.answering().fetch_sub(1, Ordering::AcqRel);
+        self.0.in_flight().fetch_sub(1, Ordering::AcqRel);
     }
 }
 
 /// A response body that keeps its request in flight until it has been sent.
-pub(super) struct Answer {
+pub(super) struct ResponseBody {
     pub(super) body: Body,
-    pub(super) _answering: Answering,
+    pub(super) _in_flight: InFlightGuard,
 }
 
-impl hyper::body::Body for Answer {
+impl hyper::body::Body for ResponseBody {
     type Data = Bytes;
     type Error = axum::Error;
 

@@ -24,20 +24,22 @@ use bytes::Bytes;
 use tidelog_cluster::image::TopicImage;
 use tidelog_log::{Replace, Replacement, StoreError};
 use tidelog_record::{Batch, DEFAULT_OPENED_BYTES, RecordView};
-use tidelog_replica::compaction::{Cleaned, KeyHash, Left, Newest, Policy, Record, Settled};
+use tidelog_replica::compaction::{
+    CleanableRange, CleanerState, KeyHash, OffsetMap, Policy, Record, RetainedStats,
+};
 use tidelog_replica::retention::Moment;
 use tidelog_types::TopicIdPartition;
 use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
 
-use self::step::{Keeps, Step, gone_bytes};
+use self::step::{RetainFilter, Step, removed_bytes};
 use super::context::DiskUse;
 use super::manager::ReplicaManager;
 use super::partition::Partition;
 use crate::ticks;
 
 /// Interval for checking whether logs are due for compaction.
-const LOOK_EVERY: Duration = Duration::from_secs(5);
+const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// Delay before a failed pass is retried.
 const RETRY: Duration = Duration::from_mins(10);
 /// Bounds of the delay after a pass that was not worthwhile. The delay is a tenth of
@@ -48,7 +50,7 @@ const BYTES_PER_S: f64 = 32.0 * 1024.0 * 1024.0;
 /// Amount of a log processed in one step, in bytes.
 const STEP_BYTES: usize = 1024 * 1024;
 /// Maximum number of keys per pass. Their table takes up to 26 MiB.
-const MOST_KEYS: usize = 900_000;
+const MAX_KEYS: usize = 900_000;
 
 /// In-memory compaction state of all compacted logs since the broker started.
 #[derive(Default)]
@@ -61,10 +63,10 @@ struct Logs {
 /// Compaction state of one log.
 #[derive(Default)]
 struct Log {
-    cleaned: Cleaned,
+    cleaned: CleanerState,
     /// Set if the last pass did not complete. The next pass waits until this time, or until the
     /// topic's policy changes.
-    waits: Option<(Policy, Instant)>,
+    backoff: Option<(Policy, Instant)>,
     /// True if a pass found corruption and no pass has completed since.
     is_damaged: bool,
 }
@@ -90,25 +92,25 @@ impl KeyHasher {
 
 /// Reason why a pass stopped before the end of its log.
 #[derive(Debug, thiserror::Error)]
-enum Interrupted {
+enum PassError {
     #[error(transparent)]
     Unreadable(#[from] StoreError),
     #[error("the disk has no room for what is left of a log beside all of it")]
     NoRoom,
 }
 
-impl Interrupted {
+impl PassError {
     const fn is_damage(&self) -> bool {
         matches!(self, Self::Unreadable(StoreError::Corrupt { .. }))
     }
 }
 
 /// Throttles a pass so that it leaves disk bandwidth for other work.
-struct Pace {
+struct Throttle {
     free_at: Instant,
 }
 
-impl Pace {
+impl Throttle {
     async fn took(&mut self, bytes: usize) {
         let time = Duration::from_secs_f64(bytes as f64 / BYTES_PER_S);
         self.free_at = self.free_at.max(Instant::now()) + time;
@@ -119,7 +121,7 @@ impl Pace {
 impl ReplicaManager {
     /// Compacts logs until `stop` is cancelled.
     pub async fn compact(self: Arc<Self>, stop: CancellationToken) {
-        let mut ticks = ticks::every(LOOK_EVERY);
+        let mut ticks = ticks::every(CHECK_INTERVAL);
         let mut logs = Logs::default();
         let round = async {
             loop {
@@ -143,20 +145,20 @@ impl ReplicaManager {
             });
             if let Some(Moment { now_ms, .. }) = moment {
                 let cleaned = &mut log.cleaned;
-                partition.tell(|replica, _| {
-                    let end = cleaned.clean_end(&replica.settled(), now_ms, policy);
+                partition.drive(|replica, _| {
+                    let end = cleaned.clean_end(&replica.cleanable_range(), now_ms, policy);
                     replica.cleaned_to(end)
                 });
             }
             let (size_bytes, settled) = (partition.size_bytes(), partition.settled());
             let policy = log
                 .cleaned
-                .asked(policy, &settled, moment.map(|moment| moment.now_ms));
+                .effective_policy(policy, &settled, moment.map(|moment| moment.now_ms));
             let is_due = log.cleaned.is_due(size_bytes, &settled, policy);
             // The corrupt part may have been trimmed away.
             log.is_damaged &= is_due;
-            let waits = |(asked, until)| asked == policy && until > Instant::now();
-            if !is_due || log.waits.is_some_and(waits) {
+            let backoff = |(requested, until)| requested == policy && until > Instant::now();
+            if !is_due || log.backoff.is_some_and(backoff) {
                 continue;
             }
             let pause = match partition.compact(&mut log.cleaned, policy, moment).await {
@@ -171,7 +173,7 @@ impl ReplicaManager {
                     Some(RETRY)
                 }
             };
-            log.waits = pause.map(|pause| (policy, Instant::now() + pause));
+            log.backoff = pause.map(|pause| (policy, Instant::now() + pause));
             self.count_uncleanable(logs);
         }
         self.count_uncleanable(logs);
@@ -207,23 +209,23 @@ impl ReplicaManager {
 }
 
 impl Partition {
-    fn settled(&self) -> Settled {
-        self.state.lock().replica().settled()
+    fn settled(&self) -> CleanableRange {
+        self.state.lock().replica().cleanable_range()
     }
 
     /// Runs one pass over the log. The log is valid wherever the pass stops. Returns false if the
     /// pass was not worthwhile, or if the log was truncated or reset in the meantime.
     async fn compact(
         &self,
-        cleaned: &mut Cleaned,
+        cleaned: &mut CleanerState,
         policy: Policy,
         moment: Option<Moment>,
-    ) -> Result<bool, Interrupted> {
+    ) -> Result<bool, PassError> {
         let (hasher, settled) = (KeyHasher::default(), self.settled());
-        let mut pace = Pace {
+        let mut throttle = Throttle {
             free_at: Instant::now(),
         };
-        let mut newest = Newest::new(&settled, cleaned.from(&settled), MOST_KEYS);
+        let mut newest = OffsetMap::new(&settled, cleaned.from(&settled), MAX_KEYS);
         let mut noted_bytes = cleaned.outdated_bytes(&settled);
         let (mut next, mut step_bytes) = (newest.until(), STEP_BYTES);
         while next < settled.until {
@@ -238,9 +240,9 @@ impl Partition {
             }
             next = read.next;
             let read_bytes = read.batches.iter().map(Bytes::len).sum();
-            newest = self.note(newest, read.batches, &hasher).await?;
+            newest = self.collect_keys(newest, read.batches, &hasher).await?;
             noted_bytes += read_bytes as u64;
-            pace.took(read_bytes).await;
+            throttle.took(read_bytes).await;
             if newest.until() < next {
                 break;
             }
@@ -248,13 +250,13 @@ impl Partition {
         if !policy.is_worth(&newest, noted_bytes, self.size_bytes()) {
             return Ok(false);
         }
-        let keeps = Arc::new(Keeps {
+        let keeps = Arc::new(RetainFilter {
             log_start: settled.log_start,
             needed: self.state.lock().replica().needed_stamps(settled.until),
             newest,
             hasher,
         });
-        let Some(left) = self.rewrite(&settled, &keeps, &mut pace).await? else {
+        let Some(left) = self.rewrite(&settled, &keeps, &mut throttle).await? else {
             return Ok(false);
         };
         // Sync first, so that the progress this replica reports survives a crash.
@@ -264,16 +266,16 @@ impl Partition {
         Ok(true)
     }
 
-    async fn note(
+    async fn collect_keys(
         &self,
-        mut newest: Newest,
+        mut newest: OffsetMap,
         batches: Vec<Bytes>,
         hasher: &KeyHasher,
-    ) -> Result<Newest, StoreError> {
+    ) -> Result<OffsetMap, StoreError> {
         let hasher = hasher.clone();
         let noted = move || {
             for bytes in batches {
-                note(&mut newest, bytes, &hasher);
+                collect_keys(&mut newest, bytes, &hasher);
             }
             Ok(newest)
         };
@@ -284,11 +286,11 @@ impl Partition {
     /// if the log was truncated or reset in the meantime.
     async fn rewrite(
         &self,
-        settled: &Settled,
-        keeps: &Arc<Keeps>,
-        pace: &mut Pace,
-    ) -> Result<Option<Left>, Interrupted> {
-        let (mut next, mut all, until) = (settled.log_start, Left::default(), keeps.newest.until());
+        settled: &CleanableRange,
+        keeps: &Arc<RetainFilter>,
+        throttle: &mut Throttle,
+    ) -> Result<Option<RetainedStats>, PassError> {
+        let (mut next, mut all, until) = (settled.log_start, RetainedStats::default(), keeps.newest.until());
         while next < until {
             let read = self.read_batches(next, until, STEP_BYTES).await?;
             if read.batches.is_empty() {
@@ -296,39 +298,39 @@ impl Partition {
             }
             next = read.next;
             let keeps = Arc::clone(keeps);
-            let looked = move || Ok(Step::of(read.batches, &keeps));
-            let step = self.context.readers.run(looked).await?;
+            let compacted = move || Ok(Step::of(read.batches, &keeps));
+            let step = self.context.readers.run(compacted).await?;
             all.add(&step.left);
             let bytes = step.rewritten_bytes();
             if bytes > 0 {
                 let disk = self.context.hooks.disk();
                 if !disk.admits(DiskUse::Produce, bytes) {
-                    return Err(Interrupted::NoRoom);
+                    return Err(PassError::NoRoom);
                 }
-                disk.taken(bytes);
+                disk.consume(bytes);
                 let is_same = self.replace(settled, step.batches);
-                self.written_through().await?;
+                self.wait_written().await?;
                 if !is_same {
                     return Ok(None);
                 }
             }
-            pace.took(step.read_bytes + bytes).await;
+            throttle.took(step.read_bytes + bytes).await;
         }
         Ok(Some(all))
     }
 
     /// Replaces batches by their compacted versions if they are still in the log. Returns true if
     /// the log is still the one that was read.
-    fn replace(&self, settled: &Settled, mut batches: Vec<Replacement>) -> bool {
+    fn replace(&self, settled: &CleanableRange, mut batches: Vec<Replacement>) -> bool {
         let state = self.state.lock();
-        let now = state.replica().settled();
+        let now = state.replica().cleanable_range();
         let is_in_vain = batches
             .iter()
             .any(|new| now.starts_within(settled, &new.batch.info));
         batches.retain(|new| now.still_has(settled, &new.batch.info));
         if !batches.is_empty() {
             let context = &self.context;
-            let gone_bytes = batches.iter().map(gone_bytes).sum();
+            let gone_bytes = batches.iter().map(removed_bytes).sum();
             context.compacted_bytes.fetch_add(gone_bytes, Ordering::Relaxed);
             // Checkpoint first, so that recovery after a crash knows that this part of the log was
             // committed.
@@ -344,14 +346,14 @@ impl Partition {
 
     /// Waits until the replacements are written. This keeps at most one step in memory. It also
     /// keeps the next pass from reading replaced batches and writing them back.
-    async fn written_through(&self) -> Result<(), StoreError> {
+    async fn wait_written(&self) -> Result<(), StoreError> {
         let (store, local) = (Arc::clone(&self.context.store), self.local);
-        let asked = self.context.readers.run(move || store.intervals(local, 0));
-        asked.await.map(drop)
+        let requested = self.context.readers.run(move || store.intervals(local, 0));
+        requested.await.map(drop)
     }
 }
 
-fn note(newest: &mut Newest, bytes: Bytes, hasher: &KeyHasher) {
+fn collect_keys(newest: &mut OffsetMap, bytes: Bytes, hasher: &KeyHasher) {
     let Ok(batch) = Batch::framed(bytes) else {
         return;
     };
@@ -372,7 +374,7 @@ fn policy(topic: &TopicImage) -> Policy {
     Policy {
         dirty_ratio: topic.configs.min_cleanable_dirty_ratio(),
         lag_ms: topic.configs.min_compaction_lag_ms(),
-        most_lag_ms: topic.configs.max_compaction_lag_ms(),
+        max_lag_ms: topic.configs.max_compaction_lag_ms(),
         delete_retention_ms: topic.configs.delete_retention_ms(),
     }
 }
@@ -416,7 +418,7 @@ mod tests {
             leader_epoch: None,
             batch: batch(keys),
             acks: Acks::None,
-            if_forgotten: IfForgotten::BeginsAnew,
+            if_forgotten: IfForgotten::BumpsEpoch,
             purpose: DiskUse::Produce,
             permit: rig.manager.reserve(1).await,
         };
@@ -445,7 +447,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_newest_record_of_each_key_is_left_where_it_was() {
+    async fn newest_record_of_each_key_keeps_its_offset() {
         let (rig, id) = compacted(&[&["a", "b", "a"], &["b"], &["b", "c"]]).await;
         let mut logs = Logs::default();
         rig.manager.compaction_round(&mut logs).await;
@@ -462,7 +464,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn emptied_batches_become_one_and_a_follower_within_it_is_sent_the_rest() {
+    async fn emptied_batches_merge_and_follower_gets_remainder() {
         let (rig, id) = compacted(&[&["a"], &["a"], &["a"], &["a"]]).await;
         rig.manager.compaction_round(&mut Logs::default()).await;
         settle(&rig);
@@ -480,7 +482,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn records_that_delete_keys_go_after_their_time_and_with_them_their_keys() {
+    async fn tombstones_are_removed_after_delete_retention() {
         let (mut rig, id) = compacted(&[&["a", "b"], &["-a", "b", "-c"]]).await;
         rig.configure(id, "min.cleanable.dirty.ratio", "0");
         let mut logs = Logs::default();
@@ -497,7 +499,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn however_little_is_asked_for_a_fetch_finds_a_record_behind_emptied_batches() {
+    async fn tiny_fetch_skips_emptied_batches() {
         let (rig, id) = compacted(&[&["a"], &["a"], &["b"], &["a"]]).await;
         rig.manager.compaction_round(&mut Logs::default()).await;
         settle(&rig);
@@ -523,14 +525,14 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn young_records_stay_and_so_does_everything_without_room_for_what_is_left() {
+    async fn young_records_and_full_disk_prevent_compaction() {
         let (mut rig, id) = compacted(&[&["a", "b"], &["a"]]).await;
         rig.configure(id, "min.compaction.lag.ms", "60000");
         let mut logs = Logs::default();
         rig.manager.compaction_round(&mut logs).await;
         assert_eq!(left(&rig, id).await, [0, 1, 2]);
         assert!(
-            logs.by_id[&id].waits.is_some(),
+            logs.by_id[&id].backoff.is_some(),
             "it is not looked at all the time"
         );
 
@@ -548,7 +550,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_log_is_compacted_in_time_however_little_is_new() {
+    async fn max_compaction_lag_forces_pass() {
         let (mut rig, id) = compacted(&[&["a", "b", "c", "d"]]).await;
         let mut logs = Logs::default();
         rig.manager.compaction_round(&mut logs).await;
@@ -565,10 +567,10 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_log_that_began_anew_since_it_was_read_is_left_alone() {
+    async fn log_reset_during_pass_is_left_alone() {
         let (rig, id) = compacted(&[&["a"], &["a"]]).await;
         let partition = rig.partition(id);
-        let before = partition.state.lock().replica().settled();
+        let before = partition.state.lock().replica().cleanable_range();
         let replacement = |partition: &Partition| {
             let read = partition
                 .context
@@ -585,7 +587,7 @@ mod tests {
                 replaced: vec![old],
             }]
         };
-        let cut = Settled { cuts: 7, ..before };
+        let cut = CleanableRange { cuts: 7, ..before };
         assert!(!partition.replace(&cut, replacement(&partition)));
         assert_eq!(left(&rig, id).await, [0, 1]);
         assert!(partition.replace(&before, replacement(&partition)));

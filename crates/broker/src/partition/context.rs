@@ -27,10 +27,10 @@ use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, watch};
 use tokio_util::task::TaskTracker;
 
-use super::agenda::Retention;
+use super::event_log::{PartitionEvent, PendingEvents};
 use super::fetch_budget::FetchBudget;
-use super::news::{Gathered, News};
 use super::readers::Readers;
+use super::retention_schedule::Retention;
 use crate::clock::WallClock;
 
 /// Callbacks from the replicas to the surrounding broker.
@@ -76,7 +76,7 @@ pub trait DiskRoom: Send + Sync + 'static {
     fn admits(&self, purpose: DiskUse, bytes: usize) -> bool;
     /// Subtracts `bytes` that are about to be written from the free space, until the disk is
     /// measured again.
-    fn taken(&self, bytes: usize);
+    fn consume(&self, bytes: usize);
 }
 
 /// The purpose of a disk write. Each purpose has its own free space threshold, in this order, so
@@ -136,7 +136,7 @@ pub struct Limits {
     /// Limit on replicated bytes queued but not yet written. Followers stop fetching at the limit.
     pub unwritten_fetched_bytes: usize,
     /// Limit on bytes read for consumers but not yet handed to the transport.
-    pub fetch_answer_bytes: u32,
+    pub fetch_response_bytes: u32,
     /// Maximum number of concurrent disk reads.
     pub concurrent_disk_reads: usize,
     /// Interval for checkpointing changed high watermarks to disk.
@@ -150,7 +150,7 @@ impl Default for Limits {
         Self {
             unwritten_produce_bytes: 4 * 1024 * 1024,
             unwritten_fetched_bytes: 4 * 1024 * 1024,
-            fetch_answer_bytes: 256 * 1024 * 1024,
+            fetch_response_bytes: 256 * 1024 * 1024,
             concurrent_disk_reads: 4,
             checkpoint_interval: Duration::from_secs(5),
             tick_interval: Duration::from_millis(500),
@@ -185,7 +185,7 @@ pub(crate) struct Context {
     /// Partitions that need timer ticks.
     pub(crate) ticking: Mutex<Vec<TopicIdPartition>>,
     /// Partition events waiting to be logged.
-    pub(crate) news: Mutex<Gathered>,
+    pub(crate) events: Mutex<PendingEvents>,
     pub(crate) retention: Retention,
     /// Bytes removed by compaction since the broker started.
     pub(crate) compacted_bytes: AtomicU64,
@@ -196,7 +196,7 @@ pub(crate) struct Context {
     /// True if a follower has paused fetching because the disk is full.
     pub(crate) fetching_paused: AtomicBool,
     /// Time of the last message from each broker on its replication stream.
-    pub(crate) heard: RwLock<HashMap<BrokerId, Duration>>,
+    pub(crate) last_seen: RwLock<HashMap<BrokerId, Duration>>,
     /// While this is set, no write is acknowledged and no read is served (R3).
     pub(crate) fenced: AtomicBool,
     pub(crate) started: Instant,
@@ -207,8 +207,8 @@ impl Context {
         self.started.elapsed()
     }
 
-    pub(crate) fn note(&self, news: News, partition: TopicIdPartition) {
-        self.news.lock().note(news, partition, self.now());
+    pub(crate) fn note(&self, events: PartitionEvent, partition: TopicIdPartition) {
+        self.events.lock().note(events, partition, self.now());
     }
 
     pub(crate) fn is_fenced(&self) -> bool {

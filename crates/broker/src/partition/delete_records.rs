@@ -43,10 +43,10 @@ impl Partition {
         if let Some(done) = self.delete_below(leader_epoch, log_start)? {
             match timeout_at(deadline, done).await {
                 Ok(Ok(outcome)) => outcome?,
-                Ok(Err(_)) => return Err(unsettled("the broker is stopping")),
+                Ok(Err(_)) => return Err(outcome_unknown("the broker is stopping")),
                 Err(_) => {
                     let text = format!("not every in-sync replica has deleted them within {timeout:?}");
-                    return Err(unsettled(&text));
+                    return Err(outcome_unknown(&text));
                 }
             }
         }
@@ -108,7 +108,7 @@ impl Partition {
     }
 }
 
-fn unsettled(what: &str) -> Refusal {
+fn outcome_unknown(what: &str) -> Refusal {
     let text = format!("{what}: the records may be gone or not; delete them again");
     Refusal::new(ErrorCode::RequestTimedOut, text)
 }

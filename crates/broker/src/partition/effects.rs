@@ -3,14 +3,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use tidelog_log::{BeginAnew, LogStore, StoreError, Truncate};
+use tidelog_log::{LogStore, ResetLog, StoreError, Truncate};
 use tidelog_record::BatchView;
 use tidelog_replica::link::LinkWork;
 use tidelog_replica::{Effect, IsrProposal, LostProduces, ProducerTable};
 use tidelog_types::{LocalPartition, Offset, ProducerState};
 
 use super::context::{Role, RoleChange};
-use super::news::News;
+use super::event_log::PartitionEvent;
 use super::partition::Partition;
 use super::state::{State, indeterminate};
 
@@ -41,28 +41,28 @@ impl Partition {
             }
             Effect::BecameFollower { leader, epoch } => {
                 self.role_changed(state, Role::Follower { leader, epoch });
-                self.tell_leader(state, LinkWork::Fetch);
+                self.notify_leader(state, LinkWork::Fetch);
             }
             Effect::WentOffline => self.role_changed(state, Role::Offline),
             Effect::Written(end) => {
                 if state.written(end) {
-                    self.tell_leader(state, LinkWork::Fetch);
+                    self.notify_leader(state, LinkWork::Fetch);
                 }
             }
             Effect::Durable(end) => {
                 state.durable(end);
-                self.tell_leader(state, LinkWork::Durable);
+                self.notify_leader(state, LinkWork::Durable);
             }
             Effect::HighWatermark(end) => {
                 if state.committed(end) {
                     self.context.to_checkpoint.lock().push(self.id());
                 }
-                if state.begins_to_tell_latest() {
+                if state.latest_became_known() {
                     self.context.serving.send_replace(());
                 }
             }
-            Effect::DurableStart(_) | Effect::CleanEnd(_) => self.tell_leader(state, LinkWork::Durable),
-            Effect::DeleteHorizon(_) => state.tell_followers(),
+            Effect::DurableStart(_) | Effect::CleanEnd(_) => self.notify_leader(state, LinkWork::Durable),
+            Effect::DeleteHorizon(_) => state.notify_followers(),
             Effect::CommittedStart(log_start) => state.start_committed(log_start),
             Effect::FailProduces(why) => {
                 let error = indeterminate(match why {
@@ -93,17 +93,17 @@ impl Partition {
                 store.trim(self.local, log_start);
                 state.trimmed();
             }
-            Effect::BeginAnew { start, producers } => {
+            Effect::ResetLog { start, producers } => {
                 tracing::debug!(partition = %self.id(), %start, "beginning anew");
                 state.truncated(start);
-                store.begin_anew(BeginAnew {
+                store.reset_log(ResetLog {
                     partition: self.local,
                     start,
                     producers,
                 });
             }
             Effect::RebuildProducers { from, until } => self.rebuild_producers(from, until),
-            Effect::FetchAgain => self.tell_leader(state, LinkWork::Fetch),
+            Effect::FetchAgain => self.notify_leader(state, LinkWork::Fetch),
             Effect::TruncatedCommitted {
                 new_end,
                 high_watermark,
@@ -120,16 +120,16 @@ impl Partition {
         tracing::debug!(partition = %self.id(), ?role, "role changed");
         let leads = matches!(role, Role::Leader { .. });
         {
-            let mut agenda = self.context.retention.agenda.lock();
+            let mut schedule = self.context.retention.schedule.lock();
             if leads {
-                agenda.soon(self.id());
+                schedule.soon(self.id());
             } else {
-                agenda.forget(self.id());
+                schedule.forget(self.id());
             }
         }
         match (state.role_changed(leads), leads) {
-            (false, true) => self.context.note(News::Leads, self.id()),
-            (true, false) => self.context.note(News::LeadsNoMore, self.id()),
+            (false, true) => self.context.note(PartitionEvent::BecameLeader, self.id()),
+            (true, false) => self.context.note(PartitionEvent::LostLeadership, self.id()),
             _ => {}
         }
         self.context.hooks.role_changed(RoleChange {
@@ -140,7 +140,7 @@ impl Partition {
 
     /// Notifies the link to the leader that this follower has work for it. Does nothing on a
     /// leader.
-    pub(super) fn tell_leader(&self, state: &State, work: LinkWork) {
+    pub(super) fn notify_leader(&self, state: &State, work: LinkWork) {
         if let Some(leader) = state.follows()
             && let Some(links) = self.context.links.get()
         {
@@ -150,13 +150,13 @@ impl Partition {
 
     fn propose(self: &Arc<Self>, proposal: IsrProposal) {
         tracing::debug!(partition = %self.id(), isr = ?proposal.isr, "proposing an ISR");
-        self.context.note(News::OtherIsr, self.id());
+        self.context.note(PartitionEvent::IsrProposed, self.id());
         let partition = Arc::clone(self);
         let answer = self.context.hooks.propose_isr(self.id(), proposal.clone());
         let task = async move {
             let outcome = answer.await;
             tracing::debug!(partition = %partition.id(), ?outcome, "ISR proposal answered");
-            partition.tell(|replica, now| replica.isr_changed(&proposal, &outcome, now));
+            partition.drive(|replica, now| replica.isr_changed(&proposal, &outcome, now));
         };
         self.context.tasks.spawn_on(task, &self.context.runtime);
     }
@@ -173,7 +173,7 @@ impl Partition {
                 .await;
             match scanned {
                 Ok(producers) => {
-                    partition.tell(|replica, now| replica.producers_rebuilt(until, producers, now));
+                    partition.drive(|replica, now| replica.producers_rebuilt(until, producers, now));
                 }
                 // The follower makes no progress. Its log is unreadable, and every read of it
                 // reports that.

@@ -11,7 +11,7 @@ use tidelog_types::{ErrorCode, LeaderEpoch, Offset, Refusal};
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::fetch_budget::{FetchBudget, FetchPermit};
-use super::high_watermark::Waiting;
+use super::high_watermark::ChangeWaiter;
 use super::partition::Partition;
 
 /// A consumer's fetch. `P` identifies a partition: by the client's name for it, by id, or as the
@@ -115,7 +115,7 @@ pub(crate) async fn fetch(request: FetchRequest<Target>, budget: &FetchBudget) -
     if let Some(fetched) = read_all(&request, budget, false).await {
         return fetched;
     }
-    let waiting = Waiting::at(served(&request));
+    let waiting = ChangeWaiter::at(served(&request));
     loop {
         // Register before reading, so that no append in between is missed.
         if let Some(fetched) = read_all(&request, budget, false).await {
@@ -143,15 +143,15 @@ fn served(request: &FetchRequest<Target>) -> impl Iterator<Item = &Partition> + 
 async fn read_all(
     request: &FetchRequest<Target>,
     budget: &FetchBudget,
-    anyway: bool,
+    force: bool,
 ) -> Option<FetchResponse> {
     let bounds: Vec<_> = request.partitions.iter().map(bounds).collect();
     let refused = bounds.iter().any(Result::is_err);
     let readable = bounds.iter().flatten().any(|read| read.until > read.from);
-    if !anyway && !refused && !readable && request.min_bytes > 0 && !request.max_wait.is_zero() {
+    if !force && !refused && !readable && request.min_bytes > 0 && !request.max_wait.is_zero() {
         return None;
     }
-    let mut answers = Vec::with_capacity(bounds.len());
+    let mut results = Vec::with_capacity(bounds.len());
     let mut total = 0;
     let mut permit = if readable {
         budget.reserve(wanted(request, &bounds)).await
@@ -159,7 +159,7 @@ async fn read_all(
         FetchPermit::none()
     };
     let max_bytes = permit.granted_bytes.min(request.max_bytes);
-    let mut most = Most::default();
+    let mut reachable = ReachableSize::default();
     for (fetch, bounds) in request.partitions.iter().zip(bounds) {
         let room = if total == 0 {
             max_bytes.max(1)
@@ -174,22 +174,22 @@ async fn read_all(
                         data = data.within(room, fetch.fetch_offset);
                     }
                     total += data.size_bytes();
-                    most.add(&data, fetch.max_bytes, room);
+                    reachable.add(&data, fetch.max_bytes, room);
                     data
                 })
             }
             (Err(error), _) => Err(error),
             (Ok(_), Err(error)) => Err(error.clone()),
         };
-        answers.push(answer);
+        results.push(answer);
     }
-    let enough = total >= request.min_bytes.min(most.bytes)
+    let enough = total >= request.min_bytes.min(reachable.bytes)
         || total >= max_bytes
-        || most.is_full
+        || reachable.is_full
         || request.max_wait.is_zero();
     permit.shrink_to(total);
-    (anyway || refused || enough).then_some(FetchResponse {
-        partitions: answers,
+    (force || refused || enough).then_some(FetchResponse {
+        partitions: results,
         permit,
     })
 }
@@ -197,7 +197,7 @@ async fn read_all(
 /// The largest size that a response could reach by waiting longer. A fetch does not wait for bytes
 /// that could never fit.
 #[derive(Default)]
-struct Most {
+struct ReachableSize {
     /// Sum over all partitions of the bytes read if the next batch does not fit, otherwise of the
     /// partition's limit.
     bytes: usize,
@@ -205,17 +205,17 @@ struct Most {
     is_full: bool,
 }
 
-impl Most {
+impl ReachableSize {
     fn add(&mut self, fetched: &PartitionData, max_bytes: usize, room: usize) {
         let size_bytes = fetched.size_bytes();
         let is_cut = fetched.next_offset < fetched.high_watermark;
         self.is_full |= is_cut && room <= max_bytes;
-        let most = if is_cut {
+        let reachable = if is_cut {
             size_bytes
         } else {
             max_bytes.max(size_bytes)
         };
-        self.bytes = self.bytes.saturating_add(most);
+        self.bytes = self.bytes.saturating_add(reachable);
     }
 }
 

@@ -41,20 +41,24 @@ impl FetchBudget {
     /// one batch. Later fetches that need as much do the same without waiting, until memory is
     /// available again.
     pub(crate) async fn reserve(&self, bytes: usize) -> FetchPermit {
-        let asked = u32::try_from(bytes).unwrap_or(u32::MAX).min(self.bytes);
+        let requested = u32::try_from(bytes).unwrap_or(u32::MAX).min(self.bytes);
         let missing = self.missing.load(Ordering::Relaxed);
-        let max_wait = if asked < missing { MAX_WAIT } else { Duration::ZERO };
-        let room = Arc::clone(&self.room).acquire_many_owned(asked);
+        let max_wait = if requested < missing {
+            MAX_WAIT
+        } else {
+            Duration::ZERO
+        };
+        let room = Arc::clone(&self.room).acquire_many_owned(requested);
         let room = tokio::time::timeout(max_wait, room).await;
         if room.is_err() {
-            self.missing.fetch_min(asked, Ordering::Relaxed);
-        } else if asked >= missing {
+            self.missing.fetch_min(requested, Ordering::Relaxed);
+        } else if requested >= missing {
             self.missing.store(u32::MAX, Ordering::Relaxed);
         }
         match room {
             Ok(Ok(room)) => FetchPermit {
                 room: Some(room),
-                granted_bytes: asked as usize,
+                granted_bytes: requested as usize,
             },
             Ok(Err(_)) | Err(_) => FetchPermit {
                 room: None,
@@ -85,7 +89,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn room_is_shared_given_back_and_not_waited_for_without_end() {
+    async fn budget_is_shared_released_and_waits_are_bounded() {
         let budget = FetchBudget::new(100);
         let mut first = budget.reserve(1000).await;
         assert_eq!(first.granted_bytes, 100);
@@ -98,7 +102,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn one_waits_for_who_does_not_take_its_answer_and_not_everybody() {
+    async fn only_first_fetch_waits_for_stalled_consumer() {
         let budget = FetchBudget::new(100);
         let held = budget.reserve(95).await;
         let began = tokio::time::Instant::now();

@@ -8,10 +8,10 @@ use bytes::Bytes;
 use tidelog_log::{Append, BatchToAppend, ReadBatches};
 use tidelog_record::Batch;
 use tidelog_replica::compaction::emptied;
-use tidelog_replica::feed::Found;
-use tidelog_replica::link::{Ask, LinkWork, Standing};
+use tidelog_replica::feed::FetchAttempt;
+use tidelog_replica::link::{LinkQuery, LinkReply, LinkWork};
 use tidelog_replica::retention::copied_ms;
-use tidelog_replica::{Fetched, FetchedFromLeader, FollowerDurable, FollowerFetch, LogRange, Progress};
+use tidelog_replica::{FetchResult, FetchedFromLeader, FollowerDurable, FollowerFetch, LogRange, Progress};
 use tidelog_types::{BrokerId, LeaderEpoch, Offset, Refusal};
 
 use super::partition::Partition;
@@ -19,10 +19,10 @@ use super::state::{FollowerWaker, State};
 
 /// Maximum size of one partition's replication response, in bytes. A follower fetches only if it
 /// has this much disk space. A single batch may be larger.
-const ANSWER_BYTES: usize = 1024 * 1024;
+const RESPONSE_BYTES: usize = 1024 * 1024;
 /// Free space above the threshold that a paused follower needs to resume, in bytes. Two responses'
 /// worth, so that it does not pause again immediately.
-pub(super) const RESUME_BYTES: usize = 2 * ANSWER_BYTES;
+pub(super) const RESUME_BYTES: usize = 2 * RESPONSE_BYTES;
 
 /// Batches being copied from a leader's log to a follower's.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -64,33 +64,37 @@ impl Partition {
         fetch: &FollowerFetch,
         max_bytes: usize,
         waker: &Weak<dyn FollowerWaker>,
-    ) -> Result<Found<CopiedBatches>, Refusal> {
+    ) -> Result<FetchAttempt<CopiedBatches>, Refusal> {
         let mut state = self.state.lock();
         self.check_exists(&state)?;
-        let (answer, effects) = state.replica_mut().follower_fetch(fetch, self.context.now())?;
-        let must_wait = fetch.must_wait(&answer);
-        if answer.batches().is_some() {
+        let (response, effects) = state.replica_mut().follower_fetch(fetch, self.context.now())?;
+        let must_wait = fetch.must_wait(&response);
+        if response.batches().is_some() {
             // Subscribe first, because the effects may need to wake this same stream.
             state.subscribe(waker, must_wait);
         }
         self.perform(&mut state, effects);
         drop(state);
-        let Some(&range) = answer.batches() else {
-            return Ok(Found::Answer(answer.map(|_| CopiedBatches::default())));
+        let Some(&range) = response.batches() else {
+            return Ok(FetchAttempt::PartitionResponse(
+                response.map(|_| CopiedBatches::default()),
+            ));
         };
         if must_wait {
-            return Ok(Found::Nothing);
+            return Ok(FetchAttempt::Nothing);
         }
         if range.is_empty() {
-            return Ok(Found::Answer(answer.map(|_| CopiedBatches::default())));
+            return Ok(FetchAttempt::PartitionResponse(
+                response.map(|_| CopiedBatches::default()),
+            ));
         }
         let store = &self.context.store;
         let cached = store.read_cached(self.local, range.from, range.until, max_bytes);
         Ok(match cached {
             Some(read) if !read.batches.is_empty() => {
-                Found::Answer(answer.map(|range| CopiedBatches::read(read, range.from)))
+                FetchAttempt::PartitionResponse(response.map(|range| CopiedBatches::read(read, range.from)))
             }
-            _ => Found::OnDisk { range, answer },
+            _ => FetchAttempt::OnDisk { range, response },
         })
     }
 
@@ -119,20 +123,20 @@ impl Partition {
     }
 
     /// Returns this follower's reply to a query from the link to its leader.
-    pub fn standing(&self, ask: Ask) -> Standing {
+    pub fn link_reply(&self, query: LinkQuery) -> LinkReply {
         let mut state = self.state.lock();
         if state.is_deleted() {
-            return Standing::default();
+            return LinkReply::default();
         }
-        if ask.is_new {
+        if query.is_new {
             state.set_subscribed(false);
             state.resume_fetching();
         }
-        let may_fetch = ask.fetch && self.may_fetch(&mut state);
-        let standing = state.replica().standing(ask);
-        Standing {
-            fetch: standing.fetch.filter(|_| may_fetch),
-            ..standing
+        let may_fetch = query.fetch && self.may_fetch(&mut state);
+        let link_reply = state.replica().link_reply(query);
+        LinkReply {
+            fetch: link_reply.fetch.filter(|_| may_fetch),
+            ..link_reply
         }
     }
 
@@ -147,8 +151,8 @@ impl Partition {
             state.defer_fetching();
             return false;
         }
-        if state.is_subscribed() && !self.has_room_for(state, ANSWER_BYTES) {
-            self.pause_fetching(state, ANSWER_BYTES);
+        if state.is_subscribed() && !self.has_room_for(state, RESPONSE_BYTES) {
+            self.pause_fetching(state, RESPONSE_BYTES);
             return false;
         }
         true
@@ -175,7 +179,7 @@ impl Partition {
         let awaited_bytes = state.awaited_bytes();
         let needed_bytes = awaited_bytes.max(RESUME_BYTES);
         if self.has_room_for(&state, promised_bytes + needed_bytes) {
-            self.tell_leader(&state, LinkWork::Fetch);
+            self.notify_leader(&state, LinkWork::Fetch);
             needed_bytes
         } else {
             self.pause_fetching(&mut state, awaited_bytes);
@@ -194,57 +198,57 @@ impl Partition {
     pub fn append_fetched(
         self: &Arc<Self>,
         leader_epoch: LeaderEpoch,
-        answer: Fetched<CopiedBatches>,
-    ) -> Result<bool, AnswerError> {
-        let told_ms = answer.batches().and_then(|copied| copied.append_ms);
-        let mut answer = answer.try_map(parse)?;
+        response: FetchResult<CopiedBatches>,
+    ) -> Result<bool, FetchResponseError> {
+        let leader_ms = response.batches().and_then(|copied| copied.append_ms);
+        let mut response = response.try_map(parse)?;
         let mut state = self.state.lock();
         if state.is_deleted() {
             return Ok(false);
         }
         let size = |batches: &Vec<BatchToAppend>| batches.iter().map(|batch| batch.bytes.len()).sum();
-        let bytes: usize = answer.batches().map_or(0, size);
+        let bytes: usize = response.batches().map_or(0, size);
         // There was space at fetch time, but many other partitions fetched too. Batches that are
         // not appended are fetched again. The rest of the response still applies.
         let has_room = bytes == 0 || self.has_room_for(&state, bytes);
         if !has_room {
-            answer = answer.map(|_| Vec::new());
+            response = response.map(|_| Vec::new());
         }
-        let is_answer = answer.batches().is_some();
-        let headers = answer
+        let has_batches = response.batches().is_some();
+        let headers = response
             .as_ref()
             .map(|batches| batches.iter().map(|batch| batch.info).collect::<Vec<_>>());
-        let taken = state.replica_mut().fetched(FetchedFromLeader {
+        let outcome = state.replica_mut().fetched(FetchedFromLeader {
             leader_epoch,
-            answer: headers.as_ref().map(Vec::as_slice),
+            response: headers.as_ref().map(Vec::as_slice),
             now: self.context.now(),
         })?;
-        if is_answer {
+        if has_batches {
             state.set_subscribed(true);
         }
-        let batches = answer.into_batches().unwrap_or_default();
+        let batches = response.into_batches().unwrap_or_default();
         if !batches.is_empty() {
-            let (epochs, producers) = (taken.epochs, taken.producers);
-            self.context.hooks.disk().taken(bytes);
+            let (epochs, producers) = (outcome.epochs, outcome.producers);
+            self.context.hooks.disk().consume(bytes);
             self.context.store.append(Append {
                 partition: self.local,
                 batches,
                 epochs,
                 producers,
-                append_ms: copied_ms(told_ms, self.context.hooks.clock().append_ms()),
+                append_ms: copied_ms(leader_ms, self.context.hooks.clock().append_ms()),
             });
         }
-        self.perform(&mut state, taken.effects);
+        self.perform(&mut state, outcome.effects);
         if !has_room {
             self.pause_fetching(&mut state, bytes);
         }
-        Ok(taken.may_fetch_on && has_room)
+        Ok(outcome.may_fetch_on && has_room)
     }
 }
 
 /// Reason why a follower rejects a leader's response. Nothing was appended.
 #[derive(Debug, thiserror::Error)]
-pub enum AnswerError {
+pub enum FetchResponseError {
     /// A batch is corrupt, or does not come from a log.
     #[error("a replicated batch is refused: {0}")]
     Batch(#[from] tidelog_record::BatchError),
@@ -253,7 +257,7 @@ pub enum AnswerError {
     Invalid(#[from] tidelog_replica::InvalidFetch),
 }
 
-fn parse(copied: CopiedBatches) -> Result<Vec<BatchToAppend>, AnswerError> {
+fn parse(copied: CopiedBatches) -> Result<Vec<BatchToAppend>, FetchResponseError> {
     let one = |bytes| {
         let batch = Batch::from_log(bytes)?;
         Ok(BatchToAppend {

@@ -20,26 +20,26 @@ impl Partition {
     /// Waits until the high watermark is above `seen`, and returns it. Fails as soon as this broker
     /// no longer serves as the leader in `epoch`. Cancel-safe.
     pub async fn high_watermark_above(&self, epoch: LeaderEpoch, seen: Offset) -> Result<Offset, Refusal> {
-        let waiting = Waiting::at(iter::once(self));
+        let waiter = ChangeWaiter::at(iter::once(self));
         loop {
             // Register before checking, so that no change in between is missed.
             let high_watermark = self.high_watermark(epoch)?;
             if high_watermark > seen {
                 return Ok(high_watermark);
             }
-            waiting.woken().await;
+            waiter.woken().await;
         }
     }
 }
 
 /// A registration to be woken when a partition's high watermark or role changes. Deregisters on
 /// drop.
-pub(super) struct Waiting<'a, P: Iterator<Item = &'a Partition> + Clone> {
+pub(super) struct ChangeWaiter<'a, P: Iterator<Item = &'a Partition> + Clone> {
     partitions: P,
     notify: Arc<Notify>,
 }
 
-impl<'a, P: Iterator<Item = &'a Partition> + Clone> Waiting<'a, P> {
+impl<'a, P: Iterator<Item = &'a Partition> + Clone> ChangeWaiter<'a, P> {
     pub(super) fn at(partitions: P) -> Self {
         let notify = Arc::new(Notify::new());
         for partition in partitions.clone() {
@@ -54,7 +54,7 @@ impl<'a, P: Iterator<Item = &'a Partition> + Clone> Waiting<'a, P> {
     }
 }
 
-impl<'a, P: Iterator<Item = &'a Partition> + Clone> Drop for Waiting<'a, P> {
+impl<'a, P: Iterator<Item = &'a Partition> + Clone> Drop for ChangeWaiter<'a, P> {
     fn drop(&mut self) {
         for partition in self.partitions.clone() {
             partition.state.lock().forget_consumer(&self.notify);

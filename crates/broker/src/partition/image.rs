@@ -3,14 +3,14 @@
 use std::sync::Arc;
 
 use tidelog_cluster::image::ClusterImage;
-use tidelog_cluster::plan::{Plan, Show};
+use tidelog_cluster::plan::{NotifyScope, Plan};
 use tidelog_log::StoreError;
 use tidelog_replica::{Assignment, Replica};
 use tidelog_types::TopicIdPartition;
 
 use super::context::{DiskUse, Role, RoleChange};
+use super::event_log::PartitionEvent;
 use super::manager::ReplicaManager;
-use super::news::News;
 use super::partition::Partition;
 
 impl ReplicaManager {
@@ -30,14 +30,14 @@ impl ReplicaManager {
         };
         let held = || self.partitions().into_iter().map(|partition| partition.id());
         let gone = self.retire(&plan.gone(image, held));
-        for id in &plan.make {
-            self.make(*id)?;
+        for id in &plan.create {
+            self.create_replica(*id)?;
         }
-        match &plan.show {
-            Show::All => self.each(|partition| show(partition, image, &plan)),
-            Show::These(ids) => {
+        match &plan.notify {
+            NotifyScope::All => self.each(|partition| apply_registration(partition, image, &plan)),
+            NotifyScope::Only(ids) => {
                 for partition in ids.iter().filter_map(|id| self.partition(*id)) {
-                    show(&partition, image, &plan);
+                    apply_registration(&partition, image, &plan);
                 }
             }
         }
@@ -49,7 +49,7 @@ impl ReplicaManager {
         for partition in gone {
             self.context.store.delete(partition.local)?;
         }
-        self.acted.reached(image.index);
+        self.purged.reached(image.index);
         drop(applied);
         if is_first {
             self.report_strays();
@@ -99,7 +99,7 @@ impl ReplicaManager {
         }
     }
 
-    fn make(&self, id: TopicIdPartition) -> Result<(), StoreError> {
+    fn create_replica(&self, id: TopicIdPartition) -> Result<(), StoreError> {
         let store = &self.context.store;
         let local = store.create(id)?;
         let log = store.load(local)?;
@@ -113,7 +113,7 @@ impl ReplicaManager {
     fn retire(&self, gone: &[TopicIdPartition]) -> Vec<Arc<Partition>> {
         let gone: Vec<_> = gone.iter().filter_map(|id| self.partition(*id)).collect();
         for partition in &gone {
-            self.context.note(News::Deleted, partition.id());
+            self.context.note(PartitionEvent::Deleted, partition.id());
             partition.retire();
             self.remove(partition);
             self.context.hooks.role_changed(RoleChange {
@@ -127,7 +127,7 @@ impl ReplicaManager {
 
 /// Applies a replica's registration, if the image has one. A deleted topic's registration has no
 /// leader.
-fn show(partition: &Arc<Partition>, image: &ClusterImage, plan: &Plan) {
+fn apply_registration(partition: &Arc<Partition>, image: &ClusterImage, plan: &Plan) {
     if let Some(registration) = image.kept_partition(partition.id()) {
         let topic = image.topic(partition.id().topic_id);
         if let Some(topic) = topic {

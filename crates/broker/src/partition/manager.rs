@@ -6,7 +6,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 
 use parking_lot::{Mutex, RwLock};
-use tidelog_cluster::plan::{Applied, Standing};
+use tidelog_cluster::plan::{AppliedImage, ServingState};
 use tidelog_log::{LogStore, StoreError};
 use tidelog_replica::{Replica, Settings};
 use tidelog_types::{BrokerEpoch, BrokerId, ErrorCode, ProducerId, Refusal, TopicIdPartition};
@@ -14,14 +14,14 @@ use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, watch};
 use tokio_util::task::TaskTracker;
 
-use super::acted::ActedIndex;
-use super::agenda::Retention;
 use super::context::{Context, FollowerLinks, Hooks, Limits};
 use super::fetch::{self, FetchRequest, FetchResponse};
 use super::fetch_budget::FetchBudget;
 use super::partition::Partition;
 use super::produce::{AppendPermit, Produce, ProduceCompletion};
+use super::purged_index::PurgedIndex;
 use super::readers::Readers;
+use super::retention_schedule::Retention;
 use super::store_events::StoreEvents;
 
 /// The partition replicas of a broker. See the module documentation for how they work.
@@ -29,11 +29,11 @@ pub struct ReplicaManager {
     pub(crate) context: Arc<Context>,
     events: Arc<StoreEvents>,
     by_id: RwLock<HashMap<TopicIdPartition, Arc<Partition>>>,
-    pub(crate) applied: Mutex<Applied>,
-    pub(super) acted: ActedIndex,
+    pub(crate) applied: Mutex<AppliedImage>,
+    pub(super) purged: PurgedIndex,
     registered: watch::Sender<Option<BrokerEpoch>>,
     /// Tracks whether the broker serves. The context's `fenced` is updated under this lock.
-    standing: Mutex<Standing>,
+    serving_state: Mutex<ServingState>,
 }
 
 impl ReplicaManager {
@@ -50,7 +50,7 @@ impl ReplicaManager {
         limits: Limits,
         settings: Settings,
     ) -> Result<Arc<Self>, StoreError> {
-        events.tell_failure(&hooks)?;
+        events.set_hooks(&hooks)?;
         let context = Arc::new(Context {
             local,
             store,
@@ -62,16 +62,16 @@ impl ReplicaManager {
             readers: Readers::new(limits.concurrent_disk_reads),
             links: OnceLock::new(),
             budget: Arc::new(Semaphore::new(limits.unwritten_produce_bytes as usize)),
-            fetch_budget: FetchBudget::new(limits.fetch_answer_bytes),
+            fetch_budget: FetchBudget::new(limits.fetch_response_bytes),
             to_checkpoint: Mutex::default(),
             ticking: Mutex::default(),
-            news: Mutex::default(),
+            events: Mutex::default(),
             retention: Retention::default(),
             compacted_bytes: AtomicU64::new(0),
             uncleanable_partitions: AtomicU64::new(0),
             serving: watch::Sender::new(()),
             fetching_paused: AtomicBool::new(false),
-            heard: RwLock::default(),
+            last_seen: RwLock::default(),
             fenced: AtomicBool::new(true),
             started: Instant::now(),
         });
@@ -81,9 +81,9 @@ impl ReplicaManager {
             events,
             by_id: RwLock::default(),
             applied: Mutex::default(),
-            acted: ActedIndex::default(),
+            purged: PurgedIndex::default(),
             registered,
-            standing: Mutex::default(),
+            serving_state: Mutex::default(),
         };
         manager.recover()?;
         Ok(Arc::new(manager))
@@ -101,7 +101,7 @@ impl ReplicaManager {
     /// leaderships (R3), and it serves once such an image is applied. Leaderships from an earlier
     /// registration end now.
     pub fn registered(&self, epoch: BrokerEpoch) {
-        if self.stand(|standing| standing.registered(epoch)) {
+        if self.update_serving(|serving_state| serving_state.registered(epoch)) {
             self.each(|partition| partition.fence());
             self.registered.send_replace(Some(epoch));
         }
@@ -111,26 +111,28 @@ impl ReplicaManager {
     /// serves no reads until it has registered again (R3). Pending requests fail with an unknown
     /// outcome.
     pub fn fence(&self) {
-        self.stand(Standing::fence);
+        self.update_serving(ServingState::fence);
         self.each(|partition| partition.fence());
     }
 
     /// Records that an image for the registration `epoch` has been applied.
     pub(crate) fn serve(&self, epoch: BrokerEpoch) {
-        self.stand(|standing| standing.applied(epoch));
+        self.update_serving(|serving_state| serving_state.applied(epoch));
     }
 
-    fn stand<T>(&self, change: impl FnOnce(&mut Standing) -> T) -> T {
-        let mut standing = self.standing.lock();
-        let changed = change(&mut standing);
-        self.context.fenced.store(!standing.serves(), Ordering::Release);
+    fn update_serving<T>(&self, change: impl FnOnce(&mut ServingState) -> T) -> T {
+        let mut serving_state = self.serving_state.lock();
+        let changed = change(&mut serving_state);
+        self.context
+            .fenced
+            .store(!serving_state.serves(), Ordering::Release);
         self.context.serving.send_replace(());
         changed
     }
 
     /// Returns this broker's progress in removing purged topics.
-    pub fn acted_index(&self) -> ActedIndex {
-        self.acted.clone()
+    pub fn purged_index(&self) -> PurgedIndex {
+        self.purged.clone()
     }
 
     /// True if this broker is fenced.
@@ -173,8 +175,8 @@ impl ReplicaManager {
     /// Waits for write buffer space for a batch of `bytes`. This is the backpressure on producers.
     /// A batch larger than the whole budget takes all of it.
     pub async fn reserve(&self, bytes: usize) -> AppendPermit {
-        let most = self.context.limits.unwritten_produce_bytes;
-        let bytes = u32::try_from(bytes).unwrap_or(most).min(most);
+        let max = self.context.limits.unwritten_produce_bytes;
+        let bytes = u32::try_from(bytes).unwrap_or(max).min(max);
         let permit = Arc::clone(&self.context.budget).acquire_many_owned(bytes).await;
         AppendPermit(permit.expect("the budget is never closed"))
     }
@@ -199,7 +201,7 @@ impl ReplicaManager {
     }
 
     /// Runs slow work on the blocking pool. It shares the concurrency limit of disk reads.
-    pub async fn off_workers<T: Send + 'static>(
+    pub async fn run_blocking<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, Refusal> {
@@ -216,8 +218,8 @@ impl ReplicaManager {
     }
 
     /// Records that a message from `broker` arrived on its replication stream.
-    pub fn heard_from(&self, broker: BrokerId) {
-        self.context.heard.write().insert(broker, self.context.now());
+    pub fn mark_seen(&self, broker: BrokerId) {
+        self.context.last_seen.write().insert(broker, self.context.now());
     }
 
     /// Waits until all replica tasks have finished, for a graceful shutdown.

@@ -29,19 +29,17 @@
 //! - `retention`, `retention_schedule`: delete the start of logs that are too old or too large
 //! - `compaction`: removes records that newer records have superseded
 
-mod acted;
-mod agenda;
 mod compaction;
 mod context;
 mod delete_records;
 mod effects;
+mod event_log;
 mod fetch;
 mod fetch_budget;
 mod followers;
 mod high_watermark;
 mod image;
 mod manager;
-mod news;
 mod offsets;
 #[expect(
     clippy::module_inception,
@@ -50,8 +48,10 @@ mod offsets;
 mod partition;
 mod produce;
 mod producers;
+mod purged_index;
 mod readers;
 mod retention;
+mod retention_schedule;
 mod state;
 mod store_events;
 #[cfg(test)]
@@ -60,16 +60,16 @@ pub(crate) mod testing;
 mod tests;
 mod timers;
 
-pub use acted::ActedIndex;
-pub use agenda::DeletedBytes;
 pub use context::{DiskRoom, DiskUse, FollowerLinks, Hooks, Limits, Role, RoleChange};
 pub use delete_records::DeletedRecords;
 pub use fetch::{FetchRequest, FetchResponse, PartitionData, PartitionFetch};
 pub use fetch_budget::FetchPermit;
-pub use followers::{AnswerError, CopiedBatches};
+pub use followers::{CopiedBatches, FetchResponseError};
 pub use manager::ReplicaManager;
 pub use offsets::{OffsetQuery, QueriedOffset};
 pub use partition::Partition;
-pub use produce::{AppendPermit, Produce, ProduceCompletion, Produced};
+pub use produce::{AppendInfo, AppendPermit, Produce, ProduceCompletion};
+pub use purged_index::PurgedIndex;
+pub use retention_schedule::DeletedBytes;
 pub use state::{Acks, FollowerWaker};
 pub use store_events::StoreEvents;

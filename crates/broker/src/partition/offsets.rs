@@ -123,7 +123,7 @@ impl Partition {
             return Ok(None);
         };
         let log_start = self.log_start()?;
-        let look = move |_, batch| {
+        let visit = move |_, batch| {
             let found = first_in(batch, log_start, timestamp_ms)?;
             Ok(if found.is_some() {
                 Break(found)
@@ -131,7 +131,7 @@ impl Partition {
                 Continue(None)
             })
         };
-        self.look_through(from, until, None, look).await
+        self.scan_batches(from, until, None, visit).await
     }
 
     /// Finds the first record with the largest timestamp below `until`.
@@ -150,8 +150,8 @@ impl Partition {
                 return Ok(newest);
             };
             let log_start = self.log_start()?;
-            let look = move |newest, batch| newest_in(batch, log_start, newest).map(Continue);
-            let found = self.look_through(from, until, None, look).await?;
+            let visit = move |newest, batch| newest_in(batch, log_start, newest).map(Continue);
+            let found = self.scan_batches(from, until, None, visit).await?;
             newest = match (found, newest) {
                 (Some(found), Some(later)) if found.1 < later.1 => Some(later),
                 (found, later) => found.or(later),
@@ -163,12 +163,12 @@ impl Partition {
     }
 
     /// Folds `visit` over the batches from `next` on, until it breaks.
-    async fn look_through<T: Send + 'static>(
+    async fn scan_batches<T: Send + 'static>(
         &self,
         mut next: Offset,
         until: Offset,
         mut seen: T,
-        look: impl Fn(T, Bytes) -> Result<ControlFlow<T, T>, Refusal> + Copy + Send + 'static,
+        visit: impl Fn(T, Bytes) -> Result<ControlFlow<T, T>, Refusal> + Copy + Send + 'static,
     ) -> Result<T, Refusal> {
         while next < until {
             let read = self.read_batches(next, until, LOOKUP_BYTES).await;
@@ -179,15 +179,15 @@ impl Partition {
             next = read.next;
             let mut batches = read.batches.into_iter();
             // Decompression may be slow, so run it on the blocking pool.
-            let look = move || {
-                Ok(batches.try_fold(seen, |seen, batch| match look(seen, batch) {
+            let visit = move || {
+                Ok(batches.try_fold(seen, |seen, batch| match visit(seen, batch) {
                     Ok(Continue(seen)) => Continue(seen),
                     Ok(Break(seen)) => Break(Ok(seen)),
                     Err(refused) => Break(Err(refused)),
                 }))
             };
-            let looked = self.context.readers.run(look).await;
-            seen = match looked.map_err(|error| self.unreadable(&error))? {
+            let scanned = self.context.readers.run(visit).await;
+            seen = match scanned.map_err(|error| self.unreadable(&error))? {
                 Continue(seen) => seen,
                 Break(ended) => return ended,
             };
@@ -248,7 +248,7 @@ fn each_since(
     batch: Bytes,
     log_start: Offset,
     timestamp_ms: i64,
-    mut look: impl FnMut(Offset, i64) -> ControlFlow<()>,
+    mut visit: impl FnMut(Offset, i64) -> ControlFlow<()>,
 ) -> Result<(), Refusal> {
     let damaged = |what: String| Refusal::new(ErrorCode::CorruptMessage, what);
     let batch = Batch::framed(batch).map_err(|error| damaged(error.to_string()))?;
@@ -261,7 +261,7 @@ fn each_since(
     for record in &records {
         let record = record.map_err(|error| damaged(error.to_string()))?;
         let is_wanted = record.offset >= log_start && record.timestamp_ms >= timestamp_ms;
-        if is_wanted && look(record.offset, record.timestamp_ms).is_break() {
+        if is_wanted && visit(record.offset, record.timestamp_ms).is_break() {
             break;
         }
     }
@@ -300,7 +300,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_first_of_the_newest_records_is_found() {
+    async fn finds_first_record_with_largest_timestamp() {
         let mut rig = Rig::new();
         let id = rig.topic("t", 1, 1);
         let store = rig.store.upgrade().unwrap();
@@ -323,7 +323,7 @@ mod tests {
                 leader_epoch: None,
                 batch,
                 acks: Acks::None,
-                if_forgotten: IfForgotten::BeginsAnew,
+                if_forgotten: IfForgotten::BumpsEpoch,
                 purpose: DiskUse::Produce,
                 permit: rig.manager.reserve(100).await,
             };

@@ -64,22 +64,22 @@ impl Partition {
 
     /// Passes an event to the replica, and performs the resulting effects before releasing the
     /// lock.
-    pub(super) fn tell(self: &Arc<Self>, event: impl FnOnce(&mut Replica, Duration) -> Vec<Effect>) {
+    pub(super) fn drive(self: &Arc<Self>, event: impl FnOnce(&mut Replica, Duration) -> Vec<Effect>) {
         let mut state = self.state.lock();
         let effects = event(state.replica_mut(), self.context.now());
         self.perform(&mut state, effects);
     }
 
     pub(super) fn apply(self: &Arc<Self>, assignment: &Assignment<'_>) {
-        self.tell(|replica, now| replica.apply(assignment, now));
+        self.drive(|replica, now| replica.apply(assignment, now));
     }
 
     pub(super) fn written(self: &Arc<Self>, end: Offset) {
-        self.tell(|replica, _| replica.written(end));
+        self.drive(|replica, _| replica.written(end));
     }
 
     pub(super) fn durable(self: &Arc<Self>, log_start: Offset, end: Offset) {
-        self.tell(|replica, now| {
+        self.drive(|replica, now| {
             let mut effects = replica.durable(end, now);
             effects.extend(replica.durable_start(log_start, now));
             effects
@@ -87,14 +87,14 @@ impl Partition {
     }
 
     pub(super) fn expire_producers(self: &Arc<Self>) {
-        self.tell(Replica::expire_producers);
+        self.drive(Replica::expire_producers);
     }
 
     /// On a leader, checks whether the ISR must change.
     pub(super) fn tick(self: &Arc<Self>) {
         let context = &self.context;
-        let heard = |broker: BrokerId| context.heard.read().get(&broker).copied().unwrap_or_default();
-        self.tell(|replica, now| replica.tick(now, &heard));
+        let last_seen = |broker: BrokerId| context.last_seen.read().get(&broker).copied().unwrap_or_default();
+        self.drive(|replica, now| replica.tick(now, &last_seen));
     }
 
     /// Ticks a partition that is on the timer's list. Returns true if it stays on the list.
@@ -112,8 +112,8 @@ impl Partition {
         };
         self.context.store.checkpoint(self.local, high_watermark);
         if state.replica().expires().is_some() {
-            let mut agenda = self.context.retention.agenda.lock();
-            agenda.moved(self.id, self.size_bytes());
+            let mut schedule = self.context.retention.schedule.lock();
+            schedule.moved(self.id, self.size_bytes());
         }
     }
 
@@ -128,8 +128,8 @@ impl Partition {
         let mut state = self.state.lock();
         // Make the link to the leader query this partition once more, so that it drops the
         // partition.
-        self.tell_leader(&state, LinkWork::Fetch);
-        self.context.retention.agenda.lock().forget(self.id);
+        self.notify_leader(&state, LinkWork::Fetch);
+        self.context.retention.schedule.lock().forget(self.id);
         state.deleted(&deleted_meanwhile());
     }
 

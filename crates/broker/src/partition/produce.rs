@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tidelog_log::{Append, BatchToAppend};
 use tidelog_record::Batch;
-use tidelog_replica::{AppendRequest, Appended, IfForgotten};
+use tidelog_replica::{AppendOutcome, AppendRequest, IfForgotten};
 use tidelog_types::{ErrorCode, LeaderEpoch, Offset, Refusal};
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, timeout_at};
@@ -38,7 +38,7 @@ pub struct Produce {
 
 /// Position of an appended batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Produced {
+pub struct AppendInfo {
     /// Offset of the batch's first record.
     pub base_offset: Offset,
     /// Epoch of the responding leader.
@@ -53,20 +53,20 @@ pub struct Produced {
 #[derive(Debug)]
 #[must_use = "the batch is acknowledged only by what this resolves to"]
 pub struct ProduceCompletion {
-    produced: Produced,
+    produced: AppendInfo,
     done: Option<Acknowledgement>,
     since: Instant,
 }
 
 impl ProduceCompletion {
     /// Returns the position that the batch has if it is acknowledged.
-    pub fn produced(&self) -> Produced {
+    pub fn produced(&self) -> AppendInfo {
         self.produced
     }
 
     /// Waits for the acknowledgement until `timeout` after the append. Every error is
     /// indeterminate: the batch may or may not remain in the log.
-    pub async fn wait(self, timeout: Duration) -> Result<Produced, Refusal> {
+    pub async fn wait(self, timeout: Duration) -> Result<AppendInfo, Refusal> {
         let Some(done) = self.done else {
             return Ok(self.produced);
         };
@@ -111,12 +111,12 @@ impl Partition {
         let appended = state.replica_mut().append(&request, self.context.now())?;
         let log_start = state.replica().log().log_start();
         let (produced, end) = match appended {
-            Appended::New {
+            AppendOutcome::New {
                 info,
                 epoch,
                 producer,
             } => {
-                disk.taken(size_bytes);
+                disk.consume(size_bytes);
                 let batch = produce.batch.assign(info.base_offset, info.leader_epoch);
                 state.enqueued(info.end_offset(), produce.permit.0);
                 self.context.store.append(Append {
@@ -131,7 +131,7 @@ impl Partition {
                 });
                 let (base_offset, leader_epoch) = (info.base_offset, info.leader_epoch);
                 (
-                    Produced {
+                    AppendInfo {
                         base_offset,
                         leader_epoch,
                         log_start,
@@ -140,12 +140,12 @@ impl Partition {
                     info.end_offset(),
                 )
             }
-            Appended::Duplicate {
+            AppendOutcome::Duplicate {
                 base_offset,
                 end,
                 leader_epoch,
             } => (
-                Produced {
+                AppendInfo {
                     base_offset,
                     leader_epoch,
                     log_start,

@@ -14,56 +14,59 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tidelog_cluster::image::{ClusterImage, TopicImage};
-use tidelog_replica::retention::{Expired, LOOK_INTERVALS, Moment, NextLook, Plan, Policy, plan};
+use tidelog_replica::retention::{ExpiredRange, INTERVALS_PER_CHECK, Moment, NextCheck, Plan, Policy, plan};
 use tidelog_types::{ErrorCode, Refusal, TopicIdPartition};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use super::agenda::DeletedBytes;
 use super::context::DiskUse;
 use super::manager::ReplicaManager;
 use super::partition::Partition;
+use super::retention_schedule::DeletedBytes;
 use crate::clock::WallClock;
 use crate::ticks;
 
 /// Maximum number of bytes deleted per round. The last log may exceed it by one step.
 const ROUND_BYTES: u64 = 4 * 1024 * 1024 * 1024;
 /// Maximum number of logs checked per round.
-const ROUND_LOOKS: usize = 1000;
+const ROUND_CHECKS: usize = 1000;
 /// Pause after a round that reached its byte limit.
-const REST: Duration = Duration::from_secs(10);
+const ROUND_PAUSE: Duration = Duration::from_secs(10);
 /// Delay before retrying a log that could not be read or trimmed, in milliseconds.
 const RETRY_MS: i64 = 10_000;
 /// Minimum interval between log lines about deletions.
-const TOLD_EVERY: Duration = Duration::from_mins(1);
+const LOG_INTERVAL: Duration = Duration::from_mins(1);
 
 /// Deletions that have not been logged yet.
 #[derive(Default)]
-struct Untold {
+struct DeletionLog {
     partitions: BTreeSet<TopicIdPartition>,
     size_bytes: u64,
-    told: Option<Instant>,
+    last_logged: Option<Instant>,
 }
 
 impl ReplicaManager {
     /// Deletes data beyond the topics' retention until `stop` is cancelled.
     pub async fn retain(self: Arc<Self>, stop: CancellationToken) {
         let mut ticks = ticks::every(self.context.limits.tick_interval);
-        let mut untold = Untold::default();
+        let mut deletion_log = DeletionLog::default();
         while stop.run_until_cancelled(ticks.tick()).await.is_some() {
-            untold.tell();
+            deletion_log.log();
             let now_ms = self.clock().expiry_ms();
-            if !now_ms.is_some_and(|now_ms| self.context.retention.agenda.lock().is_due(now_ms)) {
+            if !now_ms.is_some_and(|now_ms| self.context.retention.schedule.lock().is_due(now_ms)) {
                 continue;
             }
             let manager = Arc::clone(&self);
             let round = tokio::task::spawn_blocking(move || manager.retention_round());
             let Ok(deleted) = round.await else { continue };
             let round_bytes: u64 = deleted.iter().map(|(_, expired)| expired.size_bytes).sum();
-            untold.take(&deleted);
+            deletion_log.take(&deleted);
             if round_bytes >= ROUND_BYTES
                 && self.context.hooks.disk().admits(DiskUse::Produce, 0)
-                && stop.run_until_cancelled(tokio::time::sleep(REST)).await.is_none()
+                && stop
+                    .run_until_cancelled(tokio::time::sleep(ROUND_PAUSE))
+                    .await
+                    .is_none()
             {
                 break;
             }
@@ -71,13 +74,13 @@ impl ReplicaManager {
     }
 
     /// Checks the logs that are due and deletes their expired data. Blocks.
-    pub(crate) fn retention_round(&self) -> Vec<(TopicIdPartition, Expired)> {
+    pub(crate) fn retention_round(&self) -> Vec<(TopicIdPartition, ExpiredRange)> {
         let retention = &self.context.retention;
         let (mut deleted, mut left_bytes) = (Vec::new(), ROUND_BYTES);
         let Some(now_ms) = self.clock().expiry_ms() else {
             return deleted;
         };
-        for _ in 0..ROUND_LOOKS {
+        for _ in 0..ROUND_CHECKS {
             if left_bytes == 0 {
                 break;
             }
@@ -87,14 +90,14 @@ impl ReplicaManager {
             let Some(partition) = self.partition(id) else {
                 continue;
             };
-            let Plan { expired, next } = match partition.look(self.retention_of(id), moment) {
+            let Plan { expired, next } = match partition.apply_retention(self.retention_of(id), moment) {
                 Ok(plan) => plan,
                 Err(error) => {
                     tracing::debug!(partition = %id, %error, "retention is tried again later");
                     retry_later(now_ms)
                 }
             };
-            retention.agenda.lock().looked(id, next);
+            retention.schedule.lock().checked(id, next);
             if let Some(expired) = expired {
                 retention.note(expired);
                 left_bytes = left_bytes.saturating_sub(expired.size_bytes);
@@ -118,11 +121,11 @@ impl ReplicaManager {
     pub(super) fn note_retention(&self, before: Option<&ClusterImage>, image: &ClusterImage) {
         // With the first image, becoming leader has already scheduled every led partition.
         let Some(before) = before else { return };
-        let topics = image.topics_of_other_retention(before);
-        let mut agenda = self.context.retention.agenda.lock();
+        let topics = image.topics_with_changed_retention(before);
+        let mut schedule = self.context.retention.schedule.lock();
         for (id, registration) in topics.flat_map(|topic| topic.iter()) {
             if registration.leader == Some(self.context.local) {
-                agenda.soon(id);
+                schedule.soon(id);
             }
         }
     }
@@ -138,7 +141,7 @@ impl ReplicaManager {
 
 impl Partition {
     /// Deletes the data that has expired at `moment` if this broker leads the log. Blocks.
-    fn look(self: &Arc<Self>, policy: Policy, moment: Moment) -> Result<Plan, Refusal> {
+    fn apply_retention(self: &Arc<Self>, policy: Policy, moment: Moment) -> Result<Plan, Refusal> {
         let nothing = |next| Plan { expired: None, next };
         // Read the bounds before the log's age data, so that the age data covers everything
         // committed.
@@ -146,14 +149,14 @@ impl Partition {
             return Ok(nothing(None));
         };
         if policy == Policy::default() {
-            return Ok(nothing(Some(NextLook::NEVER)));
+            return Ok(nothing(Some(NextCheck::NEVER)));
         }
-        if bounds.told.log_start == bounds.told.high_watermark {
+        if bounds.offsets.log_start == bounds.offsets.high_watermark {
             return Ok(nothing(None));
         }
-        let log = self.context.store.intervals(self.local, LOOK_INTERVALS);
+        let log = self.context.store.intervals(self.local, INTERVALS_PER_CHECK);
         let log = log.map_err(|error| Refusal::new(ErrorCode::StorageError, error.to_string()))?;
-        let plan = plan(&log, bounds.told, policy, moment);
+        let plan = plan(&log, bounds.offsets, policy, moment);
         if let Some(expired) = plan.expired {
             self.trim(bounds.leader_epoch, expired.log_start)?;
         }
@@ -161,25 +164,27 @@ impl Partition {
     }
 }
 
-impl Untold {
-    fn take(&mut self, deleted: &[(TopicIdPartition, Expired)]) {
+impl DeletionLog {
+    fn take(&mut self, deleted: &[(TopicIdPartition, ExpiredRange)]) {
         for (id, expired) in deleted {
             self.partitions.insert(*id);
             self.size_bytes = self.size_bytes.saturating_add(expired.size_bytes);
         }
-        self.tell();
+        self.log();
     }
 
     /// Logs one line for all pending deletions, at a limited rate.
-    fn tell(&mut self) {
-        let is_told = self.told.is_some_and(|told| told.elapsed() < TOLD_EVERY);
-        if is_told || self.partitions.is_empty() {
+    fn log(&mut self) {
+        let is_recent = self
+            .last_logged
+            .is_some_and(|last_logged| last_logged.elapsed() < LOG_INTERVAL);
+        if is_recent || self.partitions.is_empty() {
             return;
         }
         let (partitions, bytes) = (self.partitions.len(), self.size_bytes);
         tracing::info!(partitions, bytes, "old records were deleted, as their topics ask");
         *self = Self {
-            told: Some(Instant::now()),
+            last_logged: Some(Instant::now()),
             ..Self::default()
         };
     }
@@ -193,9 +198,9 @@ fn policy(topic: &TopicImage) -> Policy {
 }
 
 fn retry_later(now_ms: i64) -> Plan {
-    let next = NextLook {
+    let next = NextCheck {
         at_ms: now_ms.saturating_add(RETRY_MS),
-        ..NextLook::NEVER
+        ..NextCheck::NEVER
     };
     Plan {
         expired: None,

@@ -29,7 +29,7 @@ impl StoreEvents {
 
     /// Sets the hooks to notify if the store fails. Fails if the store has already failed, or if
     /// hooks are already set.
-    pub(super) fn tell_failure(&self, hooks: &Arc<dyn Hooks>) -> Result<(), StoreError> {
+    pub(super) fn set_hooks(&self, hooks: &Arc<dyn Hooks>) -> Result<(), StoreError> {
         if self.hooks.set(Arc::downgrade(hooks)).is_err() {
             return Err(StoreError::Failed(
                 "the store's reports are taken by another broker".to_owned(),
@@ -52,7 +52,7 @@ impl StoreEvents {
             let partition = self.by_local.read().get(&step.partition).and_then(Weak::upgrade);
             if let Some(partition) = partition {
                 report(&partition, step);
-                let_go(partition);
+                release(partition);
             }
         }
     }
@@ -60,7 +60,7 @@ impl StoreEvents {
 
 /// Drops a partition reference on a store thread. The last reference may also own the store, and
 /// dropping the store joins its threads. So the last reference is dropped on a new thread.
-fn let_go(partition: Arc<Partition>) {
+fn release(partition: Arc<Partition>) {
     if let Some(last) = Arc::into_inner(partition) {
         std::thread::spawn(move || drop(last));
     }

@@ -74,7 +74,7 @@ impl DiskRoom for TestDisk {
         bytes <= self.room_bytes.load(Ordering::Relaxed) && !self.refused.lock().contains(&purpose)
     }
 
-    fn taken(&self, _: usize) {}
+    fn consume(&self, _: usize) {}
 }
 
 /// Placeholder type for a dangling follower stream.
@@ -156,7 +156,7 @@ impl Rig {
                 directory: DirectoryId(Uuid::from_u128(id.into())),
                 peer_address: "h:1".to_owned(),
                 listeners: Vec::new(),
-                speaks: FeatureLevel::NEWEST,
+                supported_level: FeatureLevel::NEWEST,
             }));
             let epoch = rig.image.broker(broker(id)).unwrap().epoch;
             rig.decide(Command::UnfenceBroker(BrokerIncarnation {
@@ -298,7 +298,7 @@ impl Rig {
 }
 
 /// Timeout for a response that should come immediately.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(10);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Builds a batch of one record with a value of `value_bytes`.
 pub(crate) fn batch(value_bytes: usize) -> Batch {

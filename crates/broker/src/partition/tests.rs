@@ -5,16 +5,18 @@ use std::thread::{self, ThreadId};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use tidelog_replica::link::{Ask, LinkWork};
-use tidelog_replica::{FetchPosition, Fetched, IfForgotten, Told};
+use tidelog_replica::link::{LinkQuery, LinkWork};
+use tidelog_replica::{FetchPosition, FetchResult, IfForgotten, LeaderProgress};
 use tidelog_types::{BrokerId, ErrorCode, LeaderEpoch, Offset, PartitionIndex, TopicId, TopicIdPartition};
 
 use super::followers::RESUME_BYTES;
-use super::testing::{PATIENCE, Rig, batch, broker};
-use super::{Acks, AnswerError, CopiedBatches, DiskUse, FollowerLinks, OffsetQuery, Partition, Produce};
+use super::testing::{Rig, TIMEOUT, batch, broker};
+use super::{
+    Acks, CopiedBatches, DiskUse, FetchResponseError, FollowerLinks, OffsetQuery, Partition, Produce,
+};
 
 #[tokio::test]
-async fn a_deletion_under_load_gives_the_room_for_produces_back() {
+async fn deletion_under_load_releases_produce_budget() {
     let mut rig = Rig::new();
     let id = rig.topic("t", 1, 1);
     let room = rig.manager.context.budget.available_permits();
@@ -22,7 +24,7 @@ async fn a_deletion_under_load_gives_the_room_for_produces_back() {
         leader_epoch: None,
         batch: batch(1000),
         acks: Acks::All,
-        if_forgotten: IfForgotten::BeginsAnew,
+        if_forgotten: IfForgotten::BumpsEpoch,
         purpose: DiskUse::Produce,
         permit: rig.manager.reserve(1000).await,
     };
@@ -32,12 +34,12 @@ async fn a_deletion_under_load_gives_the_room_for_produces_back() {
     let partition = rig.partition(id);
     rig.delete(id);
     assert_eq!(rig.manager.context.budget.available_permits(), room);
-    assert!(waiting.wait(PATIENCE).await.is_err());
+    assert!(waiting.wait(TIMEOUT).await.is_err());
     drop(partition);
 }
 
 #[tokio::test]
-async fn r12_a_replica_that_is_not_assigned_here_is_kept_and_named() {
+async fn r12_unassigned_replica_is_kept_and_reported() {
     let unknown = TopicIdPartition {
         topic_id: TopicId::from_slice(&[9; 16]).unwrap(),
         partition: PartitionIndex(3),
@@ -50,7 +52,7 @@ async fn r12_a_replica_that_is_not_assigned_here_is_kept_and_named() {
 }
 
 #[tokio::test]
-async fn a_deleted_topic_is_led_by_nobody_keeps_its_log_and_is_led_again_once_restored() {
+async fn deleted_topic_keeps_log_and_leads_after_restore() {
     let mut rig = Rig::new();
     let id = rig.topic("t", 1, 1);
     let append = async |rig: &Rig| {
@@ -58,7 +60,7 @@ async fn a_deleted_topic_is_led_by_nobody_keeps_its_log_and_is_led_again_once_re
             leader_epoch: None,
             batch: batch(10),
             acks: Acks::None,
-            if_forgotten: IfForgotten::BeginsAnew,
+            if_forgotten: IfForgotten::BumpsEpoch,
             purpose: DiskUse::Produce,
             permit: rig.manager.reserve(10).await,
         };
@@ -75,12 +77,12 @@ async fn a_deleted_topic_is_led_by_nobody_keeps_its_log_and_is_led_again_once_re
     assert_eq!(append(&rig).await, Ok(Offset(1)));
     rig.delete(id);
     assert!(rig.manager.partition(id).is_none());
-    assert_eq!(rig.manager.acted_index().get(), rig.image.index);
+    assert_eq!(rig.manager.purged_index().get(), rig.image.index);
 }
 
 /// The broker was down when the topic was purged, and learns of the purge from its first image.
 #[tokio::test]
-async fn r12_what_was_purged_meanwhile_is_deleted_at_the_first_image_and_nothing_else() {
+async fn r12_first_image_deletes_only_purged_replicas() {
     let replica = |number| TopicIdPartition {
         topic_id: TopicId::from_slice(&[number; 16]).unwrap(),
         partition: PartitionIndex(0),
@@ -94,7 +96,7 @@ async fn r12_what_was_purged_meanwhile_is_deleted_at_the_first_image_and_nothing
 }
 
 #[tokio::test]
-async fn a_full_disk_refuses_what_it_has_no_room_for_and_nothing_else() {
+async fn full_disk_refuses_only_affected_uses() {
     let mut rig = Rig::new();
     let id = rig.topic("t", 1, 1);
     let append = async |purpose| {
@@ -102,7 +104,7 @@ async fn a_full_disk_refuses_what_it_has_no_room_for_and_nothing_else() {
             leader_epoch: None,
             batch: batch(1000),
             acks: Acks::None,
-            if_forgotten: IfForgotten::BeginsAnew,
+            if_forgotten: IfForgotten::BumpsEpoch,
             purpose,
             permit: rig.manager.reserve(1000).await,
         };
@@ -123,7 +125,7 @@ async fn a_full_disk_refuses_what_it_has_no_room_for_and_nothing_else() {
 }
 
 #[tokio::test]
-async fn a_led_log_is_looked_at_when_its_topic_asks_for_less_and_when_it_has_grown() {
+async fn retention_checks_after_config_change_and_growth() {
     let mut rig = Rig::new();
     let id = rig.topic("t", 1, 1);
     let partition = rig.partition(id);
@@ -132,7 +134,7 @@ async fn a_led_log_is_looked_at_when_its_topic_asks_for_less_and_when_it_has_gro
             leader_epoch: None,
             batch: batch(1000),
             acks: Acks::None,
-            if_forgotten: IfForgotten::BeginsAnew,
+            if_forgotten: IfForgotten::BumpsEpoch,
             purpose: DiskUse::Produce,
             permit: rig.manager.reserve(1000).await,
         };
@@ -155,20 +157,20 @@ async fn a_led_log_is_looked_at_when_its_topic_asks_for_less_and_when_it_has_gro
 }
 
 #[tokio::test]
-async fn a_log_that_another_broker_leads_is_not_looked_at() {
+async fn retention_skips_logs_led_elsewhere() {
     let mut rig = Rig::new();
     let id = rig.topic("t", 2, 2);
     rig.configure(id, "retention.bytes", "0");
-    assert!(!rig.manager.context.retention.agenda.lock().is_due(i64::MAX));
+    assert!(!rig.manager.context.retention.schedule.lock().is_due(i64::MAX));
     rig.topic("led", 1, 1);
-    assert!(rig.manager.context.retention.agenda.lock().is_due(0));
+    assert!(rig.manager.context.retention.schedule.lock().is_due(0));
 }
 
 /// Records the partitions that are queued for fetching.
 #[derive(Default)]
-struct Queued(Mutex<Vec<(BrokerId, TopicIdPartition)>>);
+struct RecordingLinks(Mutex<Vec<(BrokerId, TopicIdPartition)>>);
 
-impl FollowerLinks for Queued {
+impl FollowerLinks for RecordingLinks {
     fn queue(&self, leader: BrokerId, partition: TopicIdPartition, work: LinkWork) {
         if work == LinkWork::Fetch {
             self.0.lock().push((leader, partition));
@@ -188,34 +190,34 @@ fn next_fetch(partition: &Partition) -> Option<FetchPosition> {
 }
 
 fn fetch_on(partition: &Partition, is_new: bool) -> Option<FetchPosition> {
-    let ask = Ask {
+    let query = LinkQuery {
         partition: partition.id(),
         fetch: true,
         durable: false,
         is_new,
     };
-    partition.standing(ask).fetch
+    partition.link_reply(query).fetch
 }
 
 /// Fetches, and applies a response with these batches from a leader whose log starts at
 /// `log_start`.
 fn fetched(partition: &Arc<Partition>, batches: Vec<Bytes>, log_start: u64) -> bool {
     let position = next_fetch(partition).expect("it fetches");
-    let answer = Fetched::Batches {
+    let answer = FetchResult::Batches {
         batches: copied(batches),
-        told: Told {
+        progress: LeaderProgress {
             high_watermark: Offset(log_start),
             log_start: Offset(log_start),
-            ..Told::default()
+            ..LeaderProgress::default()
         },
     };
     partition.append_fetched(position.leader_epoch, answer).unwrap()
 }
 
 #[tokio::test]
-async fn a_follower_without_room_stops_fetching_and_goes_on_by_itself() {
+async fn follower_pauses_on_full_disk_and_resumes() {
     let mut rig = Rig::new();
-    let queued = Arc::new(Queued::default());
+    let queued = Arc::new(RecordingLinks::default());
     rig.manager.connect(Arc::clone(&queued) as _);
     let id = rig.topic("t", 2, 2);
     let partition = rig.partition(id);
@@ -238,9 +240,9 @@ async fn a_follower_without_room_stops_fetching_and_goes_on_by_itself() {
 }
 
 #[tokio::test]
-async fn followers_without_room_go_on_as_far_as_there_is_room_for_all_that_do() {
+async fn paused_followers_resume_only_as_space_allows() {
     let mut rig = Rig::new();
-    let queued = Arc::new(Queued::default());
+    let queued = Arc::new(RecordingLinks::default());
     rig.manager.connect(Arc::clone(&queued) as _);
     let ids = ["a", "b", "c"].map(|name| rig.topic(name, 2, 2));
     rig.disk.refuse(&[DiskUse::Replication]);
@@ -260,9 +262,9 @@ async fn followers_without_room_go_on_as_far_as_there_is_room_for_all_that_do() 
 
 /// Other topics' replication backlog takes no space from groups.
 #[tokio::test]
-async fn a_follower_of_what_groups_write_goes_on_longest() {
+async fn offsets_topic_follower_pauses_last() {
     let mut rig = Rig::new();
-    let queued = Arc::new(Queued::default());
+    let queued = Arc::new(RecordingLinks::default());
     rig.manager.connect(Arc::clone(&queued) as _);
     let id = rig.topic("t", 2, 2);
     let groups = rig.topic("__consumer_offsets", 2, 2);
@@ -281,7 +283,7 @@ async fn a_follower_of_what_groups_write_goes_on_longest() {
 
 /// Deletions are the way to free space.
 #[tokio::test]
-async fn a_follower_without_room_hears_of_every_leader_what_it_deletes() {
+async fn paused_follower_learns_deletions_from_each_leader() {
     let mut rig = Rig::new();
     let id = rig.topic("t", 2, 2);
     let partition = rig.partition(id);
@@ -305,19 +307,19 @@ async fn a_follower_without_room_hears_of_every_leader_what_it_deletes() {
 }
 
 #[tokio::test]
-async fn a_follower_stores_no_damaged_batch_and_none_without_room() {
+async fn follower_rejects_corrupt_batches_and_respects_full_disk() {
     let mut rig = Rig::new();
     let id = rig.topic("t", 2, 2);
     let partition = rig.partition(id);
     let position = next_fetch(&partition).unwrap();
     let whole = batch(1000).assign(Offset(0), position.leader_epoch).into_bytes();
     let append = |bytes: Bytes| {
-        let answer = Fetched::Batches {
+        let answer = FetchResult::Batches {
             batches: copied(vec![whole.clone(), bytes]),
-            told: Told {
+            progress: LeaderProgress {
                 high_watermark: Offset(0),
                 log_start: Offset(0),
-                ..Told::default()
+                ..LeaderProgress::default()
             },
         };
         partition.append_fetched(position.leader_epoch, answer)
@@ -325,7 +327,10 @@ async fn a_follower_stores_no_damaged_batch_and_none_without_room() {
     let second = batch(1000).assign(Offset(1), position.leader_epoch).into_bytes();
     let mut damaged = second.to_vec();
     *damaged.last_mut().unwrap() ^= 1;
-    assert!(matches!(append(damaged.into()), Err(AnswerError::Batch(_))));
+    assert!(matches!(
+        append(damaged.into()),
+        Err(FetchResponseError::Batch(_))
+    ));
     assert_eq!(
         next_fetch(&partition),
         Some(position),
@@ -346,7 +351,7 @@ async fn a_follower_stores_no_damaged_batch_and_none_without_room() {
 }
 
 #[tokio::test]
-async fn who_waits_for_partitions_to_be_served_hears_of_images_and_of_the_session() {
+async fn serving_watch_fires_on_images_and_session_changes() {
     let mut rig = Rig::new();
     let mut serving = rig.manager.watch_serving();
     let mut changed = || {
@@ -365,7 +370,7 @@ async fn who_waits_for_partitions_to_be_served_hears_of_images_and_of_the_sessio
 }
 
 #[tokio::test]
-async fn a_dropped_manager_lets_go_of_its_store() {
+async fn dropping_manager_drops_store() {
     let mut rig = Rig::new();
     let (lagging, replicated) = (rig.topic("lagging", 1, 2), rig.topic("replicated", 1, 1));
     for id in [lagging, replicated] {
@@ -373,7 +378,7 @@ async fn a_dropped_manager_lets_go_of_its_store() {
             leader_epoch: None,
             batch: batch(10),
             acks: Acks::None,
-            if_forgotten: IfForgotten::BeginsAnew,
+            if_forgotten: IfForgotten::BumpsEpoch,
             purpose: DiskUse::Produce,
             permit: rig.manager.reserve(10).await,
         };
@@ -392,22 +397,22 @@ async fn a_dropped_manager_lets_go_of_its_store() {
 
 /// Blocks the thread on which a partition reports a durable end, and reports the thread that drops
 /// it.
-struct Holding {
+struct BlockingLinks {
     reached: mpsc::Sender<()>,
     go_on: Mutex<mpsc::Receiver<()>>,
     dropped: mpsc::Sender<ThreadId>,
 }
 
-impl FollowerLinks for Holding {
+impl FollowerLinks for BlockingLinks {
     fn queue(&self, _: BrokerId, _: TopicIdPartition, work: LinkWork) {
         if work == LinkWork::Durable {
             self.reached.send(()).unwrap();
-            self.go_on.lock().recv_timeout(PATIENCE).unwrap();
+            self.go_on.lock().recv_timeout(TIMEOUT).unwrap();
         }
     }
 }
 
-impl Drop for Holding {
+impl Drop for BlockingLinks {
     fn drop(&mut self) {
         self.dropped.send(thread::current().id()).unwrap();
     }
@@ -415,12 +420,12 @@ impl Drop for Holding {
 
 /// Dropping a store joins its threads, so it must not happen on one of them.
 #[tokio::test]
-async fn a_manager_dropped_during_a_report_ends_on_no_thread_of_the_store() {
+async fn store_is_never_dropped_on_its_own_thread() {
     let mut rig = Rig::new();
     let (reached, has_reached) = mpsc::channel();
     let (may_go_on, go_on) = mpsc::channel();
     let (dropped, was_dropped) = mpsc::channel();
-    rig.manager.connect(Arc::new(Holding {
+    rig.manager.connect(Arc::new(BlockingLinks {
         reached,
         go_on: Mutex::new(go_on),
         dropped,
@@ -428,29 +433,29 @@ async fn a_manager_dropped_during_a_report_ends_on_no_thread_of_the_store() {
     let id = rig.topic("t", 2, 2);
     let partition = rig.partition(id);
     let epoch = next_fetch(&partition).unwrap().leader_epoch;
-    let fetched = Fetched::Batches {
+    let fetched = FetchResult::Batches {
         batches: copied(vec![batch(10).assign(Offset(0), epoch).into_bytes()]),
-        told: Told {
+        progress: LeaderProgress {
             high_watermark: Offset(0),
             log_start: Offset(0),
-            ..Told::default()
+            ..LeaderProgress::default()
         },
     };
     assert!(partition.append_fetched(epoch, fetched).unwrap());
     drop(partition);
     let store = rig.store.upgrade().unwrap();
     let reporting = thread::spawn(move || while store.step_write() || store.step_sync() {});
-    has_reached.recv_timeout(PATIENCE).unwrap();
+    has_reached.recv_timeout(TIMEOUT).unwrap();
     drop(rig);
     may_go_on.send(()).unwrap();
-    let dropper = was_dropped.recv_timeout(PATIENCE).unwrap();
+    let dropper = was_dropped.recv_timeout(TIMEOUT).unwrap();
     assert_ne!(dropper, reporting.thread().id());
     reporting.join().unwrap();
 }
 
 /// R4: a new leader reports the latest offset only once the earlier records are committed.
 #[tokio::test]
-async fn who_waits_for_a_new_leaders_latest_offset_hears_when_it_is_known() {
+async fn serving_watch_fires_when_latest_offset_is_known() {
     let mut rig = Rig::new();
     let id = rig.topic("t", 1, 2);
     let permit = rig.manager.reserve(10).await;
@@ -458,7 +463,7 @@ async fn who_waits_for_a_new_leaders_latest_offset_hears_when_it_is_known() {
         leader_epoch: None,
         batch: batch(10),
         acks: Acks::None,
-        if_forgotten: IfForgotten::BeginsAnew,
+        if_forgotten: IfForgotten::BumpsEpoch,
         purpose: DiskUse::Produce,
         permit,
     };
@@ -478,7 +483,7 @@ async fn who_waits_for_a_new_leaders_latest_offset_hears_when_it_is_known() {
 }
 
 #[tokio::test]
-async fn who_deletes_records_is_told_once_they_cannot_come_back() {
+async fn delete_records_returns_once_deletion_is_irreversible() {
     let mut rig = Rig::new();
     let id = rig.topic("t", 1, 1);
     let partition = rig.partition(id);
@@ -489,14 +494,14 @@ async fn who_deletes_records_is_told_once_they_cannot_come_back() {
             leader_epoch: None,
             batch: batch(10),
             acks: Acks::None,
-            if_forgotten: IfForgotten::BeginsAnew,
+            if_forgotten: IfForgotten::BumpsEpoch,
             purpose: DiskUse::Produce,
             permit: rig.manager.reserve(10).await,
         };
         let _appended = rig.manager.append(id, produce).unwrap();
     }
     settle();
-    let delete = |before| partition.delete_records(None, Some(Offset(before)), false, PATIENCE);
+    let delete = |before| partition.delete_records(None, Some(Offset(before)), false, TIMEOUT);
     assert_eq!(delete(4).await.unwrap_err().code, ErrorCode::OffsetOutOfRange);
     let mut deleting = std::pin::pin!(delete(2));
     assert!(futures::poll!(&mut deleting).is_pending(), "nothing is synced");
@@ -509,7 +514,7 @@ async fn who_deletes_records_is_told_once_they_cannot_come_back() {
         "it is gone already"
     );
 
-    let mut late = std::pin::pin!(partition.delete_records(None, None, false, PATIENCE));
+    let mut late = std::pin::pin!(partition.delete_records(None, None, false, TIMEOUT));
     assert!(futures::poll!(&mut late).is_pending());
     rig.delete(id);
     assert_eq!(late.await.unwrap_err().code, ErrorCode::UnknownTopicOrPartition);

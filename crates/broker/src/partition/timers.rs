@@ -3,7 +3,7 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use tidelog_replica::Silence;
+use tidelog_replica::SilenceDetector;
 use tokio_util::sync::CancellationToken;
 
 use super::context::DiskUse;
@@ -23,7 +23,7 @@ impl ReplicaManager {
         let mut ticks = ticks::every(limits.tick_interval);
         let mut checkpoints = ticks::every(limits.checkpoint_interval);
         let mut expiries = tokio::time::interval(EXPIRY_INTERVAL);
-        let mut silence = Silence::default();
+        let mut silence = SilenceDetector::default();
         loop {
             tokio::select! {
                 () = stop.cancelled() => break,
@@ -43,14 +43,14 @@ impl ReplicaManager {
         }
     }
 
-    fn tick(&self, silence: &mut Silence) {
+    fn tick(&self, silence: &mut SilenceDetector) {
         let (now, lag_time_max) = (self.context.now(), self.context.settings.lag_time_max);
-        let heard = self.context.heard.read().clone();
-        if silence.begins(heard, lag_time_max, now) {
+        let last_seen = self.context.last_seen.read().clone();
+        if silence.begins(last_seen, lag_time_max, now) {
             self.each(Partition::tick);
         }
         self.resume_fetching();
-        self.tell_news(now);
+        self.log_events(now);
         let mut staying = std::mem::take(&mut *self.context.ticking.lock());
         staying.retain(|id| {
             self.partition(*id)
@@ -59,14 +59,14 @@ impl ReplicaManager {
         self.context.ticking.lock().append(&mut staying);
     }
 
-    fn tell_news(&self, now: Duration) {
+    fn log_events(&self, now: Duration) {
         // While an image is being applied, more events may follow, so wait.
         let Some(applied) = self.applied.try_lock() else {
             return;
         };
-        let due = self.context.news.lock().due(now);
-        if let Some(news) = due {
-            news.tell(applied.image().map(AsRef::as_ref));
+        let due = self.context.events.lock().due(now);
+        if let Some(events) = due {
+            events.log(applied.image().map(AsRef::as_ref));
         }
     }
 

@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use tidelog_metadata::peer::{Lane, PeerPool};
-use tidelog_proto::framing::LargeAnswers;
+use tidelog_proto::framing::LargeResponses;
 use tidelog_proto::internal::v1 as proto;
 use tidelog_proto::internal::v1::replication_client::ReplicationClient;
-use tidelog_replica::Fetched;
+use tidelog_replica::FetchResult;
 use tidelog_replica::link::{
-    Ask, Closing, Link as Machine, LinkWork, MESSAGE_PARTITIONS, Request, Step, Taken,
+    CloseReason, FetchOutcome, Link as Machine, LinkQuery, LinkWork, MESSAGE_PARTITIONS, Request, Step,
 };
 use tidelog_types::limits::MAX_GRPC_MESSAGE_BYTES;
 use tidelog_types::{BrokerEpoch, BrokerId, LeaderEpoch, TopicIdPartition};
@@ -22,7 +22,7 @@ use tokio_util::sync::CancellationToken;
 use tonic::{Status, Streaming};
 
 use super::wire;
-use crate::partition::{AnswerError, CopiedBatches, Partition, ReplicaManager};
+use crate::partition::{CopiedBatches, FetchResponseError, Partition, ReplicaManager};
 
 /// Capacity of the outbound queue, in messages. While it is full, new work is coalesced.
 const OUTBOUND_MESSAGES: usize = 2;
@@ -67,7 +67,7 @@ impl Link {
         let mut registration = self.broker_epoch.clone();
         loop {
             match self.advance() {
-                Some(Step::Look(partitions)) => self.look(partitions),
+                Some(Step::CheckMembers(partitions)) => self.check_members(partitions),
                 Some(Step::Open(epoch)) => {
                     let ended = self.stream(&peers, epoch).await;
                     tracing::debug!(leader = %self.leader, status = %ended, "replication stream ended");
@@ -75,7 +75,7 @@ impl Link {
                     let jitter_per_mille = rand::random_range(0..1000);
                     self.machine.lock().closed(self.now(), jitter_per_mille);
                 }
-                Some(Step::Close(_) | Step::Beat) => unreachable!("there is no stream"),
+                Some(Step::Close(_) | Step::Heartbeat) => unreachable!("there is no stream"),
                 None => self.changed(&mut registration).await,
             }
         }
@@ -87,7 +87,7 @@ impl Link {
             Ok(channel) => channel,
             Err(error) => return Status::unavailable(error.to_string()),
         };
-        let mut client = ReplicationClient::new(LargeAnswers(channel))
+        let mut client = ReplicationClient::new(LargeResponses(channel))
             .max_decoding_message_size(MAX_GRPC_MESSAGE_BYTES)
             .max_encoding_message_size(MAX_GRPC_MESSAGE_BYTES);
         let (outbound, messages) = mpsc::channel(OUTBOUND_MESSAGES);
@@ -122,9 +122,9 @@ impl Link {
             if let Some(closing) = self.advance_stream(outbound) {
                 return closing;
             }
-            let has_to_say = self.machine.lock().has_to_say();
+            let has_pending = self.machine.lock().has_pending();
             tokio::select! {
-                room = outbound.reserve(), if has_to_say => {
+                room = outbound.reserve(), if has_pending => {
                     let Ok(room) = room else { return Status::cancelled("the stream was closed") };
                     let request = self.request();
                     if !request.is_empty() {
@@ -155,14 +155,16 @@ impl Link {
     fn advance_stream(&self, outbound: &Outbound) -> Option<Status> {
         while let Some(step) = self.advance() {
             match step {
-                Step::Close(why @ Closing::NotOpened) => {
+                Step::Close(why @ CloseReason::NotOpened) => {
                     return Some(Status::deadline_exceeded(why.to_string()));
                 }
-                Step::Close(why @ Closing::RegisteredAnew) => return Some(Status::aborted(why.to_string())),
-                Step::Beat => {
+                Step::Close(why @ CloseReason::Reregistered) => {
+                    return Some(Status::aborted(why.to_string()));
+                }
+                Step::Heartbeat => {
                     let _ = outbound.try_send(proto::ReplicaFetchRequest::default());
                 }
-                Step::Look(_) | Step::Open(_) => unreachable!("a link with a stream opens no other"),
+                Step::CheckMembers(_) | Step::Open(_) => unreachable!("a link with a stream opens no other"),
             }
         }
         None
@@ -185,7 +187,7 @@ impl Link {
         }
     }
 
-    fn look(&self, partitions: Vec<TopicIdPartition>) {
+    fn check_members(&self, partitions: Vec<TopicIdPartition>) {
         let follows = |id| {
             self.partition(id)
                 .is_some_and(|partition| partition.follows(self.leader))
@@ -196,13 +198,13 @@ impl Link {
 
     /// Builds one request from all pending work.
     fn request(&self) -> Request {
-        let asks = self.machine.lock().ask();
-        let reply = |ask: Ask| {
-            let partition = self.partition(ask.partition);
-            let standing = partition.map(|partition| partition.standing(ask));
-            (ask.partition, standing.unwrap_or_default())
+        let queries = self.machine.lock().take_queries();
+        let reply = |query: LinkQuery| {
+            let partition = self.partition(query.partition);
+            let link_reply = partition.map(|partition| partition.link_reply(query));
+            (query.partition, link_reply.unwrap_or_default())
         };
-        let replies = asks.into_iter().map(reply).collect();
+        let replies = queries.into_iter().map(reply).collect();
         self.machine.lock().request(replies)
     }
 
@@ -214,17 +216,21 @@ impl Link {
             let Some(partition) = self.partition(id) else {
                 // The partition was deleted locally. The link queries it once more, gets no reply,
                 // and drops it.
-                self.machine.lock().taken(id, Taken::Silent, self.now());
+                self.machine
+                    .lock()
+                    .fetch_outcome(id, FetchOutcome::Silent, self.now());
                 continue;
             };
-            let taken = match wire::fetched(answer.result) {
+            let outcome = match wire::fetched(answer.result) {
                 Ok(fetched) => self.append_fetched(&partition, LeaderEpoch(answer.leader_epoch), fetched),
                 Err(code) => {
                     tracing::debug!(partition = %partition.id(), leader = %self.leader, code, "fetch refused");
-                    Taken::Refused
+                    FetchOutcome::Refused
                 }
             };
-            self.machine.lock().taken(partition.id(), taken, self.now());
+            self.machine
+                .lock()
+                .fetch_outcome(partition.id(), outcome, self.now());
         }
         for progress in response.progress {
             let member = self.member(&progress.topic_id, progress.partition);
@@ -242,20 +248,20 @@ impl Link {
         &self,
         partition: &Arc<Partition>,
         epoch: LeaderEpoch,
-        fetched: Fetched<CopiedBatches>,
-    ) -> Taken {
+        fetched: FetchResult<CopiedBatches>,
+    ) -> FetchOutcome {
         let error = match partition.append_fetched(epoch, fetched) {
-            Ok(may_fetch) => return Taken::from(Ok(may_fetch)),
+            Ok(may_fetch) => return FetchOutcome::from(Ok(may_fetch)),
             Err(error) => error,
         };
-        let taken = match &error {
-            AnswerError::Invalid(invalid) => Taken::from(Err(invalid)),
-            AnswerError::Batch(_) => Taken::Refused,
+        let outcome = match &error {
+            FetchResponseError::Invalid(invalid) => FetchOutcome::from(Err(invalid)),
+            FetchResponseError::Batch(_) => FetchOutcome::Refused,
         };
-        if taken == Taken::Refused {
+        if outcome == FetchOutcome::Refused {
             tracing::warn!(partition = %partition.name(), leader = %self.leader, %error, "answer not taken");
         }
-        taken
+        outcome
     }
 
     /// Resolves a partition in a message, if it follows this leader.
@@ -275,14 +281,14 @@ impl Link {
 
 #[cfg(test)]
 mod tests {
-    use tidelog_replica::feed::Answer;
+    use tidelog_replica::feed::PartitionResponse;
     use tidelog_types::ErrorCode;
 
     use super::*;
     use crate::partition::testing::{Rig, broker};
 
     #[tokio::test]
-    async fn a_deleted_partition_is_forgotten_while_the_stream_lives() {
+    async fn deleted_partition_is_dropped_from_live_stream() {
         let mut rig = Rig::new();
         let (kept, deleted) = (rig.topic("kept", 2, 2), rig.topic("deleted", 2, 2));
         let link = Link::new(broker(2), &rig.manager);
@@ -290,8 +296,8 @@ mod tests {
             link.queue(id, LinkWork::Fetch);
         }
         while let Some(step) = link.advance() {
-            if let Step::Look(partitions) = step {
-                link.look(partitions);
+            if let Step::CheckMembers(partitions) = step {
+                link.check_members(partitions);
             }
         }
         link.machine.lock().opened(link.now());
@@ -301,7 +307,7 @@ mod tests {
         // The leader knows neither partition yet and responds with errors.
         let unknown = ErrorCode::UnknownTopicOrPartition;
         let answers = [kept, deleted].map(|partition| {
-            wire::answer(Answer {
+            wire::answer(PartitionResponse {
                 partition,
                 leader_epoch: LeaderEpoch(0),
                 result: Err(unknown),

@@ -47,7 +47,7 @@ impl ReplicationService {
             .max_encoding_message_size(MAX_GRPC_MESSAGE_BYTES)
     }
 
-    fn greet(&self, first: &proto::ReplicaFetchRequest, from: BrokerId) -> Result<Peer, Status> {
+    fn check_hello(&self, first: &proto::ReplicaFetchRequest, from: BrokerId) -> Result<Peer, Status> {
         let hello = first
             .hello
             .as_ref()
@@ -85,7 +85,7 @@ impl Replication for ReplicationService {
             .message()
             .await?
             .ok_or_else(|| Status::invalid_argument("an empty stream"))?;
-        let peer = self.greet(&first, from)?;
+        let peer = self.check_hello(&first, from)?;
         if let Some(what) = &*self.hanging.borrow() {
             return Err(Status::unavailable(format!("the disk hangs: {what}")));
         }
@@ -93,7 +93,7 @@ impl Replication for ReplicationService {
         let session = Session::new(Arc::clone(&self.manager), peer);
         session.receive(first);
         let stop = self.stop.child_token();
-        tokio::spawn(end_when_the_disk_hangs(self.hanging.clone(), stop.clone()));
+        tokio::spawn(cancel_on_disk_stall(self.hanging.clone(), stop.clone()));
         let reading = Arc::clone(&session).read(inbound, stop.clone());
         tokio::spawn(reading);
         tokio::spawn(session.write(outbound, stop));
@@ -101,7 +101,7 @@ impl Replication for ReplicationService {
     }
 }
 
-async fn end_when_the_disk_hangs(mut hanging: watch::Receiver<Option<String>>, stream: CancellationToken) {
+async fn cancel_on_disk_stall(mut hanging: watch::Receiver<Option<String>>, stream: CancellationToken) {
     let hangs = hanging.wait_for(Option::is_some);
     if let Some(Ok(_)) = stream.run_until_cancelled(hangs).await {
         stream.cancel();

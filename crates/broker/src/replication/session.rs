@@ -70,7 +70,7 @@ impl Session {
     }
 
     pub(crate) fn receive(&self, message: proto::ReplicaFetchRequest) {
-        self.manager.heard_from(self.peer.broker);
+        self.manager.mark_seen(self.peer.broker);
         for durable in &message.durable {
             if let Some(id) = wire::partition(&durable.topic_id, durable.partition)
                 && let Some(partition) = self.manager.partition(id)
@@ -94,11 +94,11 @@ impl Session {
 
     /// Sends responses until the stream ends.
     pub(crate) async fn write(self: Arc<Self>, outbound: Outbound, stop: CancellationToken) {
-        let _ = stop.run_until_cancelled(self.answer_all(&outbound)).await;
+        let _ = stop.run_until_cancelled(self.send_responses(&outbound)).await;
         stop.cancel();
     }
 
-    async fn answer_all(&self, outbound: &Outbound) {
+    async fn send_responses(&self, outbound: &Outbound) {
         loop {
             // Reserve capacity first. While the stream is full, the next response grows instead of
             // more responses queueing up.
@@ -135,7 +135,7 @@ impl Session {
             }
         }
         let message = self.feed.lock().message(self.now())?;
-        let answers: Vec<_> = message.answers.into_iter().map(wire::answer).collect();
+        let answers: Vec<_> = message.responses.into_iter().map(wire::answer).collect();
         let progress: Vec<_> = message
             .progressed
             .into_iter()

@@ -3,10 +3,10 @@
 use bytes::Bytes;
 use tidelog_proto::internal::v1 as proto;
 use tidelog_proto::internal::v1::replica_fetched::Result as ProtoResult;
-use tidelog_replica::feed::Answer;
+use tidelog_replica::feed::PartitionResponse;
 use tidelog_replica::link::Request;
 use tidelog_replica::{
-    DivergingEpoch, FetchPosition, Fetched, FollowerDurable, FollowerFetch, Progress, Told,
+    DivergingEpoch, FetchPosition, FetchResult, FollowerDurable, FollowerFetch, LeaderProgress, Progress,
 };
 use tidelog_types::{
     BrokerEpoch, BrokerId, ErrorCode, LeaderEpoch, Offset, PartitionIndex, TopicId, TopicIdPartition,
@@ -86,25 +86,28 @@ pub(crate) fn follower_durable(peer: Peer, durable: &proto::ReplicaDurable) -> F
     }
 }
 
-pub(crate) fn answer(answer: Answer<CopiedBatches>) -> proto::ReplicaFetched {
-    let batches = |told: Told, found: CopiedBatches| {
+pub(crate) fn answer(answer: PartitionResponse<CopiedBatches>) -> proto::ReplicaFetched {
+    let batches = |progress: LeaderProgress, found: CopiedBatches| {
         ProtoResult::Batches(proto::ReplicaBatches {
-            high_watermark: told.high_watermark.0,
-            log_start_offset: told.log_start.0,
-            delete_horizon: told.delete_horizon.0,
+            high_watermark: progress.high_watermark.0,
+            log_start_offset: progress.log_start.0,
+            delete_horizon: progress.delete_horizon.0,
             batches: found.batches,
             append_ms: found.append_ms,
         })
     };
     let result = match answer.result {
-        Ok(Fetched::Batches { batches: found, told }) => batches(told, found),
+        Ok(FetchResult::Batches {
+            batches: found,
+            progress,
+        }) => batches(progress, found),
         // Progress is normally sent separately. As a fetch response, it is one without batches.
-        Ok(Fetched::Progress(told)) => batches(told, CopiedBatches::default()),
-        Ok(Fetched::Diverging(diverging)) => ProtoResult::Diverging(proto::ReplicaDiverging {
+        Ok(FetchResult::Progress(progress)) => batches(progress, CopiedBatches::default()),
+        Ok(FetchResult::Diverging(diverging)) => ProtoResult::Diverging(proto::ReplicaDiverging {
             epoch: diverging.epoch.0,
             end_offset: diverging.end_offset.0,
         }),
-        Ok(Fetched::BeforeLogStart { log_start }) => ProtoResult::LogStartOffset(log_start.0),
+        Ok(FetchResult::BeforeLogStart { log_start }) => ProtoResult::LogStartOffset(log_start.0),
         Err(code) => ProtoResult::ErrorCode(code.number()),
     };
     proto::ReplicaFetched {
@@ -116,24 +119,24 @@ pub(crate) fn answer(answer: Answer<CopiedBatches>) -> proto::ReplicaFetched {
 }
 
 /// Decodes a fetch result, or returns its Kafka error code.
-pub(crate) fn fetched(result: Option<ProtoResult>) -> Result<Fetched<CopiedBatches>, i32> {
+pub(crate) fn fetched(result: Option<ProtoResult>) -> Result<FetchResult<CopiedBatches>, i32> {
     match result {
-        Some(ProtoResult::Batches(found)) => Ok(Fetched::Batches {
+        Some(ProtoResult::Batches(found)) => Ok(FetchResult::Batches {
             batches: CopiedBatches {
                 batches: found.batches,
                 append_ms: found.append_ms,
             },
-            told: Told {
+            progress: LeaderProgress {
                 high_watermark: Offset(found.high_watermark),
                 log_start: Offset(found.log_start_offset),
                 delete_horizon: Offset(found.delete_horizon),
             },
         }),
-        Some(ProtoResult::Diverging(diverging)) => Ok(Fetched::Diverging(DivergingEpoch {
+        Some(ProtoResult::Diverging(diverging)) => Ok(FetchResult::Diverging(DivergingEpoch {
             epoch: LeaderEpoch(diverging.epoch),
             end_offset: Offset(diverging.end_offset),
         })),
-        Some(ProtoResult::LogStartOffset(log_start)) => Ok(Fetched::BeforeLogStart {
+        Some(ProtoResult::LogStartOffset(log_start)) => Ok(FetchResult::BeforeLogStart {
             log_start: Offset(log_start),
         }),
         Some(ProtoResult::ErrorCode(code)) => Err(code),
@@ -146,16 +149,16 @@ pub(crate) fn progress(id: TopicIdPartition, progress: Progress) -> proto::Repli
         topic_id: topic_bytes(id),
         partition: id.partition.0,
         leader_epoch: progress.leader_epoch.0,
-        high_watermark: progress.told.high_watermark.0,
-        log_start_offset: progress.told.log_start.0,
-        delete_horizon: progress.told.delete_horizon.0,
+        high_watermark: progress.offsets.high_watermark.0,
+        log_start_offset: progress.offsets.log_start.0,
+        delete_horizon: progress.offsets.delete_horizon.0,
     }
 }
 
 pub(crate) fn progressed(progress: &proto::ReplicaProgress) -> Progress {
     Progress {
         leader_epoch: LeaderEpoch(progress.leader_epoch),
-        told: Told {
+        offsets: LeaderProgress {
             high_watermark: Offset(progress.high_watermark),
             log_start: Offset(progress.log_start_offset),
             delete_horizon: Offset(progress.delete_horizon),

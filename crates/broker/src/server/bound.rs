@@ -9,17 +9,17 @@ use tokio::net::TcpListener;
 
 use super::{Addresses, StartError};
 use crate::config::{ClientListener, Config};
-use crate::net::sniff::{Door, Serves};
+use crate::net::sniff::{ListenerHint, ListenerKind};
 
 /// Listeners that are bound but not serving yet.
-pub(super) struct Bound {
+pub(super) struct BoundListeners {
     pub(super) clients: Vec<BoundClients>,
     /// The listeners for Kafka clients.
     pub(super) kafka: Vec<BoundClients>,
     pub(super) peer: TcpListener,
     peer_address: String,
     http_address: String,
-    pub(super) doors: Doors,
+    pub(super) hints: ListenerHints,
 }
 
 /// A bound listener for clients.
@@ -30,7 +30,7 @@ pub(super) struct BoundClients {
     pub(super) socket: TcpListener,
 }
 
-impl Bound {
+impl BoundListeners {
     /// Binds every configured listener. The HTTP listener is returned separately, because it serves
     /// before the others.
     pub(super) async fn bind(config: &Config) -> Result<(Self, TcpListener), StartError> {
@@ -38,14 +38,14 @@ impl Bound {
         let kafka = bind_all("Kafka listener", &config.kafka_listeners).await?;
         let (peer, peer_address) = bind("peer listener", &config.peer_bind).await?;
         let (http, http_address) = bind("HTTP listener", &config.http_bind).await?;
-        let doors = Doors::of(config.broker_id, &clients, &kafka, &http_address);
+        let hints = ListenerHints::of(config.broker_id, &clients, &kafka, &http_address);
         let bound = Self {
             clients,
             kafka,
             peer,
             peer_address,
             http_address,
-            doors,
+            hints,
         };
         Ok((bound, http))
     }
@@ -106,14 +106,14 @@ fn for_browsers(http: &str) -> String {
 }
 
 /// Each listener's hint for clients that connect to it by mistake.
-pub(super) struct Doors {
-    pub(super) client: Arc<Door>,
-    pub(super) kafka: Arc<Door>,
-    pub(super) peer: Arc<Door>,
-    pub(super) http: Arc<Door>,
+pub(super) struct ListenerHints {
+    pub(super) client: Arc<ListenerHint>,
+    pub(super) kafka: Arc<ListenerHint>,
+    pub(super) peer: Arc<ListenerHint>,
+    pub(super) http: Arc<ListenerHint>,
 }
 
-impl Doors {
+impl ListenerHints {
     fn of(broker: BrokerId, clients: &[BoundClients], kafka: &[BoundClients], http: &str) -> Self {
         let client = clients.first().map_or("none", |clients| clients.address.as_str());
         let kafka = kafka.first().map_or_else(
@@ -127,25 +127,25 @@ impl Doors {
         let peer = sentence("the peer listener");
         let plain = sentence("the HTTP listener");
         Self {
-            client: Door::new(
-                Serves::Grpc,
+            client: ListenerHint::new(
+                ListenerKind::Grpc,
                 format!(
                     "{client}, which speaks gRPC (tidelog.v1) in plain text, neither TLS nor Kafka's protocol; {others}"
                 ),
             ),
-            kafka: Door::new(
-                Serves::Kafka,
+            kafka: ListenerHint::new(
+                ListenerKind::Kafka,
                 format!(
                     "{}, which speaks Kafka's protocol in plain text, neither TLS nor gRPC; {others}",
                     sentence("a Kafka listener")
                 ),
             ),
-            peer: Door::new(
-                Serves::Grpc,
+            peer: ListenerHint::new(
+                ListenerKind::Grpc,
                 format!("{peer}, which is for other brokers alone; {others}"),
             ),
-            http: Door::new(
-                Serves::Http,
+            http: ListenerHint::new(
+                ListenerKind::Http,
                 format!(
                     "{plain}, which serves /livez, /readyz, /metrics and /metrics/detail in plain text; {others}"
                 ),
@@ -159,11 +159,11 @@ mod tests {
     use super::for_browsers;
 
     #[test]
-    fn browsers_are_sent_to_an_address_that_they_can_open() {
+    fn wildcard_address_is_not_suggested_to_browsers() {
         assert_eq!(for_browsers("127.0.0.1:7173"), "http://127.0.0.1:7173");
         for everywhere in ["0.0.0.0:7173", "[::]:7173"] {
-            let told = for_browsers(everywhere);
-            assert!(told.starts_with("port 7173 of this host"), "{told}");
+            let text = for_browsers(everywhere);
+            assert!(text.starts_with("port 7173 of this host"), "{text}");
         }
     }
 }

@@ -52,7 +52,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn others_may_not_look_into_a_data_directory() {
+    fn data_directory_is_private() {
         let folder = tempfile::tempdir().unwrap();
         let dir = folder.path().join("data");
         let mode = || std::fs::metadata(&dir).unwrap().mode() & 0o777;

@@ -54,20 +54,20 @@ pub(super) struct DiskWatch {
 /// Handle to the latest measurement. Cheap to clone and to read.
 #[derive(Debug, Clone)]
 pub(super) struct DiskHandle {
-    figures: Arc<Figures>,
+    stats: Arc<DiskStats>,
     reserve_bytes: u64,
 }
 
 /// Disk counters, in bytes unless noted.
 #[derive(Debug, Default)]
-struct Figures {
+struct DiskStats {
     free: AtomicU64,
     used: AtomicU64,
     total: AtomicU64,
     /// Number of free inodes.
     free_files: AtomicU64,
-    /// The value of `taken` at which no room is left. Keeping it as one number lets an append check
-    /// for room without a consistent read of two values.
+    /// The value of `taken` at which no room is left. Keeping it as one number lets an append
+    /// check for room without a consistent read of two values.
     ceiling: AtomicU64,
     /// Total space ever consumed by appends.
     taken: AtomicU64,
@@ -76,17 +76,17 @@ struct Figures {
 impl DiskHandle {
     /// Returns the free space, in bytes.
     pub(super) fn free_bytes(&self) -> u64 {
-        self.figures.free.load(Ordering::Relaxed)
+        self.stats.free.load(Ordering::Relaxed)
     }
 
     /// Returns the used space, in bytes.
     pub(super) fn used_bytes(&self) -> u64 {
-        self.figures.used.load(Ordering::Relaxed)
+        self.stats.used.load(Ordering::Relaxed)
     }
 
     /// Returns the size of the filesystem, in bytes.
     pub(super) fn total_bytes(&self) -> u64 {
-        self.figures.total.load(Ordering::Relaxed)
+        self.stats.total.load(Ordering::Relaxed)
     }
 
     /// Returns the room below which produce requests are refused, in bytes.
@@ -97,7 +97,7 @@ impl DiskHandle {
     /// Describes the writes that are refused for lack of space. Returns `None` if there are none.
     pub(super) fn refusal(&self) -> Option<String> {
         let last = passed(self).checked_sub(1)?;
-        let free_files = self.figures.free_files.load(Ordering::Relaxed);
+        let free_files = self.stats.free_files.load(Ordering::Relaxed);
         let left = if free_files <= RESERVE_FILES {
             format!("it can hold {free_files} more files")
         } else {
@@ -107,8 +107,8 @@ impl DiskHandle {
     }
 
     fn room_bytes(&self) -> u64 {
-        let ceiling = self.figures.ceiling.load(Ordering::Relaxed);
-        ceiling.saturating_sub(self.figures.taken.load(Ordering::Relaxed))
+        let ceiling = self.stats.ceiling.load(Ordering::Relaxed);
+        ceiling.saturating_sub(self.stats.taken.load(Ordering::Relaxed))
     }
 
     fn mark_bytes(&self, purpose: DiskUse) -> u64 {
@@ -128,16 +128,16 @@ impl DiskHandle {
         if free_files <= RESERVE_FILES {
             room = room.min(self.reserve_bytes / RESERVE_FILES * free_files);
         }
-        self.figures.free.store(space.free_bytes, Ordering::Relaxed);
-        self.figures.used.store(space.used_bytes, Ordering::Relaxed);
-        self.figures.free_files.store(free_files, Ordering::Relaxed);
-        self.figures.total.store(space.total_bytes, Ordering::Relaxed);
+        self.stats.free.store(space.free_bytes, Ordering::Relaxed);
+        self.stats.used.store(space.used_bytes, Ordering::Relaxed);
+        self.stats.free_files.store(free_files, Ordering::Relaxed);
+        self.stats.total.store(space.total_bytes, Ordering::Relaxed);
         let ceiling = taken_bytes.saturating_add(room);
-        self.figures.ceiling.store(ceiling, Ordering::Relaxed);
+        self.stats.ceiling.store(ceiling, Ordering::Relaxed);
     }
 
     fn taken_so_far(&self) -> u64 {
-        self.figures.taken.load(Ordering::Relaxed)
+        self.stats.taken.load(Ordering::Relaxed)
     }
 }
 
@@ -147,8 +147,8 @@ impl DiskRoom for DiskHandle {
         left > self.mark_bytes(purpose)
     }
 
-    fn taken(&self, bytes: usize) {
-        self.figures
+    fn consume(&self, bytes: usize) {
+        self.stats
             .taken
             .fetch_add(WRITES_PER_BYTE * bytes as u64, Ordering::Relaxed);
     }
@@ -162,7 +162,7 @@ impl DiskWatch {
         reserve_bytes: Option<u64>,
     ) -> Self {
         let probe: Probe = Arc::new(probe);
-        let space = ask(&probe).await.unwrap_or(Space {
+        let space = measure(&probe).await.unwrap_or(Space {
             free_bytes: u64::MAX,
             used_bytes: 0,
             free_files: None,
@@ -173,7 +173,7 @@ impl DiskWatch {
         // on a full disk.
         let default = (space.total_bytes / RESERVE_PART).min(MAX_DEFAULT_RESERVE_BYTES);
         let handle = DiskHandle {
-            figures: Arc::default(),
+            stats: Arc::default(),
             reserve_bytes: reserve_bytes.unwrap_or(default),
         };
         handle.note(space, 0);
@@ -186,22 +186,22 @@ impl DiskWatch {
 
     pub(super) async fn run(self, stop: CancellationToken) {
         let mut ticks = ticks::every(INTERVAL);
-        let mut told = passed(&self.handle);
-        if told > 0 {
-            tell(told, &self.handle);
+        let mut logged = passed(&self.handle);
+        if logged > 0 {
+            log_threshold(logged, &self.handle);
         }
         while stop.run_until_cancelled(ticks.tick()).await.is_some() {
             // Appends between two measurements can also cross a threshold, which is logged too.
             let before = self.handle.taken_so_far();
-            match stop.run_until_cancelled(ask(&self.probe)).await {
+            match stop.run_until_cancelled(measure(&self.probe)).await {
                 Some(Some(space)) => self.handle.note(space, before),
                 Some(None) => {}
                 None => return,
             }
             let now = passed(&self.handle);
-            if now != told {
-                tell(now, &self.handle);
-                told = now;
+            if now != logged {
+                log_threshold(now, &self.handle);
+                logged = now;
             }
         }
     }
@@ -233,7 +233,7 @@ fn passed(handle: &DiskHandle) -> usize {
     MARKS.iter().filter(is_passed).count()
 }
 
-fn tell(passed: usize, handle: &DiskHandle) {
+fn log_threshold(passed: usize, handle: &DiskHandle) {
     let (room_bytes, reserve_bytes) = (handle.room_bytes(), handle.reserve_bytes);
     let what = match handle.refusal() {
         Some(refusal) if passed > 0 => refusal,
@@ -243,10 +243,10 @@ fn tell(passed: usize, handle: &DiskHandle) {
 }
 
 /// Measures the disk on the blocking pool. Logs a warning and returns `None` on failure.
-async fn ask(probe: &Probe) -> Option<Space> {
+async fn measure(probe: &Probe) -> Option<Space> {
     let probe = Arc::clone(probe);
-    let asked = tokio::task::spawn_blocking(move || probe()).await;
-    asked
+    let measured = tokio::task::spawn_blocking(move || probe()).await;
+    measured
         .unwrap_or_else(|error| Err(io::Error::other(error)))
         .inspect_err(|error| tracing::warn!(%error, "the disk does not say how much of it is free"))
         .ok()
@@ -275,7 +275,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_default_reserve_is_a_part_of_the_whole_disk_however_full_it_is() {
+    async fn default_reserve_depends_on_total_disk_size() {
         // 5 % of 10 GiB is 512 MiB. A broker that starts with less free space refuses produce
         // requests.
         assert!(produces(&handle(GIB, 10 * GIB, None).await));
@@ -286,7 +286,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_configured_reserve_stands_and_new_readings_count() {
+    async fn configured_reserve_applies_to_new_measurements() {
         let handle = handle(GIB, 10 * GIB, Some(2 * GIB)).await;
         assert!(!produces(&handle));
         let mut space = Space {
@@ -306,17 +306,17 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_is_taken_between_two_looks_counts_twice_and_until_the_next() {
+    async fn appends_count_twice_until_next_measurement() {
         let handle = handle(30 * MIB, GIB, Some(20 * MIB)).await;
         assert!(handle.admits(DiskUse::Produce, 4 * MIB as usize));
         assert!(
             !handle.admits(DiskUse::Produce, 5 * MIB as usize),
             "it would reach the reserve"
         );
-        handle.taken(5 * MIB as usize);
+        handle.consume(5 * MIB as usize);
         assert!(!produces(&handle));
         let before = handle.taken_so_far();
-        handle.taken(MIB as usize);
+        handle.consume(MIB as usize);
         let space = Space {
             free_bytes: 25 * MIB,
             used_bytes: 0,
@@ -333,7 +333,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn clients_are_refused_first_and_groups_go_on_longer_than_copying() {
+    async fn thresholds_refuse_produce_first_and_groups_last() {
         let passed = async |free_mib| passed(&handle(free_mib * MIB, GIB, Some(40 * MIB)).await);
         for (free_mib, marks) in [(41, 0), (40, 1), (21, 1), (20, 2), (15, 3), (11, 3), (10, 4)] {
             assert_eq!(passed(free_mib).await, marks, "{free_mib} MiB are free");
@@ -341,7 +341,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_disk_that_can_hold_few_more_files_is_full_however_much_is_free() {
+    async fn disk_with_few_free_inodes_counts_as_full() {
         let handle = handle(30 * GIB, 100 * GIB, None).await;
         let passed = |free_files| {
             let space = Space {
@@ -360,7 +360,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_disk_that_does_not_answer_stops_nobody() {
+    async fn failed_measurement_refuses_nothing() {
         let watch = DiskWatch::new(|| Err(io::Error::other("no answer")), None).await;
         assert!(produces(&watch.handle()));
     }

@@ -7,26 +7,26 @@ use tidelog_metadata::Metadata;
 use tidelog_metadata::forming::Formation;
 
 use super::disk::DiskHandle;
-use super::stall::Hanging;
+use super::stall::StallReceiver;
 use crate::controller::Registration;
 use crate::health::Health;
 use crate::partition::ReplicaManager;
 
 /// The broker components that health checks read.
-pub(super) struct BrokerHealth {
+pub(super) struct HealthChecker {
     metadata: Metadata,
     replicas: Arc<ReplicaManager>,
     registration: Arc<OnceLock<Registration>>,
-    hanging: Hanging,
+    hanging: StallReceiver,
     disk: DiskHandle,
 }
 
-impl BrokerHealth {
+impl HealthChecker {
     pub(super) fn new(
         metadata: Metadata,
         replicas: Arc<ReplicaManager>,
         registration: Arc<OnceLock<Registration>>,
-        hanging: Hanging,
+        hanging: StallReceiver,
         disk: DiskHandle,
     ) -> Self {
         Self {
@@ -39,7 +39,7 @@ impl BrokerHealth {
     }
 }
 
-impl Health for BrokerHealth {
+impl Health for HealthChecker {
     fn unready_reasons(&self) -> Vec<String> {
         let mut reasons = Vec::new();
         if let Some(what) = &*self.hanging.borrow() {
@@ -84,6 +84,6 @@ impl Health for BrokerHealth {
         }
         // Without a leader, contact with the previous one means nothing.
         self.metadata.leader()?;
-        self.registration.get()?.self_fence().since_heard()
+        self.registration.get()?.self_fence().since_last_ack()
     }
 }

@@ -19,30 +19,30 @@ use tonic::service::interceptor::InterceptedService;
 use tonic::service::{Interceptor, InterceptorLayer, Routes};
 use tonic::{Request, Status};
 
-use super::bound::{Bound, BoundClients};
+use super::bound::{BoundClients, BoundListeners};
 use super::disk::DiskHandle;
-use super::entrances::Entrances;
-use super::figures::BrokerFigures;
+use super::listener_factory::ListenerFactory;
+use super::metrics_collector::MetricsCollector;
 use super::readiness;
 use super::reflection::with_reflection;
-use super::stall::Hanging;
+use super::stall::StallReceiver;
 use crate::config::KafkaSettings;
 use crate::controller::{Controller, Registration};
 use crate::coordinator::ReplicaLog;
 use crate::group::Groups;
 use crate::grpc::admin::AdminApi;
 use crate::grpc::callers::Callers;
+use crate::grpc::cluster_check::{ClusterIdCheck, not_for_clients};
 use crate::grpc::deadline;
 use crate::grpc::for_brokers::OffsetsForBrokers;
 use crate::grpc::groups::GroupsApi;
 use crate::grpc::log::LogApi;
-use crate::grpc::meant_for::{MeantForThisCluster, not_for_clients};
 use crate::grpc::other_brokers::Peers;
 use crate::health::Health;
-use crate::http::Standing;
+use crate::http::StartProgress;
 use crate::kafka::{Kafka, KafkaApi};
 use crate::metrics::Metrics;
-use crate::net::sniff::Door;
+use crate::net::sniff::ListenerHint;
 use crate::partition::ReplicaManager;
 use crate::replication::ReplicationService;
 use crate::service::Listener as ListenerName;
@@ -71,13 +71,13 @@ pub(super) struct Services {
     pub(super) health: Arc<dyn Health>,
     pub(super) registration: Arc<OnceLock<Registration>>,
     pub(super) disk: DiskHandle,
-    pub(super) hanging: Hanging,
+    pub(super) hanging: StallReceiver,
     pub(super) about: AboutBroker,
     pub(super) settings: TopicSettings,
     pub(super) kafka: KafkaSettings,
-    pub(super) entrances: Entrances,
+    pub(super) listener_factory: ListenerFactory,
     /// The startup progress that the HTTP listener reports.
-    pub(super) standing: Arc<Standing>,
+    pub(super) progress: Arc<StartProgress>,
     /// Stops the client services.
     pub(super) stop_clients: CancellationToken,
     /// Stops all other services.
@@ -88,7 +88,7 @@ pub(super) struct Services {
 impl Services {
     /// Serves clients and other brokers until their tokens are cancelled. Also marks the broker as
     /// running for the HTTP listener.
-    pub(super) fn serve(&self, bound: Bound) {
+    pub(super) fn serve(&self, bound: BoundListeners) {
         let log = LogService::new(
             Arc::clone(&self.replicas),
             self.metadata.clone(),
@@ -97,16 +97,18 @@ impl Services {
         let local = self.metadata.broker();
         let others = Peers(self.metadata.peers().clone());
         let leaders = Leaders::new(local, log.clone(), Arc::new(others));
-        self.serve_peers(&bound.doors.peer, bound.peer, log.clone());
+        self.serve_peers(&bound.hints.peer, bound.peer, log.clone());
         let services = self.for_clients(log, leaders.clone());
         for clients in bound.clients {
-            self.serve_clients(clients, services.clone(), &bound.doors.client);
+            self.serve_clients(clients, services.clone(), &bound.hints.client);
         }
         for clients in bound.kafka {
-            self.serve_kafka(clients, services.clone(), &bound.doors.kafka);
+            self.serve_kafka(clients, services.clone(), &bound.hints.kafka);
         }
-        self.standing
-            .runs(Arc::clone(&self.health), Arc::new(self.figures(leaders)));
+        self.progress.set_running(
+            Arc::clone(&self.health),
+            Arc::new(self.metrics_collector(leaders)),
+        );
     }
 
     fn for_clients(&self, log: LogService, leaders: Leaders) -> ForClients {
@@ -123,8 +125,8 @@ impl Services {
         }
     }
 
-    fn figures(&self, leaders: Leaders) -> BrokerFigures {
-        BrokerFigures {
+    fn metrics_collector(&self, leaders: Leaders) -> MetricsCollector {
+        MetricsCollector {
             metadata: self.metadata.clone(),
             replicas: Arc::clone(&self.replicas),
             metrics: Arc::clone(&self.metrics),
@@ -132,11 +134,11 @@ impl Services {
             hanging: self.hanging.clone(),
             groups: self.groups.clone(),
             leaders,
-            gathered: tokio::sync::Mutex::default(),
+            cache: tokio::sync::Mutex::default(),
         }
     }
 
-    fn serve_peers(&self, door: &Arc<Door>, socket: TcpListener, log: LogService) {
+    fn serve_peers(&self, hint: &Arc<ListenerHint>, socket: TcpListener, log: LogService) {
         let replication = ReplicationService::server(
             Arc::clone(&self.replicas),
             self.hanging.clone(),
@@ -146,7 +148,7 @@ impl Services {
         let log = LogApi::new(log, Callers::brokers(), self.stop_clients.clone());
         let log = PeersOnly {
             check: check.clone(),
-            door: Arc::clone(door),
+            hint: Arc::clone(hint),
         }
         .guarding(log_server(OffsetsForBrokers(log)));
         let services = Routes::new(self.metadata.raft_service())
@@ -154,12 +156,12 @@ impl Services {
             .add_service(self.controller.service())
             .add_service(InterceptedService::new(replication, check))
             .add_service(log);
-        let routes = or_sentence(services, door, not_for_clients).layer(from_fn(deadline::keep));
-        let listener = self.entrances.for_peers(socket, Arc::clone(door), routes);
+        let routes = with_fallback(services, hint, not_for_clients).layer(from_fn(deadline::enforce));
+        let listener = self.listener_factory.for_peers(socket, Arc::clone(hint), routes);
         self.tasks.spawn(listener.serve(self.stop.clone()));
     }
 
-    fn serve_kafka(&self, clients: BoundClients, services: ForClients, door: &Arc<Door>) {
+    fn serve_kafka(&self, clients: BoundClients, services: ForClients, hint: &Arc<ListenerHint>) {
         let BoundClients {
             name,
             address,
@@ -186,13 +188,13 @@ impl Services {
             is_caught_up,
             stop: self.stop_clients.clone(),
         });
-        let at = (socket, Arc::clone(door));
-        let lost = or_sentence(Routes::default(), door, not_for_clients);
-        let listener = self.entrances.for_kafka(&name, at, protocol, lost);
+        let at = (socket, Arc::clone(hint));
+        let lost = with_fallback(Routes::default(), hint, not_for_clients);
+        let listener = self.listener_factory.for_kafka(&name, at, protocol, lost);
         self.tasks.spawn(listener.serve(self.stop_clients.clone()));
     }
 
-    fn serve_clients(&self, clients: BoundClients, services: ForClients, door: &Arc<Door>) {
+    fn serve_clients(&self, clients: BoundClients, services: ForClients, hint: &Arc<ListenerHint>) {
         let BoundClients {
             name,
             address,
@@ -200,7 +202,7 @@ impl Services {
         } = clients;
         tracing::info!(listener = name, address, "serving clients");
         let peers = self.metadata.peers().clone();
-        let check = MeantForThisCluster::new(peers, self.metadata.broker(), &address);
+        let check = ClusterIdCheck::new(peers, self.metadata.broker(), &address);
         let callers = Callers::clients(&name);
         let log = LogApi::new(services.log, callers.clone(), self.stop_clients.clone());
         let admin = AdminApi::new(services.topics, callers.clone());
@@ -210,11 +212,11 @@ impl Services {
             .add_service(AdminServer::new(admin))
             .add_service(GroupsServer::new(groups))
             .add_service(health);
-        let routes = or_sentence(with_reflection(services), door, Status::unimplemented)
+        let routes = with_fallback(with_reflection(services), hint, Status::unimplemented)
             .layer(InterceptorLayer::new(check))
-            .layer(from_fn(deadline::keep));
-        let door = Arc::clone(door);
-        let listener = self.entrances.for_clients(&name, socket, door, routes);
+            .layer(from_fn(deadline::enforce));
+        let hint = Arc::clone(hint);
+        let listener = self.listener_factory.for_clients(&name, socket, hint, routes);
         let stop = self.stop_clients.clone();
         self.tasks.spawn(listener.serve(stop.clone()));
         self.tasks
@@ -250,10 +252,10 @@ fn log_server<L: Log>(log: L) -> LogServer<L> {
 }
 
 /// Routes to `services`, and responds to any other method with the listener's description.
-fn or_sentence(services: Routes, door: &Arc<Door>, refusal: fn(String) -> Status) -> Router {
-    let door = Arc::clone(door);
+fn with_fallback(services: Routes, hint: &Arc<ListenerHint>, refusal: fn(String) -> Status) -> Router {
+    let hint = Arc::clone(hint);
     let other = async move |request: axum::extract::Request| {
-        let text = format!("there is no {}: {}", request.uri().path(), door.sentence());
+        let text = format!("there is no {}: {}", request.uri().path(), hint.sentence());
         refusal(text).into_http::<axum::body::Body>()
     };
     services.into_axum_router().fallback(other)
@@ -263,7 +265,7 @@ fn or_sentence(services: Routes, door: &Arc<Door>, refusal: fn(String) -> Status
 #[derive(Clone)]
 struct PeersOnly {
     check: IdentityCheck,
-    door: Arc<Door>,
+    hint: Arc<ListenerHint>,
 }
 
 impl PeersOnly {
@@ -275,7 +277,7 @@ impl PeersOnly {
 impl Interceptor for PeersOnly {
     fn call(&mut self, request: Request<()>) -> Result<Request<()>, Status> {
         if !is_from_broker(&request) {
-            return Err(not_for_clients(self.door.sentence()));
+            return Err(not_for_clients(self.hint.sentence()));
         }
         self.check.call(request)
     }

@@ -25,12 +25,12 @@ mod addresses;
 mod bound;
 mod data_dir;
 mod disk;
-mod entrances;
-mod figures;
 mod follow;
 mod health;
 mod hooks;
+mod listener_factory;
 mod listeners;
+mod metrics_collector;
 mod readiness;
 mod reflection;
 mod stall;
@@ -60,20 +60,20 @@ use crate::controller::{Controller, ControllerConfig, Registration, Registration
 use crate::coordinator::ReplicaLog;
 use crate::group::{Groups, topics_of};
 use crate::health::Health;
-use crate::http::Standing;
+use crate::http::StartProgress;
 use crate::metrics::Metrics;
 use crate::open_files::{OpenFiles, TooFewOpenFiles};
 use crate::partition::{Hooks, Limits, ReplicaManager, StoreEvents};
 use crate::replication::Links;
 use crate::service::about::{AboutBroker, DiskSpace};
 use crate::service::topics::TopicSettings;
-use bound::Bound;
+use bound::BoundListeners;
 use disk::{DiskHandle, DiskWatch};
-use entrances::Entrances;
-use health::BrokerHealth;
+use health::HealthChecker;
 use hooks::{Fatal, GroupsSlot};
+use listener_factory::ListenerFactory;
 use listeners::Services;
-use stall::{Database, Hanging, StallWatch};
+use stall::{Database, StallReceiver, StallWatch};
 
 /// Timeout for moving leaderships away during shutdown.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(15);
@@ -142,7 +142,7 @@ pub struct Server {
     /// Interval between heartbeats to the metadata leader.
     heartbeat: Duration,
     failure: watch::Receiver<Option<String>>,
-    hanging: Hanging,
+    hanging: StallReceiver,
     tasks: TaskTracker,
     /// Cancelled when shutdown starts, which suppresses the "not ready" warning.
     stopping: CancellationToken,
@@ -156,19 +156,19 @@ impl Server {
     /// Starts a broker on the current tokio runtime.
     pub async fn start(config: Config) -> Result<Self, StartError> {
         let started = tokio::time::Instant::now();
-        tell_start(&config);
+        log_start(&config);
         let files = OpenFiles::of_this_process(&config)?;
         let stop = CancellationToken::new();
         let stop_if_it_fails = stop.clone().drop_guard();
         let stop_clients = stop.child_token();
         let tasks = TaskTracker::new();
         let metrics = Arc::new(Metrics::new());
-        let entrances = Entrances::new(&config, &files, Arc::clone(&metrics), tasks.clone());
-        let standing = Standing::starting("opening the store");
-        let Opened { bound, store, events } =
-            Opened::open(&config, &files, &entrances, &standing, stop.clone()).await?;
+        let listener_factory = ListenerFactory::new(&config, &files, Arc::clone(&metrics), tasks.clone());
+        let progress = StartProgress::starting("opening the store");
+        let StartupResources { bound, store, events } =
+            StartupResources::open(&config, &files, &listener_factory, &progress, stop.clone()).await?;
         let addresses = bound.addresses();
-        standing.goes_on_with("opening the metadata");
+        progress.set_step("opening the metadata");
         let metadata = match start_metadata(&config, &store).await {
             Ok(metadata) => metadata,
             Err(error) => {
@@ -189,7 +189,7 @@ impl Server {
             Arc::clone(&registration),
             Arc::clone(&groups),
         );
-        standing.goes_on_with("loading the replicas");
+        progress.set_step("loading the replicas");
         let replicas = match load_replicas(&config, &store, events, hooks).await {
             Ok(replicas) => replicas,
             Err(error) => {
@@ -206,7 +206,7 @@ impl Server {
         let links = Links::start(&replicas, metadata.peers().clone(), stop.child_token());
 
         let (hanging_now, hanging) = watch::channel(None);
-        let health: Arc<dyn Health> = Arc::new(BrokerHealth::new(
+        let health: Arc<dyn Health> = Arc::new(HealthChecker::new(
             metadata.clone(),
             Arc::clone(&replicas),
             Arc::clone(&registration),
@@ -230,8 +230,8 @@ impl Server {
                 clock,
             },
             kafka: config.kafka,
-            entrances,
-            standing,
+            listener_factory,
+            progress,
             stop_clients: stop_clients.clone(),
             stop: stop.clone(),
             tasks: tasks.clone(),
@@ -251,7 +251,11 @@ impl Server {
         tasks.spawn(stall.run(stop_clients.child_token()));
         follow::start(&tasks, bring_up, disk, stop_if_it_fails.disarm());
         let stopping = stop_clients.child_token();
-        tasks.spawn(readiness::tell(Arc::clone(&health), started, stopping.clone()));
+        tasks.spawn(readiness::log_changes(
+            Arc::clone(&health),
+            started,
+            stopping.clone(),
+        ));
         Ok(Self {
             addresses,
             store,
@@ -278,9 +282,9 @@ impl Server {
 
     /// Waits until the broker has joined its cluster and serves, by the criteria of `/readyz`.
     pub async fn ready(&self) {
-        let mut looks = tokio::time::interval(READY_INTERVAL);
+        let mut checks = tokio::time::interval(READY_INTERVAL);
         while !self.health.unready_reasons().is_empty() {
-            looks.tick().await;
+            checks.tick().await;
         }
     }
 
@@ -335,7 +339,7 @@ impl Server {
     pub async fn stop_together(servers: Vec<Self>) {
         // Further traffic between the brokers would only cause warnings.
         for server in &servers {
-            server.metadata.fall_silent();
+            server.metadata.stop_heartbeats();
         }
         join_all(servers.into_iter().map(Self::stop)).await;
     }
@@ -391,25 +395,25 @@ impl Drop for Server {
 }
 
 /// The sockets and the store, which a broker acquires before anything else runs.
-struct Opened {
-    bound: Bound,
+struct StartupResources {
+    bound: BoundListeners,
     store: Arc<RocksStore>,
     events: Arc<StoreEvents>,
 }
 
-impl Opened {
+impl StartupResources {
     /// Binds the listeners and opens the store. The HTTP listener serves from here on, until the
     /// token is cancelled.
     async fn open(
         config: &Config,
         files: &OpenFiles,
-        entrances: &Entrances,
-        standing: &Arc<Standing>,
+        listener_factory: &ListenerFactory,
+        progress: &Arc<StartProgress>,
         stop: CancellationToken,
     ) -> Result<Self, StartError> {
         data_dir::make(&config.data_dir)?;
-        let (bound, http) = Bound::bind(config).await?;
-        entrances.serve_http(config, &bound, http, Arc::clone(standing), stop);
+        let (bound, http) = BoundListeners::bind(config).await?;
+        listener_factory.serve_http(config, &bound, http, Arc::clone(progress), stop);
         let events = StoreEvents::new();
         let store = open_store(config, files, Arc::clone(&events)).await?;
         let written = bound.addresses().write(&config.data_dir);
@@ -422,7 +426,7 @@ impl Opened {
 }
 
 /// Logs the broker's first line, with its identity and main settings.
-fn tell_start(config: &Config) {
+fn log_start(config: &Config) {
     tracing::info!(
         broker = config.broker_id.get(),
         version = config.version,
@@ -489,7 +493,7 @@ async fn start_metadata(config: &Config, store: &RocksStore) -> Result<Metadata,
 
 fn registration_config(
     config: &Config,
-    bound: &Bound,
+    bound: &BoundListeners,
     store: &RocksStore,
     replicas: &ReplicaManager,
 ) -> RegistrationConfig {
@@ -498,7 +502,7 @@ fn registration_config(
         listeners: bound.advertised(),
         timings: controller_config(config),
         disk: store.waits(),
-        acted: replicas.acted_index(),
+        purged: replicas.purged_index(),
         clock: replicas.clock().clone(),
     }
 }

@@ -12,15 +12,15 @@ use crate::health::Health;
 use crate::ticks;
 
 /// Polling interval while waiting for a change.
-const LOOKS: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Polling interval once the broker is ready. It is longer because each check wakes an idle
 /// process.
-const LOOKS_WHEN_READY: Duration = Duration::from_secs(1);
+const POLL_INTERVAL_WHEN_READY: Duration = Duration::from_secs(1);
 
 /// Logs when the broker becomes ready or unready, until it stops.
-pub(super) async fn tell(health: Arc<dyn Health>, started: Instant, stopping: CancellationToken) {
+pub(super) async fn log_changes(health: Arc<dyn Health>, started: Instant, stopping: CancellationToken) {
     let mut was_ready = false;
-    let mut looks = ticks::every(LOOKS_WHEN_READY);
+    let mut checks = ticks::every(POLL_INTERVAL_WHEN_READY);
     loop {
         let reasons = health.unready_reasons();
         let is_ready = reasons.is_empty();
@@ -33,9 +33,9 @@ pub(super) async fn tell(health: Arc<dyn Health>, started: Instant, stopping: Ca
         was_ready = is_ready;
         let pause = async {
             if is_ready {
-                looks.tick().await;
+                checks.tick().await;
             } else {
-                tokio::time::sleep(LOOKS).await;
+                tokio::time::sleep(POLL_INTERVAL).await;
             }
         };
         if stopping.run_until_cancelled(pause).await.is_none() {
@@ -50,7 +50,7 @@ pub(super) async fn caught_up(registration: &OnceLock<Registration>) {
     let registration = loop {
         match registration.get() {
             Some(registration) => break registration,
-            None => tokio::time::sleep(LOOKS).await,
+            None => tokio::time::sleep(POLL_INTERVAL).await,
         }
     };
     // An error means that the broker has stopped.
@@ -64,19 +64,19 @@ pub(super) async fn while_led<T>(
     heartbeat: Duration,
     step: impl Future<Output = T>,
 ) -> Option<T> {
-    let patience = HEARTBEATS_TO_STALE * heartbeat;
-    let deserted = async {
-        let mut looks = tokio::time::interval(LOOKS);
+    let max_silence = HEARTBEATS_TO_STALE * heartbeat;
+    let leaderless = async {
+        let mut checks = tokio::time::interval(POLL_INTERVAL);
         let begun = Instant::now();
         // An election may be in progress. Time without a leader counts from the last known contact,
         // or else from now.
         let mut alone_since = begun;
         loop {
-            looks.tick().await;
+            checks.tick().await;
             if let Some(since) = health.since_contact() {
                 alone_since = Instant::now().checked_sub(since).unwrap_or(begun);
             }
-            if alone_since.elapsed() > patience {
+            if alone_since.elapsed() > max_silence {
                 return;
             }
         }
@@ -84,7 +84,7 @@ pub(super) async fn while_led<T>(
     tokio::select! {
         biased;
         done = step => Some(done),
-        () = deserted => None,
+        () = leaderless => None,
     }
 }
 
@@ -95,9 +95,9 @@ mod tests {
     use super::*;
 
     /// A broker with a fixed time since its last contact.
-    struct Heard(Mutex<Option<Duration>>);
+    struct FakeHealth(Mutex<Option<Duration>>);
 
-    impl Health for Heard {
+    impl Health for FakeHealth {
         fn unready_reasons(&self) -> Vec<String> {
             Vec::new()
         }
@@ -109,15 +109,15 @@ mod tests {
 
     async fn waits(since: Option<Duration>) -> Duration {
         let begun = Instant::now();
-        let heard = Heard(Mutex::new(since));
+        let health = FakeHealth(Mutex::new(since));
         let heartbeat = Duration::from_millis(500);
         let step = tokio::time::sleep(Duration::from_secs(15));
-        while_led(&heard, heartbeat, step).await;
+        while_led(&health, heartbeat, step).await;
         begun.elapsed()
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_broker_waits_for_a_leader_that_answers_and_not_for_one_that_is_gone() {
+    async fn shutdown_waits_only_for_responsive_leader() {
         let long = Duration::from_secs(10);
         assert!(waits(Some(Duration::from_millis(100))).await >= long);
         assert!(waits(Some(long)).await < Duration::from_millis(100));

@@ -18,19 +18,19 @@ pub(super) fn with_reflection(services: Routes) -> Routes {
     let builder = || Builder::configure().register_encoded_file_descriptor_set(FILE_DESCRIPTOR_SET);
     let can_be_read = "the descriptors are those that this program was built with";
     services
-        .add_service(MadeLate::by(move || builder().build_v1().expect(can_be_read)))
-        .add_service(MadeLate::by(move || {
+        .add_service(LazyService::by(move || builder().build_v1().expect(can_be_read)))
+        .add_service(LazyService::by(move || {
             builder().build_v1alpha().expect(can_be_read)
         }))
 }
 
 /// A service that is built on its first call.
-struct MadeLate<S, M> {
+struct LazyService<S, M> {
     made: Arc<OnceLock<S>>,
     make: M,
 }
 
-impl<S, M: Fn() -> S> MadeLate<S, M> {
+impl<S, M: Fn() -> S> LazyService<S, M> {
     fn by(make: M) -> Self {
         Self {
             made: Arc::default(),
@@ -39,7 +39,7 @@ impl<S, M: Fn() -> S> MadeLate<S, M> {
     }
 }
 
-impl<S, M: Clone> Clone for MadeLate<S, M> {
+impl<S, M: Clone> Clone for LazyService<S, M> {
     fn clone(&self) -> Self {
         Self {
             made: Arc::clone(&self.made),
@@ -48,11 +48,11 @@ impl<S, M: Clone> Clone for MadeLate<S, M> {
     }
 }
 
-impl<S: NamedService, M> NamedService for MadeLate<S, M> {
+impl<S: NamedService, M> NamedService for LazyService<S, M> {
     const NAME: &'static str = S::NAME;
 }
 
-impl<S, M, B> Service<Request<B>> for MadeLate<S, M>
+impl<S, M, B> Service<Request<B>> for LazyService<S, M>
 where
     S: Service<Request<B>, Error = Infallible> + Clone,
     M: Fn() -> S,

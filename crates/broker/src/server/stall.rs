@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use tidelog_cluster::Command;
 use tidelog_cluster::ids::BrokerIncarnation;
-use tidelog_cluster::stall::{Finding, LOOK_INTERVAL, Stall};
+use tidelog_cluster::stall::{CHECK_INTERVAL, StallDetector, StallEvent};
 use tidelog_metadata::Metadata;
 use tidelog_storage::rocks::{DiskWaits, Wait};
 use tokio::sync::watch;
@@ -27,7 +27,7 @@ use crate::ticks;
 const FENCE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Describes the stalled operation while the disk is stalled.
-pub(crate) type Hanging = watch::Receiver<Option<String>>;
+pub(crate) type StallReceiver = watch::Receiver<Option<String>>;
 
 /// A database of this broker.
 pub(super) struct Database {
@@ -73,26 +73,26 @@ impl fmt::Display for Oldest<'_> {
 impl StallWatch {
     pub(super) async fn run(self, stop: CancellationToken) {
         let started = Instant::now();
-        let mut stall = Stall::new(self.limit);
-        let mut looks = ticks::every(LOOK_INTERVAL);
+        let mut stall = StallDetector::new(self.limit);
+        let mut checks = ticks::every(CHECK_INTERVAL);
         let mut fencing: Option<DropGuard> = None;
-        while stop.run_until_cancelled(looks.tick()).await.is_some() {
+        while stop.run_until_cancelled(checks.tick()).await.is_some() {
             let oldest = self.oldest();
             let since = oldest
                 .as_ref()
                 .map(|oldest| oldest.wait.since.saturating_duration_since(started));
             let what = || oldest.as_ref().map_or_else(String::new, ToString::to_string);
-            match stall.look(since, started.elapsed()) {
+            match stall.check(since, started.elapsed()) {
                 // Repeat it: the broker may have registered since, or its abdication may have
                 // expired.
                 None if fencing.is_some() => self.stay_aside(),
                 None => {}
-                Some(Finding::Hangs) => fencing = Some(self.step_aside(what(), &stop)),
-                Some(Finding::Works) => {
+                Some(StallEvent::Hangs) => fencing = Some(self.step_aside(what(), &stop)),
+                Some(StallEvent::Works) => {
                     fencing = None;
                     self.come_back();
                 }
-                Some(Finding::HangsForGood) => self.fatal.fail(format!(
+                Some(StallEvent::HangsForGood) => self.fatal.fail(format!(
                     "{}: the disk hangs. Look for its errors in the kernel's log (dmesg), mend or replace it, and start this broker \
                      again; the others go on without it",
                     what()
@@ -120,7 +120,7 @@ impl StallWatch {
         self.replicas.fence();
         let enough = stop.child_token();
         if let Some(registered) = registered {
-            let fenced = ask_to_be_fenced(self.metadata.clone(), registered);
+            let fenced = request_fencing(self.metadata.clone(), registered);
             let enough = enough.clone();
             tokio::spawn(async move { enough.run_until_cancelled(fenced).await });
         }
@@ -143,7 +143,7 @@ impl StallWatch {
     }
 }
 
-async fn ask_to_be_fenced(metadata: Metadata, registered: BrokerIncarnation) {
+async fn request_fencing(metadata: Metadata, registered: BrokerIncarnation) {
     let command = Command::FenceBroker(registered);
     match metadata.propose_elsewhere(&command, FENCE_TIMEOUT).await {
         Ok(_) => tracing::info!("fenced by its own wish: others lead its partitions"),

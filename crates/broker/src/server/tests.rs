@@ -1,11 +1,11 @@
 //! Tests of a whole in-process broker, over loopback.
 
-mod doors;
 mod fetches;
 mod pages;
 mod starting;
-mod strangers;
+mod timeouts;
 mod topic_ids;
+mod wrong_listener;
 
 use std::path::Path;
 use std::time::Duration;
@@ -20,7 +20,7 @@ use tonic::transport::Channel;
 use super::*;
 use crate::config::Sources;
 
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 fn text(key: &str, value: &str) -> (String, toml::Value) {
     (key.to_owned(), toml::Value::String(value.to_owned()))
@@ -81,7 +81,7 @@ async fn create(channel: &Channel, name: &str) -> v1::CreateTopicResponse {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     };
-    tokio::time::timeout(PATIENCE, created)
+    tokio::time::timeout(TIMEOUT, created)
         .await
         .expect("the broker never took a topic")
 }
@@ -138,13 +138,13 @@ async fn read(channel: &Channel, enough: usize) -> Vec<String> {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     };
-    tokio::time::timeout(PATIENCE, reading)
+    tokio::time::timeout(TIMEOUT, reading)
         .await
         .expect("the records never came")
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_was_acknowledged_is_there_after_an_orderly_stop_and_after_none() {
+async fn acknowledged_records_survive_clean_and_unclean_stop() {
     let dir = tempfile::tempdir().unwrap();
     let peer_port = free_port();
     let server = Server::start(config(dir.path(), peer_port)).await.unwrap();
@@ -168,10 +168,10 @@ async fn what_was_acknowledged_is_there_after_an_orderly_stop_and_after_none() {
 }
 
 /// Retries until the group's coordinator serves, which may take a moment after a start.
-async fn until_coordinated<T, F: Future<Output = (T, Option<v1::Error>)>>(ask: impl Fn() -> F) -> T {
-    let asking = async {
+async fn until_coordinated<T, F: Future<Output = (T, Option<v1::Error>)>>(attempt: impl Fn() -> F) -> T {
+    let retrying = async {
         loop {
-            let (answer, error) = ask().await;
+            let (answer, error) = attempt().await;
             match error {
                 None => return answer,
                 Some(error) => {
@@ -182,7 +182,7 @@ async fn until_coordinated<T, F: Future<Output = (T, Option<v1::Error>)>>(ask: i
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     };
-    tokio::time::timeout(PATIENCE, asking)
+    tokio::time::timeout(TIMEOUT, retrying)
         .await
         .expect("the group never had a coordinator")
 }
@@ -221,7 +221,7 @@ async fn committed(channel: &Channel) -> u64 {
 /// After a restart, the broker leads partitions before it may serve them. The group's coordinator
 /// must survive that.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_group_answers_after_every_restart() {
+async fn group_is_served_after_every_restart() {
     let dir = tempfile::tempdir().unwrap();
     let peer_port = free_port();
     let mut server = Server::start(config(dir.path(), peer_port)).await.unwrap();
@@ -241,7 +241,7 @@ async fn a_group_answers_after_every_restart() {
 /// The replicas, their hooks, the groups and the store refer to each other, but must not form a
 /// reference cycle.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_stopped_broker_lets_go_of_its_store() {
+async fn stopped_broker_drops_its_store() {
     let dir = tempfile::tempdir().unwrap();
     let server = Server::start(config(dir.path(), free_port())).await.unwrap();
     let channel = connect(&server).await;
@@ -256,13 +256,13 @@ async fn a_stopped_broker_lets_go_of_its_store() {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     };
-    tokio::time::timeout(PATIENCE, gone)
+    tokio::time::timeout(TIMEOUT, gone)
         .await
         .expect("something still holds the store");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_second_broker_on_the_directory_or_the_port_is_refused_with_the_remedy() {
+async fn directory_or_port_conflict_is_refused_with_remedy() {
     let dir = tempfile::tempdir().unwrap();
     let first = config(dir.path(), free_port());
     let taken = first.peer_bind.clone();

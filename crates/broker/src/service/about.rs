@@ -39,7 +39,7 @@ pub struct AboutBroker {
 
 /// A broker's readiness and its contact with the cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Standing {
+pub struct BrokerHealth {
     pub broker: BrokerId,
     /// Time since the last contact with the cluster. `None` if no metadata leader is known.
     pub since_contact: Option<Duration>,
@@ -51,9 +51,9 @@ pub struct Standing {
 
 impl AboutBroker {
     /// Returns the broker's current health.
-    pub fn standing(&self) -> Standing {
+    pub fn current_health(&self) -> BrokerHealth {
         let since_contact = self.health.since_contact();
-        Standing {
+        BrokerHealth {
             broker: self.broker,
             since_contact,
             is_stale: is_stale(since_contact, self.heartbeat_interval),
@@ -78,7 +78,7 @@ mod tests {
         }
     }
 
-    fn standing(since_contact: Option<Duration>) -> Standing {
+    fn current_health(since_contact: Option<Duration>) -> BrokerHealth {
         let about = AboutBroker {
             broker: BrokerId::new(2).unwrap(),
             version: "1.2.3".into(),
@@ -92,16 +92,16 @@ mod tests {
                 used_bytes: 5,
             }),
         };
-        about.standing()
+        about.current_health()
     }
 
     #[test]
-    fn what_was_told_without_contact_is_stale_after_a_while() {
-        let fresh = standing(Some(Duration::from_secs(2)));
+    fn broker_without_recent_contact_is_stale() {
+        let fresh = current_health(Some(Duration::from_secs(2)));
         assert!(!fresh.is_stale);
-        let stale = standing(Some(Duration::from_millis(2_001)));
+        let stale = current_health(Some(Duration::from_millis(2_001)));
         assert!(stale.is_stale);
-        let never = standing(None);
+        let never = current_health(None);
         assert!(never.is_stale);
         assert_eq!(never.unready_reasons.len(), 1);
     }

@@ -69,7 +69,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn internal_topics_are_read_and_not_changed() {
+    fn internal_topics_are_read_only() {
         let all = [
             Operation::Read,
             Operation::Describe,

@@ -107,14 +107,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_long_name_is_kept_in_part() {
+    fn long_client_id_is_truncated() {
         assert_eq!(&*client_id("billing"), "billing");
         let kept = client_id(&"ü".repeat(1_000_000));
         assert_eq!(kept.len(), MAX_CLIENT_ID_BYTES - 1);
     }
 
     #[test]
-    fn logs_name_the_client_and_its_host() {
+    fn display_names_client_and_host() {
         let mut caller = Caller::test();
         assert_eq!(caller.to_string(), "client \"test\"");
         caller.address = "10.1.2.3".parse().ok();

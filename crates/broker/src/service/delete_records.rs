@@ -8,7 +8,7 @@ use tidelog_types::{ErrorCode, LeaderEpoch, Offset, PartitionIndex, Refusal};
 
 use super::access::Operation;
 use super::log::LogService;
-use super::{Caller, Decoded, TopicRef};
+use super::{Caller, DecodeResult, TopicRef};
 use crate::partition::DeletedRecords;
 
 /// Default and maximum time to wait for the in-sync replicas.
@@ -30,7 +30,7 @@ impl LogService {
     pub async fn delete_records(
         &self,
         caller: &Caller,
-        partitions: Vec<Decoded<PartitionDelete>>,
+        partitions: Vec<DecodeResult<PartitionDelete>>,
         timeout: Duration,
     ) -> Vec<Result<DeletedRecords, Refusal>> {
         let timeout = timeout.min(TIMEOUT);

@@ -63,7 +63,7 @@ impl LogService {
             Ok((data, opened.records))
         };
         let open_all = move || partitions.into_iter().map(open).collect();
-        let opened = self.shared.replicas.off_workers(open_all).await;
+        let opened = self.shared.replicas.run_blocking(open_all).await;
         opened.unwrap_or_else(|error| (0..count).map(|_| Err(error.clone())).collect())
     }
 }

@@ -10,7 +10,7 @@ use std::time::Duration;
 use tidelog_cluster::image::ClusterImage;
 use tidelog_cluster::level;
 use tidelog_group::{
-    ClassicAnswer, ClassicAsk, Command, CommitFailure, Coordinator, GroupConfig, GroupDescription,
+    ClassicRequest, ClassicResponse, Command, CommitFailure, Coordinator, GroupConfig, GroupDescription,
     GroupSummary, InstanceId, Join, MemberEpoch, MemberId, NamedOffset, OffsetToCommit, Poll, PollResponse,
     Reply, RequestId, StreamId, Subscription, Topics, limits,
 };
@@ -262,11 +262,11 @@ impl<L: StateLog> GroupService<L> {
         &self,
         caller: &Caller,
         group: &GroupId,
-        asks: ClassicAsk,
-    ) -> Result<ClassicAnswer, Refusal> {
+        classic: ClassicRequest,
+    ) -> Result<ClassicResponse, Refusal> {
         tracing::trace!(%caller, %group, "asks as a member of a classic group");
         check_printable("group", group.as_str())?;
-        if let ClassicAsk::Join(join) = &asks {
+        if let ClassicRequest::Join(join) = &classic {
             let instance = join.instance_id.as_ref().map_or("", InstanceId::as_str);
             check_printable("instance", instance)?;
             check_printable("member", join.fresh.as_str())?;
@@ -275,7 +275,7 @@ impl<L: StateLog> GroupService<L> {
         let command = |request| Command::Classic {
             request,
             group: group.clone(),
-            asks,
+            body: classic,
         };
         self.redirecting(group, async {
             match self.groups.request(group, command).await?.wait().await? {
@@ -361,8 +361,8 @@ impl<L: StateLog> GroupService<L> {
         size: Option<usize>,
     ) -> Result<(Vec<GroupSummary>, bool), Refusal> {
         tracing::trace!(%caller, "lists groups");
-        let most = MAX_PAGE_SIZE as usize;
-        let size = size.map_or(most, |size| size.min(most));
+        let max = MAX_PAGE_SIZE as usize;
+        let size = size.map_or(max, |size| size.min(max));
         let mut groups = self.groups.list(after, size + 1).await?;
         let more = groups.len() > size;
         groups.truncate(size);
@@ -486,7 +486,7 @@ pub fn new_member_id() -> MemberId {
     id.parse().expect("a UUID is a member id")
 }
 
-fn too_many(what: &str, count: usize, most: usize) -> Refusal {
-    let text = format!("{count} {what}, at most {most} are allowed: split it");
+fn too_many(what: &str, count: usize, max: usize) -> Refusal {
+    let text = format!("{count} {what}, at most {max} are allowed: split it");
     Refusal::new(ErrorCode::InvalidRequest, text)
 }

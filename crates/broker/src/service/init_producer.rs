@@ -7,7 +7,7 @@ use tidelog_types::{ErrorCode, ProducerEpoch, ProducerId, Refusal};
 
 use super::Caller;
 use super::log::LogService;
-use super::producer_ids::NOBODY;
+use super::producer_ids::UNSET_ID;
 
 /// Maximum time for reserving a block of ids. The caller's timeout may be shorter.
 pub const TIMEOUT: Duration = Duration::from_secs(10);
@@ -58,12 +58,15 @@ impl LogService {
 /// Raising an epoch needs no consensus: partitions fence the old epoch when they see the new one
 /// (KIP-360). `next_unallocated` is the first id that has not been allocated, as far as this broker
 /// knows. Ids from there on will belong to other producers.
-fn raised(current: ProducerIdentity, given_away: ProducerId) -> Result<Option<ProducerIdentity>, Refusal> {
+fn raised(
+    current: ProducerIdentity,
+    next_unallocated: ProducerId,
+) -> Result<Option<ProducerIdentity>, Refusal> {
     let ProducerIdentity { id, epoch } = current;
-    if id == NOBODY {
+    if id == UNSET_ID {
         return Ok(None);
     }
-    if id >= given_away {
+    if id >= next_unallocated {
         let text = format!(
             "producer id {id} was never given out, as far as this broker knows: ask without an id for a new one"
         );
@@ -80,7 +83,7 @@ fn raised(current: ProducerIdentity, given_away: ProducerId) -> Result<Option<Pr
 mod tests {
     use super::*;
 
-    fn ask(id: u64, epoch: u16) -> Result<Option<(u64, u16)>, ErrorCode> {
+    fn raise(id: u64, epoch: u16) -> Result<Option<(u64, u16)>, ErrorCode> {
         let current = ProducerIdentity {
             id: ProducerId(id),
             epoch: ProducerEpoch(epoch),
@@ -92,15 +95,15 @@ mod tests {
     }
 
     #[test]
-    fn only_the_epoch_of_an_id_that_was_given_out_is_raised() {
-        assert_eq!(ask(1, 0), Ok(Some((1, 1))));
-        assert_eq!(ask(999, 32_766), Ok(Some((999, 32_767))));
+    fn epoch_is_raised_only_for_allocated_ids() {
+        assert_eq!(raise(1, 0), Ok(Some((1, 1))));
+        assert_eq!(raise(999, 32_766), Ok(Some((999, 32_767))));
         // The epochs are exhausted, so a new id is needed.
-        assert_eq!(ask(999, 32_767), Ok(None));
+        assert_eq!(raise(999, 32_767), Ok(None));
         // A client without an id sends id 0.
-        assert_eq!(ask(0, 0), Ok(None));
+        assert_eq!(raise(0, 0), Ok(None));
         for id in [1000, i64::MAX as u64, 1 << 63, u64::MAX] {
-            assert_eq!(ask(id, 0), Err(ErrorCode::UnknownProducerId), "{id}");
+            assert_eq!(raise(id, 0), Err(ErrorCode::UnknownProducerId), "{id}");
         }
     }
 }

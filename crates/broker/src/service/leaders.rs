@@ -19,7 +19,7 @@ use crate::partition::{OffsetQuery, QueriedOffset};
 const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Maximum number of partitions per request. Each partition takes two queries.
-const PARTITIONS_AT_ONCE: usize = MAX_PARTITIONS_PER_REQUEST / 2;
+const PARTITIONS_PER_REQUEST: usize = MAX_PARTITIONS_PER_REQUEST / 2;
 
 /// The readable range and the size of a partition's log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -79,12 +79,12 @@ impl Leaders {
                 by_leader.entry(leader).or_default().push(partition.partition);
             }
         }
-        let asked = by_leader.iter().flat_map(|(leader, partitions)| {
-            let parts = partitions.chunks(PARTITIONS_AT_ONCE);
+        let requests = by_leader.iter().flat_map(|(leader, partitions)| {
+            let parts = partitions.chunks(PARTITIONS_PER_REQUEST);
             parts.map(|part| self.bounds_at(*leader, topic, part))
         });
         let mut bounds = vec![None; topic.partitions.len()];
-        for (partition, found) in join_all(asked).await.into_iter().flatten() {
+        for (partition, found) in join_all(requests).await.into_iter().flatten() {
             if let Some(slot) = bounds.get_mut(partition.0 as usize) {
                 *slot = Some(found);
             }
@@ -101,13 +101,13 @@ impl Leaders {
         partitions: &[PartitionIndex],
         max_wait: Duration,
     ) -> bool {
-        let asked = partitions.chunks(MAX_PARTITIONS_PER_REQUEST).map(|part| {
+        let requests = partitions.chunks(MAX_PARTITIONS_PER_REQUEST).map(|part| {
             let queries = part
                 .iter()
                 .map(|partition| query(topic, *partition, OffsetQuery::Latest));
-            self.ask(leader, queries.collect(), max_wait)
+            self.query_leader(leader, queries.collect(), max_wait)
         });
-        let answers = join_all(asked).await;
+        let answers = join_all(requests).await;
         let served = answers.into_iter().flatten().flatten().flatten();
         served.count() == partitions.len()
     }
@@ -121,7 +121,7 @@ impl Leaders {
         let queries = partitions.iter().flat_map(|partition| {
             [OffsetQuery::Earliest, OffsetQuery::Latest].map(|at| query(topic, *partition, at))
         });
-        let answers = self.ask(leader, queries.collect(), Duration::ZERO).await;
+        let answers = self.query_leader(leader, queries.collect(), Duration::ZERO).await;
         let bounds = |(partition, pair): (&PartitionIndex, &[Result<QueriedOffset, Refusal>])| {
             let [Ok(earliest), Ok(latest)] = pair else {
                 return None;
@@ -141,7 +141,7 @@ impl Leaders {
             .collect()
     }
 
-    async fn ask(
+    async fn query_leader(
         &self,
         leader: BrokerId,
         queries: Vec<PartitionOffsetQuery>,

@@ -8,7 +8,7 @@ use tidelog_metadata::Metadata;
 use tidelog_types::{ErrorCode, PartitionIndex, Refusal, TopicIdPartition, TopicPartition};
 
 use super::access::Operation;
-use super::arrival::Arrivals;
+use super::batch_check::BatchValidator;
 use super::producer_ids::ProducerIds;
 use super::{Caller, TopicRef};
 use crate::metrics::Metrics;
@@ -17,14 +17,14 @@ use crate::partition::ReplicaManager;
 /// Serves clients' record operations on this broker's partitions. Cheap to clone.
 #[derive(Clone)]
 pub struct LogService {
-    pub(super) shared: Arc<Shared>,
+    pub(super) shared: Arc<LogServiceInner>,
 }
 
-pub(super) struct Shared {
+pub(super) struct LogServiceInner {
     pub(super) replicas: Arc<ReplicaManager>,
     pub(super) metadata: Metadata,
     pub(super) producer_ids: ProducerIds,
-    pub(super) arrivals: Arrivals,
+    pub(super) validator: BatchValidator,
     pub(super) metrics: Arc<Metrics>,
 }
 
@@ -37,11 +37,11 @@ pub(super) struct Target {
 impl LogService {
     /// Creates the service of one broker.
     pub fn new(replicas: Arc<ReplicaManager>, metadata: Metadata, metrics: Arc<Metrics>) -> Self {
-        let shared = Shared {
+        let shared = LogServiceInner {
             replicas,
             producer_ids: ProducerIds::new(metadata.clone()),
             metadata,
-            arrivals: Arrivals::default(),
+            validator: BatchValidator::default(),
             metrics,
         };
         Self {

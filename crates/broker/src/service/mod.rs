@@ -20,7 +20,7 @@
 
 pub mod about;
 pub mod access;
-mod arrival;
+mod batch_check;
 pub mod caller;
 pub mod delete_records;
 pub mod fetch;
@@ -43,7 +43,7 @@ pub use caller::{Caller, Listener, Principal, client_id};
 pub use topic_ref::TopicRef;
 
 /// One entry of a request, or its decoding error, which becomes the entry's result.
-pub type Decoded<T> = Result<T, Refusal>;
+pub type DecodeResult<T> = Result<T, Refusal>;
 
 /// Converts a failed metadata proposal to a refusal: NOT_CONTROLLER if nothing changed,
 /// REQUEST_TIMED_OUT if the outcome is unknown.

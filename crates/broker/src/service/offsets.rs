@@ -10,7 +10,7 @@ use tokio::time::{Instant, sleep_until, timeout_at};
 
 use super::access::Operation;
 use super::log::LogService;
-use super::{Caller, Decoded, TopicRef};
+use super::{Caller, DecodeResult, TopicRef};
 use crate::partition::{OffsetQuery, QueriedOffset};
 
 /// Maximum wait for partitions that are not served yet.
@@ -18,11 +18,11 @@ pub const MAX_WAIT: Duration = Duration::from_secs(30);
 
 /// Interval for retrying without a change notification. A paused process may resume serving without
 /// one.
-const LOOK_AGAIN: Duration = Duration::from_secs(1);
+const RECHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Delay between a change notification and the retry. A broker that takes over thousands of
 /// partitions notifies for each, and the delay batches those notifications.
-const SETTLE: Duration = Duration::from_millis(20);
+const DEBOUNCE: Duration = Duration::from_millis(20);
 
 /// An offset query for one partition.
 #[derive(Debug, Clone)]
@@ -52,24 +52,24 @@ impl LogService {
     pub async fn list_offsets(
         &self,
         caller: &Caller,
-        queries: Vec<Decoded<PartitionOffsetQuery>>,
+        queries: Vec<DecodeResult<PartitionOffsetQuery>>,
         max_wait: Duration,
     ) -> Vec<Result<QueriedOffset, Refusal>> {
         let deadline = Instant::now() + max_wait.min(MAX_WAIT);
         let mut serving = self.shared.replicas.watch_serving();
-        let asked = queries.iter().map(|query| self.offset(caller, query));
-        let mut answers = join_all(asked).await;
+        let lookups = queries.iter().map(|query| self.offset(caller, query));
+        let mut answers = join_all(lookups).await;
         while Instant::now() < deadline && answers.iter().any(is_not_yet) {
-            let look_again = deadline.min(Instant::now() + LOOK_AGAIN);
-            if let Ok(Err(_)) = timeout_at(look_again, serving.changed()).await {
+            let recheck_at = deadline.min(Instant::now() + RECHECK_INTERVAL);
+            if let Ok(Err(_)) = timeout_at(recheck_at, serving.changed()).await {
                 break;
             }
-            sleep_until(deadline.min(Instant::now() + SETTLE)).await;
+            sleep_until(deadline.min(Instant::now() + DEBOUNCE)).await;
             serving.mark_unchanged();
             let open = queries.iter().zip(&mut answers);
             let open = open.filter(|(_, answer)| is_not_yet(answer));
-            let asked = open.map(async |(query, answer)| *answer = self.offset(caller, query).await);
-            join_all(asked).await;
+            let lookups = open.map(async |(query, answer)| *answer = self.offset(caller, query).await);
+            join_all(lookups).await;
         }
         answers
     }
@@ -119,7 +119,7 @@ impl LogService {
     async fn offset(
         &self,
         caller: &Caller,
-        query: &Decoded<PartitionOffsetQuery>,
+        query: &DecodeResult<PartitionOffsetQuery>,
     ) -> Result<QueriedOffset, Refusal> {
         let query = query.as_ref().map_err(Clone::clone)?;
         let target = self.resolve(caller, Operation::Describe, &query.topic, query.partition)?;

@@ -71,7 +71,7 @@ pub(super) fn build(plain: &PlainRecords, max_bytes: u32, now_ms: i64) -> Result
 
 /// Records decoded from batches.
 #[derive(Debug)]
-pub(super) struct Opened<R> {
+pub(super) struct DecodedRecords<R> {
     /// The records from the requested offset on.
     pub(super) records: Vec<R>,
     /// Offset for the next read.
@@ -96,8 +96,12 @@ pub(super) struct Room<R> {
 ///
 /// If a batch cannot be decoded, the result ends before it, or is an error if it is the first
 /// batch. May be slow, so do not call it on a tokio thread.
-pub(super) fn open<R>(batches: Vec<Bytes>, from: Offset, room: &Room<R>) -> Result<Opened<R>, Refusal> {
-    let mut opened = Opened {
+pub(super) fn open<R>(
+    batches: Vec<Bytes>,
+    from: Offset,
+    room: &Room<R>,
+) -> Result<DecodedRecords<R>, Refusal> {
+    let mut opened = DecodedRecords {
         records: Vec::new(),
         next: from,
         size_bytes: 0,
@@ -124,7 +128,7 @@ enum Fit {
     Not,
 }
 
-fn open_one<R>(bytes: Bytes, room: &Room<R>, opened: &mut Opened<R>) -> Result<Fit, Refusal> {
+fn open_one<R>(bytes: Bytes, room: &Room<R>, opened: &mut DecodedRecords<R>) -> Result<Fit, Refusal> {
     let batch = Batch::framed(bytes)?;
     let limit = if room.at_least_one {
         DEFAULT_OPENED_BYTES
@@ -168,7 +172,7 @@ fn open_one<R>(bytes: Bytes, room: &Room<R>, opened: &mut Opened<R>) -> Result<F
     Ok(Fit::Whole)
 }
 
-impl<R> Opened<R> {
+impl<R> DecodedRecords<R> {
     fn add(&mut self, mut records: Vec<R>, next: Offset, size_bytes: usize) {
         self.records.append(&mut records);
         self.next = self.next.max(next);

@@ -13,9 +13,9 @@ use tidelog_types::{LeaderEpoch, PartitionIndex, Refusal, Sequence};
 use super::access::Operation;
 use super::log::{LogService, Target};
 use super::plain::{self, PlainRecords};
-use super::{Caller, Decoded, TopicRef};
+use super::{Caller, DecodeResult, TopicRef};
 use crate::metrics::Metrics;
-use crate::partition::{Acks, DiskUse, Produce, ProduceCompletion, Produced};
+use crate::partition::{Acks, AppendInfo, DiskUse, Produce, ProduceCompletion};
 
 /// Default and maximum time that a produce waits for replicas.
 pub const MAX_TIMEOUT: Duration = Duration::from_secs(30);
@@ -28,7 +28,7 @@ pub struct ProduceRequest {
     /// Time to wait for the acknowledgements. Defaults to, and is capped at, [`MAX_TIMEOUT`].
     pub timeout: Option<Duration>,
     /// Each partition's batch is appended or refused independently.
-    pub partitions: Vec<Decoded<PartitionProduce>>,
+    pub partitions: Vec<DecodeResult<PartitionProduce>>,
 }
 
 /// One partition's batch.
@@ -55,22 +55,22 @@ pub enum ProduceData {
 
 /// A request whose batches have been appended or refused. Dropping it does not undo the appends.
 #[must_use = "the batches are acknowledged only by what this is answered with"]
-pub struct Accepted {
+pub struct PendingProduce {
     timeout: Duration,
     began: Instant,
     metrics: Arc<Metrics>,
-    partitions: Vec<AcceptedPartition>,
+    partitions: Vec<PendingPartition>,
 }
 
-struct AcceptedPartition {
+struct PendingPartition {
     size_bytes: usize,
     completion: Result<ProduceCompletion, Refusal>,
 }
 
 impl LogService {
     /// Validates and appends a request's batches, waiting only for buffer space. A later request is
-    /// appended after them. [`Accepted::acknowledged`] waits for the results.
-    pub async fn append(&self, caller: &Caller, request: ProduceRequest) -> Accepted {
+    /// appended after them. [`PendingProduce::acknowledged`] waits for the results.
+    pub async fn append(&self, caller: &Caller, request: ProduceRequest) -> PendingProduce {
         let began = Instant::now();
         let acks = request.acks;
         let mut partitions = Vec::with_capacity(request.partitions.len());
@@ -80,12 +80,12 @@ impl LogService {
                 Ok(produce) => self.append_one(caller, produce, acks, &mut size_bytes).await,
                 Err(refused) => Err(refused),
             };
-            partitions.push(AcceptedPartition {
+            partitions.push(PendingPartition {
                 size_bytes,
                 completion,
             });
         }
-        Accepted {
+        PendingProduce {
             timeout: request.timeout.unwrap_or(MAX_TIMEOUT).min(MAX_TIMEOUT),
             began,
             metrics: Arc::clone(&self.shared.metrics),
@@ -108,12 +108,12 @@ impl LogService {
         let batch = match produce.data {
             ProduceData::Batch(bytes) => {
                 let batch = Batch::from_producer(bytes, max_bytes)?;
-                self.shared.arrivals.check(batch, needs_keys).await?
+                self.shared.validator.check(batch, needs_keys).await?
             }
             ProduceData::Records(records) => {
                 let batch = plain::build(&records, max_bytes, now_ms())?;
                 if needs_keys {
-                    self.shared.arrivals.check(batch, needs_keys).await?
+                    self.shared.validator.check(batch, needs_keys).await?
                 } else {
                     batch
                 }
@@ -122,7 +122,9 @@ impl LogService {
         *size_bytes = batch.bytes().len();
         let replicas = &self.shared.replicas;
         let if_forgotten = match produce.if_forgotten {
-            IfForgotten::GoesOnAnew if !self.may_go_on_anew(&target, &batch) => IfForgotten::GoesOn,
+            IfForgotten::AlwaysContinues if !self.may_continue_deleted_topic(&target, &batch) => {
+                IfForgotten::Continues
+            }
             given => given,
         };
         let permit = replicas.reserve(*size_bytes).await;
@@ -141,7 +143,7 @@ impl LogService {
 
     /// True if the batch may continue a sequence that its producer wrote to a deleted topic of the
     /// same name. This can be detected for as long as that topic is restorable.
-    fn may_go_on_anew(&self, target: &Target, batch: &Batch) -> bool {
+    fn may_continue_deleted_topic(&self, target: &Target, batch: &Batch) -> bool {
         let Some(stamp) = batch.info().producer else {
             return false;
         };
@@ -154,7 +156,7 @@ impl LogService {
     }
 }
 
-impl Accepted {
+impl PendingProduce {
     /// Returns for each batch, in request order, whether it was refused immediately.
     pub fn were_refused(&self) -> impl Iterator<Item = bool> {
         self.partitions
@@ -168,13 +170,13 @@ impl Accepted {
         let refused = refused.filter_map(|partition| partition.completion.as_ref().err());
         refused
             .map(|refused| {
-                size_of::<AcceptedPartition>() + refused.message.len() + size_of_val(&*refused.records)
+                size_of::<PendingPartition>() + refused.message.len() + size_of_val(&*refused.records)
             })
             .sum()
     }
 
     /// Waits for the acknowledgements. Results are in request order.
-    pub async fn acknowledged(self) -> Vec<Result<Produced, Refusal>> {
+    pub async fn acknowledged(self) -> Vec<Result<AppendInfo, Refusal>> {
         let Self {
             timeout,
             began,

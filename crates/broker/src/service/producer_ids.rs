@@ -13,7 +13,7 @@ use super::refused_proposal;
 
 /// The id of a producer that sets none, since protobuf fields default to 0. It is never allocated.
 /// Otherwise the records of all such producers would be attributed to its owner.
-pub(crate) const NOBODY: ProducerId = ProducerId(0);
+pub(crate) const UNSET_ID: ProducerId = ProducerId(0);
 
 /// Allocates producer ids, each at most once in the cluster's lifetime. The rest of a block is
 /// discarded when the broker stops.
@@ -61,7 +61,7 @@ impl ProducerIds {
 }
 
 fn next_of(block: &mut std::ops::Range<u64>) -> Option<ProducerId> {
-    block.map(ProducerId).find(|id| *id != NOBODY)
+    block.map(ProducerId).find(|id| *id != UNSET_ID)
 }
 
 #[cfg(test)]
@@ -77,7 +77,7 @@ mod tests {
 
     /// Only one of the voters runs, so there is no leader.
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-    async fn without_a_metadata_leader_each_caller_is_refused_in_its_own_time() {
+    async fn without_leader_each_caller_times_out_independently() {
         let folder = tempfile::tempdir().unwrap();
         let id = |broker| BrokerId::new(broker).unwrap();
         let voters: BTreeMap<_, _> = (1..=3).map(|at| (id(at), format!("127.0.0.1:{at}"))).collect();

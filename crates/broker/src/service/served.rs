@@ -16,12 +16,12 @@ use super::leaders::Leaders;
 
 /// Maximum wait per request to a leader. The request is then repeated, because the leader's host
 /// may have vanished silently.
-const ASK_FOR: Duration = Duration::from_secs(1);
+const MAX_REQUEST_WAIT: Duration = Duration::from_secs(1);
 /// Minimum time allowed, so that leaders are queried at least once.
-const FIRST_LOOK: Duration = Duration::from_millis(100);
+const MIN_WAIT: Duration = Duration::from_millis(100);
 /// Pause before retrying a leader that did not confirm all its partitions. It may have died, or run
 /// a version that does not wait.
-const ASK_AGAIN: Duration = Duration::from_millis(100);
+const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Waits until every partition of a topic has a leader that serves its latest offset, or the topic
 /// is gone. Returns the number of partitions still not served at the deadline.
@@ -35,29 +35,29 @@ pub(super) async fn served(
     deadline: Instant,
 ) -> usize {
     // Query the leaders once, even if the caller's deadline has passed.
-    let deadline = deadline.max(Instant::now() + FIRST_LOOK);
+    let deadline = deadline.max(Instant::now() + MIN_WAIT);
     let mut images = metadata.subscribe();
     let mut served = BTreeSet::new();
     loop {
         let image = Arc::clone(&images.borrow_and_update());
         let Some(topic) = image.topic(id) else {
             // The topic was deleted again, or this broker has not applied its creation yet.
-            let is_unheard = image.index < created_at;
-            if is_unheard && matches!(timeout_at(deadline, images.changed()).await, Ok(Ok(()))) {
+            let is_behind = image.index < created_at;
+            if is_behind && matches!(timeout_at(deadline, images.changed()).await, Ok(Ok(()))) {
                 continue;
             }
-            return usize::from(is_unheard);
+            return usize::from(is_behind);
         };
         if served.len() == topic.partitions.len() {
             return 0;
         }
-        let asked = open_by_leader(topic, &served);
-        let ask = async {
-            let mut answers: FuturesUnordered<_> = asked
+        let unserved = open_by_leader(topic, &served);
+        let querying = async {
+            let mut answers: FuturesUnordered<_> = unserved
                 .iter()
                 .map(async |(leader, partitions)| {
                     let rest = deadline.saturating_duration_since(Instant::now());
-                    let wait = rest.min(ASK_FOR);
+                    let wait = rest.min(MAX_REQUEST_WAIT);
                     (partitions, leaders.serve(*leader, topic, partitions, wait).await)
                 })
                 .collect();
@@ -70,7 +70,7 @@ pub(super) async fn served(
                 }
             }
             if is_one_silent {
-                sleep(ASK_AGAIN).await;
+                sleep(RETRY_INTERVAL).await;
             } else if served.len() < topic.partitions.len() {
                 // The remaining partitions have no leader, so wait for new metadata.
                 pending::<()>().await;
@@ -79,7 +79,7 @@ pub(super) async fn served(
         let moved = images.wait_for(|image| leaders_moved(image, topic));
         let step = async {
             tokio::select! {
-                () = ask => true,
+                () = querying => true,
                 moved = moved => moved.is_ok(),
             }
         };

@@ -129,7 +129,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_name_that_no_topic_can_have_is_quoted_in_part() {
+    fn invalid_name_is_truncated_in_errors() {
         let long = TopicRef::named("x".repeat(3_000_000));
         assert_eq!(long.to_string().len(), TopicName::MAX_LEN);
         let refused = long

@@ -153,7 +153,7 @@ impl TopicService {
 
     /// Dry run of [`Self::create`]: returns the topic that would be created.
     pub fn validate(&self, caller: &Caller, topic: NewTopic) -> Result<CreatedTopic, Refusal> {
-        self.judge(&proposal::create_topic(self.creation(caller, topic)?))
+        self.dry_run(&proposal::create_topic(self.creation(caller, topic)?))
     }
 
     /// Changes a topic's configs.
@@ -179,7 +179,7 @@ impl TopicService {
         changes: ConfigChanges,
     ) -> Result<MetadataIndex, Refusal> {
         let (_, proposal) = self.alteration(caller, topic, changes)?;
-        self.judge(&proposal)?;
+        self.dry_run(&proposal)?;
         Ok(self.metadata.applied_index())
     }
 
@@ -347,7 +347,7 @@ impl TopicService {
     }
 
     /// Evaluates a proposal against the local metadata without submitting it.
-    fn judge<A>(&self, proposal: &Proposal<A>) -> Result<A, Refusal> {
+    fn dry_run<A>(&self, proposal: &Proposal<A>) -> Result<A, Refusal> {
         let image = self.metadata.image();
         let (_, outcome) = tidelog_cluster::decide(&image, image.index, proposal.command());
         let read = proposal.read(outcome);
@@ -368,12 +368,12 @@ fn topic_name(name: &str) -> Result<TopicName, Refusal> {
 /// during an outage. If too few brokers are alive, the metadata layer refuses the topic and reports
 /// their number.
 fn replication_factor(
-    asked: Option<u32>,
+    requested: Option<u32>,
     registered: u32,
     voters: u32,
     defaults: TopicDefaults,
 ) -> Result<u32, Refusal> {
-    let least = match asked {
+    let min = match requested {
         // Waiting for voters cannot satisfy this factor, so leave the decision to the metadata
         // layer.
         Some(factor) if factor > voters => return Ok(factor),
@@ -382,14 +382,14 @@ fn replication_factor(
             .min(voters)
             .min(defaults.replication_factor),
     };
-    if registered < least {
+    if registered < min {
         let text = format!(
-            "the cluster is starting: {registered} of its {voters} voters are registered, and the topic needs {least} for its \
+            "the cluster is starting: {registered} of its {voters} voters are registered, and the topic needs {min} for its \
              replicas; ask again in a moment, or for fewer replicas"
         );
         return Err(Refusal::new(ErrorCode::LeaderNotAvailable, text));
     }
-    Ok(asked.unwrap_or(defaults.replication_factor.min(registered)))
+    Ok(requested.unwrap_or(defaults.replication_factor.min(registered)))
 }
 
 #[cfg(test)]
@@ -397,7 +397,7 @@ mod tests {
     use super::*;
 
     fn factor(
-        asked: impl Into<Option<u32>>,
+        requested: impl Into<Option<u32>>,
         registered: u32,
         voters: u32,
         configured: u32,
@@ -406,11 +406,11 @@ mod tests {
             partitions: 1,
             replication_factor: configured,
         };
-        replication_factor(asked.into(), registered, voters, defaults).map_err(|error| error.code)
+        replication_factor(requested.into(), registered, voters, defaults).map_err(|error| error.code)
     }
 
     #[test]
-    fn the_default_replication_factor_counts_registered_brokers_and_waits_for_the_voters() {
+    fn default_replication_factor_waits_for_voters() {
         assert_eq!(factor(None, 3, 3, 3), Ok(3));
         assert_eq!(factor(None, 5, 3, 3), Ok(3));
         assert_eq!(factor(None, 5, 3, 5), Ok(5));
@@ -423,7 +423,7 @@ mod tests {
     }
 
     #[test]
-    fn replicas_that_are_asked_for_wait_for_the_voters_too() {
+    fn requested_replication_factor_waits_for_voters() {
         assert_eq!(factor(3, 2, 3, 1), Err(ErrorCode::LeaderNotAvailable));
         assert_eq!(factor(3, 3, 3, 1), Ok(3));
         assert_eq!(factor(1, 2, 3, 3), Ok(1));

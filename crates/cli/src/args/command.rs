@@ -11,7 +11,7 @@ use crate::suggest::near;
 
 /// Builds the whole command line definition, including examples.
 pub(crate) fn command() -> Command {
-    everywhere(Cli::command(), "")
+    apply_recursively(Cli::command(), "")
 }
 
 /// Parses the command line of this process.
@@ -30,19 +30,19 @@ where
     Cli::from_arg_matches(&matches)
 }
 
-fn everywhere(command: Command, path: &str) -> Command {
-    let command = command.mut_args(|arg| with_names(mended(arg), path));
+fn apply_recursively(command: Command, path: &str) -> Command {
+    let command = command.mut_args(|arg| with_names(adjust_arg(arg), path));
     let command = match examples(path) {
         Some(text) => command.after_help(format!("Examples:\n{text}")),
         None => command,
     };
     command.mut_subcommands(|subcommand| {
         let path = format!("{path} {}", subcommand.get_name());
-        everywhere(subcommand, path.trim())
+        apply_recursively(subcommand, path.trim())
     })
 }
 
-fn mended(arg: Arg) -> Arg {
+fn adjust_arg(arg: Arg) -> Arg {
     let arg = with_values_in_its_help(arg);
     // Otherwise clap would treat a negative number as an option, and the error would not name the
     // argument.
@@ -59,13 +59,13 @@ fn with_values_in_its_help(arg: Arg) -> Arg {
     if !arg.get_action().takes_values() || values.iter().all(PossibleValue::is_hide_set) {
         return arg;
     }
-    let told: Vec<String> = values
+    let described: Vec<String> = values
         .iter()
         .filter(|value| !value.is_hide_set())
         .map(value_in_words)
         .collect();
     let help = arg.get_help().map(ToString::to_string).unwrap_or_default();
-    arg.help(format!("{help}: {}", told.join(", ")))
+    arg.help(format!("{help}: {}", described.join(", ")))
         .hide_possible_values(true)
 }
 
@@ -101,13 +101,13 @@ fn without_misleading_tips(mut error: clap::Error) -> clap::Error {
             Some(ContextValue::String(tip)) => vec![tip],
             _ => continue,
         };
-        if let Some(meant) = near(&written, tips.iter().map(String::as_str)) {
-            let meant = meant.to_owned();
+        if let Some(suggestion) = near(&written, tips.iter().map(String::as_str)) {
+            let suggestion = suggestion.to_owned();
             error.insert(
                 suggested,
                 match suggested {
-                    ContextKind::SuggestedSubcommand => ContextValue::Strings(vec![meant]),
-                    _ => ContextValue::String(meant),
+                    ContextKind::SuggestedSubcommand => ContextValue::Strings(vec![suggestion]),
+                    _ => ContextValue::String(suggestion),
                 },
             );
         }
@@ -128,12 +128,12 @@ mod tests {
     }
 
     #[test]
-    fn the_command_line_holds_together() {
+    fn command_definition_is_valid() {
         command().debug_assert();
     }
 
     #[test]
-    fn a_tip_names_what_is_near_and_nothing_else() {
+    fn tips_suggest_only_close_names() {
         for (line, tip) in [
             ("topic descrbe orders", Some("'describe'")),
             ("topic list --interal", Some("'--internal'")),
@@ -146,17 +146,20 @@ mod tests {
             ("cluster state", None),
         ] {
             let refusal = refusal(line);
-            let told = refusal.lines().find(|text| text.contains("tip:"));
+            let described = refusal.lines().find(|text| text.contains("tip:"));
             match tip {
-                Some(tip) => assert!(told.is_some_and(|told| told.contains(tip)), "{line}: {refusal}"),
-                None => assert_eq!(told, None, "{line}: {refusal}"),
+                Some(tip) => assert!(
+                    described.is_some_and(|described| described.contains(tip)),
+                    "{line}: {refusal}"
+                ),
+                None => assert_eq!(described, None, "{line}: {refusal}"),
             }
         }
     }
 
     #[test]
-    fn a_negative_number_is_refused_by_what_it_is_for() {
-        for (line, says) in [
+    fn negative_number_error_names_its_argument() {
+        for (line, expected) in [
             ("consume orders --from -5", "neither an offset nor a moment"),
             ("group reset-offsets g --to-datetime -5", "write -5s"),
             ("group reset-offsets g --to-offset -5", "'-5'"),
@@ -166,7 +169,7 @@ mod tests {
         ] {
             let refusal = refusal(line);
             assert!(
-                refusal.contains(says) && !refusal.contains("tip:"),
+                refusal.contains(expected) && !refusal.contains("tip:"),
                 "{line}: {refusal}"
             );
             assert!(!refusal.contains("unexpected argument"), "{line}: {refusal}");
@@ -174,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn the_help_is_as_short_as_its_options_are_few() {
+    fn help_uses_short_format() {
         fn walk(command: &Command, path: &str) {
             let help = refusal(&format!("{path} --help"));
             assert_eq!(help, refusal(&format!("{path} -h")), "{path}");

@@ -116,7 +116,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn guessed_addresses_are_dropped_only_if_another_one_listens() {
+    async fn default_addresses_dropped_only_if_another_listens() {
         let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let open = listener.local_addr().unwrap().to_string();
         let socket = tokio::net::TcpSocket::new_v4().unwrap();
@@ -127,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn commands_look_for_every_broker_of_dev_by_themselves() {
+    fn default_bootstrap_lists_all_dev_brokers() {
         let listens = |index| {
             let config = Config::for_dev(index, 3, 7171, std::path::Path::new("d")).unwrap();
             config.client_listeners[0].bind.clone()

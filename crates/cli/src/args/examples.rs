@@ -195,11 +195,11 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn every_command_has_two_examples_that_are_its_own_and_are_understood() {
+    fn every_command_has_two_valid_examples() {
         let mut all = BTreeSet::new();
         leaves(&command(), "", &mut all);
-        let told: BTreeSet<String> = EXAMPLES.iter().map(|(path, _)| (*path).to_owned()).collect();
-        assert_eq!(all, told);
+        let documented: BTreeSet<String> = EXAMPLES.iter().map(|(path, _)| (*path).to_owned()).collect();
+        assert_eq!(all, documented);
         for (path, text) in EXAMPLES {
             assert!(text.lines().count() >= 2, "{path}");
             for example in text.lines() {

@@ -19,7 +19,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_exit_codes_stand_in_the_help() {
+    fn help_lists_exit_codes() {
         let help = command().render_help().to_string();
         assert!(
             help.contains("    5  unhealthy") && help.contains("  130  interrupted"),
@@ -28,7 +28,7 @@ mod tests {
     }
 
     #[test]
-    fn every_word_of_the_manual_is_understood() {
+    fn documented_command_lines_parse() {
         for line in [
             "server --node-id 1 --data-dir D --cluster 1=127.0.0.1:7172,2=127.0.0.1:7272 --listen 127.0.0.1:7171 \
              --listen out=0.0.0.0:9@host:9 --peer-listen 127.0.0.1:7172 --http-listen 127.0.0.1:7173 --allow-open-network --check-config",
@@ -88,7 +88,7 @@ mod tests {
     }
 
     #[test]
-    fn what_makes_no_sense_is_refused() {
+    fn invalid_command_lines_are_refused() {
         for line in [
             "",
             "server --check-config --print-config",

@@ -103,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn moments_are_understood_and_are_utc_unless_they_say_otherwise() {
+    fn moments_parse_and_default_to_utc() {
         for written in [
             "@1796047200000",
             "@1796047200",
@@ -123,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn a_negative_duration_is_so_long_ago() {
+    fn negative_duration_means_time_ago() {
         for (written, hours) in [
             ("-1h", 1),
             ("-60m", 1),
@@ -139,8 +139,8 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_moment_is_refused_with_what_to_write() {
-        for (bad, says) in [
+    fn invalid_moment_error_suggests_syntax() {
+        for (bad, expected) in [
             ("-5", "write -5s"),
             ("1h", "write -1h"),
             ("+1h", "write -1h"),
@@ -154,7 +154,7 @@ mod tests {
             ("-99999999999999h", "-99999999999999h"),
         ] {
             let refusal = parse(bad).unwrap_err();
-            assert!(refusal.contains(says), "{bad}: {refusal}");
+            assert!(refusal.contains(expected), "{bad}: {refusal}");
         }
     }
 

@@ -79,19 +79,19 @@ fn groups(typed: &OsStr) -> Vec<CompletionCandidate> {
 
 fn candidates(
     typed: &OsStr,
-    ask: impl AsyncFnOnce(Client) -> ClientResult<Vec<String>>,
+    fetch: impl AsyncFnOnce(Client) -> ClientResult<Vec<String>>,
 ) -> Vec<CompletionCandidate> {
     let Ok(runtime) = tokio::runtime::Builder::new_current_thread().enable_all().build() else {
         return Vec::new();
     };
     let names = runtime.block_on(async {
-        let asked = async {
+        let request = async {
             let client = Client::builder([bootstrap(std::env::args_os())])
                 .connect()
                 .await?;
-            ask(client).await
+            fetch(client).await
         };
-        tokio::time::timeout(NAMES_TIMEOUT, asked).await
+        tokio::time::timeout(NAMES_TIMEOUT, request).await
     });
     runtime.shutdown_background();
     let typed = typed.to_string_lossy();
@@ -123,7 +123,7 @@ mod tests {
     use crate::args::command;
 
     #[test]
-    fn every_argument_that_takes_names_is_there() {
+    fn listed_arguments_exist_and_have_completers() {
         let all = command();
         for (path, id) in TOPICS.iter().chain(DELETED).chain(GROUPS) {
             let of = path
@@ -136,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn the_cluster_is_the_one_that_the_words_name() {
+    fn completion_uses_typed_bootstrap() {
         let of = |line: &str| bootstrap(line.split(' ').map(OsString::from));
         assert_eq!(of("tidelog -- tidelog topic list --bootstrap a:1 "), "a:1");
         assert_eq!(of("tidelog -- tidelog --bootstrap=b:1 topic"), "b:1");

@@ -45,12 +45,12 @@ fn program() -> String {
 }
 
 /// Handles a completion request from a shell. Returns false if this invocation is not one.
-pub(crate) fn answered() -> bool {
+pub(crate) fn try_complete() -> bool {
     if std::env::var_os(VARIABLE).is_none() {
         return false;
     }
-    let asked = CompleteEnv::with_factory(command).var(VARIABLE);
+    let completer = CompleteEnv::with_factory(command).var(VARIABLE);
     // Treat a failure as an empty completion. An error message would disturb the user at the
     // prompt.
-    asked.try_complete(std::env::args_os(), None).unwrap_or(true)
+    completer.try_complete(std::env::args_os(), None).unwrap_or(true)
 }

@@ -59,7 +59,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_yes_is_a_yes() {
+    fn only_yes_confirms() {
         for yes in ["y\n", "Yes\n", " yes"] {
             assert!(answered(yes), "{yes:?}");
         }

@@ -65,12 +65,12 @@ pub(crate) fn run(flags: &Flags) -> Result<()> {
     let configs = (0..flags.brokers)
         .map(|index| config(index, flags, dir))
         .collect::<Result<Vec<_>>>()?;
-    let about = About {
+    let banner = Banner {
         default_port: flags.port == DEFAULT_PORT,
         dir,
         is_temporary: temporary.is_some(),
     };
-    runtime()?.block_on(serve(configs, &about))
+    runtime()?.block_on(serve(configs, &banner))
 }
 
 fn config(index: u32, flags: &Flags, dir: &Path) -> Result<Config> {
@@ -80,14 +80,14 @@ fn config(index: u32, flags: &Flags, dir: &Path) -> Result<Config> {
     Ok(config)
 }
 
-async fn serve(configs: Vec<Config>, about: &About<'_>) -> Result<()> {
+async fn serve(configs: Vec<Config>, banner: &Banner<'_>) -> Result<()> {
     let signalled = interrupt::listen()?;
     // Start them concurrently, because a broker may not become ready until a majority is running.
     let servers = start_all(configs).await?;
     tokio::select! {
         _ = join_all(servers.iter().map(Server::ready)) => {
             let addresses: Vec<&Addresses> = servers.iter().map(Server::addresses).collect();
-            crate::tell!("{}", about.text(&addresses, std::process::id()));
+            crate::report!("{}", banner.text(&addresses, std::process::id()));
             output::line(&bootstrap(&addresses))?;
         }
         () = signalled.cancelled() => {}
@@ -144,14 +144,14 @@ fn bootstrap(addresses: &[&Addresses]) -> String {
 }
 
 /// The information printed for the user at startup.
-struct About<'a> {
+struct Banner<'a> {
     /// True if commands find the cluster without `--bootstrap`.
     default_port: bool,
     dir: &'a Path,
     is_temporary: bool,
 }
 
-impl About<'_> {
+impl Banner<'_> {
     fn text(&self, addresses: &[&Addresses], process: u32) -> String {
         let mut lines = vec![format!(
             "tidelog dev: a cluster of {} broker(s) in this process, for trying things out",
@@ -203,24 +203,24 @@ mod tests {
             peer: format!("127.0.0.1:{}", port + 1),
             http: format!("127.0.0.1:{}", port + 2),
         };
-        let about = About {
+        let banner = Banner {
             default_port,
             dir: Path::new("/data"),
             is_temporary,
         };
-        about.text(&[&one(7171), &one(7271)], 42)
+        banner.text(&[&one(7171), &one(7271)], 42)
     }
 
     #[test]
-    fn every_address_has_its_role_and_the_end_is_told() {
+    fn banner_lists_addresses_and_how_to_stop() {
         let kept = text(true, false);
-        for told in [
+        for expected in [
             "broker 2  clients 127.0.0.1:7271  Kafka's clients 127.0.0.1:9192  peers 127.0.0.1:7272  HTTP (health, metrics) 127.0.0.1:7273",
             "rm -r /data",
             "find it by themselves",
             "kill 42",
         ] {
-            assert!(kept.contains(told), "{told}: {kept}");
+            assert!(kept.contains(expected), "{expected}: {kept}");
         }
         let elsewhere = text(false, true);
         assert!(
@@ -234,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn the_last_broker_s_last_port_is_one() {
+    fn last_port_of_ninth_broker_is_valid() {
         assert_eq!(MAX_PORT + 100 * 8 + 3, i64::from(u16::MAX));
     }
 }

@@ -14,14 +14,14 @@ pub(crate) struct Each {
     /// The action as a past participle, such as "deleted".
     done: &'static str,
     output: OutputFormat,
-    results: Vec<Shown>,
+    results: Vec<ItemOutcome>,
     /// The first failure.
     failed: Option<anyhow::Error>,
 }
 
 /// The outcome for one item, in the JSON output.
 #[derive(Debug, Serialize)]
-struct Shown {
+struct ItemOutcome {
     name: String,
     done: bool,
     /// The error, if the action failed.
@@ -70,7 +70,7 @@ impl Each {
     }
 
     fn note(&mut self, name: &str, result: Result<Option<Undo>>) {
-        let error = result.as_ref().err().map(|error| exit::told(error).1);
+        let error = result.as_ref().err().map(|error| exit::describe(error).1);
         let undo = match result {
             Ok(undo) => undo,
             Err(error) => {
@@ -79,7 +79,7 @@ impl Each {
             }
         };
         let (restorable_until, restored_by) = undo.map(|undo| (undo.until, undo.command)).unzip();
-        self.results.push(Shown {
+        self.results.push(ItemOutcome {
             name: name.to_owned(),
             done: error.is_none(),
             error,
@@ -94,7 +94,7 @@ impl Each {
         if self.output == OutputFormat::Json {
             output::json_line(&self.results)?;
         } else if self.results.len() > 1 || failed.is_none() {
-            self.results.iter().for_each(|result| self.say(result));
+            self.results.iter().for_each(|result| self.print_outcome(result));
         }
         let Some(error) = failed else {
             return Ok(());
@@ -105,17 +105,17 @@ impl Each {
         }
         let count = self.results.iter().filter(|result| !result.done).count();
         let text = format!("{count} of {all} {kind}s were not {done}");
-        Err(Failure::new(exit::told(&error).0, text).into())
+        Err(Failure::new(exit::describe(&error).0, text).into())
     }
 
-    fn say(&self, result: &Shown) {
+    fn print_outcome(&self, result: &ItemOutcome) {
         let (kind, name, done) = (self.kind, &result.name, self.done);
         match (&result.error, &result.restorable_until, &result.restored_by) {
-            (Some(why), ..) => crate::tell!("{kind} {name} not {done}: {why}"),
+            (Some(why), ..) => crate::report!("{kind} {name} not {done}: {why}"),
             (None, Some(until), Some(command)) => {
-                crate::tell!("{kind} {name} {done}; until {until} `{command}` brings it back");
+                crate::report!("{kind} {name} {done}; until {until} `{command}` brings it back");
             }
-            (None, ..) => crate::tell!("{kind} {name} {done}"),
+            (None, ..) => crate::report!("{kind} {name} {done}"),
         }
     }
 }
@@ -130,12 +130,12 @@ mod tests {
     }
 
     #[test]
-    fn the_first_failure_gives_the_code_and_all_are_counted() {
+    fn first_failure_sets_code_and_all_are_counted() {
         let mut each = Each::new("topic", "deleted", OutputFormat::Table);
         each.note("a", Ok(None));
         each.note("b", failure(Exit::NotFound));
         each.note("c", failure(Exit::Failed));
-        let (code, text) = exit::told(&each.finish().unwrap_err());
+        let (code, text) = exit::describe(&each.finish().unwrap_err());
         assert_eq!(
             (code, text.as_str()),
             (Exit::NotFound, "2 of 3 topics were not deleted")
@@ -143,11 +143,11 @@ mod tests {
     }
 
     #[test]
-    fn one_alone_fails_as_itself() {
+    fn single_item_fails_with_its_own_error() {
         let mut each = Each::new("topic", "deleted", OutputFormat::Table);
         each.note("a", failure(Exit::NotFound));
         assert_eq!(
-            exit::told(&each.finish().unwrap_err()),
+            exit::describe(&each.finish().unwrap_err()),
             (Exit::NotFound, "why".to_owned())
         );
     }

@@ -144,7 +144,7 @@ fn open(dir: &Path) -> Result<ReadOnlyStore> {
 fn chosen(store: &ReadOnlyStore, place: &PlaceFlags) -> Result<Vec<(StoredPartition, Option<String>)>> {
     // Records must stay readable even if the metadata is damaged.
     let names = read_topic_names(&place.dir).unwrap_or_else(|error| {
-        crate::tell!("tidelog: topics are shown by id, because their names cannot be read: {error}");
+        crate::report!("tidelog: topics are shown by id, because their names cannot be read: {error}");
         BTreeMap::new()
     });
     let name = |stored: &StoredPartition| names.get(&stored.partition.topic_id).map(ToString::to_string);

@@ -21,7 +21,7 @@ use tokio_util::sync::CancellationToken;
 use crate::exit::{Exit, Failure};
 use crate::{interrupt, logging, waiting};
 
-pub(crate) use completions::answered as answered_a_shell;
+pub(crate) use completions::try_complete;
 
 /// The top-level subcommands.
 #[derive(Debug, Subcommand)]
@@ -94,7 +94,7 @@ pub(crate) enum Effect {
 }
 
 /// Runs a request-response command until it completes or a signal arrives.
-pub(crate) fn until_answered(effect: Effect, work: impl Future<Output = Result<()>>) -> Result<()> {
+pub(crate) fn run_interruptible(effect: Effect, work: impl Future<Output = Result<()>>) -> Result<()> {
     let interrupted = match effect {
         Effect::Reads => "interrupted before the cluster answered",
         Effect::Changes => {
@@ -106,7 +106,7 @@ pub(crate) fn until_answered(effect: Effect, work: impl Future<Output = Result<(
             biased;
             done = work => done,
             () = signalled.cancelled_owned() => Err(Failure::new(Exit::Interrupted, interrupted).into()),
-            _ = waiting::say_when_late() => unreachable!("it never ends"),
+            _ = waiting::report_when_late() => unreachable!("it never ends"),
         }
     })
 }

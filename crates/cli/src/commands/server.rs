@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use clap::Args;
-use tidelog_broker::config::{Config, Loaded, Sources};
+use tidelog_broker::config::{Config, LoadedConfig, Sources};
 use tidelog_broker::open_files::raise_limit;
 use tidelog_broker::server::Server;
 use tokio_util::sync::CancellationToken;
@@ -172,7 +172,7 @@ async fn serve(config: Config, stay_when_unusable: bool) -> Result<()> {
 /// Waits for a signal if the data directory is unusable. Returns at once for errors that a restart
 /// may fix.
 async fn stay_if_unusable(error: &anyhow::Error, signalled: &CancellationToken) {
-    let (exit, message) = exit::told(error);
+    let (exit, message) = exit::describe(error);
     if exit != Exit::UnusableDirectory {
         return;
     }
@@ -182,7 +182,7 @@ async fn stay_if_unusable(error: &anyhow::Error, signalled: &CancellationToken) 
     }
 }
 
-fn origins(loaded: &Loaded) -> Columns {
+fn origins(loaded: &LoadedConfig) -> Columns {
     let mut columns = Columns::new(&["KEY", "VALUE", "FROM"]);
     for (key, value, origin) in &loaded.origins {
         columns.row([key.clone(), value.clone(), origin.clone()]);
@@ -233,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_not_given_is_left_to_file_and_environment() {
+    fn absent_flags_override_nothing() {
         assert!(Flags::default().sources().flags.is_empty());
     }
 }

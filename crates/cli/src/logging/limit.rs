@@ -21,7 +21,7 @@ const WINDOW: Duration = Duration::from_secs(1);
 
 /// The lines suppressed at one call site.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct LeftOut {
+pub(super) struct SuppressedLines {
     pub(super) lines: u64,
     /// The message of the first suppressed line.
     pub(super) message: String,
@@ -31,47 +31,48 @@ pub(super) struct LeftOut {
 pub(super) struct Limit {
     started: Instant,
     /// Callback that reports suppressed lines.
-    tell: fn(&LeftOut),
-    places: Arc<Mutex<Places>>,
+    on_suppressed: fn(&SuppressedLines),
+    call_sites: Arc<Mutex<CallSites>>,
 }
 
 impl Limit {
-    pub(super) fn new(tell: fn(&LeftOut)) -> Self {
+    pub(super) fn new(on_suppressed: fn(&SuppressedLines)) -> Self {
         Self {
             started: Instant::now(),
-            tell,
-            places: Arc::default(),
+            on_suppressed,
+            call_sites: Arc::default(),
         }
     }
 
     /// Spawns a thread that reports suppressed lines at the end of their window. It exits once
     /// nothing is left to report.
-    fn tell_later(&self) {
-        let (started, tell, places) = (self.started, self.tell, Arc::clone(&self.places));
-        let telling = move || loop {
+    fn report_later(&self) {
+        let (started, on_suppressed, call_sites) =
+            (self.started, self.on_suppressed, Arc::clone(&self.call_sites));
+        let reporter = move || loop {
             std::thread::sleep(WINDOW);
-            let (left_out, is_leaving_out) = {
-                let mut places = lock(&places);
-                let left_out = places.over(started.elapsed());
-                places.is_watched = places.is_leaving_out;
-                (left_out, places.is_leaving_out)
+            let (suppressed, is_suppressing) = {
+                let mut call_sites = lock(&call_sites);
+                let suppressed = call_sites.over(started.elapsed());
+                call_sites.is_watched = call_sites.is_suppressing;
+                (suppressed, call_sites.is_suppressing)
             };
-            left_out.iter().for_each(tell);
-            if !is_leaving_out {
+            suppressed.iter().for_each(on_suppressed);
+            if !is_suppressing {
                 return;
             }
         };
         let thread = std::thread::Builder::new().name("log-limit".to_owned());
-        if thread.spawn(telling).is_err() {
+        if thread.spawn(reporter).is_err() {
             // The next suppressed line tries again.
-            lock(&self.places).is_watched = false;
+            lock(&self.call_sites).is_watched = false;
         }
     }
 }
 
 /// Ignores poisoning. No step under the lock can fail, so the state is always consistent.
-fn lock(places: &Mutex<Places>) -> MutexGuard<'_, Places> {
-    places.lock().unwrap_or_else(PoisonError::into_inner)
+fn lock(call_sites: &Mutex<CallSites>) -> MutexGuard<'_, CallSites> {
+    call_sites.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl<S: Subscriber> Layer<S> for Limit {
@@ -80,16 +81,16 @@ impl<S: Subscriber> Layer<S> for Limit {
             return true;
         }
         let now = self.started.elapsed();
-        let place = event.metadata().callsite();
+        let call_site = event.metadata().callsite();
         let (passes, is_first) = {
-            let mut places = lock(&self.places);
-            let passes = places.take(place, now, || message(event));
-            let is_first = places.is_leaving_out && !places.is_watched;
-            places.is_watched |= is_first;
+            let mut call_sites = lock(&self.call_sites);
+            let passes = call_sites.take(call_site, now, || message(event));
+            let is_first = call_sites.is_suppressing && !call_sites.is_watched;
+            call_sites.is_watched |= is_first;
             (passes, is_first)
         };
         if is_first {
-            self.tell_later();
+            self.report_later();
         }
         passes
     }
@@ -97,10 +98,10 @@ impl<S: Subscriber> Layer<S> for Limit {
 
 /// The current window of each call site.
 #[derive(Default)]
-struct Places {
+struct CallSites {
     windows: HashMap<Identifier, Window>,
     /// True if any window has suppressed lines.
-    is_leaving_out: bool,
+    is_suppressing: bool,
     /// True while a reporting thread is running.
     is_watched: bool,
 }
@@ -109,14 +110,14 @@ struct Places {
 struct Window {
     began: Duration,
     lines: u32,
-    left_out: Option<LeftOut>,
+    suppressed: Option<SuppressedLines>,
 }
 
-impl Places {
+impl CallSites {
     /// Returns true if a line from this call site may be written. `message` is called only for the
     /// first suppressed line.
-    fn take(&mut self, place: Identifier, now: Duration, message: impl FnOnce() -> String) -> bool {
-        let window = self.windows.entry(place).or_default();
+    fn take(&mut self, call_site: Identifier, now: Duration, message: impl FnOnce() -> String) -> bool {
+        let window = self.windows.entry(call_site).or_default();
         if now >= window.began + WINDOW {
             (window.began, window.lines) = (now, 0);
         }
@@ -124,25 +125,25 @@ impl Places {
         if window.lines <= MAX_LINES {
             return true;
         }
-        self.is_leaving_out = true;
-        let left_out = window.left_out.get_or_insert_with(|| LeftOut {
+        self.is_suppressing = true;
+        let suppressed = window.suppressed.get_or_insert_with(|| SuppressedLines {
             lines: 0,
             message: message(),
         });
-        left_out.lines += 1;
+        suppressed.lines += 1;
         false
     }
 
     /// Takes the suppressed lines of all windows that have ended.
-    fn over(&mut self, now: Duration) -> Vec<LeftOut> {
-        if !self.is_leaving_out {
+    fn over(&mut self, now: Duration) -> Vec<SuppressedLines> {
+        if !self.is_suppressing {
             return Vec::new();
         }
-        let is_over = |window: &&mut Window| now >= window.began + WINDOW;
-        let over = self.windows.values_mut().filter(is_over);
-        let left_out = over.filter_map(|window| window.left_out.take()).collect();
-        self.is_leaving_out = self.windows.values().any(|window| window.left_out.is_some());
-        left_out
+        let has_ended = |window: &&mut Window| now >= window.began + WINDOW;
+        let over = self.windows.values_mut().filter(has_ended);
+        let suppressed = over.filter_map(|window| window.suppressed.take()).collect();
+        self.is_suppressing = self.windows.values().any(|window| window.suppressed.is_some());
+        suppressed
     }
 }
 
@@ -167,60 +168,63 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_place_writes_a_few_lines_a_second_and_then_how_many_were_left_out() {
-        let mut places = Places::default();
+    fn call_site_is_rate_limited_and_reports_suppressed() {
+        let mut call_sites = CallSites::default();
         let flood = || "no answer".to_owned();
-        let (noisy, calm) = (place_of(|| tracing::info!("a")), place_of(|| tracing::info!("b")));
-        let passed = |places: &mut Places, place: &Identifier, now| {
+        let (noisy, calm) = (
+            call_site_of(|| tracing::info!("a")),
+            call_site_of(|| tracing::info!("b")),
+        );
+        let passed = |call_sites: &mut CallSites, call_site: &Identifier, now| {
             (0..100)
-                .filter(|_| places.take(place.clone(), now, flood))
+                .filter(|_| call_sites.take(call_site.clone(), now, flood))
                 .count()
         };
         let second = Duration::from_secs(1);
-        assert_eq!(passed(&mut places, &noisy, second), MAX_LINES as usize);
+        assert_eq!(passed(&mut call_sites, &noisy, second), MAX_LINES as usize);
         assert!(
-            places.take(calm, second, flood),
+            call_sites.take(calm, second, flood),
             "another place has its own limit"
         );
-        assert_eq!(places.over(second * 3 / 2), []);
-        let left_out = LeftOut {
+        assert_eq!(call_sites.over(second * 3 / 2), []);
+        let suppressed = SuppressedLines {
             lines: 90,
             message: flood(),
         };
-        assert_eq!(places.over(second * 2), [left_out]);
-        assert_eq!(places.over(second * 2), [], "it is told once");
-        assert_eq!(passed(&mut places, &noisy, second * 2), MAX_LINES as usize);
+        assert_eq!(call_sites.over(second * 2), [suppressed]);
+        assert_eq!(call_sites.over(second * 2), [], "it is told once");
+        assert_eq!(passed(&mut call_sites, &noisy, second * 2), MAX_LINES as usize);
     }
 
     #[test]
-    fn a_flood_that_has_ended_is_told_of_without_another_line() {
-        static TOLD: Mutex<Vec<u64>> = Mutex::new(Vec::new());
-        let tell = |left_out: &LeftOut| TOLD.lock().unwrap().push(left_out.lines);
-        let subscriber = tracing_subscriber::registry().with(Limit::new(tell));
+    fn ended_flood_is_reported_without_further_line() {
+        static REPORTED: Mutex<Vec<u64>> = Mutex::new(Vec::new());
+        let on_suppressed = |suppressed: &SuppressedLines| REPORTED.lock().unwrap().push(suppressed.lines);
+        let subscriber = tracing_subscriber::registry().with(Limit::new(on_suppressed));
         tracing::subscriber::with_default(subscriber, || (0..100).for_each(|_| tracing::info!("a flood")));
         let deadline = Instant::now() + Duration::from_secs(20);
-        while TOLD.lock().unwrap().is_empty() {
+        while REPORTED.lock().unwrap().is_empty() {
             assert!(Instant::now() < deadline, "nobody tells how many were left out");
             std::thread::sleep(Duration::from_millis(20));
         }
     }
 
     /// Returns the call site that `log` logs from.
-    fn place_of(log: impl Fn()) -> Identifier {
-        struct Seen(Arc<Mutex<Option<Identifier>>>);
-        impl<S: Subscriber> Layer<S> for Seen {
+    fn call_site_of(log: impl Fn()) -> Identifier {
+        struct CallSiteProbe(Arc<Mutex<Option<Identifier>>>);
+        impl<S: Subscriber> Layer<S> for CallSiteProbe {
             fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
                 *self.0.lock().unwrap() = Some(event.metadata().callsite());
             }
         }
         let seen = Arc::default();
-        let subscriber = tracing_subscriber::registry().with(Seen(Arc::clone(&seen)));
+        let subscriber = tracing_subscriber::registry().with(CallSiteProbe(Arc::clone(&seen)));
         tracing::subscriber::with_default(subscriber, log);
         seen.lock().unwrap().take().unwrap()
     }
 
     #[test]
-    fn who_asks_for_details_gets_them_all() {
+    fn debug_lines_are_never_suppressed() {
         struct Count(Arc<Mutex<usize>>);
         impl<S: Subscriber> Layer<S> for Count {
             fn on_event(&self, _: &Event<'_>, _: Context<'_, S>) {

@@ -52,7 +52,7 @@ mod tests {
     }
 
     #[test]
-    fn columns_stand_below_each_other() {
+    fn columns_are_aligned() {
         let mut columns = Columns::new(&["NAME", "N"]);
         columns.row(["flights".to_owned(), "3".to_owned()]);
         let text = columns.text();

@@ -158,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn null_is_nothing_with_length_minus_one() {
+    fn null_prints_empty_with_length_minus_one() {
         assert_eq!(format(r"[%k]%K [%v]%V", &record(None, Some(b""))), b"[]-1 []0");
     }
 
@@ -171,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn what_means_nothing_is_refused() {
+    fn unknown_placeholder_is_refused() {
         for bad in ["%q", "%", r"a\q"] {
             assert!(bad.parse::<Format>().is_err(), "{bad}");
         }

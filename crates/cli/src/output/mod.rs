@@ -52,7 +52,7 @@ pub(crate) fn done<T: Serialize>(format: OutputFormat, value: &T, sentence: &str
     if format == OutputFormat::Json {
         return json_line(value);
     }
-    crate::tell!("{}", Printable(sentence));
+    crate::report!("{}", Printable(sentence));
     Ok(())
 }
 
@@ -88,12 +88,12 @@ pub(crate) fn printed(outcome: io::Result<()>) -> Result<()> {
 /// Returns a buffered writer to standard output, for streamed results. Its errors also mention
 /// standard output.
 pub(crate) fn pieces() -> impl Write {
-    BufWriter::new(Named(io::stdout().lock()))
+    BufWriter::new(StdoutWriter(io::stdout().lock()))
 }
 
-struct Named<W>(W);
+struct StdoutWriter<W>(W);
 
-impl<W: Write> Write for Named<W> {
+impl<W: Write> Write for StdoutWriter<W> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.0.write(bytes).map_err(named)
     }
@@ -141,7 +141,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn json_of_a_stream_is_one_object_a_line() {
+    fn json_stream_has_one_object_per_line() {
         let mut out = Vec::new();
         for n in 0..2 {
             write_json_line(&mut out, &serde_json::json!({ "n": n, "text": "a\nb" })).unwrap();
@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn cells_say_nothing_with_a_dash() {
+    fn empty_cells_show_dash() {
         assert_eq!(or_dash(Some(3)), "3");
         assert_eq!(or_dash(None::<u32>), "-");
         assert_eq!((join(&[1, 3]), join(&[])), ("1,3".to_owned(), "-".to_owned()));

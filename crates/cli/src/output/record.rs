@@ -102,7 +102,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn what_is_not_utf8_is_base64_under_another_name() {
+    fn non_utf8_bytes_use_base64_field() {
         let text = json(&record(Some(&[0xff, 0]), Some(&[0xc3])));
         assert!(
             text.contains(r#""key_base64":"/wA=","value_base64":"ww==""#),

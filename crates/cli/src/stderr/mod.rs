@@ -18,9 +18,9 @@ use tidelog_types::Printable;
 use queue::Queue;
 
 /// Maximum time to wait for the remaining lines on exit.
-pub(crate) const AT_THE_END: Duration = Duration::from_secs(1);
+pub(crate) const EXIT_FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 /// Maximum time for which a progress bar stays hidden while a line is written.
-const PAST_A_BAR: Duration = Duration::from_millis(100);
+const BAR_FLUSH_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// The process-wide queue, which is global like standard error itself.
 static QUEUE: LazyLock<Queue> = LazyLock::new(|| Queue::start(io::stderr(), plain_notice));
@@ -28,7 +28,7 @@ static BAR: Mutex<Option<ProgressBar>> = Mutex::new(None);
 
 /// Writes a line to standard error, like `eprintln!`, but never panics or blocks.
 #[macro_export]
-macro_rules! tell {
+macro_rules! report {
     ($($text:tt)*) => { $crate::stderr::line(::std::format_args!($($text)*)) };
 }
 
@@ -50,7 +50,7 @@ pub(crate) fn emit(bytes: Vec<u8>) {
         // Hide the bar, and redraw it below the line.
         Some(bar) => bar.suspend(|| {
             QUEUE.push(bytes);
-            QUEUE.flush(PAST_A_BAR);
+            QUEUE.flush(BAR_FLUSH_TIMEOUT);
         }),
     }
 }

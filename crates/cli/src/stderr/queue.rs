@@ -1,7 +1,8 @@
 //! A bounded queue of lines, and the thread that writes them.
 //!
 //! The crate tracing-appender is not used. If its queue is full at exit it prints to standard
-//! output, which carries records here. It also ignores write errors and cannot flush before the end.
+//! output, which carries records here. It also ignores write errors and cannot flush before the
+//! end.
 
 use std::io::{self, Write};
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::SeqCst};
@@ -111,28 +112,28 @@ impl<W: Write> Pump<W> {
                 }
             };
             self.lost += dropped_before;
-            if !self.tell_lost(notice) || self.write(&line).is_err() {
+            if !self.report_lost(notice) || self.write(&line).is_err() {
                 self.lost += 1;
             }
             // Report lines dropped after the last queued one now, without waiting for another line.
             let is_last = shared.queued_bytes.fetch_sub(cost(&line), SeqCst) == cost(&line);
             if is_last && let dropped @ 1.. = shared.dropped.swap(0, SeqCst) {
                 self.lost += dropped;
-                self.tell_lost(notice);
+                self.report_lost(notice);
             }
         }
     }
 
     /// Reports lost lines. Returns true if none are left to report.
-    fn tell_lost(&mut self, notice: Notice) -> bool {
+    fn report_lost(&mut self, notice: Notice) -> bool {
         if self.lost == 0 {
             return true;
         }
-        let told = self.write(&notice(self.lost)).is_ok();
-        if told {
+        let reported = self.write(&notice(self.lost)).is_ok();
+        if reported {
             self.lost = 0;
         }
-        told
+        reported
     }
 
     /// Writes a line. If the previous line was only partly written, as on a full disk, it is
@@ -171,7 +172,7 @@ mod tests {
     const SOON: Duration = Duration::from_secs(10);
 
     /// A scripted writer. Each write blocks until the test sends an instruction.
-    struct Ordered {
+    struct ScriptedWriter {
         orders: mpsc::Receiver<Order>,
         written: Arc<Mutex<Vec<u8>>>,
     }
@@ -181,7 +182,7 @@ mod tests {
         Refuse,
     }
 
-    impl Write for Ordered {
+    impl Write for ScriptedWriter {
         fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
             let taken = match self.orders.recv() {
                 Ok(Order::Refuse) => return Err(io::ErrorKind::StorageFull.into()),
@@ -208,7 +209,7 @@ mod tests {
         fn new() -> Self {
             let (orders, receiver) = mpsc::channel();
             let written = Arc::default();
-            let out = Ordered {
+            let out = ScriptedWriter {
                 orders: receiver,
                 written: Arc::clone(&written),
             };
@@ -244,7 +245,7 @@ mod tests {
     }
 
     #[test]
-    fn refused_lines_are_told_of_once_when_the_next_is_taken() {
+    fn refused_lines_are_reported_once_writing_resumes() {
         let rig = Rig::new();
         for line in ["one", "two", "three"] {
             rig.line(line);
@@ -260,7 +261,7 @@ mod tests {
     }
 
     #[test]
-    fn a_line_of_which_a_part_was_taken_is_not_continued_by_the_next() {
+    fn partly_written_line_is_terminated_before_next() {
         let rig = Rig::new();
         rig.line("one");
         rig.order(Order::TakeOneByte);
@@ -271,7 +272,7 @@ mod tests {
     }
 
     #[test]
-    fn whoever_writes_never_waits_and_what_found_no_room_is_told_of_in_its_place() {
+    fn push_never_blocks_and_dropped_lines_are_reported() {
         let rig = Rig::new();
         for number in 0..MAX_LINES + 100 {
             rig.line(&number.to_string());
@@ -279,9 +280,9 @@ mod tests {
         assert!(!rig.queue.flush(Duration::from_millis(1)), "nothing is taken");
         let written = rig.end();
         let lines: Vec<&str> = written.lines().collect();
-        let (told, kept): (Vec<&str>, Vec<&str>) = lines.iter().partition(|line| line.ends_with("lost"));
+        let (reported, kept): (Vec<&str>, Vec<&str>) = lines.iter().partition(|line| line.ends_with("lost"));
         assert!(kept.len() >= MAX_LINES, "{}", kept.len());
-        let lost: usize = told
+        let lost: usize = reported
             .iter()
             .map(|line| line.trim_end_matches(" lost").parse::<usize>().unwrap())
             .sum();

@@ -11,9 +11,9 @@ use tidelog_types::{
 };
 use uuid::Uuid;
 
-struct Nobody;
+struct NoopListener;
 
-impl StoreListener for Nobody {
+impl StoreListener for NoopListener {
     fn written(&self, _: &[Progress]) {}
     fn durable(&self, _: &[Progress]) {}
     fn failed(&self, error: &StoreError) {
@@ -52,7 +52,7 @@ impl Fixture {
         let dir = tempfile::tempdir().unwrap();
         let id = BrokerId::new(broker).unwrap();
         let options = RocksOptions::new(id, None, DirectoryId(Uuid::from_u128(broker.into())));
-        let store = RocksStore::open(dir.path(), options, std::sync::Arc::new(Nobody)).unwrap();
+        let store = RocksStore::open(dir.path(), options, std::sync::Arc::new(NoopListener)).unwrap();
         // Local ids differ between replicas. Simulate that by creating and deleting partitions
         // first.
         for gone in 0..broker {

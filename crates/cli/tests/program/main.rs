@@ -57,7 +57,7 @@ fn objects(output: &Output) -> Vec<Value> {
 }
 
 #[test]
-fn wrong_usage_is_2_and_says_so_on_standard_error() {
+fn wrong_usage_exits_2_with_stderr_message() {
     for words in [
         &["no-such-command"][..],
         &["log", "dump"],
@@ -75,14 +75,14 @@ fn wrong_usage_is_2_and_says_so_on_standard_error() {
 }
 
 #[test]
-fn help_is_data_and_names_the_exit_codes() {
+fn help_goes_to_stdout_with_exit_codes() {
     let output = run(&["--help"]);
     assert_eq!(code(&output), 0);
     assert!(out(&output).contains("130  interrupted") && err(&output).is_empty());
 }
 
 #[test]
-fn completions_know_the_commands_by_asking_the_program() {
+fn completion_script_queries_binary() {
     let output = run(&["completions", "bash"]);
     assert_eq!(code(&output), 0);
     assert!(out(&output).contains("TIDELOG_COMPLETE"), "{}", out(&output));
@@ -110,7 +110,7 @@ fn completions_know_the_commands_by_asking_the_program() {
 }
 
 #[test]
-fn a_folder_that_is_not_there_is_4_in_one_line() {
+fn missing_directory_exits_4_with_one_line() {
     let output = run(&["log", "verify", "/no/such/folder"]);
     assert_eq!(code(&output), 4);
     assert_eq!(err(&output).lines().count(), 1, "{}", err(&output));
@@ -118,7 +118,7 @@ fn a_folder_that_is_not_there_is_4_in_one_line() {
 }
 
 #[test]
-fn a_folder_without_data_is_a_failure_in_one_line() {
+fn empty_directory_fails_with_one_line() {
     let dir = tempfile::tempdir().unwrap();
     let output = log("stats", dir.path(), &[]);
     assert_eq!(code(&output), 1, "{}", err(&output));
@@ -126,7 +126,7 @@ fn a_folder_without_data_is_a_failure_in_one_line() {
 }
 
 #[test]
-fn replicas_are_told_apart_by_their_bytes() {
+fn dump_distinguishes_replicas_by_digest() {
     let [one, same, other] = [
         Fixture::new(1, b"value"),
         Fixture::new(2, b"value"),
@@ -166,7 +166,7 @@ fn replicas_are_told_apart_by_their_bytes() {
 }
 
 #[test]
-fn a_dump_may_be_of_one_partition() {
+fn dump_can_select_one_partition() {
     let fixture = Fixture::new(1, b"value");
     let id = data::topic_id().to_string();
     let chosen = objects(&log(
@@ -181,7 +181,7 @@ fn a_dump_may_be_of_one_partition() {
 }
 
 #[test]
-fn records_are_shown_as_json_or_by_a_format() {
+fn records_dump_as_json_or_by_format() {
     let fixture = Fixture::new(1, &[b'v', 0xff]);
     let records = objects(&log("dump", fixture.path(), &["--records", "-p", "0"]));
     assert_eq!(records.len(), 4);
@@ -204,7 +204,7 @@ fn records_are_shown_as_json_or_by_a_format() {
 }
 
 #[test]
-fn a_table_has_a_header_and_a_row_a_batch() {
+fn table_has_header_and_row_per_batch() {
     let fixture = Fixture::new(1, b"value");
     let output = log("dump", fixture.path(), &[]);
     let lines: Vec<&str> = out(&output).lines().collect();
@@ -219,7 +219,7 @@ fn a_table_has_a_header_and_a_row_a_batch() {
 }
 
 #[test]
-fn stats_tell_bounds_and_sizes() {
+fn stats_report_bounds_and_sizes() {
     let fixture = Fixture::new(1, b"value");
     let stats = objects(&log("stats", fixture.path(), &["-o", "json"])).remove(0);
     assert_eq!(stats[0]["log_end"], 4);
@@ -232,7 +232,7 @@ fn stats_tell_bounds_and_sizes() {
 }
 
 #[test]
-fn whole_data_is_verified_and_damage_is_5() {
+fn verify_passes_intact_data_and_damage_exits_5() {
     let whole = Fixture::new(1, b"value");
     let output = log("verify", whole.path(), &[]);
     assert_eq!(code(&output), 0, "{}", err(&output));
@@ -249,7 +249,7 @@ fn whole_data_is_verified_and_damage_is_5() {
 }
 
 #[test]
-fn nobody_reading_is_no_failure() {
+fn closed_stdout_is_no_failure() {
     let fixture = Fixture::new(1, b"value");
     let mut child = tidelog()
         .args(["log", "dump", "--records"])
@@ -278,7 +278,7 @@ fn broker(status: &'static str) -> String {
 }
 
 #[test]
-fn health_as_json_is_one_shape_for_all() {
+fn local_health_json_has_common_shape() {
     let address = broker("503 Service Unavailable");
     let output = run(&["cluster", "health", "--local", "--http", &address, "-o", "json"]);
     assert_eq!(code(&output), 5);
@@ -287,7 +287,7 @@ fn health_as_json_is_one_shape_for_all() {
 }
 
 #[test]
-fn health_is_0_when_ready_5_when_not_and_3_when_nobody_is_there() {
+fn health_exits_0_ready_5_unready_3_unreachable() {
     let health = |address: &str| run(&["cluster", "health", "--local", "--http", address]);
     let ready = health(&broker("200 OK"));
     assert_eq!((code(&ready), out(&ready)), (0, "{\"status\":\"x\"}\n"));
@@ -304,7 +304,7 @@ fn health_is_0_when_ready_5_when_not_and_3_when_nobody_is_there() {
 }
 
 #[test]
-fn an_address_that_cannot_be_one_is_2_at_once() {
+fn invalid_address_exits_2_immediately() {
     for (bootstrap, why) in [
         ("HOST", "write host:port"),
         ("localhost:99999", "1 to 65535"),
@@ -336,7 +336,7 @@ fn an_address_that_cannot_be_one_is_2_at_once() {
 }
 
 #[test]
-fn a_configuration_is_shown_with_where_each_value_came_from() {
+fn check_config_shows_origin_of_each_value() {
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("tidelog.toml");
     std::fs::write(&file, "[broker]\nid = 7\ndata_dir = \"/from/file\"\n").unwrap();
@@ -371,7 +371,7 @@ fn a_configuration_is_shown_with_where_each_value_came_from() {
 }
 
 #[test]
-fn a_wrong_configuration_is_2_in_one_line() {
+fn invalid_config_exits_2_with_one_line() {
     for words in [
         &["server"][..],
         &["server", "--check-config"],

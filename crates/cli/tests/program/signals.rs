@@ -11,7 +11,7 @@ use super::streams::{ends, full_pipe};
 use super::tidelog;
 
 /// An address with no listener.
-const NOBODY: &str = "127.0.0.1:1";
+const CLOSED_ADDRESS: &str = "127.0.0.1:1";
 /// Time that a command may take to end after the first signal.
 const GRACE: Duration = Duration::from_secs(5);
 
@@ -33,7 +33,7 @@ const CONNECTING: &[&[&str]] = &[
 fn connecting(words: &[&str], stderr: Stdio) -> Child {
     tidelog()
         .args(words)
-        .args(["--bootstrap", NOBODY, "--timeout", "600"])
+        .args(["--bootstrap", CLOSED_ADDRESS, "--timeout", "600"])
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .stderr(stderr)
@@ -47,11 +47,11 @@ fn signal(child: &Child, signal: Signal) {
 }
 
 /// Reads up to the line that contains `words`, and returns everything that was read.
-fn until(said: &mut impl BufRead, words: &str) -> String {
+fn until(output_reader: &mut impl BufRead, words: &str) -> String {
     let mut text = String::new();
     while !text.contains(words) {
         assert_ne!(
-            said.read_line(&mut text).unwrap(),
+            output_reader.read_line(&mut text).unwrap(),
             0,
             "{words:?} is not said: {text}"
         );
@@ -60,15 +60,15 @@ fn until(said: &mut impl BufRead, words: &str) -> String {
 }
 
 #[test]
-fn who_waits_for_a_cluster_says_where_and_why_and_heeds_signals() {
+fn waiting_command_reports_cause_and_handles_signals() {
     let children: Vec<_> = CONNECTING
         .iter()
         .map(|words| (words, connecting(words, Stdio::piped())))
         .collect();
     for ((words, mut child), number) in children.into_iter().zip(0..) {
-        let mut said = BufReader::new(child.stderr.take().unwrap());
-        let waits = until(&mut said, "600 s");
-        for part in [NOBODY, "Connection refused", "600 s"] {
+        let mut output_reader = BufReader::new(child.stderr.take().unwrap());
+        let waits = until(&mut output_reader, "600 s");
+        for part in [CLOSED_ADDRESS, "Connection refused", "600 s"] {
             assert!(waits.contains(part), "{words:?}: {waits}");
         }
         let began = Instant::now();
@@ -83,12 +83,12 @@ fn who_waits_for_a_cluster_says_where_and_why_and_heeds_signals() {
         let status = ends(&mut child);
         assert_eq!(status.code(), Some(130), "{words:?}");
         assert!(began.elapsed() < GRACE, "{words:?} took {:?}", began.elapsed());
-        until(&mut said, "interrupted while connecting");
+        until(&mut output_reader, "interrupted while connecting");
     }
 }
 
 #[test]
-fn a_signal_is_heeded_although_nobody_reads_standard_error() {
+fn signal_is_handled_while_stderr_is_full() {
     let (_unread, stderr) = full_pipe();
     let mut child = connecting(&["topic", "list"], stderr);
     // The command installs its signal handlers some time after it starts, so resend the signal
@@ -104,7 +104,7 @@ fn a_signal_is_heeded_although_nobody_reads_standard_error() {
 }
 
 #[test]
-fn giving_up_names_the_address_the_cause_and_the_flag() {
+fn timeout_error_names_address_cause_and_flag() {
     for words in [
         &["topic", "create", "t"][..],
         &["group", "describe", "g"],
@@ -112,14 +112,14 @@ fn giving_up_names_the_address_the_cause_and_the_flag() {
     ] {
         let output = tidelog()
             .args(words)
-            .args(["--bootstrap", NOBODY, "--timeout", "1"])
+            .args(["--bootstrap", CLOSED_ADDRESS, "--timeout", "1"])
             .stdin(Stdio::null())
             .output()
             .unwrap();
-        let said = String::from_utf8(output.stderr).unwrap();
-        assert_eq!(output.status.code(), Some(3), "{words:?}: {said}");
-        for part in [NOBODY, "Connection refused", "--bootstrap"] {
-            assert!(said.contains(part), "{words:?}: {said}");
+        let output_reader = String::from_utf8(output.stderr).unwrap();
+        assert_eq!(output.status.code(), Some(3), "{words:?}: {output_reader}");
+        for part in [CLOSED_ADDRESS, "Connection refused", "--bootstrap"] {
+            assert!(output_reader.contains(part), "{words:?}: {output_reader}");
         }
     }
 }

@@ -12,15 +12,21 @@ use super::tidelog;
 /// Maximum time that a trivial command may take.
 const SOON: Duration = Duration::from_secs(30);
 /// An address with no listener.
-const NOBODY: &str = "127.0.0.1:1";
+const CLOSED_ADDRESS: &str = "127.0.0.1:1";
 
 /// Commands that write to standard error, with their exit codes.
-const TALKING: &[(&[&str], i32)] = &[
+const STDERR_COMMANDS: &[(&[&str], i32)] = &[
     (&["no-such-command"], 2),
     (&["log", "verify", "/no/such/folder"], 4),
     (&["server", "--check-config"], 2),
-    (&["topic", "list", "--timeout", "2", "--bootstrap", NOBODY], 3),
-    (&["produce", "t", "--timeout", "2", "--bootstrap", NOBODY], 3),
+    (
+        &["topic", "list", "--timeout", "2", "--bootstrap", CLOSED_ADDRESS],
+        3,
+    ),
+    (
+        &["produce", "t", "--timeout", "2", "--bootstrap", CLOSED_ADDRESS],
+        3,
+    ),
     (
         &[
             "consume",
@@ -30,7 +36,7 @@ const TALKING: &[(&[&str], i32)] = &[
             "--timeout",
             "1",
             "--bootstrap",
-            NOBODY,
+            CLOSED_ADDRESS,
         ],
         3,
     ),
@@ -88,8 +94,8 @@ fn command(words: &[&str]) -> Command {
 }
 
 #[test]
-fn commands_end_as_always_whatever_became_of_standard_error() {
-    for (words, code) in TALKING {
+fn exit_code_is_unaffected_by_broken_stderr() {
+    for (words, code) in STDERR_COMMANDS {
         let (_unread, full) = full_pipe();
         for (what, stderr) in [
             ("closed", closed_pipe()),
@@ -104,7 +110,7 @@ fn commands_end_as_always_whatever_became_of_standard_error() {
 }
 
 #[test]
-fn a_full_disk_on_standard_output_is_1_in_a_sentence() {
+fn full_disk_on_stdout_exits_1_with_message() {
     let fixture = Fixture::new(1, b"value");
     let path = fixture.path().to_str().unwrap();
     for words in [
@@ -118,32 +124,36 @@ fn a_full_disk_on_standard_output_is_1_in_a_sentence() {
     ] {
         let child = spawn(command(words), full_disk().into(), Stdio::piped());
         let output = child.wait_with_output().unwrap();
-        let said = String::from_utf8(output.stderr).unwrap();
-        assert_eq!(output.status.code(), Some(1), "{words:?}: {said}");
-        assert_eq!(said.lines().count(), 1, "{words:?}: {said}");
+        let message = String::from_utf8(output.stderr).unwrap();
+        assert_eq!(output.status.code(), Some(1), "{words:?}: {message}");
+        assert_eq!(message.lines().count(), 1, "{words:?}: {message}");
         assert!(
-            said.contains("standard output") && said.contains("No space left"),
-            "{words:?}: {said}"
+            message.contains("standard output") && message.contains("No space left"),
+            "{words:?}: {message}"
         );
     }
 }
 
 #[test]
-fn a_closed_pipe_on_standard_output_is_0_and_silent() {
+fn closed_stdout_pipe_exits_0_silently() {
     for words in [&["--help"][..], &["completions", "bash"]] {
         let child = spawn(command(words), closed_pipe(), Stdio::piped());
         let output = child.wait_with_output().unwrap();
-        let said = String::from_utf8(output.stderr).unwrap();
-        assert_eq!((output.status.code(), said.as_str()), (Some(0), ""), "{words:?}");
+        let message = String::from_utf8(output.stderr).unwrap();
+        assert_eq!(
+            (output.status.code(), message.as_str()),
+            (Some(0), ""),
+            "{words:?}"
+        );
     }
 }
 
 #[test]
-fn what_is_said_is_whole_when_the_program_ends() {
+fn stderr_is_complete_on_exit() {
     let (mut reader, stderr) = std::io::pipe().unwrap();
     let mut child = spawn(command(&["no-such-command"]), Stdio::null(), stderr.into());
-    let mut said = String::new();
-    reader.read_to_string(&mut said).unwrap();
+    let mut message = String::new();
+    reader.read_to_string(&mut message).unwrap();
     ends(&mut child);
-    assert!(said.trim_end().ends_with("'--help'."), "{said}");
+    assert!(message.trim_end().ends_with("'--help'."), "{message}");
 }

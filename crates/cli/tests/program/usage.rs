@@ -3,7 +3,7 @@
 use super::{code, err, out, run, tidelog};
 
 #[test]
-fn a_tip_names_only_what_is_near_to_what_was_written() {
+fn tips_suggest_only_similar_names() {
     let near = run(&["topic", "descrbe", "orders"]);
     assert_eq!(code(&near), 2);
     assert!(err(&near).contains("'describe'"), "{}", err(&near));
@@ -20,8 +20,8 @@ fn a_tip_names_only_what_is_near_to_what_was_written() {
 }
 
 #[test]
-fn a_moment_that_is_none_is_refused_with_how_to_write_one() {
-    for (words, says) in [
+fn invalid_moment_error_shows_syntax() {
+    for (words, expected) in [
         (
             &["consume", "orders", "--from", "-5"][..],
             "neither an offset nor a moment",
@@ -34,12 +34,12 @@ fn a_moment_that_is_none_is_refused_with_how_to_write_one() {
     ] {
         let output = run(words);
         assert_eq!(code(&output), 2, "{words:?}");
-        assert!(err(&output).contains(says), "{words:?}: {}", err(&output));
+        assert!(err(&output).contains(expected), "{words:?}: {}", err(&output));
     }
 }
 
 #[test]
-fn a_broker_s_number_is_one_or_more() {
+fn broker_id_must_be_positive() {
     let output = run(&["server", "--check-config", "--node-id", "0", "--data-dir", "d"]);
     assert_eq!(code(&output), 2);
     assert!(
@@ -69,21 +69,21 @@ fn help_has_examples_and_is_short() {
 }
 
 #[test]
-fn the_version_names_the_revision_where_git_knows_it() {
+fn version_includes_git_revision_if_known() {
     let output = run(&["--version"]);
-    let told = out(&output).trim();
+    let version = out(&output).trim();
     let release = concat!("tidelog ", env!("CARGO_PKG_VERSION"));
-    assert!(told.starts_with(release), "{told}");
+    assert!(version.starts_with(release), "{version}");
     let known = std::process::Command::new("git")
         .args(["ls-files", "--error-unmatch", "build.rs"])
         .current_dir(env!("CARGO_MANIFEST_DIR"))
         .output()
         .is_ok_and(|output| output.status.success());
-    let revision = told[release.len()..].trim().trim_matches(['(', ')']);
+    let revision = version[release.len()..].trim().trim_matches(['(', ')']);
     if known {
         assert!(
             revision.len() >= 12 && revision.chars().all(|digit| digit.is_ascii_hexdigit()),
-            "{told}"
+            "{version}"
         );
     } else {
         assert_eq!(revision, "");
@@ -91,7 +91,7 @@ fn the_version_names_the_revision_where_git_knows_it() {
 }
 
 #[test]
-fn what_does_not_start_is_found_by_the_check() {
+fn check_config_finds_startup_errors() {
     let check = |more: &[&str], directory: &str| {
         let mut command = tidelog();
         command
@@ -105,12 +105,12 @@ fn what_does_not_start_is_found_by_the_check() {
     let named_by_a_number = check(&[], "2026");
     assert_eq!(code(&named_by_a_number), 0, "{}", err(&named_by_a_number));
     assert!(out(&named_by_a_number).contains("\"2026\""));
-    for (flags, says) in [
+    for (flags, expected) in [
         (["--log", "warning"], "no level"),
         (["--kafka-listen", "127.0.0.1:7171"], "listeners.client"),
     ] {
         let refused = check(&flags, "d");
         assert_eq!(code(&refused), 2);
-        assert!(err(&refused).contains(says), "{}", err(&refused));
+        assert!(err(&refused).contains(expected), "{}", err(&refused));
     }
 }

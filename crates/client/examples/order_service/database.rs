@@ -26,7 +26,7 @@ struct Tables {
     /// Keyed by order id, which is the unique key.
     effects: BTreeMap<u64, String>,
     /// Number of deliveries of orders that were already processed.
-    again: u64,
+    redeliveries: u64,
 }
 
 impl Database {
@@ -47,7 +47,7 @@ impl Database {
     pub(crate) fn apply(&self, order_id: u64, effect: impl FnOnce() -> String) {
         let mut tables = self.tables.lock();
         if tables.effects.contains_key(&order_id) {
-            tables.again += 1;
+            tables.redeliveries += 1;
             return;
         }
         tables.effects.insert(order_id, effect());
@@ -55,7 +55,7 @@ impl Database {
     }
 
     /// Waits until `orders` orders have been processed.
-    pub(crate) async fn has(&self, orders: u64) {
+    pub(crate) async fn wait_for_orders(&self, orders: u64) {
         // This cannot fail: the sender lives as long as `self`.
         let _ = self
             .orders
@@ -65,8 +65,8 @@ impl Database {
     }
 
     /// Returns the number of processed orders and the number of redeliveries.
-    pub(crate) fn figures(&self) -> (u64, u64) {
+    pub(crate) fn counts(&self) -> (u64, u64) {
         let tables = self.tables.lock();
-        (tables.effects.len() as u64, tables.again)
+        (tables.effects.len() as u64, tables.redeliveries)
     }
 }

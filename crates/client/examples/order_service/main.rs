@@ -61,7 +61,7 @@ async fn main() -> ExitCode {
     }
     let bootstrap = words.first().map_or("127.0.0.1:7171", String::as_str);
     let topic = words.get(1).map_or(TOPIC, String::as_str);
-    match play(bootstrap, topic).await {
+    match run(bootstrap, topic).await {
         Ok(true) => ExitCode::SUCCESS,
         Ok(false) => ExitCode::FAILURE,
         Err(error) => {
@@ -71,7 +71,7 @@ async fn main() -> ExitCode {
     }
 }
 
-async fn play(bootstrap: &str, topic: &str) -> Result<bool> {
+async fn run(bootstrap: &str, topic: &str) -> Result<bool> {
     let client = Client::builder([bootstrap])
         .client_id("order-service")
         .connect()
@@ -123,7 +123,7 @@ async fn services(client: &Client, topic: &str) -> Result<bool> {
     let [inventory, payment, shipping] = &databases;
     let inventory = Service::new(client, topic, inventory, service::reserve);
     let payment = Service::new(client, topic, payment, service::charge);
-    let shipping = Service::new(client, topic, shipping, service::ship).with_fixed_members();
+    let shipping = Service::new(client, topic, shipping, service::ship).with_static_members();
 
     let mut members = vec![
         inventory.start("inventory-1").await?,
@@ -156,7 +156,7 @@ async fn services(client: &Client, topic: &str) -> Result<bool> {
 async fn until(databases: &[Arc<Database>], what: &str, orders: u64) -> Result<()> {
     let worked_off = async {
         for database in databases {
-            database.has(orders).await;
+            database.wait_for_orders(orders).await;
         }
     };
     tokio::time::timeout(CAUGHT_UP_WITHIN, worked_off)
@@ -174,7 +174,7 @@ fn report(databases: &[Arc<Database>], shares: &[Share], published: u64) -> bool
     println!("\n{:<12} {:>8} {:>14}", "service", "orders", "delivered again");
     let mut is_right = true;
     for database in databases {
-        let (orders, again) = database.figures();
+        let (orders, again) = database.counts();
         println!("{:<12} {orders:>8} {again:>14}", database.name());
         is_right &= orders == published;
     }

@@ -27,7 +27,7 @@ pub(crate) struct Service {
     topic: String,
     database: Arc<Database>,
     handler: Handler,
-    has_fixed_members: bool,
+    has_static_members: bool,
 }
 
 /// One process of a service.
@@ -50,15 +50,15 @@ impl Service {
             topic: topic.to_owned(),
             database: Arc::clone(database),
             handler,
-            has_fixed_members: false,
+            has_static_members: false,
         }
     }
 
     /// Makes the members static. A restarted static member gets its partitions back at once,
     /// without a rebalance. The partitions of a killed dynamic member go to the other members when
     /// its session expires.
-    pub(crate) fn with_fixed_members(mut self) -> Self {
-        self.has_fixed_members = true;
+    pub(crate) fn with_static_members(mut self) -> Self {
+        self.has_static_members = true;
         self
     }
 
@@ -73,7 +73,7 @@ impl Service {
             .auto_offset_reset(OffsetReset::Earliest)
             // Commits only *marked* records, never records that were merely read.
             .auto_commit_interval(COMMIT_EVERY);
-        if self.has_fixed_members {
+        if self.has_static_members {
             settings = settings.instance_id(name);
         }
         let consumer = settings.build().await?;

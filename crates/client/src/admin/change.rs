@@ -10,7 +10,7 @@ use tidelog_types::{ErrorCode, TopicId};
 use tokio::time::Instant;
 
 use super::types::{DeletedListing, DeletedTopic, TopicDescription, TopicKey, TopicListings};
-use super::{Admin, LAGGING, Tries};
+use super::{Admin, METADATA_LAG, Retry};
 use crate::connection::Channel;
 use crate::error::{Error, ErrorKind, Result};
 
@@ -26,7 +26,7 @@ impl Admin {
         F: Future<Output = Result<T>>,
         L: Future<Output = Option<Result<T>>>,
     {
-        let mut tries = Tries::within(self.timeout);
+        let mut tries = Retry::within(self.timeout);
         let (mut is_unclear, mut unknown_since) = (false, None);
         loop {
             let channel = self.client.inner.any_channel()?;
@@ -34,25 +34,25 @@ impl Admin {
                 Ok(answer) => return Ok(answer),
                 Err(error) => error,
             };
-            is_unclear |= error.is_unclear();
-            if is_unclear && let Some(made) = found().await {
-                return made;
+            is_unclear |= error.is_outcome_unknown();
+            if is_unclear && let Some(applied_change) = found().await {
+                return applied_change;
             }
             // This broker may not know yet of a topic that this client has just created through
             // another broker.
             if error.is_unknown_topic() {
                 let since: &Instant = unknown_since.get_or_insert_with(Instant::now);
-                if since.elapsed() >= LAGGING {
-                    return Err(error.for_good());
+                if since.elapsed() >= METADATA_LAG {
+                    return Err(error.into_final());
                 }
             }
-            tries.again(error).await?;
+            tries.backoff(error).await?;
         }
     }
 
     /// Returns the topic's description if it satisfies `is_made`. The result is an error if some of
     /// its partitions have no leader yet.
-    pub(super) async fn made(
+    pub(super) async fn applied_change(
         &self,
         topic: &str,
         is_made: impl Fn(&TopicDescription) -> bool,
@@ -76,7 +76,7 @@ impl Admin {
 }
 
 impl TopicKey {
-    pub(super) fn names(&self, name: &str, id: TopicId) -> bool {
+    pub(super) fn matches(&self, name: &str, id: TopicId) -> bool {
         match self {
             Self::Name(own) => own == name,
             Self::Id(own) => *own == id,
@@ -92,8 +92,13 @@ pub(super) fn deleted(
     restorable: &[DeletedListing],
 ) -> Option<DeletedTopic> {
     let is_stale = living.answered_by.as_ref().is_some_and(|broker| broker.stale);
-    let lives = living.topics.iter().any(|it| topic.names(&it.name, it.topic_id));
-    let kept = restorable.iter().filter(|it| topic.names(&it.name, it.topic_id));
+    let lives = living
+        .topics
+        .iter()
+        .any(|it| topic.matches(&it.name, it.topic_id));
+    let kept = restorable
+        .iter()
+        .filter(|it| topic.matches(&it.name, it.topic_id));
     let kept = kept.max_by_key(|it| it.deleted_ms);
     if is_stale || lives || (at_once && kept.is_some()) {
         return None;
@@ -110,7 +115,7 @@ mod tests {
     use crate::admin::types::{BrokerStanding, TopicListing};
 
     #[test]
-    fn a_deletion_without_an_answer_counts_once_the_topic_is_seen_to_be_gone() {
+    fn unanswered_deletion_succeeds_once_topic_is_gone() {
         let id = |number| TopicId::from_slice(&[number; 16]).unwrap();
         let kept = [1, 3, 2].map(|number| DeletedListing {
             name: "orders".to_owned(),

@@ -7,12 +7,12 @@ use tidelog_types::{ErrorCode, TopicId, TopicName, TopicPartition};
 use tokio::time::Instant;
 
 use super::{
-    ATTEMPT, Admin, CommittedOffset, GroupCoordinator, GroupDescription, GroupListing, GroupListings,
-    LAGGING, Tries,
+    ATTEMPT_TIMEOUT, Admin, CommittedOffset, GroupCoordinator, GroupDescription, GroupListing, GroupListings,
+    METADATA_LAG, Retry,
 };
 use crate::connection::Channel;
 use crate::error::{Error, ErrorKind, Result};
-use crate::wire::Refused;
+use crate::wire::RefusalWithHint;
 use crate::wire::groups::{self as wire, Committer, MAX_OFFSETS_PER_REQUEST, OffsetToCommit};
 
 impl Admin {
@@ -38,10 +38,10 @@ impl Admin {
     async fn groups_of(&self, address: &str) -> Result<Vec<GroupListing>> {
         let mut groups = Vec::new();
         let mut token = String::new();
-        let mut tries = Tries::within(self.timeout);
+        let mut tries = Retry::within(self.timeout);
         loop {
             let channel = self.client.inner.connections.to(address)?;
-            match wire::list(channel, token.clone(), tries.left().min(ATTEMPT)).await {
+            match wire::list(channel, token.clone(), tries.left().min(ATTEMPT_TIMEOUT)).await {
                 Ok((page, next)) => {
                     groups.extend(page);
                     if next.is_empty() {
@@ -49,7 +49,7 @@ impl Admin {
                     }
                     token = next;
                 }
-                Err(error) => tries.again(error.context(address)).await?,
+                Err(error) => tries.backoff(error.context(address)).await?,
             }
         }
     }
@@ -63,11 +63,11 @@ impl Admin {
     /// Returns the broker that coordinates a group. The group need not exist.
     pub async fn group_coordinator(&self, group: &str) -> Result<GroupCoordinator> {
         let inner = &self.client.inner;
-        let mut tries = Tries::within(self.timeout);
+        let mut tries = Retry::within(self.timeout);
         loop {
             match inner
                 .coordinators
-                .find(inner, group, tries.left().min(ATTEMPT))
+                .find(inner, group, tries.left().min(ATTEMPT_TIMEOUT))
                 .await
             {
                 Ok(found) => {
@@ -76,7 +76,7 @@ impl Admin {
                         address: found.address,
                     });
                 }
-                Err(error) => tries.again(error).await?,
+                Err(error) => tries.backoff(error).await?,
             }
         }
     }
@@ -118,27 +118,27 @@ impl Admin {
                 |channel, left| wire::commit(channel, group, Committer::default(), some.to_vec(), left);
             let failures = self.at_coordinator(group, call).await?;
             let first = failures.into_iter().next();
-            refused = refused.or(first.map(|(partition, error)| self.not_set(error).context(partition)));
+            refused = refused.or(first.map(|(partition, error)| self.commit_error(error).context(partition)));
         }
         refused.map_or(Ok(()), Err)
     }
 
-    fn not_set(&self, error: Error) -> Error {
+    fn commit_error(&self, error: Error) -> Error {
         if error.code() == Some(ErrorCode::UnknownTopicId) {
             // The topic was recreated since this client cached its id. After a refresh the next
             // call uses the new id.
             self.client.inner.metadata.request_refresh();
             return error;
         }
-        error.unknown_for_good()
+        error.final_if_unknown_topic()
     }
 
     /// Returns a topic's id, fetching metadata if necessary. Returns `None` if the id cannot be
     /// found; the coordinator then uses the name.
     async fn topic_id(&self, name: &TopicName) -> Result<Option<TopicId>> {
         let metadata = &self.client.inner.metadata;
-        let told = metadata.topic(name, Instant::now() + LAGGING).await;
-        match told {
+        let entry_result = metadata.topic(name, Instant::now() + METADATA_LAG).await;
+        match entry_result {
             Ok(entry) => Ok(Some(entry.topic_id)),
             Err(error) if error.kind() == ErrorKind::ForeignCluster => Err(error),
             // The coordinator may know the topic. If not, its error explains the problem.
@@ -149,12 +149,12 @@ impl Admin {
     /// Calls the group's coordinator, and finds it again if it has moved.
     async fn at_coordinator<T, F>(&self, group: &str, call: impl Fn(Channel, Duration) -> F) -> Result<T>
     where
-        F: Future<Output = Result<T, Refused>>,
+        F: Future<Output = Result<T, RefusalWithHint>>,
     {
         let coordinators = &self.client.inner.coordinators;
-        let mut tries = Tries::within(self.timeout);
+        let mut tries = Retry::within(self.timeout);
         loop {
-            let attempt = tries.left().min(ATTEMPT);
+            let attempt = tries.left().min(ATTEMPT_TIMEOUT);
             let error = match coordinators.channel(&self.client.inner, group, attempt).await {
                 Ok((address, channel)) => match call(channel, attempt).await {
                     Ok(answer) => return Ok(answer),
@@ -166,10 +166,10 @@ impl Admin {
                 Err(error) => error,
             };
             if error.code() == Some(ErrorCode::UnknownTopicOrPartition) {
-                return Err(error.for_good());
+                return Err(error.into_final());
             }
-            self.client.inner.metadata.check_home()?;
-            tries.again(error).await?;
+            self.client.inner.metadata.check_cluster()?;
+            tries.backoff(error).await?;
         }
     }
 }

@@ -19,7 +19,7 @@ pub use self::types::{
 use crate::client::Client;
 use crate::connection::Channel;
 use crate::error::{Error, Result};
-use crate::leaders::{self, Question, Wish};
+use crate::leaders::{self, LeaderOperation, PartitionQuery};
 use crate::offsets::{OffsetAt, PartitionOffset};
 use crate::wire::admin as wire;
 use crate::wire::log::DeleteBefore;
@@ -27,13 +27,13 @@ use crate::wire::log::DeleteBefore;
 /// Default time for which a call is retried. See [`Admin::timeout`].
 const TIMEOUT: Duration = Duration::from_secs(30);
 /// Timeout for a read at one broker, after which another broker is tried.
-const ATTEMPT: Duration = Duration::from_secs(5);
+const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum number of other brokers to try if the first is out of contact with its cluster, and the
 /// timeout for each.
 const MAX_OTHERS: usize = 4;
-const OTHER_ATTEMPT: Duration = Duration::from_secs(1);
+const OTHER_ATTEMPT_TIMEOUT: Duration = Duration::from_secs(1);
 /// Time for which an unknown topic is retried, in case the brokers' metadata is lagging.
-const LAGGING: Duration = Duration::from_millis(400);
+const METADATA_LAG: Duration = Duration::from_millis(400);
 
 /// Manages topics, groups and offsets, and describes the cluster. Retriable failures are retried,
 /// at another broker if necessary.
@@ -77,7 +77,7 @@ impl Admin {
     pub async fn create_topic(&self, topic: NewTopic) -> Result<CreatedTopic> {
         let name = topic.name.clone();
         let mut unclear = false;
-        let mut tries = Tries::within(self.timeout);
+        let mut tries = Retry::within(self.timeout);
         let (created, index) = loop {
             let channel = self.client.inner.any_channel()?;
             match wire::create_topic(channel, topic.clone(), tries.left()).await {
@@ -85,7 +85,7 @@ impl Admin {
                 // An earlier attempt with an unknown outcome may have created the topic. If the
                 // topic matches the request, assume that it did.
                 Err(error) if unclear && error.code() == Some(ErrorCode::TopicAlreadyExists) => {
-                    let found = self.made(&name, |found| topic.is_met_by(found)).await;
+                    let found = self.applied_change(&name, |found| topic.is_met_by(found)).await;
                     let unlike =
                         || Err(error.context("an earlier attempt of this very call may have created it"));
                     let found = found.unwrap_or_else(unlike)?;
@@ -102,8 +102,8 @@ impl Admin {
                 // The topic exists, but its leaders are not ready yet.
                 Err(error) if error.code() == Some(ErrorCode::RequestTimedOut) => return Err(error),
                 Err(error) => {
-                    unclear |= error.is_unclear();
-                    tries.again(error).await?;
+                    unclear |= error.is_outcome_unknown();
+                    tries.backoff(error).await?;
                 }
             }
         };
@@ -161,7 +161,7 @@ impl Admin {
             // While the deleted topic is still listed, a live topic with that name is a different
             // topic.
             let listed = self.list_deleted_topics().await.ok()?;
-            if listed.iter().any(|left| topic.names(&left.name, left.topic_id)) {
+            if listed.iter().any(|left| topic.matches(&left.name, left.topic_id)) {
                 return None;
             }
             let name = match &topic {
@@ -172,7 +172,7 @@ impl Admin {
                     living.find(|living| living.topic_id == *id)?.name
                 }
             };
-            let made = self.made(&name, |_| true).await?;
+            let made = self.applied_change(&name, |_| true).await?;
             Some(made.map(|topic| (topic.name, topic.topic_id, 0)))
         };
         let (name, id, index) = self.change(call, found).await?;
@@ -185,7 +185,7 @@ impl Admin {
         let (mut topics, mut next) = (Vec::new(), String::new());
         loop {
             let page = |channel, left| wire::list_deleted_topics(channel, next.clone(), left);
-            let (more, token) = self.anywhere(ATTEMPT, page).await?;
+            let (more, token) = self.call_any_broker(ATTEMPT_TIMEOUT, page).await?;
             topics.extend(more);
             if token.is_empty() {
                 return Ok(topics);
@@ -208,7 +208,7 @@ impl Admin {
         let found = async || {
             let has_them =
                 |topic: &TopicDescription| !new.validate_only && topic.partitions.len() == new.total as usize;
-            let made = self.made(name, has_them).await?;
+            let made = self.applied_change(name, has_them).await?;
             Some(made.map(|_| 0))
         };
         let index = self.change(call, found).await?;
@@ -219,7 +219,7 @@ impl Admin {
     /// Changes a topic's configs atomically. Configs that are not named stay unchanged.
     pub async fn alter_topic_configs(&self, name: &str, change: ConfigChange) -> Result<()> {
         let call = |channel, left| wire::alter_topic_configs(channel, name.to_owned(), change.clone(), left);
-        let index = self.anywhere(self.timeout, call).await?;
+        let index = self.call_any_broker(self.timeout, call).await?;
         self.client.inner.metadata.require_index(index);
         Ok(())
     }
@@ -228,7 +228,8 @@ impl Admin {
     /// contact with its cluster; see [`TopicDescription::answered_by`].
     pub async fn describe_topic(&self, name: &str) -> Result<TopicDescription> {
         let call = |channel, left| wire::describe_topic(channel, name.to_owned(), left);
-        self.in_contact(call, |topic| topic.answered_by.as_ref()).await
+        self.call_fresh_broker(call, |topic| topic.answered_by.as_ref())
+            .await
     }
 
     /// Lists all topics, sorted by name. Internal topics are listed only if `include_internal` is
@@ -239,10 +240,10 @@ impl Admin {
             move |channel, left| wire::list_topics(channel, include_internal, token.clone(), left)
         };
         let (mut listed, mut next) = self
-            .in_contact(page(String::new()), |(page, _)| page.answered_by.as_ref())
+            .call_fresh_broker(page(String::new()), |(page, _)| page.answered_by.as_ref())
             .await?;
         while !next.is_empty() {
-            let (more, token) = self.anywhere(ATTEMPT, page(next)).await?;
+            let (more, token) = self.call_any_broker(ATTEMPT_TIMEOUT, page(next)).await?;
             listed.topics.extend(more.topics);
             next = token;
         }
@@ -252,7 +253,7 @@ impl Admin {
     /// Describes the brokers, the metadata leader and unhealthy partitions. Prefers a broker that
     /// is in contact with its cluster; see [`ClusterDescription::answered_by`].
     pub async fn describe_cluster(&self) -> Result<ClusterDescription> {
-        self.in_contact(wire::describe_cluster, |cluster| cluster.answered_by.as_ref())
+        self.call_fresh_broker(wire::describe_cluster, |cluster| cluster.answered_by.as_ref())
             .await
     }
 
@@ -261,7 +262,7 @@ impl Admin {
     /// upgraded. Afterwards no broker can be downgraded to the previous version. An
     /// `UNSUPPORTED_VERSION` error names a broker that does not support the level.
     pub async fn update_features(&self) -> Result<u32> {
-        let (level, index) = self.anywhere(self.timeout, wire::update_features).await?;
+        let (level, index) = self.call_any_broker(self.timeout, wire::update_features).await?;
         self.client.inner.metadata.require_index(index);
         Ok(level)
     }
@@ -291,7 +292,7 @@ impl Admin {
         &self,
         queries: impl IntoIterator<Item = (TopicPartition, OffsetAt)>,
     ) -> Result<BTreeMap<TopicPartition, PartitionOffset>> {
-        self.ask_leaders(queries).await
+        self.query_leaders(queries).await
     }
 
     /// Deletes each partition's records below the given offset. An offset above the high watermark
@@ -319,36 +320,36 @@ impl Admin {
         &self,
         before: impl IntoIterator<Item = (TopicPartition, u64)>,
     ) -> Result<BTreeMap<TopicPartition, u64>> {
-        let wishes = before
+        let queries = before
             .into_iter()
             .map(|(partition, offset)| (partition, DeleteBefore(offset)));
-        self.ask_leaders(wishes).await
+        self.query_leaders(queries).await
     }
 
     /// Sends each partition's query to its leader, and retries until the leader responds.
-    async fn ask_leaders<W: Wish>(
+    async fn query_leaders<W: LeaderOperation>(
         &self,
-        wishes: impl IntoIterator<Item = (TopicPartition, W)>,
-    ) -> Result<BTreeMap<TopicPartition, W::Answer>> {
+        queries: impl IntoIterator<Item = (TopicPartition, W)>,
+    ) -> Result<BTreeMap<TopicPartition, W::Output>> {
         let deadline = Instant::now() + self.timeout;
-        let question = |(partition, wish)| Question {
+        let to_query = |(partition, operation)| PartitionQuery {
             partition,
             topic_id: None,
             leader_epoch: None,
-            wish,
+            operation,
         };
-        let questions: Vec<_> = wishes.into_iter().map(question).collect();
-        for question in &questions {
-            let topic = &question.partition.topic;
+        let leader_queries: Vec<_> = queries.into_iter().map(to_query).collect();
+        for to_query in &leader_queries {
+            let topic = &to_query.partition.topic;
             self.client.inner.metadata.topic(topic, deadline).await?;
         }
-        leaders::ask(&self.client.inner, questions, deadline).await
+        leaders::request(&self.client.inner, leader_queries, deadline).await
     }
 
     /// Calls a broker, and tries other brokers while the response is stale (its broker is out of
     /// contact with the cluster). If all responses are stale, returns the one from the broker with
     /// the most recent contact.
-    async fn in_contact<T, F>(
+    async fn call_fresh_broker<T, F>(
         &self,
         call: impl Fn(Channel, Duration) -> F,
         standing: impl Fn(&T) -> Option<&BrokerStanding>,
@@ -362,7 +363,7 @@ impl Admin {
                 .and_then(|standing| standing.since_contact)
                 .unwrap_or(Duration::MAX)
         };
-        let mut best = self.anywhere(ATTEMPT, &call).await?;
+        let mut best = self.call_any_broker(ATTEMPT_TIMEOUT, &call).await?;
         for _ in 0..MAX_OTHERS {
             if !is_stale(&best) {
                 break;
@@ -370,7 +371,7 @@ impl Admin {
             let Ok(channel) = self.client.inner.any_channel() else {
                 break;
             };
-            if let Ok(other) = call(channel, self.timeout.min(OTHER_ATTEMPT)).await
+            if let Ok(other) = call(channel, self.timeout.min(OTHER_ATTEMPT_TIMEOUT)).await
                 && (!is_stale(&other) || since(&other) < since(&best))
             {
                 best = other;
@@ -380,11 +381,15 @@ impl Admin {
     }
 
     /// Calls any broker, and retries at another broker after each retriable error.
-    async fn anywhere<T, F>(&self, attempt: Duration, call: impl Fn(Channel, Duration) -> F) -> Result<T>
+    async fn call_any_broker<T, F>(
+        &self,
+        attempt: Duration,
+        call: impl Fn(Channel, Duration) -> F,
+    ) -> Result<T>
     where
         F: Future<Output = Result<T>>,
     {
-        let mut tries = Tries::within(self.timeout);
+        let mut tries = Retry::within(self.timeout);
         let mut unknown_since = None;
         loop {
             let channel = self.client.inner.any_channel()?;
@@ -394,12 +399,12 @@ impl Admin {
                 // another broker.
                 Err(error) if error.is_unknown_topic() => {
                     let since: &Instant = unknown_since.get_or_insert_with(Instant::now);
-                    if since.elapsed() >= LAGGING {
-                        return Err(error.for_good());
+                    if since.elapsed() >= METADATA_LAG {
+                        return Err(error.into_final());
                     }
-                    tries.again(error).await?;
+                    tries.backoff(error).await?;
                 }
-                Err(error) => tries.again(error).await?,
+                Err(error) => tries.backoff(error).await?,
             }
         }
     }
@@ -410,21 +415,21 @@ impl Admin {
 const SHORTEST_ATTEMPT: Duration = Duration::from_millis(500);
 
 /// Time for which a call may fail before a warning with the reason is logged.
-const SAY_AFTER: Duration = Duration::from_secs(1);
+const WARN_AFTER: Duration = Duration::from_secs(1);
 
 /// Retries with backoff until a deadline.
-pub(crate) struct Tries {
+pub(crate) struct Retry {
     /// Time at which to log why the call has not succeeded. `None` once logged.
-    say_at: Option<Instant>,
+    warn_at: Option<Instant>,
     deadline: Instant,
     pauses: backon::ExponentialBackoff,
 }
 
-impl Tries {
+impl Retry {
     pub(crate) fn within(timeout: Duration) -> Self {
         let now = Instant::now();
         Self {
-            say_at: Some(now + SAY_AFTER),
+            warn_at: Some(now + WARN_AFTER),
             deadline: now + timeout,
             pauses: crate::backoff::delays(),
         }
@@ -439,13 +444,13 @@ impl Tries {
 
     /// Waits before the next attempt. Returns `error` if it is not retriable, or if there is no
     /// time for another attempt.
-    pub(crate) async fn again(&mut self, error: Error) -> Result<()> {
+    pub(crate) async fn backoff(&mut self, error: Error) -> Result<()> {
         let wake = Instant::now() + self.pauses.next().unwrap_or(crate::backoff::LONGEST);
         if !error.is_retriable() || wake + SHORTEST_ATTEMPT > self.deadline {
             return Err(error);
         }
-        if self.say_at.is_some_and(|at| at <= Instant::now()) {
-            self.say_at = None;
+        if self.warn_at.is_some_and(|at| at <= Instant::now()) {
+            self.warn_at = None;
             let left = self.deadline.saturating_duration_since(Instant::now());
             tracing::warn!(%error, "a call fails for now, and is tried again for up to {} s", left.as_secs());
         }
@@ -463,11 +468,11 @@ mod tests {
     use crate::testing::{FakeCluster, TOPIC, batch, partition};
 
     #[tokio::test(start_paused = true)]
-    async fn every_attempt_has_time_for_an_answer() {
+    async fn every_attempt_has_time_for_response() {
         let refused = || Error::new(ErrorKind::Refused(ErrorCode::NotController), "nobody leads");
-        let mut tries = Tries::within(Duration::from_secs(3));
+        let mut tries = Retry::within(Duration::from_secs(3));
         let mut attempts = 1;
-        while tries.again(refused()).await.is_ok() {
+        while tries.backoff(refused()).await.is_ok() {
             assert!(tries.left() >= SHORTEST_ATTEMPT, "{:?}", tries.left());
             attempts += 1;
         }
@@ -483,7 +488,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_cluster_is_described_by_a_broker_in_contact_with_it() {
+    async fn describe_cluster_prefers_broker_in_contact() {
         let cluster = FakeCluster::start(3, 1).await;
         assert_eq!(answering(&cluster, &[(1, 9_000), (3, 9_000)]).await, 2);
         assert_eq!(answering(&cluster, &[(1, 9_000), (2, 9_000)]).await, 3);
@@ -495,7 +500,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn records_are_deleted_by_each_partitions_leader_or_refused_past_the_end() {
+    async fn delete_records_reaches_leaders_and_refuses_past_end() {
         let cluster = FakeCluster::start(2, 2).await;
         for index in 0..2 {
             cluster.append(index, batch(0, 3));
@@ -509,7 +514,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_topic_whose_creation_had_no_answer_is_told_as_created() {
+    async fn create_topic_succeeds_after_lost_response() {
         let cluster = FakeCluster::start(1, 1).await;
         let admin = cluster.client().await.admin();
         let created = admin
@@ -534,10 +539,10 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_comes_in_several_pages_is_put_together() {
+    async fn paged_responses_are_merged() {
         let cluster = paged().await;
         let client = cluster.client().await;
-        let pages = || cluster.asked().pages;
+        let pages = || cluster.received().pages;
         let before = pages();
         let admin = client.admin();
         let topic = admin.describe_topic("t").await.unwrap();
@@ -549,7 +554,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn metadata_of_more_topics_than_a_page_holds_are_all_known() {
+    async fn metadata_spanning_several_pages_is_complete() {
         let cluster = paged().await;
         let names = ["t", "u", "v", "w", "x"];
         for name in &names[1..] {
@@ -557,7 +562,7 @@ mod tests {
         }
         let client = cluster.client().await;
         let wanted = names.iter().map(|name| name.parse().unwrap());
-        client.ask_anew(wanted).await.unwrap();
+        client.refresh_topics(wanted).await.unwrap();
         let known = client.inner.metadata.snapshot();
         for name in names {
             let partitions = known
@@ -568,7 +573,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_topic_that_is_made_anew_between_two_pages_is_described_from_the_first_again() {
+    async fn topic_recreated_between_pages_restarts_description() {
         let cluster = paged().await;
         let [old, new] = [1, 2].map(|byte| TopicId::from_slice(&[byte; 16]).unwrap());
         cluster.describe_next_as([old, old, new, new, new, new, new]);

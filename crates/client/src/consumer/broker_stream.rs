@@ -8,11 +8,11 @@ use tokio::time::Instant;
 
 use crate::connection::Channel;
 use crate::error::{Error, ErrorKind, Result};
-use crate::wire::fetch::{FetchAnswer, FetchAsk, fetch_stream};
+use crate::wire::fetch::{FetchRequest, FetchResponse, fetch_stream};
 
 /// Time allowed for a response beyond the fetch's `max_wait`. Corresponds to Kafka's
 /// request.timeout.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Maximum number of fetches queued for the connection.
 const MAX_UNSENT: usize = 32;
 
@@ -20,7 +20,7 @@ const MAX_UNSENT: usize = 32;
 #[derive(Debug)]
 pub(super) enum StreamEvent {
     /// A fetch response arrived.
-    Answer { stream: u64, answer: FetchAnswer },
+    Response { stream: u64, answer: FetchResponse },
     /// The stream ended. Its in-flight fetches will get no response.
     Broken { stream: u64, error: Error },
 }
@@ -29,7 +29,7 @@ pub(super) enum StreamEvent {
 #[derive(Debug)]
 pub(super) struct BrokerStream {
     pub(super) number: u64,
-    asks: mpsc::UnboundedSender<FetchAsk>,
+    sender: mpsc::UnboundedSender<FetchRequest>,
 }
 
 impl BrokerStream {
@@ -41,9 +41,9 @@ impl BrokerStream {
         tasks: &mut tokio::task::JoinSet<()>,
     ) -> Self {
         // Bounded in practice by the limit on in-flight fetches per broker.
-        let (asks, asked) = mpsc::unbounded_channel();
+        let (sender, receiver) = mpsc::unbounded_channel();
         tasks.spawn(async move {
-            let ended = run(number, channel, asked, &events).await;
+            let ended = run(number, channel, receiver, &events).await;
             if let Err(error) = ended {
                 let _ = events
                     .send(StreamEvent::Broken {
@@ -53,45 +53,45 @@ impl BrokerStream {
                     .await;
             }
         });
-        Self { number, asks }
+        Self { number, sender }
     }
 
     /// Sends a fetch. If the stream has ended, a `Broken` event reports that.
-    pub(super) fn ask(&self, ask: FetchAsk) {
-        let _ = self.asks.send(ask);
+    pub(super) fn request(&self, request: FetchRequest) {
+        let _ = self.sender.send(request);
     }
 }
 
 async fn run(
     stream: u64,
     channel: Channel,
-    mut asked: mpsc::UnboundedReceiver<FetchAsk>,
+    mut receiver: mpsc::UnboundedReceiver<FetchRequest>,
     events: &mpsc::Sender<StreamEvent>,
 ) -> Result<()> {
     let (to_broker, requests) = mpsc::channel(MAX_UNSENT);
     let opening = fetch_stream(channel, requests);
     let silent = || {
-        let message = format!("the broker does not answer a fetch within {ANSWER_TIMEOUT:?}");
+        let message = format!("the broker does not answer a fetch within {RESPONSE_TIMEOUT:?}");
         Error::new(ErrorKind::TimedOut, message)
     };
-    let mut answers = tokio::time::timeout(ANSWER_TIMEOUT, opening)
+    let mut answers = tokio::time::timeout(RESPONSE_TIMEOUT, opening)
         .await
         .map_err(|_| silent())??;
     let mut due: BTreeMap<u64, Instant> = BTreeMap::new();
     loop {
         let deadline = due.values().min().copied();
         tokio::select! {
-            ask = asked.recv() => {
-                let Some(ask) = ask else { return Ok(()) };
-                due.insert(ask.id, Instant::now() + ask.max_wait + ANSWER_TIMEOUT);
-                if to_broker.send(ask).await.is_err() {
+            request = receiver.recv() => {
+                let Some(request) = request else { return Ok(()) };
+                due.insert(request.id, Instant::now() + request.max_wait + RESPONSE_TIMEOUT);
+                if to_broker.send(request).await.is_err() {
                     return Err(ended());
                 }
             }
             answer = answers.next() => {
                 let answer = answer?.ok_or_else(ended)?;
                 due.remove(&answer.id);
-                if events.send(StreamEvent::Answer { stream, answer }).await.is_err() {
+                if events.send(StreamEvent::Response { stream, answer }).await.is_err() {
                     return Ok(());
                 }
             }

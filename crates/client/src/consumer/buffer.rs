@@ -9,14 +9,14 @@ use tidelog_types::{LeaderEpoch, Offset};
 #[derive(Debug, Default)]
 pub(super) struct Buffer {
     waiting: VecDeque<Batch>,
-    open: Option<Open>,
+    open: Option<OpenBatch>,
     size_bytes: usize,
     /// The end offset of the last fully read batch, kept until [`Buffer::take_finished`] is called.
     finished: Option<Offset>,
 }
 
 #[derive(Debug)]
-struct Open {
+struct OpenBatch {
     records: IntoRecords,
     left: u32,
     next_offset: Offset,
@@ -26,7 +26,7 @@ struct Open {
 
 /// Error for a batch that does not parse.
 #[derive(Debug)]
-pub(super) struct Damage {
+pub(super) struct CorruptBatch {
     /// The batch's first offset if none of its records could be read.
     pub(super) at: Option<Offset>,
     pub(super) cause: String,
@@ -41,10 +41,10 @@ impl Buffer {
 
     /// Returns the next record and its leader epoch, or `None` if the buffer is empty. After an
     /// error the buffer must be dropped.
-    pub(super) fn next(&mut self) -> Option<Result<(Record, LeaderEpoch), Damage>> {
+    pub(super) fn next(&mut self) -> Option<Result<(Record, LeaderEpoch), CorruptBatch>> {
         loop {
             if self.open.is_none() {
-                match Open::new(self.waiting.pop_front()?) {
+                match OpenBatch::new(self.waiting.pop_front()?) {
                     Ok(open) => self.open = Some(open),
                     Err(damage) => return Some(Err(damage)),
                 }
@@ -55,7 +55,7 @@ impl Buffer {
             open.left = next.as_ref().map_or(0, |_| open.left.saturating_sub(1));
             self.drop_finished();
             if let Some(record) = next {
-                let damage = |error: tidelog_record::RecordError| Damage {
+                let damage = |error: tidelog_record::RecordError| CorruptBatch {
                     at: None,
                     cause: error.to_string(),
                 };
@@ -100,10 +100,10 @@ impl Buffer {
     }
 }
 
-impl Open {
-    fn new(batch: Batch) -> Result<Self, Damage> {
+impl OpenBatch {
+    fn new(batch: Batch) -> Result<Self, CorruptBatch> {
         let header = batch.header();
-        let records = batch.open(DEFAULT_OPENED_BYTES).map_err(|error| Damage {
+        let records = batch.open(DEFAULT_OPENED_BYTES).map_err(|error| CorruptBatch {
             at: Some(header.base_offset),
             cause: error.to_string(),
         })?;

@@ -22,7 +22,7 @@ use super::{Consumer, Member};
 use crate::client::Client;
 use crate::error::{Error, ErrorKind, Result};
 use crate::metadata::no_such_partition;
-use crate::wire::session::{Assigned, Subscription};
+use crate::wire::session::{AssignedPartition, Subscription};
 
 /// Timeout for building a consumer, which joins its group or fetches its topics' metadata.
 const BUILD_TIMEOUT: Duration = Duration::from_secs(30);
@@ -159,8 +159,8 @@ impl GroupConsumerBuilder {
         let member_id = uuid::Uuid::new_v4().to_string();
         let shared = Arc::new(Shared::new(self.fetch, member_id));
         let committer = Committer::new(self.client.clone(), &self.group, Arc::clone(&shared));
-        let (directives, directed) = watch::channel(Directive::default());
-        let (commands, obeyed) = mpsc::unbounded_channel();
+        let (directives, directive_rx) = watch::channel(Directive::default());
+        let (commands, command_rx) = mpsc::unbounded_channel();
         let (closing, closed) = mpsc::channel(1);
         let membership = Membership {
             group: self.group.as_str().into(),
@@ -169,26 +169,26 @@ impl GroupConsumerBuilder {
             max_poll_interval: self.max_poll_interval,
         };
         let group = Arc::clone(&membership.group);
-        let over = CancellationToken::new();
+        let session_ended = CancellationToken::new();
         let session = Session::new(
             self.client.clone(),
             Arc::clone(&shared),
             membership,
             directives,
-            obeyed,
+            command_rx,
         );
         let reconciler = Reconciler {
             client: self.client.clone(),
             shared: Arc::clone(&shared),
             committer: committer.clone(),
             listener: self.listener,
-            directives: directed,
+            directives: directive_rx,
             commands,
             closing: closed,
-            life: shared.identity().life,
+            incarnation: shared.identity().incarnation,
         };
         let mut tasks = Tasks::new(&shared);
-        let ends = over.clone().drop_guard();
+        let ends = session_ended.clone().drop_guard();
         tasks.spawn("session", async move {
             session.run().await;
             drop(ends);
@@ -199,9 +199,9 @@ impl GroupConsumerBuilder {
             Fetcher::run(self.client.clone(), Arc::clone(&shared), Some(group)),
         );
         if let Some(interval) = self.auto_commit {
-            tasks.spawn("auto-commit", commit_at(interval, committer.clone()));
+            tasks.spawn("auto-commit", auto_commit_loop(interval, committer.clone()));
         }
-        joined(&shared, BUILD_TIMEOUT).await?;
+        wait_until_joined(&shared, BUILD_TIMEOUT).await?;
         Ok(Consumer {
             client: self.client,
             _tasks: tasks.set,
@@ -209,14 +209,14 @@ impl GroupConsumerBuilder {
             member: Some(Member {
                 committer,
                 closing,
-                over,
+                session_ended,
             }),
         })
     }
 }
 
 /// Waits until the member has an epoch. Fails if the consumer ends or `timeout` expires first.
-async fn joined(shared: &Shared, timeout: Duration) -> Result<()> {
+async fn wait_until_joined(shared: &Shared, timeout: Duration) -> Result<()> {
     let mut identities = shared.identities();
     let deadline = Instant::now() + timeout;
     loop {
@@ -228,7 +228,7 @@ async fn joined(shared: &Shared, timeout: Duration) -> Result<()> {
             .await
             .is_err()
         {
-            let why = match shared.trouble() {
+            let why = match shared.join_error() {
                 Some(error) => format!("the last failure: {error}"),
                 None => "none answered".to_owned(),
             };
@@ -238,7 +238,7 @@ async fn joined(shared: &Shared, timeout: Duration) -> Result<()> {
     }
 }
 
-async fn commit_at(interval: Duration, committer: Committer) {
+async fn auto_commit_loop(interval: Duration, committer: Committer) {
     loop {
         tokio::time::sleep(interval).await;
         if let Err(error) = committer.commit().await {
@@ -317,7 +317,7 @@ impl AssignedConsumerBuilder {
                 "a consumer reads something: give topics or partitions",
             ));
         }
-        self.client.ask_anew(names).await?;
+        self.client.refresh_topics(names).await?;
         let mut all = BTreeMap::new();
         for (topic, from) in &self.topics {
             for partition in self.existing(topic, None).await? {
@@ -350,7 +350,7 @@ impl AssignedConsumerBuilder {
     }
 
     /// Returns the partition `index` of a topic, or all its partitions if `index` is `None`.
-    async fn existing(&self, topic: &str, index: Option<u32>) -> Result<Vec<Assigned>> {
+    async fn existing(&self, topic: &str, index: Option<u32>) -> Result<Vec<AssignedPartition>> {
         let name: TopicName = topic.parse()?;
         let entry = self.client.topic(&name).await?;
         let count = entry.partitions.len();
@@ -359,7 +359,7 @@ impl AssignedConsumerBuilder {
             Some(index) if (index as usize) < count => index..index + 1,
             Some(index) => return Err(no_such_partition(&name, PartitionIndex(index), count)),
         };
-        let read = |index| Assigned {
+        let read = |index| AssignedPartition {
             partition: TopicPartition {
                 topic: name.clone(),
                 partition: PartitionIndex(index),
@@ -403,16 +403,19 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn a_group_that_takes_nobody_in_is_told_of_with_its_last_refusal() {
+    async fn join_timeout_reports_last_refusal() {
         let shared = Shared::new(FetchOptions::default(), "me".to_owned());
-        let waiting = joined(&shared, BUILD_TIMEOUT).await.unwrap_err();
+        let waiting = wait_until_joined(&shared, BUILD_TIMEOUT).await.unwrap_err();
         assert_eq!(
             waiting.to_string(),
             "no coordinator took the member in within 30s; none answered"
         );
         let full = ErrorKind::Refused(ErrorCode::DiskFull);
-        shared.note_trouble(Some(Error::new(full, "the disk of broker 1 is full")));
-        let refused = joined(&shared, BUILD_TIMEOUT).await.unwrap_err().to_string();
+        shared.set_join_error(Some(Error::new(full, "the disk of broker 1 is full")));
+        let refused = wait_until_joined(&shared, BUILD_TIMEOUT)
+            .await
+            .unwrap_err()
+            .to_string();
         assert!(
             refused.contains("DISK_FULL") && refused.contains("broker 1"),
             "{refused}"

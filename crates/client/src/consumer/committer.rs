@@ -14,14 +14,14 @@ use super::slots::SlotId;
 use crate::admin::CommittedOffset;
 use crate::client::Client;
 use crate::error::{Error, ErrorKind, Result};
-use crate::metadata::topic_gone;
-use crate::wire::Refused;
+use crate::metadata::topic_deleted;
+use crate::wire::RefusalWithHint;
 use crate::wire::groups::{self as wire, Committer as Stamp, MAX_OFFSETS_PER_REQUEST, OffsetToCommit};
 
 /// Time for which a commit is retried.
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(30);
 /// Timeout for one commit attempt, including replication by the coordinator.
-const ATTEMPT: Duration = Duration::from_secs(10);
+const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Commits offsets for a group consumer. Cheap to clone.
 /// [`RebalanceListener::revoked`](crate::RebalanceListener::revoked) receives one.
@@ -42,7 +42,7 @@ pub struct Committer {
 
 /// An offset that is being committed.
 #[derive(Debug, Clone)]
-struct Wanted {
+struct PendingCommit {
     slot: SlotId,
     partition: TopicPartition,
     topic_id: TopicId,
@@ -51,7 +51,7 @@ struct Wanted {
     metadata: String,
     /// True if the application passed this offset explicitly. If the topic has been deleted, an
     /// explicit offset causes an error, while an offset derived from marks is dropped silently.
-    is_named: bool,
+    is_explicit: bool,
 }
 
 impl Committer {
@@ -83,7 +83,7 @@ impl Committer {
         offsets: impl IntoIterator<Item = (TopicPartition, O)>,
     ) -> Result<()> {
         let _one_at_a_time = self.shared.commits.lock().await;
-        let wanted: Vec<Wanted> = offsets
+        let wanted: Vec<PendingCommit> = offsets
             .into_iter()
             .map(|(partition, offset)| self.wanted(partition, offset.into()))
             .collect::<Result<_>>()?;
@@ -102,22 +102,22 @@ impl Committer {
         self.client.admin().group_offsets(&self.group).await
     }
 
-    fn wanted(&self, partition: TopicPartition, wanted: OffsetAndMetadata) -> Result<Wanted> {
+    fn wanted(&self, partition: TopicPartition, wanted: OffsetAndMetadata) -> Result<PendingCommit> {
         let offset = Offset(wanted.offset);
-        let found = self.shared.look(|slots| {
+        let found = self.shared.with_slots(|slots| {
             let id = slots.id(&partition)?;
             let slot = slots.by_id.get(&id)?;
             Some((id, slot.topic_id, slot.marks.epoch_below(offset)))
         });
         let (slot, topic_id, leader_epoch) = found.ok_or_else(|| super::errors::not_assigned(&partition))?;
-        Ok(Wanted {
+        Ok(PendingCommit {
             slot,
             partition,
             topic_id,
             offset,
             leader_epoch,
             metadata: wanted.metadata,
-            is_named: true,
+            is_explicit: true,
         })
     }
 
@@ -126,25 +126,25 @@ impl Committer {
         let _one_at_a_time = self.shared.commits.lock().await;
         // Skip partitions that were just lost: they belong to another member, and the application
         // is about to be notified.
-        let life = self.shared.identity().life;
-        let marked = self.shared.look(|slots| {
+        let incarnation = self.shared.identity().incarnation;
+        let marked = self.shared.with_slots(|slots| {
             let mut marked = slots.committable(of);
-            marked.retain(|(id, ..)| slots.is_of_life(*id, life));
+            marked.retain(|(id, ..)| slots.is_of_incarnation(*id, incarnation));
             marked
         });
-        let wanted = marked.into_iter().map(|(slot, read, committable)| Wanted {
+        let wanted = marked.into_iter().map(|(slot, read, committable)| PendingCommit {
             slot,
             partition: read.partition,
             topic_id: read.topic_id,
             offset: committable.offset,
             leader_epoch: committable.leader_epoch,
             metadata: String::new(),
-            is_named: false,
+            is_explicit: false,
         });
         self.commit_all(wanted.collect()).await
     }
 
-    async fn commit_all(&self, wanted: Vec<Wanted>) -> Result<()> {
+    async fn commit_all(&self, wanted: Vec<PendingCommit>) -> Result<()> {
         let deadline = Instant::now() + COMMIT_TIMEOUT;
         for chunk in requests(wanted) {
             self.commit_chunk(chunk, deadline).await?;
@@ -154,14 +154,14 @@ impl Committer {
 
     /// Retries until every offset is replicated or permanently refused. Offsets of partitions that
     /// this member no longer owns are not retried.
-    async fn commit_chunk(&self, mut open: Vec<Wanted>, deadline: Instant) -> Result<()> {
+    async fn commit_chunk(&self, mut open: Vec<PendingCommit>, deadline: Instant) -> Result<()> {
         let mut pauses = crate::backoff::delays();
         let mut refused = None;
         while !open.is_empty() {
             let mut identities = self.shared.identities();
             let identity = identities.borrow_and_update().clone();
-            self.drop_lost(&mut open, identity.life, &mut refused);
-            self.drop_gone(&mut open, &mut refused);
+            self.drop_lost(&mut open, identity.incarnation, &mut refused);
+            self.drop_deleted(&mut open, &mut refused);
             if open.is_empty() {
                 break;
             }
@@ -173,7 +173,7 @@ impl Committer {
             if !error.is_retriable() {
                 return Err(error);
             }
-            self.client.inner.metadata.check_home()?;
+            self.client.inner.metadata.check_cluster()?;
             if error.is_unknown_topic() {
                 // Either the topic was deleted, which a refresh will show, or the coordinator does
                 // not know it yet.
@@ -197,11 +197,11 @@ impl Committer {
     async fn attempt(
         &self,
         identity: &Identity,
-        wanted: &[Wanted],
+        wanted: &[PendingCommit],
         deadline: Instant,
     ) -> Result<Vec<(TopicPartition, Error)>> {
         let inner = &self.client.inner;
-        let timeout = ATTEMPT.min(deadline - Instant::now());
+        let timeout = ATTEMPT_TIMEOUT.min(deadline - Instant::now());
         let (address, channel) = inner.coordinators.channel(inner, &self.group, timeout).await?;
         let offsets = wanted.iter().map(|one| OffsetToCommit {
             partition: one.partition.clone(),
@@ -215,7 +215,7 @@ impl Committer {
             member_epoch: identity.epoch,
         };
         let answer = wire::commit(channel, &self.group, stamp, offsets.collect(), timeout).await;
-        answer.map_err(|refusal: Refused| {
+        answer.map_err(|refusal: RefusalWithHint| {
             inner.coordinators.refused(inner, &self.group, &address, &refusal);
             refusal.error.context(format!("group {}", self.group))
         })
@@ -225,13 +225,13 @@ impl Committer {
     /// the error of one of them.
     fn settle(
         &self,
-        open: &mut Vec<Wanted>,
+        open: &mut Vec<PendingCommit>,
         failures: Vec<(TopicPartition, Error)>,
         refused: &mut Option<Error>,
     ) -> Option<Error> {
         let mut again = None;
         let failure_of = |partition: &TopicPartition| failures.iter().find(|(failed, _)| failed == partition);
-        self.shared.look(|slots| {
+        self.shared.with_slots(|slots| {
             open.retain(|one| match failure_of(&one.partition) {
                 None => {
                     slots.commits = true;
@@ -255,14 +255,15 @@ impl Committer {
 
     /// Drops the offsets of topics that were deleted: a retry could reach another topic of the same
     /// name.
-    fn drop_gone(&self, open: &mut Vec<Wanted>, refused: &mut Option<Error>) {
+    fn drop_deleted(&self, open: &mut Vec<PendingCommit>, refused: &mut Option<Error>) {
         let snapshot = self.client.inner.metadata.snapshot();
         open.retain(|one| {
-            let is_gone = snapshot.is_gone(one.topic_id);
+            let is_gone = snapshot.is_deleted(one.topic_id);
             if is_gone {
-                let error = topic_gone(&one.partition.topic, one.topic_id, &snapshot).context(&one.partition);
+                let error =
+                    topic_deleted(&one.partition.topic, one.topic_id, &snapshot).context(&one.partition);
                 tracing::debug!(group = %self.group, %error, "an offset is not committed");
-                if one.is_named {
+                if one.is_explicit {
                     refused.get_or_insert(error);
                 }
             }
@@ -272,10 +273,10 @@ impl Committer {
 
     /// Drops the offsets of partitions that were lost between two attempts. Another member commits
     /// for those partitions now.
-    fn drop_lost(&self, open: &mut Vec<Wanted>, life: u64, refused: &mut Option<Error>) {
-        self.shared.look(|slots| {
+    fn drop_lost(&self, open: &mut Vec<PendingCommit>, incarnation: u64, refused: &mut Option<Error>) {
+        self.shared.with_slots(|slots| {
             open.retain(|one| {
-                let is_ours = slots.is_of_life(one.slot, life);
+                let is_ours = slots.is_of_incarnation(one.slot, incarnation);
                 if !is_ours {
                     let message = format!(
                         "group {}: {} was taken away before its commit was replicated",
@@ -291,8 +292,8 @@ impl Committer {
 }
 
 /// Splits offsets into requests of the size that brokers accept.
-fn requests(wanted: Vec<Wanted>) -> Vec<Vec<Wanted>> {
-    let mut requests: Vec<Vec<Wanted>> = Vec::new();
+fn requests(wanted: Vec<PendingCommit>) -> Vec<Vec<PendingCommit>> {
+    let mut requests: Vec<Vec<PendingCommit>> = Vec::new();
     let mut room = (0, 0);
     for one in wanted {
         let size = one.metadata.len();
@@ -314,15 +315,15 @@ mod tests {
     use crate::testing::partition;
 
     #[test]
-    fn a_request_holds_so_many_offsets_and_so_much_metadata() {
-        let one = |index: u32, metadata: usize| Wanted {
+    fn requests_are_split_by_count_and_metadata_size() {
+        let one = |index: u32, metadata: usize| PendingCommit {
             slot: SlotId(1),
             partition: partition("t", index),
             topic_id: crate::testing::topic_id("t"),
             offset: Offset(7),
             leader_epoch: None,
             metadata: "m".repeat(metadata),
-            is_named: false,
+            is_explicit: false,
         };
         let sizes = |metadata: usize| -> Vec<usize> {
             let wanted = (0..2_500).map(|index| one(index, metadata)).collect();

@@ -12,21 +12,23 @@ use crate::offsets::OffsetAt;
 
 /// Time for which brokers may report a partition as unknown before a consumer without a group gets
 /// the error. A group revokes the partitions of deleted topics by itself.
-const UNKNOWN_FOR: Duration = Duration::from_secs(30);
+const UNKNOWN_PARTITION_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Handles a refusal: resets the position, backs off, or stops reading.
-pub(super) fn refuse(
+pub(super) fn handle_refusal(
     slot: &mut Slot,
     error: Error,
     options: &FetchOptions,
     now: Instant,
-    again_at_once: bool,
+    retry_now: bool,
 ) {
     match error.code() {
         Some(ErrorCode::OffsetOutOfRange) => out_of_range(slot, error, options),
-        Some(ErrorCode::UnknownTopicOrPartition | ErrorCode::UnknownTopicId) if slot.life.is_none() => {
+        Some(ErrorCode::UnknownTopicOrPartition | ErrorCode::UnknownTopicId)
+            if slot.incarnation.is_none() =>
+        {
             let since = *slot.unknown_since.get_or_insert(now);
-            if now - since >= UNKNOWN_FOR {
+            if now - since >= UNKNOWN_PARTITION_TIMEOUT {
                 slot.fail(error.context(&slot.partition));
             }
             slot.back_off(now);
@@ -41,7 +43,7 @@ pub(super) fn refuse(
         }
         // Retry only the first failure immediately. Otherwise two brokers that name each other as
         // leader would cause a busy loop.
-        _ if again_at_once && slot.failures == 0 => slot.failures = 1,
+        _ if retry_now && slot.failures == 0 => slot.failures = 1,
         _ => slot.back_off(now),
     }
 }
@@ -59,7 +61,7 @@ fn out_of_range(slot: &mut Slot, error: Error, options: &FetchOptions) {
 
 /// Applies the reset policy to a partition whose position is outside the log, which starts at
 /// `log_start`.
-pub(super) fn fell_out(slot: &mut Slot, log_start: Offset, options: &FetchOptions) {
+pub(super) fn reset_out_of_range(slot: &mut Slot, log_start: Offset, options: &FetchOptions) {
     let (partition, position) = (slot.partition.clone(), slot.fetch_offset);
     let (reset, what) = if position < log_start {
         let what = format!("the records below {log_start} were deleted before they were read");

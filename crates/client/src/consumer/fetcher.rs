@@ -13,26 +13,26 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use super::broker_stream::{BrokerStream, StreamEvent, sleep_until};
-use super::lookups::{Found, LookupTarget, look_up_committed, look_up_log};
-use super::plan::{Ask, Questions};
+use super::lookups::{LookupResult, LookupTarget, look_up_committed, look_up_log};
+use super::plan::{InFlightCounts, PlannedFetch};
 use super::shared::Shared;
 use super::slot::{Lookup, Slot};
-use super::slots::{Brought, SlotId};
+use super::slots::{SlotId, VerifiedFetch};
 use crate::client::Client;
 use crate::error::Error;
-use crate::metadata::{Snapshot, topic_gone};
-use crate::wire::Refused;
-use crate::wire::fetch::{FetchAnswer, Fetched};
-use crate::wire::session::Assigned;
+use crate::metadata::{Snapshot, topic_deleted};
+use crate::wire::RefusalWithHint;
+use crate::wire::fetch::{FetchResponse, FetchedBatches};
+use crate::wire::session::AssignedPartition;
 
 /// Maximum number of unprocessed responses, across all brokers.
-const MAX_WAITING_ANSWERS: usize = 4;
+const MAX_QUEUED_RESPONSES: usize = 4;
 
 /// Once a fetch is `LATE` past its `max_wait`, metadata is refreshed every `REFRESH_INTERVAL` to
 /// look for a new leader. A paused or partitioned leader sends nothing, and the cluster replaces it
 /// long before its connection times out.
 const LATE: Duration = Duration::from_secs(1);
-const ASK_AGAIN: Duration = Duration::from_millis(500);
+const REFRESH_INTERVAL: Duration = Duration::from_millis(500);
 
 /// State of the fetcher task.
 pub(super) struct Fetcher {
@@ -41,17 +41,17 @@ pub(super) struct Fetcher {
     /// The group whose committed offsets are the start positions; `None` with manual assignment.
     group: Option<Arc<str>>,
     streams: HashMap<String, BrokerStream>,
-    questions: BTreeMap<u64, Question>,
-    next_question: u64,
+    in_flight: BTreeMap<u64, InFlightFetch>,
+    next_fetch_id: u64,
     next_stream: u64,
     events: mpsc::Sender<StreamEvent>,
     /// The streams' tasks, which are aborted when this is dropped.
     stream_tasks: JoinSet<()>,
-    lookups: JoinSet<Vec<Found>>,
+    lookups: JoinSet<Vec<LookupResult>>,
 }
 
 /// A fetch that awaits its response.
-struct Question {
+struct InFlightFetch {
     address: String,
     stream: u64,
     slots: Vec<SlotId>,
@@ -63,14 +63,14 @@ struct Question {
 impl Fetcher {
     /// Runs until the future is dropped.
     pub(super) async fn run(client: Client, shared: Arc<Shared>, group: Option<Arc<str>>) {
-        let (events, mut heard) = mpsc::channel(MAX_WAITING_ANSWERS);
+        let (events, mut event_rx) = mpsc::channel(MAX_QUEUED_RESPONSES);
         let mut fetcher = Self {
             client,
             shared,
             group,
             streams: HashMap::new(),
-            questions: BTreeMap::new(),
-            next_question: 0,
+            in_flight: BTreeMap::new(),
+            next_fetch_id: 0,
             next_stream: 0,
             events,
             stream_tasks: JoinSet::new(),
@@ -79,9 +79,9 @@ impl Fetcher {
         let shared = Arc::clone(&fetcher.shared);
         let mut metadata = fetcher.client.inner.metadata.subscribe();
         loop {
-            let wake = fetcher.ask();
+            let wake = fetcher.request();
             tokio::select! {
-                Some(event) = heard.recv() => fetcher.on_event(event),
+                Some(event) = event_rx.recv() => fetcher.on_event(event),
                 Some(found) = fetcher.lookups.join_next(), if !fetcher.lookups.is_empty() => {
                     fetcher.found(found.unwrap_or_default());
                 }
@@ -94,46 +94,46 @@ impl Fetcher {
     }
 
     /// Sends all fetches and lookups that are due. Returns the time of the next timed wake-up.
-    fn ask(&mut self) -> Option<Instant> {
+    fn request(&mut self) -> Option<Instant> {
         let snapshot = self.client.inner.metadata.snapshot();
         let leader_of = |slot: &Slot| leader(&snapshot, slot);
-        let mut out = Questions::new();
-        for question in self.questions.values() {
-            *out.entry(question.address.clone()).or_default() += 1;
+        let mut out = InFlightCounts::new();
+        for pending in self.in_flight.values() {
+            *out.entry(pending.address.clone()).or_default() += 1;
         }
-        let next = &mut self.next_question;
+        let next = &mut self.next_fetch_id;
         let plan = self
             .shared
-            .look(|slots| slots.plan(Instant::now(), &leader_of, &out, next));
+            .with_slots(|slots| slots.plan(Instant::now(), &leader_of, &out, next));
         if plan.leaderless {
             self.client.inner.metadata.request_refresh();
         }
         self.look_up(plan.lookups);
-        for ask in plan.asks {
-            self.send(ask);
+        for request in plan.requests {
+            self.send(request);
         }
-        [plan.wake, self.look_for_others()].into_iter().flatten().min()
+        [plan.wake, self.refresh_if_late()].into_iter().flatten().min()
     }
 
     /// Requests a metadata refresh if a fetch response is late. Returns when to check again.
-    fn look_for_others(&mut self) -> Option<Instant> {
+    fn refresh_if_late(&mut self) -> Option<Instant> {
         let now = Instant::now();
-        for question in self.questions.values_mut() {
-            if question.late_at <= now {
-                question.late_at = now + ASK_AGAIN;
+        for pending in self.in_flight.values_mut() {
+            if pending.late_at <= now {
+                pending.late_at = now + REFRESH_INTERVAL;
                 self.client.inner.metadata.request_refresh();
             }
         }
-        self.questions.values().map(|question| question.late_at).min()
+        self.in_flight.values().map(|pending| pending.late_at).min()
     }
 
-    fn send(&mut self, ask: Ask) {
-        let Ask {
+    fn send(&mut self, request: PlannedFetch) {
+        let PlannedFetch {
             address,
             fetch,
             slots,
-        } = ask;
-        let question = Question {
+        } = request;
+        let pending = InFlightFetch {
             address: address.clone(),
             stream: self.next_stream,
             slots,
@@ -141,7 +141,7 @@ impl Fetcher {
             late_at: Instant::now() + fetch.max_wait + LATE,
         };
         let id = fetch.id;
-        self.questions.insert(id, question);
+        self.in_flight.insert(id, pending);
         let stream = match self.streams.entry(address.clone()) {
             std::collections::hash_map::Entry::Occupied(known) => known.into_mut(),
             std::collections::hash_map::Entry::Vacant(vacant) => {
@@ -158,24 +158,24 @@ impl Fetcher {
                         ))
                     }
                     Err(error) => {
-                        self.lost(id, &error);
+                        self.fail_fetch(id, &error);
                         return;
                     }
                 }
             }
         };
-        if let Some(question) = self.questions.get_mut(&id) {
-            question.stream = stream.number;
+        if let Some(pending) = self.in_flight.get_mut(&id) {
+            pending.stream = stream.number;
         }
-        stream.ask(fetch);
+        stream.request(fetch);
     }
 
     fn on_event(&mut self, event: StreamEvent) {
         match event {
-            StreamEvent::Answer { stream, answer } => {
-                let asked = self.questions.remove(&answer.id);
-                if let Some(question) = asked.filter(|question| question.stream == stream) {
-                    self.answered(answer, question);
+            StreamEvent::Response { stream, answer } => {
+                let removed = self.in_flight.remove(&answer.id);
+                if let Some(pending) = removed.filter(|pending| pending.stream == stream) {
+                    self.on_response(answer, pending);
                 }
             }
             StreamEvent::Broken { stream, error } => {
@@ -183,33 +183,33 @@ impl Fetcher {
                 self.streams.retain(|_, known| known.number != stream);
                 self.client.inner.metadata.request_refresh();
                 let unanswered: Vec<u64> = self
-                    .questions
+                    .in_flight
                     .iter()
-                    .filter(|(_, question)| question.stream == stream)
+                    .filter(|(_, pending)| pending.stream == stream)
                     .map(|(id, _)| *id)
                     .collect();
                 for id in unanswered {
-                    self.lost(id, &error);
+                    self.fail_fetch(id, &error);
                 }
             }
         }
     }
 
     /// Fails a fetch that will never get a response.
-    fn lost(&mut self, id: u64, error: &Error) {
-        let Some(question) = self.questions.remove(&id) else {
+    fn fail_fetch(&mut self, id: u64, error: &Error) {
+        let Some(pending) = self.in_flight.remove(&id) else {
             return;
         };
-        let error = error.clone().context(&question.address);
-        self.shared.bring(|slots| {
-            slots.reserved_bytes -= question.reserved_bytes;
-            for slot in question.slots {
+        let error = error.clone().context(&pending.address);
+        self.shared.change_and_wake_reader(|slots| {
+            slots.reserved_bytes -= pending.reserved_bytes;
+            for slot in pending.slots {
                 slots.refused(slot, id, error.clone(), Instant::now(), false);
             }
         });
     }
 
-    fn answered(&mut self, answer: FetchAnswer, question: Question) {
+    fn on_response(&mut self, answer: FetchResponse, pending: InFlightFetch) {
         let id = answer.id;
         // Checksums are computed before the lock is taken.
         let partitions: Vec<_> = answer
@@ -218,64 +218,72 @@ impl Fetcher {
             .map(|(partition, outcome)| {
                 let outcome = outcome
                     .map(check)
-                    .map_err(|refusal| self.learn(&partition, &question, refusal));
+                    .map_err(|refusal| self.on_refusal(&partition, &pending, refusal));
                 (partition, outcome)
             })
             .collect();
-        self.shared.bring(|slots| {
-            slots.reserved_bytes -= question.reserved_bytes;
+        self.shared.change_and_wake_reader(|slots| {
+            slots.reserved_bytes -= pending.reserved_bytes;
             let now = Instant::now();
             for (partition, outcome) in partitions {
                 let Some(slot) = slots.id(&partition) else {
                     continue;
                 };
                 match outcome {
-                    Ok(brought) => slots.brought(slot, id, brought),
-                    Err((error, news)) => slots.refused(slot, id, error, now, news),
+                    Ok(verified) => slots.fetched(slot, id, verified),
+                    Err((error, is_new_leader)) => slots.refused(slot, id, error, now, is_new_leader),
                 }
             }
-            for slot in question.slots {
-                slots.unanswered(slot, id, true);
+            for slot in pending.slots {
+                slots.release_fetch(slot, id, true);
             }
         });
     }
 
-    fn learn(&self, partition: &TopicPartition, question: &Question, refusal: Refused) -> (Error, bool) {
-        let id = self.shared.look(|slots| {
-            let slot = slots.id(partition).filter(|slot| question.slots.contains(slot))?;
+    fn on_refusal(
+        &self,
+        partition: &TopicPartition,
+        pending: &InFlightFetch,
+        refusal: RefusalWithHint,
+    ) -> (Error, bool) {
+        let id = self.shared.with_slots(|slots| {
+            let slot = slots.id(partition).filter(|slot| pending.slots.contains(slot))?;
             Some(slots.by_id.get(&slot)?.topic_id)
         });
-        let news = self.client.inner.learn(partition, id, &refusal);
+        let is_new_leader = self.client.inner.apply_leader_hint(partition, id, &refusal);
         // Either the broker is lagging, or this client has seen a leader epoch that its metadata
         // does not have yet.
         if refusal.error.code() == Some(ErrorCode::UnknownLeaderEpoch) {
             self.client.inner.metadata.request_refresh();
         }
-        tracing::debug!(%partition, error = %refusal.error, news, "a fetch was refused");
-        (refusal.error, news)
+        tracing::debug!(%partition, error = %refusal.error, is_new_leader, "a fetch was refused");
+        (refusal.error, is_new_leader)
     }
 
     /// Handles a metadata change. Abandons fetches to former leaders, so that they are resent to
     /// the new ones. Also detects deleted topics and a foreign cluster.
     fn follow_metadata(&mut self) {
         let snapshot = self.client.inner.metadata.snapshot();
-        if let Some(astray) = &snapshot.astray {
-            self.shared.end(astray.clone());
+        if let Some(foreign_error) = &snapshot.foreign_error {
+            self.shared.end(foreign_error.clone());
         }
         let gone = |slot: &Slot| {
-            let gone = snapshot.is_gone(slot.topic_id);
-            gone.then(|| topic_gone(&slot.partition.topic, slot.topic_id, &snapshot).context(&slot.partition))
+            let gone = snapshot.is_deleted(slot.topic_id);
+            gone.then(|| {
+                topic_deleted(&slot.partition.topic, slot.topic_id, &snapshot).context(&slot.partition)
+            })
         };
         let leader_of = |slot: &Slot| leader(&snapshot, slot);
-        self.shared.bring(|slots| slots.lose_topics(gone));
-        self.shared.look(|slots| {
-            for (id, question) in &self.questions {
-                slots.abandon_moved(*id, &question.slots, &question.address, &leader_of);
+        self.shared
+            .change_and_wake_reader(|slots| slots.fail_deleted_topics(gone));
+        self.shared.with_slots(|slots| {
+            for (id, pending) in &self.in_flight {
+                slots.abandon_moved(*id, &pending.slots, &pending.address, &leader_of);
             }
         });
     }
 
-    fn look_up(&mut self, lookups: Vec<(SlotId, Assigned, Lookup, Option<LeaderEpoch>)>) {
+    fn look_up(&mut self, lookups: Vec<(SlotId, AssignedPartition, Lookup, Option<LeaderEpoch>)>) {
         let mut committed = Vec::new();
         let mut in_log = Vec::new();
         for (slot, read, lookup, leader_epoch) in lookups {
@@ -302,9 +310,9 @@ impl Fetcher {
         }
     }
 
-    fn found(&mut self, found: Vec<Found>) {
+    fn found(&mut self, found: Vec<LookupResult>) {
         let group = self.group.clone();
-        self.shared.bring(|slots| {
+        self.shared.change_and_wake_reader(|slots| {
             for found in found {
                 found.apply(slots, group.as_deref(), Instant::now());
             }
@@ -320,8 +328,8 @@ fn leader(snapshot: &Snapshot, slot: &Slot) -> Option<(String, LeaderEpoch)> {
 
 /// Verifies the framing, checksum and order of fetched batches. Batches after a corrupt one are
 /// dropped.
-fn check(fetched: Fetched) -> Brought {
-    let mut brought = Brought {
+fn check(fetched: FetchedBatches) -> VerifiedFetch {
+    let mut verified = VerifiedFetch {
         leader_epoch: fetched.leader_epoch,
         high_watermark: fetched.high_watermark,
         batches: Vec::with_capacity(fetched.batches.len()),
@@ -332,15 +340,15 @@ fn check(fetched: Fetched) -> Brought {
         match check_batch(bytes, next) {
             Ok(batch) => {
                 next = Some(batch.header().last_offset().next());
-                brought.batches.push(batch);
+                verified.batches.push(batch);
             }
             Err((at, cause)) => {
-                brought.damaged = Some((at.or(next).unwrap_or_default(), cause));
+                verified.damaged = Some((at.or(next).unwrap_or_default(), cause));
                 break;
             }
         }
     }
-    brought
+    verified
 }
 
 fn check_batch(bytes: Bytes, next: Option<Offset>) -> Result<Batch, (Option<Offset>, String)> {

@@ -25,7 +25,7 @@ pub type HookFuture<'a> = Pin<Box<dyn Future<Output = ()> + Send + 'a>>;
 /// impl RebalanceListener for Cache {
 ///     fn revoked<'a>(&'a self, partitions: &'a [TopicPartition], committer: &'a Committer) -> HookFuture<'a> {
 ///         Box::pin(async move {
-///             // Write out what is cached for these partitions, then say how far that is.
+///             // Flush the cache for these partitions, then commit.
 ///             if let Err(error) = committer.commit().await {
 ///                 eprintln!("{partitions:?} will be read again from the last commit: {error}");
 ///             }

@@ -12,10 +12,10 @@ use super::slot::{Lookup, Start};
 use super::slots::{SlotId, Slots};
 use crate::client::Inner;
 use crate::error::{Error, Result};
-use crate::leaders::{Question, ask_once};
+use crate::leaders::{PartitionQuery, request_once};
 use crate::offsets::OffsetAt;
 use crate::wire::groups::{self as wire, Committer};
-use crate::wire::session::Assigned;
+use crate::wire::session::AssignedPartition;
 
 /// Timeout for a lookup.
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -24,39 +24,39 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 #[derive(Debug, Clone)]
 pub(super) struct LookupTarget {
     pub(super) slot: SlotId,
-    pub(super) read: Assigned,
+    pub(super) read: AssignedPartition,
     pub(super) lookup: Lookup,
     pub(super) leader_epoch: Option<LeaderEpoch>,
 }
 
 /// The outcome of a lookup.
-pub(super) struct Found {
+pub(super) struct LookupResult {
     target: LookupTarget,
-    outcome: Result<Begin>,
+    outcome: Result<StartPosition>,
 }
 
 /// The start position that a lookup found.
-enum Begin {
+enum StartPosition {
     At(Offset, Option<LeaderEpoch>),
     /// The group has no committed offset, so `auto_offset_reset` applies.
-    Anywhere,
+    ByResetPolicy,
     /// The group has no committed offset, and the partition was added after the group was created.
     /// Reading starts at the log start, so that no record is skipped.
     AtLogStart,
 }
 
 /// Looks up log offsets at the partitions' leaders.
-pub(super) async fn look_up_log(client: Arc<Inner>, targets: Vec<LookupTarget>) -> Vec<Found> {
-    let question = |target: &LookupTarget| Question {
+pub(super) async fn look_up_log(client: Arc<Inner>, targets: Vec<LookupTarget>) -> Vec<LookupResult> {
+    let query = |target: &LookupTarget| PartitionQuery {
         partition: target.read.partition.clone(),
         topic_id: Some(target.read.topic_id),
         leader_epoch: target.leader_epoch,
-        wish: match target.lookup {
+        operation: match target.lookup {
             Lookup::Log(at) => at,
             Lookup::Committed => OffsetAt::Latest,
         },
     };
-    let answers = ask_once(&client, targets.iter().map(question).collect(), TIMEOUT).await;
+    let answers = request_once(&client, targets.iter().map(query).collect(), TIMEOUT).await;
     let mut found = Vec::with_capacity(answers.len());
     let mut targets = targets;
     for answer in answers {
@@ -69,15 +69,15 @@ pub(super) async fn look_up_log(client: Arc<Inner>, targets: Vec<LookupTarget>) 
         if answer.outcome.is_err() {
             client.metadata.request_refresh();
         }
-        found.push(Found {
+        found.push(LookupResult {
             target: targets.swap_remove(at),
             outcome: answer.outcome.map_err(|refusal| refusal.error).map(|offset| {
                 let epoch = LeaderEpoch(offset.leader_epoch);
-                Begin::At(Offset(offset.offset), Some(epoch))
+                StartPosition::At(Offset(offset.offset), Some(epoch))
             }),
         });
     }
-    let unanswered = |target| Found {
+    let unanswered = |target| LookupResult {
         target,
         outcome: Err(crate::wire::malformed("an offset is missing")),
     };
@@ -92,8 +92,8 @@ pub(super) async fn look_up_committed(
     group: Arc<str>,
     identity: Identity,
     targets: Vec<LookupTarget>,
-) -> Vec<Found> {
-    let asked = async {
+) -> Vec<LookupResult> {
+    let request = async {
         let (address, channel) = client.coordinators.channel(&client, &group, TIMEOUT).await?;
         let partitions = targets.iter().map(|target| target.read.clone()).collect();
         let member = Committer {
@@ -106,7 +106,7 @@ pub(super) async fn look_up_committed(
             refusal.error
         })
     };
-    let answer = asked.await.map(
+    let answer = request.await.map(
         |wire::GroupOffsets {
              committed,
              from_log_start,
@@ -128,40 +128,42 @@ pub(super) async fn look_up_committed(
                     .get(&target.read.partition)
                     .filter(|(id, ..)| id.is_none_or(|id| id == target.read.topic_id));
                 Ok(match committed {
-                    Some((_, offset, epoch)) => Begin::At(*offset, *epoch),
-                    None if from_log_start.contains(&target.read.partition) => Begin::AtLogStart,
-                    None => Begin::Anywhere,
+                    Some((_, offset, epoch)) => StartPosition::At(*offset, *epoch),
+                    None if from_log_start.contains(&target.read.partition) => StartPosition::AtLogStart,
+                    None => StartPosition::ByResetPolicy,
                 })
             }
             Err(error) => Err(error.clone()),
         };
-        Found { target, outcome }
+        LookupResult { target, outcome }
     };
     targets.into_iter().map(find).collect()
 }
 
-impl Found {
+impl LookupResult {
     pub(super) fn apply(self, slots: &mut Slots, group: Option<&str>, now: Instant) {
         let Self { target, outcome } = self;
         match outcome {
-            Ok(Begin::At(offset, epoch)) => slots.found(target.slot, target.lookup, offset, epoch),
-            Ok(Begin::AtLogStart) => {
+            Ok(StartPosition::At(offset, epoch)) => {
+                slots.on_lookup_result(target.slot, target.lookup, offset, epoch);
+            }
+            Ok(StartPosition::AtLogStart) => {
                 slots.with(target.slot, |slot| {
-                    if slot.start == Start::Asked(target.lookup) {
-                        slot.start = Start::Wanted(Lookup::Log(OffsetAt::Earliest));
+                    if slot.start == Start::InFlight(target.lookup) {
+                        slot.start = Start::Needed(Lookup::Log(OffsetAt::Earliest));
                     }
                 });
             }
-            Ok(Begin::Anywhere) => {
+            Ok(StartPosition::ByResetPolicy) => {
                 let reset = slots.options.auto_offset_reset;
                 slots.with(target.slot, |slot| {
-                    if slot.start != Start::Asked(target.lookup) {
+                    if slot.start != Start::InFlight(target.lookup) {
                         return;
                     }
                     match reset.at() {
                         Some(at) => {
-                            slot.start = Start::Wanted(Lookup::Log(at));
-                            slot.begins_for_all = at == OffsetAt::Latest;
+                            slot.start = Start::Needed(Lookup::Log(at));
+                            slot.must_commit_start = at == OffsetAt::Latest;
                         }
                         None => {
                             slot.start = Start::Known;
@@ -179,16 +181,16 @@ impl Found {
 fn refused(slots: &mut Slots, target: LookupTarget, error: Error, now: Instant) {
     let options = slots.options.clone();
     slots.with(target.slot, |slot| {
-        if slot.start != Start::Asked(target.lookup) {
+        if slot.start != Start::InFlight(target.lookup) {
             return;
         }
         tracing::debug!(partition = %target.read.partition, %error, "where to begin could not be looked up");
-        slot.start = Start::Wanted(target.lookup);
+        slot.start = Start::Needed(target.lookup);
         match error.code() {
             // A fenced member also gets the error on its session stream, and loses its partitions
             // then.
             Some(ErrorCode::FencedMemberEpoch | ErrorCode::UnknownMemberId) => slot.back_off(now),
-            _ => super::errors::refuse(slot, error, &options, now, false),
+            _ => super::errors::handle_refusal(slot, error, &options, now, false),
         }
     });
 }

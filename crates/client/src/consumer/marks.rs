@@ -34,7 +34,7 @@ pub(super) struct Marks {
     /// The offset that the coordinator last acknowledged. Initially the start offset.
     committed: Offset,
     /// True if reading began at the end of the log and that offset has not been committed yet.
-    is_start_news: bool,
+    is_start_uncommitted: bool,
 }
 
 /// An offset that may be committed.
@@ -56,19 +56,19 @@ impl Marks {
             epochs: VecDeque::new(),
             any: false,
             committed: start,
-            is_start_news: false,
+            is_start_uncommitted: false,
         }
     }
 
     /// Includes the start offset in the consumer's next commit. Otherwise another member would look
     /// up the end of the log later, and skip the records produced in between.
-    pub(super) fn hold_start(&mut self) {
-        self.is_start_news = true;
+    pub(super) fn require_start_commit(&mut self) {
+        self.is_start_uncommitted = true;
     }
 
     /// Returns the frontier if the start offset still has to be committed.
-    pub(super) fn held_start(&self) -> Option<Committable> {
-        self.is_start_news.then(|| Committable {
+    pub(super) fn uncommitted_start(&self) -> Option<Committable> {
+        self.is_start_uncommitted.then(|| Committable {
             offset: self.frontier,
             leader_epoch: self.epoch_below(self.frontier),
         })
@@ -92,7 +92,7 @@ impl Marks {
     }
 
     /// Notes that there is no record between the last one handed out and `offset`.
-    pub(super) fn nothing_until(&mut self, offset: Offset) {
+    pub(super) fn skip_to(&mut self, offset: Offset) {
         if offset > self.handed {
             self.insert(self.handed, offset);
             self.handed = offset;
@@ -118,8 +118,8 @@ impl Marks {
 
     /// Returns the offset to commit, if it is beyond the last committed offset.
     pub(super) fn committable(&self) -> Option<Committable> {
-        let news = self.any && self.committed < self.frontier;
-        news.then(|| Committable {
+        let has_advanced = self.any && self.committed < self.frontier;
+        has_advanced.then(|| Committable {
             offset: self.frontier,
             leader_epoch: self.epoch_below(self.frontier),
         })
@@ -134,7 +134,7 @@ impl Marks {
     /// Notes the offset that the coordinator acknowledged.
     pub(super) fn committed(&mut self, offset: Offset) {
         self.committed = self.committed.max(offset);
-        self.is_start_news = false;
+        self.is_start_uncommitted = false;
     }
 
     /// Returns true if no record at or beyond `offset` was handed out.
@@ -215,17 +215,17 @@ mod tests {
     }
 
     #[test]
-    fn where_reading_began_is_committed_once() {
+    fn start_offset_is_committed_once() {
         let mut marks = handed(10..16);
-        assert_eq!(marks.held_start(), None);
-        marks.hold_start();
-        assert_eq!(marks.held_start().unwrap().offset, Offset(10));
+        assert_eq!(marks.uncommitted_start(), None);
+        marks.require_start_commit();
+        assert_eq!(marks.uncommitted_start().unwrap().offset, Offset(10));
         marks.committed(Offset(10));
-        assert_eq!(marks.held_start(), None);
+        assert_eq!(marks.uncommitted_start(), None);
     }
 
     #[test]
-    fn only_the_unbroken_run_from_the_start_may_be_committed() {
+    fn only_contiguous_marks_are_committable() {
         let mut marks = handed(10..16);
         assert_eq!(committable(&marks), None);
         marks.mark(Offset(11));
@@ -241,18 +241,18 @@ mod tests {
     }
 
     #[test]
-    fn offsets_without_a_record_hold_nothing_up() {
+    fn offset_gaps_do_not_block_commits() {
         let mut marks = handed([12, 15]);
         marks.mark(Offset(12));
         assert_eq!(committable(&marks), Some(15));
         marks.mark(Offset(15));
-        marks.nothing_until(Offset(20));
+        marks.skip_to(Offset(20));
         assert_eq!(committable(&marks), Some(20));
         assert!(marks.is_settled());
     }
 
     #[test]
-    fn marks_of_what_was_not_handed_out_say_nothing() {
+    fn marks_of_undelivered_records_are_ignored() {
         let mut marks = handed(10..12);
         marks.mark(Offset(12));
         marks.mark(Offset(9));
@@ -263,7 +263,7 @@ mod tests {
     }
 
     #[test]
-    fn the_epoch_is_that_of_the_last_processed_record() {
+    fn commit_carries_epoch_of_last_processed_record() {
         let mut marks = handed(10..12);
         marks.handed_out(Offset(12), LeaderEpoch(7));
         marks.mark(Offset(10));
@@ -276,7 +276,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn any_order_commits_exactly_the_unbroken_run(
+        fn any_mark_order_commits_contiguous_run(
             gaps in prop::collection::vec(1_u64..3, 1..40),
             order in prop::collection::vec(0_usize..40, 0..80),
         ) {

@@ -24,12 +24,12 @@ mod membership;
 mod offset;
 mod options;
 mod plan;
-mod repeated;
 mod shared;
 mod slot;
 mod slots;
 #[cfg(test)]
 mod tests;
+mod throttled_error;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -45,10 +45,10 @@ use tokio_util::sync::CancellationToken;
 use crate::admin::CommittedOffset;
 use crate::client::Client;
 use crate::error::{Error, ErrorKind, Result};
-use crate::leaders::{self, Question};
+use crate::leaders::{self, PartitionQuery};
 use crate::offsets::OffsetAt;
 use crate::record::ConsumedRecord;
-use crate::wire::session::Assigned;
+use crate::wire::session::AssignedPartition;
 
 pub use builder::{AssignedConsumerBuilder, GroupConsumerBuilder};
 pub use committer::Committer;
@@ -110,7 +110,7 @@ struct Member {
     committer: Committer,
     closing: mpsc::Sender<oneshot::Sender<Result<()>>>,
     /// Cancelled when the session has ended.
-    over: CancellationToken,
+    session_ended: CancellationToken,
 }
 
 impl Consumer {
@@ -169,13 +169,13 @@ impl Consumer {
     /// # }
     /// ```
     pub fn stream(&mut self) -> impl Stream<Item = Result<ConsumedRecord>> + Send + '_ {
-        futures::stream::unfold((self, false), |(consumer, over)| async move {
-            if over {
+        futures::stream::unfold((self, false), |(consumer, session_ended)| async move {
+            if session_ended {
                 return None;
             }
             let record = consumer.recv().await;
-            let over = record.is_err() && consumer.shared.has_ended();
-            Some((record, (consumer, over)))
+            let session_ended = record.is_err() && consumer.shared.has_ended();
+            Some((record, (consumer, session_ended)))
         })
     }
 
@@ -235,15 +235,15 @@ impl Consumer {
 
     /// Fetches the current high watermarks of all assigned partitions.
     pub async fn end_offsets(&self) -> Result<Ends> {
-        let end = |read: Assigned| Question {
+        let end = |read: AssignedPartition| PartitionQuery {
             partition: read.partition,
             topic_id: Some(read.topic_id),
             leader_epoch: None,
-            wish: OffsetAt::Latest,
+            operation: OffsetAt::Latest,
         };
         let ends = self.shared.read().into_iter().map(end).collect();
         let deadline = Instant::now() + END_OFFSETS_TIMEOUT;
-        let found = leaders::ask(&self.client.inner, ends, deadline).await?;
+        let found = leaders::request(&self.client.inner, ends, deadline).await?;
         Ok(found
             .into_iter()
             .map(|(partition, found)| (partition, found.offset))
@@ -284,7 +284,7 @@ impl Consumer {
                 return Ok(());
             }
             let committed = done.await.unwrap_or(Ok(()));
-            member.over.cancelled().await;
+            member.session_ended.cancelled().await;
             committed
         };
         tokio::time::timeout(deadline, leave).await.unwrap_or_else(|_| {
@@ -300,7 +300,7 @@ impl Consumer {
     /// partitions go to other members at once, and the group may be empty afterwards. Use this for
     /// a process that will not come back (KIP-1092's `LEAVE_GROUP`).
     pub async fn leave(self, deadline: Duration) -> Result<()> {
-        self.shared.leave_for_good();
+        self.shared.leave_permanently();
         self.close(deadline).await
     }
 
@@ -319,7 +319,7 @@ impl Consumer {
 /// loop {
 ///     let record = consumer.recv().await?;
 ///     let marker = marker.clone();
-///     // Side by side, done in any order: commits wait for the slowest.
+///     // Records finish in any order. A commit stops at the first unfinished one.
 ///     tokio::spawn(async move { marker.mark(&record) });
 /// }
 /// # }

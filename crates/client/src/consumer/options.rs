@@ -104,11 +104,11 @@ impl FetchOptions {
     /// Returns the reset policy for records that were deleted before they were read. The default is
     /// the log start, or an error if `auto_offset_reset` is none.
     pub(super) fn on_trimmed(&self) -> OffsetReset {
-        let unsaid = match self.auto_offset_reset {
+        let fallback = match self.auto_offset_reset {
             OffsetReset::Earliest | OffsetReset::Latest => OffsetReset::Earliest,
             OffsetReset::None => OffsetReset::None,
         };
-        self.on_trimmed.unwrap_or(unsaid)
+        self.on_trimmed.unwrap_or(fallback)
     }
 
     /// Returns the maximum number of bytes that may be buffered or in flight.
@@ -177,7 +177,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn contradictions_are_refused() {
+    fn invalid_options_are_refused() {
         assert!(FetchOptions::default().check().is_ok());
         let endless = FetchOptions {
             max_wait: Duration::from_mins(1),

@@ -15,26 +15,26 @@ use tokio::time::Instant;
 
 use super::slot::{Lookup, Slot, Start};
 use super::slots::{SlotId, Slots};
-use crate::wire::fetch::{FetchAsk, PartitionAsk};
-use crate::wire::session::Assigned;
+use crate::wire::fetch::{FetchRequest, PartitionRequest};
+use crate::wire::session::AssignedPartition;
 
 /// Maximum number of in-flight fetches per broker.
-const MAX_QUESTIONS_PER_BROKER: usize = 16;
+const MAX_FETCHES_PER_BROKER: usize = 16;
 /// Maximum number of partitions in one fetch.
-const MAX_PARTITIONS_PER_QUESTION: usize = 1_000;
+const MAX_PARTITIONS_PER_FETCH: usize = 1_000;
 /// A fetch of busy partitions may return at most 1/`HOT_SHARE` of the memory budget.
 const HOT_SHARE: usize = 8;
 /// Maximum response size for a fetch of idle partitions, in bytes.
 const COLD_BYTES: usize = 1024 * 1024;
 
 /// The number of in-flight fetches, by broker address.
-pub(super) type Questions = BTreeMap<String, usize>;
+pub(super) type InFlightCounts = BTreeMap<String, usize>;
 
 /// The fetcher's next actions.
 #[derive(Debug, Default)]
 pub(super) struct Plan {
-    pub(super) asks: Vec<Ask>,
-    pub(super) lookups: Vec<(SlotId, Assigned, Lookup, Option<LeaderEpoch>)>,
+    pub(super) requests: Vec<PlannedFetch>,
+    pub(super) lookups: Vec<(SlotId, AssignedPartition, Lookup, Option<LeaderEpoch>)>,
     /// The time to plan again, unless another event comes first.
     pub(super) wake: Option<Instant>,
     /// True if some partition has no known leader.
@@ -43,9 +43,9 @@ pub(super) struct Plan {
 
 /// A fetch to send.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Ask {
+pub(super) struct PlannedFetch {
     pub(super) address: String,
-    pub(super) fetch: FetchAsk,
+    pub(super) fetch: FetchRequest,
     pub(super) slots: Vec<SlotId>,
 }
 
@@ -59,29 +59,29 @@ impl Slots {
         &mut self,
         now: Instant,
         leader_of: LeaderOf<'_>,
-        out: &Questions,
-        next_question: &mut u64,
+        out: &InFlightCounts,
+        next_fetch_id: &mut u64,
     ) -> Plan {
         let mut plan = Plan::default();
         let mut groups: BTreeMap<(String, bool), Vec<SlotId>> = BTreeMap::new();
         for id in std::mem::take(&mut self.todo) {
-            self.sort_in(id, now, leader_of, &mut plan, &mut groups);
+            self.classify(id, now, leader_of, &mut plan, &mut groups);
         }
         self.starved = false;
-        let mut asked = out.clone();
+        let mut per_broker = out.clone();
         for ((address, hot), ids) in groups {
-            for ids in ids.chunks(MAX_PARTITIONS_PER_QUESTION) {
-                let questions = asked.entry(address.clone()).or_default();
+            for ids in ids.chunks(MAX_PARTITIONS_PER_FETCH) {
+                let fetch_count = per_broker.entry(address.clone()).or_default();
                 let max_bytes = self.share_bytes(hot, ids.len());
-                if *questions >= MAX_QUESTIONS_PER_BROKER || max_bytes == 0 {
+                if *fetch_count >= MAX_FETCHES_PER_BROKER || max_bytes == 0 {
                     self.starved |= max_bytes == 0;
                     self.todo.extend(ids);
                     continue;
                 }
-                *questions += 1;
-                let fetch = self.ask(ids, max_bytes, *next_question, leader_of);
-                *next_question += 1;
-                plan.asks.push(Ask {
+                *fetch_count += 1;
+                let fetch = self.request(ids, max_bytes, *next_fetch_id, leader_of);
+                *next_fetch_id += 1;
+                plan.requests.push(PlannedFetch {
                     address: address.clone(),
                     slots: ids.to_vec(),
                     fetch,
@@ -91,7 +91,7 @@ impl Slots {
         plan
     }
 
-    fn sort_in(
+    fn classify(
         &mut self,
         id: SlotId,
         now: Instant,
@@ -113,7 +113,7 @@ impl Slots {
             return;
         }
         if let Some(lookup) = lookup {
-            slot.start = Start::Asked(lookup);
+            slot.start = Start::InFlight(lookup);
             plan.lookups
                 .push((id, slot.as_assigned(), lookup, slot.seen_epoch));
             return;
@@ -144,18 +144,24 @@ impl Slots {
             .min(self.room_bytes())
     }
 
-    fn ask(&mut self, ids: &[SlotId], max_bytes: usize, question: u64, leader_of: LeaderOf<'_>) -> FetchAsk {
+    fn request(
+        &mut self,
+        ids: &[SlotId],
+        max_bytes: usize,
+        fetch_id: u64,
+        leader_of: LeaderOf<'_>,
+    ) -> FetchRequest {
         self.reserved_bytes += max_bytes;
         let mut partitions = Vec::with_capacity(ids.len());
         // The leader fills its response in this order, so rotate which partition comes first.
-        let turn = question as usize % ids.len().max(1);
+        let turn = fetch_id as usize % ids.len().max(1);
         for id in ids[turn..].iter().chain(&ids[..turn]) {
             let Some(slot) = self.by_id.get_mut(id) else {
                 continue;
             };
-            slot.in_flight = Some(question);
+            slot.in_flight = Some(fetch_id);
             let known = leader_of(slot).map(|(_, epoch)| epoch);
-            partitions.push(PartitionAsk {
+            partitions.push(PartitionRequest {
                 partition: slot.partition.clone(),
                 topic_id: slot.topic_id,
                 leader_epoch: slot.seen_epoch.max(known),
@@ -163,8 +169,8 @@ impl Slots {
                 max_bytes: self.options.max_partition_bytes,
             });
         }
-        FetchAsk {
-            id: question,
+        FetchRequest {
+            id: fetch_id,
             max_wait: self.options.max_wait,
             min_bytes: self.options.min_bytes,
             max_bytes: max_bytes as u32,
@@ -176,7 +182,7 @@ impl Slots {
     /// and never respond.
     pub(super) fn abandon_moved(
         &mut self,
-        question: u64,
+        fetch_id: u64,
         ids: &[SlotId],
         address: &str,
         leader_of: LeaderOf<'_>,
@@ -185,14 +191,14 @@ impl Slots {
             .iter()
             .filter(|id| {
                 self.by_id.get(id).is_some_and(|slot| {
-                    slot.in_flight == Some(question)
+                    slot.in_flight == Some(fetch_id)
                         && leader_of(slot).is_some_and(|(led_at, _)| led_at != address)
                 })
             })
             .copied()
             .collect();
         for id in moved {
-            self.unanswered(id, question, false);
+            self.release_fetch(id, fetch_id, false);
         }
     }
 }
@@ -205,7 +211,7 @@ mod tests {
 
     use super::*;
     use crate::consumer::options::{FetchOptions, StartAt};
-    use crate::consumer::slots::Brought;
+    use crate::consumer::slots::VerifiedFetch;
     use crate::testing::{assigned, batch};
 
     struct Planner {
@@ -236,24 +242,24 @@ mod tests {
                 (index < 100).then(|| (address.to_owned(), LeaderEpoch(4)))
             };
             self.slots
-                .plan(self.now, &leader_of, &Questions::new(), &mut self.next)
+                .plan(self.now, &leader_of, &InFlightCounts::new(), &mut self.next)
         }
 
-        fn bring(&mut self, slot: u64, question: u64, count: u64) {
+        fn respond(&mut self, slot: u64, fetch_id: u64, count: u64) {
             let at = self.slots.by_id[&SlotId(slot)].fetch_offset.0;
-            let brought = Brought {
+            let verified = VerifiedFetch {
                 leader_epoch: LeaderEpoch(5),
                 high_watermark: Offset(at + count),
                 batches: (count > 0).then(|| batch(at, count)).into_iter().collect(),
                 damaged: None,
             };
-            self.slots.brought(SlotId(slot), question, brought);
+            self.slots.fetched(SlotId(slot), fetch_id, verified);
         }
     }
 
-    fn asked(plan: &Plan) -> Vec<(&str, Vec<u32>)> {
-        let partitions = |ask: &Ask| {
-            let mut all: Vec<u32> = ask
+    fn per_broker(plan: &Plan) -> Vec<(&str, Vec<u32>)> {
+        let partitions = |request: &PlannedFetch| {
+            let mut all: Vec<u32> = request
                 .fetch
                 .partitions
                 .iter()
@@ -262,100 +268,103 @@ mod tests {
             all.sort_unstable();
             all
         };
-        plan.asks
+        plan.requests
             .iter()
-            .map(|ask| (ask.address.as_str(), partitions(ask)))
+            .map(|request| (request.address.as_str(), partitions(request)))
             .collect()
     }
 
     #[tokio::test]
-    async fn one_question_a_leader_and_a_partition_in_one_only() {
+    async fn one_fetch_per_leader_and_partition() {
         let mut planner = Planner::new(FetchOptions::default(), 4);
-        assert_eq!(asked(&planner.plan()), [("a", vec![0, 2]), ("b", vec![1, 3])]);
-        assert!(planner.plan().asks.is_empty());
-        planner.bring(2, 0, 1);
+        assert_eq!(
+            per_broker(&planner.plan()),
+            [("a", vec![0, 2]), ("b", vec![1, 3])]
+        );
+        assert!(planner.plan().requests.is_empty());
+        planner.respond(2, 0, 1);
         let plan = planner.plan();
-        assert_eq!(asked(&plan), [("a", vec![2])]);
+        assert_eq!(per_broker(&plan), [("a", vec![2])]);
         // The fetch carries the newest epoch seen from any broker (R6).
         assert_eq!(
-            plan.asks[0].fetch.partitions[0].leader_epoch,
+            plan.requests[0].fetch.partitions[0].leader_epoch,
             Some(LeaderEpoch(5))
         );
-        assert_eq!(plan.asks[0].fetch.partitions[0].fetch_offset, Offset(1));
+        assert_eq!(plan.requests[0].fetch.partitions[0].fetch_offset, Offset(1));
     }
 
     #[tokio::test]
-    async fn busy_partitions_do_not_carry_idle_ones_along() {
+    async fn busy_and_idle_partitions_are_fetched_separately() {
         let mut planner = Planner::new(FetchOptions::default(), 4);
         planner.plan();
         for round in 0..3 {
-            planner.bring(0, round * 2, 1);
-            planner.slots.unanswered(SlotId(2), round * 2, true);
+            planner.respond(0, round * 2, 1);
+            planner.slots.release_fetch(SlotId(2), round * 2, true);
             planner.plan();
             planner.next = (round + 1) * 2;
             for id in [0, 2] {
                 planner.slots.by_id.get_mut(&SlotId(id)).unwrap().in_flight = Some((round + 1) * 2);
             }
         }
-        planner.bring(0, 6, 1);
-        planner.slots.unanswered(SlotId(2), 6, true);
-        assert_eq!(asked(&planner.plan()), [("a", vec![2]), ("a", vec![0])]);
+        planner.respond(0, 6, 1);
+        planner.slots.release_fetch(SlotId(2), 6, true);
+        assert_eq!(per_broker(&planner.plan()), [("a", vec![2]), ("a", vec![0])]);
     }
 
     #[tokio::test]
-    async fn what_is_buffered_bounds_what_is_asked_for() {
+    async fn full_buffer_stops_fetching() {
         let small = FetchOptions {
             max_partition_bytes: 100,
             ..FetchOptions::default()
         };
         let mut planner = Planner::new(small, 1);
-        assert_eq!(planner.plan().asks[0].fetch.max_bytes, 100);
-        planner.bring(0, 0, 20);
+        assert_eq!(planner.plan().requests[0].fetch.max_bytes, 100);
+        planner.respond(0, 0, 20);
         assert!(planner.slots.buffered_bytes() > 100);
-        assert!(planner.plan().asks.is_empty());
+        assert!(planner.plan().requests.is_empty());
         let mut hungry = false;
         loop {
             let taken = planner.slots.hand_out(None, planner.now);
             if taken.record.is_none() {
                 break;
             }
-            hungry |= taken.is_hungry;
+            hungry |= taken.should_fetch;
         }
         assert!(hungry);
-        assert_eq!(asked(&planner.plan()), [("a", vec![0])]);
+        assert_eq!(per_broker(&planner.plan()), [("a", vec![0])]);
     }
 
     #[tokio::test]
-    async fn without_room_nothing_is_asked() {
+    async fn exhausted_budget_stops_fetching() {
         let mut planner = Planner::new(FetchOptions::default(), 1);
         planner.slots.reserved_bytes = planner.slots.options.budget_bytes();
-        assert!(planner.plan().asks.is_empty() && planner.slots.starved);
+        assert!(planner.plan().requests.is_empty() && planner.slots.starved);
         planner.slots.reserved_bytes = 0;
-        assert_eq!(planner.plan().asks.len(), 1);
+        assert_eq!(planner.plan().requests.len(), 1);
     }
 
     #[tokio::test]
-    async fn a_partition_without_a_leader_is_looked_at_again_later() {
+    async fn leaderless_partition_is_retried_later() {
         let mut planner = Planner::new(FetchOptions::default(), 0);
         let id = planner.slots.add(assigned("t", 100), None);
         planner.slots.begin(id, Some(StartAt::Offset(0)));
         let plan = planner.plan();
-        assert!(plan.leaderless && plan.asks.is_empty());
+        assert!(plan.leaderless && plan.requests.is_empty());
         assert!(plan.wake.unwrap() > planner.now);
         planner.now += Duration::from_millis(1);
         assert!(planner.plan().wake.is_some());
     }
 
     #[tokio::test]
-    async fn a_question_to_a_broker_that_leads_no_more_is_abandoned() {
+    async fn fetch_to_former_leader_is_abandoned() {
         let mut planner = Planner::new(FetchOptions::default(), 1);
         planner.plan();
         let moved = |_: &Slot| Some(("c".to_owned(), LeaderEpoch(6)));
         planner.slots.abandon_moved(0, &[SlotId(0)], "a", &moved);
         let plan = planner.plan();
-        assert_eq!(asked(&plan), [("a", vec![0])]);
+        assert_eq!(per_broker(&plan), [("a", vec![0])]);
         // The late response is ignored.
-        planner.bring(0, 0, 5);
+        planner.respond(0, 0, 5);
         assert_eq!(planner.slots.buffered_bytes(), 0);
     }
 }

@@ -11,12 +11,12 @@ use tokio::time::Instant;
 use super::Ends;
 use super::broker_stream::sleep_until;
 use super::options::{FetchOptions, StartAt};
-use super::repeated::Repeated;
 use super::slot::{Slot, Start};
 use super::slots::Slots;
+use super::throttled_error::ThrottledError;
 use crate::error::{Error, Result};
 use crate::record::ConsumedRecord;
-use crate::wire::session::Assigned;
+use crate::wire::session::AssignedPartition;
 
 /// Shared state of a consumer.
 #[derive(Debug)]
@@ -42,16 +42,16 @@ pub(super) struct Identity {
     /// The member epoch; 0 while not a member.
     pub(super) epoch: u32,
     /// Incremented when the member is removed from the group and has to join again.
-    pub(super) life: u64,
+    pub(super) incarnation: u64,
 }
 
 #[derive(Debug)]
 struct State {
     slots: Slots,
     /// The error that every call gets once the consumer has ended.
-    end: Option<Repeated>,
+    end: Option<ThrottledError>,
     /// The error of the last attempt to join or resume, if it failed.
-    trouble: Option<Error>,
+    join_error: Option<Error>,
     /// True while the application is waiting for a record.
     is_waiting: bool,
     last_poll: Instant,
@@ -59,7 +59,7 @@ struct State {
     /// True if [`Shared::progress`] was called since the last poll.
     is_watched: bool,
     /// True if a static member releases its instance id when it leaves.
-    leaves_for_good: bool,
+    leaves_permanently: bool,
 }
 
 impl Shared {
@@ -67,18 +67,18 @@ impl Shared {
         let identity = Identity {
             member_id,
             epoch: 0,
-            life: 1,
+            incarnation: 1,
         };
         Self {
             state: Mutex::new(State {
                 slots: Slots::new(options),
                 end: None,
-                trouble: None,
+                join_error: None,
                 is_waiting: false,
                 last_poll: Instant::now(),
                 polls: 0,
                 is_watched: false,
-                leaves_for_good: false,
+                leaves_permanently: false,
             }),
             ready: Notify::new(),
             work: Notify::new(),
@@ -98,12 +98,12 @@ impl Shared {
 
     /// Accesses the partitions without waking any task. For reads, and for changes that concern no
     /// other task.
-    pub(super) fn look<T>(&self, look: impl FnOnce(&mut Slots) -> T) -> T {
-        look(&mut self.state.lock().slots)
+    pub(super) fn with_slots<T>(&self, with_slots: impl FnOnce(&mut Slots) -> T) -> T {
+        with_slots(&mut self.state.lock().slots)
     }
 
     /// Changes the partitions and wakes only the call that waits for a record. Used by the fetcher.
-    pub(super) fn bring<T>(&self, change: impl FnOnce(&mut Slots) -> T) -> T {
+    pub(super) fn change_and_wake_reader<T>(&self, change: impl FnOnce(&mut Slots) -> T) -> T {
         let value = change(&mut self.state.lock().slots);
         self.ready.notify_one();
         value
@@ -112,20 +112,23 @@ impl Shared {
     /// Ends the consumer: every later poll gets this error. If called again, the first error is
     /// kept.
     pub(super) fn end(&self, error: Error) {
-        self.state.lock().end.get_or_insert_with(|| Repeated::new(error));
+        self.state
+            .lock()
+            .end
+            .get_or_insert_with(|| ThrottledError::new(error));
         self.ready.notify_one();
         // A task that waits until the member has joined must notice the end, too.
         self.identity.send_modify(|_| ());
     }
 
     /// Makes a static member release its instance id when it leaves.
-    pub(super) fn leave_for_good(&self) {
-        self.state.lock().leaves_for_good = true;
+    pub(super) fn leave_permanently(&self) {
+        self.state.lock().leaves_permanently = true;
     }
 
     /// Returns true if a static member releases its instance id when it leaves.
-    pub(super) fn leaves_for_good(&self) -> bool {
-        self.state.lock().leaves_for_good
+    pub(super) fn leaves_permanently(&self) -> bool {
+        self.state.lock().leaves_permanently
     }
 
     /// Returns the consumer's fatal error if it has ended.
@@ -136,13 +139,13 @@ impl Shared {
 
     /// Records the error of a join or resume attempt that will be retried. Pass `None` after a
     /// success.
-    pub(super) fn note_trouble(&self, error: Option<Error>) {
-        self.state.lock().trouble = error;
+    pub(super) fn set_join_error(&self, error: Option<Error>) {
+        self.state.lock().join_error = error;
     }
 
     /// Returns the error of the last attempt to join or resume, if it failed.
-    pub(super) fn trouble(&self) -> Option<Error> {
-        self.state.lock().trouble.clone()
+    pub(super) fn join_error(&self) -> Option<Error> {
+        self.state.lock().join_error.clone()
     }
 
     pub(super) fn has_ended(&self) -> bool {
@@ -154,15 +157,15 @@ impl Shared {
     pub(super) async fn next(&self, ends: Option<&Ends>) -> Result<Option<ConsumedRecord>> {
         // A consumer that always has records must let other tasks run on its thread.
         tokio::task::coop::consume_budget().await;
-        if let Polled::Now(taken) = self.poll(ends, false) {
+        if let PollResult::Now(taken) = self.poll(ends, false) {
             return taken;
         }
-        let _waiting = Waiting(self);
+        let _waiting = WaitGuard(self);
         loop {
             let ready = self.ready.notified();
             match self.poll(ends, true) {
-                Polled::Now(taken) => return taken,
-                Polled::Later(repeats_at) => tokio::select! {
+                PollResult::Now(taken) => return taken,
+                PollResult::Later(repeats_at) => tokio::select! {
                     () = ready => {}
                     () = sleep_until(repeats_at) => {}
                 },
@@ -170,26 +173,26 @@ impl Shared {
         }
     }
 
-    fn poll(&self, ends: Option<&Ends>, wait: bool) -> Polled {
+    fn poll(&self, ends: Option<&Ends>, wait: bool) -> PollResult {
         let now = Instant::now();
         let mut state = self.state.lock();
         if let Some(end) = &mut state.end {
-            return match end.tell(now) {
-                Some(error) => Polled::Now(Err(error)),
-                None => Polled::Later(end.waits_until(now)),
+            return match end.report(now) {
+                Some(error) => PollResult::Now(Err(error)),
+                None => PollResult::Later(end.waits_until(now)),
             };
         }
         state.polls += 1;
         let taken = state.slots.hand_out(ends, now);
-        if taken.is_hungry {
+        if taken.should_fetch {
             self.work.notify_one();
         }
         let polled = match (taken.record, ends) {
-            (Some(record), _) => Polled::Now(record.map(Some)),
-            (None, Some(ends)) if state.slots.have_reached(ends) => Polled::Now(Ok(None)),
-            _ => Polled::Later(taken.repeats_at),
+            (Some(record), _) => PollResult::Now(record.map(Some)),
+            (None, Some(ends)) if state.slots.have_reached(ends) => PollResult::Now(Ok(None)),
+            _ => PollResult::Later(taken.repeats_at),
         };
-        state.is_waiting = wait && matches!(polled, Polled::Later(_));
+        state.is_waiting = wait && matches!(polled, PollResult::Later(_));
         state.last_poll = now;
         if std::mem::take(&mut state.is_watched) {
             drop(state);
@@ -206,7 +209,7 @@ impl Shared {
     }
 
     /// Restarts the poll interval, as a poll would.
-    pub(super) fn polled_now(&self) {
+    pub(super) fn reset_poll_timer(&self) {
         self.state.lock().last_poll = Instant::now();
     }
 
@@ -233,7 +236,7 @@ impl Shared {
         };
         let was_full = slot.marks.is_full();
         slot.marks.mark(Offset(record.offset));
-        let is_leaving = slot.standing == super::slot::Standing::Leaving;
+        let is_leaving = slot.read_state == super::slot::ReadState::Leaving;
         if was_full {
             state.slots.with(id, |_| ());
             self.ready.notify_one();
@@ -282,7 +285,7 @@ impl Shared {
     }
 
     /// Returns the assigned partitions, sorted.
-    pub(super) fn read(&self) -> Vec<Assigned> {
+    pub(super) fn read(&self) -> Vec<AssignedPartition> {
         let state = self.state.lock();
         let mut all: Vec<_> = state.slots.by_id.values().map(Slot::as_assigned).collect();
         all.sort_unstable();
@@ -303,16 +306,16 @@ impl Shared {
 }
 
 /// The result of one poll for a record.
-enum Polled {
+enum PollResult {
     Now(Result<Option<ConsumedRecord>>),
     /// Nothing yet. Poll again after a wake-up, or at the given time.
     Later(Option<Instant>),
 }
 
 /// Marks the application as waiting for a record until this is dropped.
-struct Waiting<'a>(&'a Shared);
+struct WaitGuard<'a>(&'a Shared);
 
-impl Drop for Waiting<'_> {
+impl Drop for WaitGuard<'_> {
     fn drop(&mut self) {
         let mut state = self.0.state.lock();
         state.is_waiting = false;
@@ -331,7 +334,7 @@ mod tests {
     use crate::testing::{assigned, batch, partition};
 
     /// Returns the errors that a polling loop receives in ninety seconds.
-    async fn obvious_loop(shared: &Shared) -> Vec<Error> {
+    async fn collect_errors(shared: &Shared) -> Vec<Error> {
         let end = Instant::now() + Duration::from_secs(90);
         let mut lines = Vec::new();
         while let Ok(answer) = tokio::time::timeout_at(end, shared.next(None)).await {
@@ -357,12 +360,12 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_loop_that_only_logs_is_answered_at_most_a_few_times_a_second() {
+    async fn polling_loop_gets_errors_at_limited_rate() {
         let unknown = ErrorKind::Refused(ErrorCode::UnknownTopicOrPartition);
         for kind in [ErrorKind::Corrupt, unknown] {
             let shared = shared();
             fail(&shared, kind);
-            let lines = obvious_loop(&shared).await;
+            let lines = collect_errors(&shared).await;
             assert!(
                 (90..=100).contains(&lines.len()),
                 "{kind:?}: {} lines",
@@ -373,13 +376,13 @@ mod tests {
         let shared = shared();
         shared.end(Error::new(ErrorKind::Closed, "over"));
         shared.end(Error::new(ErrorKind::Corrupt, "the first reason counts"));
-        let lines = obvious_loop(&shared).await;
+        let lines = collect_errors(&shared).await;
         assert!((90..=100).contains(&lines.len()), "{} lines", lines.len());
         assert!(lines.iter().all(|line| line.kind() == ErrorKind::Closed));
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_record_does_not_wait_for_an_error_that_is_told_again() {
+    async fn throttled_error_does_not_delay_records() {
         let shared = shared();
         shared.change(|slots| {
             let id = slots.add(assigned("t", 1), None);

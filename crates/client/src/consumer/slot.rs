@@ -11,11 +11,11 @@ use tokio::time::Instant;
 use super::buffer::Buffer;
 use super::marks::Marks;
 use super::options::StartAt;
-use super::repeated::Repeated;
+use super::throttled_error::ThrottledError;
 use crate::error::Error;
 use crate::offsets::OffsetAt;
 use crate::record::ConsumedRecord;
-use crate::wire::session::Assigned;
+use crate::wire::session::AssignedPartition;
 
 /// A partition counts as idle after this many consecutive responses with records for other
 /// partitions but none for it.
@@ -23,7 +23,7 @@ const COLD_AFTER: u8 = 3;
 
 /// Determines whether a partition's records may be delivered.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Standing {
+pub(super) enum ReadState {
     /// The partition's records are delivered.
     Reading,
     /// The partition was assigned, but the rebalance listener has not returned yet.
@@ -38,9 +38,9 @@ pub(super) enum Start {
     /// The offset is known.
     Known,
     /// A lookup is needed and has not been sent yet.
-    Wanted(Lookup),
+    Needed(Lookup),
     /// A lookup is in flight.
-    Asked(Lookup),
+    InFlight(Lookup),
 }
 
 /// The source of the start offset.
@@ -59,8 +59,8 @@ pub(super) struct Slot {
     /// The topic's id, which distinguishes it from a later topic of the same name.
     pub(super) topic_id: TopicId,
     /// The member's incarnation in which the partition was assigned; `None` without a group.
-    pub(super) life: Option<u64>,
-    pub(super) standing: Standing,
+    pub(super) incarnation: Option<u64>,
+    pub(super) read_state: ReadState,
     pub(super) paused: bool,
     pub(super) start: Start,
     /// The next record to deliver has at least this offset.
@@ -85,25 +85,25 @@ pub(super) struct Slot {
     was_reset: bool,
     /// True if the log start is being looked up to learn whether the position is before or after
     /// the log.
-    fell_out: bool,
+    is_out_of_range: bool,
     /// True if the log end is being looked up because the group has no committed offset. The result
     /// must be committed, so that all members start there.
-    pub(super) begins_for_all: bool,
+    pub(super) must_commit_start: bool,
     misses: u8,
     buffer: Buffer,
     /// The error to return after the buffered records. A non-retriable error stops reading.
-    failure: Option<Repeated>,
+    failure: Option<ThrottledError>,
 }
 
 impl Slot {
-    pub(super) fn new(read: Assigned, life: Option<u64>) -> Self {
+    pub(super) fn new(read: AssignedPartition, incarnation: Option<u64>) -> Self {
         Self {
             partition: read.partition,
             topic_id: read.topic_id,
-            life,
-            standing: Standing::Arriving,
+            incarnation,
+            read_state: ReadState::Arriving,
             paused: false,
-            start: Start::Wanted(Lookup::Committed),
+            start: Start::Needed(Lookup::Committed),
             position: Offset::ZERO,
             fetch_offset: Offset::ZERO,
             seen_epoch: None,
@@ -115,8 +115,8 @@ impl Slot {
             marks: Marks::from(Offset::ZERO),
             queued: false,
             was_reset: false,
-            fell_out: false,
-            begins_for_all: false,
+            is_out_of_range: false,
+            must_commit_start: false,
             misses: 0,
             buffer: Buffer::default(),
             failure: None,
@@ -130,11 +130,11 @@ impl Slot {
         self.failures = 0;
         self.not_before = None;
         self.was_reset = false;
-        self.fell_out = false;
-        self.begins_for_all = false;
+        self.is_out_of_range = false;
+        self.must_commit_start = false;
         match to {
             StartAt::Offset(offset) => self.begin_at(Offset(offset)),
-            StartAt::At(at) => self.start = Start::Wanted(Lookup::Log(at)),
+            StartAt::At(at) => self.start = Start::Needed(Lookup::Log(at)),
         }
     }
 
@@ -143,12 +143,12 @@ impl Slot {
         self.start = Start::Known;
         (self.position, self.fetch_offset) = (offset, offset);
         if self.was_reset && self.marks.begins_at_most(offset) {
-            self.marks.nothing_until(offset);
+            self.marks.skip_to(offset);
         } else {
             self.marks = Marks::from(offset);
         }
-        if std::mem::take(&mut self.begins_for_all) {
-            self.marks.hold_start();
+        if std::mem::take(&mut self.must_commit_start) {
+            self.marks.require_start_commit();
         }
         self.was_reset = false;
         self.recovered();
@@ -157,19 +157,19 @@ impl Slot {
     /// Requests a new position because the old one is out of range. Buffered records are delivered
     /// first.
     pub(super) fn reset_to(&mut self, at: OffsetAt) {
-        self.start = Start::Wanted(Lookup::Log(at));
+        self.start = Start::Needed(Lookup::Log(at));
         self.was_reset = true;
     }
 
     /// Requests the log start offset because the position is out of range.
     pub(super) fn find_log_start(&mut self) {
         self.reset_to(OffsetAt::Earliest);
-        self.fell_out = true;
+        self.is_out_of_range = true;
     }
 
     /// Returns true if the finished lookup was started by `find_log_start`, and clears the flag.
-    pub(super) fn take_fell_out(&mut self) -> bool {
-        std::mem::take(&mut self.fell_out)
+    pub(super) fn take_out_of_range(&mut self) -> bool {
+        std::mem::take(&mut self.is_out_of_range)
     }
 
     /// Drops the buffered records. The response to an in-flight fetch will be ignored.
@@ -180,8 +180,8 @@ impl Slot {
     }
 
     /// Returns the partition with its topic id.
-    pub(super) fn as_assigned(&self) -> Assigned {
-        Assigned {
+    pub(super) fn as_assigned(&self) -> AssignedPartition {
+        AssignedPartition {
             partition: self.partition.clone(),
             topic_id: self.topic_id,
         }
@@ -196,7 +196,7 @@ impl Slot {
     pub(super) fn fail(&mut self, error: Error) {
         match &mut self.failure {
             Some(failure) => failure.renew(error),
-            None => self.failure = Some(Repeated::new(error)),
+            None => self.failure = Some(ThrottledError::new(error)),
         }
     }
 
@@ -251,7 +251,7 @@ impl Slot {
 
     /// Returns true if the partition should be fetched now, given a buffer limit of `cap_bytes`.
     pub(super) fn wants_fetch(&self, cap_bytes: usize) -> bool {
-        self.standing == Standing::Reading
+        self.read_state == ReadState::Reading
             && self.start == Start::Known
             && !self.paused
             && !self.is_stopped()
@@ -262,8 +262,8 @@ impl Slot {
     /// Returns the lookup that is needed before the partition can be fetched, if any.
     pub(super) fn wants_lookup(&self) -> Option<Lookup> {
         match self.start {
-            Start::Wanted(lookup)
-                if self.standing == Standing::Reading && !self.is_stopped() && self.buffer.is_empty() =>
+            Start::Needed(lookup)
+                if self.read_state == ReadState::Reading && !self.is_stopped() && self.buffer.is_empty() =>
             {
                 Some(lookup)
             }
@@ -287,8 +287,8 @@ impl Slot {
     }
 
     /// Returns true if there is a record or an error to deliver.
-    pub(super) fn has_something(&self) -> bool {
-        self.standing == Standing::Reading
+    pub(super) fn is_ready(&self) -> bool {
+        self.read_state == ReadState::Reading
             && !self.paused
             && !self.marks.is_full()
             && (!self.buffer.is_empty() || self.failure.is_some())
@@ -302,11 +302,11 @@ impl Slot {
                 Some(Ok(next)) => next,
                 Some(Err(damage)) => {
                     self.corrupt(damage.at.unwrap_or(self.position), &damage.cause);
-                    return self.tell_failure(now);
+                    return self.report_failure(now);
                 }
                 None => {
                     self.pass_finished();
-                    return self.tell_failure(now);
+                    return self.report_failure(now);
                 }
             };
             let is_wanted = record.offset >= self.position;
@@ -335,8 +335,8 @@ impl Slot {
         }
     }
 
-    fn tell_failure(&mut self, now: Instant) -> Option<Result<ConsumedRecord, Error>> {
-        self.failure.as_mut()?.tell(now).map(Err)
+    fn report_failure(&mut self, now: Instant) -> Option<Result<ConsumedRecord, Error>> {
+        self.failure.as_mut()?.report(now).map(Err)
     }
 
     /// Returns true if a batch is partly read.
@@ -357,7 +357,7 @@ impl Slot {
             && next > self.position
         {
             self.position = next;
-            self.marks.nothing_until(next);
+            self.marks.skip_to(next);
         }
     }
 }
@@ -371,14 +371,14 @@ mod tests {
 
     fn slot(at: u64) -> Slot {
         let mut slot = Slot::new(assigned("t", 0), None);
-        slot.standing = Standing::Reading;
+        slot.read_state = ReadState::Reading;
         slot.begin_at(Offset(at));
         slot
     }
 
     fn drain(slot: &mut Slot) -> Vec<u64> {
         let mut offsets = Vec::new();
-        while slot.has_something()
+        while slot.is_ready()
             && let Some(record) = slot.next(Instant::now())
         {
             offsets.push(record.unwrap().offset);
@@ -387,7 +387,7 @@ mod tests {
     }
 
     #[test]
-    fn a_batch_that_begins_below_the_position_is_entered_in_its_middle() {
+    fn reading_starts_mid_batch_at_position() {
         let mut slot = slot(7);
         slot.append(vec![batch(0, 5), batch(5, 5), batch(10, 2)]);
         assert_eq!(slot.fetch_offset, Offset(12));
@@ -396,7 +396,7 @@ mod tests {
     }
 
     #[test]
-    fn emptied_batches_move_the_position_without_a_record() {
+    fn emptied_batches_advance_position() {
         let emptied = |from, to| {
             Batch::header_only(EmptiedRange {
                 base_offset: Offset(from),
@@ -418,7 +418,7 @@ mod tests {
     }
 
     #[test]
-    fn values_share_the_batchs_buffer() {
+    fn values_share_batch_buffer() {
         let whole = batch(0, 1);
         let range = whole.bytes().as_ptr_range();
         let mut slot = slot(0);
@@ -429,11 +429,11 @@ mod tests {
     }
 
     #[test]
-    fn what_does_not_parse_is_named_and_stays_until_a_seek() {
+    fn corruption_is_reported_until_seek() {
         let mut slot = slot(0);
         slot.append(vec![batch(0, 2)]);
         slot.corrupt(Offset(2), &"bad");
-        assert!(slot.has_something() && !slot.wants_fetch(1));
+        assert!(slot.is_ready() && !slot.wants_fetch(1));
         let mut now = Instant::now();
         let error = slot.next(now).unwrap().unwrap_err();
         assert!(
@@ -444,11 +444,11 @@ mod tests {
         now = slot.repeats_at(now).unwrap();
         assert_eq!(slot.next(now), Some(Err(error)));
         slot.seek(StartAt::Offset(3));
-        assert!(slot.wants_fetch(1) && !slot.has_something());
+        assert!(slot.wants_fetch(1) && !slot.is_ready());
     }
 
     #[test]
-    fn what_passes_is_told_while_it_lasts_and_reading_goes_on() {
+    fn retriable_error_repeats_while_fetching_continues() {
         let unknown = || {
             let code = tidelog_types::ErrorCode::UnknownTopicOrPartition;
             Error::new(crate::error::ErrorKind::Refused(code), "nobody knows it")
@@ -468,6 +468,6 @@ mod tests {
         slot.succeeded();
         slot.append(vec![batch(1, 1)]);
         assert_eq!(drain(&mut slot), [1]);
-        assert!(!slot.has_something());
+        assert!(!slot.is_ready());
     }
 }

@@ -12,10 +12,10 @@ use tokio::time::Instant;
 use super::Ends;
 use super::marks::Committable;
 use super::options::{FetchOptions, StartAt};
-use super::slot::{Lookup, Slot, Standing, Start};
+use super::slot::{Lookup, ReadState, Slot, Start};
 use crate::error::{Error, Result};
 use crate::record::ConsumedRecord;
-use crate::wire::session::Assigned;
+use crate::wire::session::AssignedPartition;
 
 /// Identifies a slot. Ids are never reused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -23,7 +23,7 @@ pub(super) struct SlotId(pub(super) u64);
 
 /// A fetch response for one partition, with its checksums verified.
 #[derive(Debug)]
-pub(super) struct Brought {
+pub(super) struct VerifiedFetch {
     pub(super) leader_epoch: LeaderEpoch,
     pub(super) high_watermark: Offset,
     pub(super) batches: Vec<Batch>,
@@ -33,11 +33,11 @@ pub(super) struct Brought {
 
 /// The result of taking the next record from the partitions.
 #[derive(Debug, Default)]
-pub(super) struct HandedOut {
+pub(super) struct NextRecord {
     /// A record, or a partition's error.
     pub(super) record: Option<Result<ConsumedRecord>>,
     /// True if taking the record made room for another fetch.
-    pub(super) is_hungry: bool,
+    pub(super) should_fetch: bool,
     /// If there is nothing to deliver, the time at which a throttled error is due again.
     pub(super) repeats_at: Option<Instant>,
 }
@@ -80,22 +80,22 @@ impl Slots {
     }
 
     /// Adds a partition. Its records are delivered after [`Self::begin`] is called.
-    pub(super) fn add(&mut self, read: Assigned, life: Option<u64>) -> SlotId {
+    pub(super) fn add(&mut self, read: AssignedPartition, incarnation: Option<u64>) -> SlotId {
         let id = SlotId(self.next_id);
         self.next_id += 1;
         let partition = &read.partition;
         debug_assert!(!self.by_name.contains_key(partition), "{partition} is read twice");
         self.by_name.insert(partition.clone(), id);
-        self.by_id.insert(id, Slot::new(read, life));
+        self.by_id.insert(id, Slot::new(read, incarnation));
         id
     }
 
     /// Begins to read a partition: at `from`, or else at the offset that the group committed.
     pub(super) fn begin(&mut self, id: SlotId, from: Option<StartAt>) {
         if let Some(slot) = self.by_id.get_mut(&id)
-            && slot.standing == Standing::Arriving
+            && slot.read_state == ReadState::Arriving
         {
-            slot.standing = Standing::Reading;
+            slot.read_state = ReadState::Reading;
             if let Some(from) = from {
                 slot.seek(from);
             }
@@ -107,7 +107,7 @@ impl Slots {
     /// removed.
     pub(super) fn leave(&mut self, id: SlotId) {
         self.with(id, |slot| {
-            slot.standing = Standing::Leaving;
+            slot.read_state = ReadState::Leaving;
             slot.drop_buffer();
         });
     }
@@ -142,15 +142,18 @@ impl Slots {
     }
 
     /// Returns the partitions that were assigned in this incarnation and are still owned.
-    pub(super) fn owned(&self, life: u64) -> BTreeSet<Assigned> {
-        let of_life = self.by_id.values().filter(|slot| slot.life == Some(life));
-        of_life.map(Slot::as_assigned).collect()
+    pub(super) fn owned(&self, incarnation: u64) -> BTreeSet<AssignedPartition> {
+        let of_incarnation = self
+            .by_id
+            .values()
+            .filter(|slot| slot.incarnation == Some(incarnation));
+        of_incarnation.map(Slot::as_assigned).collect()
     }
 
     /// Returns true if the slot still exists and was assigned in this incarnation.
-    pub(super) fn is_of_life(&self, id: SlotId, life: u64) -> bool {
+    pub(super) fn is_of_incarnation(&self, id: SlotId, incarnation: u64) -> bool {
         let slot = self.by_id.get(&id);
-        slot.is_some_and(|slot| slot.life == Some(life))
+        slot.is_some_and(|slot| slot.incarnation == Some(incarnation))
     }
 
     /// Changes a slot, then updates the buffered byte count, the ready queue and `todo`.
@@ -159,7 +162,7 @@ impl Slots {
         let before = slot.buffered_bytes();
         let value = change(slot);
         self.buffered_bytes = self.buffered_bytes - before + slot.buffered_bytes();
-        if slot.has_something() && !slot.queued {
+        if slot.is_ready() && !slot.queued {
             slot.queued = true;
             self.ready.push_back(id);
         }
@@ -169,7 +172,7 @@ impl Slots {
 
     /// Returns the next record. Stays with one partition until its batch ends, then moves to the
     /// next. With `ends`, returns only records below those offsets.
-    pub(super) fn hand_out(&mut self, ends: Option<&Ends>, now: Instant) -> HandedOut {
+    pub(super) fn hand_out(&mut self, ends: Option<&Ends>, now: Instant) -> NextRecord {
         let mut passed = 0;
         let mut repeats_at: Option<Instant> = None;
         while let Some(id) = self.ready.front().copied()
@@ -179,7 +182,7 @@ impl Slots {
                 self.ready.pop_front();
                 continue;
             };
-            if !slot.has_something() {
+            if !slot.is_ready() {
                 slot.queued = false;
                 self.ready.pop_front();
                 continue;
@@ -197,48 +200,48 @@ impl Slots {
             self.buffered_bytes -= freed;
             let cap = self.options.max_partition_bytes as usize;
             let has_room = before >= cap && slot.buffered_bytes() < cap;
-            let is_hungry = freed > 0 && (has_room || self.starved || slot.wants_lookup().is_some());
-            if is_hungry {
+            let should_fetch = freed > 0 && (has_room || self.starved || slot.wants_lookup().is_some());
+            if should_fetch {
                 self.todo.insert(id);
             }
             if !slot.is_within_batch() {
                 self.ready.rotate_left(1);
             }
             if taken.is_some() {
-                return HandedOut {
+                return NextRecord {
                     record: taken,
-                    is_hungry,
+                    should_fetch,
                     repeats_at: None,
                 };
             }
         }
-        HandedOut {
+        NextRecord {
             repeats_at,
-            ..HandedOut::default()
+            ..NextRecord::default()
         }
     }
 
     /// Returns true if every partition has reached its offset in `ends`.
     pub(super) fn have_reached(&self, ends: &Ends) -> bool {
         ends.iter()
-            .all(|(partition, end)| self.get(partition).is_none_or(|slot| is_behind(slot, *end)))
+            .all(|(partition, end)| self.get(partition).is_none_or(|slot| has_reached(slot, *end)))
     }
 
     /// Buffers one partition's fetch response, unless that fetch has been superseded.
-    pub(super) fn brought(&mut self, id: SlotId, question: u64, brought: Brought) {
+    pub(super) fn fetched(&mut self, id: SlotId, fetch_id: u64, fetched: VerifiedFetch) {
         let reset = |slot: &mut Slot| {
-            if slot.in_flight != Some(question) {
+            if slot.in_flight != Some(fetch_id) {
                 return;
             }
             slot.in_flight = None;
-            slot.see_epoch(brought.leader_epoch);
-            slot.high_watermark = slot.high_watermark.max(Some(brought.high_watermark));
+            slot.see_epoch(fetched.leader_epoch);
+            slot.high_watermark = slot.high_watermark.max(Some(fetched.high_watermark));
             slot.succeeded();
-            if brought.batches.is_empty() {
+            if fetched.batches.is_empty() {
                 slot.missed(true);
             }
-            slot.append(brought.batches);
-            if let Some((at, cause)) = brought.damaged {
+            slot.append(fetched.batches);
+            if let Some((at, cause)) = fetched.damaged {
                 slot.fail(super::errors::damaged(&slot.partition, at, &cause));
             }
         };
@@ -247,9 +250,9 @@ impl Slots {
 
     /// Releases a partition for the next fetch, because the response omitted it or will never
     /// arrive.
-    pub(super) fn unanswered(&mut self, id: SlotId, question: u64, answered: bool) {
+    pub(super) fn release_fetch(&mut self, id: SlotId, fetch_id: u64, answered: bool) {
         self.with(id, |slot| {
-            if slot.in_flight == Some(question) {
+            if slot.in_flight == Some(fetch_id) {
                 slot.in_flight = None;
                 if answered {
                     slot.missed(false);
@@ -260,19 +263,12 @@ impl Slots {
 
     /// Handles a refused fetch for one partition. `retry_now` is true if the refusal named another
     /// leader.
-    pub(super) fn refused(
-        &mut self,
-        id: SlotId,
-        question: u64,
-        error: Error,
-        now: Instant,
-        again_at_once: bool,
-    ) {
+    pub(super) fn refused(&mut self, id: SlotId, fetch_id: u64, error: Error, now: Instant, retry_now: bool) {
         let options = self.options.clone();
         self.with(id, |slot| {
-            if slot.in_flight == Some(question) {
+            if slot.in_flight == Some(fetch_id) {
                 slot.in_flight = None;
-                super::errors::refuse(slot, error, &options, now, again_at_once);
+                super::errors::handle_refusal(slot, error, &options, now, retry_now);
             }
         });
     }
@@ -280,13 +276,13 @@ impl Slots {
     /// Fails the partitions of deleted topics with the error that `gone` returns. Buffered records
     /// are delivered first. Group members are not affected, because the group revokes such
     /// partitions.
-    pub(super) fn lose_topics(&mut self, gone: impl Fn(&Slot) -> Option<Error>) {
+    pub(super) fn fail_deleted_topics(&mut self, gone: impl Fn(&Slot) -> Option<Error>) {
         let ids: Vec<SlotId> = self.by_id.keys().copied().collect();
         for id in ids {
             let why = self
                 .by_id
                 .get(&id)
-                .filter(|slot| slot.life.is_none())
+                .filter(|slot| slot.incarnation.is_none())
                 .and_then(&gone);
             if let Some(why) = why {
                 self.with(id, |slot| slot.fail(why));
@@ -295,17 +291,23 @@ impl Slots {
     }
 
     /// Begins to read at the offset that a lookup found.
-    pub(super) fn found(&mut self, id: SlotId, lookup: Lookup, offset: Offset, epoch: Option<LeaderEpoch>) {
+    pub(super) fn on_lookup_result(
+        &mut self,
+        id: SlotId,
+        lookup: Lookup,
+        offset: Offset,
+        epoch: Option<LeaderEpoch>,
+    ) {
         let options = self.options.clone();
         self.with(id, |slot| {
-            if slot.start != Start::Asked(lookup) {
+            if slot.start != Start::InFlight(lookup) {
                 return;
             }
             if let Some(epoch) = epoch {
                 slot.see_epoch(epoch);
             }
-            if slot.take_fell_out() {
-                super::errors::fell_out(slot, offset, &options);
+            if slot.take_out_of_range() {
+                super::errors::reset_out_of_range(slot, offset, &options);
             } else {
                 slot.begin_at(offset);
             }
@@ -314,10 +316,13 @@ impl Slots {
 
     /// Returns the committable offsets of the partitions in `of`, or of all partitions. Start
     /// offsets are included only if the application has marked or committed something.
-    pub(super) fn committable(&self, of: Option<&BTreeSet<SlotId>>) -> Vec<(SlotId, Assigned, Committable)> {
+    pub(super) fn committable(
+        &self,
+        of: Option<&BTreeSet<SlotId>>,
+    ) -> Vec<(SlotId, AssignedPartition, Committable)> {
         let commits = self.commits || self.by_id.values().any(|slot| slot.marks.any());
         let of_slot = |slot: &Slot| {
-            let start = || slot.marks.held_start().filter(|_| commits);
+            let start = || slot.marks.uncommitted_start().filter(|_| commits);
             slot.marks.committable().or_else(start)
         };
         let wanted = |id: &SlotId| of.is_none_or(|of| of.contains(id));
@@ -340,13 +345,13 @@ impl Slots {
     }
 }
 
-fn is_behind(slot: &Slot, end: u64) -> bool {
+fn has_reached(slot: &Slot, end: u64) -> bool {
     slot.start == Start::Known && slot.position.0 >= end
 }
 
 fn is_at_end(slot: &Slot, ends: Option<&Ends>) -> bool {
     ends.and_then(|ends| ends.get(&slot.partition))
-        .is_some_and(|end| is_behind(slot, *end))
+        .is_some_and(|end| has_reached(slot, *end))
 }
 
 #[cfg(test)]

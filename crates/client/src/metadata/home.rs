@@ -17,17 +17,17 @@ use parking_lot::Mutex;
 use tidelog_types::ClusterId;
 use tokio::time::Instant;
 
-use super::MetadataAnswer;
+use super::MetadataResponse;
 use crate::error::{Error, ErrorKind, Result};
 
 /// Time without a response from the client's own cluster, while another cluster responds, before
 /// the client has lost its cluster. Brokers that were all restarted at once are usually back by
 /// then.
-const ASTRAY_AFTER: Duration = Duration::from_secs(2);
+const CLUSTER_LOST_AFTER: Duration = Duration::from_secs(2);
 
 /// The id of the client's cluster, and the state of the search for its brokers.
 #[derive(Debug, Default)]
-pub(crate) struct Home {
+pub(crate) struct HomeCluster {
     id: Arc<OnceLock<ClusterId>>,
     search: Mutex<Search>,
 }
@@ -40,7 +40,7 @@ struct Search {
     foreign: Option<Error>,
 }
 
-impl Home {
+impl HomeCluster {
     /// Creates the state. `id` is shared with the connections, which send it once it is known.
     pub(crate) fn new(id: Arc<OnceLock<ClusterId>>) -> Self {
         Self {
@@ -51,7 +51,7 @@ impl Home {
 
     /// Accepts a response only if it comes from the client's cluster. The first response determines
     /// that cluster.
-    pub(super) fn welcome(&self, answer: MetadataAnswer) -> Result<MetadataAnswer> {
+    pub(super) fn check_response(&self, answer: MetadataResponse) -> Result<MetadataResponse> {
         match (self.id.get(), answer.cluster_id) {
             (None, None) => Ok(answer),
             (_, Some(theirs)) => {
@@ -83,7 +83,7 @@ impl Home {
         if error.kind() == ErrorKind::ForeignCluster {
             search.foreign = Some(error.clone());
         }
-        let tried_all = search.failures >= addresses && now - since >= ASTRAY_AFTER;
+        let tried_all = search.failures >= addresses && now - since >= CLUSTER_LOST_AFTER;
         search.foreign.clone().filter(|_| tried_all)
     }
 }

@@ -17,7 +17,7 @@ use crate::error::{Error, ErrorKind, Result};
 
 /// Maximum number of deleted topic ids to remember. In-flight requests and records may still refer
 /// to them.
-const MAX_GONE: usize = 1_000;
+const MAX_DELETED_IDS: usize = 1_000;
 
 /// The current leader according to a refusal.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -44,17 +44,17 @@ pub(crate) struct TopicEntry {
 
 /// An Admin.Metadata response, in domain types.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct MetadataAnswer {
+pub(crate) struct MetadataResponse {
     pub(crate) cluster_id: Option<ClusterId>,
     pub(crate) index: u64,
     /// Address of every broker that is alive.
     pub(crate) brokers: BTreeMap<BrokerId, String>,
-    pub(crate) topics: Vec<TopicTold>,
+    pub(crate) topics: Vec<TopicUpdate>,
 }
 
 /// One topic in a metadata response.
 #[derive(Debug, Clone)]
-pub(crate) struct TopicTold {
+pub(crate) struct TopicUpdate {
     pub(crate) name: TopicName,
     /// The metadata index of this entry. It may differ between the pages of one response.
     pub(crate) index: u64,
@@ -69,18 +69,18 @@ pub(crate) struct Snapshot {
     /// Number of responses so far, so that a task can detect one that arrived while it waited.
     pub(crate) answers: u64,
     /// The number of the newest request that got a response; 0 before the first response.
-    pub(crate) question: u64,
+    pub(crate) request_number: u64,
     pub(crate) brokers: BTreeMap<BrokerId, String>,
     /// The error that all calls fail with while only another cluster's brokers respond.
-    pub(crate) astray: Option<Error>,
-    topics: HashMap<TopicName, Told>,
+    pub(crate) foreign_error: Option<Error>,
+    topics: HashMap<TopicName, CachedTopic>,
     /// Ids of known topics that were deleted, newest last.
     gone: VecDeque<TopicId>,
 }
 
 /// The cached state of one topic name.
 #[derive(Debug, Clone)]
-struct Told {
+struct CachedTopic {
     entry: Result<TopicEntry>,
     /// The metadata index of this entry.
     index: u64,
@@ -91,7 +91,7 @@ struct Told {
 impl Snapshot {
     /// Returns a topic's entry or error, or `None` if no response has mentioned it yet.
     pub(crate) fn topic(&self, name: &TopicName) -> Option<&Result<TopicEntry>> {
-        self.topics.get(name).map(|told| &told.entry)
+        self.topics.get(name).map(|info| &info.entry)
     }
 
     /// Returns the topic `name` if it has this id.
@@ -107,7 +107,7 @@ impl Snapshot {
 
     /// Returns true if the topic is known to be deleted. Returns false for a topic that this client
     /// has never seen.
-    pub(crate) fn is_gone(&self, id: TopicId) -> bool {
+    pub(crate) fn is_deleted(&self, id: TopicId) -> bool {
         self.gone.contains(&id)
     }
 
@@ -130,9 +130,9 @@ impl Snapshot {
         Some((broker, epoch, self.brokers.get(&broker)?))
     }
 
-    pub(crate) fn merge(&mut self, answer: MetadataAnswer) {
+    pub(crate) fn merge(&mut self, answer: MetadataResponse) {
         self.answers += 1;
-        self.astray = None;
+        self.foreign_error = None;
         self.cluster_id = answer.cluster_id.or(self.cluster_id);
         // A lagging broker may still know topics that the client does not, but never newer
         // addresses.
@@ -140,23 +140,23 @@ impl Snapshot {
             self.index = answer.index;
             self.brokers = answer.brokers;
         }
-        for TopicTold { name, index, entry } in answer.topics {
+        for TopicUpdate { name, index, entry } in answer.topics {
             match self.topics.get_mut(&name) {
-                Some(told) => {
-                    let lost = told.merge(entry, index);
+                Some(info) => {
+                    let lost = info.merge(entry, index);
                     self.gone.extend(lost);
                 }
                 None => {
-                    self.topics.insert(name, Told::new(entry, index));
+                    self.topics.insert(name, CachedTopic::new(entry, index));
                 }
             }
         }
         if !self.gone.is_empty() {
-            let known = self.topics.values().filter_map(|told| told.entry.as_ref().ok());
+            let known = self.topics.values().filter_map(|info| info.entry.as_ref().ok());
             let there: HashSet<TopicId> = known.map(|entry| entry.topic_id).collect();
             self.gone.retain(|id| !there.contains(id));
         }
-        while self.gone.len() > MAX_GONE {
+        while self.gone.len() > MAX_DELETED_IDS {
             self.gone.pop_front();
         }
     }
@@ -169,16 +169,16 @@ impl Snapshot {
         name: &TopicName,
         index: u64,
         now: Option<TopicId>,
-        until_told: Error,
+        interim_error: Error,
     ) {
         if now.is_some() && self.id(name) == now {
             return;
         }
         let lost = match self.topics.get_mut(name) {
-            Some(told) => told.merge(Err(until_told), index),
+            Some(info) => info.merge(Err(interim_error), index),
             None => {
                 self.topics
-                    .insert(name.clone(), Told::new(Err(until_told), index));
+                    .insert(name.clone(), CachedTopic::new(Err(interim_error), index));
                 None
             }
         };
@@ -196,7 +196,7 @@ impl Snapshot {
         if !hint.address.is_empty() {
             self.brokers.insert(hint.broker, hint.address.clone());
         }
-        let Some(Ok(entry)) = self.topics.get_mut(&partition.topic).map(|told| &mut told.entry) else {
+        let Some(Ok(entry)) = self.topics.get_mut(&partition.topic).map(|info| &mut info.entry) else {
             return false;
         };
         if id.is_some_and(|id| id != entry.topic_id) {
@@ -205,18 +205,18 @@ impl Snapshot {
         let Some(known) = entry.partitions.get_mut(partition.partition.0 as usize) else {
             return false;
         };
-        let news = hint.epoch > known.epoch || (hint.epoch == known.epoch && known.leader.is_none());
-        if news {
+        let is_newer = hint.epoch > known.epoch || (hint.epoch == known.epoch && known.leader.is_none());
+        if is_newer {
             *known = PartitionLeader {
                 leader: Some(hint.broker),
                 epoch: hint.epoch,
             };
         }
-        news && self.brokers.contains_key(&hint.broker)
+        is_newer && self.brokers.contains_key(&hint.broker)
     }
 }
 
-impl Told {
+impl CachedTopic {
     fn new(entry: Result<TopicEntry>, index: u64) -> Self {
         let unknown = entry.as_ref().is_err_and(Error::is_unknown_topic);
         Self {
@@ -228,17 +228,17 @@ impl Told {
 
     /// Merges the entry from another response. Returns the old topic id if the response shows that
     /// the topic was deleted.
-    fn merge(&mut self, told: Result<TopicEntry>, index: u64) -> Option<TopicId> {
-        match (&mut self.entry, told) {
-            (Ok(known), Ok(told)) if known.topic_id == told.topic_id => {
-                known.advance(told);
+    fn merge(&mut self, info: Result<TopicEntry>, index: u64) -> Option<TopicId> {
+        match (&mut self.entry, info) {
+            (Ok(known), Ok(info)) if known.topic_id == info.topic_id => {
+                known.advance(info);
                 self.index = self.index.max(index);
                 None
             }
             _ if index < self.index => None,
-            (_, told) => {
+            (_, info) => {
                 let since = self.unknown_since;
-                let before = std::mem::replace(self, Self::new(told, index));
+                let before = std::mem::replace(self, Self::new(info, index));
                 self.unknown_since = self.unknown_since.map(|now| since.unwrap_or(now));
                 before.entry.ok().map(|entry| entry.topic_id)
             }
@@ -247,12 +247,12 @@ impl Told {
 }
 
 impl TopicEntry {
-    fn advance(&mut self, told: Self) {
-        for (index, told) in told.partitions.into_iter().enumerate() {
+    fn advance(&mut self, info: Self) {
+        for (index, info) in info.partitions.into_iter().enumerate() {
             match self.partitions.get_mut(index) {
-                Some(known) if told.epoch >= known.epoch => *known = told,
+                Some(known) if info.epoch >= known.epoch => *known = info,
                 Some(_) => {}
-                None => self.partitions.push(told),
+                None => self.partitions.push(info),
             }
         }
     }
@@ -262,16 +262,16 @@ impl TopicEntry {
 /// partitions are rarely added, and a wrong index is no reason to wait.
 pub(crate) fn no_such_partition(topic: &TopicName, partition: PartitionIndex, count: usize) -> Error {
     let message = format!("topic {topic} has {count} partitions, so there is no partition {partition}");
-    Error::new(ErrorKind::Refused(ErrorCode::UnknownTopicOrPartition), message).for_good()
+    Error::new(ErrorKind::Refused(ErrorCode::UnknownTopicOrPartition), message).into_final()
 }
 
 /// Returns the error for requests to a deleted topic. If the name has been reused, the message
 /// explains that the new topic is a different one.
-pub(crate) fn topic_gone(topic: &TopicName, id: TopicId, snapshot: &Snapshot) -> Error {
+pub(crate) fn topic_deleted(topic: &TopicName, id: TopicId, snapshot: &Snapshot) -> Error {
     let now = match snapshot.id(topic) {
         Some(now) => format!("; the topic that has its name now, {now}, is another one"),
         None => String::new(),
     };
     let message = format!("topic {topic} with id {id} was deleted{now}");
-    Error::new(ErrorKind::Refused(ErrorCode::UnknownTopicId), message).for_good()
+    Error::new(ErrorKind::Refused(ErrorCode::UnknownTopicId), message).into_final()
 }

@@ -19,12 +19,12 @@ fn broker(id: u32) -> BrokerId {
     BrokerId::new(id).unwrap()
 }
 
-fn answer(index: u64, leader: u32, epoch: u32) -> MetadataAnswer {
-    MetadataAnswer {
+fn answer(index: u64, leader: u32, epoch: u32) -> MetadataResponse {
+    MetadataResponse {
         cluster_id: None,
         index,
         brokers: [(broker(1), "one:1".to_owned()), (broker(2), "two:2".to_owned())].into(),
-        topics: vec![topic_told(index, Ok(entry(0, leader, epoch)))],
+        topics: vec![topic_update(index, Ok(entry(0, leader, epoch)))],
     }
 }
 
@@ -38,8 +38,8 @@ fn entry(id: u8, leader: u32, epoch: u32) -> TopicEntry {
     }
 }
 
-fn topic_told(index: u64, entry: Result<TopicEntry>) -> TopicTold {
-    TopicTold {
+fn topic_update(index: u64, entry: Result<TopicEntry>) -> TopicUpdate {
+    TopicUpdate {
         name: name(),
         index,
         entry,
@@ -57,11 +57,11 @@ fn unknown() -> Error {
     )
 }
 
-fn told(index: u64, topic: Result<TopicEntry>) -> MetadataAnswer {
-    MetadataAnswer {
+fn topic_response(index: u64, topic: Result<TopicEntry>) -> MetadataResponse {
+    MetadataResponse {
         index,
-        topics: vec![topic_told(index, topic)],
-        ..MetadataAnswer::default()
+        topics: vec![topic_update(index, topic)],
+        ..MetadataResponse::default()
     }
 }
 
@@ -71,7 +71,7 @@ fn cluster(id: u8) -> Option<ClusterId> {
 
 fn metadata(bootstrap: &[&str]) -> Metadata {
     let bootstrap = bootstrap.iter().map(ToString::to_string).collect();
-    Metadata::new(bootstrap, Home::default(), Arc::default())
+    Metadata::new(bootstrap, HomeCluster::default(), Arc::default())
 }
 
 fn leader(snapshot: &Snapshot) -> Option<(u32, u32)> {
@@ -81,7 +81,7 @@ fn leader(snapshot: &Snapshot) -> Option<(u32, u32)> {
 }
 
 #[test]
-fn a_lagging_answer_does_not_bring_an_old_leader_back() {
+fn lagging_response_does_not_restore_old_leader() {
     let mut snapshot = Snapshot::default();
     snapshot.merge(answer(10, 1, 4));
     snapshot.merge(answer(9, 2, 3));
@@ -91,7 +91,7 @@ fn a_lagging_answer_does_not_bring_an_old_leader_back() {
 }
 
 #[test]
-fn a_hint_is_taken_when_it_is_news() {
+fn only_newer_leader_hint_is_applied() {
     let mut snapshot = Snapshot::default();
     snapshot.merge(answer(10, 1, 4));
     let hint = |id, epoch| LeaderHint {
@@ -111,46 +111,46 @@ fn a_hint_is_taken_when_it_is_news() {
 }
 
 #[test]
-fn a_topic_unknown_to_a_lagging_broker_stays_known() {
+fn topic_unknown_to_lagging_broker_stays_known() {
     let mut snapshot = Snapshot::default();
     snapshot.merge(answer(10, 1, 4));
-    snapshot.merge(told(9, Err(unknown())));
+    snapshot.merge(topic_response(9, Err(unknown())));
     assert_eq!(leader(&snapshot), Some((1, 4)));
-    assert!(!snapshot.is_gone(topic_id(0)));
-    snapshot.merge(told(12, Err(unknown())));
+    assert!(!snapshot.is_deleted(topic_id(0)));
+    snapshot.merge(topic_response(12, Err(unknown())));
     assert_eq!(leader(&snapshot), None);
-    assert!(snapshot.is_gone(topic_id(0)));
+    assert!(snapshot.is_deleted(topic_id(0)));
 }
 
 #[test]
-fn a_restored_topic_is_there_again_also_under_another_name() {
+fn restored_topic_reappears_under_any_name() {
     let mut snapshot = Snapshot::default();
-    snapshot.merge(told(10, Ok(entry(1, 1, 4))));
-    snapshot.merge(told(12, Err(unknown())));
-    assert!(snapshot.is_gone(topic_id(1)));
-    let renamed = |index| MetadataAnswer {
-        topics: vec![TopicTold {
+    snapshot.merge(topic_response(10, Ok(entry(1, 1, 4))));
+    snapshot.merge(topic_response(12, Err(unknown())));
+    assert!(snapshot.is_deleted(topic_id(1)));
+    let renamed = |index| MetadataResponse {
+        topics: vec![TopicUpdate {
             name: "orders-old".parse().unwrap(),
             index,
             entry: Ok(entry(1, 2, 6)),
         }],
-        ..told(index, Err(unknown()))
+        ..topic_response(index, Err(unknown()))
     };
     snapshot.merge(renamed(14));
-    assert!(!snapshot.is_gone(topic_id(1)));
+    assert!(!snapshot.is_deleted(topic_id(1)));
     assert_eq!(snapshot.id(&name()), None);
 }
 
 #[test]
-fn a_topic_made_anew_is_another_one_and_a_lagging_broker_does_not_bring_the_old_one_back() {
+fn lagging_broker_does_not_undo_topic_recreation() {
     let mut snapshot = Snapshot::default();
-    snapshot.merge(told(10, Ok(entry(1, 1, 4))));
-    snapshot.merge(told(12, Ok(entry(2, 2, 0))));
+    snapshot.merge(topic_response(10, Ok(entry(1, 1, 4))));
+    snapshot.merge(topic_response(12, Ok(entry(2, 2, 0))));
     // The new topic's leader epoch is lower than the old topic's, but the two are unrelated.
     assert_eq!(snapshot.id(&name()), Some(topic_id(2)));
-    assert!(snapshot.is_gone(topic_id(1)) && !snapshot.is_gone(topic_id(2)));
+    assert!(snapshot.is_deleted(topic_id(1)) && !snapshot.is_deleted(topic_id(2)));
     for stale in [Ok(entry(1, 1, 9)), Err(unknown())] {
-        snapshot.merge(told(11, stale));
+        snapshot.merge(topic_response(11, stale));
         assert_eq!(snapshot.id(&name()), Some(topic_id(2)));
     }
     assert_eq!(snapshot.leader(&name(), topic_id(1), PartitionIndex(0)), None);
@@ -164,22 +164,22 @@ fn a_topic_made_anew_is_another_one_and_a_lagging_broker_does_not_bring_the_old_
         "the old topic's"
     );
     // An id that the client has never seen may be newer than its metadata.
-    assert!(!snapshot.is_gone(topic_id(3)));
+    assert!(!snapshot.is_deleted(topic_id(3)));
 }
 
 #[test]
-fn a_client_reads_its_own_deletions_and_creations() {
+fn client_sees_own_deletions_and_creations() {
     let metadata = metadata(&["one:1"]);
-    metadata.merge(told(10, Ok(entry(1, 1, 4))));
+    metadata.merge(topic_response(10, Ok(entry(1, 1, 4))));
     let before = metadata.version();
     metadata.deleted("orders", 12);
     metadata.created("orders", 13, topic_id(2));
     assert_ne!(metadata.version(), before);
-    assert!(metadata.snapshot().is_gone(topic_id(1)));
+    assert!(metadata.snapshot().is_deleted(topic_id(1)));
     // A lagging broker knows only the old topic.
-    metadata.merge(told(11, Ok(entry(1, 1, 4))));
+    metadata.merge(topic_response(11, Ok(entry(1, 1, 4))));
     assert_eq!(metadata.snapshot().id(&name()), None);
-    metadata.merge(told(14, Ok(entry(2, 1, 0))));
+    metadata.merge(topic_response(14, Ok(entry(2, 1, 0))));
     assert_eq!(metadata.snapshot().id(&name()), Some(topic_id(2)));
     // A broker reported the topic before the create call returned.
     metadata.created("orders", 13, topic_id(2));
@@ -187,22 +187,22 @@ fn a_client_reads_its_own_deletions_and_creations() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn since_when_a_topic_is_unknown_is_remembered_until_it_is_known() {
+async fn unknown_since_is_kept_until_topic_appears() {
     let mut snapshot = Snapshot::default();
     let begun = Instant::now();
     for index in 1..4 {
-        snapshot.merge(told(index, Err(unknown())));
+        snapshot.merge(topic_response(index, Err(unknown())));
         assert_eq!(snapshot.unknown_since(&name()), Some(begun));
         tokio::time::advance(Duration::from_secs(1)).await;
     }
-    snapshot.merge(told(5, Ok(entry(1, 1, 0))));
+    snapshot.merge(topic_response(5, Ok(entry(1, 1, 0))));
     assert_eq!(snapshot.unknown_since(&name()), None);
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_topic_that_stays_unknown_does_not_exist_for_good() {
+async fn persistently_unknown_topic_is_final_error() {
     let metadata = Arc::new(metadata(&["one:1"]));
-    let script = vec![Ok(told(1, Err(unknown())))];
+    let script = vec![Ok(topic_response(1, Err(unknown())))];
     let task = tokio::spawn(Arc::clone(&metadata).run(Script(Mutex::new(script))));
     let error = metadata
         .topic(&name(), Instant::now() + Duration::from_secs(5))
@@ -214,17 +214,17 @@ async fn a_topic_that_stays_unknown_does_not_exist_for_good() {
 }
 
 /// Brokers of two clusters: addresses that begin with "foreign" belong to the second.
-struct Mixed {
+struct TwoClusters {
     ours_are_down: bool,
 }
 
-impl AskMetadata for Mixed {
-    async fn ask(&self, address: &str, _: Vec<TopicName>, _: u64) -> Result<MetadataAnswer> {
+impl MetadataSource for TwoClusters {
+    async fn fetch(&self, address: &str, _: Vec<TopicName>, _: u64) -> Result<MetadataResponse> {
         let is_foreign = address.starts_with("foreign");
         if !is_foreign && self.ours_are_down {
             return Err(Error::new(ErrorKind::Unreachable, "refused"));
         }
-        Ok(MetadataAnswer {
+        Ok(MetadataResponse {
             cluster_id: cluster(if is_foreign { 2 } else { 1 }),
             ..answer(1, 2, 1)
         })
@@ -240,74 +240,77 @@ fn is_foreign(error: &Error) -> bool {
 }
 
 #[tokio::test(start_paused = true)]
-async fn bootstrap_addresses_of_two_clusters_are_an_error_and_an_address_that_is_down_is_none() {
-    let up = Mixed { ours_are_down: false };
+async fn bootstrap_check_rejects_mixed_clusters_but_tolerates_downtime() {
+    let up = TwoClusters { ours_are_down: false };
     for bootstrap in [["foreign:7171", "ours:7171"], ["ours:7171", "foreign:7171"]] {
         let metadata = metadata(&bootstrap);
         assert!(metadata.refresh_once(&up).await);
-        let greeted = metadata.greet(&up).await.unwrap_err();
+        let greeted = metadata.check_bootstrap_addresses(&up).await.unwrap_err();
         assert_eq!(greeted.kind(), ErrorKind::ForeignCluster, "{greeted}");
     }
     let metadata = metadata(&["ours:7171", "mute:7171"]);
     metadata.merge(answer(1, 2, 1));
     let begun = Instant::now();
-    metadata.greet(&OneIsMute(AtomicUsize::default())).await.unwrap();
-    assert!(begun.elapsed() <= GREETING);
+    metadata
+        .check_bootstrap_addresses(&OneSilentSource(AtomicUsize::default()))
+        .await
+        .unwrap();
+    assert!(begun.elapsed() <= BOOTSTRAP_CHECK_TIMEOUT);
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_address_that_became_another_clusters_is_passed_over_while_ours_answers() {
+async fn foreign_address_is_skipped_while_own_cluster_responds() {
     let metadata = metadata(&["ours:7171", "foreign:7171"]);
-    let home = metadata.home.welcome(MetadataAnswer {
+    let home = metadata.home.check_response(MetadataResponse {
         cluster_id: cluster(1),
-        ..MetadataAnswer::default()
+        ..MetadataResponse::default()
     });
     home.unwrap();
     for _ in 0..50 {
-        metadata.refresh_once(&Mixed { ours_are_down: false }).await;
+        metadata.refresh_once(&TwoClusters { ours_are_down: false }).await;
         tokio::time::advance(Duration::from_secs(1)).await;
-        metadata.check_home().unwrap();
+        metadata.check_cluster().unwrap();
     }
     assert_eq!(metadata.snapshot().cluster_id, cluster(1));
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_client_whose_cluster_is_gone_says_so_until_it_is_back() {
+async fn lost_cluster_is_reported_until_it_returns() {
     let metadata = metadata(&["ours:7171", "foreign:7171"]);
-    let ours = MetadataAnswer {
+    let ours = MetadataResponse {
         cluster_id: cluster(1),
-        ..MetadataAnswer::default()
+        ..MetadataResponse::default()
     };
-    metadata.merge(metadata.home.welcome(ours.clone()).unwrap());
-    let gone = Mixed { ours_are_down: true };
+    metadata.merge(metadata.home.check_response(ours.clone()).unwrap());
+    let gone = TwoClusters { ours_are_down: true };
     for _ in 0..4 {
         metadata.refresh_once(&gone).await;
     }
-    metadata.check_home().expect("a moment's outage");
+    metadata.check_cluster().expect("a moment's outage");
     tokio::time::advance(Duration::from_secs(3)).await;
     metadata.refresh_once(&gone).await;
-    assert!(is_foreign(&metadata.check_home().unwrap_err()));
+    assert!(is_foreign(&metadata.check_cluster().unwrap_err()));
     let deadline = Instant::now() + Duration::from_mins(1);
     assert!(is_foreign(&metadata.topic(&name(), deadline).await.unwrap_err()));
     metadata.snapshot.send_modify(|snapshot| {
-        let told = told(1, Ok(entry(1, 1, 0)));
-        let astray = snapshot.astray.clone();
+        let topic_response = topic_response(1, Ok(entry(1, 1, 0)));
+        let astray = snapshot.foreign_error.clone();
         let snapshot = Arc::make_mut(snapshot);
-        snapshot.merge(told);
-        snapshot.astray = astray;
+        snapshot.merge(topic_response);
+        snapshot.foreign_error = astray;
     });
     assert!(
         is_foreign(&metadata.topic(&name(), deadline).await.unwrap_err()),
         "a topic that is known"
     );
-    metadata.merge(metadata.home.welcome(ours).unwrap());
-    metadata.check_home().unwrap();
+    metadata.merge(metadata.home.check_response(ours).unwrap());
+    metadata.check_cluster().unwrap();
 }
 
-struct Script(Mutex<Vec<Result<MetadataAnswer>>>);
+struct Script(Mutex<Vec<Result<MetadataResponse>>>);
 
-impl AskMetadata for Script {
-    async fn ask(&self, _: &str, _: Vec<TopicName>, _: u64) -> Result<MetadataAnswer> {
+impl MetadataSource for Script {
+    async fn fetch(&self, _: &str, _: Vec<TopicName>, _: u64) -> Result<MetadataResponse> {
         let next = self.0.lock().pop();
         match next {
             Some(answer) => answer,
@@ -317,7 +320,7 @@ impl AskMetadata for Script {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_topic_is_waited_for_across_failures() {
+async fn topic_lookup_waits_across_failures() {
     let metadata = Arc::new(metadata(&["one:1"]));
     let script = vec![
         Ok(answer(1, 2, 1)),
@@ -333,7 +336,7 @@ async fn a_topic_is_waited_for_across_failures() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn whoever_gives_up_waiting_is_told_the_cause() {
+async fn wait_timeout_reports_last_cause() {
     let metadata = Arc::new(metadata(&["one:1"]));
     let script = vec![Err(Error::new(ErrorKind::Unreachable, "connection refused"))];
     let task = tokio::spawn(Arc::clone(&metadata).run(Script(Mutex::new(script))));
@@ -350,10 +353,10 @@ async fn whoever_gives_up_waiting_is_told_the_cause() {
 }
 
 /// One broker accepts requests and never responds. The others respond.
-struct OneIsMute(AtomicUsize);
+struct OneSilentSource(AtomicUsize);
 
-impl AskMetadata for OneIsMute {
-    async fn ask(&self, address: &str, _: Vec<TopicName>, _: u64) -> Result<MetadataAnswer> {
+impl MetadataSource for OneSilentSource {
+    async fn fetch(&self, address: &str, _: Vec<TopicName>, _: u64) -> Result<MetadataResponse> {
         self.0.fetch_add(1, Ordering::Relaxed);
         if address == "mute:1" {
             std::future::pending::<()>().await;
@@ -363,65 +366,65 @@ impl AskMetadata for OneIsMute {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_broker_that_does_not_answer_holds_nothing_up() {
+async fn silent_broker_does_not_block_refresh() {
     for bootstrap in [["mute:1", "two:2"], ["two:2", "mute:1"]] {
         let metadata = metadata(&bootstrap);
-        let ask = OneIsMute(AtomicUsize::default());
+        let ask = OneSilentSource(AtomicUsize::default());
         let begun = Instant::now();
         assert!(metadata.refresh_once(&ask).await);
-        let asked = ask.0.load(Ordering::Relaxed) as u32;
-        assert_eq!(begun.elapsed(), ASK_NEXT * (asked - 1));
+        let request_count = ask.0.load(Ordering::Relaxed) as u32;
+        assert_eq!(begun.elapsed(), HEDGE_DELAY * (request_count - 1));
         assert_eq!(leader(&metadata.snapshot()), Some((2, 1)));
     }
 }
 
 /// A source whose brokers all refuse connections.
 #[derive(Default)]
-struct NobodyThere(AtomicUsize);
+struct UnreachableSource(AtomicUsize);
 
-impl AskMetadata for Arc<NobodyThere> {
-    async fn ask(&self, _: &str, _: Vec<TopicName>, _: u64) -> Result<MetadataAnswer> {
+impl MetadataSource for Arc<UnreachableSource> {
+    async fn fetch(&self, _: &str, _: Vec<TopicName>, _: u64) -> Result<MetadataResponse> {
         self.0.fetch_add(1, Ordering::Relaxed);
         Err(Error::new(ErrorKind::Unreachable, "refused"))
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn while_nobody_is_there_brokers_are_asked_once_a_second_whoever_waits() {
+async fn unreachable_brokers_are_retried_once_per_second() {
     let metadata = Arc::new(metadata(&["one:1"]));
-    let nobody = Arc::new(NobodyThere::default());
-    let task = tokio::spawn(Arc::clone(&metadata).run(Arc::clone(&nobody)));
+    let source = Arc::new(UnreachableSource::default());
+    let task = tokio::spawn(Arc::clone(&metadata).run(Arc::clone(&source)));
     let end = Instant::now() + Duration::from_mins(1);
     // Failing partitions request refreshes continuously.
     while Instant::now() < end {
         metadata.request_refresh();
         tokio::time::sleep(Duration::from_millis(1)).await;
     }
-    let asked = nobody.0.load(Ordering::Relaxed);
-    assert!((30..=75).contains(&asked), "asked {asked} times");
+    let request_count = source.0.load(Ordering::Relaxed);
+    assert!((30..=75).contains(&request_count), "asked {request_count} times");
     task.abort();
 }
 
 /// Responds only when released, with the topic as it was when the request arrived.
-struct Held {
+struct GatedSource {
     topic: Arc<AtomicUsize>,
     release: Arc<tokio::sync::Semaphore>,
 }
 
-impl AskMetadata for Held {
-    async fn ask(&self, _: &str, _: Vec<TopicName>, _: u64) -> Result<MetadataAnswer> {
+impl MetadataSource for GatedSource {
+    async fn fetch(&self, _: &str, _: Vec<TopicName>, _: u64) -> Result<MetadataResponse> {
         let topic = self.topic.load(Ordering::Relaxed);
         self.release.acquire().await.unwrap().forget();
-        Ok(told(topic as u64, Ok(entry(topic as u8, 1, 0))))
+        Ok(topic_response(topic as u64, Ok(entry(topic as u8, 1, 0))))
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_answer_to_an_earlier_question_is_not_taken_for_what_holds_now() {
+async fn refresh_ignores_response_to_earlier_request() {
     let metadata = Arc::new(metadata(&["one:1"]));
     let topic = Arc::new(AtomicUsize::new(1));
     let release = Arc::new(tokio::sync::Semaphore::new(0));
-    let held = Held {
+    let held = GatedSource {
         topic: Arc::clone(&topic),
         release: Arc::clone(&release),
     };
@@ -430,7 +433,7 @@ async fn an_answer_to_an_earlier_question_is_not_taken_for_what_holds_now() {
     // The topic is recreated while the request is in flight.
     topic.store(2, Ordering::Relaxed);
     let deadline = Instant::now() + Duration::from_secs(5);
-    let asking = metadata.ask_anew([name()], deadline);
+    let asking = metadata.refresh_topics([name()], deadline);
     tokio::pin!(asking);
     release.add_permits(1);
     let early = tokio::time::timeout(MIN_INTERVAL / 2, &mut asking).await;

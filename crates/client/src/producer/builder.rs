@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use tidelog_producer::LineSettings;
+use tidelog_producer::SendQueueSettings;
 use tidelog_record::{Compression, HEADER_BYTES};
 use tidelog_types::limits::MAX_MAX_MESSAGE_BYTES;
 
@@ -189,12 +189,12 @@ impl Default for Settings {
 
 impl Settings {
     fn check(&self) -> Result<()> {
-        let bound = |name: &str, value: usize, least: usize, most: usize| {
-            if (least..=most).contains(&value) {
+        let bound = |name: &str, value: usize, min: usize, max: usize| {
+            if (min..=max).contains(&value) {
                 return Ok(());
             }
             Err(Error::invalid(format!(
-                "{name} is {value}: choose {least} to {most}"
+                "{name} is {value}: choose {min} to {max}"
             )))
         };
         if self.idempotent && self.acks != Acks::All {
@@ -203,31 +203,26 @@ impl Settings {
                  choose Acks::All, or enable_idempotence(false)",
             ));
         }
-        let most_in_flight = if self.idempotent {
+        let in_flight_limit = if self.idempotent {
             MAX_IN_FLIGHT_IDEMPOTENT
         } else {
             MAX_IN_FLIGHT
         };
-        let least_bytes = HEADER_BYTES + 1;
+        let min_bytes = HEADER_BYTES + 1;
         bound(
             "max_in_flight_requests_per_partition",
             self.max_in_flight,
             1,
-            most_in_flight,
+            in_flight_limit,
         )?;
         bound(
             "max_request_size",
             self.max_request_size,
-            least_bytes,
+            min_bytes,
             MAX_MAX_MESSAGE_BYTES as usize,
         )?;
         bound("batch_size", self.batch_size, 0, MAX_MAX_MESSAGE_BYTES as usize)?;
-        bound(
-            "buffer_memory",
-            self.buffer_memory,
-            least_bytes,
-            MAX_BUFFER_MEMORY,
-        )?;
+        bound("buffer_memory", self.buffer_memory, min_bytes, MAX_BUFFER_MEMORY)?;
         if self.request_timeout.is_zero() {
             return Err(Error::invalid(
                 "request_timeout is zero: nothing is answered in no time",
@@ -242,8 +237,8 @@ impl Settings {
         Ok(())
     }
 
-    pub(crate) fn line(&self) -> LineSettings {
-        LineSettings {
+    pub(crate) fn send_queue(&self) -> SendQueueSettings {
+        SendQueueSettings {
             idempotent: self.idempotent,
             max_in_flight: self.max_in_flight as u64,
         }
@@ -269,7 +264,7 @@ mod tests {
     }
 
     #[test]
-    fn options_that_contradict_each_other_are_refused_by_name() {
+    fn conflicting_options_are_refused_by_name() {
         Settings::default().check().unwrap();
         assert!(refused(|options| options.acks = Acks::Leader).contains("enable_idempotence(false)"));
         assert!(

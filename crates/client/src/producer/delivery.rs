@@ -94,16 +94,16 @@ impl Outcome {
 
     /// Sets the outcome of `records`, given in offset order, or of the whole batch. Existing
     /// outcomes are kept.
-    fn settle(&mut self, records: Option<&[u32]>, told: &Result<u64>) {
+    fn settle(&mut self, records: Option<&[u32]>, result: &Result<u64>) {
         match self {
             Self::Whole(outcome) => {
-                outcome.get_or_insert_with(|| told.clone());
+                outcome.get_or_insert_with(|| result.clone());
             }
             Self::Each { outcomes, missing } => {
                 for (delta, record) in (0..).zip(records.unwrap_or_default()) {
                     let outcome = &mut outcomes[*record as usize];
                     if outcome.is_none() {
-                        *outcome = Some(told.clone().map(|base| base + delta));
+                        *outcome = Some(result.clone().map(|base| base + delta));
                         *missing -= 1;
                     }
                 }
@@ -141,9 +141,9 @@ impl Future for DeliveryFuture {
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
         let this = &mut *self;
-        let told = |state: &State| Some((state.partition, state.outcome.of(this.offset_delta)?));
+        let result = |state: &State| Some((state.partition, state.outcome.of(this.offset_delta)?));
         this.batch
-            .poll(&mut this.slot, context, told)
+            .poll(&mut this.slot, context, result)
             .map(|(partition, outcome)| {
                 outcome.map(|offset| RecordMetadata {
                     topic: this.batch.topic.clone(),
@@ -180,7 +180,7 @@ impl Completion {
     }
 
     /// Records that the batch was moved to another partition.
-    pub(crate) fn goes_to(&self, partition: PartitionIndex) {
+    pub(crate) fn set_partition(&self, partition: PartitionIndex) {
         self.state.lock().partition = partition;
     }
 
@@ -194,19 +194,19 @@ impl Completion {
     /// Waits until all records of the batch are settled.
     pub(crate) async fn settled(&self) -> Result<()> {
         let mut slot = None;
-        let told = |state: &State| state.outcome.of_all();
-        std::future::poll_fn(|context| self.poll(&mut slot, context, told)).await
+        let result = |state: &State| state.outcome.of_all();
+        std::future::poll_fn(|context| self.poll(&mut slot, context, result)).await
     }
 
     fn poll<T>(
         &self,
         slot: &mut Option<usize>,
         context: &mut Context<'_>,
-        told: impl Fn(&State) -> Option<T>,
+        result: impl Fn(&State) -> Option<T>,
     ) -> Poll<T> {
         let mut state = self.state.lock();
-        if let Some(told) = told(&state) {
-            return Poll::Ready(told);
+        if let Some(result) = result(&state) {
+            return Poll::Ready(result);
         }
         match *slot {
             Some(index) => state.wakers[index].clone_from(context.waker()),
@@ -234,7 +234,7 @@ impl Completion {
     }
 
     /// Switches to one outcome per record.
-    fn divide(&self, record_count: usize) {
+    fn split(&self, record_count: usize) {
         let mut state = self.state.lock();
         if matches!(state.outcome, Outcome::Whole(None)) {
             state.outcome = Outcome::Each {
@@ -258,8 +258,8 @@ impl Settler {
 
     /// Splits off one settler for each list of record indexes in `shares`. `self` keeps the
     /// remaining records.
-    pub(crate) fn divide(&mut self, record_count: u32, shares: &[&[u32]]) -> Vec<Self> {
-        self.completion.divide(record_count as usize);
+    pub(crate) fn split(&mut self, record_count: u32, shares: &[&[u32]]) -> Vec<Self> {
+        self.completion.split(record_count as usize);
         let mut own: Vec<Option<u32>> = match self.records.take() {
             Some(records) => records.into_iter().map(Some).collect(),
             None => (0..record_count).map(Some).collect(),
@@ -320,7 +320,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn each_record_learns_its_own_offset() {
+    async fn each_record_gets_its_own_offset() {
         let batch = completion();
         let room = Arc::new(Semaphore::new(0));
         let mut settler = Settler::new(Arc::clone(&batch), Arc::clone(&room));
@@ -333,13 +333,13 @@ mod tests {
             .await
             .unwrap()
             .into_iter()
-            .map(|told| told.unwrap().offset);
+            .map(|result| result.unwrap().offset);
         assert_eq!(offsets.collect::<Vec<_>>(), [40, 41]);
         assert_eq!(room.available_permits(), 70);
     }
 
     #[tokio::test]
-    async fn an_unsettled_batch_that_is_dropped_fails_and_says_whether_it_was_sent() {
+    async fn dropped_batch_fails_and_reports_if_sent() {
         for sent in [false, true] {
             let batch = completion();
             let mut settler = Settler::new(Arc::clone(&batch), Arc::new(Semaphore::new(0)));
@@ -351,7 +351,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn records_of_a_divided_batch_have_outcomes_of_their_own() {
+    async fn split_batch_has_per_record_outcomes() {
         let batch = completion();
         let room = Arc::new(Semaphore::new(0));
         let mut rest = Settler::new(Arc::clone(&batch), Arc::clone(&room));
@@ -359,7 +359,7 @@ mod tests {
         let records = (0..5).map(|delta| DeliveryFuture::new(Arc::clone(&batch), delta, 0));
         let waiting = tokio::spawn(futures::future::join_all(records));
         tokio::task::yield_now().await;
-        let mut shares = rest.divide(5, &[&[0, 1, 3], &[4]]);
+        let mut shares = rest.split(5, &[&[0, 1, 3], &[4]]);
         let refused = Err(Error::new(ErrorKind::InvalidArgument, "no key"));
         rest.settle(&refused);
         shares.pop().unwrap().settle(&Ok(90));
@@ -367,7 +367,7 @@ mod tests {
         assert!(!batch.is_settled());
         // A part of a split batch is split again.
         let mut first = shares.pop().unwrap();
-        first.divide(3, &[&[1, 2]]).pop().unwrap().settle(&Ok(60));
+        first.split(3, &[&[1, 2]]).pop().unwrap().settle(&Ok(60));
         tokio::task::yield_now().await;
         assert!(!waiting.is_finished());
         first.settle(&Ok(50));
@@ -375,7 +375,7 @@ mod tests {
             .await
             .unwrap()
             .into_iter()
-            .map(|told| told.ok().map(|told| told.offset));
+            .map(|result| result.ok().map(|result| result.offset));
         assert_eq!(
             outcomes.collect::<Vec<_>>(),
             [Some(50), Some(60), None, Some(61), Some(90)]
@@ -385,7 +385,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn polling_again_and_again_keeps_one_waker() {
+    async fn repeated_polls_keep_one_waker() {
         let batch = completion();
         let mut delivery = DeliveryFuture::new(Arc::clone(&batch), 0, 0);
         for _ in 0..3 {

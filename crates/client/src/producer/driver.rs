@@ -8,13 +8,13 @@ use std::time::Duration;
 use futures::StreamExt as _;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
-use tidelog_producer::{Identity, Line};
+use tidelog_producer::{Identity, SendQueue};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
 use super::builder::Settings;
 use super::handle::Shared;
-use super::links::{LinkEvent, Links, News};
+use super::links::{LinkEvent, LinkUpdates, Links};
 use super::partition::Partition;
 use super::queue::closed;
 use super::stall::StallWarnings;
@@ -38,7 +38,7 @@ pub(crate) struct Driver {
 
 /// The result of a producer id request. If a partition requested an epoch bump, also its queue id
 /// and current identity.
-type ToldIdentity = (Option<(u64, Identity)>, Result<Identity>);
+type IdentityResult = (Option<(u64, Identity)>, Result<Identity>);
 
 /// The driver state that a partition needs during a visit.
 pub(crate) struct Context {
@@ -49,7 +49,7 @@ pub(crate) struct Context {
     started: Instant,
     /// The producer id and epoch that new send queues start with.
     identity: Option<Identity>,
-    identities: FuturesUnordered<BoxFuture<'static, ToldIdentity>>,
+    identities: FuturesUnordered<BoxFuture<'static, IdentityResult>>,
     identity_failures: u32,
     timers: BTreeSet<(Duration, u64)>,
 }
@@ -83,15 +83,15 @@ impl Context {
     }
 
     /// Requests a producer id, or a partition's next epoch, from any broker.
-    pub(crate) fn ask_identity(&mut self, current: Option<(u64, Identity)>, pause: Duration) {
+    pub(crate) fn request_identity(&mut self, current: Option<(u64, Identity)>, pause: Duration) {
         let client = self.client.clone();
         self.identities.push(Box::pin(async move {
             tokio::time::sleep(pause).await;
-            let asked = async {
+            let request = async {
                 let channel = client.inner.any_channel()?;
                 init_producer(channel, current.map(|(_, identity)| identity), IDENTITY_TIMEOUT).await
             };
-            (current, asked.await)
+            (current, request.await)
         }));
     }
 }
@@ -126,7 +126,7 @@ impl Driver {
         let sent = Arc::clone(&self.context.links.sent);
         let mut metadata = self.context.client.inner.metadata.subscribe();
         if self.context.settings.idempotent {
-            self.context.ask_identity(None, Duration::ZERO);
+            self.context.request_identity(None, Duration::ZERO);
         }
         loop {
             self.turn();
@@ -135,8 +135,8 @@ impl Driver {
                 biased;
                 () = shared.abort.cancelled() => break,
                 Some(event) = self.events.recv() => self.on_events(event),
-                Some((asked, told)) = self.context.identities.next(), if !self.context.identities.is_empty() => {
-                    self.on_identity(asked, told);
+                Some((request, result)) = self.context.identities.next(), if !self.context.identities.is_empty() => {
+                    self.on_identity(request, result);
                 }
                 () = shared.wake.notified() => {}
                 () = sent.notified() => {}
@@ -156,16 +156,16 @@ impl Driver {
     /// sends anything, so that batches for the same broker go out in one request.
     fn turn(&mut self) {
         let now = self.context.now();
-        let news = self.context.links.expire(now);
-        self.on_news(news);
+        let updates = self.context.links.expire(now);
+        self.on_updates(updates);
         self.fail_retired();
         self.open_scheduled();
-        self.ring_timers(now);
+        self.fire_timers(now);
         while !self.due.is_empty() {
             for id in std::mem::take(&mut self.due) {
                 let visited = self.partitions.get_mut(&id);
-                let news = visited.and_then(|partition| partition.visit(&mut self.context));
-                if let Some((queue, topic)) = news {
+                let updates = visited.and_then(|partition| partition.visit(&mut self.context));
+                if let Some((queue, topic)) = updates {
                     self.shared.schedule(queue, &topic);
                 }
             }
@@ -190,7 +190,7 @@ impl Driver {
     fn fail_retired(&mut self) {
         let retired = self.shared.topics.drain_retired();
         if !retired.is_empty() && self.context.identity.take().is_some() {
-            self.context.ask_identity(None, Duration::ZERO);
+            self.context.request_identity(None, Duration::ZERO);
         }
         for (topic, error) in retired {
             for queue in topic.queues() {
@@ -209,7 +209,7 @@ impl Driver {
 
     /// Marks the queues with new records as due, and creates their `Partition` if necessary.
     fn open_scheduled(&mut self) {
-        let settings = self.context.settings.line();
+        let settings = self.context.settings.send_queue();
         for (queue, topic) in self.shared.drain_scheduled() {
             // The topic was deleted, and its records have already failed.
             if queue.is_retired() {
@@ -217,20 +217,20 @@ impl Driver {
             }
             let id = queue.id;
             self.partitions.entry(id).or_insert_with(|| {
-                let line = Line::new(settings, self.context.identity);
-                Partition::new(queue, topic, line)
+                let send_queue = SendQueue::new(settings, self.context.identity);
+                Partition::new(queue, topic, send_queue)
             });
             self.due.insert(id);
         }
     }
 
-    fn ring_timers(&mut self, now: Duration) {
+    fn fire_timers(&mut self, now: Duration) {
         while let Some(&(at, id)) = self.context.timers.first()
             && at <= now
         {
             self.context.timers.pop_first();
             if let Some(partition) = self.partitions.get_mut(&id) {
-                partition.timer_rang();
+                partition.on_timer_fired();
                 self.due.insert(id);
             }
         }
@@ -241,15 +241,15 @@ impl Driver {
     fn on_events(&mut self, first: LinkEvent) {
         let mut next = Some(first);
         while let Some(event) = next {
-            let news = self.context.links.on_event(event, self.context.now());
-            self.on_news(news);
+            let updates = self.context.links.on_event(event, self.context.now());
+            self.on_updates(updates);
             next = self.events.try_recv().ok();
         }
     }
 
-    fn on_news(&mut self, news: News) {
-        self.due.extend(news.wake);
-        for (id, batch, outcome) in news.outcomes {
+    fn on_updates(&mut self, updates: LinkUpdates) {
+        self.due.extend(updates.wake);
+        for (id, batch, outcome) in updates.outcomes {
             if let Some(partition) = self.partitions.get_mut(&id) {
                 partition.attempted(batch, outcome, &mut self.context);
                 self.due.insert(id);
@@ -257,23 +257,23 @@ impl Driver {
         }
     }
 
-    fn on_identity(&mut self, asked: Option<(u64, Identity)>, told: Result<Identity>) {
-        match told {
+    fn on_identity(&mut self, request: Option<(u64, Identity)>, result: Result<Identity>) {
+        match result {
             Ok(identity) => {
                 self.context.identity_failures = 0;
-                self.identified(asked.map(|(id, _)| id), identity);
+                self.identified(request.map(|(id, _)| id), identity);
             }
             Err(error) => {
                 let error = error.context("no producer id");
                 tracing::debug!(%error, "asking again");
                 for partition in self.partitions.values_mut() {
-                    if partition.line.needs_identity() {
-                        partition.line.note(&error);
+                    if partition.send_queue.needs_identity() {
+                        partition.send_queue.note_error(&error);
                     }
                 }
                 self.context.identity_failures += 1;
                 let pause = backoff::after(self.context.identity_failures);
-                self.context.ask_identity(asked, pause);
+                self.context.request_identity(request, pause);
             }
         }
     }
@@ -285,10 +285,10 @@ impl Driver {
         for (id, partition) in &mut self.partitions {
             let concerned = match only {
                 Some(only) => *id == only,
-                None => partition.line.needs_identity(),
+                None => partition.send_queue.needs_identity(),
             };
             if concerned {
-                partition.line.identified(identity);
+                partition.send_queue.set_identity(identity);
                 self.due.insert(*id);
             }
         }

@@ -13,7 +13,7 @@ use tokio_util::sync::CancellationToken;
 use super::builder::{ProducerBuilder, Settings};
 use super::delivery::{Completion, DeliveryFuture};
 use super::driver::Driver;
-use super::queue::{NotEnqueued, PartitionQueue, closed};
+use super::queue::{EnqueueError, PartitionQueue, closed};
 use super::send_error::SendError;
 use super::topics::{Topic, Topics};
 use crate::client::Client;
@@ -24,7 +24,7 @@ use crate::record::{Record, RecordMetadata};
 const TOPIC_TIMEOUT: Duration = Duration::from_secs(10);
 /// Time for which a record for a nonexistent partition waits in case the topic was just recreated.
 /// Covers the metadata lag between brokers.
-const NEWS_TIMEOUT: Duration = Duration::from_millis(400);
+const RECREATION_TIMEOUT: Duration = Duration::from_millis(400);
 
 /// Sends records. Cheap to clone; clones share the buffer, the connections and the ordering. By
 /// default every record is stored exactly once on all in-sync replicas. Records that one task
@@ -144,7 +144,7 @@ impl Producer {
         // driver.
         tokio::task::coop::consume_budget().await;
         let mut reserved = None;
-        let mut asked_again = false;
+        let mut has_refreshed = false;
         loop {
             let topic = match self.handle.shared.topics.get(&record.topic) {
                 Some(topic) => topic,
@@ -163,10 +163,12 @@ impl Producer {
                 // topic.
                 Ok(None) => {}
                 // The topic may just have been recreated with more partitions.
-                Err(error) if error.is_unknown_topic() && !asked_again => {
-                    asked_again = true;
+                Err(error) if error.is_unknown_topic() && !has_refreshed => {
+                    has_refreshed = true;
                     let metadata = &self.handle.client.inner.metadata;
-                    metadata.made_anew(topic.name(), topic.id, NEWS_TIMEOUT).await;
+                    metadata
+                        .wait_for_recreation(topic.name(), topic.id, RECREATION_TIMEOUT)
+                        .await;
                 }
                 Err(error) => return Err(error),
             }
@@ -310,14 +312,14 @@ impl Producer {
                     }
                     return Ok(Some(enqueued.delivery));
                 }
-                Err(NotEnqueued::Elsewhere { wake }) => {
+                Err(EnqueueError::Elsewhere { wake }) => {
                     topic.move_on(queue.partition.partition);
                     if wake {
                         shared.schedule(queue, topic);
                     }
                 }
-                Err(NotEnqueued::Retired) => return Ok(None),
-                Err(NotEnqueued::Failed(error)) => return Err(error),
+                Err(EnqueueError::Retired) => return Ok(None),
+                Err(EnqueueError::Failed(error)) => return Err(error),
             }
         }
     }
@@ -346,12 +348,12 @@ impl Producer {
             return Ok(topic);
         }
         let metadata = &self.handle.client.inner.metadata;
-        metadata.check_home()?;
+        metadata.check_cluster()?;
         metadata.want(&name);
         let error = not_known_yet(name.as_str());
         let unknown_since = metadata.snapshot().unknown_since(&name);
         Err(match unknown_since {
-            Some(since) if since.elapsed() >= TOPIC_TIMEOUT => error.for_good(),
+            Some(since) if since.elapsed() >= TOPIC_TIMEOUT => error.into_final(),
             _ => error,
         })
     }
@@ -405,10 +407,10 @@ impl Shared {
 
     /// Makes all enqueued records due at once, without lingering. Returns the batches that have no
     /// outcome yet.
-    fn flush(&self, for_ever: bool) -> Vec<Arc<Completion>> {
+    fn flush(&self, closing: bool) -> Vec<Arc<Completion>> {
         let mut batches = Vec::new();
         for (queue, topic) in self.topics.queues() {
-            let (unsettled, wake) = queue.flush(for_ever);
+            let (unsettled, wake) = queue.flush(closing);
             batches.extend(unsettled);
             if wake {
                 self.schedule(queue, &topic);

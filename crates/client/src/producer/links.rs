@@ -18,8 +18,8 @@ use crate::backoff;
 use crate::client::Client;
 use crate::connection::Channel;
 use crate::error::{Error, ErrorKind};
-use crate::wire::Refused;
-use crate::wire::produce::{BatchToProduce, ProduceAnswer, ProduceRequest, open};
+use crate::wire::RefusalWithHint;
+use crate::wire::produce::{BatchToProduce, ProduceRequest, ProduceResponse, open};
 
 /// Maximum number of requests queued for a stream. Beyond that, batches grow instead.
 const MAX_QUEUED_REQUESTS: usize = 8;
@@ -28,7 +28,7 @@ const REQUEST_BYTES: usize = 8 * 1024 * 1024;
 /// Time allowed for a broker to accept a stream.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum number of events queued for the driver.
-const MAX_UNSEEN_EVENTS: usize = 64;
+const MAX_QUEUED_EVENTS: usize = 64;
 
 /// The streams of one producer.
 #[derive(Debug)]
@@ -52,10 +52,10 @@ struct Link {
     task: Option<AbortHandle>,
     failures: u32,
     /// In-flight requests by correlation id, so the oldest is first.
-    unanswered: BTreeMap<u64, Unanswered>,
+    unanswered: BTreeMap<u64, PendingRequest>,
     /// Queue ids of the partitions that wait for the stream to open or to have room.
     waiting: BTreeSet<u64>,
-    outgoing: Vec<Outgoing>,
+    outgoing: Vec<OutgoingBatch>,
     outgoing_bytes: usize,
 }
 
@@ -73,14 +73,14 @@ impl Drop for Link {
 }
 
 #[derive(Debug)]
-struct Unanswered {
+struct PendingRequest {
     deadline: Duration,
     batches: Vec<(u64, BatchId)>,
 }
 
 /// A batch to put into the next request.
 #[derive(Debug)]
-pub(crate) struct Outgoing {
+pub(crate) struct OutgoingBatch {
     /// The id of the partition's queue.
     pub(crate) queue: u64,
     pub(crate) batch: BatchId,
@@ -92,13 +92,13 @@ pub(crate) struct Outgoing {
 pub(crate) struct LinkEvent {
     address: String,
     serial: u64,
-    what: What,
+    kind: LinkEventKind,
 }
 
 #[derive(Debug)]
-enum What {
+enum LinkEventKind {
     Opened(mpsc::Sender<ProduceRequest>),
-    Answered(ProduceAnswer),
+    Answered(ProduceResponse),
     Ended(Error),
 }
 
@@ -120,7 +120,7 @@ pub(crate) enum Route {
 
 /// The effects of a stream event on partitions.
 #[derive(Debug, Default)]
-pub(crate) struct News {
+pub(crate) struct LinkUpdates {
     /// Queue ids of the partitions that may send again.
     pub(crate) wake: BTreeSet<u64>,
     /// Outcomes of attempts, each with its queue id.
@@ -130,13 +130,13 @@ pub(crate) struct News {
 /// The outcome of an attempt.
 #[derive(Debug)]
 pub(crate) enum Outcome {
-    Answered(Result<u64, Refused>),
+    Answered(Result<u64, RefusalWithHint>),
     Lost(Error),
 }
 
 impl Links {
     pub(crate) fn new(client: Client, settings: &Settings) -> (Self, mpsc::Receiver<LinkEvent>) {
-        let (events, receiver) = mpsc::channel(MAX_UNSEEN_EVENTS);
+        let (events, receiver) = mpsc::channel(MAX_QUEUED_EVENTS);
         let links = Self {
             client,
             acks: settings.acks,
@@ -191,7 +191,7 @@ impl Links {
     }
 
     /// Adds a batch to the next request to an address. Its route must be ready.
-    pub(crate) fn put(&mut self, address: &str, outgoing: Outgoing) {
+    pub(crate) fn put(&mut self, address: &str, outgoing: OutgoingBatch) {
         if let Some(link) = self.by_address.get_mut(address) {
             link.outgoing_bytes += outgoing.data.bytes.len();
             link.outgoing.push(outgoing);
@@ -218,41 +218,41 @@ impl Links {
     }
 
     /// Handles a stream event.
-    pub(crate) fn on_event(&mut self, event: LinkEvent, now: Duration) -> News {
-        let mut news = News::default();
+    pub(crate) fn on_event(&mut self, event: LinkEvent, now: Duration) -> LinkUpdates {
+        let mut updates = LinkUpdates::default();
         let Some(link) = self.by_address.get_mut(&event.address) else {
-            return news;
+            return updates;
         };
         if link.serial != event.serial {
-            return news;
+            return updates;
         }
-        match event.what {
-            What::Opened(requests) => {
+        match event.kind {
+            LinkEventKind::Opened(requests) => {
                 link.state = State::Open(requests);
-                news.wake.append(&mut link.waiting);
+                updates.wake.append(&mut link.waiting);
             }
-            What::Answered(answer) => {
+            LinkEventKind::Answered(answer) => {
                 link.failures = 0;
-                link.answered(answer, &mut news);
+                link.answered(answer, &mut updates);
             }
-            What::Ended(error) => link.end(&error.context(&event.address), now, &mut news),
+            LinkEventKind::Ended(error) => link.end(&error.context(&event.address), now, &mut updates),
         }
-        news
+        updates
     }
 
     /// Ends the streams that have a timed-out request.
-    pub(crate) fn expire(&mut self, now: Duration) -> News {
-        let mut news = News::default();
+    pub(crate) fn expire(&mut self, now: Duration) -> LinkUpdates {
+        let mut updates = LinkUpdates::default();
         for (address, link) in &mut self.by_address {
             if link.deadline().is_some_and(|deadline| deadline <= now) {
                 let message = format!(
                     "broker {address} did not answer within {:?} (request_timeout)",
                     self.request_timeout
                 );
-                link.end(&Error::new(ErrorKind::TimedOut, message), now, &mut news);
+                link.end(&Error::new(ErrorKind::TimedOut, message), now, &mut updates);
             }
         }
-        news
+        updates
     }
 
     /// Returns the earliest request deadline.
@@ -321,7 +321,7 @@ impl Link {
         let batches = outgoing.iter().map(|one| (one.queue, one.batch)).collect();
         let deadline = now + request_timeout;
         self.unanswered
-            .insert(correlation_id, Unanswered { deadline, batches });
+            .insert(correlation_id, PendingRequest { deadline, batches });
         let request = ProduceRequest {
             correlation_id,
             acks,
@@ -336,7 +336,7 @@ impl Link {
         }
     }
 
-    fn answered(&mut self, answer: ProduceAnswer, news: &mut News) {
+    fn answered(&mut self, answer: ProduceResponse, updates: &mut LinkUpdates) {
         let Some(sent) = self.unanswered.remove(&answer.correlation_id) else {
             return;
         };
@@ -346,11 +346,11 @@ impl Link {
                 Some(outcome) => Outcome::Answered(outcome),
                 None => Outcome::Lost(crate::wire::malformed("a produce answer without every partition")),
             };
-            news.outcomes.push((queue, batch, outcome));
+            updates.outcomes.push((queue, batch, outcome));
         }
     }
 
-    fn end(&mut self, error: &Error, now: Duration, news: &mut News) {
+    fn end(&mut self, error: &Error, now: Duration, updates: &mut LinkUpdates) {
         tracing::debug!(%error, "a produce stream ended");
         self.stop();
         self.failures += 1;
@@ -360,9 +360,9 @@ impl Link {
         };
         for sent in std::mem::take(&mut self.unanswered).into_values() {
             let lost = |(queue, batch)| (queue, batch, Outcome::Lost(error.clone()));
-            news.outcomes.extend(sent.batches.into_iter().map(lost));
+            updates.outcomes.extend(sent.batches.into_iter().map(lost));
         }
-        news.wake.append(&mut self.waiting);
+        updates.wake.append(&mut self.waiting);
     }
 }
 
@@ -386,24 +386,24 @@ impl Stream {
         };
         let mut answers = match opened.unwrap_or_else(late) {
             Ok(answers) => answers,
-            Err(error) => return self.tell(What::Ended(error)).await,
+            Err(error) => return self.send_event(LinkEventKind::Ended(error)).await,
         };
-        self.tell(What::Opened(requests)).await;
+        self.send_event(LinkEventKind::Opened(requests)).await;
         loop {
             match answers.next().await {
-                Ok(answer) => self.tell(What::Answered(answer)).await,
-                Err(error) => return self.tell(What::Ended(error)).await,
+                Ok(answer) => self.send_event(LinkEventKind::Answered(answer)).await,
+                Err(error) => return self.send_event(LinkEventKind::Ended(error)).await,
             }
         }
     }
 
     /// Sends an event to the driver. The driver keeps receiving until it ends, which also ends this
     /// task.
-    async fn tell(&self, what: What) {
+    async fn send_event(&self, kind: LinkEventKind) {
         let event = LinkEvent {
             address: self.address.clone(),
             serial: self.serial,
-            what,
+            kind,
         };
         let _ = self.events.send(event).await;
     }

@@ -11,13 +11,13 @@
 
 mod builder;
 mod delivery;
-mod division;
 mod driver;
 mod handle;
 mod links;
 mod partition;
 mod queue;
 mod send_error;
+mod split;
 mod stall;
 mod sticky;
 #[cfg(test)]

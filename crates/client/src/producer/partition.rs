@@ -5,19 +5,19 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tidelog_producer::{Answer, BatchId, Cause, Effect, Line, NewBatch, Part, Why};
+use tidelog_producer::{AttemptOutcome, BatchId, Cause, Effect, FailureReason, NewBatch, Part, SendQueue};
 use tidelog_record::{Batch, BatchBuilder, BuildError};
 use tidelog_types::{BrokerId, ErrorCode, LeaderEpoch, ProducerStamp, TopicPartition};
 
 use super::delivery::Settler;
-use super::division::{Division, Share};
 use super::driver::Context;
-use super::links::{Outcome, Outgoing, Route};
+use super::links::{Outcome, OutgoingBatch, Route};
 use super::queue::{NextBatch, PartitionQueue, SendRule};
+use super::split::{SplitBatch, SplitStrategy};
 use super::stall::WARN_AFTER;
 use super::topics::Topic;
 use crate::error::{Error, ErrorKind, Result};
-use crate::wire::Refused;
+use crate::wire::RefusalWithHint;
 use crate::wire::produce::BatchToProduce;
 
 /// Interval between metadata refreshes for a partition without a leader.
@@ -29,15 +29,15 @@ const OPENING_PAUSE: Duration = Duration::from_millis(500);
 
 /// Time for which records may wait beyond their linger before keyless ones move to another
 /// partition. Longer than a loaded cluster takes to acknowledge a batch.
-const PATIENCE: Duration = Duration::from_millis(500);
+const KEYLESS_MOVE_DELAY: Duration = Duration::from_millis(500);
 
 /// A partition that the producer has sent records to.
 #[derive(Debug)]
 pub(crate) struct Partition {
     queue: Arc<PartitionQueue>,
     topic: Arc<Topic>,
-    pub(crate) line: Line<Error>,
-    batches: HashMap<BatchId, Flying>,
+    pub(crate) send_queue: SendQueue<Error>,
+    batches: HashMap<BatchId, InFlightBatch>,
     next_batch: BatchId,
     leader: Option<(BrokerId, LeaderEpoch)>,
     /// The time at which the partition's timer fires.
@@ -47,15 +47,15 @@ pub(crate) struct Partition {
 }
 
 #[derive(Debug)]
-struct Flying {
+struct InFlightBatch {
     payload: Payload,
     record_count: u32,
     settler: Settler,
     /// The batches that replace this one if the send queue accepts the split.
-    shares: Vec<(BatchId, Share)>,
+    shares: Vec<(BatchId, SplitBatch)>,
 }
 
-impl Flying {
+impl InFlightBatch {
     fn new(builder: BatchBuilder, settler: Settler) -> Self {
         Self {
             record_count: builder.record_count(),
@@ -104,11 +104,11 @@ struct Leader<'a> {
 }
 
 impl Partition {
-    pub(crate) fn new(queue: Arc<PartitionQueue>, topic: Arc<Topic>, line: Line<Error>) -> Self {
+    pub(crate) fn new(queue: Arc<PartitionQueue>, topic: Arc<Topic>, send_queue: SendQueue<Error>) -> Self {
         Self {
             queue,
             topic,
-            line,
+            send_queue,
             batches: HashMap::new(),
             next_batch: 0,
             leader: None,
@@ -119,7 +119,7 @@ impl Partition {
 
     /// Returns true if any batch is queued or in flight.
     pub(crate) fn has_work(&self) -> bool {
-        !self.line.is_empty() || self.queue.oldest().is_some()
+        !self.send_queue.is_empty() || self.queue.oldest().is_some()
     }
 
     /// Does all work that is possible now, and sets the timer for the rest. If the partition is
@@ -127,7 +127,7 @@ impl Partition {
     /// the driver must be notified.
     pub(crate) fn visit(&mut self, context: &mut Context) -> Option<(Arc<PartitionQueue>, Arc<Topic>)> {
         let now = context.now();
-        let expired = self.line.expire(now);
+        let expired = self.send_queue.expire(now);
         self.perform(expired, None, context);
         self.expire_waiting(context);
         let halt = if self.has_work() {
@@ -136,32 +136,32 @@ impl Partition {
             Halt::until(None)
         };
         let oldest = self.queue.oldest().map(|at| context.since(at));
-        let patient_until = oldest.map(|at| at + context.settings.linger + PATIENCE);
-        let is_held_up = halt.is_unserved || patient_until.is_some_and(|until| until <= now);
-        self.queue.note_held_up(is_held_up);
+        let move_at = oldest.map(|at| at + context.settings.linger + KEYLESS_MOVE_DELAY);
+        let is_stalled = halt.is_unserved || move_at.is_some_and(|until| until <= now);
+        self.queue.set_stalled(is_stalled);
         let wake = [
             halt.again,
-            patient_until.filter(|until| *until > now),
+            move_at.filter(|until| *until > now),
             oldest.map(|at| at + context.settings.delivery_timeout),
-            self.line.next_wake(now),
+            self.send_queue.next_wake(now),
             self.warn_of_stall(oldest.is_some(), context, now),
         ];
         context.set_timer(self.queue.id, &mut self.wake, wake.into_iter().flatten().min());
-        if !is_held_up {
+        if !is_stalled {
             return None;
         }
-        let other = self.topic.served_besides(self.queue.partition.partition)?;
-        let news = self.queue.hand_over(&other, &self.topic);
-        news.then(|| (other, Arc::clone(&self.topic)))
+        let other = self.topic.healthy_queue_except(self.queue.partition.partition)?;
+        let must_wake = self.queue.hand_over(&other, &self.topic);
+        must_wake.then(|| (other, Arc::clone(&self.topic)))
     }
 
     /// Logs why records are waiting, if they have waited long. Returns when to check again.
     fn warn_of_stall(&mut self, has_queued: bool, context: &mut Context, now: Duration) -> Option<Duration> {
-        let has_work = has_queued || !self.line.is_empty();
+        let has_work = has_queued || !self.send_queue.is_empty();
         self.waits_since = has_work.then(|| self.waits_since.unwrap_or(now));
         let due = self.waits_since? + context.settings.linger + WARN_AFTER;
         Some(context.stalls.check(due, now, || {
-            let why = self.line.last_error();
+            let why = self.send_queue.last_error();
             let why = why.map_or_else(|| "no broker has answered yet".to_owned(), Error::to_string);
             tracing::warn!(
                 "records for {} are waiting, each for up to {} s: {why}",
@@ -172,7 +172,7 @@ impl Partition {
     }
 
     /// Records that the partition's timer fired.
-    pub(crate) fn timer_rang(&mut self) {
+    pub(crate) fn on_timer_fired(&mut self) {
         self.wake = None;
     }
 
@@ -181,65 +181,71 @@ impl Partition {
         let answer = match outcome {
             Outcome::Answered(Ok(base_offset)) => {
                 self.waits_since = None;
-                Answer::Stored { base_offset }
+                AttemptOutcome::Stored { base_offset }
             }
             Outcome::Answered(Err(refusal)) => {
                 let id = Some(self.topic.id);
-                let at_once = context.client.inner.learn(&self.queue.partition, id, &refusal);
-                let record_count = self.batches.get(&batch).map_or(1, |flying| flying.record_count);
-                let into = self.divide(batch, &refusal, context);
-                let error = explained(refusal, record_count);
+                let at_once = context
+                    .client
+                    .inner
+                    .apply_leader_hint(&self.queue.partition, id, &refusal);
+                let record_count = self
+                    .batches
+                    .get(&batch)
+                    .map_or(1, |in_flight| in_flight.record_count);
+                let into = self.split(batch, &refusal, context);
+                let error = with_size_advice(refusal, record_count);
                 match into {
-                    Some(into) => Answer::Divided { error, into },
-                    None => Answer::Refused { error, at_once },
+                    Some(into) => AttemptOutcome::Split { error, into },
+                    None => AttemptOutcome::Refused { error, at_once },
                 }
             }
             Outcome::Lost(error) => {
                 context.client.inner.metadata.request_refresh();
-                Answer::Lost { error }
+                AttemptOutcome::Lost { error }
             }
         };
-        let effects = self.line.answered(batch, answer, context.now());
+        let effects = self.send_queue.attempt_ended(batch, answer, context.now());
         self.perform(effects, None, context);
     }
 
     /// Splits a refused batch into new batches, if that can help.
-    fn divide(&mut self, batch: BatchId, refusal: &Refused, context: &Context) -> Option<Vec<Part>> {
-        let flying = self.batches.get_mut(&batch)?;
-        let division = Division::after(refusal, flying.record_count)?;
-        let Payload::Sealed(sealed) = &flying.payload else {
+    fn split(&mut self, batch: BatchId, refusal: &RefusalWithHint, context: &Context) -> Option<Vec<Part>> {
+        let in_flight = self.batches.get_mut(&batch)?;
+        let strategy = SplitStrategy::after(refusal, in_flight.record_count)?;
+        let Payload::Sealed(sealed) = &in_flight.payload else {
             return None;
         };
-        let (shares, limit) = division
-            .of(sealed, context.settings.compression)
+        let (shares, limit) = strategy
+            .apply(sealed, context.settings.compression)
             .inspect_err(|error| tracing::warn!(%error, partition = %self.queue.partition))
             .ok()?;
         if let Some(bytes) = limit {
             self.topic.limit_batches(bytes);
         }
-        flying.shares = (self.next_batch..).zip(shares).collect();
-        self.next_batch += flying.shares.len() as u64;
-        let part = |(id, share): &(BatchId, Share)| Part {
+        in_flight.shares = (self.next_batch..).zip(shares).collect();
+        self.next_batch += in_flight.shares.len() as u64;
+        let part = |(id, share): &(BatchId, SplitBatch)| Part {
             id: *id,
             record_count: share.builder.record_count(),
         };
-        Some(flying.shares.iter().map(part).collect())
+        Some(in_flight.shares.iter().map(part).collect())
     }
 
     /// Replaces a split batch with its parts. Records that are in none of the parts fail.
     fn replace(&mut self, batch: BatchId, error: Error) {
-        let Some(mut flying) = self.batches.remove(&batch) else {
+        let Some(mut in_flight) = self.batches.remove(&batch) else {
             return;
         };
-        let shares = std::mem::take(&mut flying.shares);
+        let shares = std::mem::take(&mut in_flight.shares);
         let records: Vec<&[u32]> = shares.iter().map(|(_, share)| &share.records[..]).collect();
-        let settlers = flying.settler.divide(flying.record_count, &records);
+        let settlers = in_flight.settler.split(in_flight.record_count, &records);
         let parts = shares.into_iter().zip(settlers);
-        let parts = parts.map(|((id, share), settler)| (id, Flying::new(share.builder, settler)));
+        let parts = parts.map(|((id, share), settler)| (id, InFlightBatch::new(share.builder, settler)));
         self.batches.extend(parts);
         let text = format!("{}; the batch's other records are sent again", error.message());
         let error = Error::new(error.kind(), text).context(&self.queue.partition);
-        flying.settler.settle(&Err(error));
+        in_flight.settler.settle(&Err(error));
         self.queue.settled();
     }
 
@@ -251,7 +257,7 @@ impl Partition {
 
     /// Fails all unsettled batches.
     pub(crate) fn abort(&mut self, error: &Error) {
-        for (batch, maybe_written) in self.line.abort() {
+        for (batch, maybe_written) in self.send_queue.abort() {
             self.settle(batch, Err(error.clone().with_maybe_written(maybe_written)));
         }
     }
@@ -262,13 +268,13 @@ impl Partition {
         let snapshot = metadata.snapshot();
         let TopicPartition { topic, partition } = &self.queue.partition;
         let Some((broker, epoch, address)) = snapshot.leader(topic, self.topic.id, *partition) else {
-            self.line.note(&no_leader(&self.queue));
+            self.send_queue.note_error(&no_leader(&self.queue));
             metadata.want(topic);
             metadata.request_refresh();
             return Halt::unserved_until(now + NO_LEADER_PAUSE);
         };
         if self.leader.replace((broker, epoch)) != Some((broker, epoch)) {
-            self.line.leader_changed();
+            self.send_queue.leader_changed();
         }
         loop {
             match context.links.route(address, self.queue.id, now) {
@@ -280,24 +286,24 @@ impl Partition {
                     return Halt::until(Some(now + OPENING_PAUSE));
                 }
                 Route::Down { until, error } => {
-                    self.line.note(&error);
+                    self.send_queue.note_error(&error);
                     metadata.request_refresh();
                     return Halt::unserved_until(until);
                 }
             }
             let leader = Leader { address, epoch };
-            let again = self.line.resend(now);
+            let again = self.send_queue.resend(now);
             if !again.is_empty() {
                 self.perform(again, Some(leader), context);
                 continue;
             }
-            if !self.line.takes_more(now) {
+            if !self.send_queue.takes_more(now) {
                 return Halt::until(None);
             }
             let rule = SendRule {
                 now: context.instant(now),
                 linger: context.settings.linger,
-                partial: self.line.takes_partial(),
+                partial: self.send_queue.takes_partial(),
             };
             match self.queue.next_batch(rule, &self.topic) {
                 NextBatch::Nothing => return Halt::until(None),
@@ -314,12 +320,13 @@ impl Partition {
         let id = self.next_batch;
         self.next_batch += 1;
         let record_count = batch.builder.record_count();
-        let effect = self.line.send(NewBatch {
+        let effect = self.send_queue.send(NewBatch {
             id,
             record_count,
             deadline: context.since(batch.opened_at) + context.settings.delivery_timeout,
         });
-        self.batches.insert(id, Flying::new(batch.builder, batch.settler));
+        self.batches
+            .insert(id, InFlightBatch::new(batch.builder, batch.settler));
         effect
     }
 
@@ -339,10 +346,10 @@ impl Partition {
                     let error = failure(why, context.settings.delivery_timeout);
                     self.settle(batch, Err(error.with_maybe_written(maybe_written)));
                 }
-                Effect::Divide { batch, error } => self.replace(batch, error),
+                Effect::Split { batch, error } => self.replace(batch, error),
                 Effect::RaiseEpoch(identity) => {
                     tracing::debug!(partition = %self.queue.partition, ?identity, "raising the producer epoch");
-                    context.ask_identity(Some((self.queue.id, identity)), Duration::ZERO);
+                    context.request_identity(Some((self.queue.id, identity)), Duration::ZERO);
                 }
             }
         }
@@ -355,12 +362,12 @@ impl Partition {
         leader: &Leader<'_>,
         context: &mut Context,
     ) {
-        let Some(flying) = self.batches.get_mut(&batch) else {
+        let Some(in_flight) = self.batches.get_mut(&batch) else {
             return;
         };
-        match flying.payload.stamped(stamp) {
+        match in_flight.payload.stamped(stamp) {
             Ok(sealed) => {
-                flying.settler.sent = true;
+                in_flight.settler.sent = true;
                 let data = BatchToProduce {
                     partition: self.queue.partition.clone(),
                     topic_id: self.topic.id,
@@ -368,14 +375,18 @@ impl Partition {
                     bytes: sealed.bytes().clone(),
                 };
                 let queue = self.queue.id;
-                context.links.put(leader.address, Outgoing { queue, batch, data });
+                context
+                    .links
+                    .put(leader.address, OutgoingBatch { queue, batch, data });
             }
             Err(error) => {
                 let error = Error::invalid(format!("a batch could not be made: {error}"));
                 let at_once = false;
-                let effects = self
-                    .line
-                    .answered(batch, Answer::Refused { error, at_once }, context.now());
+                let effects = self.send_queue.attempt_ended(
+                    batch,
+                    AttemptOutcome::Refused { error, at_once },
+                    context.now(),
+                );
                 self.perform(effects, None, context);
             }
         }
@@ -391,8 +402,11 @@ impl Partition {
         };
         let mut any = false;
         for batch in self.queue.expire(than) {
-            let last = self.line.last_error().cloned();
-            let error = failure(Why::TimedOut { last }, context.settings.delivery_timeout);
+            let last = self.send_queue.last_error().cloned();
+            let error = failure(
+                FailureReason::TimedOut { last },
+                context.settings.delivery_timeout,
+            );
             let error = error.context(&self.queue.partition);
             batch.settler.settle(&Err(error));
             any = true;
@@ -403,9 +417,9 @@ impl Partition {
     }
 
     fn settle(&mut self, batch: BatchId, outcome: Result<u64>) {
-        if let Some(flying) = self.batches.remove(&batch) {
+        if let Some(in_flight) = self.batches.remove(&batch) {
             let outcome = outcome.map_err(|error| error.context(&self.queue.partition));
-            flying.settler.settle(&outcome);
+            in_flight.settler.settle(&outcome);
             self.queue.settled();
         }
     }
@@ -440,11 +454,11 @@ impl Cause for Error {
 }
 
 /// Returns the error for the records of a failed batch.
-fn failure(why: Why<Error>, delivery_timeout: Duration) -> Error {
+fn failure(why: FailureReason<Error>, delivery_timeout: Duration) -> Error {
     let cause = match why {
-        Why::Refused(error) => return error,
-        Why::TimedOut { last: Some(last) } => format!("the last failure: {last}"),
-        Why::TimedOut { last: None } => "no broker answered in time".to_owned(),
+        FailureReason::Refused(error) => return error,
+        FailureReason::TimedOut { last: Some(last) } => format!("the last failure: {last}"),
+        FailureReason::TimedOut { last: None } => "no broker answered in time".to_owned(),
     };
     let text = format!("not delivered within {delivery_timeout:?} (delivery_timeout); {cause}");
     Error::new(ErrorKind::TimedOut, text)
@@ -459,7 +473,7 @@ fn no_leader(queue: &PartitionQueue) -> Error {
 
 /// Adds advice to the error for an oversized batch. A smaller `batch_size` helps only if the batch
 /// has more than one record.
-fn explained(refusal: Refused, record_count: u32) -> Error {
+fn with_size_advice(refusal: RefusalWithHint, record_count: u32) -> Error {
     let error = refusal.error;
     if error.code() != Some(ErrorCode::MessageTooLarge) {
         return error;
@@ -477,9 +491,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_message_of_a_timeout_names_the_last_failure() {
+    fn timeout_message_names_last_failure() {
         let last = Error::new(ErrorKind::Refused(ErrorCode::NotEnoughReplicas), "because");
-        let error = failure(Why::TimedOut { last: Some(last) }, Duration::from_mins(2));
+        let error = failure(
+            FailureReason::TimedOut { last: Some(last) },
+            Duration::from_mins(2),
+        );
         assert_eq!(
             error.message(),
             "not delivered within 120s (delivery_timeout); the last failure: NOT_ENOUGH_REPLICAS: because"
@@ -487,21 +504,21 @@ mod tests {
     }
 
     #[test]
-    fn whoever_sends_one_large_record_is_not_told_to_make_smaller_batches() {
+    fn single_oversized_record_gets_no_batch_size_advice() {
         let refusal = || {
             let error = tidelog_record::BatchError::TooLarge {
                 size_bytes: 5_000,
                 max_bytes: 1_024,
             };
-            Refused::new(tidelog_types::Refusal::from(error).into())
+            RefusalWithHint::new(tidelog_types::Refusal::from(error).into())
         };
-        let one = explained(refusal(), 1).to_string();
+        let one = with_size_advice(refusal(), 1).to_string();
         assert!(
             one.contains("5000 bytes") && one.contains("max.message.bytes is 1024: raise it"),
             "{one}"
         );
         assert!(!one.contains("batch_size"), "{one}");
-        let many = explained(refusal(), 7).to_string();
+        let many = with_size_advice(refusal(), 7).to_string();
         assert!(
             many.contains("7 records") && many.contains("lower the producer's batch_size"),
             "{many}"

@@ -39,7 +39,7 @@ pub(crate) struct PartitionQueue {
     state: Mutex<State>,
     /// True if the records wait for a broker that does not accept them. Kept outside `state`,
     /// because it is read while other queues are locked.
-    held_up: AtomicBool,
+    stalled: AtomicBool,
 }
 
 #[derive(Debug)]
@@ -72,7 +72,7 @@ pub(crate) struct WaitingBatch {
 }
 
 /// A record that was put into a batch.
-pub(crate) struct Enqueued {
+pub(crate) struct EnqueuedRecord {
     pub(crate) delivery: DeliveryFuture,
     /// True if the caller must notify the driver. The queue assumes that it does.
     pub(crate) wake: bool,
@@ -80,7 +80,7 @@ pub(crate) struct Enqueued {
 
 /// The reason why a record was not added to a batch.
 #[derive(Debug)]
-pub(crate) enum NotEnqueued {
+pub(crate) enum EnqueueError {
     /// The record has no key and must go to another partition, because the batch here was full or
     /// was moved. For `wake`, see [`EnqueuedRecord`].
     Elsewhere {
@@ -125,18 +125,18 @@ impl PartitionQueue {
                 retired: false,
                 newest_turn: Turn::default(),
             }),
-            held_up: AtomicBool::new(false),
+            stalled: AtomicBool::new(false),
         }
     }
 
     /// Returns true if the queue was stalled at the driver's last visit.
-    pub(crate) fn is_held_up(&self) -> bool {
-        self.held_up.load(Ordering::Relaxed)
+    pub(crate) fn is_stalled(&self) -> bool {
+        self.stalled.load(Ordering::Relaxed)
     }
 
     /// Records whether the queue is stalled.
-    pub(crate) fn note_held_up(&self, held_up: bool) {
-        self.held_up.store(held_up, Ordering::Relaxed);
+    pub(crate) fn set_stalled(&self, stalled: bool) {
+        self.stalled.store(stalled, Ordering::Relaxed);
     }
 
     /// Redirects the topic's keyless records from this queue to `other`, and moves the waiting
@@ -158,7 +158,7 @@ impl PartitionQueue {
         to.newest_turn = turn;
         for batch in moved {
             let completion = batch.settler.completion();
-            completion.goes_to(other.partition.partition);
+            completion.set_partition(other.partition.partition);
             // The completion also stays on this queue's list, so that a concurrent flush cannot
             // miss it.
             to.unsettled.push_back(Arc::clone(completion));
@@ -180,7 +180,7 @@ impl PartitionQueue {
         room: &Arc<Semaphore>,
         charge: usize,
         topic: &Topic,
-    ) -> Result<Enqueued, NotEnqueued> {
+    ) -> Result<EnqueuedRecord, EnqueueError> {
         let headers = record.headers.iter().map(|header| HeaderRef {
             key: &header.key,
             value: header.value.as_deref(),
@@ -189,17 +189,17 @@ impl PartitionQueue {
             .with_headers(headers);
         let mut state = self.state.lock();
         if state.closed {
-            return Err(NotEnqueued::Failed(closed()));
+            return Err(EnqueueError::Failed(closed()));
         }
         if state.retired {
-            return Err(NotEnqueued::Retired);
+            return Err(EnqueueError::Retired);
         }
         let turn = topic.turn();
         let keyless = goes_anywhere(record);
         if keyless && turn.partition() != self.partition.partition {
-            return Err(NotEnqueued::Elsewhere { wake: false });
+            return Err(EnqueueError::Elsewhere { wake: false });
         }
-        let mut news = false;
+        let mut has_new_batch = false;
         let limit = state.settings.batch_size.min(topic.batch_limit());
         if state
             .open
@@ -207,15 +207,15 @@ impl PartitionQueue {
             .is_some_and(|open| !open.builder.would_fit(&new, limit))
         {
             state.close_open();
-            news = true;
+            has_new_batch = true;
             if keyless {
                 let wake = !std::mem::replace(&mut state.scheduled, true);
-                return Err(NotEnqueued::Elsewhere { wake });
+                return Err(EnqueueError::Elsewhere { wake });
             }
         }
         if state.open.is_none() {
             state.begin(self, room);
-            news = true;
+            has_new_batch = true;
         }
         state.newest_turn = turn;
         let open = state.open.as_mut().expect("a batch was begun just now");
@@ -226,9 +226,9 @@ impl PartitionQueue {
         };
         open.keyless_since = since.filter(|_| keyless);
         let enqueued = state.append(new, timestamp_ms, charge);
-        let delivery = enqueued.map_err(|error| NotEnqueued::Failed(refused(&error)))?;
-        let wake = news && !std::mem::replace(&mut state.scheduled, true);
-        Ok(Enqueued { delivery, wake })
+        let delivery = enqueued.map_err(|error| EnqueueError::Failed(refused(&error)))?;
+        let wake = has_new_batch && !std::mem::replace(&mut state.scheduled, true);
+        Ok(EnqueuedRecord { delivery, wake })
     }
 
     /// Starts a visit by the driver, which must be notified of records enqueued from now on.
@@ -294,9 +294,9 @@ impl PartitionQueue {
     /// Closes the open batch, so that it is sent without lingering. Returns the unsettled batches,
     /// and whether the driver must be notified. With `closing`, the queue refuses all further
     /// records.
-    pub(crate) fn flush(&self, for_ever: bool) -> (Vec<Arc<Completion>>, bool) {
+    pub(crate) fn flush(&self, closing: bool) -> (Vec<Arc<Completion>>, bool) {
         let mut state = self.state.lock();
-        state.closed |= for_ever;
+        state.closed |= closing;
         state.close_open();
         state.forget_settled();
         let unsettled: Vec<_> = state.unsettled.iter().cloned().collect();

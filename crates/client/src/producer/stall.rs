@@ -30,7 +30,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn stalled_partitions_share_one_warning_in_ten_seconds() {
+    fn stall_warnings_are_limited_across_partitions() {
         let mut warnings = StallWarnings::default();
         let mut warned = Vec::new();
         let again = [(1, 0), (1, 1), (1, 1), (5, 5), (1, 11)].map(|(due, now)| {

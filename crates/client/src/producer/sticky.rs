@@ -53,7 +53,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_later_turn_is_larger_whatever_its_partition() {
+    fn later_turn_is_larger_for_any_partition() {
         let sticky = Sticky::new(PartitionIndex(9_999));
         let first = sticky.turn();
         sticky.change(first, PartitionIndex(0));

@@ -10,7 +10,7 @@ use tidelog_types::{PartitionIndex, TopicId, TopicName, TopicPartition, partitio
 use super::queue::{BatchSettings, PartitionQueue};
 use super::sticky::{Sticky, Turn};
 use crate::error::{Error, Result};
-use crate::metadata::{Metadata, Snapshot, no_such_partition, topic_gone};
+use crate::metadata::{Metadata, Snapshot, no_such_partition, topic_deleted};
 use crate::record::Record;
 
 /// Every topic that a record was enqueued for.
@@ -64,7 +64,7 @@ impl Topics {
     /// no such topic.
     pub(crate) fn open(&self, name: &TopicName) -> Option<Arc<Topic>> {
         let snapshot = self.metadata.snapshot();
-        if snapshot.astray.is_some() {
+        if snapshot.foreign_error.is_some() {
             return None;
         }
         let id = snapshot.id(name)?;
@@ -73,16 +73,16 @@ impl Topics {
         if let Some(known) = by_name.get(name.as_str())
             && known.id != id
         {
-            let gone = topic_gone(name, known.id, &snapshot);
+            let gone = topic_deleted(name, known.id, &snapshot);
             self.retired.lock().push((Arc::clone(known), gone));
             by_name.remove(name.as_str());
         }
         let topic = by_name.entry(name.as_str().to_owned()).or_insert_with(|| {
-            let service = |at| {
-                if leads(&snapshot, name, id, at) {
-                    Service::Usual
+            let health = |at| {
+                if has_leader(&snapshot, name, id, at) {
+                    PartitionHealth::Healthy
                 } else {
-                    Service::None
+                    PartitionHealth::None
                 }
             };
             Arc::new(Topic {
@@ -90,7 +90,7 @@ impl Topics {
                 id,
                 metadata: Arc::clone(&self.metadata),
                 queues: RwLock::default(),
-                sticky: Sticky::new(PartitionIndex(pick(count, service, None, random).0)),
+                sticky: Sticky::new(PartitionIndex(pick(count, health, None, random).0)),
                 batch_limit: AtomicUsize::new(usize::MAX),
             })
         });
@@ -110,9 +110,11 @@ impl Topics {
             if let Some(count) = partition_count(&snapshot, &topic.name, topic.id) {
                 self.grow(topic, count);
             }
-            let why = match &snapshot.astray {
-                Some(astray) => Some(astray.clone()),
-                None if snapshot.is_gone(topic.id) => Some(topic_gone(&topic.name, topic.id, &snapshot)),
+            let why = match &snapshot.foreign_error {
+                Some(foreign_error) => Some(foreign_error.clone()),
+                None if snapshot.is_deleted(topic.id) => {
+                    Some(topic_deleted(&topic.name, topic.id, &snapshot))
+                }
                 None => None,
             };
             let stays = why.is_none();
@@ -204,7 +206,7 @@ impl Topic {
     /// Picks another sticky partition, because the batch at `from` was closed.
     pub(crate) fn move_on(&self, from: PartitionIndex) {
         if self.turn().partition() == from {
-            let (next, _) = self.another_than(from);
+            let (next, _) = self.pick_other_than(from);
             self.change_turn(from, next);
         }
     }
@@ -218,27 +220,27 @@ impl Topic {
     }
 
     /// Returns the queue of a healthy partition other than `from`, if there is one.
-    pub(crate) fn served_besides(&self, from: PartitionIndex) -> Option<Arc<PartitionQueue>> {
-        let (next, service) = self.another_than(from);
+    pub(crate) fn healthy_queue_except(&self, from: PartitionIndex) -> Option<Arc<PartitionQueue>> {
+        let (next, health) = self.pick_other_than(from);
         let queue = self.queues.read().get(next.0 as usize).cloned();
-        queue.filter(|_| next != from && service == Service::Usual)
+        queue.filter(|_| next != from && health == PartitionHealth::Healthy)
     }
 
     /// Picks a random partition among the healthiest for keyless records. Returns it with its
     /// health.
-    fn another_than(&self, from: PartitionIndex) -> (PartitionIndex, Service) {
+    fn pick_other_than(&self, from: PartitionIndex) -> (PartitionIndex, PartitionHealth) {
         let snapshot = self.metadata.snapshot();
         let queues = self.queues.read();
         let count = partition_count(&snapshot, &self.name, self.id).unwrap_or(1);
         // Metadata may know of partitions before there are queues for them.
         let count = count.min(queues.len() as u32);
-        let service = |at: u32| match queues.get(at as usize) {
-            _ if !leads(&snapshot, &self.name, self.id, at) => Service::None,
-            Some(queue) if queue.is_held_up() => Service::HeldUp,
-            _ => Service::Usual,
+        let health = |at: u32| match queues.get(at as usize) {
+            _ if !has_leader(&snapshot, &self.name, self.id, at) => PartitionHealth::None,
+            Some(queue) if queue.is_stalled() => PartitionHealth::Stalled,
+            _ => PartitionHealth::Healthy,
         };
-        let (next, service) = pick(count, service, Some(from.0), random);
-        (PartitionIndex(next), service)
+        let (next, health) = pick(count, health, Some(from.0), random);
+        (PartitionIndex(next), health)
     }
 }
 
@@ -253,7 +255,7 @@ fn partition_count(snapshot: &Snapshot, topic: &TopicName, id: TopicId) -> Optio
     Some(entry.partitions.len() as u32)
 }
 
-fn leads(snapshot: &Snapshot, topic: &TopicName, id: TopicId, index: u32) -> bool {
+fn has_leader(snapshot: &Snapshot, topic: &TopicName, id: TopicId, index: u32) -> bool {
     snapshot
         .entry(topic, id)
         .and_then(|entry| entry.partitions.get(index as usize))
@@ -266,10 +268,10 @@ fn random(below: u32) -> u32 {
 
 /// A partition's ability to accept records, best first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Service {
-    Usual,
+enum PartitionHealth {
+    Healthy,
     /// Records are waiting, and the leader does not accept them.
-    HeldUp,
+    Stalled,
     /// The partition has no leader.
     None,
 }
@@ -278,13 +280,13 @@ enum Service {
 /// only if there is no alternative.
 fn pick(
     count: u32,
-    service: impl Fn(u32) -> Service,
+    health: impl Fn(u32) -> PartitionHealth,
     avoid: Option<u32>,
     random: impl FnOnce(u32) -> u32,
-) -> (u32, Service) {
-    let services: Vec<Service> = (0..count).map(service).collect();
-    let best = services.iter().copied().min().unwrap_or(Service::None);
-    let mut choices: Vec<u32> = (0..count).filter(|at| services[*at as usize] == best).collect();
+) -> (u32, PartitionHealth) {
+    let healths: Vec<PartitionHealth> = (0..count).map(health).collect();
+    let best = healths.iter().copied().min().unwrap_or(PartitionHealth::None);
+    let mut choices: Vec<u32> = (0..count).filter(|at| healths[*at as usize] == best).collect();
     if choices.len() > 1 {
         choices.retain(|at| Some(*at) != avoid);
     }
@@ -299,18 +301,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_keyless_record_goes_where_it_is_taken_and_moves_on() {
-        use Service::{HeldUp, None as Nobody, Usual};
+    fn keyless_record_picks_healthiest_other_partition() {
+        use PartitionHealth::{Healthy, None as Nobody, Stalled};
 
-        let all = |avoid, turn| pick(4, |_| Usual, avoid, |below| turn % below).0;
+        let all = |avoid, turn| pick(4, |_| Healthy, avoid, |below| turn % below).0;
         assert_eq!([0, 1, 2, 3].map(|turn| all(None, turn)), [0, 1, 2, 3]);
         assert_eq!([0, 1, 2].map(|turn| all(Some(1), turn)), [0, 2, 3]);
-        let of = |served: [Service; 3], avoid| pick(3, |at| served[at as usize], avoid, |_| 0);
-        assert_eq!(of([Nobody, HeldUp, Usual], Some(2)), (2, Usual));
+        let of = |served: [PartitionHealth; 3], avoid| pick(3, |at| served[at as usize], avoid, |_| 0);
+        assert_eq!(of([Nobody, Stalled, Healthy], Some(2)), (2, Healthy));
         // If no partition is healthy, a stalled leader is better than none.
-        assert_eq!(of([Nobody, HeldUp, Nobody], Some(0)), (1, HeldUp));
+        assert_eq!(of([Nobody, Stalled, Nobody], Some(0)), (1, Stalled));
         // Without any leader, all partitions are equal. A single partition is always picked.
         assert_eq!(of([Nobody; 3], Some(0)), (1, Nobody));
-        assert_eq!(pick(1, |_| Usual, Some(0), |_| 0), (0, Usual));
+        assert_eq!(pick(1, |_| Healthy, Some(0), |_| 0), (0, Healthy));
     }
 }

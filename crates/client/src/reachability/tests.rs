@@ -20,16 +20,16 @@ impl Run {
     /// Records a call that starts and fails at `seconds`.
     fn failed(&mut self, address: &str, seconds: u64) -> Vec<String> {
         let at = self.at(seconds);
-        told(&self.state.failed(&address.into(), "refused", at, at))
+        to_lines(&self.state.failed(&address.into(), "refused", at, at))
     }
 
     fn answered(&mut self, address: &str, seconds: u64) -> Vec<String> {
         let at = self.at(seconds);
-        told(&self.state.answered(&address.into(), at))
+        to_lines(&self.state.answered(&address.into(), at))
     }
 }
 
-fn told(notices: &[Notice]) -> Vec<String> {
+fn to_lines(notices: &[Notice]) -> Vec<String> {
     notices.iter().map(ToString::to_string).collect()
 }
 
@@ -38,7 +38,7 @@ fn broker(id: u32) -> BrokerId {
 }
 
 #[test]
-fn each_change_is_told_once_with_broker_address_and_cause() {
+fn each_change_is_logged_once_with_details() {
     let mut run = Run::new();
     run.state
         .advertised([(broker(1), "one:1"), (broker(2), "nowhere:2")]);
@@ -69,7 +69,7 @@ fn each_change_is_told_once_with_broker_address_and_cause() {
 }
 
 #[test]
-fn an_address_that_comes_and_goes_is_told_within_bounds() {
+fn flapping_address_is_logged_at_limited_rate() {
     let mut run = Run::new();
     let mut lines = 0;
     for second in 0..100 {
@@ -84,7 +84,7 @@ fn an_address_that_comes_and_goes_is_told_within_bounds() {
 }
 
 #[test]
-fn that_nobody_answers_is_told_once_a_minute() {
+fn total_outage_is_logged_once_per_minute() {
     let mut run = Run::new();
     run.answered("one:1", 0);
     let mut lines = Vec::new();
@@ -107,7 +107,7 @@ fn that_nobody_answers_is_told_once_a_minute() {
 }
 
 #[test]
-fn a_slow_call_does_not_speak_against_a_broker_that_answered_another() {
+fn timeout_is_ignored_if_other_call_succeeded() {
     let mut run = Run::new();
     run.answered("one:1", 8);
     let (began, now) = (run.at(5), run.at(10));
@@ -117,7 +117,7 @@ fn a_slow_call_does_not_speak_against_a_broker_that_answered_another() {
 }
 
 #[test]
-fn an_address_that_answers_nothing_is_no_choice_but_for_a_second_chance() {
+fn silent_address_is_skipped_except_for_periodic_retry() {
     let mut run = Run::new();
     let one: Arc<str> = "one:1".into();
     let is_silent = |run: &Run, second| run.state.is_silent("one:1", run.at(second));
@@ -135,7 +135,7 @@ fn an_address_that_answers_nothing_is_no_choice_but_for_a_second_chance() {
 }
 
 #[test]
-fn addresses_are_forgotten_beyond_a_bound() {
+fn tracked_addresses_are_bounded() {
     let mut run = Run::new();
     for number in 0..2 * MAX_ADDRESSES {
         run.answered(&format!("a:{number}"), number as u64);

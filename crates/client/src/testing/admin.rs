@@ -19,10 +19,10 @@ impl Admin for Broker {
     ) -> Result<Response<v1::MetadataResponse>, Status> {
         let request = request.into_inner();
         let (names, next_token) = self.model.change(|model| {
-            model.asked.metadata += 1;
+            model.received.metadata += 1;
             model.page(request.topics, request.page)
         });
-        let model = self.model.look();
+        let model = self.model.read();
         let brokers = model.addresses.iter().map(|(id, address)| v1::BrokerNode {
             broker_id: *id,
             address: address.clone(),
@@ -45,7 +45,7 @@ impl Admin for Broker {
             let known = model.partitions.iter().filter(|(key, _)| key.0 == request.name);
             let known = known.map(|((_, index), partition)| v1::PartitionDescription {
                 partition: *index,
-                leader: partition.led.by,
+                leader: partition.leadership.by,
                 ..Default::default()
             });
             let known = known.collect();
@@ -69,15 +69,15 @@ impl Admin for Broker {
         &self,
         request: Request<v1::CreateTopicRequest>,
     ) -> Result<Response<v1::CreateTopicResponse>, Status> {
-        let asked = request.into_inner();
+        let message = request.into_inner();
         self.model.change(|model| {
-            if model.partitions.keys().any(|(topic, _)| *topic == asked.name) {
+            if model.partitions.keys().any(|(topic, _)| *topic == message.name) {
                 return Ok(Response::new(v1::CreateTopicResponse {
                     error: Some(refusal(ErrorCode::TopicAlreadyExists)),
                     ..Default::default()
                 }));
             }
-            let partitions = (0..asked.partitions).map(|index| (asked.name.clone(), index));
+            let partitions = (0..message.partitions).map(|index| (message.name.clone(), index));
             let partitions = partitions.map(|key| (key, Partition::led_by(1)));
             model.partitions.extend(partitions);
             Err(Status::unavailable("the test loses the answer"))
@@ -88,7 +88,7 @@ impl Admin for Broker {
         &self,
         _: Request<v1::DescribeClusterRequest>,
     ) -> Result<Response<v1::DescribeClusterResponse>, Status> {
-        let contact_ms_ago = self.model.look().faults.cut_off_ms.get(&self.id).copied();
+        let contact_ms_ago = self.model.read().faults.cut_off_ms.get(&self.id).copied();
         Ok(Response::new(v1::DescribeClusterResponse {
             answered_by: Some(v1::BrokerStanding {
                 broker_id: self.id,
@@ -115,7 +115,7 @@ fn topic(model: &Model, name: String) -> v1::TopicMetadata {
     let known = model.partitions.iter().filter(|((topic, _), _)| *topic == name);
     let partitions: Vec<_> = known
         .map(|((_, index), partition)| {
-            let led = partition.told.unwrap_or(partition.led);
+            let led = partition.reported.unwrap_or(partition.leadership);
             v1::PartitionMetadata {
                 partition: *index,
                 leader: led.by,

@@ -15,7 +15,7 @@ use super::model::SharedModel;
 use super::session::FakeSession;
 
 /// The response half of a stream.
-pub(super) type Answers<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
+pub(super) type ResponseStream<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 
 #[derive(Clone)]
 pub(super) struct Broker {

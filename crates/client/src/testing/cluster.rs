@@ -8,8 +8,8 @@ use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
 use super::broker::Broker;
-use super::model::{Asked, Model, Reply, SharedModel};
-use super::partition::{Led, Partition};
+use super::model::{Model, Reply, RequestLog, SharedModel};
+use super::partition::{Leadership, Partition};
 use super::session::FakeSession;
 use super::{TOPIC, within};
 use crate::client::Client;
@@ -67,8 +67,8 @@ impl FakeCluster {
     }
 
     /// Returns the requests received so far.
-    pub(crate) fn asked(&self) -> Asked {
-        self.model.look().asked.clone()
+    pub(crate) fn received(&self) -> RequestLog {
+        self.model.read().received.clone()
     }
 
     /// Waits until `holds` is true for the model.
@@ -112,25 +112,25 @@ impl FakeCluster {
 
     /// Returns the values of a partition's records.
     pub(crate) fn values(&self, partition: u32) -> Vec<String> {
-        self.model.look().partitions[&(TOPIC.to_owned(), partition)].values()
+        self.model.read().partitions[&(TOPIC.to_owned(), partition)].values()
     }
 }
 
 /// Test controls for leaders and metadata responses.
 impl FakeCluster {
     /// Changes a partition's leader or epoch. Metadata responses reflect the change.
-    pub(crate) fn elect(&self, partition: u32, leader: Led) {
-        self.change(partition, |known| known.led = leader);
+    pub(crate) fn elect(&self, partition: u32, leader: Leadership) {
+        self.change(partition, |known| known.leadership = leader);
     }
 
     /// Makes metadata responses report this leader for a partition, whether or not it is the real
     /// one.
-    pub(crate) fn metadata_tell(&self, partition: u32, leader: Led) {
-        self.change(partition, |known| known.told = Some(leader));
+    pub(crate) fn report_leader(&self, partition: u32, leader: Leadership) {
+        self.change(partition, |known| known.reported = Some(leader));
     }
 
     pub(crate) fn address(&self, broker: u32) -> String {
-        self.model.look().addresses[&broker].clone()
+        self.model.read().addresses[&broker].clone()
     }
 
     /// Makes metadata responses report this address for a broker.
@@ -189,7 +189,7 @@ impl FakeCluster {
 
     /// Waits until `count` produce requests have arrived in total.
     pub(crate) async fn produces(&self, count: usize) {
-        self.until(|model| model.asked.produces >= count).await;
+        self.until(|model| model.received.produces >= count).await;
     }
 }
 
@@ -201,7 +201,7 @@ impl FakeCluster {
 
     /// Returns the group's committed offset for a partition.
     pub(crate) fn committed(&self, partition: u32) -> Option<u64> {
-        let model = self.model.look();
+        let model = self.model.read();
         model.committed.get(&(TOPIC.to_owned(), partition)).copied()
     }
 
@@ -253,6 +253,6 @@ impl FakeCluster {
 
     /// Returns the recorded commits and notes, in order.
     pub(crate) fn events(&self) -> Vec<String> {
-        self.model.look().events.clone()
+        self.model.read().events.clone()
     }
 }

@@ -8,21 +8,21 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::UnboundedReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
-use super::broker::{Answers, Broker};
+use super::broker::{Broker, ResponseStream};
 use super::model::{Model, refusal};
-use super::partition::Led;
+use super::partition::Leadership;
 use super::session::{FakeSession, keys};
 
 #[tonic::async_trait]
 impl Groups for Broker {
-    type SessionStream = Answers<v1::SessionEvent>;
+    type SessionStream = ResponseStream<v1::SessionEvent>;
 
     async fn find_coordinator(
         &self,
         request: Request<v1::FindCoordinatorRequest>,
     ) -> Result<Response<v1::FindCoordinatorResponse>, Status> {
-        let model = self.model.look();
-        let led = Led {
+        let model = self.model.read();
+        let led = Leadership {
             by: model.coordinator,
             epoch: 1,
         };
@@ -41,15 +41,15 @@ impl Groups for Broker {
         &self,
         request: Request<Streaming<v1::SessionRequest>>,
     ) -> Result<Response<Self::SessionStream>, Status> {
-        let mut said = request.into_inner();
-        let first = said.message().await?.and_then(|message| message.request);
+        let mut incoming = request.into_inner();
+        let first = incoming.message().await?.and_then(|message| message.request);
         let Some(v1::session_request::Request::Join(join)) = first else {
             return Err(Status::invalid_argument("a Join comes first"));
         };
-        let (events, told) = mpsc::unbounded_channel();
+        let (events, event_rx) = mpsc::unbounded_channel();
         let (to_test, requests) = mpsc::unbounded_channel();
         tokio::spawn(async move {
-            while let Ok(Some(message)) = said.message().await {
+            while let Ok(Some(message)) = incoming.message().await {
                 if to_test.send(message.request.expect("a request")).is_err() {
                     break;
                 }
@@ -61,7 +61,7 @@ impl Groups for Broker {
             requests,
             events,
         });
-        Ok(Response::new(UnboundedReceiverStream::new(told).boxed()))
+        Ok(Response::new(UnboundedReceiverStream::new(event_rx).boxed()))
     }
 
     async fn commit(
@@ -84,7 +84,7 @@ impl Groups for Broker {
         let wanted = keys(&request.partitions);
         let added = v1::TopicPartitions {
             topic: "t".to_owned(),
-            partitions: self.model.look().added.clone(),
+            partitions: self.model.read().added.clone(),
             ..Default::default()
         };
         let (offsets, next_token) = self.model.change(|model| {
@@ -115,7 +115,7 @@ impl Groups for Broker {
 }
 
 fn commit(model: &mut Model, broker: u32, request: v1::CommitRequest) -> Result<(), ErrorCode> {
-    model.asked.commits.push(request.clone());
+    model.received.commits.push(request.clone());
     if let Some(code) = model.faults.next_commits.pop_front() {
         return Err(code);
     }

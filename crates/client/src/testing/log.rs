@@ -12,16 +12,16 @@ use tokio::time::Instant;
 use tokio_stream::wrappers::UnboundedReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
-use super::broker::{Answers, Broker};
-use super::model::{AskedBatch, Model, Reply, refusal};
+use super::broker::{Broker, ResponseStream};
+use super::model::{Model, ReceivedBatch, Reply, refusal};
 
 /// Maximum number of concurrent fetches on one stream.
 const MAX_FETCHES: usize = 100;
 
 #[tonic::async_trait]
 impl Log for Broker {
-    type ProduceStreamStream = Answers<v1::ProduceResponse>;
-    type FetchStreamStream = Answers<v1::FetchResponse>;
+    type ProduceStreamStream = ResponseStream<v1::ProduceResponse>;
+    type FetchStreamStream = ResponseStream<v1::FetchResponse>;
 
     async fn produce_stream(
         &self,
@@ -54,7 +54,7 @@ impl Log for Broker {
     ) -> Result<Response<v1::ListOffsetsResponse>, Status> {
         let queries = request.into_inner().partitions;
         let partitions = self.model.change(|model| {
-            model.asked.offsets.extend(queries.iter().cloned());
+            model.received.offsets.extend(queries.iter().cloned());
             queries
                 .into_iter()
                 .map(|query| find_offset(model, self.id, query))
@@ -132,8 +132,8 @@ impl Broker {
     }
 
     async fn answer_fetch(self, request: v1::FetchRequest) -> v1::FetchResponse {
-        let asked = request.partitions.iter().map(|fetch| (self.id, fetch.clone()));
-        self.model.change(|model| model.asked.fetches.extend(asked));
+        let fetches = request.partitions.iter().map(|fetch| (self.id, fetch.clone()));
+        self.model.change(|model| model.received.fetches.extend(fetches));
         let deadline = Instant::now() + Duration::from_millis(request.max_wait_ms.into());
         let mut changes = self.model.changes();
         loop {
@@ -160,14 +160,14 @@ impl Broker {
 }
 
 fn produce(model: &mut Model, broker: u32, request: v1::ProduceRequest, reply: Reply) -> v1::ProduceResponse {
-    model.asked.produces += 1;
+    model.received.produces += 1;
     let mut partitions = Vec::new();
     for produce in request.partitions {
         let Some(v1::partition_produce::Data::Batch(bytes)) = produce.data else {
             panic!("the client sends batches, and not {:?}", produce.data);
         };
         let batch = Batch::from_producer(bytes, u32::MAX).unwrap();
-        model.asked.batches.push(AskedBatch {
+        model.received.batches.push(ReceivedBatch {
             broker,
             correlation_id: request.correlation_id,
             acks: request.acks,
@@ -239,7 +239,7 @@ fn read(model: &Model, broker: u32, fetch: &v1::PartitionFetch) -> v1::Partition
         };
     }
     v1::PartitionFetched {
-        leader_epoch: partition.led.epoch,
+        leader_epoch: partition.leadership.epoch,
         high_watermark: partition.end,
         log_start_offset: partition.log_start,
         batches: partition.read(fetch.fetch_offset, fetch.max_bytes),
@@ -261,7 +261,7 @@ fn delete(model: &mut Model, broker: u32, wanted: v1::PartitionDelete) -> v1::Pa
         partition: key.1,
         error: refused.map(refusal),
         log_start_offset: partition.log_start,
-        leader_epoch: partition.led.epoch,
+        leader_epoch: partition.leadership.epoch,
     }
 }
 
@@ -280,7 +280,7 @@ fn find_offset(model: &Model, broker: u32, query: v1::PartitionOffsetQuery) -> v
             _ => partition.end,
         },
         timestamp_ms: None,
-        leader_epoch: partition.led.epoch,
+        leader_epoch: partition.leadership.epoch,
         size_bytes: None,
     }
 }

@@ -34,19 +34,19 @@ macro_rules! unserved {
 mod admin;
 mod broker;
 mod cluster;
+mod defaults;
 mod groups;
 mod log;
 mod model;
 mod partition;
 mod records;
 mod session;
-mod usual;
 
 use std::time::Duration;
 
 pub(crate) use cluster::FakeCluster;
 pub(crate) use model::Reply;
-pub(crate) use partition::Led;
+pub(crate) use partition::Leadership;
 pub(crate) use records::{assigned, batch, partition, topic_id, value_at};
 pub(crate) use session::FakeSession;
 
@@ -54,9 +54,11 @@ pub(crate) use session::FakeSession;
 pub(crate) const TOPIC: &str = "t";
 
 /// Timeout after which a test fails. Longer than any operation takes here.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(20);
+pub(crate) const TEST_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Awaits a future, and panics if it exceeds the test timeout.
 pub(crate) async fn within<T>(what: impl Future<Output = T>) -> T {
-    tokio::time::timeout(PATIENCE, what).await.expect("done in time")
+    tokio::time::timeout(TEST_TIMEOUT, what)
+        .await
+        .expect("done in time")
 }

@@ -7,7 +7,7 @@ use tidelog_proto::v1;
 use tidelog_types::{ErrorCode, ProducerStamp, TopicId};
 use tokio::sync::watch;
 
-use super::partition::{Led, Partition};
+use super::partition::{Leadership, Partition};
 
 /// The model that brokers and test share. Each change wakes the tasks that wait for one.
 #[derive(Debug, Clone)]
@@ -18,7 +18,7 @@ impl SharedModel {
         Self(Arc::new(watch::Sender::new(model)))
     }
 
-    pub(super) fn look(&self) -> watch::Ref<'_, Model> {
+    pub(super) fn read(&self) -> watch::Ref<'_, Model> {
         self.0.borrow()
     }
 
@@ -61,20 +61,20 @@ pub(crate) struct Model {
     pub(super) last_producer_id: u64,
     /// Commits and test notes, in order.
     pub(super) events: Vec<String>,
-    pub(crate) asked: Asked,
+    pub(crate) received: RequestLog,
     pub(super) faults: Faults,
 }
 
 /// The requests received from clients, oldest first.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Asked {
+pub(crate) struct RequestLog {
     /// Number of metadata requests.
     pub(crate) metadata: usize,
     /// Number of requests for a page of a list, including metadata requests.
     pub(crate) pages: usize,
     /// Number of produce requests. Each may carry several batches.
     pub(crate) produces: usize,
-    pub(crate) batches: Vec<AskedBatch>,
+    pub(crate) batches: Vec<ReceivedBatch>,
     /// Each partition's part of a fetch, with the broker that received it.
     pub(crate) fetches: Vec<(u32, v1::PartitionFetch)>,
     pub(crate) offsets: Vec<v1::PartitionOffsetQuery>,
@@ -83,7 +83,7 @@ pub(crate) struct Asked {
 
 /// A batch that a producer sent, whether it was stored or not.
 #[derive(Debug, Clone)]
-pub(crate) struct AskedBatch {
+pub(crate) struct ReceivedBatch {
     pub(crate) broker: u32,
     pub(crate) correlation_id: u64,
     pub(crate) acks: i32,
@@ -141,13 +141,13 @@ impl Model {
 
     /// Returns the requested page of a list and the next page's token, which is empty after the
     /// last page.
-    pub(super) fn page<T>(&mut self, list: Vec<T>, asked: Option<v1::PageRequest>) -> (Vec<T>, String) {
-        self.asked.pages += 1;
+    pub(super) fn page<T>(&mut self, list: Vec<T>, received: Option<v1::PageRequest>) -> (Vec<T>, String) {
+        self.received.pages += 1;
         let size = match self.faults.page_size {
             0 => list.len(),
             size => size,
         };
-        let first: usize = asked.map_or(0, |asked| asked.token.parse().unwrap());
+        let first: usize = received.map_or(0, |received| received.token.parse().unwrap());
         let next = first + size;
         let token = if next < list.len() {
             next.to_string()
@@ -157,7 +157,7 @@ impl Model {
         (list.into_iter().skip(first).take(size).collect(), token)
     }
 
-    pub(super) fn leader(&self, led: Led) -> v1::Leader {
+    pub(super) fn leader(&self, led: Leadership) -> v1::Leader {
         v1::Leader {
             broker_id: led.by,
             leader_epoch: led.epoch,
@@ -168,7 +168,7 @@ impl Model {
     /// Returns a refusal for a partition, with its leader as a hint.
     pub(super) fn refusal_of(&self, partition: &Partition, code: ErrorCode) -> v1::Error {
         v1::Error {
-            leader: Some(self.leader(partition.led)),
+            leader: Some(self.leader(partition.leadership)),
             ..refusal(code)
         }
     }

@@ -8,16 +8,16 @@ use tidelog_types::{ErrorCode, LeaderEpoch, Offset, ProducerStamp};
 
 /// A partition's leader and its epoch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Led {
+pub(crate) struct Leadership {
     pub(crate) by: u32,
     pub(crate) epoch: u32,
 }
 
 #[derive(Debug)]
 pub(crate) struct Partition {
-    pub(super) led: Led,
+    pub(super) leadership: Leadership,
     /// The leader that metadata reports, if it differs from the real one.
-    pub(super) told: Option<Led>,
+    pub(super) reported: Option<Leadership>,
     pub(super) log_start: u64,
     pub(super) end: u64,
     /// Base offset and bytes of each batch, including corrupt ones.
@@ -37,8 +37,8 @@ struct Sequences {
 impl Partition {
     pub(super) fn led_by(broker: u32) -> Self {
         Self {
-            led: Led { by: broker, epoch: 1 },
-            told: None,
+            leadership: Leadership { by: broker, epoch: 1 },
+            reported: None,
             log_start: 0,
             end: 0,
             batches: Vec::new(),
@@ -48,9 +48,9 @@ impl Partition {
 
     /// Returns the error code if `broker` must refuse a request with this leader epoch.
     pub(super) fn refusal(&self, broker: u32, leader_epoch: Option<u32>) -> Option<ErrorCode> {
-        let asked = leader_epoch.unwrap_or(self.led.epoch);
-        match asked.cmp(&self.led.epoch) {
-            _ if self.led.by != broker => Some(ErrorCode::NotLeaderOrFollower),
+        let requested = leader_epoch.unwrap_or(self.leadership.epoch);
+        match requested.cmp(&self.leadership.epoch) {
+            _ if self.leadership.by != broker => Some(ErrorCode::NotLeaderOrFollower),
             std::cmp::Ordering::Less => Some(ErrorCode::FencedLeaderEpoch),
             std::cmp::Ordering::Greater => Some(ErrorCode::UnknownLeaderEpoch),
             std::cmp::Ordering::Equal => None,
@@ -72,7 +72,7 @@ impl Partition {
                 return Ok(stored_at);
             }
         }
-        let batch = batch.assign(Offset(base), LeaderEpoch(self.led.epoch));
+        let batch = batch.assign(Offset(base), LeaderEpoch(self.leadership.epoch));
         let end = batch.header().last_offset().next().0;
         self.append(base, end, batch.into_bytes());
         Ok(base)

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use tidelog_record::{Batch, BatchBuilder, Compression, NewRecord};
 use tidelog_types::{LeaderEpoch, Offset, PartitionIndex, TopicId, TopicPartition};
 
-use crate::wire::session::Assigned;
+use crate::wire::session::AssignedPartition;
 
 pub(crate) fn partition(topic: &str, index: u32) -> TopicPartition {
     TopicPartition {
@@ -22,8 +22,8 @@ pub(crate) fn topic_id(name: &str) -> TopicId {
 }
 
 /// Returns an assigned partition whose topic id comes from [`topic_id`].
-pub(crate) fn assigned(topic: &str, index: u32) -> Assigned {
-    Assigned {
+pub(crate) fn assigned(topic: &str, index: u32) -> AssignedPartition {
+    AssignedPartition {
         partition: partition(topic, index),
         topic_id: topic_id(topic),
     }

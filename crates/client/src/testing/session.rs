@@ -29,7 +29,7 @@ impl FakeSession {
 
     /// Admits the member with the given session timeout.
     pub(crate) fn joined_for(&self, epoch: u32, session_timeout_ms: u32) {
-        self.tell(Event::Joined(v1::Joined {
+        self.send(Event::Joined(v1::Joined {
             member_id: self.join.member_id.clone(),
             member_epoch: epoch,
             heartbeat_interval_ms: HEARTBEAT_INTERVAL_MS,
@@ -44,7 +44,7 @@ impl FakeSession {
             topic_id: bytes::Bytes::copy_from_slice(topic_id(TOPIC).as_bytes()),
             partitions: partitions.to_vec(),
         };
-        self.tell(Event::Assignment(v1::Assignment {
+        self.send(Event::Assignment(v1::Assignment {
             version,
             member_epoch: epoch,
             partitions: vec![assigned],
@@ -53,10 +53,10 @@ impl FakeSession {
     }
 
     pub(crate) fn end(self, code: ErrorCode) {
-        self.tell(Event::Ended(refusal(code)));
+        self.send(Event::Ended(refusal(code)));
     }
 
-    fn tell(&self, event: Event) {
+    fn send(&self, event: Event) {
         let _ = self.events.send(Ok(v1::SessionEvent { event: Some(event) }));
     }
 
@@ -64,7 +64,7 @@ impl FakeSession {
     async fn next(&mut self) -> Option<Request> {
         loop {
             match self.requests.recv().await? {
-                Request::Heartbeat(heartbeat) => self.tell(Event::Heartbeat(v1::HeartbeatAnswer {
+                Request::Heartbeat(heartbeat) => self.send(Event::Heartbeat(v1::HeartbeatAnswer {
                     member_epoch: self.join.member_epoch.max(heartbeat.member_epoch),
                 })),
                 other => return Some(other),
@@ -83,7 +83,7 @@ impl FakeSession {
 
     /// Expects a Leave message and ends the stream. Returns true if the member keeps its instance
     /// id.
-    pub(crate) async fn farewell(mut self) -> bool {
+    pub(crate) async fn expect_leave(mut self) -> bool {
         match within(self.next()).await {
             Some(Request::Leave(leave)) => leave.keep_instance,
             other => panic!("Leave was expected, and not {other:?}"),
@@ -96,11 +96,11 @@ impl FakeSession {
     }
 }
 
-pub(super) fn keys(told: &[v1::TopicPartitions]) -> Vec<Key> {
-    let of_topic = |told: &v1::TopicPartitions| {
-        let topic = told.topic.clone();
-        let numbers = told.partitions.clone();
+pub(super) fn keys(proto: &[v1::TopicPartitions]) -> Vec<Key> {
+    let of_topic = |proto: &v1::TopicPartitions| {
+        let topic = proto.topic.clone();
+        let numbers = proto.partitions.clone();
         numbers.into_iter().map(move |index| (topic.clone(), index))
     };
-    told.iter().flat_map(of_topic).collect()
+    proto.iter().flat_map(of_topic).collect()
 }

@@ -35,15 +35,15 @@ pub(crate) async fn create_topic(
         validate_only: topic.validate_only,
         timeout_ms: (wait.as_millis() as u32).max(1),
     };
-    let asked = client(channel).create_topic(request(message, timeout)).await;
-    let answer = asked.map_err(|status| status_error(&status))?.into_inner();
-    accepted(answer.error)?;
+    let result = client(channel).create_topic(request(message, timeout)).await;
+    let response = result.map_err(|status| status_error(&status))?.into_inner();
+    accepted(response.error)?;
     let created = CreatedTopic {
-        topic_id: TopicId::from_slice(&answer.topic_id),
-        partitions: answer.partitions,
-        replication_factor: answer.replication_factor,
+        topic_id: TopicId::from_slice(&response.topic_id),
+        partitions: response.partitions,
+        replication_factor: response.replication_factor,
     };
-    Ok((created, answer.metadata_index))
+    Ok((created, response.metadata_index))
 }
 
 /// Deletes a topic. Also returns the index of the metadata entry that did it.
@@ -59,14 +59,14 @@ pub(crate) async fn delete_topic(
         topic_id,
         at_once: Some(at_once),
     };
-    let asked = client(channel).delete_topic(request(message, timeout)).await;
-    let answer = asked.map_err(|status| status_error(&status))?.into_inner();
-    accepted(answer.error)?;
+    let result = client(channel).delete_topic(request(message, timeout)).await;
+    let response = result.map_err(|status| status_error(&status))?.into_inner();
+    accepted(response.error)?;
     let deleted = DeletedTopic {
-        topic_id: TopicId::from_slice(&answer.topic_id),
-        restorable_until_ms: answer.restorable_until_ms,
+        topic_id: TopicId::from_slice(&response.topic_id),
+        restorable_until_ms: response.restorable_until_ms,
     };
-    Ok((deleted, answer.metadata_index))
+    Ok((deleted, response.metadata_index))
 }
 
 /// Restores a topic, under the name that it had if none is given. Returns its name and id, and the
@@ -83,11 +83,11 @@ pub(crate) async fn restore_topic(
         topic_id,
         new_name,
     };
-    let asked = client(channel).restore_topic(request(message, timeout)).await;
-    let answer = asked.map_err(|status| status_error(&status))?.into_inner();
-    accepted(answer.error)?;
-    let id = TopicId::from_slice(&answer.topic_id).ok_or_else(|| malformed("a topic's id"))?;
-    Ok((answer.name, id, answer.metadata_index))
+    let result = client(channel).restore_topic(request(message, timeout)).await;
+    let response = result.map_err(|status| status_error(&status))?.into_inner();
+    accepted(response.error)?;
+    let id = TopicId::from_slice(&response.topic_id).ok_or_else(|| malformed("a topic's id"))?;
+    Ok((response.name, id, response.metadata_index))
 }
 
 /// Gives a topic more partitions, or only checks whether it could. Returns the index of the
@@ -104,21 +104,21 @@ pub(crate) async fn add_partitions(
         validate_only: new.validate_only,
         force: new.force,
     };
-    let asked = client(channel).add_partitions(request(message, timeout)).await;
-    let answer = asked.map_err(|status| status_error(&status))?.into_inner();
-    accepted(answer.error)?;
-    Ok(answer.metadata_index)
+    let result = client(channel).add_partitions(request(message, timeout)).await;
+    let response = result.map_err(|status| status_error(&status))?.into_inner();
+    accepted(response.error)?;
+    Ok(response.metadata_index)
 }
 
 /// Raises the cluster's feature level. Returns it, with the index of the metadata entry that did
 /// it.
 pub(crate) async fn update_features(channel: Channel, timeout: Duration) -> Result<(u32, u64)> {
-    let asked = client(channel)
+    let result = client(channel)
         .update_features(request(v1::UpdateFeaturesRequest {}, timeout))
         .await;
-    let answer = asked.map_err(|status| status_error(&status))?.into_inner();
-    accepted(answer.error)?;
-    Ok((answer.feature_level, answer.metadata_index))
+    let response = result.map_err(|status| status_error(&status))?.into_inner();
+    accepted(response.error)?;
+    Ok((response.feature_level, response.metadata_index))
 }
 
 fn key(topic: TopicKey) -> (String, Bytes) {
@@ -141,12 +141,12 @@ pub(crate) async fn alter_topic_configs(
         remove: change.remove,
         validate_only: change.validate_only,
     };
-    let asked = client(channel)
+    let result = client(channel)
         .alter_topic_configs(request(message, timeout))
         .await;
-    let answer = asked.map_err(|status| status_error(&status))?.into_inner();
-    accepted(answer.error)?;
-    Ok(answer.metadata_index)
+    let response = result.map_err(|status| status_error(&status))?.into_inner();
+    accepted(response.error)?;
+    Ok(response.metadata_index)
 }
 
 pub(crate) async fn describe_topic(
@@ -158,30 +158,30 @@ pub(crate) async fn describe_topic(
     let mut client = client(channel);
     let mut whole: Option<TopicDescription> = None;
     loop {
-        let asked = client.describe_topic(request(message.clone(), timeout)).await;
-        let answer = asked.map_err(|status| status_error(&status))?.into_inner();
-        accepted(answer.error)?;
-        let topic_id = TopicId::from_slice(&answer.topic_id).ok_or_else(|| malformed("a topic's id"))?;
+        let result = client.describe_topic(request(message.clone(), timeout)).await;
+        let response = result.map_err(|status| status_error(&status))?.into_inner();
+        accepted(response.error)?;
+        let topic_id = TopicId::from_slice(&response.topic_id).ok_or_else(|| malformed("a topic's id"))?;
         // The topic was recreated between two pages, so drop the old topic's pages.
         let kept = whole.take().filter(|kept| kept.topic_id == topic_id);
         let is_torn = kept.is_none() && message.page.is_some();
-        message.page = next_page(answer.next_token);
+        message.page = next_page(response.next_token);
         if is_torn {
             message.page = None;
             continue;
         }
         let mut description = kept.unwrap_or_else(|| TopicDescription {
-            name: answer.name,
+            name: response.name,
             topic_id,
-            internal: answer.internal,
-            configs: answer.configs.into_iter().collect(),
-            effective_configs: answer.effective_configs.into_iter().map(config).collect(),
-            answered_by: answer.answered_by.map(standing),
+            internal: response.internal,
+            configs: response.configs.into_iter().collect(),
+            effective_configs: response.effective_configs.into_iter().map(config).collect(),
+            answered_by: response.answered_by.map(standing),
             partitions: Vec::new(),
         });
         description
             .partitions
-            .extend(answer.partitions.into_iter().map(partition));
+            .extend(response.partitions.into_iter().map(partition));
         if message.page.is_none() {
             return Ok(description);
         }
@@ -189,63 +189,63 @@ pub(crate) async fn describe_topic(
     }
 }
 
-fn config(told: v1::TopicConfig) -> TopicConfig {
-    let source = match told.source() {
+fn config(proto: v1::TopicConfig) -> TopicConfig {
+    let source = match proto.source() {
         v1::ConfigSource::Topic => ConfigSource::Topic,
         v1::ConfigSource::Default | v1::ConfigSource::Unspecified => ConfigSource::Default,
     };
     TopicConfig {
-        name: told.name,
-        value: told.value,
+        name: proto.name,
+        value: proto.value,
         source,
     }
 }
 
-fn standing(told: v1::BrokerStanding) -> BrokerStanding {
+fn standing(proto: v1::BrokerStanding) -> BrokerStanding {
     BrokerStanding {
-        broker_id: told.broker_id,
-        since_contact: told.contact_ms_ago.map(Duration::from_millis),
-        stale: told.stale,
-        unready_reasons: told.unready_reasons,
+        broker_id: proto.broker_id,
+        since_contact: proto.contact_ms_ago.map(Duration::from_millis),
+        stale: proto.stale,
+        unready_reasons: proto.unready_reasons,
     }
 }
 
 /// Fetches the connected broker's description of itself.
 pub(crate) async fn describe_broker(channel: Channel, timeout: Duration) -> Result<BrokerFigures> {
-    let asked = client(channel)
+    let result = client(channel)
         .describe_broker(request(v1::DescribeBrokerRequest {}, timeout))
         .await;
-    let answer = asked.map_err(|status| status_error(&status))?.into_inner();
+    let response = result.map_err(|status| status_error(&status))?.into_inner();
     Ok(BrokerFigures {
-        broker_id: answer.broker_id,
-        version: answer.version,
-        uptime: Duration::from_millis(answer.uptime_ms),
-        disk_total_bytes: answer.disk_total_bytes,
-        disk_free_bytes: answer.disk_free_bytes,
-        disk_used_bytes: match answer.disk_used_bytes {
+        broker_id: response.broker_id,
+        version: response.version,
+        uptime: Duration::from_millis(response.uptime_ms),
+        disk_total_bytes: response.disk_total_bytes,
+        disk_free_bytes: response.disk_free_bytes,
+        disk_used_bytes: match response.disk_used_bytes {
             // Older brokers do not report this.
-            0 => answer.disk_total_bytes.saturating_sub(answer.disk_free_bytes),
+            0 => response.disk_total_bytes.saturating_sub(response.disk_free_bytes),
             used => used,
         },
-        troubles: answer.troubles,
-        standing: answer.standing.map(standing),
-        feature_level: answer.feature_level.max(1),
+        troubles: response.troubles,
+        standing: response.standing.map(standing),
+        feature_level: response.feature_level.max(1),
     })
 }
 
-fn partition(told: v1::PartitionDescription) -> PartitionDescription {
+fn partition(proto: v1::PartitionDescription) -> PartitionDescription {
     PartitionDescription {
-        partition: told.partition,
-        leader: broker(told.leader),
-        last_known_leader: broker(told.last_known_leader),
-        leader_epoch: told.leader_epoch,
-        partition_epoch: told.partition_epoch,
-        replicas: told.replicas,
-        isr: told.isr,
-        elr: told.elr,
-        high_watermark: told.high_watermark,
-        log_start: told.log_start_offset,
-        size_bytes: told.size_bytes,
+        partition: proto.partition,
+        leader: broker(proto.leader),
+        last_known_leader: broker(proto.last_known_leader),
+        leader_epoch: proto.leader_epoch,
+        partition_epoch: proto.partition_epoch,
+        replicas: proto.replicas,
+        isr: proto.isr,
+        elr: proto.elr,
+        high_watermark: proto.high_watermark,
+        log_start: proto.log_start_offset,
+        size_bytes: proto.size_bytes,
     }
 }
 
@@ -267,20 +267,20 @@ pub(crate) async fn list_topics(
         include_internal,
         deleted: false,
     };
-    let asked = client(channel).list_topics(request(message, timeout)).await;
-    let answer = asked.map_err(|status| status_error(&status))?.into_inner();
-    let listing = |told: v1::TopicSummary| {
+    let result = client(channel).list_topics(request(message, timeout)).await;
+    let response = result.map_err(|status| status_error(&status))?.into_inner();
+    let listing = |proto: v1::TopicSummary| {
         Ok(TopicListing {
-            name: told.name,
-            topic_id: TopicId::from_slice(&told.topic_id).ok_or_else(|| malformed("a topic's id"))?,
-            partitions: told.partitions,
-            replication_factor: told.replication_factor,
-            internal: told.internal,
+            name: proto.name,
+            topic_id: TopicId::from_slice(&proto.topic_id).ok_or_else(|| malformed("a topic's id"))?,
+            partitions: proto.partitions,
+            replication_factor: proto.replication_factor,
+            internal: proto.internal,
         })
     };
-    let topics = answer.topics.into_iter().map(listing).collect::<Result<_>>()?;
-    let answered_by = answer.answered_by.map(standing);
-    Ok((TopicListings { topics, answered_by }, answer.next_token))
+    let topics = response.topics.into_iter().map(listing).collect::<Result<_>>()?;
+    let answered_by = response.answered_by.map(standing);
+    Ok((TopicListings { topics, answered_by }, response.next_token))
 }
 
 /// Returns one page of restorable deleted topics and the next page's token, which is empty after
@@ -295,52 +295,52 @@ pub(crate) async fn list_deleted_topics(
         include_internal: false,
         deleted: true,
     };
-    let asked = client(channel).list_topics(request(message, timeout)).await;
-    let answer = asked.map_err(|status| status_error(&status))?.into_inner();
-    let listing = |told: v1::TopicSummary| {
-        let (Some(deleted_ms), Some(restorable_until_ms)) = (told.deleted_ms, told.restorable_until_ms)
+    let result = client(channel).list_topics(request(message, timeout)).await;
+    let response = result.map_err(|status| status_error(&status))?.into_inner();
+    let listing = |proto: v1::TopicSummary| {
+        let (Some(deleted_ms), Some(restorable_until_ms)) = (proto.deleted_ms, proto.restorable_until_ms)
         else {
             return Err(malformed("until when a topic can be restored"));
         };
         Ok(DeletedListing {
-            name: told.name,
-            topic_id: TopicId::from_slice(&told.topic_id).ok_or_else(|| malformed("a topic's id"))?,
-            partitions: told.partitions,
+            name: proto.name,
+            topic_id: TopicId::from_slice(&proto.topic_id).ok_or_else(|| malformed("a topic's id"))?,
+            partitions: proto.partitions,
             deleted_ms,
             restorable_until_ms,
         })
     };
-    let topics = answer.topics.into_iter().map(listing).collect::<Result<_>>()?;
-    Ok((topics, answer.next_token))
+    let topics = response.topics.into_iter().map(listing).collect::<Result<_>>()?;
+    Ok((topics, response.next_token))
 }
 
 pub(crate) async fn describe_cluster(channel: Channel, timeout: Duration) -> Result<ClusterDescription> {
-    let asked = client(channel)
+    let result = client(channel)
         .describe_cluster(request(v1::DescribeClusterRequest {}, timeout))
         .await;
-    let answer = asked.map_err(|status| status_error(&status))?.into_inner();
-    let described = |told: v1::BrokerDescription| BrokerDescription {
-        broker_id: told.broker_id,
-        alive: told.alive,
-        address: told.address,
-        directory_id: DirectoryId::from_slice(&told.directory_id),
-        broker_epoch: told.broker_epoch,
-        voter: told.voter,
-        leaders: told.leaders,
-        replicas: told.replicas,
-        slow_disk: told.slow_disk,
+    let response = result.map_err(|status| status_error(&status))?.into_inner();
+    let described = |proto: v1::BrokerDescription| BrokerDescription {
+        broker_id: proto.broker_id,
+        alive: proto.alive,
+        address: proto.address,
+        directory_id: DirectoryId::from_slice(&proto.directory_id),
+        broker_epoch: proto.broker_epoch,
+        voter: proto.voter,
+        leaders: proto.leaders,
+        replicas: proto.replicas,
+        slow_disk: proto.slow_disk,
     };
     Ok(ClusterDescription {
-        cluster_id: ClusterId::from_slice(&answer.cluster_id),
-        metadata_leader: broker(answer.metadata_leader),
-        metadata_term: answer.metadata_term,
-        metadata_index: answer.metadata_index,
-        brokers: answer.brokers.into_iter().map(described).collect(),
-        under_replicated: answer.under_replicated,
-        under_min_isr: answer.under_min_isr,
-        offline: answer.offline,
-        answered_by: answer.answered_by.map(standing),
-        missing_voters: answer.missing_voters,
-        feature_level: answer.feature_level.max(1),
+        cluster_id: ClusterId::from_slice(&response.cluster_id),
+        metadata_leader: broker(response.metadata_leader),
+        metadata_term: response.metadata_term,
+        metadata_index: response.metadata_index,
+        brokers: response.brokers.into_iter().map(described).collect(),
+        under_replicated: response.under_replicated,
+        under_min_isr: response.under_min_isr,
+        offline: response.offline,
+        answered_by: response.answered_by.map(standing),
+        missing_voters: response.missing_voters,
+        feature_level: response.feature_level.max(1),
     })
 }

@@ -11,23 +11,23 @@ use tokio_stream::StreamExt;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Streaming;
 
-use super::{Refused, id_bytes, refused, status_error, topic_partition};
+use super::{RefusalWithHint, id_bytes, refused, status_error, topic_partition};
 use crate::connection::Channel;
 use crate::error::Result;
 
 /// A fetch of any number of partitions.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct FetchAsk {
+pub(crate) struct FetchRequest {
     /// Correlation id, echoed in the response.
     pub(crate) id: u64,
     pub(crate) max_wait: Duration,
     pub(crate) min_bytes: u32,
     pub(crate) max_bytes: u32,
-    pub(crate) partitions: Vec<PartitionAsk>,
+    pub(crate) partitions: Vec<PartitionRequest>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct PartitionAsk {
+pub(crate) struct PartitionRequest {
     pub(crate) partition: TopicPartition,
     pub(crate) topic_id: TopicId,
     /// The newest leader epoch that the client has seen (R6).
@@ -38,14 +38,14 @@ pub(crate) struct PartitionAsk {
 
 /// The response to a fetch. Partitions with nothing new are omitted.
 #[derive(Debug)]
-pub(crate) struct FetchAnswer {
+pub(crate) struct FetchResponse {
     pub(crate) id: u64,
-    pub(crate) partitions: Vec<(TopicPartition, Result<Fetched, Refused>)>,
+    pub(crate) partitions: Vec<(TopicPartition, Result<FetchedBatches, RefusalWithHint>)>,
 }
 
 /// The batches of a partition that a leader returned.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Fetched {
+pub(crate) struct FetchedBatches {
     pub(crate) leader_epoch: LeaderEpoch,
     pub(crate) high_watermark: Offset,
     /// Each element is one RecordBatch. The first may start below the fetch offset.
@@ -53,11 +53,11 @@ pub(crate) struct Fetched {
 }
 
 /// The responses of one stream.
-pub(crate) struct FetchAnswers(Streaming<v1::FetchResponse>);
+pub(crate) struct FetchResponses(Streaming<v1::FetchResponse>);
 
-impl FetchAnswers {
+impl FetchResponses {
     /// Returns the next response, or `None` if the broker ended the stream. Cancel-safe.
-    pub(crate) async fn next(&mut self) -> Result<Option<FetchAnswer>> {
+    pub(crate) async fn next(&mut self) -> Result<Option<FetchResponse>> {
         match self.0.message().await {
             Ok(Some(response)) => answer(response).map(Some),
             Ok(None) => Ok(None),
@@ -67,43 +67,46 @@ impl FetchAnswers {
 }
 
 /// Opens a stream that sends every fetch from `fetches`.
-pub(crate) async fn fetch_stream(channel: Channel, asks: mpsc::Receiver<FetchAsk>) -> Result<FetchAnswers> {
-    let requests = ReceiverStream::new(asks).map(request);
+pub(crate) async fn fetch_stream(
+    channel: Channel,
+    fetches: mpsc::Receiver<FetchRequest>,
+) -> Result<FetchResponses> {
+    let requests = ReceiverStream::new(fetches).map(request);
     let opened = super::log::client(channel).fetch_stream(requests).await;
     let answers = opened.map_err(|status| status_error(&status))?.into_inner();
-    Ok(FetchAnswers(answers))
+    Ok(FetchResponses(answers))
 }
 
-fn request(ask: FetchAsk) -> v1::FetchRequest {
-    let partition = |ask: PartitionAsk| v1::PartitionFetch {
-        topic: ask.partition.topic.into(),
-        partition: ask.partition.partition.0,
-        topic_id: Some(id_bytes(ask.topic_id)),
-        leader_epoch: ask.leader_epoch.map(|epoch| epoch.0),
-        fetch_offset: ask.fetch_offset.0,
-        max_bytes: ask.max_bytes,
+fn request(fetch: FetchRequest) -> v1::FetchRequest {
+    let partition = |fetch: PartitionRequest| v1::PartitionFetch {
+        topic: fetch.partition.topic.into(),
+        partition: fetch.partition.partition.0,
+        topic_id: Some(id_bytes(fetch.topic_id)),
+        leader_epoch: fetch.leader_epoch.map(|epoch| epoch.0),
+        fetch_offset: fetch.fetch_offset.0,
+        max_bytes: fetch.max_bytes,
     };
     v1::FetchRequest {
-        correlation_id: ask.id,
-        max_wait_ms: ask.max_wait.as_millis() as u32,
-        min_bytes: ask.min_bytes,
-        max_bytes: ask.max_bytes,
+        correlation_id: fetch.id,
+        max_wait_ms: fetch.max_wait.as_millis() as u32,
+        min_bytes: fetch.min_bytes,
+        max_bytes: fetch.max_bytes,
         plain_records: false,
-        partitions: ask.partitions.into_iter().map(partition).collect(),
+        partitions: fetch.partitions.into_iter().map(partition).collect(),
     }
 }
 
-fn answer(response: v1::FetchResponse) -> Result<FetchAnswer> {
-    let partition = |told: v1::PartitionFetched| {
-        let partition = topic_partition(&told.topic, told.partition)?;
-        let fetched = refused(told.error).map(|()| Fetched {
-            leader_epoch: LeaderEpoch(told.leader_epoch),
-            high_watermark: Offset(told.high_watermark),
-            batches: told.batches,
+fn answer(response: v1::FetchResponse) -> Result<FetchResponse> {
+    let partition = |proto: v1::PartitionFetched| {
+        let partition = topic_partition(&proto.topic, proto.partition)?;
+        let fetched = refused(proto.error).map(|()| FetchedBatches {
+            leader_epoch: LeaderEpoch(proto.leader_epoch),
+            high_watermark: Offset(proto.high_watermark),
+            batches: proto.batches,
         });
         Ok((partition, fetched))
     };
-    Ok(FetchAnswer {
+    Ok(FetchResponse {
         id: response.correlation_id,
         partitions: response
             .partitions

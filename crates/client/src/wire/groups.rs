@@ -7,9 +7,9 @@ use tidelog_proto::v1;
 use tidelog_proto::v1::groups_client::GroupsClient;
 use tidelog_types::{PartitionIndex, TopicId, TopicPartition};
 
-use super::session::{Assigned, by_topic};
+use super::session::{AssignedPartition, by_topic};
 use super::{
-    Refused, accepted, hint, id_bytes, malformed, next_page, request, status_error, topic_partition,
+    RefusalWithHint, accepted, hint, id_bytes, malformed, next_page, request, status_error, topic_partition,
 };
 use crate::admin::{CommittedOffset, GroupDescription, GroupListing, GroupMember};
 use crate::connection::Channel;
@@ -28,21 +28,21 @@ pub(crate) async fn find_coordinator(
     channel: Channel,
     group: &str,
     timeout: Duration,
-) -> Result<LeaderHint, Refused> {
+) -> Result<LeaderHint, RefusalWithHint> {
     let message = v1::FindCoordinatorRequest {
         group_ids: vec![group.to_owned()],
     };
-    let asked = client(channel).find_coordinator(request(message, timeout)).await;
-    let answer = asked
-        .map_err(|status| Refused::new(status_error(&status)))?
+    let result = client(channel).find_coordinator(request(message, timeout)).await;
+    let response = result
+        .map_err(|status| RefusalWithHint::new(status_error(&status)))?
         .into_inner();
-    let found = answer.coordinators.into_iter().next();
-    let found = found.ok_or_else(|| Refused::new(malformed("a coordinator")))?;
+    let found = response.coordinators.into_iter().next();
+    let found = found.ok_or_else(|| RefusalWithHint::new(malformed("a coordinator")))?;
     if let Some(error) = found.error {
         return Err(error.into());
     }
     let coordinator = found.coordinator.and_then(hint);
-    coordinator.ok_or_else(|| Refused::new(malformed("a coordinator's id")))
+    coordinator.ok_or_else(|| RefusalWithHint::new(malformed("a coordinator's id")))
 }
 
 /// The member on whose behalf offsets are committed or looked up; empty without one.
@@ -69,7 +69,7 @@ pub(crate) async fn commit(
     committer: Committer,
     offsets: Vec<OffsetToCommit>,
     timeout: Duration,
-) -> Result<Vec<(TopicPartition, Error)>, Refused> {
+) -> Result<Vec<(TopicPartition, Error)>, RefusalWithHint> {
     let offset = |offset: OffsetToCommit| v1::OffsetToCommit {
         topic: offset.partition.topic.into(),
         partition: offset.partition.partition.0,
@@ -84,23 +84,26 @@ pub(crate) async fn commit(
         member_epoch: committer.member_epoch,
         offsets: offsets.into_iter().map(offset).collect(),
     };
-    let asked = client(channel).commit(request(message, timeout)).await;
-    let answer = asked
-        .map_err(|status| Refused::new(status_error(&status)))?
+    let result = client(channel).commit(request(message, timeout)).await;
+    let response = result
+        .map_err(|status| RefusalWithHint::new(status_error(&status)))?
         .into_inner();
-    if let Some(error) = answer.error {
+    if let Some(error) = response.error {
         return Err(error.into());
     }
     let failure = |failure: v1::CommitFailure| {
         let partition = topic_partition(&failure.topic, failure.partition)?;
-        Ok((partition, Refused::from(failure.error.unwrap_or_default()).error))
+        Ok((
+            partition,
+            RefusalWithHint::from(failure.error.unwrap_or_default()).error,
+        ))
     };
-    answer
+    response
         .failures
         .into_iter()
         .map(failure)
         .collect::<Result<_>>()
-        .map_err(Refused::new)
+        .map_err(RefusalWithHint::new)
 }
 
 /// A group's committed offsets.
@@ -117,9 +120,9 @@ pub(crate) async fn offsets(
     channel: Channel,
     group: &str,
     committer: Committer,
-    of: &BTreeSet<Assigned>,
+    of: &BTreeSet<AssignedPartition>,
     timeout: Duration,
-) -> Result<GroupOffsets, Refused> {
+) -> Result<GroupOffsets, RefusalWithHint> {
     let mut message = v1::OffsetsRequest {
         group_id: group.to_owned(),
         member_id: committer.member_id,
@@ -130,19 +133,21 @@ pub(crate) async fn offsets(
     let mut client = client(channel);
     let mut offsets = GroupOffsets::default();
     loop {
-        let asked = client.offsets(request(message.clone(), timeout)).await;
-        let answer = asked
-            .map_err(|status| Refused::new(status_error(&status)))?
+        let result = client.offsets(request(message.clone(), timeout)).await;
+        let response = result
+            .map_err(|status| RefusalWithHint::new(status_error(&status)))?
             .into_inner();
-        if let Some(error) = answer.error {
+        if let Some(error) = response.error {
             return Err(error.into());
         }
-        for offset in answer.offsets {
-            offsets.committed.push(committed(offset).map_err(Refused::new)?);
+        for offset in response.offsets {
+            offsets
+                .committed
+                .push(committed(offset).map_err(RefusalWithHint::new)?);
         }
-        let from_log_start = partitions(&answer.from_log_start).map_err(Refused::new)?;
+        let from_log_start = partitions(&response.from_log_start).map_err(RefusalWithHint::new)?;
         offsets.from_log_start.extend(from_log_start);
-        message.page = next_page(answer.next_token);
+        message.page = next_page(response.next_token);
         if message.page.is_none() {
             return Ok(offsets);
         }
@@ -157,19 +162,19 @@ pub(crate) async fn list(
     timeout: Duration,
 ) -> Result<(Vec<GroupListing>, String)> {
     let page = Some(v1::PageRequest { size: 0, token });
-    let asked = client(channel)
+    let result = client(channel)
         .list(request(v1::ListGroupsRequest { page }, timeout))
         .await;
-    let answer = asked.map_err(|status| status_error(&status))?.into_inner();
-    accepted(answer.error)?;
-    let listing = |told: v1::GroupSummary| GroupListing {
-        group_id: told.group_id,
-        state: told.state,
-        members: told.members,
+    let response = result.map_err(|status| status_error(&status))?.into_inner();
+    accepted(response.error)?;
+    let listing = |proto: v1::GroupSummary| GroupListing {
+        group_id: proto.group_id,
+        state: proto.state,
+        members: proto.members,
     };
     Ok((
-        answer.groups.into_iter().map(listing).collect(),
-        answer.next_token,
+        response.groups.into_iter().map(listing).collect(),
+        response.next_token,
     ))
 }
 
@@ -177,7 +182,7 @@ pub(crate) async fn describe(
     channel: Channel,
     group: &str,
     timeout: Duration,
-) -> Result<GroupDescription, Refused> {
+) -> Result<GroupDescription, RefusalWithHint> {
     let mut message = v1::DescribeGroupRequest {
         group_id: group.to_owned(),
         page: None,
@@ -185,80 +190,84 @@ pub(crate) async fn describe(
     let mut client = client(channel);
     let mut whole: Option<v1::DescribeGroupResponse> = None;
     loop {
-        let asked = client.describe(request(message.clone(), timeout)).await;
-        let mut answer = asked
-            .map_err(|status| Refused::new(status_error(&status)))?
+        let result = client.describe(request(message.clone(), timeout)).await;
+        let mut response = result
+            .map_err(|status| RefusalWithHint::new(status_error(&status)))?
             .into_inner();
-        if let Some(error) = answer.error {
+        if let Some(error) = response.error {
             return Err(error.into());
         }
-        message.page = next_page(std::mem::take(&mut answer.next_token));
+        message.page = next_page(std::mem::take(&mut response.next_token));
         let whole = match &mut whole {
-            None => whole.insert(answer),
+            None => whole.insert(response),
             Some(whole) => {
-                whole.members.append(&mut answer.members);
-                whole.offsets.append(&mut answer.offsets);
+                whole.members.append(&mut response.members);
+                whole.offsets.append(&mut response.offsets);
                 whole
             }
         };
         if message.page.is_none() {
-            return described(std::mem::take(whole)).map_err(Refused::new);
+            return described(std::mem::take(whole)).map_err(RefusalWithHint::new);
         }
     }
 }
 
-fn described(answer: v1::DescribeGroupResponse) -> Result<GroupDescription> {
-    let member = |told: v1::GroupMember| {
+fn described(response: v1::DescribeGroupResponse) -> Result<GroupDescription> {
+    let member = |proto: v1::GroupMember| {
         Ok(GroupMember {
-            member_id: told.member_id,
-            instance_id: told.instance_id,
-            client_id: told.client_id,
-            client_host: told.client_host,
-            member_epoch: told.member_epoch,
-            assigned: partitions(&told.assigned)?,
-            target: partitions(&told.target)?,
-            topics: told.topics,
-            topic_regex: told.topic_regex,
+            member_id: proto.member_id,
+            instance_id: proto.instance_id,
+            client_id: proto.client_id,
+            client_host: proto.client_host,
+            member_epoch: proto.member_epoch,
+            assigned: partitions(&proto.assigned)?,
+            target: partitions(&proto.target)?,
+            topics: proto.topics,
+            topic_regex: proto.topic_regex,
         })
     };
     Ok(GroupDescription {
-        group_id: answer.group_id,
-        state: answer.state,
-        assignor: answer.assignor,
-        group_epoch: answer.group_epoch,
-        members: answer.members.into_iter().map(member).collect::<Result<_>>()?,
-        offsets: answer.offsets.into_iter().map(committed).collect::<Result<_>>()?,
+        group_id: response.group_id,
+        state: response.state,
+        assignor: response.assignor,
+        group_epoch: response.group_epoch,
+        members: response.members.into_iter().map(member).collect::<Result<_>>()?,
+        offsets: response
+            .offsets
+            .into_iter()
+            .map(committed)
+            .collect::<Result<_>>()?,
     })
 }
 
-pub(crate) async fn delete(channel: Channel, group: &str, timeout: Duration) -> Result<(), Refused> {
+pub(crate) async fn delete(channel: Channel, group: &str, timeout: Duration) -> Result<(), RefusalWithHint> {
     let message = v1::DeleteGroupRequest {
         group_id: group.to_owned(),
     };
-    let asked = client(channel).delete(request(message, timeout)).await;
-    let answer = asked
-        .map_err(|status| Refused::new(status_error(&status)))?
+    let result = client(channel).delete(request(message, timeout)).await;
+    let response = result
+        .map_err(|status| RefusalWithHint::new(status_error(&status)))?
         .into_inner();
-    answer.error.map_or(Ok(()), |error| Err(error.into()))
+    response.error.map_or(Ok(()), |error| Err(error.into()))
 }
 
-fn committed(told: v1::CommittedOffset) -> Result<CommittedOffset> {
+fn committed(proto: v1::CommittedOffset) -> Result<CommittedOffset> {
     Ok(CommittedOffset {
-        partition: topic_partition(&told.topic, told.partition)?,
-        topic_id: TopicId::from_slice(&told.topic_id),
-        offset: told.offset,
-        leader_epoch: told.leader_epoch,
-        metadata: told.metadata,
-        committed_ms: told.committed_ms,
+        partition: topic_partition(&proto.topic, proto.partition)?,
+        topic_id: TopicId::from_slice(&proto.topic_id),
+        offset: proto.offset,
+        leader_epoch: proto.leader_epoch,
+        metadata: proto.metadata,
+        committed_ms: proto.committed_ms,
     })
 }
 
 /// Returns the partitions in a message, sorted.
-pub(super) fn partitions(told: &[v1::TopicPartitions]) -> Result<Vec<TopicPartition>> {
+pub(super) fn partitions(proto: &[v1::TopicPartitions]) -> Result<Vec<TopicPartition>> {
     let mut partitions = Vec::new();
-    for told in told {
-        let topic: tidelog_types::TopicName = told.topic.parse().map_err(|_| malformed("a topic's name"))?;
-        partitions.extend(told.partitions.iter().map(|partition| TopicPartition {
+    for proto in proto {
+        let topic: tidelog_types::TopicName = proto.topic.parse().map_err(|_| malformed("a topic's name"))?;
+        partitions.extend(proto.partitions.iter().map(|partition| TopicPartition {
             topic: topic.clone(),
             partition: PartitionIndex(*partition),
         }));

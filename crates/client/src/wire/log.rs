@@ -8,7 +8,7 @@ use tidelog_proto::v1::log_client::LogClient;
 use super::{id_bytes, refused, request, status_error, topic_partition};
 use crate::connection::Channel;
 use crate::error::Result;
-use crate::leaders::{Question, Told, Wish};
+use crate::leaders::{LeaderOperation, PartitionQuery, PartitionResult};
 use crate::offsets::{OffsetAt, PartitionOffset};
 
 pub(super) fn client(channel: Channel) -> LogClient<Channel> {
@@ -23,47 +23,47 @@ const OFFSETS_TIMEOUT: Duration = Duration::from_secs(5);
 /// stays in the ISR.
 const DELETE_TIMEOUT: Duration = Duration::from_secs(15);
 /// Additional time to wait for the leader's response.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
+const RESPONSE_MARGIN: Duration = Duration::from_secs(2);
 
-impl Wish for OffsetAt {
-    type Answer = PartitionOffset;
+impl LeaderOperation for OffsetAt {
+    type Output = PartitionOffset;
 
-    async fn ask(
+    async fn request(
         channel: Channel,
-        questions: Vec<Question<Self>>,
+        queries: Vec<PartitionQuery<Self>>,
         within: Duration,
-    ) -> Result<Vec<Told<PartitionOffset>>> {
+    ) -> Result<Vec<PartitionResult<PartitionOffset>>> {
         use v1::partition_offset_query::At;
-        let query = |question: Question<Self>| v1::PartitionOffsetQuery {
-            topic: question.partition.topic.into(),
-            partition: question.partition.partition.0,
-            topic_id: question.topic_id.map(id_bytes),
-            leader_epoch: question.leader_epoch.map(|epoch| epoch.0),
-            at: Some(match question.wish {
+        let query = |partition_query: PartitionQuery<Self>| v1::PartitionOffsetQuery {
+            topic: partition_query.partition.topic.into(),
+            partition: partition_query.partition.partition.0,
+            topic_id: partition_query.topic_id.map(id_bytes),
+            leader_epoch: partition_query.leader_epoch.map(|epoch| epoch.0),
+            at: Some(match partition_query.operation {
                 Self::Earliest => At::Earliest(true),
                 Self::Latest => At::Latest(true),
                 Self::Timestamp(timestamp_ms) => At::TimestampMs(timestamp_ms),
             }),
         };
-        let asked = v1::ListOffsetsRequest {
-            partitions: questions.into_iter().map(query).collect(),
+        let message = v1::ListOffsetsRequest {
+            partitions: queries.into_iter().map(query).collect(),
             ..Default::default()
         };
         let answer = client(channel)
-            .list_offsets(request(asked, OFFSETS_TIMEOUT.min(within)))
+            .list_offsets(request(message, OFFSETS_TIMEOUT.min(within)))
             .await;
         let response = answer.map_err(|status| status_error(&status))?.into_inner();
-        let told = |told: v1::PartitionOffset| {
-            Ok(Told {
-                partition: topic_partition(&told.topic, told.partition)?,
-                outcome: refused(told.error).map(|()| PartitionOffset {
-                    offset: told.offset,
-                    timestamp_ms: told.timestamp_ms,
-                    leader_epoch: told.leader_epoch,
+        let item = |item: v1::PartitionOffset| {
+            Ok(PartitionResult {
+                partition: topic_partition(&item.topic, item.partition)?,
+                outcome: refused(item.error).map(|()| PartitionOffset {
+                    offset: item.offset,
+                    timestamp_ms: item.timestamp_ms,
+                    leader_epoch: item.leader_epoch,
                 }),
             })
         };
-        response.partitions.into_iter().map(told).collect()
+        response.partitions.into_iter().map(item).collect()
     }
 }
 
@@ -71,38 +71,38 @@ impl Wish for OffsetAt {
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct DeleteBefore(pub(crate) u64);
 
-impl Wish for DeleteBefore {
+impl LeaderOperation for DeleteBefore {
     /// The log start offset.
-    type Answer = u64;
+    type Output = u64;
 
-    async fn ask(
+    async fn request(
         channel: Channel,
-        questions: Vec<Question<Self>>,
+        queries: Vec<PartitionQuery<Self>>,
         within: Duration,
-    ) -> Result<Vec<Told<u64>>> {
+    ) -> Result<Vec<PartitionResult<u64>>> {
         // Nine tenths of the client's timeout, so that the leader can report its own timeout first.
         let wait = DELETE_TIMEOUT.min(within / 10 * 9);
-        let wanted = |question: Question<Self>| v1::PartitionDelete {
-            topic: question.partition.topic.into(),
-            partition: question.partition.partition.0,
-            topic_id: question.topic_id.map(id_bytes),
-            leader_epoch: question.leader_epoch.map(|epoch| epoch.0),
-            before_offset: Some(question.wish.0),
+        let wanted = |partition_query: PartitionQuery<Self>| v1::PartitionDelete {
+            topic: partition_query.partition.topic.into(),
+            partition: partition_query.partition.partition.0,
+            topic_id: partition_query.topic_id.map(id_bytes),
+            leader_epoch: partition_query.leader_epoch.map(|epoch| epoch.0),
+            before_offset: Some(partition_query.operation.0),
         };
-        let asked = v1::DeleteRecordsRequest {
+        let message = v1::DeleteRecordsRequest {
             timeout_ms: wait.as_millis() as u32,
-            partitions: questions.into_iter().map(wanted).collect(),
+            partitions: queries.into_iter().map(wanted).collect(),
         };
         let answer = client(channel)
-            .delete_records(request(asked, within.min(DELETE_TIMEOUT + ANSWER_TIMEOUT)))
+            .delete_records(request(message, within.min(DELETE_TIMEOUT + RESPONSE_MARGIN)))
             .await;
         let response = answer.map_err(|status| status_error(&status))?.into_inner();
-        let told = |told: v1::PartitionDeleted| {
-            Ok(Told {
-                partition: topic_partition(&told.topic, told.partition)?,
-                outcome: refused(told.error).map(|()| told.log_start_offset),
+        let item = |item: v1::PartitionDeleted| {
+            Ok(PartitionResult {
+                partition: topic_partition(&item.topic, item.partition)?,
+                outcome: refused(item.error).map(|()| item.log_start_offset),
             })
         };
-        response.partitions.into_iter().map(told).collect()
+        response.partitions.into_iter().map(item).collect()
     }
 }

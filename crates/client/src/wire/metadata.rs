@@ -11,17 +11,17 @@ use tonic::Status;
 use super::{is_of_other_cluster, malformed, request, status_error};
 use crate::connection::Connections;
 use crate::error::{Error, ErrorKind, Result};
-use crate::metadata::{AskMetadata, MetadataAnswer, PartitionLeader, TopicEntry, TopicTold};
+use crate::metadata::{MetadataResponse, MetadataSource, PartitionLeader, TopicEntry, TopicUpdate};
 
 /// Timeout for a metadata request to one broker.
 const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Fetches metadata from brokers over gRPC.
 #[derive(Debug, Clone)]
-pub(crate) struct AskOverWire(pub(crate) Arc<Connections>);
+pub(crate) struct GrpcMetadataSource(pub(crate) Arc<Connections>);
 
-impl AskMetadata for AskOverWire {
-    async fn ask(&self, address: &str, topics: Vec<TopicName>, min_index: u64) -> Result<MetadataAnswer> {
+impl MetadataSource for GrpcMetadataSource {
+    async fn fetch(&self, address: &str, topics: Vec<TopicName>, min_index: u64) -> Result<MetadataResponse> {
         let mut message = v1::MetadataRequest {
             topics: topics.into_iter().map(String::from).collect(),
             all_topics: false,
@@ -32,13 +32,13 @@ impl AskMetadata for AskOverWire {
             .max_decoding_message_size(tidelog_types::limits::MAX_GRPC_MESSAGE_BYTES);
         let mut earlier = Vec::new();
         loop {
-            let asked = client.metadata(request(message.clone(), TIMEOUT)).await;
-            let mut response = asked.map_err(|status| asked_failed(&status))?.into_inner();
+            let result = client.metadata(request(message.clone(), TIMEOUT)).await;
+            let mut response = result.map_err(|status| request_error(&status))?.into_inner();
             super::accepted(response.error.take())?;
             // A page may be made from newer metadata than the one before it.
             let index = response.metadata_index;
-            for told in std::mem::take(&mut response.topics) {
-                earlier.push(topic(told, index)?);
+            for item in std::mem::take(&mut response.topics) {
+                earlier.push(topic(item, index)?);
             }
             message.min_metadata_index = min_index.max(index);
             message.page = super::next_page(std::mem::take(&mut response.next_token));
@@ -51,19 +51,19 @@ impl AskMetadata for AskOverWire {
     }
 }
 
-fn asked_failed(status: &Status) -> Error {
+fn request_error(status: &Status) -> Error {
     if is_of_other_cluster(status) {
         return Error::new(ErrorKind::ForeignCluster, status.message());
     }
     status_error(status)
 }
 
-fn answer(response: v1::MetadataResponse, topics: Vec<TopicTold>) -> MetadataAnswer {
+fn answer(response: v1::MetadataResponse, topics: Vec<TopicUpdate>) -> MetadataResponse {
     let brokers = response
         .brokers
         .into_iter()
         .filter(|node| node.alive && !node.address.is_empty());
-    MetadataAnswer {
+    MetadataResponse {
         cluster_id: ClusterId::from_slice(&response.cluster_id),
         index: response.metadata_index,
         brokers: brokers
@@ -73,22 +73,22 @@ fn answer(response: v1::MetadataResponse, topics: Vec<TopicTold>) -> MetadataAns
     }
 }
 
-fn topic(topic: v1::TopicMetadata, index: u64) -> Result<TopicTold> {
+fn topic(topic: v1::TopicMetadata, index: u64) -> Result<TopicUpdate> {
     let name = topic.name.parse().map_err(|_| malformed("a topic's name"))?;
-    let told = |entry| TopicTold { name, index, entry };
+    let item = |entry| TopicUpdate { name, index, entry };
     if let Err(error) = super::accepted(topic.error) {
-        return Ok(told(Err(error)));
+        return Ok(item(Err(error)));
     }
     let topic_id = TopicId::from_slice(&topic.topic_id).ok_or_else(|| malformed("a topic's id"))?;
     let mut partitions = vec![PartitionLeader::default(); topic.partitions.len()];
-    for told in topic.partitions {
+    for item in topic.partitions {
         let slot = partitions
-            .get_mut(told.partition as usize)
+            .get_mut(item.partition as usize)
             .ok_or_else(|| malformed("a partition's number"))?;
         *slot = PartitionLeader {
-            leader: BrokerId::new(told.leader),
-            epoch: LeaderEpoch(told.leader_epoch),
+            leader: BrokerId::new(item.leader),
+            epoch: LeaderEpoch(item.leader_epoch),
         };
     }
-    Ok(told(Ok(TopicEntry { topic_id, partitions })))
+    Ok(item(Ok(TopicEntry { topic_id, partitions })))
 }

@@ -17,7 +17,7 @@ use tidelog_proto::v1;
 use tidelog_types::{BrokerId, ErrorCode, LeaderEpoch, PartitionIndex, Refusal, TopicId, TopicPartition};
 use tonic::{Code, Request, Status};
 
-use crate::connection::Unanswered;
+use crate::connection::NoResponse;
 use crate::error::{Error, ErrorKind, Result};
 use crate::metadata::LeaderHint;
 
@@ -58,7 +58,7 @@ pub(crate) fn status_error(status: &Status) -> Error {
     // This error's own text names the call, the address and the cause.
     if let Some(unanswered) = status
         .source()
-        .and_then(|source| source.downcast_ref::<Unanswered>())
+        .and_then(|source| source.downcast_ref::<NoResponse>())
     {
         let error = Error::new(kind, unanswered.to_string());
         return if is_refused(status) { error.unsent() } else { error };
@@ -100,14 +100,14 @@ fn root_cause(status: &Status) -> Option<String> {
 
 /// A partition-level refusal, with the leader that the broker named.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Refused {
+pub(crate) struct RefusalWithHint {
     pub(crate) error: Error,
     pub(crate) leader: Option<LeaderHint>,
     /// Indexes of the invalid records in a batch, if the others can be stored without them.
     pub(crate) records: Vec<u32>,
 }
 
-impl Refused {
+impl RefusalWithHint {
     pub(crate) fn new(error: Error) -> Self {
         Self {
             error,
@@ -117,7 +117,7 @@ impl Refused {
     }
 }
 
-impl From<v1::Error> for Refused {
+impl From<v1::Error> for RefusalWithHint {
     fn from(mut error: v1::Error) -> Self {
         let leader = error.leader.take().and_then(hint);
         let records = std::mem::take(&mut error.records);
@@ -140,13 +140,13 @@ pub(crate) fn hint(leader: v1::Leader) -> Option<LeaderHint> {
 /// Fails if a response carries an error.
 pub(crate) fn accepted(error: Option<v1::Error>) -> Result<()> {
     match error {
-        Some(error) => Err(Refused::from(error).error),
+        Some(error) => Err(RefusalWithHint::from(error).error),
         None => Ok(()),
     }
 }
 
 /// Fails if a response carries an error, keeping the error's leader hint.
-fn refused(error: Option<v1::Error>) -> Result<(), Refused> {
+fn refused(error: Option<v1::Error>) -> Result<(), RefusalWithHint> {
     error.map_or(Ok(()), |error| Err(error.into()))
 }
 
@@ -176,8 +176,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_refusal_keeps_code_sentence_and_leader() {
-        let refusal = Refused::from(v1::Error {
+    fn refusal_keeps_code_message_and_leader() {
+        let refusal = RefusalWithHint::from(v1::Error {
             code: 6,
             message: "broker 2 leads".into(),
             leader: Some(v1::Leader {
@@ -197,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn statuses_become_kinds_to_act_upon() {
+    fn grpc_statuses_map_to_error_kinds() {
         let kind = |code| status_error(&Status::new(code, "x")).kind();
         assert_eq!(kind(Code::Unavailable), ErrorKind::Unreachable);
         assert_eq!(kind(Code::DeadlineExceeded), ErrorKind::TimedOut);

@@ -10,7 +10,7 @@ use tokio_stream::StreamExt as _;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Streaming;
 
-use super::{Refused, id_bytes, log, malformed, refused, request, status_error};
+use super::{RefusalWithHint, id_bytes, log, malformed, refused, request, status_error};
 use crate::connection::Channel;
 use crate::error::{Error, Result};
 use crate::producer::{Acks, Identity};
@@ -35,14 +35,14 @@ pub(crate) struct ProduceRequest {
 
 /// The response to one request: each batch's base offset or refusal, in request order.
 #[derive(Debug, Clone)]
-pub(crate) struct ProduceAnswer {
+pub(crate) struct ProduceResponse {
     pub(crate) correlation_id: u64,
-    pub(crate) outcomes: Vec<Result<u64, Refused>>,
+    pub(crate) outcomes: Vec<Result<u64, RefusalWithHint>>,
 }
 
 /// The response half of a produce stream.
 #[derive(Debug)]
-pub(crate) struct ProduceAnswers(Streaming<v1::ProduceResponse>);
+pub(crate) struct ProduceResponses(Streaming<v1::ProduceResponse>);
 
 /// Opens a stream. When this returns, the broker has accepted the call and requests may be queued.
 /// An error means that the broker saw no request. `on_sent` is called whenever a request leaves the
@@ -51,19 +51,19 @@ pub(crate) async fn open(
     channel: Channel,
     requests: mpsc::Receiver<ProduceRequest>,
     on_sent: impl Fn() + Send + 'static,
-) -> Result<ProduceAnswers> {
+) -> Result<ProduceResponses> {
     let messages = ReceiverStream::new(requests).map(move |request| {
         on_sent();
         message(request)
     });
     let opened = log::client(channel).produce_stream(messages).await;
     let answers = opened.map_err(|status| status_error(&status))?;
-    Ok(ProduceAnswers(answers.into_inner()))
+    Ok(ProduceResponses(answers.into_inner()))
 }
 
-impl ProduceAnswers {
+impl ProduceResponses {
     /// Returns the next response; responses arrive in no fixed order. An error ends the stream.
-    pub(crate) async fn next(&mut self) -> Result<ProduceAnswer> {
+    pub(crate) async fn next(&mut self) -> Result<ProduceResponse> {
         let answer = self.0.message().await.map_err(|status| status_error(&status))?;
         let answer = answer.ok_or_else(|| {
             Error::new(
@@ -71,15 +71,15 @@ impl ProduceAnswers {
                 "the broker ended the stream",
             )
         })?;
-        Ok(ProduceAnswer {
+        Ok(ProduceResponse {
             correlation_id: answer.correlation_id,
             outcomes: answer.partitions.into_iter().map(outcome).collect(),
         })
     }
 }
 
-fn outcome(told: v1::PartitionProduced) -> Result<u64, Refused> {
-    refused(told.error).map(|()| told.base_offset)
+fn outcome(proto: v1::PartitionProduced) -> Result<u64, RefusalWithHint> {
+    refused(proto.error).map(|()| proto.base_offset)
 }
 
 fn message(request: ProduceRequest) -> v1::ProduceRequest {
@@ -113,10 +113,10 @@ pub(crate) async fn init_producer(
         producer_id: current.map(|identity| identity.id.0),
         producer_epoch: current.map(|identity| identity.epoch.0.into()),
     };
-    let asked = log::client(channel)
+    let result = log::client(channel)
         .init_producer(request(message, timeout))
         .await;
-    let answer = asked.map_err(|status| status_error(&status))?.into_inner();
+    let answer = result.map_err(|status| status_error(&status))?.into_inner();
     super::accepted(answer.error)?;
     let fields = || {
         let id = i64::try_from(answer.producer_id).ok()?;

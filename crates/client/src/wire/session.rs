@@ -10,31 +10,31 @@ use tokio_stream::StreamExt;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Streaming;
 
-use super::{Refused, malformed, status_error};
+use super::{RefusalWithHint, malformed, status_error};
 use crate::connection::Channel;
 use crate::error::Result;
 
 /// An assigned partition. It includes the topic id, because a recreated topic of the same name is a
 /// different topic.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(crate) struct Assigned {
+pub(crate) struct AssignedPartition {
     pub(crate) partition: TopicPartition,
     pub(crate) topic_id: TopicId,
 }
 
 /// A message from a member to its coordinator.
 #[derive(Debug, Clone)]
-pub(crate) enum Said {
+pub(crate) enum MemberMessage {
     /// The first message of a stream. Joins with epoch 0, or resumes with the last epoch and the
     /// partitions that are still owned.
-    Join(Box<JoinAsk>),
+    Join(Box<JoinRequest>),
     Heartbeat {
         epoch: u32,
     },
     Revoked {
         epoch: u32,
         version: u64,
-        owned: BTreeSet<Assigned>,
+        owned: BTreeSet<AssignedPartition>,
     },
     Leave {
         keep_instance: bool,
@@ -42,13 +42,13 @@ pub(crate) enum Said {
 }
 
 #[derive(Debug, Clone)]
-pub(crate) struct JoinAsk {
+pub(crate) struct JoinRequest {
     pub(crate) group: String,
     pub(crate) member_id: String,
     pub(crate) epoch: u32,
     pub(crate) instance_id: Option<String>,
     pub(crate) subscription: Subscription,
-    pub(crate) owned: BTreeSet<Assigned>,
+    pub(crate) owned: BTreeSet<AssignedPartition>,
     pub(crate) client_id: String,
     pub(crate) max_poll_interval: Duration,
 }
@@ -63,7 +63,7 @@ pub(crate) struct Subscription {
 
 /// A message from a coordinator to a member.
 #[derive(Debug)]
-pub(crate) enum Heard {
+pub(crate) enum CoordinatorEvent {
     Joined {
         member_id: String,
         epoch: u32,
@@ -73,13 +73,13 @@ pub(crate) enum Heard {
     Assignment {
         version: u64,
         epoch: u32,
-        partitions: BTreeSet<Assigned>,
+        partitions: BTreeSet<AssignedPartition>,
         unknown_topics: Vec<String>,
     },
     Heartbeat {
         epoch: u32,
     },
-    Ended(Refused),
+    Ended(RefusalWithHint),
 }
 
 /// The events of one stream.
@@ -88,13 +88,13 @@ pub(crate) struct Events(Streaming<v1::SessionEvent>);
 impl Events {
     /// Returns the next event, or `None` if the coordinator ended the stream without an error.
     /// Cancel-safe.
-    pub(crate) async fn next(&mut self) -> Result<Option<Heard>> {
+    pub(crate) async fn next(&mut self) -> Result<Option<CoordinatorEvent>> {
         loop {
             match self.0.message().await {
                 // An event that this client does not know comes from a newer broker and is skipped.
                 Ok(Some(message)) => {
                     if let Some(event) = message.event {
-                        return heard(event).map(Some);
+                        return parse_event(event).map(Some);
                     }
                 }
                 Ok(None) => return Ok(None),
@@ -106,20 +106,20 @@ impl Events {
 
 /// Opens a stream. The first message must already be queued, because the broker does not respond
 /// before receiving it.
-pub(crate) async fn session(channel: Channel, said: mpsc::Receiver<Said>) -> Result<Events> {
-    let requests = ReceiverStream::new(said).map(request);
+pub(crate) async fn session(channel: Channel, outgoing: mpsc::Receiver<MemberMessage>) -> Result<Events> {
+    let requests = ReceiverStream::new(outgoing).map(request);
     let opened = super::groups::client(channel).session(requests).await;
     Ok(Events(
         opened.map_err(|status| status_error(&status))?.into_inner(),
     ))
 }
 
-fn request(said: Said) -> v1::SessionRequest {
+fn request(outgoing: MemberMessage) -> v1::SessionRequest {
     use v1::session_request::Request;
-    let request = match said {
-        Said::Join(join) => Request::Join(join_request(*join)),
-        Said::Heartbeat { epoch } => Request::Heartbeat(v1::Heartbeat { member_epoch: epoch }),
-        Said::Revoked {
+    let request = match outgoing {
+        MemberMessage::Join(join) => Request::Join(join_request(*join)),
+        MemberMessage::Heartbeat { epoch } => Request::Heartbeat(v1::Heartbeat { member_epoch: epoch }),
+        MemberMessage::Revoked {
             epoch,
             version,
             owned,
@@ -128,14 +128,14 @@ fn request(said: Said) -> v1::SessionRequest {
             assignment_version: version,
             owned: by_topic(&owned),
         }),
-        Said::Leave { keep_instance } => Request::Leave(v1::Leave { keep_instance }),
+        MemberMessage::Leave { keep_instance } => Request::Leave(v1::Leave { keep_instance }),
     };
     v1::SessionRequest {
         request: Some(request),
     }
 }
 
-fn join_request(join: JoinAsk) -> v1::Join {
+fn join_request(join: JoinRequest) -> v1::Join {
     v1::Join {
         group_id: join.group,
         member_id: join.member_id,
@@ -152,34 +152,34 @@ fn join_request(join: JoinAsk) -> v1::Join {
     }
 }
 
-fn heard(event: v1::session_event::Event) -> Result<Heard> {
+fn parse_event(event: v1::session_event::Event) -> Result<CoordinatorEvent> {
     use v1::session_event::Event;
     Ok(match event {
-        Event::Joined(joined) => Heard::Joined {
+        Event::Joined(joined) => CoordinatorEvent::Joined {
             member_id: joined.member_id,
             epoch: joined.member_epoch,
             heartbeat_interval: Duration::from_millis(joined.heartbeat_interval_ms.max(1).into()),
             session_timeout: Duration::from_millis(joined.session_timeout_ms.max(1).into()),
         },
-        Event::Assignment(assignment) => Heard::Assignment {
+        Event::Assignment(assignment) => CoordinatorEvent::Assignment {
             version: assignment.version,
             epoch: assignment.member_epoch,
             partitions: assigned(&assignment.partitions)?,
             unknown_topics: assignment.unknown_topics,
         },
-        Event::Heartbeat(answer) => Heard::Heartbeat {
+        Event::Heartbeat(answer) => CoordinatorEvent::Heartbeat {
             epoch: answer.member_epoch,
         },
-        Event::Ended(error) => Heard::Ended(error.into()),
+        Event::Ended(error) => CoordinatorEvent::Ended(error.into()),
     })
 }
 
-fn assigned(told: &[v1::TopicPartitions]) -> Result<BTreeSet<Assigned>> {
+fn assigned(proto: &[v1::TopicPartitions]) -> Result<BTreeSet<AssignedPartition>> {
     let mut all = BTreeSet::new();
-    for told in told {
-        let topic: tidelog_types::TopicName = told.topic.parse().map_err(|_| malformed("a topic's name"))?;
-        let topic_id = TopicId::from_slice(&told.topic_id).ok_or_else(|| malformed("a topic's id"))?;
-        all.extend(told.partitions.iter().map(|partition| Assigned {
+    for proto in proto {
+        let topic: tidelog_types::TopicName = proto.topic.parse().map_err(|_| malformed("a topic's name"))?;
+        let topic_id = TopicId::from_slice(&proto.topic_id).ok_or_else(|| malformed("a topic's id"))?;
+        all.extend(proto.partitions.iter().map(|partition| AssignedPartition {
             partition: TopicPartition {
                 topic: topic.clone(),
                 partition: PartitionIndex(*partition),
@@ -192,7 +192,7 @@ fn assigned(told: &[v1::TopicPartitions]) -> Result<BTreeSet<Assigned>> {
 
 /// Groups partitions into one message per topic. The set's order keeps a topic's partitions
 /// adjacent.
-pub(super) fn by_topic(owned: &BTreeSet<Assigned>) -> Vec<v1::TopicPartitions> {
+pub(super) fn by_topic(owned: &BTreeSet<AssignedPartition>) -> Vec<v1::TopicPartitions> {
     let mut topics: Vec<v1::TopicPartitions> = Vec::new();
     for one in owned {
         let number = one.partition.partition.0;
@@ -218,8 +218,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn assigned_partitions_go_by_topic_and_back() {
-        let one = |topic: &str, id: u128, index| Assigned {
+    fn assigned_partitions_round_trip_by_topic() {
+        let one = |topic: &str, id: u128, index| AssignedPartition {
             partition: TopicPartition {
                 topic: topic.parse().unwrap(),
                 partition: PartitionIndex(index),
@@ -227,8 +227,8 @@ mod tests {
             topic_id: TopicId(uuid::Uuid::from_u128(id)),
         };
         let all = BTreeSet::from([one("a", 1, 0), one("a", 1, 3), one("b", 2, 1)]);
-        let told = by_topic(&all);
-        assert_eq!(told.len(), 2);
-        assert_eq!(assigned(&told).unwrap(), all);
+        let proto = by_topic(&all);
+        assert_eq!(proto.len(), 2);
+        assert_eq!(assigned(&proto).unwrap(), all);
     }
 }

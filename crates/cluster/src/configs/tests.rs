@@ -19,7 +19,7 @@ fn in_force(configs: &TopicConfigs, name: &str) -> String {
 }
 
 #[test]
-fn honoured_configs_are_taken_and_answered() {
+fn honoured_configs_are_accepted_and_returned() {
     let configs = TopicConfigs::validated(
         [
             (MAX_MESSAGE_BYTES.to_owned(), "2000".to_owned()),
@@ -37,7 +37,7 @@ fn honoured_configs_are_taken_and_answered() {
 }
 
 #[test]
-fn defaults_are_those_of_the_semantics_page() {
+fn defaults_match_documentation() {
     let configs = TopicConfigs::default();
     assert_eq!(configs.max_message_bytes(), 1_048_588);
     assert_eq!(
@@ -49,7 +49,7 @@ fn defaults_are_those_of_the_semantics_page() {
 }
 
 #[test]
-fn what_is_unknown_wrong_or_not_honoured_is_refused_by_name() {
+fn unknown_invalid_or_unsupported_config_is_refused() {
     for (key, value) in [
         ("max.message.bytes", "0"),
         ("max.message.bytes", "16777217"),
@@ -84,7 +84,7 @@ fn what_is_unknown_wrong_or_not_honoured_is_refused_by_name() {
 }
 
 #[test]
-fn retention_is_without_limit_or_a_number() {
+fn retention_is_unlimited_or_number() {
     let ms = |value| check(RETENTION_MS, value).unwrap().retention_ms();
     assert_eq!(TopicConfigs::default().retention_ms(), None);
     assert_eq!((ms("-1"), ms("0")), (None, Some(0)));
@@ -92,13 +92,13 @@ fn retention_is_without_limit_or_a_number() {
     let bytes = |value| check(RETENTION_BYTES, value).unwrap().retention_bytes();
     assert_eq!((bytes("-1"), bytes("0")), (None, Some(0)));
     let refusal = check(RETENTION_MS, "-7").unwrap_err();
-    for told in ["retention.ms", "-7", "9223372036854775807", "-1"] {
-        assert!(refusal.message.contains(told), "{refusal}");
+    for expected in ["retention.ms", "-7", "9223372036854775807", "-1"] {
+        assert!(refusal.message.contains(expected), "{refusal}");
     }
 }
 
 #[test]
-fn every_name_that_may_be_set_may_be_removed_and_no_other() {
+fn only_settable_names_can_be_removed() {
     let nothing = TopicConfigs::default();
     let remove = |configs: &TopicConfigs, key: &str| {
         configs.altered(&BTreeMap::new(), &[key.to_owned()], FeatureLevel::NEWEST)
@@ -132,7 +132,7 @@ fn every_name_that_may_be_set_may_be_removed_and_no_other() {
 }
 
 #[test]
-fn a_config_is_not_set_and_removed_at_once() {
+fn setting_and_removing_same_config_is_refused() {
     let set = [(MAX_MESSAGE_BYTES.to_owned(), "2000".to_owned())].into();
     let refusal =
         TopicConfigs::default().altered(&set, &[MAX_MESSAGE_BYTES.to_owned()], FeatureLevel::NEWEST);
@@ -140,7 +140,7 @@ fn a_config_is_not_set_and_removed_at_once() {
 }
 
 #[test]
-fn what_has_no_effect_is_kept_and_shown() {
+fn config_without_effect_is_stored_and_shown() {
     for (name, default) in WITHOUT_EFFECT {
         assert!(has_no_effect(name, "compact,delete"));
         let configs = check(name, default).unwrap();
@@ -178,20 +178,24 @@ fn what_has_no_effect_is_kept_and_shown() {
 }
 
 #[test]
-fn programs_of_the_second_level_take_configs_of_files_alone() {
+fn level_2_accepts_only_file_configs() {
     let second = FeatureLevel(2);
     let check = |key: &str, value: &str| {
         TopicConfigs::validated([(key.to_owned(), value.to_owned())].into(), false, second)
     };
     for (name, default) in WITHOUT_EFFECT {
-        assert_eq!(check(name, default).is_ok(), OF_FILES.contains(name), "{name}");
+        assert_eq!(
+            check(name, default).is_ok(),
+            FILE_CONFIGS.contains(name),
+            "{name}"
+        );
     }
     check("segment.ms", "true").unwrap();
     check("compression.type", "zstd").unwrap_err();
 }
 
 #[test]
-fn what_is_given_at_creation_is_told_apart_from_configs() {
+fn creation_parameters_are_refused_as_configs() {
     for key in ["partitions", "replication.factor"] {
         let refusal = check(key, "12").unwrap_err();
         assert_eq!(refusal.code, ErrorCode::InvalidConfig);
@@ -204,7 +208,7 @@ fn what_is_given_at_creation_is_told_apart_from_configs() {
 }
 
 #[test]
-fn every_config_has_an_effective_value_that_could_be_set() {
+fn every_effective_value_is_settable() {
     let configs = check(MIN_INSYNC_REPLICAS, "3").unwrap();
     let effective = configs.effective(5);
     assert!(
@@ -226,7 +230,7 @@ fn every_config_has_an_effective_value_that_could_be_set() {
 }
 
 #[test]
-fn a_config_of_the_other_policy_is_taken_and_was_refused_before_the_third_level() {
+fn other_policy_config_is_refused_below_level_3() {
     let at = |level, configs: &[(&str, &str)]| {
         let owned = configs
             .iter()
@@ -283,7 +287,7 @@ fn a_config_of_the_other_policy_is_taken_and_was_refused_before_the_third_level(
 }
 
 #[test]
-fn before_the_third_level_another_policy_lets_go_of_what_was_set_for_the_one_before() {
+fn policy_change_drops_old_configs_below_level_3() {
     let policy = |value: &str| [(CLEANUP_POLICY.to_owned(), value.to_owned())].into();
     let altered = |configs: &TopicConfigs, value: &str| {
         let altered = configs.altered(&policy(value), &[], FeatureLevel(2));
@@ -308,7 +312,7 @@ fn before_the_third_level_another_policy_lets_go_of_what_was_set_for_the_one_bef
 }
 
 #[test]
-fn what_was_set_is_in_force_again_with_its_policy() {
+fn config_applies_again_when_its_policy_returns() {
     let policy = |value: &str| [(CLEANUP_POLICY.to_owned(), value.to_owned())].into();
     let hour = check(RETENTION_MS, "3600000").unwrap();
     let compacted = hour

@@ -44,7 +44,7 @@ pub const WITHOUT_EFFECT: &[(&str, &str)] = &[
 ];
 
 /// The configs without effect that brokers of feature level 2 know.
-pub(crate) const OF_FILES: [&str; 9] = [
+pub(crate) const FILE_CONFIGS: [&str; 9] = [
     "file.delete.delay.ms",
     "flush.messages",
     "flush.ms",
@@ -85,8 +85,8 @@ pub(super) fn validate(key: &str, value: &str, all: bool) -> Result<(), Refusal>
         DELETE_RETENTION_MS | MIN_COMPACTION_LAG_MS => in_range(key, value, 0, u32::MAX),
         MAX_COMPACTION_LAG_MS => in_range(key, value, 1, i64::MAX.unsigned_abs()),
         _ => match without_effect {
-            Some((_, default)) if all => like_kafkas(key, value, default),
-            Some(_) if OF_FILES.contains(&key) => number_or_flag(key, value),
+            Some((_, default)) if all => check_type(key, value, default),
+            Some(_) if FILE_CONFIGS.contains(&key) => number_or_flag(key, value),
             _ => Err(no_config(key)),
         },
     }
@@ -103,7 +103,7 @@ pub(super) fn check_name(key: &str) -> Result<(), Refusal> {
 
 /// Checks that a config without effect has the same type as Kafka's default. The value is never
 /// used, so its range is not checked.
-fn like_kafkas(key: &str, value: &str, default: &str) -> Result<(), Refusal> {
+fn check_type(key: &str, value: &str, default: &str) -> Result<(), Refusal> {
     let is_replica = |text: &str| {
         let is_number = |part: &str| part.parse::<u32>().is_ok();
         text.split_once(':')
@@ -136,9 +136,9 @@ fn number_or_flag(key: &str, value: &str) -> Result<(), Refusal> {
 
 fn no_config(key: &str) -> Refusal {
     match key {
-        "partitions" | "num.partitions" => return said_at_creation(key, "number of partitions"),
+        "partitions" | "num.partitions" => return creation_only(key, "number of partitions"),
         "replication.factor" | "default.replication.factor" => {
-            return said_at_creation(key, "replication factor");
+            return creation_only(key, "replication factor");
         }
         _ => {}
     }
@@ -148,16 +148,16 @@ fn no_config(key: &str) -> Refusal {
     ))
 }
 
-fn in_range(key: &str, value: &str, least: u64, most: impl Into<u64>) -> Result<(), Refusal> {
-    let most = most.into();
+fn in_range(key: &str, value: &str, min: u64, max: impl Into<u64>) -> Result<(), Refusal> {
+    let max = max.into();
     let fits = value
         .parse::<u64>()
-        .is_ok_and(|number| (least..=most).contains(&number));
+        .is_ok_and(|number| (min..=max).contains(&number));
     if fits {
         Ok(())
     } else {
         Err(invalid(format!(
-            "{key} = {:?} is not a number from {least} to {most}",
+            "{key} = {:?} is not a number from {min} to {max}",
             quoted(value)
         )))
     }
@@ -230,7 +230,7 @@ fn honoured_only(key: &str, value: &str, what: &str) -> Result<(), Refusal> {
     }
 }
 
-fn said_at_creation(key: &str, what: &str) -> Refusal {
+fn creation_only(key: &str, what: &str) -> Refusal {
     invalid(format!(
         "{key} is not a topic config: a topic's {what} is given when it is created, beside its configs, and cannot be changed \
          afterwards; create another topic that has what you need, and move to it"

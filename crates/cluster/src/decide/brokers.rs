@@ -5,13 +5,13 @@ use std::sync::Arc;
 use tidelog_types::mutant::{self, Mutant};
 use tidelog_types::{BrokerEpoch, BrokerId, ErrorCode, Refusal};
 
-use super::{Decided, deletion, partition_change, registered, replicas_of};
+use super::{Decision, deletion, partition_change, registered, replicas_of};
 use crate::broker::{BrokerImage, DiskPace};
 use crate::change::Change;
 use crate::command::{MarkBroker, RegisterBroker};
 use crate::ids::BrokerIncarnation;
 use crate::image::{ClusterImage, MetadataIndex};
-use crate::outcome::Accepted;
+use crate::outcome::CommandOutput;
 
 /// Maximum number of registered brokers.
 pub(crate) const MAX_BROKERS: usize = 1000;
@@ -23,7 +23,7 @@ const MAX_ADDRESS_BYTES: usize = 262;
 /// Registers a broker, fenced and with a new epoch. This removes its leaderships and bumps their
 /// epochs, so it never resumes a leadership (R3). With a new data directory it holds no data, so it
 /// also leaves every ELR.
-pub(super) fn register(image: &ClusterImage, index: MetadataIndex, register: &RegisterBroker) -> Decided {
+pub(super) fn register(image: &ClusterImage, index: MetadataIndex, register: &RegisterBroker) -> Decision {
     check_registration(image, register)?;
     let directory_lost = image
         .broker(register.broker)
@@ -42,10 +42,10 @@ pub(super) fn register(image: &ClusterImage, index: MetadataIndex, register: &Re
     if mutant::is_on(Mutant::ResumeOldEpoch) && !directory_lost {
         let fenced = image.broker(broker.id).is_none_or(|known| known.fenced);
         let (changes, _) = with_broker(image, BrokerImage { fenced, ..broker });
-        return Ok((changes, Accepted::BrokerRegistered { epoch }));
+        return Ok((changes, CommandOutput::BrokerRegistered { epoch }));
     }
     let changes = take_out(image, broker, directory_lost);
-    Ok((changes, Accepted::BrokerRegistered { epoch }))
+    Ok((changes, CommandOutput::BrokerRegistered { epoch }))
 }
 
 fn check_registration(image: &ClusterImage, register: &RegisterBroker) -> Result<(), Refusal> {
@@ -74,21 +74,21 @@ fn check_registration(image: &ClusterImage, register: &RegisterBroker) -> Result
             "broker {id} has an address or a listener name of more than {MAX_ADDRESS_BYTES} bytes"
         ));
     }
-    if register.speaks < image.feature_level {
+    if register.supported_level < image.feature_level {
         return invalid(format!(
             "broker {id} speaks feature level {}, and the cluster is at {}: it would not \
              understand the others; start it with their version",
-            register.speaks, image.feature_level
+            register.supported_level, image.feature_level
         ));
     }
     Ok(())
 }
 
 /// Fences a broker. It leaves every ISR, and other replicas take over its leaderships.
-pub(super) fn fence(image: &ClusterImage, incarnation: BrokerIncarnation) -> Decided {
+pub(super) fn fence(image: &ClusterImage, incarnation: BrokerIncarnation) -> Decision {
     let broker = registered(image, incarnation)?;
     if broker.fenced {
-        return Ok((Vec::new(), Accepted::BrokerFenced));
+        return Ok((Vec::new(), CommandOutput::BrokerFenced));
     }
     let changes = take_out(
         image,
@@ -98,7 +98,7 @@ pub(super) fn fence(image: &ClusterImage, incarnation: BrokerIncarnation) -> Dec
         },
         false,
     );
-    Ok((changes, Accepted::BrokerFenced))
+    Ok((changes, CommandOutput::BrokerFenced))
 }
 
 /// Returns the changes that store the fenced `broker` and remove it from every ISR.
@@ -116,10 +116,10 @@ fn take_out(image: &ClusterImage, broker: BrokerImage, directory_lost: bool) -> 
 }
 
 /// Unfences a broker, and runs elections for its partitions that have no leader.
-pub(super) fn unfence(image: &ClusterImage, incarnation: BrokerIncarnation) -> Decided {
+pub(super) fn unfence(image: &ClusterImage, incarnation: BrokerIncarnation) -> Decision {
     let broker = registered(image, incarnation)?;
     if !broker.fenced {
-        return Ok((Vec::new(), Accepted::BrokerUnfenced));
+        return Ok((Vec::new(), CommandOutput::BrokerUnfenced));
     }
     if broker.draining {
         return Err(Refusal::new(
@@ -143,12 +143,12 @@ pub(super) fn unfence(image: &ClusterImage, incarnation: BrokerIncarnation) -> D
             changes.extend(partition_change(partition, election, &next));
         }
     }
-    Ok((changes, Accepted::BrokerUnfenced))
+    Ok((changes, CommandOutput::BrokerUnfenced))
 }
 
 /// Drains a broker that is about to stop. Wherever another ISR member is active, that member leads
 /// and the broker leaves the ISR. No write then waits for the broker after it stops (R11).
-pub(super) fn drain(image: &ClusterImage, incarnation: BrokerIncarnation) -> Decided {
+pub(super) fn drain(image: &ClusterImage, incarnation: BrokerIncarnation) -> Decision {
     let broker = registered(image, incarnation)?;
     let id = broker.id;
     let (mut changes, next) = with_broker(
@@ -177,15 +177,15 @@ pub(super) fn drain(image: &ClusterImage, incarnation: BrokerIncarnation) -> Dec
         still_leading += u32::from(leader == Some(id));
         changes.extend(change);
     }
-    Ok((changes, Accepted::BrokerDrained { still_leading }))
+    Ok((changes, CommandOutput::BrokerDrained { still_leading }))
 }
 
 /// Marks a broker's disk as slow or healthy. A slow broker's leaderships move to another in-sync
 /// replica if there is one. They return to a healthy broker at the next rebalance.
-pub(super) fn mark(image: &ClusterImage, mark: MarkBroker) -> Decided {
+pub(super) fn mark(image: &ClusterImage, mark: MarkBroker) -> Decision {
     let broker = registered(image, mark.broker)?;
     if broker.disk == mark.disk {
-        return Ok((Vec::new(), Accepted::BrokerMarked));
+        return Ok((Vec::new(), CommandOutput::BrokerMarked));
     }
     let id = broker.id;
     let (mut changes, next) = with_broker(
@@ -197,7 +197,7 @@ pub(super) fn mark(image: &ClusterImage, mark: MarkBroker) -> Decided {
     );
     let held = replicas_of(image, id).filter(|(_, _, election)| election.registration.isr.contains(&id));
     changes.extend(held.filter_map(|(_, partition, election)| partition_change(partition, election, &next)));
-    Ok((changes, Accepted::BrokerMarked))
+    Ok((changes, CommandOutput::BrokerMarked))
 }
 
 /// Returns the change for `broker`, and a brokers-only image with that change applied, for use in
@@ -225,7 +225,7 @@ pub(super) fn for_new_replicas(image: &ClusterImage, active: Vec<BrokerId>, repl
     let well: Vec<BrokerId> = active
         .iter()
         .copied()
-        .filter(|id| image.leads_well(*id))
+        .filter(|id| image.should_lead(*id))
         .collect();
     if well.len() >= replicas as usize {
         well

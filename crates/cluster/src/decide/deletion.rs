@@ -11,13 +11,13 @@
 
 use tidelog_types::{BrokerId, ErrorCode, PartitionRegistration, TopicId, TopicIdPartition};
 
-use super::{Decided, partition_change_or_epoch, refuse, users_topic};
+use super::{Decision, partition_change_or_epoch, refuse, user_topic};
 use crate::change::Change;
 use crate::command::{DeleteTopic, PurgeTopics, RestoreTopic};
 use crate::election::Election;
 use crate::ids::FeatureLevel;
 use crate::image::{ClusterImage, Deletion, MetadataIndex, TopicImage};
-use crate::outcome::Accepted;
+use crate::outcome::CommandOutput;
 
 /// Maximum length of the purged list. Beyond it the oldest entries are dropped. A broker that was
 /// down for that long reports its replicas of those topics and keeps them.
@@ -26,7 +26,7 @@ pub(crate) const MAX_PURGED: usize = 100_000;
 pub(crate) const MAX_PURGED_AT_ONCE: usize = 1_000;
 
 /// Deletes a topic. Purges it immediately if the command requests that or its delete delay is 0.
-pub(super) fn delete(image: &ClusterImage, index: MetadataIndex, delete: DeleteTopic) -> Decided {
+pub(super) fn delete(image: &ClusterImage, index: MetadataIndex, delete: DeleteTopic) -> Decision {
     if let Some(known) = image.deleted_topic(delete.topic_id) {
         if delete.at_once {
             return Ok((purged(image, index, &[known.id]), deleted(None)));
@@ -34,7 +34,7 @@ pub(super) fn delete(image: &ClusterImage, index: MetadataIndex, delete: DeleteT
         // A retry of the same proposal, whose response was lost.
         return Ok((Vec::new(), deleted(known.deletion)));
     }
-    let topic = users_topic(image, delete.topic_id, "be deleted")?;
+    let topic = user_topic(image, delete.topic_id, "be deleted")?;
     let delay_ms = i64::from(topic.configs.delete_delay_ms());
     if delete.at_once || delay_ms == 0 {
         return Ok((purged(image, index, &[topic.id]), deleted(None)));
@@ -57,8 +57,8 @@ pub(super) fn delete(image: &ClusterImage, index: MetadataIndex, delete: DeleteT
     Ok((changes, deleted(Some(deletion))))
 }
 
-fn deleted(deletion: Option<Deletion>) -> Accepted {
-    Accepted::TopicDeleted {
+fn deleted(deletion: Option<Deletion>) -> CommandOutput {
+    CommandOutput::TopicDeleted {
         restorable_until_ms: deletion.map(|deletion| deletion.purge_ms),
     }
 }
@@ -76,7 +76,7 @@ fn retired(registration: &PartitionRegistration) -> PartitionRegistration {
 
 /// Restores a deleted topic with its records, configs and partitions. Committed offsets come back
 /// too, because coordinators keep them until the purge.
-pub(super) fn restore(image: &ClusterImage, restore: &RestoreTopic) -> Decided {
+pub(super) fn restore(image: &ClusterImage, restore: &RestoreTopic) -> Decision {
     let id = restore.topic_id;
     if let Some(topic) = image.topic(id) {
         return restored_before(topic, restore);
@@ -107,12 +107,12 @@ pub(super) fn restore(image: &ClusterImage, restore: &RestoreTopic) -> Decided {
         let election = Election::of(registration, unclean_allowed).with_isr(alive);
         partition_change_or_epoch(partition, election, image)
     }));
-    Ok((changes, Accepted::TopicRestored { name: name.clone() }))
+    Ok((changes, CommandOutput::TopicRestored { name: name.clone() }))
 }
 
 /// Handles a restore of a topic that is not deleted. It may be a retry whose first response was
 /// lost.
-fn restored_before(topic: &TopicImage, restore: &RestoreTopic) -> Decided {
+fn restored_before(topic: &TopicImage, restore: &RestoreTopic) -> Decision {
     match &restore.name {
         Some(wanted) if *wanted != topic.name => refuse(
             ErrorCode::TopicAlreadyExists,
@@ -123,7 +123,7 @@ fn restored_before(topic: &TopicImage, restore: &RestoreTopic) -> Decided {
         ),
         _ => Ok((
             Vec::new(),
-            Accepted::TopicRestored {
+            CommandOutput::TopicRestored {
                 name: topic.name.clone(),
             },
         )),
@@ -135,17 +135,20 @@ pub(super) fn purge(
     image: &ClusterImage,
     index: MetadataIndex,
     purge: &PurgeTopics,
-) -> (Vec<Change>, Accepted) {
-    let is_over = |id: &&TopicId| {
+) -> (Vec<Change>, CommandOutput) {
+    let is_expired = |id: &&TopicId| {
         let deletion = image.deleted_topic(**id).and_then(|topic| topic.deletion);
         deletion.is_some_and(|deletion| deletion.purge_ms <= purge.now_ms)
     };
-    let mut topics: Vec<TopicId> = purge.topics.iter().filter(is_over).copied().collect();
+    let mut topics: Vec<TopicId> = purge.topics.iter().filter(is_expired).copied().collect();
     topics.sort_unstable();
     topics.dedup();
     topics.truncate(MAX_PURGED_AT_ONCE);
     let count = topics.len() as u32;
-    (purged(image, index, &topics), Accepted::TopicsPurged { count })
+    (
+        purged(image, index, &topics),
+        CommandOutput::TopicsPurged { count },
+    )
 }
 
 /// Returns the changes that purge `topics` and make room for them in the purged list.
@@ -166,10 +169,10 @@ fn purged(image: &ClusterImage, index: MetadataIndex, topics: &[TopicId]) -> Vec
 }
 
 /// Trims the purged list up to `through`. Every broker has removed those topics.
-pub(super) fn forget(image: &ClusterImage, through: MetadataIndex) -> (Vec<Change>, Accepted) {
+pub(super) fn forget(image: &ClusterImage, through: MetadataIndex) -> (Vec<Change>, CommandOutput) {
     let is_listed = image.purged().first().is_some_and(|(at, _)| *at <= through);
     let changes = is_listed.then_some(Change::PurgedForgotten { through });
-    (changes.into_iter().collect(), Accepted::PurgedForgotten)
+    (changes.into_iter().collect(), CommandOutput::PurgedForgotten)
 }
 
 /// Removes a broker that lost its data directory from the ISRs and ELRs of deleted topics.

@@ -23,12 +23,12 @@ use crate::election::Election;
 use crate::ids::{BrokerIncarnation, FeatureLevel};
 use crate::image::{ClusterImage, MetadataIndex, TopicImage};
 use crate::level;
-use crate::outcome::{Accepted, Outcome};
+use crate::outcome::{CommandOutput, Outcome};
 
 /// Number of producer ids allocated to a broker at a time. Kafka uses the same value.
 pub const PRODUCER_ID_BLOCK: u64 = 1000;
 
-type Decided = Result<(Vec<Change>, Accepted), Refusal>;
+type Decision = Result<(Vec<Change>, CommandOutput), Refusal>;
 
 /// Decides the command at `index` of the metadata log. Does not modify the image: pass the changes
 /// to [`ClusterImage::replay`]. A refusal produces no changes.
@@ -51,7 +51,7 @@ pub fn decide(image: &ClusterImage, index: MetadataIndex, command: &Command) -> 
     }
 }
 
-fn decided(image: &ClusterImage, index: MetadataIndex, command: &Command) -> Decided {
+fn decided(image: &ClusterImage, index: MetadataIndex, command: &Command) -> Decision {
     match command {
         Command::InitCluster(init) => Ok(init_cluster(image, *init)),
         Command::RaiseFeatureLevel(to) => Ok(raise_feature_level(image, *to)),
@@ -73,32 +73,32 @@ fn decided(image: &ClusterImage, index: MetadataIndex, command: &Command) -> Dec
     }
 }
 
-fn init_cluster(image: &ClusterImage, init: InitCluster) -> (Vec<Change>, Accepted) {
+fn init_cluster(image: &ClusterImage, init: InitCluster) -> (Vec<Change>, CommandOutput) {
     match image.cluster_id {
-        Some(cluster_id) => (Vec::new(), Accepted::Cluster { cluster_id }),
+        Some(cluster_id) => (Vec::new(), CommandOutput::Cluster { cluster_id }),
         None => {
             let mut changes = vec![Change::ClusterNamed(init.cluster_id)];
             changes.extend(raise_feature_level(image, init.feature_level).0);
             let cluster_id = init.cluster_id;
-            (changes, Accepted::Cluster { cluster_id })
+            (changes, CommandOutput::Cluster { cluster_id })
         }
     }
 }
 
 /// Only the metadata leader knows whether every broker supports the level. It checked that with
 /// [`level::check_proposal`].
-fn raise_feature_level(image: &ClusterImage, to: FeatureLevel) -> (Vec<Change>, Accepted) {
+fn raise_feature_level(image: &ClusterImage, to: FeatureLevel) -> (Vec<Change>, CommandOutput) {
     let raised = (to > image.feature_level).then_some(Change::FeatureLevel(to));
-    (raised.into_iter().collect(), Accepted::FeatureLevelRaised)
+    (raised.into_iter().collect(), CommandOutput::FeatureLevelRaised)
 }
 
-fn allocate_producer_ids(image: &ClusterImage, incarnation: BrokerIncarnation) -> Decided {
+fn allocate_producer_ids(image: &ClusterImage, incarnation: BrokerIncarnation) -> Decision {
     registered(image, incarnation)?;
     let first = image.next_producer_id.0;
     let changes = vec![Change::NextProducerId(ProducerId(first.0 + PRODUCER_ID_BLOCK))];
     Ok((
         changes,
-        Accepted::ProducerIdsAllocated {
+        CommandOutput::ProducerIdsAllocated {
             first,
             count: PRODUCER_ID_BLOCK,
         },
@@ -175,7 +175,7 @@ fn partition_change_or_epoch(
 }
 
 /// Returns the topic if a user may change it: it exists and is not internal.
-fn users_topic<'a>(image: &'a ClusterImage, id: TopicId, what: &str) -> Result<&'a TopicImage, Refusal> {
+fn user_topic<'a>(image: &'a ClusterImage, id: TopicId, what: &str) -> Result<&'a TopicImage, Refusal> {
     let Some(topic) = image.topic(id) else {
         let text = format!("no topic has the id {id}");
         return refuse(ErrorCode::UnknownTopicId, text);

@@ -4,16 +4,16 @@ use std::collections::BTreeSet;
 
 use tidelog_types::{ErrorCode, PartitionRegistration, Refusal};
 
-use super::{Decided, elections, partition_change, partition_change_or_epoch, registered};
+use super::{Decision, elections, partition_change, partition_change_or_epoch, registered};
 use crate::change::Change;
 use crate::command::AlterPartition;
 use crate::election::Election;
 use crate::image::ClusterImage;
-use crate::outcome::Accepted;
+use crate::outcome::CommandOutput;
 
 /// The leader changes the ISR: a compare-and-set on leader epoch, partition epoch and every
 /// member's broker epoch (R7, KIP-903).
-pub(super) fn alter(image: &ClusterImage, alter: &AlterPartition) -> Decided {
+pub(super) fn alter(image: &ClusterImage, alter: &AlterPartition) -> Decision {
     registered(image, alter.leader)?;
     let partition = alter.partition;
     let Some(topic) = image.topic(partition.topic_id) else {
@@ -45,7 +45,7 @@ pub(super) fn alter(image: &ClusterImage, alter: &AlterPartition) -> Decided {
         Change::Partition { registration, .. } => registration.clone(),
         _ => old.clone(),
     };
-    Ok((vec![change], Accepted::PartitionAltered { registration }))
+    Ok((vec![change], CommandOutput::PartitionAltered { registration }))
 }
 
 fn check_proposer(name: &str, old: &PartitionRegistration, alter: &AlterPartition) -> Result<(), Refusal> {
@@ -139,7 +139,7 @@ fn check_eligible(
 }
 
 /// Moves leaderships back to the preferred leaders where possible.
-pub(super) fn elect_preferred(image: &ClusterImage) -> (Vec<Change>, Accepted) {
+pub(super) fn elect_preferred(image: &ClusterImage) -> (Vec<Change>, CommandOutput) {
     let changes: Vec<_> = elections(image)
         .filter(|(_, _, election)| election.registration.leader.is_some())
         .filter_map(|(_, partition, mut election)| {
@@ -148,7 +148,7 @@ pub(super) fn elect_preferred(image: &ClusterImage) -> (Vec<Change>, Accepted) {
         })
         .collect();
     let moved = changes.len() as u32;
-    (changes, Accepted::PreferredLeadersElected { moved })
+    (changes, CommandOutput::PreferredLeadersElected { moved })
 }
 
 fn refuse<T>(code: ErrorCode, message: String) -> Result<T, Refusal> {

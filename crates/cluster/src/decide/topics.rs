@@ -7,14 +7,14 @@ use tidelog_types::{
     TopicIdPartition, TopicName,
 };
 
-use super::{Decided, brokers, partition_change, partition_change_or_epoch, refuse, users_topic};
+use super::{Decision, brokers, partition_change, partition_change_or_epoch, refuse, user_topic};
 use crate::change::Change;
 use crate::command::{AddPartitions, AlterTopicConfigs, CreateTopic};
 use crate::configs::{MIN_INSYNC_REPLICAS, TopicConfigs};
 use crate::election::Election;
 use crate::ids::FeatureLevel;
 use crate::image::ClusterImage;
-use crate::outcome::Accepted;
+use crate::outcome::CommandOutput;
 use crate::placement::place;
 
 /// Default number of partitions of a topic.
@@ -23,7 +23,7 @@ pub const DEFAULT_PARTITIONS: u32 = 3;
 pub const DEFAULT_REPLICATION_FACTOR: u32 = 3;
 
 /// Creates a topic on the currently active brokers.
-pub(super) fn create(image: &ClusterImage, create: &CreateTopic) -> Decided {
+pub(super) fn create(image: &ClusterImage, create: &CreateTopic) -> Decision {
     let name = &create.name;
     if create.internal != name.is_internal() {
         return refuse(
@@ -68,7 +68,7 @@ pub(super) fn create(image: &ClusterImage, create: &CreateTopic) -> Decided {
     let mut configs = TopicConfigs::validated(create.configs.clone(), create.internal, image.feature_level)?;
     // Internal topics manage their own retention, and the first feature level keeps all records.
     if !create.internal && image.feature_level > FeatureLevel::FIRST {
-        configs = configs.of_new_topic();
+        configs = configs.with_default_retention();
     }
     configs.check_replicas(replication_factor)?;
     let min_insync_replicas = configs.min_insync_replicas(replication_factor);
@@ -97,8 +97,8 @@ pub(super) fn create(image: &ClusterImage, create: &CreateTopic) -> Decided {
     Ok((changes, created(create, partitions, replication_factor as usize)))
 }
 
-fn created(create: &CreateTopic, partitions: u32, replicas: usize) -> Accepted {
-    Accepted::TopicCreated {
+fn created(create: &CreateTopic, partitions: u32, replicas: usize) -> CommandOutput {
+    CommandOutput::TopicCreated {
         topic_id: create.topic_id,
         partitions,
         replication_factor: replicas as u32,
@@ -194,10 +194,10 @@ fn too_few_brokers(image: &ClusterImage, factor: u32) -> ErrorCode {
 
 /// Adds partitions to a topic, placed as if it had been created with them. Existing partitions do
 /// not move.
-pub(super) fn add_partitions(image: &ClusterImage, add: AddPartitions) -> Decided {
-    let topic = users_topic(image, add.topic_id, "have more partitions")?;
+pub(super) fn add_partitions(image: &ClusterImage, add: AddPartitions) -> Decision {
+    let topic = user_topic(image, add.topic_id, "have more partitions")?;
     let (name, present) = (&topic.name, topic.partitions.len() as u32);
-    let added = Accepted::PartitionsAdded {
+    let added = CommandOutput::PartitionsAdded {
         partitions: add.total,
     };
     if add.total <= add.expected {
@@ -265,8 +265,8 @@ pub(super) fn add_partitions(image: &ClusterImage, add: AddPartitions) -> Decide
 /// Changes a topic's configs. A new `min.insync.replicas` updates the ELR and the epoch of every
 /// partition in the same step (R8). So an ISR change based on older state is refused, and no
 /// replica stays eligible under the old minimum.
-pub(super) fn alter_configs(image: &ClusterImage, alter: &AlterTopicConfigs) -> Decided {
-    let topic = users_topic(image, alter.topic_id, "be altered")?;
+pub(super) fn alter_configs(image: &ClusterImage, alter: &AlterTopicConfigs) -> Decision {
+    let topic = user_topic(image, alter.topic_id, "be altered")?;
     let configs = topic
         .configs
         .altered(&alter.set, &alter.remove, image.feature_level)?;
@@ -301,5 +301,5 @@ pub(super) fn alter_configs(image: &ClusterImage, alter: &AlterTopicConfigs) -> 
             deletion: None,
         });
     }
-    Ok((changes, Accepted::TopicConfigsAltered))
+    Ok((changes, CommandOutput::TopicConfigsAltered))
 }

@@ -102,8 +102,8 @@ fn gone(plan: &Plan, image: &ClusterImage, replicas: &[u8]) -> Vec<TopicIdPartit
 }
 
 /// Returns the state after applying `images` in order.
-fn applied(images: &[&ClusterImage]) -> Applied {
-    let mut applied = Applied::default();
+fn applied(images: &[&ClusterImage]) -> AppliedImage {
+    let mut applied = AppliedImage::default();
     for image in images {
         let plan = applied.plan(image, local(), Some(REGISTERED), |_| true).unwrap();
         applied.done(Arc::new((*image).clone()), &plan);
@@ -111,15 +111,15 @@ fn applied(images: &[&ClusterImage]) -> Applied {
     applied
 }
 
-fn plan(applied: &Applied, image: &ClusterImage, existing: &[u8]) -> Option<Plan> {
+fn plan(applied: &AppliedImage, image: &ClusterImage, existing: &[u8]) -> Option<Plan> {
     let existing: BTreeSet<_> = existing.iter().map(|number| partition(*number)).collect();
     applied.plan(image, local(), Some(REGISTERED), |id| existing.contains(&id))
 }
 
 #[test]
-fn r3_an_image_from_before_the_registration_gives_a_broker_nothing() {
+fn r3_image_before_registration_yields_no_plan() {
     let image = with_topic(brokers(), 1, &[1]);
-    let nothing = Applied::default();
+    let nothing = AppliedImage::default();
     assert_eq!(nothing.plan(&image, local(), None, |_| false), None);
     assert_eq!(
         nothing.plan(&image, local(), Some(BrokerEpoch(7)), |_| false),
@@ -133,10 +133,10 @@ fn r3_an_image_from_before_the_registration_gives_a_broker_nothing() {
 }
 
 #[test]
-fn a_first_image_makes_what_is_missing_and_is_shown_to_all() {
+fn first_image_creates_missing_replicas_and_notifies_all() {
     let image = with_topic(with_topic(with_topic(brokers(), 1, &[1, 2]), 2, &[2]), 3, &[2, 1]);
-    let plan = plan(&Applied::default(), &image, &[1]).unwrap();
-    assert_eq!((plan.make, plan.show), (vec![partition(3)], Show::All));
+    let plan = plan(&AppliedImage::default(), &image, &[1]).unwrap();
+    assert_eq!((plan.create, plan.notify), (vec![partition(3)], NotifyScope::All));
     assert!(plan.purged.is_empty());
     assert_eq!(plan.broker_epoch, REGISTERED);
     let alive = [
@@ -147,13 +147,16 @@ fn a_first_image_makes_what_is_missing_and_is_shown_to_all() {
 }
 
 #[test]
-fn a_later_image_is_shown_to_what_it_changes() {
+fn later_image_notifies_only_changed_replicas() {
     let first = with_topic(brokers(), 1, &[1]);
     let second = with_topic(first.clone(), 2, &[1]);
     let known = applied(&[&first]);
     let planned = plan(&known, &second, &[1]).unwrap();
     let both = vec![partition(2)];
-    assert_eq!((planned.make, planned.show), (both.clone(), Show::These(both)));
+    assert_eq!(
+        (planned.create, planned.notify),
+        (both.clone(), NotifyScope::Only(both))
+    );
     assert_eq!(plan(&known, &first, &[1]), None, "it was applied");
     assert_eq!(
         plan(&applied(&[&first, &second]), &first, &[1, 2]),
@@ -163,7 +166,7 @@ fn a_later_image_is_shown_to_what_it_changes() {
 }
 
 #[test]
-fn a_broker_that_changes_concerns_every_replica() {
+fn broker_change_notifies_every_replica() {
     let first = with_topic(brokers(), 1, &[1, 2]);
     let mut second = first.clone();
     let mut fenced = second.brokers.values().last().unwrap().as_ref().clone();
@@ -173,19 +176,19 @@ fn a_broker_that_changes_concerns_every_replica() {
         &[Change::Broker(Arc::new(fenced))],
     );
     let plan = plan(&applied(&[&first]), &second, &[1]).unwrap();
-    assert_eq!((plan.make, plan.show), (vec![], Show::All));
+    assert_eq!((plan.create, plan.notify), (vec![], NotifyScope::All));
     assert_eq!(plan.alive, BTreeMap::from([(local(), BrokerEpoch(5))]));
 }
 
 /// R12: a topic that is merely missing from the metadata must not be deleted.
 #[test]
-fn r12_replicas_are_deleted_where_their_topic_is_listed_as_purged_and_nowhere_else() {
+fn r12_only_purged_topics_are_deleted() {
     let first = with_topic(with_topic(brokers(), 1, &[1]), 2, &[1]);
     let second = purged(first.clone(), 1);
     let next = plan(&applied(&[&first]), &second, &[1, 2, 3]).unwrap();
     assert_eq!(gone(&next, &second, &[1, 2, 3]), [partition(1)]);
     // First a broker that was down during the purge, then a broker that has already applied it.
-    let start = plan(&Applied::default(), &second, &[1, 2, 3]).unwrap();
+    let start = plan(&AppliedImage::default(), &second, &[1, 2, 3]).unwrap();
     assert_eq!(gone(&start, &second, &[1, 2, 3]), [partition(1)]);
     let third = with_topic(second.clone(), 4, &[1]);
     let later = plan(&applied(&[&first, &second]), &third, &[2, 3]).unwrap();
@@ -193,67 +196,67 @@ fn r12_replicas_are_deleted_where_their_topic_is_listed_as_purged_and_nowhere_el
 }
 
 #[test]
-fn replicas_of_a_deleted_topic_are_told_and_kept_and_none_is_made() {
+fn deleted_topic_replicas_are_notified_and_kept() {
     let first = with_topic(brokers(), 1, &[1]);
     let second = deleted(first.clone(), 1);
-    let told = plan(&applied(&[&first]), &second, &[1]).unwrap();
-    assert_eq!((told.make, told.show), (vec![], Show::These(vec![partition(1)])));
-    let start = plan(&Applied::default(), &second, &[]).unwrap();
-    assert_eq!((start.make, start.purged), (vec![], BTreeSet::new()));
+    let update = plan(&applied(&[&first]), &second, &[1]).unwrap();
+    assert_eq!(
+        (update.create, update.notify),
+        (vec![], NotifyScope::Only(vec![partition(1)]))
+    );
+    let start = plan(&AppliedImage::default(), &second, &[]).unwrap();
+    assert_eq!((start.create, start.purged), (vec![], BTreeSet::new()));
     assert_eq!(second.kept_partition(partition(1)).unwrap().leader, None);
     assert!(second.partition(partition(1)).is_none());
 }
 
 #[test]
-fn a_new_registration_sees_everything_anew_and_what_was_deleted_meanwhile() {
+fn new_registration_replans_everything_including_purges() {
     let first = with_topic(with_topic(brokers(), 1, &[1]), 2, &[1]);
     let second = purged(first.clone(), 1);
     let known = applied(&[&first]);
     let plan = known
         .plan(&second, local(), Some(BrokerEpoch(8)), |_| true)
         .unwrap();
-    assert_eq!((plan.purged, plan.show), ([topic(1)].into(), Show::All));
+    assert_eq!((plan.purged, plan.notify), ([topic(1)].into(), NotifyScope::All));
     let same = known.plan(&first, local(), Some(BrokerEpoch(7)), |_| true);
     assert_eq!(
-        same.unwrap().show,
-        Show::All,
+        same.unwrap().notify,
+        NotifyScope::All,
         "the same image under a new registration"
     );
 }
 
 #[test]
-fn r3_a_broker_serves_from_the_first_image_of_its_registration_until_it_is_fenced() {
-    let mut standing = Standing::default();
-    assert!(!standing.applied(BrokerEpoch(5)));
-    assert!(standing.registered(BrokerEpoch(5)));
-    assert!(!standing.serves());
-    assert!(standing.applied(BrokerEpoch(5)));
+fn r3_broker_serves_from_first_image_until_fenced() {
+    let mut state = ServingState::default();
+    assert!(!state.applied(BrokerEpoch(5)));
+    assert!(state.registered(BrokerEpoch(5)));
+    assert!(!state.serves());
+    assert!(state.applied(BrokerEpoch(5)));
+    assert!(!state.registered(BrokerEpoch(5)), "it is registered so already");
+    assert!(state.serves());
+    state.fence();
     assert!(
-        !standing.registered(BrokerEpoch(5)),
-        "it is registered so already"
-    );
-    assert!(standing.serves());
-    standing.fence();
-    assert!(
-        !standing.applied(BrokerEpoch(5)),
+        !state.applied(BrokerEpoch(5)),
         "it was fenced in this registration"
     );
-    assert!(standing.registered(BrokerEpoch(9)));
+    assert!(state.registered(BrokerEpoch(9)));
     assert!(
-        !standing.applied(BrokerEpoch(5)),
+        !state.applied(BrokerEpoch(5)),
         "an image of the registration before"
     );
-    assert!(standing.applied(BrokerEpoch(9)));
+    assert!(state.applied(BrokerEpoch(9)));
 }
 
 /// The first feature level has no purged list.
 #[test]
-fn a_broker_that_registers_anew_removes_what_was_deleted_at_the_first_feature_level() {
+fn reregistration_removes_topics_deleted_at_level_1() {
     let mut before = with_topic(brokers(), 1, &[1]);
     before.feature_level = FeatureLevel::FIRST;
     let mut after = before.clone();
     after.replay(MetadataIndex(before.index.0 + 1), &[Change::TopicGone(topic(1))]);
-    let mut applied = Applied::default();
+    let mut applied = AppliedImage::default();
     let plan = applied
         .plan(&before, local(), Some(REGISTERED), |_| true)
         .unwrap();

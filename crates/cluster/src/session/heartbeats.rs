@@ -59,7 +59,7 @@ mod tests {
     }
 
     #[test]
-    fn one_is_under_way_at_a_time_and_the_next_is_due_an_interval_after_it_was_sent() {
+    fn one_heartbeat_in_flight_spaced_by_interval() {
         let mut heartbeats = Heartbeats::new(ms(500), ms(100));
         assert_eq!(heartbeats.beat(ms(100)), Some(1));
         assert_eq!((heartbeats.beat(ms(700)), heartbeats.next_wake()), (None, None));
@@ -74,7 +74,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_counts_once_and_for_its_own_heartbeat() {
+    fn response_counts_once_for_its_own_heartbeat() {
         let mut heartbeats = Heartbeats::new(ms(500), ms(0));
         assert_eq!(heartbeats.answered(0), None, "nothing was sent");
         heartbeats.beat(ms(0));

@@ -28,8 +28,8 @@ fn image(index: u64, epoch: BrokerEpoch, fenced: bool) -> ClusterImage {
     testing::image(index, &[(known, fenced)])
 }
 
-fn answer(stale_epoch: bool, fenced: bool) -> HeartbeatAnswer {
-    HeartbeatAnswer {
+fn answer(stale_epoch: bool, fenced: bool) -> HeartbeatReply {
+    HeartbeatReply {
         stale_epoch,
         fenced,
         is_reached: true,
@@ -38,8 +38,8 @@ fn answer(stale_epoch: bool, fenced: bool) -> HeartbeatAnswer {
 }
 
 /// Returns the response for an unreachable broker.
-fn unreached(fenced: bool) -> HeartbeatAnswer {
-    HeartbeatAnswer {
+fn unreached(fenced: bool) -> HeartbeatReply {
+    HeartbeatReply {
         is_reached: false,
         ..answer(false, fenced)
     }
@@ -77,12 +77,12 @@ fn serving() -> BrokerSession {
     session
 }
 
-fn lost(why: Loss) -> Step {
+fn lost(why: LossReason) -> Step {
     Step::Lost { epoch: EPOCH, why }
 }
 
 #[test]
-fn one_registration_is_proposed_at_a_time_and_again_after_a_pause() {
+fn failed_registration_is_retried_after_pause() {
     let mut session = BrokerSession::new(me(), TIMEOUT);
     let empty = ClusterImage::default();
     assert_eq!(session.advance(ms(0), &empty), Some(Step::Register));
@@ -97,7 +97,7 @@ fn one_registration_is_proposed_at_a_time_and_again_after_a_pause() {
 }
 
 #[test]
-fn it_asks_to_be_unfenced_when_it_has_caught_up_with_its_registration() {
+fn unfencing_is_proposed_after_catching_up() {
     let mut session = registered();
     assert_eq!(session.advance(ms(1), &image(6, EPOCH, true)), None);
     let caught_up = image(7, EPOCH, true);
@@ -115,13 +115,13 @@ fn it_asks_to_be_unfenced_when_it_has_caught_up_with_its_registration() {
     assert!(!session.is_unfenced());
     assert_eq!(
         session.unfencing_refused(incarnation()),
-        Some(lost(Loss::NotUnfenced))
+        Some(lost(LossReason::NotUnfenced))
     );
     assert_eq!(session.advance(ms(111), &caught_up), Some(Step::Register));
 }
 
 #[test]
-fn it_serves_for_a_session_from_when_an_answered_heartbeat_was_sent() {
+fn session_counts_from_heartbeat_send_time() {
     let mut session = serving();
     assert_eq!(session.serves_until(), ms(6_001));
     let image = image(9, EPOCH, false);
@@ -129,7 +129,10 @@ fn it_serves_for_a_session_from_when_an_answered_heartbeat_was_sent() {
     assert_eq!(session.serves_until(), ms(8_000));
     assert_eq!(session.next_wake(), Some(ms(8_000)));
     assert_eq!(session.advance(ms(7_999), &image), None);
-    assert_eq!(session.advance(ms(8_000), &image), Some(lost(Loss::Silence)));
+    assert_eq!(
+        session.advance(ms(8_000), &image),
+        Some(lost(LossReason::Silence))
+    );
     assert_eq!((session.epoch(), session.serves_until()), (None, ms(0)));
     // A late response refers to a registration that has ended.
     assert_eq!(session.heartbeat_answered(ms(7_000), answer(false, false)), None);
@@ -140,8 +143,8 @@ fn it_serves_for_a_session_from_when_an_answered_heartbeat_was_sent() {
 /// Without a quorum, another leader may have been elected. It fences this broker one session
 /// timeout later.
 #[test]
-fn it_serves_for_a_session_from_when_the_metadata_leader_had_a_quorum() {
-    let alone_for = |ms: u64| HeartbeatAnswer {
+fn session_counts_from_leaders_last_quorum_ack() {
+    let alone_for = |ms: u64| HeartbeatReply {
         since_quorum_ack: Duration::from_millis(ms),
         ..answer(false, false)
     };
@@ -153,11 +156,14 @@ fn it_serves_for_a_session_from_when_the_metadata_leader_had_a_quorum() {
     }
     let image = image(9, EPOCH, false);
     assert_eq!(session.advance(ms(8_799), &image), None);
-    assert_eq!(session.advance(ms(8_800), &image), Some(lost(Loss::Silence)));
+    assert_eq!(
+        session.advance(ms(8_800), &image),
+        Some(lost(LossReason::Silence))
+    );
 }
 
 #[test]
-fn a_broker_that_cannot_be_reached_stays_registered_and_does_not_ask_to_be_unfenced() {
+fn unreachable_broker_stays_registered_and_fenced() {
     let mut session = just_registered();
     let caught_up = image(7, EPOCH, true);
     assert_eq!(session.advance(ms(1), &caught_up), None, "nobody said yet");
@@ -179,7 +185,7 @@ fn a_broker_that_cannot_be_reached_stays_registered_and_does_not_ask_to_be_unfen
 }
 
 #[test]
-fn a_broker_that_ceases_to_be_reached_registers_anew_when_its_session_is_over() {
+fn unreachable_broker_reregisters_after_session_timeout() {
     let mut session = serving();
     let image = image(9, EPOCH, false);
     for second in 1..6 {
@@ -188,7 +194,10 @@ fn a_broker_that_ceases_to_be_reached_registers_anew_when_its_session_is_over() 
     }
     assert_eq!(session.serves_until(), ms(6_001));
     assert_eq!(session.next_wake(), Some(ms(6_001)));
-    assert_eq!(session.advance(ms(6_001), &image), Some(lost(Loss::Silence)));
+    assert_eq!(
+        session.advance(ms(6_001), &image),
+        Some(lost(LossReason::Silence))
+    );
 
     let mut session = serving();
     session.heartbeat_answered(ms(5_000), unreached(false));
@@ -197,13 +206,13 @@ fn a_broker_that_ceases_to_be_reached_registers_anew_when_its_session_is_over() 
 }
 
 #[test]
-fn an_image_without_it_ends_it_once_it_was_unfenced() {
+fn fenced_image_ends_previously_unfenced_registration() {
     // A registration survives being shown as fenced if it was never unfenced.
     let mut session = registered();
     assert_eq!(session.advance(ms(1), &image(6, EPOCH, true)), None);
     assert_eq!(
         serving().advance(ms(3), &image(10, EPOCH, true)),
-        Some(lost(Loss::Fenced))
+        Some(lost(LossReason::Fenced))
     );
     // The image that showed the broker as unfenced may have been skipped.
     let mut session = registered();
@@ -212,20 +221,23 @@ fn an_image_without_it_ends_it_once_it_was_unfenced() {
     assert_eq!(session.advance(ms(2), &image(8, EPOCH, true)), None);
     assert_eq!(
         session.advance(ms(3), &image(12, EPOCH, true)),
-        Some(lost(Loss::Fenced))
+        Some(lost(LossReason::Fenced))
     );
 }
 
 #[test]
-fn a_newer_registration_ends_it_whoever_tells_of_it() {
+fn newer_registration_in_image_or_response_ends_session() {
     let newer = image(12, BrokerEpoch(12), false);
-    assert_eq!(serving().advance(ms(3), &newer), Some(lost(Loss::RegisteredAnew)));
-    let told = serving().heartbeat_answered(ms(3), answer(true, true));
-    assert_eq!(told, Some(lost(Loss::RegisteredAnew)));
+    assert_eq!(
+        serving().advance(ms(3), &newer),
+        Some(lost(LossReason::Superseded))
+    );
+    let step = serving().heartbeat_answered(ms(3), answer(true, true));
+    assert_eq!(step, Some(lost(LossReason::Superseded)));
 }
 
 #[test]
-fn a_leader_that_has_it_fenced_prolongs_nothing_unless_it_merely_lags_behind() {
+fn fenced_response_extends_session_only_before_unfencing() {
     let mut session = serving();
     session.heartbeat_answered(ms(3_000), answer(false, true));
     assert_eq!(session.serves_until(), ms(6_001), "the leader knows better");
@@ -235,7 +247,7 @@ fn a_leader_that_has_it_fenced_prolongs_nothing_unless_it_merely_lags_behind() {
 }
 
 #[test]
-fn an_answer_about_an_earlier_registration_changes_nothing() {
+fn result_for_earlier_registration_is_ignored() {
     let mut session = registered();
     let earlier = BrokerIncarnation {
         epoch: BrokerEpoch(6),

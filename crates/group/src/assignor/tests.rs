@@ -94,7 +94,7 @@ fn uniform_respects_what_each_member_subscribes_to() {
 }
 
 #[test]
-fn uniform_hands_on_along_a_chain_of_members_that_share_no_topic() {
+fn uniform_balances_through_chain_of_members() {
     // Member 0's surplus can reach member 2 only through member 1.
     let mut spec = spec(&[&[1], &[1, 2], &[2]], &[(1, 4), (2, 5)]);
     let own = |topic, from, to| Arc::new((from..to).map(|number| partition(topic, number)).collect());
@@ -123,7 +123,7 @@ fn range_gives_contiguous_ranges_topic_by_topic() {
 }
 
 #[test]
-fn range_sorts_static_members_by_their_names() {
+fn range_sorts_static_members_by_instance_id() {
     let mut spec = spec(&[&[1], &[1]], &[(1, 2)]);
     spec.members.get_mut(&member_id(0)).unwrap().instance_id = Some("b".parse().unwrap());
     spec.members.get_mut(&member_id(1)).unwrap().instance_id = Some("a".parse().unwrap());
@@ -132,7 +132,7 @@ fn range_sorts_static_members_by_their_names() {
 }
 
 #[test]
-fn an_unknown_assignor_is_refused_by_name() {
+fn unknown_assignor_is_refused() {
     let refused = "sticky".parse::<AssignorName>().unwrap_err();
     assert_eq!(refused.code, ErrorCode::UnsupportedAssignor);
     assert_eq!("".parse(), Ok(AssignorName::Uniform));
@@ -293,7 +293,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(256))]
 
     #[test]
-    fn uniform_is_complete_balanced_and_settled(changes in prop::collection::vec(change(), 1..6)) {
+    fn uniform_is_complete_balanced_and_stable(changes in prop::collection::vec(change(), 1..6)) {
         let mut before = Assignment::new();
         for change in &changes {
             let spec = apply(change, &before);
@@ -313,7 +313,7 @@ proptest! {
     }
 
     #[test]
-    fn uniform_is_the_most_balanced_and_moves_little(changes in prop::collection::vec(small_change(), 1..6)) {
+    fn uniform_is_optimally_balanced_with_few_moves(changes in prop::collection::vec(small_change(), 1..6)) {
         let mut before = Assignment::new();
         for change in &changes {
             let spec = apply(change, &before);
@@ -328,7 +328,7 @@ proptest! {
     }
 
     #[test]
-    fn range_is_complete_and_level_within_a_topic(change in change()) {
+    fn range_is_complete_and_balanced_per_topic(change in change()) {
         let spec = apply(&change, &Assignment::new());
         let assignment = assign(AssignorName::Range, &spec);
         check_complete(&spec, &assignment);

@@ -33,7 +33,7 @@ pub(super) fn assign(spec: &AssignmentSpec) -> Assignment {
     balance.place_free(spec);
     balance.level();
     while let Some(chain) = balance.chain() {
-        balance.hand_on(&chain);
+        balance.apply_chain(&chain);
     }
     balance.into_assignment()
 }
@@ -41,27 +41,27 @@ pub(super) fn assign(spec: &AssignmentSpec) -> Assignment {
 /// Index of a class of topics with the same subscribers.
 type Class = usize;
 /// Index of a member, in id order.
-type Place = usize;
+type MemberIndex = usize;
 /// A move of one partition: source member, topic class, destination member.
-type Move = (Place, Class, Place);
+type Move = (MemberIndex, Class, MemberIndex);
 
 struct Balance {
     members: Vec<MemberId>,
     /// Each member's partitions, grouped by class so that a move needs no search.
-    held: Vec<BTreeMap<Class, BTreeSet<Held>>>,
+    held: Vec<BTreeMap<Class, BTreeSet<HeldPartition>>>,
     loads: Vec<usize>,
     class_of: BTreeMap<TopicId, Class>,
     /// The subscribers of each class, least loaded first.
-    subscribers: Vec<BTreeSet<(usize, Place)>>,
+    subscribers: Vec<BTreeSet<(usize, MemberIndex)>>,
     classes_of: Vec<Vec<Class>>,
     /// Previous owner of each partition that was kept in step 1.
-    keepers: BTreeMap<TopicIdPartition, Place>,
+    keepers: BTreeMap<TopicIdPartition, MemberIndex>,
 }
 
 /// A partition held by a member. Newly assigned partitions sort last, and are the first to be
 /// moved.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-struct Held {
+struct HeldPartition {
     is_new: bool,
     partition: TopicIdPartition,
 }
@@ -69,7 +69,7 @@ struct Held {
 impl Balance {
     fn new(spec: &AssignmentSpec) -> Self {
         let members: Vec<MemberId> = spec.members.keys().cloned().collect();
-        let mut by_topic: BTreeMap<TopicId, BTreeSet<Place>> = BTreeMap::new();
+        let mut by_topic: BTreeMap<TopicId, BTreeSet<MemberIndex>> = BTreeMap::new();
         for (place, member) in spec.members.values().enumerate() {
             for topic in member
                 .topics
@@ -80,7 +80,7 @@ impl Balance {
             }
         }
 
-        let mut classes: BTreeMap<Arc<BTreeSet<Place>>, Class> = BTreeMap::new();
+        let mut classes: BTreeMap<Arc<BTreeSet<MemberIndex>>, Class> = BTreeMap::new();
         let mut subscribers = Vec::new();
         let mut classes_of = vec![Vec::new(); members.len()];
         let mut class_of = BTreeMap::new();
@@ -181,11 +181,11 @@ impl Balance {
         if self.subscribers.len() < 2 {
             return None;
         }
-        let mut sources: Vec<Place> = (0..self.members.len()).collect();
+        let mut sources: Vec<MemberIndex> = (0..self.members.len()).collect();
         sources.sort_by_key(|place| Reverse(self.loads[*place]));
         let mut reached = vec![false; self.members.len()];
         let mut came_by: Vec<Option<Move>> = vec![None; self.members.len()];
-        let mut looked_at = vec![false; self.subscribers.len()];
+        let mut visited = vec![false; self.subscribers.len()];
         for source in sources {
             let mut waiting = VecDeque::new();
             if !std::mem::replace(&mut reached[source], true) {
@@ -193,7 +193,7 @@ impl Balance {
             }
             while let Some(from) = waiting.pop_front() {
                 for &class in self.held[from].keys() {
-                    if std::mem::replace(&mut looked_at[class], true) {
+                    if std::mem::replace(&mut visited[class], true) {
                         continue;
                     }
                     for &(load, to) in &self.subscribers[class] {
@@ -215,26 +215,26 @@ impl Balance {
 
     /// Applies the moves of a chain, last move first, so that no member passes on a partition that
     /// it has just received.
-    fn hand_on(&mut self, chain: &[Move]) {
+    fn apply_chain(&mut self, chain: &[Move]) {
         for &(from, class, to) in chain {
             let partition = self.remove_one(from, class);
             self.give(to, partition);
         }
     }
 
-    fn give(&mut self, place: Place, partition: TopicIdPartition) {
+    fn give(&mut self, place: MemberIndex, partition: TopicIdPartition) {
         let class = self.class_of[&partition.topic_id];
         let is_new = self.keepers.get(&partition) != Some(&place);
-        let held = Held { is_new, partition };
+        let held = HeldPartition { is_new, partition };
         self.held[place].entry(class).or_default().insert(held);
         self.set_load(place, self.loads[place] + 1);
     }
 
-    fn remove_one(&mut self, place: Place, class: Class) -> TopicIdPartition {
+    fn remove_one(&mut self, place: MemberIndex, class: Class) -> TopicIdPartition {
         let held = self.held[place]
             .get_mut(&class)
             .expect("a mover was chosen for holding this class");
-        let Held { partition, .. } = held.pop_last().expect("empty classes are removed");
+        let HeldPartition { partition, .. } = held.pop_last().expect("empty classes are removed");
         if held.is_empty() {
             self.held[place].remove(&class);
         }
@@ -242,7 +242,7 @@ impl Balance {
         partition
     }
 
-    fn set_load(&mut self, place: Place, load: usize) {
+    fn set_load(&mut self, place: MemberIndex, load: usize) {
         let before = std::mem::replace(&mut self.loads[place], load);
         for &class in &self.classes_of[place] {
             self.subscribers[class].remove(&(before, place));

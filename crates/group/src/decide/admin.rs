@@ -37,7 +37,7 @@ pub(super) fn delete(context: Context<'_>, request: RequestId, group: &GroupId) 
     Decision {
         records,
         effects,
-        may_be_cut: true,
+        is_splittable: true,
         ..Decision::default()
     }
 }
@@ -75,7 +75,7 @@ pub(super) fn delete_offsets(
         }
     }
     Decision {
-        may_be_cut: true,
+        is_splittable: true,
         ..commit::reply(request, records, Ok(failures))
     }
 }

@@ -87,12 +87,12 @@ pub(super) fn decide(
             },
         );
     }
-    let heard = member
+    let renewed = member
         .zip(classic)
-        .map(|((member, _), known)| known.heard(member, context.now.monotonic));
+        .map(|((member, _), known)| known.with_renewed_session(member, context.now.monotonic));
     Decision {
-        group: heard.is_some().then(|| group.clone()),
-        classic: heard,
+        group: renewed.is_some().then(|| group.clone()),
+        classic: renewed,
         ..reply(request, records, Ok(failures))
     }
 }
@@ -212,7 +212,7 @@ fn check_offset<'a>(
         (Some(member), Some(owner)) if owner != member => Err(errors::not_owner(member, owner)),
         // Without a topic id, an unowned partition may belong to a topic that was recreated after
         // the member read the old one.
-        (Some(member), None) if wanted.topic_id.is_none() => Err(errors::nobodys(member)),
+        (Some(member), None) if wanted.topic_id.is_none() => Err(errors::unowned_partition(member)),
         _ => Ok(partition),
     }
 }

@@ -16,7 +16,7 @@ use crate::assignor::{self, AssignmentSpec, MemberSpec};
 use crate::command::{Decision, Effect};
 use crate::ids::{AssignmentVersion, MemberEpoch, MemberId, Partitions, StreamId};
 use crate::record::{CurrentAssignment, GroupValue, MemberValue, Record};
-use crate::sessions::{Pushed, Session, SessionChange};
+use crate::sessions::{LastPush, Session, SessionChange};
 use crate::state::Group;
 use crate::subscription::Subscription;
 
@@ -95,7 +95,7 @@ impl<'a> Draft<'a> {
             self.members_changed();
             return;
         }
-        self.note(SessionChange::Heard(member.clone()));
+        self.note(SessionChange::Renew(member.clone()));
         if let Some(stream) = self.session(member).and_then(|session| session.stream) {
             self.note(SessionChange::Detach(stream));
             self.end(stream, error);
@@ -111,7 +111,7 @@ impl<'a> Draft<'a> {
     }
 
     /// Switches an empty classic group to the newer protocol. Its offsets are kept.
-    pub(super) fn be_no_classic_group(&mut self) {
+    pub(super) fn clear_classic_state(&mut self) {
         if self.group.classic().is_some() {
             self.emit(Record::Classic {
                 group: self.id.clone(),
@@ -380,31 +380,31 @@ impl<'a> Draft<'a> {
     }
 
     fn push(&mut self, member: &MemberId, value: &MemberValue) {
-        let Some((stream, told)) = self.stream_of(member) else {
+        let Some((stream, last_push)) = self.stream_of(member) else {
             return;
         };
         let current = self.group.current(member);
         let owns_nothing = current.assigned.is_empty() && current.revoking.is_empty();
-        if told.is_none() && owns_nothing && self.group.value().is_assignment_due {
+        if last_push.is_none() && owns_nothing && self.group.value().is_assignment_due {
             // The member's first assignment is about to be computed and pushed.
             return;
         }
         let unknown_topics = value.subscription.unknown(self.context.topics);
-        let up_to_date = told.as_ref().is_some_and(|told| {
-            told.epoch == current.epoch
-                && told.assigned == current.assigned
-                && told.unknown_topics == unknown_topics
+        let up_to_date = last_push.as_ref().is_some_and(|last_push| {
+            last_push.epoch == current.epoch
+                && last_push.assigned == current.assigned
+                && last_push.unknown_topics == unknown_topics
         });
-        let told = told.unwrap_or_default();
-        if up_to_date && told.revoking == current.revoking {
+        let last_push = last_push.unwrap_or_default();
+        if up_to_date && last_push.revoking == current.revoking {
             return;
         }
         let version = if up_to_date {
-            told.version
+            last_push.version
         } else {
-            AssignmentVersion(told.version.0 + 1)
+            AssignmentVersion(last_push.version.0 + 1)
         };
-        let takes_away = !current.revoking.is_subset(&told.revoking);
+        let revokes_more = !current.revoking.is_subset(&last_push.revoking);
         if !up_to_date {
             self.decision.effects.push(Effect::Assign {
                 stream,
@@ -414,15 +414,19 @@ impl<'a> Draft<'a> {
                 unknown_topics: unknown_topics.clone(),
             });
         }
-        let pushed = Pushed {
+        let pushed = LastPush {
             version,
-            revoke_version: if takes_away { version } else { told.revoke_version },
+            revoke_version: if revokes_more {
+                version
+            } else {
+                last_push.revoke_version
+            },
             epoch: current.epoch,
             assigned: Arc::clone(&current.assigned),
             revoking: Arc::clone(&current.revoking),
             unknown_topics,
         };
-        self.note(SessionChange::Told(member.clone(), pushed));
+        self.note(SessionChange::RecordPush(member.clone(), pushed));
     }
 
     fn watch_revocation(&mut self, member: &MemberId, max_poll_interval: Duration) {
@@ -440,8 +444,9 @@ impl<'a> Draft<'a> {
         }
     }
 
-    /// Returns the stream for pushes to a member, and the last push on it. A polling member has none.
-    fn stream_of(&self, member: &MemberId) -> Option<(StreamId, Option<Pushed>)> {
+    /// Returns the stream for pushes to a member, and the last push on it. A polling member has
+    /// none.
+    fn stream_of(&self, member: &MemberId) -> Option<(StreamId, Option<LastPush>)> {
         if let Some((attached, stream)) = &self.attached
             && attached == member
         {

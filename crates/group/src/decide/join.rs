@@ -51,7 +51,7 @@ fn enter<'a>(context: Context<'a>, join: &Join) -> Result<Draft<'a>, Refusal> {
         return Err(errors::classic_members(&join.group));
     }
     let mut draft = Draft::new(context, &join.group);
-    draft.be_no_classic_group();
+    draft.clear_classic_state();
     let holder = released_holder(context, &draft.group, join)?;
     if draft.group.member(&join.member).is_some() {
         start_over(&mut draft, join, holder.as_ref());

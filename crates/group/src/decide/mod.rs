@@ -67,7 +67,7 @@ pub(crate) fn decide(context: Context<'_>, command: &Command) -> Decision {
             stream,
             keep_instance,
         } => poll::remove(context, *request, (group, member), *stream, *keep_instance),
-        Command::Classic { request, group, asks } => classic::decide(context, *request, group, asks),
+        Command::Classic { request, group, body } => classic::decide(context, *request, group, body),
         Command::ClassicDue { group } => classic::due::decide(context, group),
         Command::Commit {
             request,

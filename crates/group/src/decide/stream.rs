@@ -28,8 +28,8 @@ pub(super) fn heartbeat(context: Context<'_>, stream: StreamId, epoch: MemberEpo
     } else {
         // An older epoch only means that the latest push is still in flight.
         (
-            Effect::HeartbeatAnswer { stream, epoch: held },
-            SessionChange::Heard(member.clone()),
+            Effect::HeartbeatResponse { stream, epoch: held },
+            SessionChange::Renew(member.clone()),
         )
     };
     Decision {
@@ -51,13 +51,13 @@ pub(super) fn revoked(
     };
     let session = context.sessions.get(group, member);
     let pushed = session.and_then(|session| session.pushed.as_ref());
-    let heard = vec![SessionChange::Heard(member.clone())];
+    let renewal = vec![SessionChange::Renew(member.clone())];
     // Ignore an acknowledgement that is older than the last revocation (G14). The member may not
     // yet have seen an intermediate assignment that gave it the same partition. A later
     // acknowledgement will follow.
     if pushed.is_none_or(|pushed| version < pushed.revoke_version) {
         return Decision {
-            sessions: heard,
+            sessions: renewal,
             group: Some(group.clone()),
             ..Decision::default()
         };
@@ -66,13 +66,13 @@ pub(super) fn revoked(
     let gave_up = |state: &Group| !state.current(member).revoking.is_subset(owned);
     if !state.is_some_and(gave_up) {
         return Decision {
-            sessions: heard,
+            sessions: renewal,
             group: Some(group.clone()),
             ..Decision::default()
         };
     }
     let mut draft = Draft::new(context, group);
-    for change in heard {
+    for change in renewal {
         draft.note(change);
     }
     draft.release(member, owned);
@@ -84,7 +84,7 @@ pub(super) fn subscribe(context: Context<'_>, stream: StreamId, subscription: &S
         return Decision::default();
     };
     let mut draft = Draft::new(context, group);
-    draft.note(SessionChange::Heard(member.clone()));
+    draft.note(SessionChange::Renew(member.clone()));
     draft.subscribe(member, subscription);
     draft.finish()
 }

@@ -51,7 +51,7 @@ pub(super) fn topics_changed(context: Context<'_>, group: &GroupId) -> Decision 
     }
     draft.note(SessionChange::TopicsSeen);
     let mut decision = draft.finish();
-    decision.may_be_cut = !gone.is_empty();
+    decision.is_splittable = !gone.is_empty();
     decision.records.extend(gone);
     decision
 }
@@ -98,7 +98,7 @@ pub(super) fn expire_offsets(context: Context<'_>, group: &GroupId) -> Decision 
     }
     Decision {
         records,
-        may_be_cut: true,
+        is_splittable: true,
         ..Decision::default()
     }
 }

@@ -9,7 +9,7 @@ use super::*;
 pub(super) const SESSION: Duration = Duration::from_secs(10);
 pub(super) const REBALANCE: Duration = Duration::from_mins(1);
 /// The initial rebalance delay.
-pub(super) const FIRST: Duration = Duration::from_secs(3);
+pub(super) const INITIAL_DELAY: Duration = Duration::from_secs(3);
 
 /// Builds a join that offers `protocols`, each with a subscription to t1.
 pub(super) fn classic_join(member: Option<u8>, fresh: u8, protocols: &[&str]) -> ClassicJoin {
@@ -20,7 +20,7 @@ pub(super) fn classic_join(member: Option<u8>, fresh: u8, protocols: &[&str]) ->
     ClassicJoin {
         member: member.map(member_id),
         fresh: member_id(fresh),
-        asks_for_id: false,
+        requires_known_id: false,
         may_skip_assignment: false,
         instance_id: None,
         client_id: "test".to_owned(),
@@ -48,16 +48,16 @@ pub(super) fn named(join: ClassicJoin, instance: &str) -> ClassicJoin {
 }
 
 impl Bench {
-    pub(super) fn ask(&mut self, request: u64, asks: ClassicAsk) -> Vec<Effect> {
+    pub(super) fn send(&mut self, request: u64, asks: ClassicRequest) -> Vec<Effect> {
         self.run(Command::Classic {
             request: RequestId(request),
             group: group_id(),
-            asks,
+            body: asks,
         })
     }
 
     pub(super) fn classic(&mut self, request: u64, join: ClassicJoin) -> Vec<Effect> {
-        self.ask(request, ClassicAsk::Join(Box::new(join)))
+        self.send(request, ClassicRequest::Join(Box::new(join)))
     }
 
     pub(super) fn sync(
@@ -77,18 +77,18 @@ impl Bench {
             protocol: None,
             assignments: assigned.iter().map(assignment).collect::<BTreeMap<_, _>>(),
         };
-        self.ask(request, ClassicAsk::Sync(Box::new(sync)))
+        self.send(request, ClassicRequest::Sync(Box::new(sync)))
     }
 
     /// Sends a heartbeat and returns its error code, if any.
     pub(super) fn beat(&mut self, member: u8, generation: i32) -> Option<ErrorCode> {
-        let beat = ClassicAsk::Heartbeat {
+        let beat = ClassicRequest::Heartbeat {
             member: member_id(member),
             generation,
             instance_id: None,
         };
-        let effects = self.ask(900, beat);
-        told(&effects, 900)
+        let effects = self.send(900, beat);
+        outcome(&effects, 900)
             .expect("a heartbeat is answered at once")
             .err()
     }
@@ -98,7 +98,7 @@ impl Bench {
             member: Some(member_id(member)),
             instance_id: None,
         };
-        self.ask(901, ClassicAsk::Leave(vec![leaver]))
+        self.send(901, ClassicRequest::Leave(vec![leaver]))
     }
 
     /// Creates a group with two members in generation 1. The first is the leader.
@@ -107,8 +107,8 @@ impl Bench {
         bench.classic(1, new(1));
         bench.classic(2, new(2));
         // A member joined during the initial delay, so the delay is extended once.
-        bench.pass(FIRST);
-        let effects = bench.pass(FIRST);
+        bench.pass(INITIAL_DELAY);
+        let effects = bench.pass(INITIAL_DELAY);
         assert_eq!(generation(&effects, 1), (1, 1, 2));
         assert_eq!(generation(&effects, 2), (1, 1, 0));
         assert_eq!(bench.sync(3, 2, 1, &[]), [], "the leader has not assigned yet");
@@ -122,7 +122,7 @@ impl Bench {
 }
 
 /// Returns the result of a request, or `None` if there is no response yet.
-pub(super) fn told(effects: &[Effect], request: u64) -> Option<Result<(), ErrorCode>> {
+pub(super) fn outcome(effects: &[Effect], request: u64) -> Option<Result<(), ErrorCode>> {
     effects.iter().find_map(|effect| match effect {
         Effect::Reply { request: of, reply } if of.0 == request => Some(match reply {
             Reply::Classic(Err(refused)) => Err(refused.code),
@@ -132,7 +132,7 @@ pub(super) fn told(effects: &[Effect], request: u64) -> Option<Result<(), ErrorC
     })
 }
 
-fn joined_as(effects: &[Effect], request: u64) -> Option<ClassicAnswer> {
+fn joined_as(effects: &[Effect], request: u64) -> Option<ClassicResponse> {
     effects.iter().find_map(|effect| match effect {
         Effect::Reply {
             request: of,
@@ -144,19 +144,19 @@ fn joined_as(effects: &[Effect], request: u64) -> Option<ClassicAnswer> {
 
 /// Returns the generation, the leader's number and the member count from a join response.
 pub(super) fn generation(effects: &[Effect], request: u64) -> (u32, u8, usize) {
-    let Some(ClassicAnswer::Joined(told)) = joined_as(effects, request) else {
+    let Some(ClassicResponse::Joined(outcome)) = joined_as(effects, request) else {
         panic!("request {request} was not answered with a generation: {effects:?}");
     };
-    let leader = told.leader.unwrap();
+    let leader = outcome.leader.unwrap();
     let leader = leader.as_str().strip_prefix("member-").unwrap().parse().unwrap();
-    (told.generation, leader, told.members.len())
+    (outcome.generation, leader, outcome.members.len())
 }
 
 fn assigned(effects: &[Effect], request: u64) -> String {
     let found = effects.iter().find_map(|effect| match effect {
         Effect::Reply {
             request: of,
-            reply: Reply::Classic(Ok(ClassicAnswer::Assigned(assigned))),
+            reply: Reply::Classic(Ok(ClassicResponse::Assigned(assigned))),
         } if of.0 == request => Some(assigned.assignment.to_vec()),
         _ => None,
     });
@@ -164,7 +164,7 @@ fn assigned(effects: &[Effect], request: u64) -> String {
 }
 
 #[test]
-fn who_has_left_is_described_no_more() {
+fn member_that_left_is_not_described() {
     let mut bench = Bench::with_two();
     let members = |bench: &Bench| {
         let described = bench.coordinator.describe(&group_id()).unwrap();
@@ -191,8 +191,8 @@ fn members_join_together_and_their_leader_assigns() {
     assert_eq!(bench.beat(1, 1), Some(ErrorCode::RebalanceInProgress));
     assert_eq!(bench.classic(11, again(1)), []);
     let effects = bench.classic(12, again(2));
-    let told = [10, 11, 12].map(|request| generation(&effects, request));
-    assert_eq!(told, [(2, 1, 0), (2, 1, 3), (2, 1, 0)]);
+    let outcome = [10, 11, 12].map(|request| generation(&effects, request));
+    assert_eq!(outcome, [(2, 1, 0), (2, 1, 3), (2, 1, 0)]);
     let effects = bench.sync(13, 1, 2, &[(3, "both")]);
     assert_eq!(assigned(&effects, 13), "", "it gave itself nothing");
     assert_eq!(assigned(&bench.sync(14, 3, 2, &[]), 14), "both");
@@ -200,7 +200,7 @@ fn members_join_together_and_their_leader_assigns() {
 
 /// KG1: a member that did not join a generation gets no assignment in it.
 #[test]
-fn kafka_w25_who_did_not_join_anew_is_out_and_a_join_raises_no_generation_by_itself() {
+fn kafka_w25_absent_member_removed_repeated_join_idempotent() {
     let mut bench = Bench::with_two();
     bench.classic(10, again(1));
     let effects = bench.pass(REBALANCE);
@@ -212,18 +212,21 @@ fn kafka_w25_who_did_not_join_anew_is_out_and_a_join_raises_no_generation_by_its
 }
 
 #[test]
-fn a_member_without_an_id_is_given_one_first() {
+fn member_without_id_is_issued_one_first() {
     let mut bench = Bench::new(&[1]);
     let asks = |join: ClassicJoin| ClassicJoin {
-        asks_for_id: true,
+        requires_known_id: true,
         ..join
     };
     let effects = bench.classic(1, asks(new(1)));
-    assert_eq!(joined_as(&effects, 1), Some(ClassicAnswer::Named(member_id(1))));
+    assert_eq!(
+        joined_as(&effects, 1),
+        Some(ClassicResponse::MemberIdRequired(member_id(1)))
+    );
     assert_eq!(bench.classic(2, asks(again(1))), []);
-    assert_eq!(generation(&bench.pass(FIRST), 2), (1, 1, 1));
+    assert_eq!(generation(&bench.pass(INITIAL_DELAY), 2), (1, 1, 1));
     let effects = bench.classic(3, asks(again(7)));
-    assert_eq!(told(&effects, 3), Some(Err(ErrorCode::UnknownMemberId)));
+    assert_eq!(outcome(&effects, 3), Some(Err(ErrorCode::UnknownMemberId)));
     bench.sync(20, 1, 1, &[(1, "all")]);
     // An issued id that is never used delays the group by at most one session timeout.
     bench.classic(4, asks(new(2)));
@@ -232,7 +235,7 @@ fn a_member_without_an_id_is_given_one_first() {
 }
 
 #[test]
-fn silence_and_leaving_begin_a_rebalance() {
+fn timeout_and_leave_start_rebalance() {
     let mut bench = Bench::with_two();
     bench.pass(SESSION * 9 / 10);
     assert_eq!(bench.beat(1, 1), None);
@@ -252,7 +255,7 @@ fn silence_and_leaving_begin_a_rebalance() {
 }
 
 #[test]
-fn a_leader_that_does_not_assign_goes_and_another_one_leads() {
+fn leader_that_does_not_assign_is_replaced() {
     let mut bench = Bench::with_two();
     bench.classic(10, again(1));
     bench.classic(11, again(2));
@@ -263,7 +266,7 @@ fn a_leader_that_does_not_assign_goes_and_another_one_leads() {
         assert_eq!(bench.beat(1, 2), None);
     }
     let effects = bench.pass(REBALANCE / 12);
-    assert_eq!(told(&effects, 12), Some(Err(ErrorCode::RebalanceInProgress)));
+    assert_eq!(outcome(&effects, 12), Some(Err(ErrorCode::RebalanceInProgress)));
     assert_eq!(generation(&bench.classic(13, again(2)), 13), (3, 2, 1));
 }
 
@@ -273,8 +276,8 @@ fn kafka_w24_a_static_member_keeps_its_place() {
     let mut bench = Bench::new(&[2]);
     bench.classic(1, named(new(1), "till-1"));
     bench.classic(2, named(new(2), "till-2"));
-    bench.pass(FIRST);
-    bench.pass(FIRST);
+    bench.pass(INITIAL_DELAY);
+    bench.pass(INITIAL_DELAY);
     bench.sync(3, 1, 1, &[(1, "0"), (2, "1")]);
     // Restart a follower, then the leader. The leader must not compute a new assignment.
     let effects = bench.classic(4, named(new(3), "till-2"));
@@ -295,12 +298,12 @@ fn kafka_w24_a_static_member_keeps_its_place() {
     assert_eq!(generation(&effects, 8), (1, 5, 2));
     assert_eq!(bench.beat(3, 1), None, "nobody else noticed");
     let effects = bench.classic(9, named(again(4), "till-1"));
-    assert_eq!(told(&effects, 9), Some(Err(ErrorCode::FencedInstanceId)));
+    assert_eq!(outcome(&effects, 9), Some(Err(ErrorCode::FencedInstanceId)));
 }
 
 /// KG2, KG7: the next coordinator knows the last assignment.
 #[test]
-fn another_coordinator_goes_on_in_the_generation_that_was_assigned() {
+fn new_coordinator_continues_in_last_assigned_generation() {
     let mut bench = Bench::with_two();
     let before = bench.coordinator.committed().clone();
     // An unfinished rebalance is lost in the failover.
@@ -321,35 +324,38 @@ fn another_coordinator_goes_on_in_the_generation_that_was_assigned() {
 }
 
 #[test]
-fn an_assignment_is_told_when_it_is_replicated() {
+fn assignment_is_sent_only_once_replicated() {
     let mut bench = Bench::new(&[1]);
     bench.classic(1, new(1));
-    bench.pass(FIRST);
+    bench.pass(INITIAL_DELAY);
     bench.hold = true;
     assert_eq!(bench.sync(2, 1, 1, &[(1, "0")]), []);
     assert_eq!(assigned(&bench.replicate(), 2), "0");
 }
 
 #[test]
-fn members_agree_on_what_most_like_best_or_are_refused() {
+fn majority_protocol_wins_and_incompatible_member_is_refused() {
     let mut bench = Bench::new(&[1]);
     bench.classic(1, classic_join(None, 1, &["sticky", "range", "own"]));
     bench.classic(2, classic_join(None, 2, &["range", "sticky"]));
     bench.classic(3, classic_join(None, 3, &["range", "sticky"]));
     let effects = bench.classic(4, classic_join(None, 4, &["own"]));
-    assert_eq!(told(&effects, 4), Some(Err(ErrorCode::InconsistentGroupProtocol)));
-    bench.pass(FIRST);
-    let effects = bench.pass(FIRST);
-    let Some(ClassicAnswer::Joined(told)) = joined_as(&effects, 1) else {
+    assert_eq!(
+        outcome(&effects, 4),
+        Some(Err(ErrorCode::InconsistentGroupProtocol))
+    );
+    bench.pass(INITIAL_DELAY);
+    let effects = bench.pass(INITIAL_DELAY);
+    let Some(ClassicResponse::Joined(outcome)) = joined_as(&effects, 1) else {
         panic!("{effects:?}");
     };
-    assert_eq!(told.protocol.as_deref(), Some("range"));
-    assert_eq!(&*told.members[1].metadata, b"range: t1");
+    assert_eq!(outcome.protocol.as_deref(), Some("range"));
+    assert_eq!(&*outcome.members[1].metadata, b"range: t1");
 }
 
 /// KG3, KG4: commits are fenced by generation.
 #[test]
-fn members_commit_in_their_generation_until_the_next_is_assigned() {
+fn commits_are_fenced_by_generation() {
     let mut bench = Bench::with_two();
     let code = |effects: Vec<Effect>| refusal(&effects);
     assert_eq!(code(bench.commit(Some((1, 1)), &[("t1", 0, 5)])), None);
@@ -378,7 +384,7 @@ fn members_commit_in_their_generation_until_the_next_is_assigned() {
 }
 
 #[test]
-fn the_two_kinds_of_members_do_not_mix_and_an_empty_group_takes_either() {
+fn protocols_cannot_mix_but_empty_group_can_switch() {
     let mut bench = Bench::with_two();
     bench.commit(Some((1, 1)), &[("t1", 0, 5)]);
     let effects = bench.join(1, join(7));
@@ -394,7 +400,7 @@ fn the_two_kinds_of_members_do_not_mix_and_an_empty_group_takes_either() {
     assert_eq!(bench.committed(p(1, 0)), Some(5), "its offsets stay");
     let refused = bench.classic(20, new(1));
     assert_eq!(
-        told(&refused, 20),
+        outcome(&refused, 20),
         Some(Err(ErrorCode::InconsistentGroupProtocol))
     );
     assert!(
@@ -409,7 +415,7 @@ fn the_two_kinds_of_members_do_not_mix_and_an_empty_group_takes_either() {
 }
 
 #[test]
-fn a_session_that_no_broker_grants_is_refused() {
+fn out_of_range_session_timeout_is_refused() {
     let mut bench = Bench::new(&[1]);
     for secs in [0, 5, 1801] {
         let join = ClassicJoin {
@@ -417,6 +423,6 @@ fn a_session_that_no_broker_grants_is_refused() {
             ..new(1)
         };
         let effects = bench.classic(1, join);
-        assert_eq!(told(&effects, 1), Some(Err(ErrorCode::InvalidSessionTimeout)));
+        assert_eq!(outcome(&effects, 1), Some(Err(ErrorCode::InvalidSessionTimeout)));
     }
 }

@@ -11,7 +11,7 @@ use tidelog_types::ErrorCode;
 #[cfg(feature = "mutants")]
 use tidelog_types::mutant::Mutant;
 
-use super::classic::{FIRST, REBALANCE, SESSION};
+use super::classic::{INITIAL_DELAY, REBALANCE, SESSION};
 use super::*;
 
 const MEMBERS: u8 = 4;
@@ -29,9 +29,9 @@ enum Step {
     /// A commit from the member's previous generation arrives.
     CommitLate(u8),
     /// The member's last sync request arrives a second time.
-    Echo(u8),
+    RepeatSync(u8),
     /// The member that left last sends a commit.
-    Ghost,
+    CommitAfterLeave,
     Replicate,
     FailOver,
     Pass(u8),
@@ -46,8 +46,8 @@ fn step() -> impl Strategy<Value = Step> {
         1 => member.clone().prop_map(Step::Leave),
         2 => member.clone().prop_map(Step::Commit),
         1 => member.clone().prop_map(Step::CommitLate),
-        1 => member.prop_map(Step::Echo),
-        1 => Just(Step::Ghost),
+        1 => member.prop_map(Step::RepeatSync),
+        1 => Just(Step::CommitAfterLeave),
         6 => Just(Step::Replicate),
         1 => Just(Step::FailOver),
         3 => (1..5_u8).prop_map(Step::Pass),
@@ -55,14 +55,14 @@ fn step() -> impl Strategy<Value = Step> {
 }
 
 #[derive(Default)]
-enum Doing {
+enum ClientState {
     /// The member must join.
     #[default]
-    Nothing,
+    Unjoined,
     /// A request is in flight.
     Waiting,
     /// The member knows its generation. A leader also has all members' metadata.
-    Joined(Vec<ClassicWish>),
+    Joined(Vec<MemberMetadata>),
     /// The member has its assignment and sends heartbeats.
     Reading,
 }
@@ -73,7 +73,7 @@ struct Client {
     generation: u32,
     /// The previous generation, or 0 if there was none.
     former: u32,
-    doing: Doing,
+    state: ClientState,
     sent: Option<ClassicSync>,
 }
 
@@ -81,7 +81,7 @@ struct World {
     bench: Bench,
     clients: Vec<Client>,
     /// Sender of each request in flight. `None` if no client is waiting for the response.
-    asked: BTreeMap<RequestId, Option<u8>>,
+    pending: BTreeMap<RequestId, Option<u8>>,
     next: u64,
     /// The highest generation that this coordinator has announced.
     newest: u32,
@@ -98,7 +98,7 @@ impl World {
         Self {
             bench,
             clients: (0..MEMBERS).map(|_| Client::default()).collect(),
-            asked: BTreeMap::new(),
+            pending: BTreeMap::new(),
             next: 1,
             newest: 0,
             given: BTreeMap::new(),
@@ -115,16 +115,16 @@ impl World {
             }
             Step::Lose(n) => {
                 self.forget(n);
-                self.clients[usize::from(n)].doing = Doing::Nothing;
+                self.clients[usize::from(n)].state = ClientState::Unjoined;
             }
             Step::Leave(n) => self.leave(n),
             Step::Commit(n) => {
                 let client = &self.clients[usize::from(n)];
-                if let (Some(id), Doing::Reading) = (client.id.clone(), &client.doing) {
+                if let (Some(id), ClientState::Reading) = (client.id.clone(), &client.state) {
                     let (generation, newest) = (client.generation, self.newest);
-                    let is_taken = self.commit(id, generation);
+                    let is_accepted = self.commit(id, generation);
                     assert!(
-                        !is_taken || generation >= newest,
+                        !is_accepted || generation >= newest,
                         "G13: a commit of generation {generation} is taken in {newest}"
                     );
                 }
@@ -138,12 +138,12 @@ impl World {
                     );
                 }
             }
-            Step::Echo(n) => {
+            Step::RepeatSync(n) => {
                 if let Some(sync) = self.clients[usize::from(n)].sent.clone() {
-                    self.ask(None, ClassicAsk::Sync(Box::new(sync)));
+                    self.send(None, ClassicRequest::Sync(Box::new(sync)));
                 }
             }
-            Step::Ghost => {
+            Step::CommitAfterLeave => {
                 if let Some((id, generation)) = self.left.clone() {
                     assert!(!self.commit(id, generation), "G13: who left commits");
                 }
@@ -160,16 +160,16 @@ impl World {
         }
     }
 
-    fn ask(&mut self, from: Option<u8>, asks: ClassicAsk) {
+    fn send(&mut self, from: Option<u8>, body: ClassicRequest) {
         let request = self.request(from);
-        let effects = self.bench.ask(request.0, asks);
+        let effects = self.bench.send(request.0, body);
         self.deliver(effects);
     }
 
     fn request(&mut self, from: Option<u8>) -> RequestId {
         let request = RequestId(self.next);
         self.next += 1;
-        self.asked.insert(request, from);
+        self.pending.insert(request, from);
         request
     }
 
@@ -192,12 +192,12 @@ impl World {
     fn act(&mut self, n: u8) {
         let client = &mut self.clients[usize::from(n)];
         let (id, generation) = (client.id.clone(), client.generation);
-        match std::mem::replace(&mut client.doing, Doing::Waiting) {
-            Doing::Waiting => {}
-            Doing::Nothing => self.join(n, id),
-            Doing::Joined(wishes) => {
+        match std::mem::replace(&mut client.state, ClientState::Waiting) {
+            ClientState::Waiting => {}
+            ClientState::Unjoined => self.join(n, id),
+            ClientState::Joined(metadata) => {
                 let token = format!("{generation} by {}", self.next);
-                let given = wishes.into_iter().map(|wish| {
+                let given = metadata.into_iter().map(|wish| {
                     let whose = String::from_utf8(wish.metadata.to_vec()).unwrap();
                     let token = format!("{token} for {whose}");
                     (wish.member, Arc::from(token.into_bytes()))
@@ -211,11 +211,11 @@ impl World {
                     assignments: given.collect(),
                 };
                 self.clients[usize::from(n)].sent = Some(sync.clone());
-                self.ask(Some(n), ClassicAsk::Sync(Box::new(sync)));
+                self.send(Some(n), ClassicRequest::Sync(Box::new(sync)));
             }
-            Doing::Reading => self.ask(
+            ClientState::Reading => self.send(
                 Some(n),
-                ClassicAsk::Heartbeat {
+                ClassicRequest::Heartbeat {
                     member: id.unwrap(),
                     generation: generation.cast_signed(),
                     instance_id: None,
@@ -237,7 +237,7 @@ impl World {
         let join = ClassicJoin {
             member: id,
             fresh: format!("member-{}", self.next).parse().unwrap(),
-            asks_for_id: false,
+            requires_known_id: false,
             may_skip_assignment: true,
             instance_id: instance,
             client_id: String::new(),
@@ -250,7 +250,7 @@ impl World {
                 metadata: Arc::from(n.to_string().into_bytes()),
             }],
         };
-        self.ask(Some(n), ClassicAsk::Join(Box::new(join)));
+        self.send(Some(n), ClassicRequest::Join(Box::new(join)));
         assert!(
             !goes_on || self.phase() == Some(GroupPhase::Stable),
             "K39: a static member that was started anew disturbs others"
@@ -272,13 +272,13 @@ impl World {
             member: Some(member.clone()),
             instance_id: None,
         };
-        self.ask(None, ClassicAsk::Leave(vec![leaver]));
+        self.send(None, ClassicRequest::Leave(vec![leaver]));
         self.left = Some((member, client.generation));
     }
 
     /// Abandons the client's pending requests.
     fn forget(&mut self, n: u8) {
-        for from in self.asked.values_mut().filter(|from| **from == Some(n)) {
+        for from in self.pending.values_mut().filter(|from| **from == Some(n)) {
             *from = None;
         }
     }
@@ -288,49 +288,49 @@ impl World {
             let Effect::Reply { request, reply } = effect else {
                 panic!("{effect:?}");
             };
-            let from = self.asked.remove(&request);
+            let from = self.pending.remove(&request);
             let from = from.unwrap_or_else(|| panic!("K38: {request:?} is answered twice"));
-            if let Reply::Classic(Ok(ClassicAnswer::Joined(joined))) = &reply {
+            if let Reply::Classic(Ok(ClassicResponse::Joined(joined))) = &reply {
                 self.newest = self.newest.max(joined.generation);
             }
             if let Some(n) = from {
-                self.hear(n, reply);
+                self.receive(n, reply);
             }
         }
     }
 
-    fn hear(&mut self, n: u8, reply: Reply) {
+    fn receive(&mut self, n: u8, reply: Reply) {
         let client = &mut self.clients[usize::from(n)];
         let refused = match reply {
-            Reply::Classic(Ok(ClassicAnswer::Joined(joined))) => {
+            Reply::Classic(Ok(ClassicResponse::Joined(joined))) => {
                 if client.generation < joined.generation {
                     client.former = client.generation;
                 }
                 client.generation = joined.generation;
-                let wishes = if joined.skips_assignment {
+                let metadata = if joined.skips_assignment {
                     Vec::new()
                 } else {
                     joined.members
                 };
-                client.doing = Doing::Joined(wishes);
+                client.state = ClientState::Joined(metadata);
                 client.id = Some(joined.member);
                 return;
             }
-            Reply::Classic(Ok(ClassicAnswer::Assigned(assigned))) => {
-                client.doing = Doing::Reading;
+            Reply::Classic(Ok(ClassicResponse::Assigned(assigned))) => {
+                client.state = ClientState::Reading;
                 let token = String::from_utf8(assigned.assignment.to_vec()).unwrap();
                 let generation = client.generation;
                 self.check_assignment(n, generation, &token);
                 return;
             }
-            Reply::Classic(Ok(ClassicAnswer::Heard)) => {
-                client.doing = Doing::Reading;
+            Reply::Classic(Ok(ClassicResponse::HeartbeatOk)) => {
+                client.state = ClientState::Reading;
                 return;
             }
             Reply::Classic(Err(refused)) => refused,
             other => panic!("{other:?}"),
         };
-        client.doing = Doing::Nothing;
+        client.state = ClientState::Unjoined;
         if [ErrorCode::UnknownMemberId, ErrorCode::FencedInstanceId].contains(&refused.code) {
             client.id = None;
         }
@@ -355,21 +355,21 @@ impl World {
             && self.phase() == Some(GroupPhase::Stable);
         self.bench.fail_over();
         (self.newest, self.left) = (0, None);
-        self.asked.clear();
+        self.pending.clear();
         for n in 0..MEMBERS {
             let client = &mut self.clients[usize::from(n)];
             // A generation without an assignment is lost, and the previous one continues.
             client.former = 0;
-            let reads = matches!(client.doing, Doing::Reading);
-            if matches!(client.doing, Doing::Waiting) {
-                client.doing = Doing::Nothing;
+            let reads = matches!(client.state, ClientState::Reading);
+            if matches!(client.state, ClientState::Waiting) {
+                client.state = ClientState::Unjoined;
             }
             let is_static = n < MEMBERS / 2;
             if reads && settled && is_static && client.generation == self.generation() {
                 self.bench.hold = false;
                 self.act(n);
                 self.bench.hold = true;
-                let reads = matches!(self.clients[usize::from(n)].doing, Doing::Reading);
+                let reads = matches!(self.clients[usize::from(n)].state, ClientState::Reading);
                 assert!(reads, "K39: the next coordinator does not know who replaced whom");
             }
         }
@@ -388,8 +388,8 @@ impl World {
         self.bench.hold = false;
         let effects = self.bench.replicate();
         self.deliver(effects);
-        let held: Vec<_> = self.asked.keys().copied().collect();
-        let mut seconds = 0..REBALANCE.as_secs() + SESSION.as_secs() + FIRST.as_secs() + 5;
+        let held: Vec<_> = self.pending.keys().copied().collect();
+        let mut seconds = 0..REBALANCE.as_secs() + SESSION.as_secs() + INITIAL_DELAY.as_secs() + 5;
         seconds.try_for_each(|_| {
             for n in 0..MEMBERS {
                 self.act(n);
@@ -401,11 +401,11 @@ impl World {
         });
         for request in held {
             assert!(
-                !self.asked.contains_key(&request),
+                !self.pending.contains_key(&request),
                 "K38: {request:?} is held for ever"
             );
         }
-        let reads = |client: &Client| matches!(client.doing, Doing::Reading);
+        let reads = |client: &Client| matches!(client.state, ClientState::Reading);
         assert!(self.clients.iter().all(reads), "K38: a member cannot join");
         let newest = self.generation();
         assert!(self.clients.iter().all(|client| client.generation == newest));
@@ -423,7 +423,7 @@ fn run(steps: &[Step]) {
 /// The simulator has no classic groups, so their mutants are tested here.
 #[cfg(feature = "mutants")]
 #[test]
-fn each_mutant_of_classic_groups_is_noticed() {
+fn each_classic_group_mutant_is_caught() {
     for (mutant, invariant) in [
         (Mutant::TakeLateAssignment, "K37"),
         (Mutant::AcceptOldGeneration, "G13"),
@@ -431,7 +431,7 @@ fn each_mutant_of_classic_groups_is_noticed() {
         (Mutant::DisturbForStaticMember, "K39"),
         (Mutant::ForgetWhoReplaced, "K39"),
     ] {
-        noticed::by_schedules(mutant, invariant, step(), run);
+        mutants::assert_caught(mutant, invariant, step(), run);
     }
 }
 

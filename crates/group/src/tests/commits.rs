@@ -5,7 +5,7 @@ use tidelog_types::ErrorCode;
 use super::*;
 
 #[test]
-fn a_commit_is_read_back_once_it_is_replicated() {
+fn commit_is_readable_once_replicated() {
     let mut bench = Bench::new(&[1]);
     bench.join(1, join(1));
     bench.hold = true;
@@ -54,7 +54,7 @@ fn commits_are_fenced_by_member_epoch() {
 }
 
 #[test]
-fn a_member_cannot_move_the_offset_of_anothers_partition() {
+fn member_cannot_commit_for_another_owner() {
     let mut bench = Bench::new(&[2]);
     bench.join(1, join(1));
     bench.join(2, join(2));
@@ -68,7 +68,7 @@ fn a_member_cannot_move_the_offset_of_anothers_partition() {
 }
 
 #[test]
-fn a_commit_for_a_topic_never_lands_on_another_that_was_made_under_its_name() {
+fn commit_never_applies_to_recreated_topic() {
     let mut bench = Bench::new(&[2]);
     bench.join(1, join(1));
     bench.recreate(7, 2);
@@ -98,7 +98,7 @@ fn a_commit_for_a_topic_never_lands_on_another_that_was_made_under_its_name() {
 }
 
 #[test]
-fn a_commit_for_a_topic_that_is_gone_says_so_whoever_commits() {
+fn commit_for_deleted_topic_gets_unknown_topic_id() {
     let mut bench = Bench::new(&[1]);
     let gone = to_commit("t9", Some(9), 0, 5);
     assert_eq!(
@@ -113,7 +113,7 @@ fn a_commit_for_a_topic_that_is_gone_says_so_whoever_commits() {
 }
 
 #[test]
-fn without_the_topics_id_a_member_commits_only_what_somebody_owns() {
+fn commit_without_topic_id_needs_owned_partition() {
     let mut bench = Bench::new(&[1, 1]);
     bench.join(1, join(1));
     // The member owns t1-0. No member subscribes to t2.
@@ -128,7 +128,7 @@ fn without_the_topics_id_a_member_commits_only_what_somebody_owns() {
 }
 
 #[test]
-fn a_group_without_members_takes_anybodys_commit() {
+fn empty_group_accepts_standalone_commit() {
     let mut bench = Bench::new(&[1]);
     bench.commit(None, &[("t1", 0, 3)]);
     bench.commit(None, &[("t1", 0, 2)]);
@@ -141,7 +141,7 @@ fn a_group_without_members_takes_anybodys_commit() {
 }
 
 #[test]
-fn what_is_wrong_with_one_partition_concerns_that_one_alone() {
+fn partition_error_does_not_fail_whole_commit() {
     let mut bench = Bench::new(&[1]);
     let effects = bench.commit(
         None,
@@ -246,7 +246,7 @@ fn only_an_empty_group_is_deleted() {
 }
 
 #[test]
-fn offsets_are_forgotten_of_topics_that_no_member_reads() {
+fn only_offsets_of_unsubscribed_topics_are_deleted() {
     let mut bench = Bench::new(&[2, 1]);
     let forget = |partitions: &[(&str, u32)]| Command::DeleteOffsets {
         request: RequestId(2),

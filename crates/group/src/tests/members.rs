@@ -16,7 +16,7 @@ fn the_first_member_gets_everything_at_once() {
 
 /// G14: revoke, acknowledge, assign, in this order.
 #[test]
-fn a_partition_moves_only_after_its_owner_gave_it_up() {
+fn partition_moves_only_after_release() {
     let mut bench = Bench::new(&[2]);
     bench.join(1, join(1));
     let effects = bench.join(2, join(2));
@@ -58,7 +58,7 @@ fn an_acknowledgement_of_an_older_assignment_frees_nothing() {
 }
 
 #[test]
-fn an_acknowledgement_that_still_owns_it_frees_nothing() {
+fn acknowledgement_still_owning_partition_frees_nothing() {
     let mut bench = Bench::new(&[2]);
     bench.join(1, join(1));
     bench.join(2, join(2));
@@ -66,7 +66,7 @@ fn an_acknowledgement_that_still_owns_it_frees_nothing() {
 }
 
 #[test]
-fn nothing_is_told_before_it_is_replicated() {
+fn nothing_is_sent_before_replication() {
     let mut bench = Bench::new(&[2]);
     bench.hold = true;
     assert_eq!(bench.join(1, join(1)), []);
@@ -81,7 +81,7 @@ fn nothing_is_told_before_it_is_replicated() {
 }
 
 #[test]
-fn a_leave_gives_the_rest_to_the_others_at_once() {
+fn leave_reassigns_partitions_at_once() {
     let mut bench = Bench::new(&[2]);
     bench.join(1, join(1));
     bench.join(2, join(2));
@@ -120,7 +120,7 @@ fn a_broken_stream_is_resumed_with_the_same_assignment() {
 }
 
 #[test]
-fn a_member_whose_connection_broke_is_waited_for_briefly() {
+fn broken_connection_shortens_session() {
     let mut bench = Bench::new(&[2]);
     bench.join(1, join(1));
     bench.join(2, join(2));
@@ -135,7 +135,7 @@ fn a_member_whose_connection_broke_is_waited_for_briefly() {
 }
 
 #[test]
-fn who_comes_back_in_time_has_a_whole_session_and_a_static_member_has_it_in_any_case() {
+fn resumed_and_static_members_keep_full_session() {
     let mut bench = Bench::new(&[2]);
     bench.join(1, join(1));
     bench.run(Command::Broken { stream: StreamId(1) });
@@ -187,7 +187,7 @@ fn a_newer_stream_replaces_the_older() {
 }
 
 #[test]
-fn an_older_epoch_resumes_only_with_what_is_still_the_members_own() {
+fn old_epoch_resumes_only_with_own_partitions() {
     let mut bench = Bench::new(&[2]);
     bench.join(1, join(1));
     bench.join(2, join(2));
@@ -251,7 +251,7 @@ fn a_member_that_missed_several_assignments_resumes() {
 }
 
 #[test]
-fn a_resuming_member_that_gave_up_meanwhile_needs_no_acknowledgement() {
+fn resume_without_revoked_partition_releases_it() {
     let mut bench = Bench::new(&[2]);
     bench.join(1, join(1));
     bench.run(Command::Disconnected { stream: StreamId(1) });
@@ -321,7 +321,7 @@ fn static_join(member: u8) -> Join {
 }
 
 #[test]
-fn a_static_name_is_released_when_its_stream_is_broken() {
+fn broken_stream_releases_instance_id() {
     let mut bench = Bench::new(&[2]);
     bench.join(1, static_join(1));
     bench.join(2, join(2));
@@ -352,7 +352,7 @@ fn a_static_name_is_released_when_its_stream_is_broken() {
 
 /// The member first joins without an instance id, and requests one when it starts over.
 #[test]
-fn a_member_that_starts_over_takes_no_name_from_one_that_is_connected() {
+fn rejoin_cannot_take_connected_members_instance_id() {
     let mut bench = Bench::new(&[2]);
     bench.join(1, static_join(1));
     bench.join(2, join(2));
@@ -368,7 +368,7 @@ fn a_member_that_starts_over_takes_no_name_from_one_that_is_connected() {
 }
 
 #[test]
-fn a_member_that_starts_over_under_a_released_name_puts_its_holder_out() {
+fn rejoin_with_released_instance_id_evicts_holder() {
     let mut bench = Bench::new(&[2]);
     bench.join(1, static_join(1));
     bench.join(2, join(2));
@@ -387,7 +387,7 @@ fn a_member_that_starts_over_under_a_released_name_puts_its_holder_out() {
 }
 
 #[test]
-fn a_static_member_that_will_be_back_keeps_its_partitions_until_its_session_ends() {
+fn static_leave_keeps_partitions_until_session_expires() {
     let mut bench = Bench::new(&[2]);
     bench.join(1, static_join(1));
     bench.join(2, join(2));
@@ -451,7 +451,7 @@ fn a_full_group_refuses_the_next_member() {
 }
 
 #[test]
-fn another_coordinator_goes_on_where_the_last_one_stood() {
+fn new_coordinator_resumes_from_replicated_state() {
     let mut bench = Bench::new(&[2]);
     bench.join(1, join(1));
     bench.join(2, join(2));
@@ -477,7 +477,7 @@ fn another_coordinator_goes_on_where_the_last_one_stood() {
 }
 
 #[test]
-fn a_compacted_log_may_bring_a_members_target_before_the_member() {
+fn compacted_log_replays_in_any_order() {
     let mut bench = Bench::new(&[2]);
     bench.join(1, join(1));
     bench.join(2, join(2));

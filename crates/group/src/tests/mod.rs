@@ -1,12 +1,12 @@
 //! Test harness: a coordinator with an in-memory log, and helpers that build member requests.
 
 mod classic;
+mod classic_misbehavior;
 mod classic_random;
-mod classic_strangers;
 mod commits;
 mod members;
 #[cfg(feature = "mutants")]
-mod noticed;
+mod mutants;
 mod polled;
 mod random;
 mod storms;

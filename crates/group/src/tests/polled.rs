@@ -17,7 +17,7 @@ const PARTITIONS: u32 = 4;
 #[derive(Debug, Clone)]
 enum Step {
     /// Sends a heartbeat or a join.
-    Ask(u8),
+    Heartbeat(u8),
     /// Applies the last assignment. The next heartbeat reports the result.
     Reconcile(u8),
     /// Sends a heartbeat, but the connection breaks and the response is lost.
@@ -37,7 +37,7 @@ enum Step {
 fn step() -> impl Strategy<Value = Step> {
     let member = 0..MEMBERS;
     prop_oneof![
-        8 => member.clone().prop_map(Step::Ask),
+        8 => member.clone().prop_map(Step::Heartbeat),
         5 => member.clone().prop_map(Step::Reconcile),
         1 => member.clone().prop_map(Step::Lose),
         1 => member.clone().prop_map(Step::Disconnect),
@@ -57,15 +57,15 @@ struct Client {
     owned: BTreeSet<TopicIdPartition>,
     target: Option<Partitions>,
     has_changed: bool,
-    sent: Option<Sent>,
+    sent: Option<InFlightCommit>,
 }
 
 /// A commit in flight.
-struct Sent {
+struct InFlightCommit {
     epoch: MemberEpoch,
     partitions: BTreeSet<TopicIdPartition>,
     /// True if the member has since reported that it released one of the partitions.
-    is_over: bool,
+    is_released: bool,
 }
 
 struct World {
@@ -85,7 +85,7 @@ impl World {
 
     fn perform(&mut self, step: &Step) {
         match *step {
-            Step::Ask(n) => self.ask(n, true),
+            Step::Heartbeat(n) => self.heartbeat(n, true),
             Step::Reconcile(n) => {
                 let client = self.client(n);
                 if let Some(target) = client.target.take() {
@@ -94,16 +94,16 @@ impl World {
                 }
             }
             Step::Lose(n) => {
-                self.ask(n, false);
+                self.heartbeat(n, false);
                 self.disconnect(n);
             }
             Step::Disconnect(n) => self.disconnect(n),
             Step::Commit(n) => {
                 let client = self.client(n);
-                client.sent = Some(Sent {
+                client.sent = Some(InFlightCommit {
                     epoch: client.epoch,
                     partitions: client.owned.clone(),
-                    is_over: false,
+                    is_released: false,
                 });
             }
             Step::Arrive(n) => self.arrive(n),
@@ -155,14 +155,14 @@ impl World {
             .bench
             .commit(Some((n, sent.epoch.0)), &offsets.collect::<Vec<_>>());
         assert!(
-            refusal(&effects).is_some() || !is_late || !sent.is_over,
+            refusal(&effects).is_some() || !is_late || !sent.is_released,
             "G13: member {n} gave something up since, and its commit is accepted"
         );
     }
 
     /// Sends a heartbeat, on a new stream if the client has none. After an error the client drops
     /// all its state.
-    fn ask(&mut self, n: u8, is_answered: bool) {
+    fn heartbeat(&mut self, n: u8, gets_response: bool) {
         let (request, fresh) = (RequestId(1), StreamId(self.next_stream));
         self.next_stream += 1;
         let is_known = self.bench.knows(n, None);
@@ -170,7 +170,7 @@ impl World {
         let (epoch, owned) = (client.epoch, client.owned.clone());
         let has_changed = std::mem::take(&mut client.has_changed);
         if let Some(sent) = client.sent.as_mut().filter(|_| has_changed) {
-            sent.is_over |= !sent.partitions.is_subset(&owned);
+            sent.is_released |= !sent.partitions.is_subset(&owned);
         }
         let resumes = client.stream.is_none() && epoch != MemberEpoch::NONE && is_known;
         let command = match client.stream {
@@ -209,7 +209,7 @@ impl World {
             other => panic!("{other:?} is pushed to a polling member"),
         });
         match response.expect("every heartbeat has a reply") {
-            Ok(response) if is_answered => {
+            Ok(response) if gets_response => {
                 let client = self.client(n);
                 client.epoch = response.epoch;
                 client.target = response.partitions.or(client.target.take());
@@ -247,7 +247,7 @@ impl World {
     fn settle(&mut self) {
         for _ in 0..8 {
             for n in 0..MEMBERS {
-                self.perform(&Step::Ask(n));
+                self.perform(&Step::Heartbeat(n));
                 self.perform(&Step::Reconcile(n));
                 self.check_owners();
             }
@@ -269,17 +269,17 @@ fn run(steps: &[Step]) {
 
 /// Each connection lasts for only one request, as with some load balancers.
 #[test]
-fn a_member_that_comes_by_another_connection_each_time_gives_up_what_it_is_told_to() {
+fn member_reconnecting_per_heartbeat_releases_revoked_partitions() {
     let mut world = World::new();
     let round = |world: &mut World| {
         for n in 0..2 {
-            world.perform(&Step::Ask(n));
+            world.perform(&Step::Heartbeat(n));
             world.perform(&Step::Reconcile(n));
             world.perform(&Step::Disconnect(n));
             world.check_owners();
         }
     };
-    world.perform(&Step::Ask(0));
+    world.perform(&Step::Heartbeat(0));
     world.perform(&Step::Reconcile(0));
     let shares = |world: &World| [0, 1].map(|n| world.clients[&n].owned.len());
     for _ in 0..6 {
@@ -290,17 +290,17 @@ fn a_member_that_comes_by_another_connection_each_time_gives_up_what_it_is_told_
 
 /// A partition is assigned to the member and revoked again while the member is unreachable.
 #[test]
-fn a_member_that_never_heard_of_a_partition_need_not_give_it_up() {
+fn partition_never_sent_needs_no_release() {
     let mut world = World::new();
     let round = |world: &mut World, members: &[u8]| {
         for n in members {
-            world.perform(&Step::Ask(*n));
+            world.perform(&Step::Heartbeat(*n));
             world.perform(&Step::Reconcile(*n));
             world.perform(&Step::Disconnect(*n));
         }
     };
     (0..6).for_each(|_| round(&mut world, &[0, 1]));
-    world.perform(&Step::Ask(1));
+    world.perform(&Step::Heartbeat(1));
     world.perform(&Step::Leave(1));
     let held = |world: &World| {
         let group = world.bench.coordinator.latest().group(&group_id()).unwrap();
@@ -318,11 +318,11 @@ fn a_member_that_never_heard_of_a_partition_need_not_give_it_up() {
 /// The Java consumer sends commits and heartbeats concurrently, and treats a refused commit as
 /// fatal.
 #[test]
-fn a_commit_on_its_way_counts_when_its_member_is_told_of_a_new_epoch() {
+fn in_flight_commit_survives_epoch_bump() {
     let mut world = World::new();
     let poll = |world: &mut World, rounds, members: &[u8]| {
         for n in members.repeat(rounds) {
-            world.perform(&Step::Ask(n));
+            world.perform(&Step::Heartbeat(n));
             world.perform(&Step::Reconcile(n));
         }
     };
@@ -360,7 +360,7 @@ fn a_commit_on_its_way_counts_when_its_member_is_told_of_a_new_epoch() {
 }
 
 #[test]
-fn the_time_to_give_up_partitions_begins_when_a_member_may_have_heard_of_it() {
+fn revocation_timeout_includes_one_heartbeat_interval() {
     let config = GroupConfig::default();
     let within = |seconds| crate::polled::max_poll_interval(Duration::from_secs(seconds), &config);
     assert_eq!(within(60), Duration::from_mins(1) + config.heartbeat_interval);
@@ -370,15 +370,15 @@ fn the_time_to_give_up_partitions_begins_when_a_member_may_have_heard_of_it() {
 /// The simulator has no polling members, so this mutant is tested here.
 #[cfg(feature = "mutants")]
 #[test]
-fn the_mutant_that_forgets_what_a_member_missed_is_noticed() {
-    noticed::by_schedules(Mutant::ForgetMissedAssignment, "G15", step(), run);
+fn forget_missed_assignment_mutant_is_caught() {
+    mutants::assert_caught(Mutant::ForgetMissedAssignment, "G15", step(), run);
 }
 
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(300))]
 
     #[test]
-    fn g14_g15_hold_where_members_ask(steps in prop::collection::vec(step(), 1..120)) {
+    fn g14_g15_hold_for_polling_members(steps in prop::collection::vec(step(), 1..120)) {
         run(&steps);
     }
 }

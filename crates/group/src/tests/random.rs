@@ -70,7 +70,7 @@ struct Client {
     owned: BTreeSet<TopicIdPartition>,
     inbox: VecDeque<Effect>,
     /// Last time that the coordinator still had a session for this client.
-    heard: Duration,
+    last_session: Duration,
 }
 
 struct World {
@@ -79,7 +79,7 @@ struct World {
     next_stream: u64,
     next_offset: u64,
     /// Commits that are awaiting a reply.
-    asked: BTreeMap<RequestId, (u8, TopicIdPartition, u64)>,
+    pending: BTreeMap<RequestId, (u8, TopicIdPartition, u64)>,
     /// The latest acknowledged commit of each partition.
     acknowledged: BTreeMap<TopicIdPartition, u64>,
     grown: u32,
@@ -97,7 +97,7 @@ impl World {
             clients: (0..MEMBERS).map(|n| (n, Client::default())).collect(),
             next_stream: 1,
             next_offset: 1,
-            asked: BTreeMap::new(),
+            pending: BTreeMap::new(),
             acknowledged: BTreeMap::new(),
             grown: PARTITIONS,
             topic: 1,
@@ -251,7 +251,7 @@ impl World {
         let request = RequestId(self.next_offset);
         let offset = self.next_offset;
         self.next_offset += 1;
-        self.asked.insert(request, (n, partition, offset));
+        self.pending.insert(request, (n, partition, offset));
         let commit = OffsetToCommit {
             topic_id: Some(partition.topic_id),
             ..to_commit("t1", None, index.0, offset)
@@ -283,7 +283,7 @@ impl World {
 
     fn fail_over(&mut self) {
         self.bench.fail_over();
-        self.asked.clear();
+        self.pending.clear();
         for client in self.clients.values_mut() {
             client.stream = None;
             client.inbox.clear();
@@ -299,10 +299,10 @@ impl World {
             let stream = match &effect {
                 Effect::Joined { stream, .. }
                 | Effect::Assign { stream, .. }
-                | Effect::HeartbeatAnswer { stream, .. }
+                | Effect::HeartbeatResponse { stream, .. }
                 | Effect::End { stream, .. } => *stream,
                 Effect::Reply { request, reply } => {
-                    let (_, partition, offset) = self.asked.remove(request).unwrap();
+                    let (_, partition, offset) = self.pending.remove(request).unwrap();
                     if *reply == Reply::Committed(Ok(Vec::new())) {
                         self.acknowledged.insert(partition, offset);
                     }
@@ -321,7 +321,7 @@ impl World {
         let sessions = self.bench.coordinator.sessions();
         for (n, client) in &mut self.clients {
             if sessions.get(&group_id(), &member_id(*n)).is_some() {
-                client.heard = now;
+                client.last_session = now;
             }
         }
     }
@@ -430,8 +430,8 @@ fn run(steps: &[Step]) {
 /// The simulator's topics are never recreated, so this mutant is tested here.
 #[cfg(feature = "mutants")]
 #[test]
-fn the_mutant_that_goes_by_topic_name_is_noticed() {
-    noticed::by_schedules(Mutant::GoByTopicName, "G1", step(), run);
+fn go_by_topic_name_mutant_is_caught() {
+    mutants::assert_caught(Mutant::GoByTopicName, "G1", step(), run);
 }
 
 proptest! {

@@ -37,7 +37,7 @@ fn assignments(log: &[(Record, Offset)]) -> usize {
 }
 
 #[test]
-fn joins_that_come_together_share_one_assignment() {
+fn concurrent_joins_share_one_assignment() {
     let bench = crowd();
     assert_eq!(assignments(&bench.log), 1);
     // Three records per member: its metadata, its epoch and the group epoch. Then one group record
@@ -47,7 +47,7 @@ fn joins_that_come_together_share_one_assignment() {
 }
 
 #[test]
-fn a_join_that_moves_nothing_costs_the_others_nothing() {
+fn join_that_moves_nothing_affects_no_other_member() {
     let mut bench = crowd();
     let (before, records) = (epochs(&bench), bench.log.len());
     let effects = bench.join(999, join(MEMBERS + 1));
@@ -58,7 +58,7 @@ fn a_join_that_moves_nothing_costs_the_others_nothing() {
 }
 
 #[test]
-fn a_member_hears_nothing_before_its_first_assignment() {
+fn no_push_before_first_assignment() {
     let mut bench = Bench::new(&[2]);
     bench.is_busy = true;
     assert_eq!(bench.join(1, join(1)), [joined(1, 1, 1)]);
@@ -67,7 +67,7 @@ fn a_member_hears_nothing_before_its_first_assignment() {
 }
 
 #[test]
-fn another_coordinator_makes_the_assignment_that_was_due() {
+fn new_coordinator_computes_due_assignment() {
     let mut bench = Bench::new(&[2]);
     bench.is_busy = true;
     bench.join(1, join(1));

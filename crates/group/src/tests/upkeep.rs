@@ -7,7 +7,7 @@ use super::*;
 const DAY: Duration = Duration::from_hours(24);
 
 #[test]
-fn silence_removes_a_member_after_the_session_timeout() {
+fn member_is_removed_after_session_timeout() {
     let mut bench = Bench::new(&[2]);
     bench.join(1, join(1));
     bench.join(2, join(2));
@@ -21,7 +21,7 @@ fn silence_removes_a_member_after_the_session_timeout() {
 }
 
 #[test]
-fn a_member_that_does_not_give_up_in_time_is_removed() {
+fn member_missing_revocation_deadline_is_removed() {
     let mut bench = Bench::new(&[2]);
     bench.join(1, join(1));
     bench.join(2, join(2));
@@ -38,7 +38,7 @@ fn a_member_that_does_not_give_up_in_time_is_removed() {
 }
 
 #[test]
-fn a_removal_that_could_not_be_written_comes_up_again() {
+fn unwritten_removal_is_retried() {
     let mut bench = Bench::new(&[1]);
     bench.join(1, join(1));
     bench.now.monotonic += Duration::from_secs(46);
@@ -53,7 +53,7 @@ fn a_removal_that_could_not_be_written_comes_up_again() {
 }
 
 #[test]
-fn a_new_coordinator_grants_every_member_a_fresh_session() {
+fn new_coordinator_grants_fresh_sessions() {
     let mut bench = Bench::new(&[1]);
     bench.join(1, join(1));
     bench.now.monotonic += Duration::from_secs(100);
@@ -113,7 +113,7 @@ fn a_deleted_topic_takes_its_offsets_with_it() {
 /// The reassignment after a topic change is one atomic decision. The offset deletions are a second,
 /// splittable one.
 #[test]
-fn a_deleted_topic_moves_members_and_takes_offsets_in_two_decisions() {
+fn topic_deletion_reassigns_and_deletes_offsets_separately() {
     let mut bench = Bench::new(&[1, 1]);
     let both = Subscription::new([name("t1"), name("t2")].into(), None, AssignorName::Uniform).unwrap();
     bench.join(
@@ -130,14 +130,14 @@ fn a_deleted_topic_moves_members_and_takes_offsets_in_two_decisions() {
 
     let command = bench.coordinator.due(bench.now).unwrap();
     let members = bench.coordinator.decide(&command, bench.now);
-    assert!(!members.may_be_cut);
+    assert!(!members.is_splittable);
     let is_offset = |record: &Record| matches!(record, Record::Offset { .. });
     assert!(!members.records.is_empty() && !members.records.iter().any(is_offset));
     bench.run(command);
 
     let command = bench.coordinator.due(bench.now).expect("the group is still due");
     let offsets = bench.coordinator.decide(&command, bench.now);
-    assert!(offsets.may_be_cut);
+    assert!(offsets.is_splittable);
     let gone = Record::Offset {
         group: group_id(),
         partition: p(2, 0),
@@ -149,24 +149,24 @@ fn a_deleted_topic_moves_members_and_takes_offsets_in_two_decisions() {
 }
 
 #[test]
-fn only_removals_of_offsets_and_groups_may_be_cut() {
+fn only_offset_and_group_deletions_are_splittable() {
     let mut bench = Bench::new(&[1]);
     bench.join(1, join(1));
-    let may_be_cut = |bench: &Bench, command| {
+    let is_splittable = |bench: &Bench, command| {
         let decision = bench.coordinator.decide(&command, bench.now);
         assert!(!decision.records.is_empty());
-        decision.may_be_cut
+        decision.is_splittable
     };
     let join = Command::Join {
         stream: StreamId(2),
         join: Box::new(join(2)),
     };
-    assert!(!may_be_cut(&bench, join));
+    assert!(!is_splittable(&bench, join));
     let expire = Command::Expire {
         group: group_id(),
         members: vec![member_id(1)],
     };
-    assert!(!may_be_cut(&bench, expire));
+    assert!(!is_splittable(&bench, expire));
     let commit = Command::Commit {
         request: RequestId(1),
         group: group_id(),
@@ -174,7 +174,7 @@ fn only_removals_of_offsets_and_groups_may_be_cut() {
         instance_id: None,
         offsets: vec![to_commit("t1", None, 0, 3)],
     };
-    assert!(!may_be_cut(&bench, commit));
+    assert!(!is_splittable(&bench, commit));
 
     bench.commit(Some((1, 1)), &[("t1", 0, 3)]);
     bench.pass(Duration::from_secs(46));
@@ -182,16 +182,16 @@ fn only_removals_of_offsets_and_groups_may_be_cut() {
         request: RequestId(2),
         group: group_id(),
     };
-    assert!(may_be_cut(&bench, delete));
+    assert!(is_splittable(&bench, delete));
     let forget = Command::DeleteOffsets {
         request: RequestId(2),
         group: group_id(),
         partitions: vec![(name("t1"), PartitionIndex(0))],
     };
-    assert!(may_be_cut(&bench, forget));
+    assert!(is_splittable(&bench, forget));
     bench.now.wall_ms += 8 * DAY.as_millis() as i64;
     let expire_offsets = Command::ExpireOffsets { group: group_id() };
-    assert!(may_be_cut(&bench, expire_offsets));
+    assert!(is_splittable(&bench, expire_offsets));
 }
 
 #[test]
@@ -227,7 +227,7 @@ fn offsets_expire_a_week_after_the_group_became_empty() {
 }
 
 #[test]
-fn a_commit_without_members_lives_a_week_by_itself() {
+fn standalone_commit_expires_after_one_week() {
     let mut bench = Bench::new(&[2]);
     bench.commit(None, &[("t1", 0, 3)]);
     bench.pass(DAY * 6);
@@ -240,7 +240,7 @@ fn a_commit_without_members_lives_a_week_by_itself() {
 }
 
 #[test]
-fn offsets_of_a_deleted_topic_are_kept_until_it_is_purged() {
+fn deleted_topic_keeps_offsets_until_purged() {
     let mut bench = Bench::new(&[2]);
     bench.commit(None, &[("t1", 1, 7)]);
     let deleted = || Topics::default().with_deleted([(topic_id(1), 2)]);
@@ -248,14 +248,14 @@ fn offsets_of_a_deleted_topic_are_kept_until_it_is_purged() {
     bench.fail_over();
     bench.run_due();
     assert_eq!(bench.committed(p(1, 1)), Some(7));
-    let told = bench.coordinator.offsets(&group_id(), None, None).unwrap();
-    assert_eq!(told, [], "there is no topic to speak of");
+    let offsets = bench.coordinator.offsets(&group_id(), None, None).unwrap();
+    assert_eq!(offsets, [], "there is no topic to speak of");
     for index in [0, 1] {
         let refused = bench.coordinator.offsets(&group_id(), None, Some(&[p(1, index)]));
         assert_eq!(refused.unwrap_err().code, ErrorCode::UnknownTopicId);
     }
-    let told = bench.coordinator.offsets(&group_id(), None, Some(&[p(2, 0)]));
-    assert_eq!(told.unwrap(), [], "of an unknown topic nothing is committed");
+    let offsets = bench.coordinator.offsets(&group_id(), None, Some(&[p(2, 0)]));
+    assert_eq!(offsets.unwrap(), [], "of an unknown topic nothing is committed");
     let refused = bench.commit_all(None, vec![to_commit("t1", Some(1), 1, 8)]);
     assert_eq!(refusal(&refused), Some(ErrorCode::UnknownTopicId));
     bench.set_topics(&[2]);
@@ -269,7 +269,7 @@ fn offsets_of_a_deleted_topic_are_kept_until_it_is_purged() {
 }
 
 #[test]
-fn a_group_begins_partitions_that_are_newer_than_itself_at_their_log_start() {
+fn partitions_newer_than_group_start_at_log_start() {
     let mut bench = Bench::new(&[2]);
     bench.join(1, join(1));
     let created_ms = bench.now.wall_ms;
@@ -290,8 +290,8 @@ fn a_group_begins_partitions_that_are_newer_than_itself_at_their_log_start() {
     bench.commit(Some((1, epoch)), &[("t1", 2, 5)]);
     assert_eq!(newer(&bench), set(&[p(1, 3)]), "it goes on where it committed");
     // A client that learned of the group before the partition may have produced in the meantime.
-    bench.show(grown(created_ms - limits::HEARD_WITHIN_MS + 1));
+    bench.show(grown(created_ms - limits::NEW_PARTITION_MARGIN_MS + 1));
     assert_eq!(newer(&bench), set(&[p(1, 3)]));
-    bench.show(grown(created_ms - limits::HEARD_WITHIN_MS));
+    bench.show(grown(created_ms - limits::NEW_PARTITION_MARGIN_MS));
     assert_eq!(newer(&bench), set(&[]));
 }

@@ -4,7 +4,7 @@
 use tidelog_types::Offset;
 
 use super::{Check, Moment, Verdict};
-use crate::event::{ReadRecord, SendId, What};
+use crate::event::{EventKind, ReadRecord, SendId};
 use crate::world::{Outcome, Send, World};
 
 #[derive(Default)]
@@ -12,12 +12,12 @@ pub(super) struct NoneLost;
 
 impl Check for NoneLost {
     fn before(&mut self, moment: &Moment<'_>, world: &World) -> Verdict {
-        let What::ReadToEnd {
+        let EventKind::ReadToEnd {
             partition,
             log_start,
             end,
             records,
-        } = moment.what
+        } = moment.kind
         else {
             return Ok(());
         };

@@ -6,18 +6,18 @@ use tidelog_types::TopicIdPartition;
 use super::{Check, Moment, Verdict};
 use crate::event::Value;
 use crate::hash::Map;
-use crate::paged::Paged;
+use crate::paged::PagedMap;
 use crate::world::World;
 
 #[derive(Default)]
 pub(super) struct OneValue {
     /// For each offset, its value and the event that first reported it.
-    known: Map<TopicIdPartition, Paged<(Value, usize)>>,
+    known: Map<TopicIdPartition, PagedMap<(Value, usize)>>,
 }
 
 impl Check for OneValue {
     fn after(&mut self, moment: &Moment<'_>, world: &World) -> Verdict {
-        world.show_placed(moment.what, |partition, placed| {
+        world.visit_placed(moment.kind, |partition, placed| {
             let known = self.known.entry(partition).or_default();
             for (offset, value) in placed {
                 let (before, position) = known.get_or_insert(offset.0, (value, moment.position));

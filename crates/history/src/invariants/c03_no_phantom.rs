@@ -3,7 +3,7 @@
 use tidelog_types::TopicIdPartition;
 
 use super::{Check, Moment, Verdict};
-use crate::event::{SendId, Value, What};
+use crate::event::{EventKind, SendId, Value};
 use crate::hash::Map;
 use crate::world::{Outcome, World};
 
@@ -15,16 +15,16 @@ pub(super) struct NoPhantom {
 
 impl Check for NoPhantom {
     fn before(&mut self, moment: &Moment<'_>, world: &World) -> Verdict {
-        match moment.what {
-            What::Read {
+        match moment.kind {
+            EventKind::Read {
                 partition, records, ..
             }
-            | What::ReadToEnd {
+            | EventKind::ReadToEnd {
                 partition, records, ..
             } => records
                 .iter()
-                .try_for_each(|record| self.look(record.value, *partition, moment, world)),
-            What::SendRefused { send } => match self.read.get(send) {
+                .try_for_each(|record| self.check_value(record.value, *partition, moment, world)),
+            EventKind::SendRefused { send } => match self.read.get(send) {
                 Some(position) => Err(format!(
                     "send {} is refused, as if never appended, and was read by #{position}",
                     send.0
@@ -37,7 +37,7 @@ impl Check for NoPhantom {
 }
 
 impl NoPhantom {
-    fn look(
+    fn check_value(
         &mut self,
         value: Value,
         partition: TopicIdPartition,

@@ -3,18 +3,18 @@
 use tidelog_types::Offset;
 
 use super::{Check, Moment, Verdict};
-use crate::paged::Paged;
+use crate::paged::PagedMap;
 use crate::world::World;
 
 #[derive(Default)]
 pub(super) struct AtMostOnce {
     /// For each value, its offset and the event that first reported it.
-    places: Paged<(Offset, usize)>,
+    places: PagedMap<(Offset, usize)>,
 }
 
 impl Check for AtMostOnce {
     fn after(&mut self, moment: &Moment<'_>, world: &World) -> Verdict {
-        world.show_placed(moment.what, |_, placed| {
+        world.visit_placed(moment.kind, |_, placed| {
             for (offset, value) in placed {
                 let Some((id, send, _)) = world.sent(value).filter(|(_, send, _)| send.idempotent) else {
                     continue;

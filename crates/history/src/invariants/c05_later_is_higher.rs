@@ -3,7 +3,7 @@
 use tidelog_types::{Offset, TopicIdPartition};
 
 use super::{Check, Moment, Verdict};
-use crate::event::{ReadRecord, SendId, What};
+use crate::event::{EventKind, ReadRecord, SendId};
 use crate::hash::Map;
 use crate::world::World;
 
@@ -17,17 +17,17 @@ pub(super) struct LaterIsHigher {
 
 impl Check for LaterIsHigher {
     fn after(&mut self, moment: &Moment<'_>, world: &World) -> Verdict {
-        match moment.what {
-            What::SendBegan { send, partition, .. } => {
+        match moment.kind {
+            EventKind::SendBegan { send, partition, .. } => {
                 if let Some(floor) = self.ends.get(partition) {
                     self.floors.insert(*send, *floor);
                 }
                 Ok(())
             }
-            What::SendAcknowledged {
+            EventKind::SendAcknowledged {
                 send, base_offset, ..
             } => {
-                self.stands(*send, *base_offset, world)?;
+                self.check_offset(*send, *base_offset, world)?;
                 if let Some(sent) = world.send(*send) {
                     let end = *base_offset + sent.values.len() as u64;
                     let highest = self.ends.entry(sent.partition).or_default();
@@ -35,7 +35,7 @@ impl Check for LaterIsHigher {
                 }
                 Ok(())
             }
-            What::Read { records, .. } | What::ReadToEnd { records, .. } => {
+            EventKind::Read { records, .. } | EventKind::ReadToEnd { records, .. } => {
                 records.iter().try_for_each(|record| self.read(*record, world))
             }
             _ => Ok(()),
@@ -46,12 +46,12 @@ impl Check for LaterIsHigher {
 impl LaterIsHigher {
     fn read(&self, record: ReadRecord, world: &World) -> Verdict {
         match world.sent(record.value) {
-            Some((send, _, _)) => self.stands(send, record.offset, world),
+            Some((send, _, _)) => self.check_offset(send, record.offset, world),
             None => Ok(()),
         }
     }
 
-    fn stands(&self, send: SendId, offset: Offset, world: &World) -> Verdict {
+    fn check_offset(&self, send: SendId, offset: Offset, world: &World) -> Verdict {
         let Some((floor, position)) = self.floors.get(&send).filter(|(floor, _)| offset < *floor) else {
             return Ok(());
         };

@@ -3,7 +3,7 @@
 use tidelog_types::TopicIdPartition;
 
 use super::{Check, Moment, Verdict};
-use crate::event::{SendId, Sender, Value, What};
+use crate::event::{EventKind, SendId, Sender, Value};
 use crate::hash::Map;
 use crate::world::World;
 
@@ -17,11 +17,11 @@ pub(super) struct SendOrder {
 
 impl Check for SendOrder {
     fn after(&mut self, moment: &Moment<'_>, world: &World) -> Verdict {
-        match moment.what {
-            What::Read {
+        match moment.kind {
+            EventKind::Read {
                 partition, records, ..
             }
-            | What::ReadToEnd {
+            | EventKind::ReadToEnd {
                 partition, records, ..
             } => {
                 let mut last = Last::default();
@@ -29,7 +29,7 @@ impl Check for SendOrder {
                     .iter()
                     .try_for_each(|record| follows(&mut last, record.value, *partition, world))
             }
-            What::HighWatermark { partition, .. } => {
+            EventKind::HighWatermark { partition, .. } => {
                 let last = self.committed.entry(*partition).or_default();
                 let committed = &world.compared().committed;
                 committed

@@ -5,7 +5,7 @@
 use tidelog_types::{Offset, TopicIdPartition};
 
 use super::{Check, Moment, Verdict};
-use crate::event::{ReadRecord, Reader, What};
+use crate::event::{EventKind, ReadRecord, Reader};
 use crate::hash::Map;
 use crate::world::World;
 
@@ -17,8 +17,8 @@ pub(super) struct NoGap {
 
 impl Check for NoGap {
     fn before(&mut self, moment: &Moment<'_>, world: &World) -> Verdict {
-        match moment.what {
-            What::Read {
+        match moment.kind {
+            EventKind::Read {
                 reader,
                 partition,
                 from,
@@ -26,7 +26,7 @@ impl Check for NoGap {
                 records,
                 log_start,
             } => {
-                begun(world, *partition, *log_start)?;
+                check_log_start(world, *partition, *log_start)?;
                 let reached = self.positions.entry((*reader, *partition));
                 let reached = reached.or_insert((*from, moment.position));
                 let (expected, before) = *reached;
@@ -39,20 +39,20 @@ impl Check for NoGap {
                     ));
                 }
                 *reached = (*reached).max((*next, moment.position));
-                let answer = Answer::new(world, *partition, *log_start);
-                answer
+                let response = ReadResponse::new(world, *partition, *log_start);
+                response
                     .complete(*from, *next, records)
                     .map_err(|message| format!("reader {} of {partition}: {message}", reader.0))
             }
-            What::ReadToEnd {
+            EventKind::ReadToEnd {
                 partition,
                 log_start,
                 end,
                 records,
             } => {
-                begun(world, *partition, *log_start)?;
-                let answer = Answer::new(world, *partition, *log_start);
-                answer
+                check_log_start(world, *partition, *log_start)?;
+                let response = ReadResponse::new(world, *partition, *log_start);
+                response
                     .complete(Offset::ZERO, *end, records)
                     .map_err(|message| format!("reading {partition} to its end: {message}"))
             }
@@ -63,7 +63,7 @@ impl Check for NoGap {
 
 /// Checks that some replica's log starts at or after `log_start`. Passes if the history has no
 /// replica events, as with real processes.
-fn begun(world: &World, partition: TopicIdPartition, log_start: Offset) -> Verdict {
+fn check_log_start(world: &World, partition: TopicIdPartition, log_start: Offset) -> Verdict {
     let shown = world
         .partition(partition)
         .filter(|known| !known.replicas.is_empty());
@@ -76,13 +76,13 @@ fn begun(world: &World, partition: TopicIdPartition, log_start: Offset) -> Verdi
 }
 
 /// Determines which offsets a read response may omit.
-struct Answer<'a> {
+struct ReadResponse<'a> {
     world: &'a World,
     partition: TopicIdPartition,
     log_start: Offset,
 }
 
-impl<'a> Answer<'a> {
+impl<'a> ReadResponse<'a> {
     fn new(world: &'a World, partition: TopicIdPartition, log_start: Offset) -> Self {
         Self {
             world,

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use tidelog_types::{LeaderEpoch, Offset, TopicIdPartition};
 
 use super::{Check, Moment, Verdict};
-use crate::event::{Request, What};
+use crate::event::{EventKind, Request};
 use crate::hash::Map;
 use crate::world::World;
 
@@ -18,13 +18,13 @@ pub(super) struct EndCoversAcknowledged {
     /// The highest acknowledged end offset, per partition and epoch.
     acknowledged: Map<TopicIdPartition, BTreeMap<LeaderEpoch, End>>,
     /// The end offset that the response to each pending request must cover.
-    asked: Map<Request, (TopicIdPartition, End)>,
+    pending: Map<Request, (TopicIdPartition, End)>,
 }
 
 impl Check for EndCoversAcknowledged {
     fn before(&mut self, moment: &Moment<'_>, world: &World) -> Verdict {
-        match moment.what {
-            What::SendAcknowledged {
+        match moment.kind {
+            EventKind::SendAcknowledged {
                 send,
                 base_offset,
                 leader_epoch,
@@ -37,7 +37,7 @@ impl Check for EndCoversAcknowledged {
                 }
                 Ok(())
             }
-            What::EndAsked {
+            EventKind::EndRequested {
                 request,
                 partition,
                 leader_epoch: Some(epoch),
@@ -45,16 +45,16 @@ impl Check for EndCoversAcknowledged {
                 let ends = self.acknowledged.get(partition);
                 let highest = ends.and_then(|ends| ends.range(..=*epoch).map(|(_, end)| *end).max());
                 if let Some(end) = highest {
-                    self.asked.insert(*request, (*partition, end));
+                    self.pending.insert(*request, (*partition, end));
                 }
                 Ok(())
             }
-            What::EndAnswered {
+            EventKind::EndReturned {
                 request,
                 offset,
                 leader_epoch,
             } => {
-                let Some((partition, (end, position))) = self.asked.remove(request) else {
+                let Some((partition, (end, position))) = self.pending.remove(request) else {
                     return Ok(());
                 };
                 if *offset >= end || world.judged(partition).is_none() {

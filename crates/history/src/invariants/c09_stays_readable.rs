@@ -7,20 +7,20 @@
 use tidelog_types::{Offset, TopicIdPartition};
 
 use super::{Check, Moment, Verdict};
-use crate::event::{ReadRecord, What};
+use crate::event::{EventKind, ReadRecord};
 use crate::hash::Map;
-use crate::paged::Paged;
+use crate::paged::PagedMap;
 use crate::world::World;
 
 #[derive(Default)]
 pub(super) struct StaysReadable {
     /// For each offset that was read, the first event that read it.
-    read: Map<TopicIdPartition, Paged<usize>>,
+    read: Map<TopicIdPartition, PagedMap<usize>>,
     healed: Option<usize>,
 }
 
 /// The offset range and records of a read response.
-struct Answer<'a> {
+struct ReadResponse<'a> {
     from: Offset,
     /// Every offset below this one is either in `records` or gone.
     until: Offset,
@@ -29,8 +29,8 @@ struct Answer<'a> {
 
 impl Check for StaysReadable {
     fn before(&mut self, moment: &Moment<'_>, world: &World) -> Verdict {
-        let (partition, from, until, records, log_start) = match moment.what {
-            What::Read {
+        let (partition, from, until, records, log_start) = match moment.kind {
+            EventKind::Read {
                 partition,
                 from,
                 next,
@@ -39,13 +39,13 @@ impl Check for StaysReadable {
                 ..
             } => (*partition, *from, *next, records, *log_start),
             // A read to the end also claims that there are no records after `end`.
-            What::ReadToEnd {
+            EventKind::ReadToEnd {
                 partition,
                 log_start,
                 end,
                 records,
             } => (*partition, Offset::ZERO, *end, records, *log_start),
-            What::Healed { .. } => {
+            EventKind::Healed { .. } => {
                 self.healed = Some(moment.position);
                 return Ok(());
             }
@@ -53,15 +53,15 @@ impl Check for StaysReadable {
         };
         let read = self.read.entry(partition).or_default();
         if world.judged(partition).is_some() {
-            let is_end = matches!(moment.what, What::ReadToEnd { .. });
-            let answer = Answer {
+            let is_end = matches!(moment.kind, EventKind::ReadToEnd { .. });
+            let response = ReadResponse {
                 from: from.max(log_start),
                 until,
                 records,
             };
             let behind = is_end.then_some(self.healed.unwrap_or(moment.position));
             let is_gone = |offset| world.is_compacted(partition, offset);
-            still_there(read, &answer, behind, is_gone)
+            still_there(read, &response, behind, is_gone)
                 .map_err(|message| format!("{message} in {partition}, which starts at {log_start}"))?;
         }
         for record in records {
@@ -74,15 +74,15 @@ impl Check for StaysReadable {
 /// Checks that previously read offsets are among the response's records. For a read to the end,
 /// `behind` is set, and offsets past the end are required too if they were read before that event.
 fn still_there(
-    read: &Paged<usize>,
-    answer: &Answer<'_>,
+    read: &PagedMap<usize>,
+    response: &ReadResponse<'_>,
     behind: Option<usize>,
     is_gone: impl Fn(Offset) -> bool,
 ) -> Verdict {
-    let mut records = answer.records.iter().map(|record| record.offset.0).peekable();
-    for offset in read.keys_from(answer.from.0) {
+    let mut records = response.records.iter().map(|record| record.offset.0).peekable();
+    for offset in read.keys_from(response.from.0) {
         let position = read.get(offset).unwrap_or_default();
-        if offset >= answer.until.0 {
+        if offset >= response.until.0 {
             match behind {
                 None => break,
                 Some(before) if position >= before => continue,

@@ -2,7 +2,7 @@
 //! watermark it learned in this incarnation or checkpointed on its disk.
 
 use super::{Check, Moment, Verdict};
-use crate::event::What;
+use crate::event::EventKind;
 use crate::world::World;
 
 #[derive(Default)]
@@ -10,11 +10,11 @@ pub(super) struct BelowHighWatermark;
 
 impl Check for BelowHighWatermark {
     fn before(&mut self, moment: &Moment<'_>, world: &World) -> Verdict {
-        let What::Serves {
+        let EventKind::Serves {
             broker,
             partition,
             until,
-        } = moment.what
+        } = moment.kind
         else {
             return Ok(());
         };

@@ -1,7 +1,7 @@
 //! C11: every offset that a leader reports lies within its log.
 
 use super::{Check, Moment, Verdict};
-use crate::event::What;
+use crate::event::EventKind;
 use crate::world::World;
 
 #[derive(Default)]
@@ -9,11 +9,11 @@ pub(super) struct WithinLog;
 
 impl Check for WithinLog {
     fn before(&mut self, moment: &Moment<'_>, world: &World) -> Verdict {
-        let What::TellsOffset {
+        let EventKind::ReportsOffset {
             broker,
             partition,
             offset,
-        } = moment.what
+        } = moment.kind
         else {
             return Ok(());
         };

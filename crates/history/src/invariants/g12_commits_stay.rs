@@ -15,7 +15,7 @@
 use tidelog_types::{Offset, TopicIdPartition};
 
 use super::{Check, Moment, Verdict};
-use crate::event::{CommitResult, Name, Request, What};
+use crate::event::{CommitResult, EventKind, Name, Request};
 use crate::hash::Map;
 use crate::world::World;
 
@@ -23,7 +23,7 @@ use crate::world::World;
 pub(super) struct CommitsStay {
     registers: Map<(Name, TopicIdPartition), Register>,
     commits: Map<Request, Commit>,
-    asked: Map<Request, Asked>,
+    query: Map<Request, OffsetQuery>,
 }
 
 /// The known state of one group's committed offset for one partition.
@@ -52,7 +52,7 @@ struct Commit {
     proven_by: Option<usize>,
 }
 
-struct Asked {
+struct OffsetQuery {
     key: (Name, TopicIdPartition),
     /// Commits that took effect before this event were already overwritten when the request was
     /// sent.
@@ -61,8 +61,8 @@ struct Asked {
 
 impl Check for CommitsStay {
     fn before(&mut self, moment: &Moment<'_>, _world: &World) -> Verdict {
-        match moment.what {
-            What::CommitBegan {
+        match moment.kind {
+            EventKind::CommitBegan {
                 request,
                 group,
                 partition,
@@ -80,8 +80,8 @@ impl Check for CommitsStay {
                 self.commits.insert(*request, commit);
                 Ok(())
             }
-            What::CommitEnded { request, result } => self.ended(*request, *result, moment.position),
-            What::OffsetAsked {
+            EventKind::CommitEnded { request, result } => self.ended(*request, *result, moment.position),
+            EventKind::OffsetRequested {
                 request,
                 group,
                 partition,
@@ -91,15 +91,15 @@ impl Check for CommitsStay {
                     .registers
                     .get(&key)
                     .and_then(|register| register.overwritten_before);
-                let asked = Asked {
+                let query = OffsetQuery {
                     key,
                     overwritten_before,
                 };
-                self.asked.insert(*request, asked);
+                self.query.insert(*request, query);
                 Ok(())
             }
-            What::OffsetAnswered { request, offset } => match self.asked.remove(request) {
-                Some(asked) => self.answered(&asked, *offset, moment.position),
+            EventKind::OffsetReturned { request, offset } => match self.query.remove(request) {
+                Some(query) => self.check_response(&query, *offset, moment.position),
                 None => Ok(()),
             },
             _ => Ok(()),
@@ -119,7 +119,7 @@ impl CommitsStay {
                 let (group, partition) = &commit.key;
                 return Err(format!(
                     "the commit of {} of {partition} for group {group} (#{}) is refused, and #{proof} answered with it",
-                    told(commit.offset),
+                    describe(commit.offset),
                     commit.began
                 ));
             }
@@ -150,19 +150,19 @@ impl CommitsStay {
         }
     }
 
-    fn answered(&mut self, asked: &Asked, offset: Option<Offset>, position: usize) -> Verdict {
-        let (group, partition) = &asked.key;
+    fn check_response(&mut self, query: &OffsetQuery, offset: Option<Offset>, position: usize) -> Verdict {
+        let (group, partition) = &query.key;
         let overwritten = |answer: String| {
-            let by = asked.overwritten_before.unwrap_or_default();
+            let by = query.overwritten_before.unwrap_or_default();
             Err(format!(
                 "group {group} is told {answer} for {partition}, and a later commit (#{by}) was in effect before it asked"
             ))
         };
         // Initially, no offset is committed.
-        if offset.is_none() && asked.overwritten_before.is_none() {
+        if offset.is_none() && query.overwritten_before.is_none() {
             return Ok(());
         }
-        let register = self.registers.get(&asked.key);
+        let register = self.registers.get(&query.key);
         let Some(candidates) = register
             .and_then(|register| register.offsets.get(&offset))
             .filter(|candidates| candidates.effective_by.is_some() || !candidates.open.is_empty())
@@ -170,16 +170,16 @@ impl CommitsStay {
             return match offset {
                 Some(_) => Err(format!(
                     "group {group} is told {} for {partition}, which nobody committed",
-                    told(offset)
+                    describe(offset)
                 )),
-                None => overwritten(told(offset)),
+                None => overwritten(describe(offset)),
             };
         };
-        if candidates.effective_by.is_some() && candidates.effective_by >= asked.overwritten_before {
+        if candidates.effective_by.is_some() && candidates.effective_by >= query.overwritten_before {
             return Ok(());
         }
         match candidates.open[..] {
-            [] => overwritten(told(offset)),
+            [] => overwritten(describe(offset)),
             // Only this commit can explain the response, so it has taken effect.
             [proven] => {
                 self.took_effect(proven, position);
@@ -193,7 +193,7 @@ impl CommitsStay {
     }
 }
 
-fn told(offset: Option<Offset>) -> String {
+fn describe(offset: Option<Offset>) -> String {
     offset.map_or_else(
         || "that nothing is committed".to_owned(),
         |offset| format!("offset {offset}"),

@@ -1,7 +1,7 @@
 //! G13: a coordinator accepts a member's commit only in the epoch that it assigned to that member.
 
 use super::{Check, Moment, Verdict};
-use crate::event::What;
+use crate::event::EventKind;
 use crate::world::World;
 
 #[derive(Default)]
@@ -9,7 +9,7 @@ pub(super) struct FencedCommits;
 
 impl Check for FencedCommits {
     fn before(&mut self, moment: &Moment<'_>, _world: &World) -> Verdict {
-        let What::CommitTaken { group, member, held } = moment.what else {
+        let EventKind::CommitAccepted { group, member, held } = moment.kind else {
             return Ok(());
         };
         let Some((member, epoch)) = member else {

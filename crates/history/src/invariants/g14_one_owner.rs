@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use tidelog_types::TopicIdPartition;
 
 use super::{Check, Moment, Verdict};
-use crate::event::{Name, What};
+use crate::event::{EventKind, Name};
 use crate::hash::Map;
 use crate::world::World;
 
@@ -32,8 +32,8 @@ struct Group {
 
 impl Check for OneOwner {
     fn before(&mut self, moment: &Moment<'_>, _world: &World) -> Verdict {
-        match moment.what {
-            What::Assigned {
+        match moment.kind {
+            EventKind::Assigned {
                 group,
                 member,
                 epoch,
@@ -49,7 +49,7 @@ impl Check for OneOwner {
                         })?;
                 }
             }
-            What::GaveUp {
+            EventKind::GaveUp {
                 group,
                 member,
                 partitions,
@@ -60,18 +60,18 @@ impl Check for OneOwner {
                         .retain(|partition, (owner, _)| owner != member || !partitions.contains(partition));
                 }
             }
-            What::MemberJoined { group, member } => {
+            EventKind::MemberJoined { group, member } => {
                 if let Some(known) = self.groups.get_mut(group) {
                     known.removed.remove(member);
                 }
             }
-            What::MemberEnded { group, member } => {
+            EventKind::MemberEnded { group, member } => {
                 if let Some(known) = self.groups.get_mut(group) {
                     known.owners.retain(|_, (owner, _)| owner != member);
                     known.removed.remove(member);
                 }
             }
-            What::MemberRemoved { group, member } => {
+            EventKind::MemberRemoved { group, member } => {
                 let known = self.groups.entry(Name::clone(group)).or_default();
                 known.owners.retain(|_, (owner, _)| owner != member);
                 known.removed.insert(Name::clone(member));

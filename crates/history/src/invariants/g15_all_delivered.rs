@@ -4,22 +4,22 @@
 use tidelog_types::{Offset, TopicIdPartition};
 
 use super::{Check, Moment, Verdict};
-use crate::event::{Name, What};
+use crate::event::{EventKind, Name};
 use crate::hash::Map;
-use crate::paged::Paged;
+use crate::paged::PagedMap;
 use crate::world::World;
 
 #[derive(Default)]
 pub(super) struct AllDelivered {
-    delivered: Map<(Name, TopicIdPartition), Paged<()>>,
+    delivered: Map<(Name, TopicIdPartition), PagedMap<()>>,
     /// For each partition, the offsets found by the last read to the end.
     ends: Map<TopicIdPartition, Vec<Offset>>,
 }
 
 impl Check for AllDelivered {
     fn before(&mut self, moment: &Moment<'_>, world: &World) -> Verdict {
-        match moment.what {
-            What::Delivered {
+        match moment.kind {
+            EventKind::Delivered {
                 group,
                 partition,
                 offset,
@@ -28,14 +28,14 @@ impl Check for AllDelivered {
                 self.delivered.entry(key).or_default().insert(offset.0, ());
                 Ok(())
             }
-            What::ReadToEnd {
+            EventKind::ReadToEnd {
                 partition, records, ..
             } => {
                 let offsets = records.iter().map(|record| record.offset).collect();
                 self.ends.insert(*partition, offsets);
                 Ok(())
             }
-            What::GroupSettled { group, partitions } => partitions
+            EventKind::GroupSettled { group, partitions } => partitions
                 .iter()
                 .try_for_each(|partition| self.settled(group, *partition, world)),
             _ => Ok(()),

@@ -11,11 +11,11 @@ use std::time::Duration;
 use tidelog_types::TopicIdPartition;
 
 use super::{Check, Moment, Verdict};
-use crate::event::{Reader, What};
+use crate::event::{EventKind, Reader};
 use crate::world::World;
 
 /// Maximum time that a healed cluster may take to serve.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 #[derive(Default)]
 pub(super) struct LivesWhenHealed {
@@ -35,12 +35,12 @@ struct Debt {
 
 impl Check for LivesWhenHealed {
     fn before(&mut self, moment: &Moment<'_>, world: &World) -> Verdict {
-        let overdue = |debt: &Debt| moment.at > debt.healed_at + PATIENCE;
+        let overdue = |debt: &Debt| moment.at > debt.healed_at + TIMEOUT;
         if let Some(debt) = self.owed.iter().find(|debt| overdue(debt)) {
             return Err(debt.message(moment.at));
         }
-        match moment.what {
-            What::Healed { owed } => {
+        match moment.kind {
+            EventKind::Healed { owed } => {
                 self.answered.clear();
                 let debts = owed.iter().map(|owed| Debt {
                     partition: owed.partition,
@@ -51,16 +51,16 @@ impl Check for LivesWhenHealed {
                 });
                 self.owed.extend(debts.filter(|debt| debt.reads || debt.writes));
             }
-            What::Read {
+            EventKind::Read {
                 reader, partition, ..
             } => self.answered(*reader, *partition),
-            What::ReadToEnd { partition, .. } => self.read(*partition),
-            What::SendAcknowledged { send, .. } => {
+            EventKind::ReadToEnd { partition, .. } => self.read(*partition),
+            EventKind::SendAcknowledged { send, .. } => {
                 if let Some(send) = world.send(*send) {
                     self.written(send.partition, send.began);
                 }
             }
-            What::Ended { .. } => {
+            EventKind::Ended { .. } => {
                 if let Some(debt) = self.owed.first() {
                     return Err(debt.message(moment.at));
                 }
@@ -71,7 +71,7 @@ impl Check for LivesWhenHealed {
     }
 
     fn finish(&mut self, at: Duration) -> Verdict {
-        match self.owed.iter().find(|debt| at >= debt.healed_at + PATIENCE) {
+        match self.owed.iter().find(|debt| at >= debt.healed_at + TIMEOUT) {
             Some(debt) => Err(debt.message(at)),
             None => Ok(()),
         }

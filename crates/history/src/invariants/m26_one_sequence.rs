@@ -5,7 +5,7 @@
 use tidelog_types::BrokerId;
 
 use super::{Check, Moment, Verdict};
-use crate::event::What;
+use crate::event::EventKind;
 use crate::hash::Map;
 use crate::world::World;
 
@@ -19,14 +19,14 @@ pub(super) struct OneSequence {
 
 impl Check for OneSequence {
     fn before(&mut self, moment: &Moment<'_>, _world: &World) -> Verdict {
-        let (broker, index, command, state) = match moment.what {
-            What::Applied {
+        let (broker, index, command, state) = match moment.kind {
+            EventKind::Applied {
                 broker,
                 index,
                 command,
                 state,
             } => (broker, index, command, state),
-            What::Crashed { broker } | What::DiskLost { broker, .. } => {
+            EventKind::Crashed { broker } | EventKind::DiskLost { broker, .. } => {
                 self.reached.remove(broker);
                 return Ok(());
             }

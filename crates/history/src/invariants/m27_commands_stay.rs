@@ -9,12 +9,12 @@ use std::time::Duration;
 use tidelog_types::BrokerId;
 
 use super::{Check, Moment, Verdict};
-use crate::event::What;
+use crate::event::EventKind;
 use crate::hash::Map;
 use crate::world::World;
 
 /// Maximum time that a broker may take to learn of a commit, once a run has settled.
-const HEARSAY: Duration = Duration::from_secs(2);
+const PROPAGATION_DELAY: Duration = Duration::from_secs(2);
 
 #[derive(Default)]
 pub(super) struct CommandsStay {
@@ -29,19 +29,19 @@ pub(super) struct CommandsStay {
     /// The highest index that each broker has applied on its current disk.
     reached: Map<BrokerId, u64>,
     /// True if the history has any `Applied` event. Without one, the final state cannot be checked.
-    is_told: bool,
+    saw_applied: bool,
 }
 
 impl Check for CommandsStay {
     fn before(&mut self, moment: &Moment<'_>, _world: &World) -> Verdict {
-        match moment.what {
-            What::Applied {
+        match moment.kind {
+            EventKind::Applied {
                 broker,
                 index,
                 command,
                 ..
             } => {
-                self.is_told = true;
+                self.saw_applied = true;
                 let reached = self.reached.entry(*broker).or_default();
                 *reached = (*reached).max(*index);
                 self.applied.entry(*index).or_insert((*command, moment.position));
@@ -52,7 +52,7 @@ impl Check for CommandsStay {
                     _ => Ok(()),
                 }
             }
-            What::CommandAcknowledged { index, command } => {
+            EventKind::CommandAcknowledged { index, command } => {
                 self.recent.push_back((moment.at, *index));
                 self.settle(moment.at);
                 let now = (*command, moment.position);
@@ -67,11 +67,11 @@ impl Check for CommandsStay {
             }
             // The broker may have been the only one with some command. It must reach that index
             // again on its new disk.
-            What::DiskLost { broker, .. } => {
+            EventKind::DiskLost { broker, .. } => {
                 self.reached.remove(broker);
                 Ok(())
             }
-            What::Ended { up } if self.is_told => {
+            EventKind::Ended { up } if self.saw_applied => {
                 self.settle(moment.at);
                 let reached = |broker: &BrokerId| self.reached.get(broker).copied().unwrap_or_default();
                 match up.iter().find(|broker| reached(broker) < self.settled) {
@@ -90,7 +90,7 @@ impl Check for CommandsStay {
 
 impl CommandsStay {
     fn settle(&mut self, now: Duration) {
-        let is_old = |(at, _): &mut (Duration, u64)| *at + HEARSAY <= now;
+        let is_old = |(at, _): &mut (Duration, u64)| *at + PROPAGATION_DELAY <= now;
         while let Some((_, index)) = self.recent.pop_front_if(is_old) {
             self.settled = self.settled.max(index);
         }

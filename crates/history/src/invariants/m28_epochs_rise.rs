@@ -4,7 +4,7 @@
 use tidelog_types::{BrokerEpoch, BrokerId, PartitionRegistration, TopicIdPartition};
 
 use super::{Check, Moment, Verdict};
-use crate::event::What;
+use crate::event::EventKind;
 use crate::hash::Map;
 use crate::world::World;
 
@@ -16,8 +16,8 @@ pub(super) struct EpochsOfMetadataRise {
 
 impl Check for EpochsOfMetadataRise {
     fn before(&mut self, moment: &Moment<'_>, world: &World) -> Verdict {
-        match moment.what {
-            What::Registered {
+        match moment.kind {
+            EventKind::Registered {
                 partition,
                 registration,
                 ..
@@ -28,7 +28,7 @@ impl Check for EpochsOfMetadataRise {
                 Some(before) => rises(before, registration, *partition),
                 None => Ok(()),
             },
-            What::BrokerRegistered { broker, epoch, .. } => {
+            EventKind::BrokerRegistered { broker, epoch, .. } => {
                 if let Some(position) = self.brokers.insert(*epoch, moment.position) {
                     return Err(format!(
                         "broker {broker} is registered with epoch {epoch}, as #{position} was"

@@ -9,7 +9,7 @@
 use tidelog_types::{BrokerId, LeaderEpoch, TopicIdPartition};
 
 use super::{Check, Moment, Verdict};
-use crate::event::What;
+use crate::event::EventKind;
 use crate::hash::Map;
 use crate::world::World;
 
@@ -21,22 +21,22 @@ pub(super) struct LeaderIsMember {
 
 impl Check for LeaderIsMember {
     fn before(&mut self, moment: &Moment<'_>, world: &World) -> Verdict {
-        if let What::Counts {
+        if let EventKind::MaximalIsrChanged {
             partition,
             epoch,
             members,
             ..
-        } = moment.what
+        } = moment.kind
         {
             let newest = self.counted.entry(*partition).or_default();
             if *epoch >= newest.0 {
                 *newest = (*epoch, members.clone());
             }
         }
-        let What::Registered {
+        let EventKind::Registered {
             partition,
             registration,
-        } = moment.what
+        } = moment.kind
         else {
             return Ok(());
         };

@@ -2,7 +2,7 @@
 //! last vote, or after its disk was lost.
 
 use super::{Check, Moment, Verdict};
-use crate::event::What;
+use crate::event::EventKind;
 use crate::hash::Map;
 use crate::world::World;
 
@@ -16,12 +16,12 @@ pub(super) struct VotesStay {
 
 impl Check for VotesStay {
     fn before(&mut self, moment: &Moment<'_>, _world: &World) -> Verdict {
-        match moment.what {
-            What::DiskLost { node, .. } => {
+        match moment.kind {
+            EventKind::DiskLost { node, .. } => {
                 self.lost.insert(*node, moment.position);
                 Ok(())
             }
-            What::Voted {
+            EventKind::Voted {
                 node,
                 term,
                 candidate,

@@ -2,7 +2,7 @@
 //! broker.
 
 use super::{Check, Moment, Verdict};
-use crate::event::What;
+use crate::event::EventKind;
 use crate::world::World;
 
 #[derive(Default)]
@@ -10,8 +10,8 @@ pub(super) struct OwnWord;
 
 impl Check for OwnWord {
     fn before(&mut self, moment: &Moment<'_>, _world: &World) -> Verdict {
-        match moment.what {
-            What::StandingChanged { broker, by } if by != broker => Err(format!(
+        match moment.kind {
+            EventKind::BrokerStateChanged { broker, by } if by != broker => Err(format!(
                 "what broker {by} proposed changes how broker {broker} stands to the cluster"
             )),
             _ => Ok(()),

@@ -5,7 +5,7 @@
 //! compared once per incarnation.
 
 use super::{Check, Moment, Verdict};
-use crate::event::What;
+use crate::event::EventKind;
 use crate::world::World;
 
 #[derive(Default)]
@@ -13,12 +13,12 @@ pub(super) struct ReplicasAgree;
 
 impl Check for ReplicasAgree {
     fn after(&mut self, moment: &Moment<'_>, world: &World) -> Verdict {
-        let What::HighWatermark {
+        let EventKind::HighWatermark {
             broker,
             partition,
             to,
             ..
-        } = moment.what
+        } = moment.kind
         else {
             return Ok(());
         };

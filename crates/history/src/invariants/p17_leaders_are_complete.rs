@@ -4,7 +4,7 @@
 use tidelog_types::{BrokerId, LeaderEpoch, Offset, TopicIdPartition};
 
 use super::{Check, Moment, Verdict};
-use crate::event::What;
+use crate::event::EventKind;
 use crate::world::{Outcome, Partition, Replica, Send, World};
 
 #[derive(Default)]
@@ -12,12 +12,12 @@ pub(super) struct LeadersAreComplete;
 
 impl Check for LeadersAreComplete {
     fn after(&mut self, moment: &Moment<'_>, world: &World) -> Verdict {
-        let What::Leads {
+        let EventKind::Leads {
             broker,
             partition,
             epoch,
             ..
-        } = moment.what
+        } = moment.kind
         else {
             return Ok(());
         };

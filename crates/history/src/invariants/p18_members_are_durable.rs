@@ -5,7 +5,7 @@ use std::fmt;
 use tidelog_types::TopicIdPartition;
 
 use super::{Check, Moment, Verdict};
-use crate::event::What;
+use crate::event::EventKind;
 use crate::world::World;
 
 #[derive(Default)]
@@ -13,25 +13,25 @@ pub(super) struct MembersAreDurable;
 
 impl Check for MembersAreDurable {
     fn after(&mut self, moment: &Moment<'_>, world: &World) -> Verdict {
-        match moment.what {
-            What::HighWatermark {
+        match moment.kind {
+            EventKind::HighWatermark {
                 broker,
                 partition,
                 to,
                 leading: true,
                 ..
-            } => look(
+            } => check_members(
                 *partition,
                 world,
                 format_args!("the high watermark of broker {broker} is {to}"),
             ),
-            What::Registered {
+            EventKind::Registered {
                 partition,
                 registration,
                 ..
             } => {
                 let epoch = registration.partition_epoch;
-                look(
+                check_members(
                     *partition,
                     world,
                     format_args!("registered in partition epoch {epoch}"),
@@ -42,7 +42,7 @@ impl Check for MembersAreDurable {
     }
 }
 
-fn look(partition: TopicIdPartition, world: &World, why: fmt::Arguments<'_>) -> Verdict {
+fn check_members(partition: TopicIdPartition, world: &World, why: fmt::Arguments<'_>) -> Verdict {
     let Some(known) = world.judged(partition) else {
         return Ok(());
     };

@@ -3,17 +3,17 @@
 use tidelog_types::{BrokerId, LeaderEpoch, PartitionRegistration, TopicIdPartition};
 
 use super::{Check, Moment, Verdict};
-use crate::event::What;
+use crate::event::EventKind;
 use crate::hash::Map;
 use crate::world::World;
 
 #[derive(Default)]
 pub(super) struct CountsEveryMember {
-    counts: Map<TopicIdPartition, Counts>,
+    counts: Map<TopicIdPartition, MaximalIsr>,
 }
 
 /// A leader's maximal ISR: the replicas that it waits for.
-struct Counts {
+struct MaximalIsr {
     broker: BrokerId,
     epoch: LeaderEpoch,
     members: Vec<BrokerId>,
@@ -22,8 +22,8 @@ struct Counts {
 
 impl Check for CountsEveryMember {
     fn after(&mut self, moment: &Moment<'_>, world: &World) -> Verdict {
-        let partition = match moment.what {
-            What::Counts {
+        let partition = match moment.kind {
+            EventKind::MaximalIsrChanged {
                 broker,
                 partition,
                 epoch,
@@ -34,7 +34,7 @@ impl Check for CountsEveryMember {
                 if newest > Some(*epoch) {
                     return Ok(());
                 }
-                let counts = Counts {
+                let counts = MaximalIsr {
                     broker: *broker,
                     epoch: *epoch,
                     members: members.clone(),
@@ -43,7 +43,7 @@ impl Check for CountsEveryMember {
                 self.counts.insert(*partition, counts);
                 *partition
             }
-            What::Registered { partition, .. } => *partition,
+            EventKind::Registered { partition, .. } => *partition,
             _ => return Ok(()),
         };
         let registration = world
@@ -56,7 +56,7 @@ impl Check for CountsEveryMember {
     }
 }
 
-impl Counts {
+impl MaximalIsr {
     fn cover(&self, registration: &PartitionRegistration, partition: TopicIdPartition) -> Verdict {
         if self.epoch != registration.leader_epoch {
             return Ok(());

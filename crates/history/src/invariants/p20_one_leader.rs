@@ -4,37 +4,37 @@
 use tidelog_types::{BrokerId, LeaderEpoch, TopicIdPartition};
 
 use super::{Check, Moment, Verdict};
-use crate::event::{Life, What};
+use crate::event::{EventKind, Incarnation};
 use crate::hash::Map;
 use crate::world::World;
 
 #[derive(Default)]
 pub(super) struct OneLeader {
     /// The leader of each epoch, and the event that made it leader.
-    leaders: Map<(TopicIdPartition, LeaderEpoch), (BrokerId, Life, usize)>,
+    leaders: Map<(TopicIdPartition, LeaderEpoch), (BrokerId, Incarnation, usize)>,
 }
 
 impl Check for OneLeader {
     fn before(&mut self, moment: &Moment<'_>, world: &World) -> Verdict {
-        match moment.what {
-            What::Leads {
+        match moment.kind {
+            EventKind::Leads {
                 broker,
-                life,
+                incarnation: life,
                 partition,
                 epoch,
             } => {
                 let leader = (*broker, *life, moment.position);
-                let (first, first_life, position) =
+                let (first, first_incarnation, position) =
                     *self.leaders.entry((*partition, *epoch)).or_insert(leader);
-                if (first, first_life) == (*broker, *life) {
+                if (first, first_incarnation) == (*broker, *life) {
                     return Ok(());
                 }
                 Err(format!(
                     "broker {broker} in life {} leads {partition} in epoch {epoch}, as broker {first} in life {} did by #{position}",
-                    life.0, first_life.0
+                    life.0, first_incarnation.0
                 ))
             }
-            What::Appended {
+            EventKind::Appended {
                 broker,
                 partition,
                 entry,

@@ -6,7 +6,7 @@
 use tidelog_types::{EpochEntry, Offset};
 
 use super::{Check, Moment, Verdict};
-use crate::event::What;
+use crate::event::EventKind;
 use crate::world::{Floor, Replica, World};
 
 #[derive(Default)]
@@ -14,8 +14,8 @@ pub(super) struct EpochsRise;
 
 impl Check for EpochsRise {
     fn before(&mut self, moment: &Moment<'_>, world: &World) -> Verdict {
-        match moment.what {
-            What::Appended {
+        match moment.kind {
+            EventKind::Appended {
                 broker,
                 partition,
                 entry,
@@ -35,7 +35,7 @@ impl Check for EpochsRise {
                 }
                 Ok(())
             }
-            What::Derived {
+            EventKind::Derived {
                 broker,
                 partition,
                 epochs,

@@ -3,7 +3,7 @@
 use tidelog_types::{BrokerId, LeaderEpoch, Offset, TopicIdPartition};
 
 use super::{Check, Moment, Verdict};
-use crate::event::What;
+use crate::event::EventKind;
 use crate::hash::Map;
 use crate::world::World;
 
@@ -15,13 +15,13 @@ pub(super) struct HighWatermarkRises {
 
 impl Check for HighWatermarkRises {
     fn before(&mut self, moment: &Moment<'_>, _world: &World) -> Verdict {
-        let What::HighWatermark {
+        let EventKind::HighWatermark {
             broker,
             partition,
             epoch,
             to,
             leading: true,
-        } = moment.what
+        } = moment.kind
         else {
             return Ok(());
         };

@@ -8,7 +8,7 @@
 use tidelog_types::Offset;
 
 use super::{Check, Moment, Verdict};
-use crate::event::What;
+use crate::event::EventKind;
 use crate::world::World;
 
 #[derive(Default)]
@@ -16,16 +16,16 @@ pub(super) struct CommittedIsKept;
 
 impl Check for CommittedIsKept {
     fn before(&mut self, moment: &Moment<'_>, world: &World) -> Verdict {
-        let (What::Truncated {
+        let (EventKind::Truncated {
             broker,
             partition,
             to,
         }
-        | What::BeganAnew {
+        | EventKind::LogReset {
             broker,
             partition,
             start: to,
-        }) = moment.what
+        }) = moment.kind
         else {
             return Ok(());
         };
@@ -45,7 +45,7 @@ impl Check for CommittedIsKept {
             if first < replica.high_watermark {
                 return cut(first, "which is below its own high watermark");
             }
-            if known.counts_on(*broker) && known.committed.has(entry) {
+            if known.is_electable(*broker) && known.committed.has(entry) {
                 return cut(first, "which is committed and the same here");
             }
         }

@@ -15,7 +15,7 @@ use std::collections::BTreeSet;
 use tidelog_types::{BrokerId, LeaderEpoch, Offset};
 
 use super::{Check, Moment, Verdict};
-use crate::event::{Value, What};
+use crate::event::{EventKind, Value};
 use crate::world::{Partition, Replica, World};
 
 #[derive(Default)]
@@ -23,12 +23,12 @@ pub(super) struct DurableWhenAcknowledged;
 
 impl Check for DurableWhenAcknowledged {
     fn before(&mut self, moment: &Moment<'_>, world: &World) -> Verdict {
-        let What::Acknowledges {
+        let EventKind::Acknowledges {
             broker,
             partition,
             base_offset,
             values,
-        } = moment.what
+        } = moment.kind
         else {
             return Ok(());
         };

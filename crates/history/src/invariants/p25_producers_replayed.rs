@@ -9,23 +9,23 @@ use std::collections::{BTreeMap, VecDeque};
 use tidelog_types::{Offset, ProducerEpoch, ProducerId, ProducerState, Sequence};
 
 use super::{Check, Moment, Verdict};
-use crate::event::What;
+use crate::event::EventKind;
 use crate::world::{Replica, World};
 
 #[derive(Default)]
 pub(super) struct ProducersReplayed;
 
 /// A producer's epoch, and each batch's base sequence, first offset and last offset.
-type Remembered = (ProducerEpoch, VecDeque<(Sequence, Offset, Offset)>);
+type ProducerSummary = (ProducerEpoch, VecDeque<(Sequence, Offset, Offset)>);
 
 impl Check for ProducersReplayed {
     fn before(&mut self, moment: &Moment<'_>, world: &World) -> Verdict {
-        let What::Derived {
+        let EventKind::Derived {
             broker,
             partition,
             producers,
             ..
-        } = moment.what
+        } = moment.kind
         else {
             return Ok(());
         };
@@ -38,8 +38,8 @@ impl Check for ProducersReplayed {
         match ids.find(|id| remembered.get(id) != replayed.get(id)) {
             Some(id) => Err(format!(
                 "broker {broker} remembers of producer {id} in {partition} {}, and its log has {}",
-                tell(remembered.get(id)),
-                tell(replayed.get(id))
+                describe(remembered.get(id)),
+                describe(replayed.get(id))
             )),
             None => Ok(()),
         }
@@ -47,7 +47,7 @@ impl Check for ProducersReplayed {
 }
 
 /// Returns the replica's producer state, without batches that are no longer in the log.
-fn in_log(producers: &[ProducerState], replica: &Replica) -> BTreeMap<ProducerId, Remembered> {
+fn in_log(producers: &[ProducerState], replica: &Replica) -> BTreeMap<ProducerId, ProducerSummary> {
     producers
         .iter()
         .filter_map(|state| {
@@ -62,8 +62,8 @@ fn in_log(producers: &[ProducerState], replica: &Replica) -> BTreeMap<ProducerId
         .collect()
 }
 
-fn replay(replica: &Replica) -> BTreeMap<ProducerId, Remembered> {
-    let mut producers = BTreeMap::<ProducerId, Remembered>::new();
+fn replay(replica: &Replica) -> BTreeMap<ProducerId, ProducerSummary> {
+    let mut producers = BTreeMap::<ProducerId, ProducerSummary>::new();
     for entry in &replica.entries {
         let Some(stamp) = entry.producer else { continue };
         let (epoch, batches) = producers
@@ -85,7 +85,7 @@ fn replay(replica: &Replica) -> BTreeMap<ProducerId, Remembered> {
     producers
 }
 
-fn tell(remembered: Option<&Remembered>) -> String {
+fn describe(remembered: Option<&ProducerSummary>) -> String {
     let Some((epoch, batches)) = remembered else {
         return "nothing".to_owned();
     };

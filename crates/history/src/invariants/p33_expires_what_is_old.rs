@@ -8,12 +8,12 @@ use std::time::Duration;
 use tidelog_types::{LeaderEpoch, Offset, TopicIdPartition};
 
 use super::{Check, Moment, Verdict};
-use crate::event::{Entry, What};
+use crate::event::{Entry, EventKind};
 use crate::hash::Map;
 use crate::world::World;
 
 /// Maximum clock skew between the broker that appended a batch and the one that deletes it.
-const CLOCKS_APART: Duration = Duration::from_millis(500);
+const MAX_CLOCK_SKEW: Duration = Duration::from_millis(500);
 
 #[derive(Default)]
 pub(super) struct ExpiresWhatIsOld {
@@ -23,8 +23,8 @@ pub(super) struct ExpiresWhatIsOld {
 
 impl Check for ExpiresWhatIsOld {
     fn before(&mut self, moment: &Moment<'_>, world: &World) -> Verdict {
-        match moment.what {
-            What::Appended {
+        match moment.kind {
+            EventKind::Appended {
                 partition,
                 entry,
                 leading: true,
@@ -34,7 +34,7 @@ impl Check for ExpiresWhatIsOld {
                 appended.insert((entry.base_offset, entry.leader_epoch), moment.at);
                 Ok(())
             }
-            What::Expired {
+            EventKind::Expired {
                 broker,
                 partition,
                 log_start,
@@ -84,7 +84,7 @@ impl ExpiresWhatIsOld {
         let at = appended.get(&(base, epoch)).copied();
         *appended = appended.split_off(&(base, LeaderEpoch(0)));
         match at {
-            Some(at) if at + kept > now + CLOCKS_APART => Err(format!(
+            Some(at) if at + kept > now + MAX_CLOCK_SKEW => Err(format!(
                 "retention deletes the batch at {base} of {partition} at {now:?}, which was appended at {at:?} and is kept for {kept:?}"
             )),
             _ => Ok(()),

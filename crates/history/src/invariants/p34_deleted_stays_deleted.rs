@@ -4,7 +4,7 @@
 use tidelog_types::{LeaderEpoch, Offset, TopicIdPartition};
 
 use super::{Check, Moment, Verdict};
-use crate::event::What;
+use crate::event::EventKind;
 use crate::hash::Map;
 use crate::world::World;
 
@@ -17,19 +17,19 @@ pub(super) struct DeletedStaysDeleted {
 
 impl Check for DeletedStaysDeleted {
     fn after(&mut self, moment: &Moment<'_>, world: &World) -> Verdict {
-        match moment.what {
-            What::RecordsDeleted {
+        match moment.kind {
+            EventKind::RecordsDeleted {
                 partition,
                 log_start,
                 leader_epoch,
             } => {
-                let told = self.deleted.entry(*partition).or_default();
-                if told.0 < *log_start {
-                    *told = (*log_start, *leader_epoch);
+                let acknowledged = self.deleted.entry(*partition).or_default();
+                if acknowledged.0 < *log_start {
+                    *acknowledged = (*log_start, *leader_epoch);
                 }
                 Ok(())
             }
-            What::Leads {
+            EventKind::Leads {
                 broker,
                 partition,
                 epoch,
@@ -42,13 +42,15 @@ impl Check for DeletedStaysDeleted {
                 // A broker that learns of its leadership after the epoch has ended serves no
                 // clients.
                 match self.deleted.get(partition) {
-                    Some((deleted, told)) if log_start < *deleted && told < epoch => Err(format!(
-                        "broker {broker} leads {partition} from {log_start} on, and everything below {deleted} was deleted"
-                    )),
+                    Some((deleted, acknowledged)) if log_start < *deleted && acknowledged < epoch => {
+                        Err(format!(
+                            "broker {broker} leads {partition} from {log_start} on, and everything below {deleted} was deleted"
+                        ))
+                    }
                     _ => Ok(()),
                 }
             }
-            What::ReadToEnd {
+            EventKind::ReadToEnd {
                 partition, log_start, ..
             } => match self.deleted.get(partition) {
                 Some((deleted, _)) if log_start < deleted && world.judged(*partition).is_some() => {

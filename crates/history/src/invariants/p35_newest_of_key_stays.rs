@@ -9,7 +9,7 @@ use std::sync::Arc;
 use tidelog_types::{BrokerId, Offset};
 
 use super::{Check, Moment, Verdict};
-use crate::event::{Entry, ReadRecord, Value, What};
+use crate::event::{Entry, EventKind, ReadRecord, Value};
 use crate::world::{Partition, Replica, World};
 
 #[derive(Default)]
@@ -17,11 +17,11 @@ pub(super) struct NewestOfKeyStays;
 
 impl Check for NewestOfKeyStays {
     fn before(&mut self, moment: &Moment<'_>, world: &World) -> Verdict {
-        let What::Compacted {
+        let EventKind::Compacted {
             broker,
             partition,
             entry,
-        } = moment.what
+        } = moment.kind
         else {
             return Ok(());
         };

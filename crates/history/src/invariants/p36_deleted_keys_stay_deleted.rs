@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use tidelog_types::TopicIdPartition;
 
 use super::{Check, Moment, Verdict};
-use crate::event::{ReadRecord, What};
+use crate::event::{EventKind, ReadRecord};
 use crate::world::{Partition, Replica, World};
 
 #[derive(Default)]
@@ -14,9 +14,11 @@ pub(super) struct DeletedKeysStayDeleted;
 
 impl Check for DeletedKeysStayDeleted {
     fn after(&mut self, moment: &Moment<'_>, world: &World) -> Verdict {
-        match moment.what {
+        match moment.kind {
             // A crash may bring back records that compaction had removed.
-            What::Compacted { partition, .. } | What::Recovered { partition, .. } => check(world, *partition),
+            EventKind::Compacted { partition, .. } | EventKind::Recovered { partition, .. } => {
+                check(world, *partition)
+            }
             _ => Ok(()),
         }
     }

@@ -124,7 +124,7 @@ each! {
 }
 
 #[test]
-fn every_invariant_has_its_check_and_its_histories() {
+fn every_invariant_has_check_and_histories() {
     assert_eq!(SHOWN, Invariant::ALL);
     let checked: Vec<_> = super::all().into_iter().map(|(invariant, _)| invariant).collect();
     assert_eq!(checked, Invariant::ALL);

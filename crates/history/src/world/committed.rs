@@ -9,11 +9,11 @@ use crate::event::Entry;
 /// All batches that were ever below some replica's high watermark, oldest first. Nothing is ever
 /// removed, because retention does not allow an offset to be read with a different value.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Committed {
+pub(crate) struct CommittedLog {
     entries: Vec<Arc<Entry>>,
 }
 
-impl Committed {
+impl CommittedLog {
     /// The offset after the last committed record.
     pub(crate) fn end(&self) -> Offset {
         self.entries.last().map_or(Offset::ZERO, |last| last.end_offset())

@@ -5,11 +5,11 @@ use std::sync::Arc;
 
 use tidelog_types::{BrokerId, LeaderEpoch, Offset, PartitionRegistration};
 
-use super::committed::Committed;
-use super::compared::Compared;
+use super::committed::CommittedLog;
+use super::comparison::Comparison;
 use super::replica::Replica;
 use crate::event::{Entry, SendId};
-use crate::paged::Paged;
+use crate::paged::PagedMap;
 
 /// The known state of one partition.
 #[derive(Debug, Clone, Default)]
@@ -17,13 +17,13 @@ pub(crate) struct Partition {
     pub(crate) replicas: BTreeMap<BrokerId, Replica>,
     /// The replicas on lost disks, as they were at the time of the loss.
     pub(crate) lost: Vec<(BrokerId, Replica)>,
-    pub(crate) committed: Committed,
+    pub(crate) committed: CommittedLog,
     /// The end of the committed log reached in each leader epoch.
     committed_in: BTreeMap<LeaderEpoch, Offset>,
     /// The highest log start reported so far. Records below it may legitimately be missing.
     pub(crate) log_start: Offset,
     /// Offsets that compaction removed from some replica. These may legitimately be missing too.
-    pub(crate) compacted: Paged<()>,
+    pub(crate) compacted: PagedMap<()>,
     /// Acknowledged sends by their first offset.
     pub(crate) acknowledged: BTreeMap<Offset, SendId>,
     pub(crate) registration: Option<PartitionRegistration>,
@@ -53,7 +53,7 @@ impl Partition {
     }
 
     /// Records a new leader, and compares its log with the records committed in earlier epochs.
-    pub(super) fn lead(&mut self, broker: BrokerId, epoch: LeaderEpoch) -> Compared {
+    pub(super) fn lead(&mut self, broker: BrokerId, epoch: LeaderEpoch) -> Comparison {
         self.replica(broker).leads = Some(epoch);
         let end = self.committed_before(epoch);
         self.compare(broker, end)
@@ -77,7 +77,7 @@ impl Partition {
         epoch: LeaderEpoch,
         to: Offset,
         leading: bool,
-    ) -> Compared {
+    ) -> Comparison {
         let compared = self.compare(broker, to);
         if leading {
             let end = self.committed_in.entry(epoch).or_default();
@@ -89,8 +89,8 @@ impl Partition {
 
     /// Compares the replica with the committed log, from the last verified offset up to `to`. Each
     /// batch is compared once.
-    fn compare(&mut self, broker: BrokerId, to: Offset) -> Compared {
-        let mut compared = Compared::default();
+    fn compare(&mut self, broker: BrokerId, to: Offset) -> Comparison {
+        let mut compared = Comparison::default();
         let replica = self.replicas.entry(broker).or_default();
         if self.is_unclean || to <= replica.agreed {
             return compared;
@@ -123,7 +123,7 @@ impl Partition {
 
     /// True if the replica is in the ISR or ELR, and so can be elected. Also true if there is no
     /// registration yet.
-    pub(crate) fn counts_on(&self, broker: BrokerId) -> bool {
+    pub(crate) fn is_electable(&self, broker: BrokerId) -> bool {
         let known = self.registration.as_ref();
         known.is_none_or(|known| known.isr.contains(&broker) || known.elr.contains(&broker))
     }
@@ -135,7 +135,7 @@ impl Partition {
         if before.leader_epoch == registration.leader_epoch {
             return None;
         }
-        registration.leader.filter(|leader| !self.counts_on(*leader))
+        registration.leader.filter(|leader| !self.is_electable(*leader))
     }
 
     /// Applies a registration. `may_be_unclean` is true if the topic allows unclean elections.

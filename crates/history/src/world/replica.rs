@@ -135,7 +135,7 @@ impl Replica {
 
     /// Empties the log and restarts it at `start`, because the leader has nothing that continues
     /// it.
-    pub(super) fn begin_anew(&mut self, start: Offset) {
+    pub(super) fn reset_log(&mut self, start: Offset) {
         self.entries.clear();
         self.floor = Floor::Nothing;
         self.log_start = start;
@@ -147,7 +147,7 @@ impl Replica {
 
     pub(super) fn trim(&mut self, log_start: Offset) {
         if log_start > self.end || log_start < self.log_start {
-            self.begin_anew(log_start);
+            self.reset_log(log_start);
         }
         self.log_start = log_start;
         while let Some(entry) = self.entries.pop_front_if(|entry| entry.end_offset() <= log_start) {

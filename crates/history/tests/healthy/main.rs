@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use run::{Run, partition};
 use tidelog_history::event::{CommitResult, Entry, Value};
-use tidelog_history::{Checker, Digest, Event, Invariant, What, check};
+use tidelog_history::{Checker, Digest, Event, EventKind, Invariant, check};
 use tidelog_types::Offset;
 
 fn events(rounds: u64) -> Vec<Event> {
@@ -34,24 +34,24 @@ fn a_long_healthy_run_is_accepted() {
 }
 
 #[test]
-fn a_run_is_the_same_whenever_it_is_made() {
+fn runs_are_deterministic() {
     assert_eq!(Digest::of(&events(300)), Digest::of(&events(300)));
     assert_ne!(Digest::of(&events(300)), Digest::of(&events(301)));
 }
 
 /// Corrupts the event and returns true, or leaves it unchanged and returns false.
-type Spoil = fn(&mut What) -> bool;
+type Spoil = fn(&mut EventKind) -> bool;
 
 #[test]
-fn a_healthy_run_with_one_event_spoiled_is_rejected() {
+fn healthy_run_with_corrupted_event_is_rejected() {
     let spoils: [(Invariant, Spoil); 15] = [
         (Invariant::C1, lose_the_last_record),
         (Invariant::C2, acknowledge_one_further),
         (Invariant::C3, read_what_was_never_sent),
         (Invariant::C7, skip_a_record),
-        (Invariant::C8, tell_an_old_end),
+        (Invariant::C8, return_an_old_end),
         (Invariant::C10, serve_one_too_many),
-        (Invariant::G12, answer_nothing),
+        (Invariant::G12, return_no_offset),
         (Invariant::P16, copy_another_value),
         (Invariant::P18, forget_to_sync),
         (Invariant::P21, forget_the_epochs),
@@ -68,7 +68,7 @@ fn a_healthy_run_with_one_event_spoiled_is_rejected() {
         let half = spoiled.len() / 2;
         let at = spoiled[half..]
             .iter_mut()
-            .position(|event| spoil(&mut event.what))
+            .position(|event| spoil(&mut event.kind))
             .unwrap_or_else(|| panic!("{invariant}: nothing to spoil"));
         let violation = check(&spoiled).expect_err(&format!("{invariant}: a spoiled run is accepted"));
         assert_eq!(violation.invariant, invariant, "{violation}");
@@ -76,9 +76,9 @@ fn a_healthy_run_with_one_event_spoiled_is_rejected() {
     }
 }
 
-fn lose_the_last_record(what: &mut What) -> bool {
-    match what {
-        What::ReadToEnd { records, end, .. } => {
+fn lose_the_last_record(kind: &mut EventKind) -> bool {
+    match kind {
+        EventKind::ReadToEnd { records, end, .. } => {
             records.pop();
             *end = *end - 1;
             true
@@ -87,9 +87,9 @@ fn lose_the_last_record(what: &mut What) -> bool {
     }
 }
 
-fn acknowledge_one_further(what: &mut What) -> bool {
-    match what {
-        What::SendAcknowledged { base_offset, .. } => {
+fn acknowledge_one_further(kind: &mut EventKind) -> bool {
+    match kind {
+        EventKind::SendAcknowledged { base_offset, .. } => {
             *base_offset = *base_offset - 1;
             true
         }
@@ -97,9 +97,9 @@ fn acknowledge_one_further(what: &mut What) -> bool {
     }
 }
 
-fn read_what_was_never_sent(what: &mut What) -> bool {
-    match what {
-        What::Read { records, .. } if !records.is_empty() => {
+fn read_what_was_never_sent(kind: &mut EventKind) -> bool {
+    match kind {
+        EventKind::Read { records, .. } if !records.is_empty() => {
             records[0].value = Value(u64::MAX / 2);
             true
         }
@@ -107,9 +107,9 @@ fn read_what_was_never_sent(what: &mut What) -> bool {
     }
 }
 
-fn skip_a_record(what: &mut What) -> bool {
-    match what {
-        What::Read { records, .. } if records.len() > 1 => {
+fn skip_a_record(kind: &mut EventKind) -> bool {
+    match kind {
+        EventKind::Read { records, .. } if records.len() > 1 => {
             records.remove(0);
             true
         }
@@ -117,9 +117,9 @@ fn skip_a_record(what: &mut What) -> bool {
     }
 }
 
-fn tell_an_old_end(what: &mut What) -> bool {
-    match what {
-        What::EndAnswered { offset, .. } => {
+fn return_an_old_end(kind: &mut EventKind) -> bool {
+    match kind {
+        EventKind::EndReturned { offset, .. } => {
             *offset = *offset - 1;
             true
         }
@@ -127,9 +127,9 @@ fn tell_an_old_end(what: &mut What) -> bool {
     }
 }
 
-fn serve_one_too_many(what: &mut What) -> bool {
-    match what {
-        What::Serves { until, .. } => {
+fn serve_one_too_many(kind: &mut EventKind) -> bool {
+    match kind {
+        EventKind::Serves { until, .. } => {
             *until = until.next();
             true
         }
@@ -137,10 +137,10 @@ fn serve_one_too_many(what: &mut What) -> bool {
     }
 }
 
-fn answer_nothing(what: &mut What) -> bool {
-    match what {
-        What::OffsetAnswered { offset, .. } => offset.take().is_some(),
-        What::CommitEnded { result, .. } => {
+fn return_no_offset(kind: &mut EventKind) -> bool {
+    match kind {
+        EventKind::OffsetReturned { offset, .. } => offset.take().is_some(),
+        EventKind::CommitEnded { result, .. } => {
             assert_eq!(*result, CommitResult::Acknowledged);
             false
         }
@@ -148,9 +148,9 @@ fn answer_nothing(what: &mut What) -> bool {
     }
 }
 
-fn copy_another_value(what: &mut What) -> bool {
-    match what {
-        What::Appended {
+fn copy_another_value(kind: &mut EventKind) -> bool {
+    match kind {
+        EventKind::Appended {
             entry,
             leading: false,
             ..
@@ -164,9 +164,9 @@ fn copy_another_value(what: &mut What) -> bool {
     }
 }
 
-fn forget_to_sync(what: &mut What) -> bool {
-    match what {
-        What::Durable { end, .. } => {
+fn forget_to_sync(kind: &mut EventKind) -> bool {
+    match kind {
+        EventKind::Durable { end, .. } => {
             *end = Offset::ZERO;
             true
         }
@@ -174,16 +174,16 @@ fn forget_to_sync(what: &mut What) -> bool {
     }
 }
 
-fn forget_the_epochs(what: &mut What) -> bool {
-    match what {
-        What::Derived { epochs, .. } => epochs.pop().is_some(),
+fn forget_the_epochs(kind: &mut EventKind) -> bool {
+    match kind {
+        EventKind::Derived { epochs, .. } => epochs.pop().is_some(),
         _ => false,
     }
 }
 
-fn truncate_everything(what: &mut What) -> bool {
-    match what {
-        What::Truncated { to, .. } => {
+fn truncate_everything(kind: &mut EventKind) -> bool {
+    match kind {
+        EventKind::Truncated { to, .. } => {
             *to = Offset::ZERO;
             true
         }
@@ -191,9 +191,9 @@ fn truncate_everything(what: &mut What) -> bool {
     }
 }
 
-fn acknowledge_another_batch(what: &mut What) -> bool {
-    match what {
-        What::Acknowledges { values, .. } => {
+fn acknowledge_another_batch(kind: &mut EventKind) -> bool {
+    match kind {
+        EventKind::Acknowledges { values, .. } => {
             values.push(Value(u64::MAX / 2));
             true
         }
@@ -201,16 +201,16 @@ fn acknowledge_another_batch(what: &mut What) -> bool {
     }
 }
 
-fn forget_the_producers(what: &mut What) -> bool {
-    match what {
-        What::Derived { producers, .. } => !std::mem::take(producers).is_empty(),
+fn forget_the_producers(kind: &mut EventKind) -> bool {
+    match kind {
+        EventKind::Derived { producers, .. } => !std::mem::take(producers).is_empty(),
         _ => false,
     }
 }
 
-fn apply_another_command(what: &mut What) -> bool {
-    match what {
-        What::Applied { command, .. } => {
+fn apply_another_command(kind: &mut EventKind) -> bool {
+    match kind {
+        EventKind::Applied { command, .. } => {
             *command ^= 1;
             true
         }
@@ -218,9 +218,9 @@ fn apply_another_command(what: &mut What) -> bool {
     }
 }
 
-fn repeat_a_partition_epoch(what: &mut What) -> bool {
-    match what {
-        What::Registered {
+fn repeat_a_partition_epoch(kind: &mut EventKind) -> bool {
+    match kind {
+        EventKind::Registered {
             partition: which,
             registration,
             ..

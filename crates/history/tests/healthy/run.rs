@@ -6,9 +6,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tidelog_history::event::{
-    CommitResult, Entry, Life, Name, Owed, ReadRecord, Reader, Request, SendId, Sender, Value,
+    CommitResult, Entry, Incarnation, Name, Obligation, ReadRecord, Reader, Request, SendId, Sender, Value,
 };
-use tidelog_history::{Event, What};
+use tidelog_history::{Event, EventKind};
 use tidelog_types::{
     BrokerEpoch, BrokerId, DirectoryId, EpochEntry, LeaderEpoch, Offset, PartitionEpoch, PartitionIndex,
     PartitionRegistration, ProducerEpoch, ProducerId, ProducerStamp, ProducerState, RememberedBatch,
@@ -105,7 +105,7 @@ impl Run {
             3 => self.rebalance(at),
             4..=5 => self.derive(at),
             6..=9 => self.commit(at),
-            10..=30 => self.ask(at),
+            10..=30 => self.request_end(at),
             31..=55 => self.read(at),
             _ => self.send(at),
         }
@@ -113,13 +113,13 @@ impl Run {
 
     /// Heals, settles and ends.
     pub(crate) fn end(&mut self) {
-        let owed = |partition: &Partition| Owed {
+        let owed = |partition: &Partition| Obligation {
             partition: partition.id,
             reads: true,
             writes: true,
         };
         let owed = self.partitions.iter().map(owed).collect();
-        self.happens(What::Healed { owed });
+        self.emit(EventKind::Healed { owed });
         for at in 0..self.partitions.len() {
             self.send(at);
             self.read(at);
@@ -127,7 +127,7 @@ impl Run {
                 id, end, log_start, ..
             } = self.partitions[at];
             let records = self.partitions[at].records(log_start, end);
-            self.happens(What::ReadToEnd {
+            self.emit(EventKind::ReadToEnd {
                 partition: id,
                 log_start,
                 end,
@@ -135,16 +135,16 @@ impl Run {
             });
         }
         let partitions = self.partitions.iter().map(|partition| partition.id).collect();
-        self.happens(What::GroupSettled {
+        self.emit(EventKind::GroupSettled {
             group: Name::from("readers"),
             partitions,
         });
-        self.happens(What::Ended { up: all() });
+        self.emit(EventKind::Ended { up: all() });
     }
 
-    fn happens(&mut self, what: What) {
+    fn emit(&mut self, kind: EventKind) {
         let at = Duration::from_micros(self.events.len() as u64 * 10);
-        self.events.push(Event { at, what });
+        self.events.push(Event { at, kind });
     }
 
     /// Returns a number below `bound`, from a linear congruential generator.
@@ -166,21 +166,21 @@ impl Run {
         self.metadata_index += 1;
         let index = self.metadata_index;
         for id in all() {
-            self.happens(What::Applied {
+            self.emit(EventKind::Applied {
                 broker: id,
                 index,
                 command: index * 3,
                 state: index * 5,
             });
         }
-        self.happens(What::CommandAcknowledged {
+        self.emit(EventKind::CommandAcknowledged {
             index,
             command: index * 3,
         });
     }
 
     fn register_broker(&mut self, id: usize) {
-        self.happens(What::BrokerRegistered {
+        self.emit(EventKind::BrokerRegistered {
             broker: broker(id),
             epoch: BrokerEpoch(self.next_broker_epoch),
             directory: DirectoryId::from_slice(&[id as u8; 16]).expect("16 bytes"),
@@ -191,7 +191,7 @@ impl Run {
 
     fn elect(&mut self, at: usize, leader: usize) {
         self.next_life += 1;
-        let life = Life(self.next_life);
+        let life = Incarnation(self.next_life);
         let partition = &mut self.partitions[at];
         partition.leader = leader;
         partition.epoch = partition.epoch.next();
@@ -208,17 +208,17 @@ impl Run {
             min_insync_replicas: 2,
             created_ms: 0,
         };
-        self.happens(What::Registered {
+        self.emit(EventKind::Registered {
             partition: id,
             registration,
         });
-        self.happens(What::Leads {
+        self.emit(EventKind::Leads {
             broker: broker(leader),
-            life,
+            incarnation: life,
             partition: id,
             epoch,
         });
-        self.happens(What::Counts {
+        self.emit(EventKind::MaximalIsrChanged {
             broker: broker(leader),
             partition: id,
             epoch,
@@ -234,7 +234,7 @@ impl Run {
         let count = 1 + self.draw(4);
         let values: Vec<_> = (self.next_value..self.next_value + count).map(Value).collect();
         self.next_value += count;
-        self.happens(What::SendBegan {
+        self.emit(EventKind::SendBegan {
             sender: Sender(at as u32),
             send,
             partition: self.partitions[at].id,
@@ -251,7 +251,7 @@ impl Run {
 
     fn append(&mut self, at: usize, id: usize, entry: &Arc<Entry>) {
         let leading = id == self.partitions[at].leader;
-        self.happens(What::Appended {
+        self.emit(EventKind::Appended {
             broker: broker(id),
             partition: self.partitions[at].id,
             entry: Arc::clone(entry),
@@ -271,14 +271,14 @@ impl Run {
             self.append(at, follower, &entry);
         }
         for member in 0..3 {
-            self.happens(What::Durable {
+            self.emit(EventKind::Durable {
                 broker: broker(member),
                 partition: id,
                 end,
             });
         }
         for member in [leader, followers[0], followers[1]] {
-            self.happens(What::HighWatermark {
+            self.emit(EventKind::HighWatermark {
                 broker: broker(member),
                 partition: id,
                 epoch,
@@ -286,13 +286,13 @@ impl Run {
                 leading: member == leader,
             });
         }
-        self.happens(What::Acknowledges {
+        self.emit(EventKind::Acknowledges {
             broker: broker(leader),
             partition: id,
             base_offset: entry.base_offset,
             values: entry.values.clone(),
         });
-        self.happens(What::SendAcknowledged {
+        self.emit(EventKind::SendAcknowledged {
             send,
             base_offset: entry.base_offset,
             leader_epoch: epoch,
@@ -304,7 +304,7 @@ impl Run {
     fn deliver(&mut self, at: usize) {
         let last = self.partitions[at].log.back().cloned();
         for offset in last.map_or(0..0, |entry| entry.base_offset.0..entry.end_offset().0) {
-            self.happens(What::Delivered {
+            self.emit(EventKind::Delivered {
                 group: Name::from("readers"),
                 partition: self.partitions[at].id,
                 offset: Offset(offset),
@@ -318,7 +318,7 @@ impl Run {
         let Partition { id, leader, end, .. } = self.partitions[at];
         self.append(at, leader, &entry);
         self.elect(at, (leader + 1) % 3);
-        self.happens(What::Truncated {
+        self.emit(EventKind::Truncated {
             broker: broker(leader),
             partition: id,
             to: end,
@@ -336,13 +336,13 @@ impl Run {
         if led_elsewhere {
             return;
         }
-        self.happens(What::Crashed {
+        self.emit(EventKind::Crashed {
             broker: broker(follower),
         });
         for at in 0..self.partitions.len() {
             let Partition { id, log_start, .. } = self.partitions[at];
             let log = self.partitions[at].log.iter().cloned().collect();
-            self.happens(What::Recovered {
+            self.emit(EventKind::Recovered {
                 broker: broker(follower),
                 partition: id,
                 log_start,
@@ -359,7 +359,7 @@ impl Run {
         let to = log_start + end.distance_from(log_start) * 3 / 4;
         self.partitions[at].trim(to);
         for member in all() {
-            self.happens(What::Trimmed {
+            self.emit(EventKind::Trimmed {
                 broker: member,
                 partition: id,
                 log_start: to,
@@ -370,16 +370,16 @@ impl Run {
     fn derive(&mut self, at: usize) {
         let member = self.draw(3) as usize;
         let partition = &self.partitions[at];
-        let derived = What::Derived {
+        let derived = EventKind::Derived {
             broker: broker(member),
             partition: partition.id,
             epochs: partition.epochs(),
             producers: partition.producers(),
         };
-        self.happens(derived);
+        self.emit(derived);
     }
 
-    fn ask(&mut self, at: usize) {
+    fn request_end(&mut self, at: usize) {
         let Partition {
             id,
             leader,
@@ -388,17 +388,17 @@ impl Run {
             ..
         } = self.partitions[at];
         let request = self.request();
-        self.happens(What::EndAsked {
+        self.emit(EventKind::EndRequested {
             request,
             partition: id,
             leader_epoch: Some(epoch),
         });
-        self.happens(What::TellsOffset {
+        self.emit(EventKind::ReportsOffset {
             broker: broker(leader),
             partition: id,
             offset: end,
         });
-        self.happens(What::EndAnswered {
+        self.emit(EventKind::EndReturned {
             request,
             offset: end,
             leader_epoch: epoch,
@@ -416,13 +416,13 @@ impl Run {
             ..
         } = self.partitions[at];
         let from = read[which].max(log_start);
-        self.happens(What::Serves {
+        self.emit(EventKind::Serves {
             broker: broker(leader),
             partition: id,
             until: end,
         });
         let records = self.partitions[at].records(from, end);
-        self.happens(What::Read {
+        self.emit(EventKind::Read {
             reader: Reader(which as u32),
             partition: id,
             from,
@@ -439,23 +439,23 @@ impl Run {
         } = self.partitions[at];
         let group = || Name::from("readers");
         let (commit, question) = (self.request(), self.request());
-        self.happens(What::CommitBegan {
+        self.emit(EventKind::CommitBegan {
             request: commit,
             group: group(),
             partition: id,
             offset: Some(end),
         });
-        self.happens(What::CommitTaken {
+        self.emit(EventKind::CommitAccepted {
             group: group(),
             member: Some((Name::from("m"), 1)),
             held: Some(1),
         });
         let question_first = self.draw(2) == 0;
-        let ended = What::CommitEnded {
+        let ended = EventKind::CommitEnded {
             request: commit,
             result: CommitResult::Acknowledged,
         };
-        let asked = What::OffsetAsked {
+        let requested = EventKind::OffsetRequested {
             request: question,
             group: group(),
             partition: id,
@@ -463,13 +463,13 @@ impl Run {
         // A request that overlaps the commit may return the previous offset.
         let answer = if question_first { committed } else { Some(end) };
         let (first, second) = if question_first {
-            (asked, ended)
+            (requested, ended)
         } else {
-            (ended, asked)
+            (ended, requested)
         };
-        self.happens(first);
-        self.happens(second);
-        self.happens(What::OffsetAnswered {
+        self.emit(first);
+        self.emit(second);
+        self.emit(EventKind::OffsetReturned {
             request: question,
             offset: answer,
         });
@@ -481,7 +481,7 @@ impl Run {
     }
 
     fn assign(&mut self, at: usize) {
-        self.happens(What::Assigned {
+        self.emit(EventKind::Assigned {
             group: Name::from("readers"),
             member: self.member(at),
             epoch: None,
@@ -490,7 +490,7 @@ impl Run {
     }
 
     fn rebalance(&mut self, at: usize) {
-        self.happens(What::GaveUp {
+        self.emit(EventKind::GaveUp {
             group: Name::from("readers"),
             member: self.member(at),
             partitions: vec![self.partitions[at].id],

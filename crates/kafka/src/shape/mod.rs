@@ -12,9 +12,9 @@ pub(crate) mod tools;
 mod walk;
 
 #[cfg(test)]
-pub(crate) use self::walk::HELD_BESIDES;
+pub(crate) use self::walk::HELD_EXTRA_BYTES;
 pub(crate) use self::walk::Walk;
-pub use self::walk::{HELD_PER_BYTE, Malformed};
+pub use self::walk::{HELD_PER_BYTE, ShapeError};
 
 /// Value of `compact_from` for a request that has no compact version.
 const NEVER: i16 = i16::MAX;

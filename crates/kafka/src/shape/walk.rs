@@ -8,7 +8,7 @@ use super::{Field, Kind, Shape};
 /// In addition to its frame, a decoded request may use 8 times the frame size in memory, plus 256
 /// KiB. The extra 256 KiB lets a client list thousands of topics with very short names.
 pub const HELD_PER_BYTE: usize = 8;
-pub(crate) const HELD_BESIDES: usize = 256 * 1024;
+pub(crate) const HELD_EXTRA_BYTES: usize = 256 * 1024;
 
 /// Maximum total number of entries in all lists of a request. Each entry also appears in the
 /// response, which may be many times larger. Clients name everything they consume in one request,
@@ -26,10 +26,10 @@ const MORE_TAGGED: usize = 88;
 
 /// The way in which a request is malformed.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
-pub enum Malformed {
+pub enum ShapeError {
     /// The frame ends in the middle of the named field.
     #[error("it ends within {0}")]
-    Ends(&'static str),
+    Truncated(&'static str),
     /// A length or count is invalid.
     #[error("{0} has an impossible length")]
     Length(&'static str),
@@ -47,7 +47,7 @@ pub(crate) struct Walk<'a> {
     rest: &'a [u8],
     version: i16,
     is_compact: bool,
-    room: usize,
+    budget: usize,
     /// Number of list entries still allowed.
     entries: usize,
 }
@@ -59,7 +59,7 @@ impl<'a> Walk<'a> {
             rest: bytes,
             version,
             is_compact: shape.is_compact(version),
-            room: HELD_PER_BYTE * bytes.len() + HELD_BESIDES,
+            budget: HELD_PER_BYTE * bytes.len() + HELD_EXTRA_BYTES,
             entries: MAX_ENTRIES,
         }
     }
@@ -71,12 +71,12 @@ impl<'a> Walk<'a> {
 
     /// Returns the remaining memory budget, in bytes.
     #[cfg(test)]
-    pub(crate) fn room(&self) -> usize {
-        self.room
+    pub(crate) fn budget(&self) -> usize {
+        self.budget
     }
 
     /// Walks a struct with the given fields.
-    pub(crate) fn part(&mut self, fields: &[Field]) -> Result<(), Malformed> {
+    pub(crate) fn part(&mut self, fields: &[Field]) -> Result<(), ShapeError> {
         for field in fields {
             if field.tag.is_none() && field.is_in(self.version) {
                 self.value(field)?;
@@ -89,7 +89,7 @@ impl<'a> Walk<'a> {
         }
     }
 
-    fn value(&mut self, field: &Field) -> Result<(), Malformed> {
+    fn value(&mut self, field: &Field) -> Result<(), ShapeError> {
         let name = field.name;
         match field.kind {
             Kind::Fixed(bytes) => self.skip(bytes, name),
@@ -120,7 +120,7 @@ impl<'a> Walk<'a> {
 
     /// Walks the tagged fields at the end of a struct. They are optional, and newer clients may
     /// send unknown ones.
-    pub(crate) fn tagged(&mut self, fields: &[Field]) -> Result<(), Malformed> {
+    pub(crate) fn tagged(&mut self, fields: &[Field]) -> Result<(), ShapeError> {
         const NAME: &str = "its tagged fields";
         let count = self.varint(NAME)?;
         self.expect_entries(count, NAME)?;
@@ -133,13 +133,16 @@ impl<'a> Walk<'a> {
         for _ in 0..count {
             let tag = self.varint(NAME)?;
             let bytes = self.varint(NAME)?;
-            let (value, behind) = self.rest.split_at_checked(bytes).ok_or(Malformed::Ends(NAME))?;
+            let (value, behind) = self
+                .rest
+                .split_at_checked(bytes)
+                .ok_or(ShapeError::Truncated(NAME))?;
             let is_it = |field: &&Field| field.tag.is_some_and(|known| known as usize == tag);
             if let Some(field) = fields.iter().find(is_it) {
                 self.rest = value;
                 self.value(field)?;
                 if !self.rest.is_empty() {
-                    return Err(Malformed::Length(field.name));
+                    return Err(ShapeError::Length(field.name));
                 }
             }
             self.rest = behind;
@@ -147,7 +150,7 @@ impl<'a> Walk<'a> {
         Ok(())
     }
 
-    fn text(&mut self, name: &'static str) -> Result<(), Malformed> {
+    fn text(&mut self, name: &'static str) -> Result<(), ShapeError> {
         if self.is_compact {
             let bytes = self.count(name)?;
             self.skip(bytes, name)
@@ -157,71 +160,71 @@ impl<'a> Walk<'a> {
     }
 
     /// Reads a string with a two-byte length prefix, regardless of the version.
-    pub(crate) fn short_text(&mut self, name: &'static str) -> Result<Option<&'a [u8]>, Malformed> {
+    pub(crate) fn short_text(&mut self, name: &'static str) -> Result<Option<&'a [u8]>, ShapeError> {
         let length = i16::from_be_bytes(self.take(name)?);
         let Ok(length) = usize::try_from(length) else {
             return if length == -1 {
                 Ok(None)
             } else {
-                Err(Malformed::Length(name))
+                Err(ShapeError::Length(name))
             };
         };
-        let text = self.rest.get(..length).ok_or(Malformed::Ends(name))?;
+        let text = self.rest.get(..length).ok_or(ShapeError::Truncated(name))?;
         self.rest = &self.rest[length..];
         Ok(Some(text))
     }
 
     /// Reads the entry count of a list, and charges `held` bytes per entry to the memory budget.
-    fn entries(&mut self, held: usize, name: &'static str) -> Result<usize, Malformed> {
+    fn entries(&mut self, held: usize, name: &'static str) -> Result<usize, ShapeError> {
         let count = self.count(name)?;
         self.expect_entries(count, name)?;
         self.hold(count.saturating_mul(held), name)?;
         Ok(count)
     }
 
-    fn expect_entries(&mut self, count: usize, name: &'static str) -> Result<(), Malformed> {
+    fn expect_entries(&mut self, count: usize, name: &'static str) -> Result<(), ShapeError> {
         let left = self.entries.checked_sub(count);
-        self.entries = left.ok_or(Malformed::TooMany(name))?;
+        self.entries = left.ok_or(ShapeError::TooMany(name))?;
         Ok(())
     }
 
     /// Reads a length or a count. Returns 0 for null.
-    fn count(&mut self, name: &'static str) -> Result<usize, Malformed> {
+    fn count(&mut self, name: &'static str) -> Result<usize, ShapeError> {
         if self.is_compact {
             return Ok(self.varint(name)?.saturating_sub(1));
         }
         match i32::from_be_bytes(self.take(name)?) {
             -1 => Ok(0),
-            count => usize::try_from(count).map_err(|_| Malformed::Length(name)),
+            count => usize::try_from(count).map_err(|_| ShapeError::Length(name)),
         }
     }
 
-    fn varint(&mut self, name: &'static str) -> Result<usize, Malformed> {
+    fn varint(&mut self, name: &'static str) -> Result<usize, ShapeError> {
         let mut value = 0_u64;
         for shift in (0..35).step_by(7) {
             let [byte] = self.take(name)?;
             value |= u64::from(byte & 0x7f) << shift;
             if byte < 0x80 {
-                let value = u32::try_from(value).map_err(|_| Malformed::Length(name))?;
+                let value = u32::try_from(value).map_err(|_| ShapeError::Length(name))?;
                 return Ok(value as usize);
             }
         }
-        Err(Malformed::Length(name))
+        Err(ShapeError::Length(name))
     }
 
-    fn take<const N: usize>(&mut self, name: &'static str) -> Result<[u8; N], Malformed> {
-        let (bytes, rest) = self.rest.split_first_chunk().ok_or(Malformed::Ends(name))?;
+    fn take<const N: usize>(&mut self, name: &'static str) -> Result<[u8; N], ShapeError> {
+        let (bytes, rest) = self.rest.split_first_chunk().ok_or(ShapeError::Truncated(name))?;
         self.rest = rest;
         Ok(*bytes)
     }
 
-    fn skip(&mut self, bytes: usize, name: &'static str) -> Result<(), Malformed> {
-        self.rest = self.rest.get(bytes..).ok_or(Malformed::Ends(name))?;
+    fn skip(&mut self, bytes: usize, name: &'static str) -> Result<(), ShapeError> {
+        self.rest = self.rest.get(bytes..).ok_or(ShapeError::Truncated(name))?;
         Ok(())
     }
 
-    fn hold(&mut self, bytes: usize, name: &'static str) -> Result<(), Malformed> {
-        self.room = self.room.checked_sub(bytes).ok_or(Malformed::TooMany(name))?;
+    fn hold(&mut self, bytes: usize, name: &'static str) -> Result<(), ShapeError> {
+        self.budget = self.budget.checked_sub(bytes).ok_or(ShapeError::TooMany(name))?;
         Ok(())
     }
 }

@@ -79,7 +79,7 @@ impl ReferenceStateMachine for Histories {
 }
 
 /// The store under test, and what it reported.
-struct Running<S> {
+struct RunningStore<S> {
     subject: S,
     recorder: Arc<Recorder>,
 }
@@ -87,12 +87,12 @@ struct Running<S> {
 struct Conformance<S>(PhantomData<S>);
 
 impl<S: Subject> StateMachineTest for Conformance<S> {
-    type SystemUnderTest = Running<S>;
+    type SystemUnderTest = RunningStore<S>;
     type Reference = Histories;
 
     fn init_test(_state: &Reference) -> Self::SystemUnderTest {
         let recorder = Arc::new(Recorder::default());
-        Running {
+        RunningStore {
             subject: S::fresh(Arc::clone(&recorder) as Arc<dyn StoreListener>),
             recorder,
         }
@@ -107,7 +107,7 @@ impl<S: Subject> StateMachineTest for Conformance<S> {
                 running.recorder.forget();
                 let listener = Arc::clone(&running.recorder) as Arc<dyn StoreListener>;
                 let subject = running.subject.restart(*orderly, listener);
-                let running = Running { subject, ..running };
+                let running = RunningStore { subject, ..running };
                 compare(running.subject.store(), state);
                 running
             }
@@ -121,11 +121,11 @@ impl<S: Subject> StateMachineTest for Conformance<S> {
 
     fn teardown(running: Self::SystemUnderTest, state: Reference) {
         compare(running.subject.store(), &state);
-        assert_eq!(running.recorder.heard().failures, []);
+        assert_eq!(running.recorder.reports().failures, []);
     }
 }
 
-impl<S: Subject> Running<S> {
+impl<S: Subject> RunningStore<S> {
     fn perform(&self, step: &Step, state: &Reference) {
         let store = self.subject.store();
         match step {
@@ -162,8 +162,8 @@ impl<S: Subject> Running<S> {
                     "what lies below the log start is unreadable at once"
                 );
             }
-            Step::BeginAnew(anew) => {
-                store.begin_anew(anew.clone());
+            Step::ResetLog(anew) => {
+                store.reset_log(anew.clone());
                 let (local, log) = (anew.partition, &state.logs[&anew.partition]);
                 assert_eq!(store.load(local), Ok(log.load()), "after {step:?}");
                 check_intervals(store, local, log, store.size_bytes(local).unwrap());
@@ -201,10 +201,10 @@ impl<S: Subject> Running<S> {
     /// reported for it.
     fn settle(&self, local: LocalPartition, log: &RefLog) {
         self.subject.store().load(local).unwrap();
-        if self.recorder.heard().written_ends().contains_key(&local) {
+        if self.recorder.reports().written_ends().contains_key(&local) {
             self.subject
                 .wait_durable(&self.recorder, local, log.start, log.end);
-            assert_eq!(self.recorder.heard().written_ends()[&local], log.end, "{local}");
+            assert_eq!(self.recorder.reports().written_ends()[&local], log.end, "{local}");
         }
     }
 }

@@ -11,7 +11,7 @@ pub use batches::BatchSpec;
 #[cfg(test)]
 pub(crate) use machine::compare;
 pub use machine::{Subject, check};
-pub use recorder::{Heard, Recorder};
+pub use recorder::{Recorder, Reports};
 #[cfg(test)]
 pub(crate) use reference::{Draw, draws};
 pub use reference::{RefLog, Reference, Step};

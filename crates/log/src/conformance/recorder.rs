@@ -14,13 +14,13 @@ const DEADLINE: Duration = Duration::from_secs(20);
 /// Records every report, and lets a test wait for one.
 #[derive(Default)]
 pub struct Recorder {
-    heard: Mutex<Heard>,
+    reports: Mutex<Reports>,
     changed: Condvar,
 }
 
 /// The reports that a [`Recorder`] has received.
 #[derive(Debug, Clone, Default)]
-pub struct Heard {
+pub struct Reports {
     /// All `written` reports, in order.
     pub written: Vec<Progress>,
     /// All `durable` reports, in order.
@@ -29,7 +29,7 @@ pub struct Heard {
     pub failures: Vec<StoreError>,
 }
 
-impl Heard {
+impl Reports {
     /// The last written end of each partition.
     pub fn written_ends(&self) -> HashMap<LocalPartition, Offset> {
         self.written
@@ -57,63 +57,63 @@ impl Heard {
 
 impl Recorder {
     /// Returns the reports received so far.
-    pub fn heard(&self) -> Heard {
-        self.heard.lock().clone()
+    pub fn reports(&self) -> Reports {
+        self.reports.lock().clone()
     }
 
     /// Clears all reports, as needed after a store restart.
     pub fn forget(&self) {
-        *self.heard.lock() = Heard::default();
+        *self.reports.lock() = Reports::default();
     }
 
     /// Waits until `reached` is true for the received reports.
     ///
     /// # Panics
     /// If that does not happen before the deadline.
-    pub fn wait_until(&self, what: &str, mut reached: impl FnMut(&Heard) -> bool) {
+    pub fn wait_until(&self, what: &str, mut reached: impl FnMut(&Reports) -> bool) {
         #[expect(
             clippy::disallowed_methods,
             reason = "the suite waits for the threads of a store on a real disk, and not for ever"
         )]
         let deadline = Instant::now() + DEADLINE;
-        let mut heard = self.heard.lock();
-        while !reached(&heard) {
-            let timed_out = self.changed.wait_until(&mut heard, deadline).timed_out();
+        let mut reports = self.reports.lock();
+        while !reached(&reports) {
+            let timed_out = self.changed.wait_until(&mut reports, deadline).timed_out();
             assert!(
-                !timed_out || reached(&heard),
-                "waited in vain for {what}: {heard:?}"
+                !timed_out || reached(&reports),
+                "waited in vain for {what}: {reports:?}"
             );
         }
     }
 
     /// Waits until a partition is durable up to `end`.
     pub fn wait_durable(&self, partition: LocalPartition, end: Offset) {
-        self.wait_until("durability", |heard| {
-            heard.durable_ends().get(&partition) == Some(&end)
+        self.wait_until("durability", |reports| {
+            reports.durable_ends().get(&partition) == Some(&end)
         });
     }
 
     /// Waits until a partition's log start is durable.
     pub fn wait_durable_start(&self, partition: LocalPartition, log_start: Offset) {
-        self.wait_until("the log start", |heard| {
-            heard.durable_starts().get(&partition) == Some(&log_start)
+        self.wait_until("the log start", |reports| {
+            reports.durable_starts().get(&partition) == Some(&log_start)
         });
     }
 }
 
 impl StoreListener for Recorder {
     fn written(&self, progress: &[Progress]) {
-        self.heard.lock().written.extend_from_slice(progress);
+        self.reports.lock().written.extend_from_slice(progress);
         self.changed.notify_all();
     }
 
     fn durable(&self, progress: &[Progress]) {
-        self.heard.lock().durable.extend_from_slice(progress);
+        self.reports.lock().durable.extend_from_slice(progress);
         self.changed.notify_all();
     }
 
     fn failed(&self, error: &StoreError) {
-        self.heard.lock().failures.push(error.clone());
+        self.reports.lock().failures.push(error.clone());
         self.changed.notify_all();
     }
 }

@@ -10,7 +10,7 @@ use tidelog_types::{
 use uuid::Uuid;
 
 use super::batches::{BatchSpec, HEADER_BYTES};
-use crate::{Append, BatchToAppend, BeginAnew, ReadBatches, Replace, Replacement, Truncate};
+use crate::{Append, BatchToAppend, ReadBatches, Replace, Replacement, ResetLog, Truncate};
 
 /// A randomly drawn step. The partition and offsets that it refers to depend on the current state.
 #[derive(Debug, Clone)]
@@ -33,7 +33,7 @@ pub(crate) enum Draw {
         pick: u8,
         ahead: u64,
     },
-    BeginAnew {
+    ResetLog {
         pick: u8,
         start: u64,
     },
@@ -77,7 +77,7 @@ pub enum Step {
     /// Advances the log start.
     Trim(LocalPartition, Offset),
     /// See [`LogStore::reset_log`](crate::LogStore::reset_log).
-    BeginAnew(BeginAnew),
+    ResetLog(ResetLog),
     /// See [`LogStore::replace`](crate::LogStore::replace).
     Replace(Replace),
     /// Checkpoints the high watermark.
@@ -112,7 +112,7 @@ pub(crate) fn draws() -> impl Strategy<Value = Draw> {
             .prop_map(|(pick, batches, new_epoch, producer)| Draw::Append { pick, batches, new_epoch, producer }),
         3 => (any::<u8>(), 0u64..60).prop_map(|(pick, back)| Draw::Truncate { pick, back }),
         2 => (any::<u8>(), 0u64..40).prop_map(|(pick, ahead)| Draw::Trim { pick, ahead }),
-        1 => (any::<u8>(), 0u64..100).prop_map(|(pick, start)| Draw::BeginAnew { pick, start }),
+        1 => (any::<u8>(), 0u64..100).prop_map(|(pick, start)| Draw::ResetLog { pick, start }),
         4 => (any::<u8>(), any::<u8>(), 1u8..5, prop::sample::select(vec![0usize, 50, 60_000]))
             .prop_map(|(pick, first, count, payload_bytes)| Draw::Replace { pick, first, count, payload_bytes }),
         2 => (any::<u8>(), 0u64..20).prop_map(|(pick, back)| Draw::Checkpoint { pick, back }),
@@ -174,7 +174,7 @@ impl Reference {
             Step::Append(append) => self.log(append.partition).append(append),
             Step::Truncate(truncate) => self.log(truncate.partition).truncate(truncate),
             Step::Trim(local, start) => self.log(*local).trim(*start),
-            Step::BeginAnew(anew) => self.log(anew.partition).begin_anew(anew),
+            Step::ResetLog(reset) => self.log(reset.partition).reset_log(reset),
             Step::Replace(replace) => self.log(replace.partition).replace(replace),
             Step::Checkpoint(local, offset) => self.log(*local).high_watermark = *offset,
             Step::Read { .. } | Step::Find(..) | Step::Restart { .. } => {}
@@ -220,9 +220,9 @@ impl Reference {
                 let (local, log) = self.pick(pick)?;
                 Step::Trim(local, (log.start + ahead).min(log.end))
             }
-            Draw::BeginAnew { pick, start } => {
+            Draw::ResetLog { pick, start } => {
                 let (local, log) = self.pick(pick)?;
-                Step::BeginAnew(log.make_begin_anew(local, Offset(start)))
+                Step::ResetLog(log.make_reset_log(local, Offset(start)))
             }
             Draw::Replace {
                 pick,
@@ -447,20 +447,20 @@ impl RefLog {
     }
 
     /// Builds a reset to an empty log at `start` that keeps only the last producer.
-    pub fn make_begin_anew(&self, partition: LocalPartition, start: Offset) -> BeginAnew {
-        BeginAnew {
+    pub fn make_reset_log(&self, partition: LocalPartition, start: Offset) -> ResetLog {
+        ResetLog {
             partition,
             start,
             producers: self.producers.values().next_back().cloned().into_iter().collect(),
         }
     }
 
-    fn begin_anew(&mut self, anew: &BeginAnew) {
-        let producers = anew.producers.iter();
+    fn reset_log(&mut self, reset: &ResetLog) {
+        let producers = reset.producers.iter();
         *self = Self {
-            start: anew.start,
-            end: anew.start,
-            high_watermark: anew.start,
+            start: reset.start,
+            end: reset.start,
+            high_watermark: reset.start,
             producers: producers.map(|state| (state.id, state.clone())).collect(),
             ..Self::new(self.partition)
         };
@@ -502,12 +502,12 @@ impl RefLog {
 
     /// Checks the log size that a store reports. It must be exact before the first trim, and at
     /// most 256 KiB too large after it.
-    pub fn check_size(&self, told: u64) {
+    pub fn check_size(&self, reported: u64) {
         let exact: u64 = self.batches.iter().map(|batch| batch.bytes.len() as u64).sum();
         let spare = if self.start == Offset::ZERO { 0 } else { 256 * 1024 };
         assert!(
-            (exact..=exact + spare).contains(&told),
-            "{} bytes from {} to {} are told to be {told}",
+            (exact..=exact + spare).contains(&reported),
+            "{} bytes from {} to {} are told to be {reported}",
             exact,
             self.start,
             self.end
@@ -516,13 +516,20 @@ impl RefLog {
 
     /// Checks the full list of intervals that a store reports. Their sizes must add up to the
     /// reported log size, and no interval may be reported as older than it is.
-    pub fn check_intervals(&self, told: &LogIntervals, size_bytes: u64) {
-        let tail = told.tail.expect("all intervals were asked for");
-        let sum: u64 = told.intervals.iter().map(|interval| interval.size_bytes).sum();
-        assert_eq!((sum + tail.size_bytes, told.size_bytes), (size_bytes, size_bytes));
+    pub fn check_intervals(&self, reported: &LogIntervals, size_bytes: u64) {
+        let tail = reported.tail.expect("all intervals were asked for");
+        let sum: u64 = reported
+            .intervals
+            .iter()
+            .map(|interval| interval.size_bytes)
+            .sum();
+        assert_eq!(
+            (sum + tail.size_bytes, reported.size_bytes),
+            (size_bytes, size_bytes)
+        );
         let rises = |pair: &[tidelog_types::LogInterval]| pair[0].last_batch < pair[1].last_batch;
-        assert!(told.intervals.windows(2).all(rises), "{told:?}");
-        for interval in &told.intervals {
+        assert!(reported.intervals.windows(2).all(rises), "{reported:?}");
+        for interval in &reported.intervals {
             let last = self
                 .batches
                 .iter()

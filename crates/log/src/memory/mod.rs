@@ -9,9 +9,9 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use tidelog_types::{BatchInfo, LocalPartition, LogIntervals, Offset, PartitionLog, TopicIdPartition};
 
-use crate::disk::{Disk, Stored, Synced, Write};
+use crate::disk::{Disk, StoredBatch, SyncProgress, Write};
 use crate::{
-    Append, BatchToAppend, BeginAnew, LogStore, ReadBatches, Replace, StoreError, StoreListener,
+    Append, BatchToAppend, LogStore, ReadBatches, Replace, ResetLog, StoreError, StoreListener,
     StoredPartition, Truncate,
 };
 
@@ -35,7 +35,7 @@ struct State {
     failure: Option<StoreError>,
 }
 
-impl Stored for BatchToAppend {
+impl StoredBatch for BatchToAppend {
     fn info(&self) -> &BatchInfo {
         &self.info
     }
@@ -144,7 +144,7 @@ impl MemoryStore {
             state.disk.write_next()
         };
         match written {
-            Ok(progress) => self.report(&Synced {
+            Ok(progress) => self.report(&SyncProgress {
                 written: progress,
                 durable: Vec::new(),
             }),
@@ -180,7 +180,7 @@ impl MemoryStore {
         (self.begin() && self.end()) || ended
     }
 
-    fn report(&self, progress: &Synced<LocalPartition>) {
+    fn report(&self, progress: &SyncProgress<LocalPartition>) {
         if let Some(written) = progress.written {
             self.listener.written(&[written]);
         }
@@ -286,13 +286,13 @@ impl LogStore for MemoryStore {
         self.push(partition, Write::Trim(log_start));
     }
 
-    fn begin_anew(&self, anew: BeginAnew) {
-        let BeginAnew {
+    fn reset_log(&self, reset: ResetLog) {
+        let ResetLog {
             partition,
             start,
             producers,
-        } = anew;
-        self.push(partition, Write::BeginAnew { start, producers });
+        } = reset;
+        self.push(partition, Write::ResetLog { start, producers });
     }
 
     fn replace(&self, replace: Replace) {
@@ -368,12 +368,12 @@ impl LogStore for MemoryStore {
         Ok(batches.map(|batch| u64::from(batch.info.size_bytes)).sum())
     }
 
-    fn intervals(&self, partition: LocalPartition, most: usize) -> Result<LogIntervals, StoreError> {
+    fn intervals(&self, partition: LocalPartition, max: usize) -> Result<LogIntervals, StoreError> {
         let _stepping = self.stepping.lock();
         self.drain()?;
         let state = self.state.lock();
         state.check_holds(partition)?;
-        Ok(state.disk.intervals(partition, most))
+        Ok(state.disk.intervals(partition, max))
     }
 
     fn queued_bytes(&self) -> usize {

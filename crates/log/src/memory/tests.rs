@@ -22,9 +22,9 @@ impl Subject for InMemory {
 
     fn wait_durable(&self, recorder: &Recorder, partition: LocalPartition, log_start: Offset, end: Offset) {
         self.0.step_sync();
-        let heard = recorder.heard();
-        assert_eq!(heard.durable_ends().get(&partition), Some(&end));
-        assert_eq!(heard.durable_starts().get(&partition), Some(&log_start));
+        let reports = recorder.reports();
+        assert_eq!(reports.durable_ends().get(&partition), Some(&end));
+        assert_eq!(reports.durable_starts().get(&partition), Some(&log_start));
     }
 
     fn restart(self, orderly: bool, _listener: Arc<dyn StoreListener>) -> Self {
@@ -78,7 +78,7 @@ fn readable(store: &MemoryStore, local: LocalPartition) -> usize {
 }
 
 #[test]
-fn queued_is_not_readable_and_written_is_not_durable() {
+fn queued_is_unreadable_and_written_is_not_durable() {
     let (store, recorder, local) = stepped();
     append(&store, local, 0);
     assert!(store.queued_bytes() > 0);
@@ -86,11 +86,11 @@ fn queued_is_not_readable_and_written_is_not_durable() {
     assert!(store.step_write());
     assert!(!store.step_write());
     assert_eq!((readable(&store, local), store.queued_bytes()), (1, 0));
-    assert_eq!(recorder.heard().durable, []);
+    assert_eq!(recorder.reports().durable, []);
     assert!(store.step_sync());
     assert!(!store.step_sync());
     assert_eq!(
-        recorder.heard().durable,
+        recorder.reports().durable,
         [Progress {
             partition: local,
             log_start: Offset::ZERO,
@@ -100,7 +100,7 @@ fn queued_is_not_readable_and_written_is_not_durable() {
 }
 
 #[test]
-fn an_append_that_leaves_a_hole_fails_the_store_once_and_for_all() {
+fn append_with_gap_poisons_store() {
     let (store, recorder, local) = stepped();
     append(&store, local, 0);
     store.step_write();
@@ -113,13 +113,13 @@ fn an_append_that_leaves_a_hole_fails_the_store_once_and_for_all() {
         append_ms: 0,
     });
     store.step_write();
-    let failures = recorder.heard().failures;
+    let failures = recorder.reports().failures;
     assert!(
         matches!(&failures[..], [StoreError::Failed(why)] if why.contains("begins at 5")),
         "{failures:?}"
     );
     store.fail("again");
-    assert_eq!(recorder.heard().failures, failures);
+    assert_eq!(recorder.reports().failures, failures);
     assert!(!store.step_sync());
     assert!(store.read(local, Offset(0), Offset::MAX, 1).is_err());
     assert!(store.create(partition(1)).is_err());
@@ -133,7 +133,7 @@ fn an_append_that_leaves_a_hole_fails_the_store_once_and_for_all() {
 
 #[test]
 #[should_panic(expected = "ends at 1, and 2 was committed")]
-fn a_log_that_ends_below_its_high_watermark_does_not_open() {
+fn log_ending_below_high_watermark_fails_to_open() {
     let (store, _, local) = stepped();
     append(&store, local, 0);
     store.checkpoint(local, Offset(2));

@@ -40,7 +40,7 @@ pub(crate) fn to_message(command: &Command) -> pb::ClusterCommand {
             peer_address: register.peer_address.clone(),
             listeners: listeners_to(&register.listeners),
             feature_level: FeatureLevel::FIRST.0,
-            speaks: register.speaks.0,
+            speaks: register.supported_level.0,
         }),
         Command::FenceBroker(broker) => Kind::FenceBroker(incarnation_to(*broker)),
         Command::UnfenceBroker(broker) => Kind::UnfenceBroker(incarnation_to(*broker)),
@@ -107,15 +107,15 @@ pub(crate) fn from_message(message: pb::ClusterCommand) -> Result<Command, Decod
         }),
         Kind::FormCluster(form) => Command::InitCluster(InitCluster {
             cluster_id: uuid!(ClusterId, form.cluster_id, "cluster id")?,
-            feature_level: spoken(form.feature_level),
+            feature_level: level_from(form.feature_level),
         }),
-        Kind::RaiseFeatureLevel(to) => Command::RaiseFeatureLevel(spoken(to)),
+        Kind::RaiseFeatureLevel(to) => Command::RaiseFeatureLevel(level_from(to)),
         Kind::RegisterBroker(register) => Command::RegisterBroker(RegisterBroker {
             broker: broker_id(register.broker_id)?,
             directory: uuid!(DirectoryId, register.directory_id, "directory id")?,
             peer_address: register.peer_address,
             listeners: listeners_from(register.listeners),
-            speaks: spoken(register.speaks),
+            supported_level: level_from(register.speaks),
         }),
         Kind::FenceBroker(broker) => Command::FenceBroker(incarnation_from(broker)?),
         Kind::UnfenceBroker(broker) => Command::UnfenceBroker(incarnation_from(broker)?),
@@ -176,7 +176,7 @@ pub(crate) fn from_message(message: pb::ClusterCommand) -> Result<Command, Decod
 }
 
 /// Decodes a stored feature level. Brokers of the first level leave the field at 0.
-pub(crate) fn spoken(level: u32) -> FeatureLevel {
+pub(crate) fn level_from(level: u32) -> FeatureLevel {
     FeatureLevel(level).max(FeatureLevel::FIRST)
 }
 

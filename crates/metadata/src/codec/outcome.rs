@@ -3,7 +3,7 @@
 
 use prost::Message;
 use tidelog_cluster::image::MetadataIndex;
-use tidelog_cluster::{Accepted, Outcome};
+use tidelog_cluster::{CommandOutput, Outcome};
 use tidelog_proto::internal::v1 as pb;
 use tidelog_proto::internal::v1::command_outcome::{
     Done, Drained, ProducerIds, Result as Kind, TopicCreated, TopicDeleted,
@@ -26,14 +26,14 @@ pub(crate) fn from_bytes(bytes: &[u8]) -> Result<Outcome, DecodeError> {
 pub(crate) fn to_message(outcome: Outcome) -> pb::CommandOutcome {
     let kind = match outcome.result {
         Err(refusal) => Kind::Refused(refusal.into()),
-        Ok(Accepted::Cluster { cluster_id }) => Kind::ClusterId(bytes(cluster_id.as_bytes())),
-        Ok(Accepted::FeatureLevelRaised) => Kind::FeatureLevelRaised(Done {}),
-        Ok(Accepted::BrokerRegistered { epoch }) => Kind::BrokerEpoch(epoch.0),
-        Ok(Accepted::BrokerFenced) => Kind::BrokerFenced(Done {}),
-        Ok(Accepted::BrokerUnfenced) => Kind::BrokerUnfenced(Done {}),
-        Ok(Accepted::BrokerDrained { still_leading }) => Kind::BrokerDrained(Drained { still_leading }),
-        Ok(Accepted::BrokerMarked) => Kind::BrokerMarked(Done {}),
-        Ok(Accepted::TopicCreated {
+        Ok(CommandOutput::Cluster { cluster_id }) => Kind::ClusterId(bytes(cluster_id.as_bytes())),
+        Ok(CommandOutput::FeatureLevelRaised) => Kind::FeatureLevelRaised(Done {}),
+        Ok(CommandOutput::BrokerRegistered { epoch }) => Kind::BrokerEpoch(epoch.0),
+        Ok(CommandOutput::BrokerFenced) => Kind::BrokerFenced(Done {}),
+        Ok(CommandOutput::BrokerUnfenced) => Kind::BrokerUnfenced(Done {}),
+        Ok(CommandOutput::BrokerDrained { still_leading }) => Kind::BrokerDrained(Drained { still_leading }),
+        Ok(CommandOutput::BrokerMarked) => Kind::BrokerMarked(Done {}),
+        Ok(CommandOutput::TopicCreated {
             topic_id,
             partitions,
             replication_factor,
@@ -42,15 +42,15 @@ pub(crate) fn to_message(outcome: Outcome) -> pb::CommandOutcome {
             partitions,
             replication_factor,
         }),
-        Ok(Accepted::TopicDeleted { restorable_until_ms }) => {
+        Ok(CommandOutput::TopicDeleted { restorable_until_ms }) => {
             Kind::TopicDeleted(TopicDeleted { restorable_until_ms })
         }
-        Ok(Accepted::TopicRestored { name }) => Kind::TopicRestored(name.to_string()),
-        Ok(Accepted::TopicsPurged { count }) => Kind::TopicsPurged(count),
-        Ok(Accepted::PurgedForgotten) => Kind::PurgedForgotten(Done {}),
-        Ok(Accepted::PartitionsAdded { partitions }) => Kind::PartitionsAdded(partitions),
-        Ok(Accepted::TopicConfigsAltered) => Kind::TopicConfigsAltered(Done {}),
-        Ok(Accepted::PartitionAltered { registration }) => {
+        Ok(CommandOutput::TopicRestored { name }) => Kind::TopicRestored(name.to_string()),
+        Ok(CommandOutput::TopicsPurged { count }) => Kind::TopicsPurged(count),
+        Ok(CommandOutput::PurgedForgotten) => Kind::PurgedForgotten(Done {}),
+        Ok(CommandOutput::PartitionsAdded { partitions }) => Kind::PartitionsAdded(partitions),
+        Ok(CommandOutput::TopicConfigsAltered) => Kind::TopicConfigsAltered(Done {}),
+        Ok(CommandOutput::PartitionAltered { registration }) => {
             // The proposer knows the partition, so the id is a placeholder.
             let anonymous = TopicIdPartition {
                 topic_id: TopicId(Uuid::nil()),
@@ -58,11 +58,11 @@ pub(crate) fn to_message(outcome: Outcome) -> pb::CommandOutcome {
             };
             Kind::PartitionAltered(partition_to(anonymous, &registration))
         }
-        Ok(Accepted::ProducerIdsAllocated { first, count }) => Kind::ProducerIds(ProducerIds {
+        Ok(CommandOutput::ProducerIdsAllocated { first, count }) => Kind::ProducerIds(ProducerIds {
             first: first.0,
             count,
         }),
-        Ok(Accepted::PreferredLeadersElected { moved }) => Kind::PreferredLeadersMoved(moved),
+        Ok(CommandOutput::PreferredLeadersElected { moved }) => Kind::PreferredLeadersMoved(moved),
     };
     pb::CommandOutcome {
         index: outcome.index.0,
@@ -73,40 +73,40 @@ pub(crate) fn to_message(outcome: Outcome) -> pb::CommandOutcome {
 pub(crate) fn from_message(message: pb::CommandOutcome) -> Result<Outcome, DecodeError> {
     let result = match message.result.ok_or(DecodeError::Field("outcome"))? {
         Kind::Refused(refusal) => Err(refusal.into()),
-        Kind::ClusterId(id) => Ok(Accepted::Cluster {
+        Kind::ClusterId(id) => Ok(CommandOutput::Cluster {
             cluster_id: uuid!(ClusterId, id, "cluster id")?,
         }),
-        Kind::BrokerEpoch(epoch) => Ok(Accepted::BrokerRegistered {
+        Kind::BrokerEpoch(epoch) => Ok(CommandOutput::BrokerRegistered {
             epoch: BrokerEpoch(epoch),
         }),
-        Kind::FeatureLevelRaised(Done {}) => Ok(Accepted::FeatureLevelRaised),
-        Kind::BrokerFenced(Done {}) => Ok(Accepted::BrokerFenced),
-        Kind::BrokerUnfenced(Done {}) => Ok(Accepted::BrokerUnfenced),
-        Kind::BrokerDrained(Drained { still_leading }) => Ok(Accepted::BrokerDrained { still_leading }),
-        Kind::BrokerMarked(Done {}) => Ok(Accepted::BrokerMarked),
-        Kind::TopicCreated(topic) => Ok(Accepted::TopicCreated {
+        Kind::FeatureLevelRaised(Done {}) => Ok(CommandOutput::FeatureLevelRaised),
+        Kind::BrokerFenced(Done {}) => Ok(CommandOutput::BrokerFenced),
+        Kind::BrokerUnfenced(Done {}) => Ok(CommandOutput::BrokerUnfenced),
+        Kind::BrokerDrained(Drained { still_leading }) => Ok(CommandOutput::BrokerDrained { still_leading }),
+        Kind::BrokerMarked(Done {}) => Ok(CommandOutput::BrokerMarked),
+        Kind::TopicCreated(topic) => Ok(CommandOutput::TopicCreated {
             topic_id: uuid!(TopicId, topic.topic_id, "topic id")?,
             partitions: topic.partitions,
             replication_factor: topic.replication_factor,
         }),
         Kind::TopicDeleted(TopicDeleted { restorable_until_ms }) => {
-            Ok(Accepted::TopicDeleted { restorable_until_ms })
+            Ok(CommandOutput::TopicDeleted { restorable_until_ms })
         }
-        Kind::TopicRestored(name) => Ok(Accepted::TopicRestored {
+        Kind::TopicRestored(name) => Ok(CommandOutput::TopicRestored {
             name: name.parse().map_err(|_| DecodeError::Field("topic name"))?,
         }),
-        Kind::TopicsPurged(count) => Ok(Accepted::TopicsPurged { count }),
-        Kind::PurgedForgotten(Done {}) => Ok(Accepted::PurgedForgotten),
-        Kind::PartitionsAdded(partitions) => Ok(Accepted::PartitionsAdded { partitions }),
-        Kind::TopicConfigsAltered(Done {}) => Ok(Accepted::TopicConfigsAltered),
-        Kind::PartitionAltered(record) => Ok(Accepted::PartitionAltered {
+        Kind::TopicsPurged(count) => Ok(CommandOutput::TopicsPurged { count }),
+        Kind::PurgedForgotten(Done {}) => Ok(CommandOutput::PurgedForgotten),
+        Kind::PartitionsAdded(partitions) => Ok(CommandOutput::PartitionsAdded { partitions }),
+        Kind::TopicConfigsAltered(Done {}) => Ok(CommandOutput::TopicConfigsAltered),
+        Kind::PartitionAltered(record) => Ok(CommandOutput::PartitionAltered {
             registration: partition_from(record)?.1,
         }),
-        Kind::ProducerIds(ids) => Ok(Accepted::ProducerIdsAllocated {
+        Kind::ProducerIds(ids) => Ok(CommandOutput::ProducerIdsAllocated {
             first: ProducerId(ids.first),
             count: ids.count,
         }),
-        Kind::PreferredLeadersMoved(moved) => Ok(Accepted::PreferredLeadersElected { moved }),
+        Kind::PreferredLeadersMoved(moved) => Ok(CommandOutput::PreferredLeadersElected { moved }),
     };
     Ok(Outcome {
         index: MetadataIndex(message.index),

@@ -13,12 +13,12 @@ use tidelog_types::{
     TopicIdPartition,
 };
 
-use super::command::{bytes, disk_from, disk_to, listeners_from, listeners_to, spoken};
+use super::command::{bytes, disk_from, disk_to, level_from, listeners_from, listeners_to};
 use super::{DecodeError, broker_id, broker_ids, optional_broker, uuid};
 
 /// A decoded stored record.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Stored {
+pub(crate) enum StoredRecord {
     /// One of the changes that build the image.
     Change(Change),
     /// The last log index that changed the image.
@@ -110,11 +110,11 @@ pub(crate) fn check(changes: &[Change]) -> Result<(), DecodeError> {
     Ok(())
 }
 
-pub(crate) fn from_message(message: pb::ClusterRecord) -> Result<Stored, DecodeError> {
-    Ok(Stored::Change(
+pub(crate) fn from_message(message: pb::ClusterRecord) -> Result<StoredRecord, DecodeError> {
+    Ok(StoredRecord::Change(
         match message.record.ok_or(DecodeError::Field("record"))? {
             Record::ClusterId(id) => Change::ClusterNamed(uuid!(ClusterId, id, "cluster id")?),
-            Record::FeatureLevel(level) => Change::FeatureLevel(spoken(level)),
+            Record::FeatureLevel(level) => Change::FeatureLevel(level_from(level)),
             Record::Broker(broker) => Change::Broker(Arc::new(broker_from(broker)?)),
             Record::Topic(topic) => Change::Topic {
                 topic_id: uuid!(TopicId, topic.topic_id, "topic id")?,
@@ -138,7 +138,7 @@ pub(crate) fn from_message(message: pb::ClusterRecord) -> Result<Stored, DecodeE
                 }
             }
             Record::NextProducerId(id) => Change::NextProducerId(ProducerId(id)),
-            Record::ImageIndex(index) => return Ok(Stored::ImageIndex(MetadataIndex(index))),
+            Record::ImageIndex(index) => return Ok(StoredRecord::ImageIndex(MetadataIndex(index))),
         },
     ))
 }

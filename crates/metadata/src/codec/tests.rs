@@ -8,7 +8,7 @@ use tidelog_cluster::command::{
 use tidelog_cluster::ids::BrokerIncarnation;
 use tidelog_cluster::ids::Listener;
 use tidelog_cluster::image::MetadataIndex;
-use tidelog_cluster::{Accepted, Command, DiskPace, FeatureLevel, Outcome};
+use tidelog_cluster::{Command, CommandOutput, DiskPace, FeatureLevel, Outcome};
 use tidelog_types::{
     BrokerEpoch, BrokerId, ClusterId, DirectoryId, ErrorCode, LeaderEpoch, PartitionEpoch, PartitionIndex,
     PartitionRegistration, ProducerId, Refusal, TopicId, TopicIdPartition,
@@ -45,7 +45,7 @@ fn commands() -> Vec<Command> {
                 name: "client".to_owned(),
                 address: "broker-3:7171".to_owned(),
             }],
-            speaks: FeatureLevel::FIRST,
+            supported_level: FeatureLevel::FIRST,
         }),
         Command::FenceBroker(incarnation(1)),
         Command::UnfenceBroker(incarnation(2)),
@@ -130,7 +130,7 @@ fn later_commands() -> Vec<Command> {
 }
 
 #[test]
-fn commands_survive_the_log() {
+fn commands_round_trip() {
     for command in commands().into_iter().chain(later_commands()) {
         assert_eq!(
             command::from_bytes(&command::to_bytes(&command)).unwrap(),
@@ -140,7 +140,7 @@ fn commands_survive_the_log() {
 }
 
 #[test]
-fn outcomes_survive_the_way_to_the_proposer() {
+fn outcomes_round_trip() {
     let registration = PartitionRegistration {
         replicas: vec![broker(1), broker(2), broker(3)],
         isr: vec![broker(1)],
@@ -156,40 +156,40 @@ fn outcomes_survive_the_way_to_the_proposer() {
         Refusal::new(ErrorCode::FencedLeaderEpoch, "old").with_leader(Some((broker(2), LeaderEpoch(4))));
     let results = [
         Err(refusal),
-        Ok(Accepted::Cluster {
+        Ok(CommandOutput::Cluster {
             cluster_id: ClusterId::from_slice(&[1; 16]).unwrap(),
         }),
-        Ok(Accepted::BrokerRegistered {
+        Ok(CommandOutput::BrokerRegistered {
             epoch: BrokerEpoch(12),
         }),
-        Ok(Accepted::BrokerFenced),
-        Ok(Accepted::BrokerUnfenced),
-        Ok(Accepted::BrokerDrained { still_leading: 2 }),
-        Ok(Accepted::BrokerMarked),
-        Ok(Accepted::TopicCreated {
+        Ok(CommandOutput::BrokerFenced),
+        Ok(CommandOutput::BrokerUnfenced),
+        Ok(CommandOutput::BrokerDrained { still_leading: 2 }),
+        Ok(CommandOutput::BrokerMarked),
+        Ok(CommandOutput::TopicCreated {
             topic_id: topic_id(),
             partitions: 3,
             replication_factor: 2,
         }),
-        Ok(Accepted::TopicDeleted {
+        Ok(CommandOutput::TopicDeleted {
             restorable_until_ms: Some(9),
         }),
-        Ok(Accepted::TopicDeleted {
+        Ok(CommandOutput::TopicDeleted {
             restorable_until_ms: None,
         }),
-        Ok(Accepted::TopicRestored {
+        Ok(CommandOutput::TopicRestored {
             name: "flights".parse().unwrap(),
         }),
-        Ok(Accepted::TopicsPurged { count: 2 }),
-        Ok(Accepted::PurgedForgotten),
-        Ok(Accepted::PartitionsAdded { partitions: 6 }),
-        Ok(Accepted::TopicConfigsAltered),
-        Ok(Accepted::PartitionAltered { registration }),
-        Ok(Accepted::ProducerIdsAllocated {
+        Ok(CommandOutput::TopicsPurged { count: 2 }),
+        Ok(CommandOutput::PurgedForgotten),
+        Ok(CommandOutput::PartitionsAdded { partitions: 6 }),
+        Ok(CommandOutput::TopicConfigsAltered),
+        Ok(CommandOutput::PartitionAltered { registration }),
+        Ok(CommandOutput::ProducerIdsAllocated {
             first: ProducerId(2000),
             count: 1000,
         }),
-        Ok(Accepted::PreferredLeadersElected { moved: 4 }),
+        Ok(CommandOutput::PreferredLeadersElected { moved: 4 }),
     ];
     for result in results {
         let outcome = Outcome {

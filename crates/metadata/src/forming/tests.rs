@@ -27,16 +27,16 @@ fn config(broker: u32) -> MetadataConfig {
     }
 }
 
-fn pristine(broker: u32) -> (BrokerId, Heard) {
+fn pristine(broker: u32) -> (BrokerId, HelloResult) {
     let hello = pb::HelloResponse {
         node_id: node(broker, broker as u8),
         pristine: true,
         ..Default::default()
     };
-    (id(broker), Heard::Hello(hello))
+    (id(broker), HelloResult::Hello(hello))
 }
 
-fn formed(broker: u32, members: &[u64], leader: u32) -> (BrokerId, Heard) {
+fn formed(broker: u32, members: &[u64], leader: u32) -> (BrokerId, HelloResult) {
     let hello = pb::HelloResponse {
         node_id: node(broker, broker as u8),
         member_node_ids: members.to_vec(),
@@ -48,11 +48,11 @@ fn formed(broker: u32, members: &[u64], leader: u32) -> (BrokerId, Heard) {
         leader,
         ..Default::default()
     };
-    (id(broker), Heard::Hello(hello))
+    (id(broker), HelloResult::Hello(hello))
 }
 
 #[test]
-fn m30_a_cluster_is_made_only_when_every_voter_is_pristine_and_by_the_lowest_id() {
+fn m30_lowest_id_forms_cluster_if_all_pristine() {
     let all = [pristine(2), pristine(3)].into();
     let Step::Initialize(nodes) = decide(&config(1), &all) else {
         panic!("all are pristine")
@@ -66,13 +66,13 @@ fn m30_a_cluster_is_made_only_when_every_voter_is_pristine_and_by_the_lowest_id(
         Step::Wait(_)
     ));
     assert!(matches!(
-        decide(&config(1), &[pristine(2), (id(3), Heard::Nothing)].into()),
+        decide(&config(1), &[pristine(2), (id(3), HelloResult::Nothing)].into()),
         Step::Wait(_)
     ));
     // This node has voted but knows no members yet, so it is not pristine.
     let voted = (
         id(3),
-        Heard::Hello(pb::HelloResponse {
+        HelloResult::Hello(pb::HelloResponse {
             node_id: node(3, 3),
             ..Default::default()
         }),
@@ -90,7 +90,7 @@ fn m30_a_cluster_is_made_only_when_every_voter_is_pristine_and_by_the_lowest_id(
 }
 
 #[test]
-fn m30_an_emptied_voter_asks_to_be_taken_in_while_a_majority_is_there() {
+fn m30_wiped_voter_rejoins_if_majority_is_up() {
     let members = [node(1, 77), node(2, 2), node(3, 3)];
     let whole = [formed(2, &members, 3), formed(3, &members, 3)].into();
     assert_eq!(decide(&config(1), &whole), Step::Join { leader: id(3) });
@@ -105,12 +105,12 @@ fn m30_an_emptied_voter_asks_to_be_taken_in_while_a_majority_is_there() {
 }
 
 #[test]
-fn m30_without_a_majority_of_the_known_directories_an_emptied_voter_waits_and_says_what_is_missing() {
+fn m30_wiped_voter_waits_without_known_majority() {
     let members = [node(1, 77), node(2, 2), node(3, 3)];
     let emptied = [node(1, 77), node(2, 78), node(3, 3)];
-    let cases: [(Answers, &str); 2] = [
+    let cases: [(HelloResults, &str); 2] = [
         (
-            [formed(3, &members, 3), (id(2), Heard::Nothing)].into(),
+            [formed(3, &members, 3), (id(2), HelloResult::Nothing)].into(),
             "broker 2 and it does not answer",
         ),
         (
@@ -129,40 +129,44 @@ fn m30_without_a_majority_of_the_known_directories_an_emptied_voter_waits_and_sa
 }
 
 #[test]
-fn m30_a_directory_whose_place_was_taken_never_goes_on() {
+fn m30_replaced_directory_is_refused() {
     let members = [node(1, 77), node(2, 2), node(3, 3)];
     let knows = |broker, index| {
-        let (id, heard) = formed(broker, &members, 3);
-        let Heard::Hello(hello) = heard else {
+        let (id, result) = formed(broker, &members, 3);
+        let HelloResult::Hello(hello) = result else {
             unreachable!()
         };
         let membership_index = index;
         (
             id,
-            Heard::Hello(pb::HelloResponse {
+            HelloResult::Hello(pb::HelloResponse {
                 membership_index,
                 ..hello
             }),
         )
     };
-    let Step::Refuse(error) = go_on(&config(1), 5, &[knows(2, 9), knows(3, 9)].into()) else {
+    let Step::Refuse(error) = decide_for_member(&config(1), 5, &[knows(2, 9), knows(3, 9)].into()) else {
         panic!("another directory took its place")
     };
     assert!(error.to_string().contains("another one has taken"), "{error}");
     // One voter alone may know an uncommitted change. A membership older than this node's proves
     // nothing.
     assert!(matches!(
-        go_on(&config(1), 5, &[knows(2, 9), (id(3), Heard::Nothing)].into()),
+        decide_for_member(
+            &config(1),
+            5,
+            &[knows(2, 9), (id(3), HelloResult::Nothing)].into()
+        ),
         Step::Wait(_)
     ));
     assert_eq!(
-        go_on(&config(1), 9, &[knows(2, 9), knows(3, 9)].into()),
-        Step::GoOn
+        decide_for_member(&config(1), 9, &[knows(2, 9), knows(3, 9)].into()),
+        Step::Proceed
     );
 }
 
 #[test]
-fn a_member_waits_for_the_log_and_a_stranger_joins_as_a_learner() {
+fn member_waits_for_log_and_newcomer_joins() {
     let members = [node(1, 1), node(2, 2), node(3, 3)];
     assert!(matches!(
         decide(&config(1), &[formed(2, &members, 2)].into()),
@@ -186,7 +190,7 @@ fn a_member_waits_for_the_log_and_a_stranger_joins_as_a_learner() {
 }
 
 #[test]
-fn two_strangers_that_start_together_with_everybody_in_their_list_join_both() {
+fn two_new_brokers_starting_together_both_join() {
     let members = [node(1, 1), node(2, 2), node(3, 3)];
     let all = (1..=5).map(|broker| (id(broker), format!("b{broker}:1")));
     for (me, other) in [(4, 5), (5, 4)] {
@@ -201,40 +205,43 @@ fn two_strangers_that_start_together_with_everybody_in_their_list_join_both() {
 }
 
 #[test]
-fn a_node_of_another_cluster_refuses_and_one_stranger_does_not_stop_the_others() {
+fn node_refuses_only_if_majority_is_foreign() {
     let other = |broker| {
         (
             id(broker),
-            Heard::OtherCluster(format!("broker {broker} is of cluster c")),
+            HelloResult::OtherCluster(format!("broker {broker} is of cluster c")),
         )
     };
     let members = [node(1, 1), node(2, 2), node(3, 3)];
-    let Step::Refuse(error) = go_on(&config(1), 1, &[other(2), other(3)].into()) else {
+    let Step::Refuse(error) = decide_for_member(&config(1), 1, &[other(2), other(3)].into()) else {
         panic!("all others are of another cluster")
     };
     assert!(error.to_string().contains("cluster c"), "{error}");
     assert!(matches!(
-        go_on(&config(1), 1, &[other(2), (id(3), Heard::Nothing)].into()),
+        decide_for_member(&config(1), 1, &[other(2), (id(3), HelloResult::Nothing)].into()),
         Step::Wait(_)
     ));
     assert_eq!(
-        go_on(&config(1), 1, &[other(2), formed(3, &members, 3)].into()),
-        Step::GoOn
+        decide_for_member(&config(1), 1, &[other(2), formed(3, &members, 3)].into()),
+        Step::Proceed
     );
-    assert_eq!(go_on(&config(1), 1, &Answers::new()), Step::GoOn);
+    assert_eq!(
+        decide_for_member(&config(1), 1, &HelloResults::new()),
+        Step::Proceed
+    );
 }
 
 #[test]
-fn a_member_that_the_leader_does_not_reach_says_so_while_it_waits() {
-    let (leader, mut heard) = formed(1, &[node(1, 1), node(2, 2), node(3, 3)], 1);
-    let waits = |heard: &Heard| decide(&config(3), &[(leader, heard.clone())].into());
+fn waiting_member_reports_that_it_is_unreachable() {
+    let (leader, mut result) = formed(1, &[node(1, 1), node(2, 2), node(3, 3)], 1);
+    let waits = |result: &HelloResult| decide(&config(3), &[(leader, result.clone())].into());
     let what = "the metadata leader to send the log";
-    assert_eq!(waits(&heard), Step::Wait(what.to_owned()));
-    if let Heard::Hello(hello) = &mut heard {
+    assert_eq!(waits(&result), Step::Wait(what.to_owned()));
+    if let HelloResult::Hello(hello) = &mut result {
         hello.unreached = "broker 1 cannot dial 10.0.0.7:7172".to_owned();
     }
     assert_eq!(
-        waits(&heard),
+        waits(&result),
         Step::Wait(format!("{what}: broker 1 cannot dial 10.0.0.7:7172"))
     );
 }

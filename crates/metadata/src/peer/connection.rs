@@ -20,7 +20,7 @@ use tonic::codegen::http::Uri;
 /// it.
 const GRACE: Duration = Duration::from_millis(200);
 
-type Connecting<T> = Pin<Box<dyn Future<Output = io::Result<T>> + Send>>;
+type ConnectFuture<T> = Pin<Box<dyn Future<Output = io::Result<T>> + Send>>;
 
 /// Opens connections to one broker. The host name is resolved on every dial.
 pub(super) struct Connector {
@@ -42,7 +42,7 @@ impl Connector {
 impl Service<Uri> for Connector {
     type Response = TokioIo<Connection>;
     type Error = io::Error;
-    type Future = Connecting<Self::Response>;
+    type Future = ConnectFuture<Self::Response>;
 
     fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), Self::Error>> {
         self.http.poll_ready(context).map_err(io::Error::other)

@@ -157,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn calls_reach_only_the_broker_and_the_cluster_they_are_meant_for() {
+    fn call_to_wrong_broker_or_cluster_is_refused() {
         for (theirs, ours) in [(None, None), (Some(1), None), (None, Some(1)), (Some(1), Some(1))] {
             let passed = call(2, theirs, 2, ours).unwrap();
             assert_eq!(PeerRequest::of(&passed).unwrap().from.get(), 1);
@@ -175,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn what_members_do_is_not_done_for_a_broker_that_names_no_cluster() {
+    fn member_calls_require_cluster_id() {
         let id = |id| BrokerId::new(id).unwrap();
         let call = |theirs, ours| {
             let mut sender = Identity {
@@ -199,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn a_client_that_strays_to_the_peer_listener_is_told_so() {
+    fn client_on_peer_listener_gets_clear_error() {
         let mut check = IdentityCheck {
             cluster_id: lock(None),
             me: BrokerId::new(1).unwrap(),

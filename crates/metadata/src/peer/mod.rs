@@ -10,7 +10,7 @@
 //! connections to it are closed ([`PeerPool::registered`]).
 
 mod connection;
-mod doubts;
+mod failed_calls;
 mod identity;
 
 use std::collections::BTreeMap;
@@ -20,7 +20,7 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use thiserror::Error;
-use tidelog_cluster::reaching::{DIAL_TIMEOUT, Doubts, is_reached};
+use tidelog_cluster::reachability::{DIAL_TIMEOUT, FailedCalls, is_reached};
 use tidelog_cluster::sessions::Dial;
 use tidelog_proto::internal::v1::PingRequest;
 use tidelog_proto::internal::v1::raft_client::RaftClient;
@@ -85,9 +85,9 @@ struct Inner {
     me: BrokerId,
     cluster_id: Arc<OnceLock<ClusterId>>,
     peers: Mutex<BTreeMap<BrokerId, Peer>>,
-    doubts: Mutex<Doubts>,
+    failed_calls: Mutex<FailedCalls>,
     /// Notified when a call fails.
-    doubted: Notify,
+    call_failed: Notify,
     /// Notified on a new registration, because a broker with failed calls may be back.
     returned: Notify,
 }
@@ -135,8 +135,8 @@ impl PeerPool {
                 me,
                 cluster_id: Arc::new(OnceLock::new()),
                 peers: Mutex::new(peers.collect()),
-                doubts: Mutex::default(),
-                doubted: Notify::new(),
+                failed_calls: Mutex::default(),
+                call_failed: Notify::new(),
                 returned: Notify::new(),
             }),
         }
@@ -198,7 +198,7 @@ impl PeerPool {
             peer.reached = Some(Instant::now());
             peer.missed = None;
         }
-        self.inner.doubts.lock().reached(broker);
+        self.inner.failed_calls.lock().reached(broker);
     }
 
     /// Returns the time since `broker` last responded, or `None` if it never did at its current
@@ -264,13 +264,13 @@ impl PeerPool {
     pub fn check(&self) -> IdentityCheck {
         IdentityCheck {
             for_members: true,
-            ..self.check_of_raft()
+            ..self.raft_check()
         }
     }
 
     /// Returns the identity check for Raft's calls. They bring a broker into its cluster, so the
     /// caller need not know the cluster id yet.
-    pub(crate) fn check_of_raft(&self) -> IdentityCheck {
+    pub(crate) fn raft_check(&self) -> IdentityCheck {
         IdentityCheck {
             cluster_id: Arc::clone(&self.inner.cluster_id),
             me: self.inner.me,
@@ -305,13 +305,13 @@ impl PeerPool {
     /// fast but may hang. The new one takes longer if the hosts are distant or busy.
     pub async fn call_back(&self, broker: BrokerId, timeout: Duration) -> Dial {
         tokio::select! {
-            () = self.answers(broker) => Dial::Connected,
+            () = self.ping_shared(broker) => Dial::Connected,
             dial = self.dial(broker, timeout) => dial,
         }
     }
 
     /// Pings a broker once on the shared connection. Never returns if that fails.
-    pub(crate) async fn answers(&self, broker: BrokerId) {
+    pub(crate) async fn ping_shared(&self, broker: BrokerId) {
         if let Ok(channel) = self.channel(broker, Lane::Control)
             && ping(channel).await.is_ok()
         {

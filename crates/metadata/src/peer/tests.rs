@@ -37,7 +37,7 @@ async fn soon<T>(what: &str, it: impl Future<Output = T>) -> T {
 }
 
 #[tokio::test]
-async fn a_new_registration_ends_what_hangs_on_the_old_connection_and_dials_again() {
+async fn new_registration_aborts_old_connection() {
     let (host, pool) = silent_host("localhost").await;
     let first = call(&pool);
     let _first = soon("a connection", host.accept()).await.unwrap();
@@ -52,7 +52,7 @@ async fn a_new_registration_ends_what_hangs_on_the_old_connection_and_dials_agai
 }
 
 #[tokio::test]
-async fn another_address_ends_connections_to_the_old_one() {
+async fn address_change_aborts_old_connection() {
     let (host, pool) = silent_host("127.0.0.1").await;
     let first = call(&pool);
     let _first = soon("a connection", host.accept()).await.unwrap();
@@ -66,7 +66,7 @@ async fn another_address_ends_connections_to_the_old_one() {
 }
 
 #[tokio::test]
-async fn a_registration_at_an_address_without_a_name_breaks_nothing() {
+async fn registration_at_ip_address_keeps_connection() {
     let (host, pool) = silent_host("127.0.0.1").await;
     let first = call(&pool);
     let _first = soon("a connection", host.accept()).await.unwrap();
@@ -76,13 +76,13 @@ async fn a_registration_at_an_address_without_a_name_breaks_nothing() {
 }
 
 #[tokio::test]
-async fn a_broker_that_was_missed_counts_as_unreachable_once_it_cannot_be_dialled_either() {
+async fn failed_call_and_dial_mark_broker_unreachable() {
     let (host, pool) = silent_host("127.0.0.1").await;
-    pool.look().await;
+    pool.probe().await;
     assert_eq!(pool.unreachable(), [], "nobody called it");
     pool.missed(two());
     assert_eq!(pool.unreachable(), [], "it may be well");
-    pool.look().await;
+    pool.probe().await;
     assert_eq!(pool.unreachable(), [two()]);
     let why = pool.reaches(two()).await.unwrap_err();
     let address = host.local_addr().unwrap();

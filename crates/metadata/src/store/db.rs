@@ -300,7 +300,7 @@ impl Writer {
     }
 
     fn write(&mut self, group: &mut [Job]) -> Result<(), String> {
-        self.background.look(&self.rocks)?;
+        self.background.check(&self.rocks)?;
         let mut unsynced = WriteOptions::default();
         unsynced.set_sync(false);
         for job in group.iter_mut() {

@@ -119,7 +119,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn keys_have_their_sizes_and_sort_as_they_are_replayed() {
+    fn keys_have_fixed_sizes_and_replay_order() {
         let topic = TopicId::from_slice(&[9; 16]).unwrap();
         let partition = |index| {
             StateKey::Partition(TopicIdPartition {

@@ -185,7 +185,7 @@ fn decode_entry(bytes: &[u8]) -> Result<Entry, DecodeError> {
 /// election. But the disk may have been rolled back to before entries that the others hold, and two
 /// different entries would then share a log id. openraft would also make a voter wait for a leader
 /// that has not called it since its start.
-fn as_promised(vote: Vote) -> Vote {
+fn uncommitted(vote: Vote) -> Vote {
     if mutant::is_on(Mutant::LeadOnAfterRestart) {
         return vote;
     }
@@ -254,7 +254,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     async fn read_vote(&mut self) -> Result<Option<Vote>, StorageError> {
         match self.get(RaftKey::Vote) {
             Ok(None) => Ok(None),
-            Ok(Some(Value::Vote(vote))) => Ok(Some(as_promised(vote_from(&vote)))),
+            Ok(Some(Value::Vote(vote))) => Ok(Some(uncommitted(vote_from(&vote)))),
             Ok(Some(_)) => Err(failed(
                 ErrorSubject::Vote,
                 ErrorVerb::Read,

@@ -99,8 +99,8 @@ impl SnapshotState {
                 return Err(damaged("an alien record"));
             };
             match record::from_message(message)? {
-                record::Stored::Change(change) => changes.push(change),
-                record::Stored::ImageIndex(_) => return Err(damaged("an alien record")),
+                record::StoredRecord::Change(change) => changes.push(change),
+                record::StoredRecord::ImageIndex(_) => return Err(damaged("an alien record")),
             }
         }
         if changes.len() as u64 != header.records {
@@ -240,7 +240,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_snapshot_is_read_back_and_damage_is_noticed() {
+    fn snapshot_round_trips_and_damage_is_detected() {
         let state = SnapshotState {
             last_applied: None,
             membership: StoredMembership::default(),
@@ -260,7 +260,7 @@ mod tests {
     }
 
     #[test]
-    fn an_older_snapshot_does_not_replace_a_newer_one() {
+    fn older_snapshot_does_not_replace_newer() {
         let folder = tempfile::tempdir().unwrap();
         let file = SnapshotFile::open(folder.path()).unwrap();
         assert_eq!(file.read().unwrap(), None);

@@ -28,7 +28,7 @@ use crate::raft_types::{
 
 /// The channels through which readers watch the state machine.
 #[derive(Debug, Clone)]
-pub(crate) struct Published {
+pub(crate) struct StateWatch {
     /// The current image, replaced on every change.
     pub(crate) images: watch::Sender<Arc<ClusterImage>>,
     /// The last log index that was applied, whether or not it changed the image.
@@ -40,13 +40,13 @@ pub(crate) struct StateMachine {
     db: Arc<Db>,
     snapshots: Arc<SnapshotFile>,
     state: SnapshotState,
-    published: Published,
+    published: StateWatch,
 }
 
 impl StateMachine {
     pub(crate) fn open(db: Arc<Db>, snapshots: Arc<SnapshotFile>) -> Result<Self, DbError> {
         let state = load(db.rocks())?;
-        let published = Published {
+        let published = StateWatch {
             images: watch::Sender::new(Arc::clone(&state.image)),
             applied: watch::Sender::new(applied_index(&state)),
         };
@@ -63,7 +63,7 @@ impl StateMachine {
         self.state.last_applied.map(|id| id.index)
     }
 
-    pub(crate) fn published(&self) -> &Published {
+    pub(crate) fn published(&self) -> &StateWatch {
         &self.published
     }
 
@@ -222,8 +222,8 @@ pub(super) fn load(db: &DB) -> Result<SnapshotState, DbError> {
         match codec::decode(&value)? {
             Value::Applied(stored) => applied = applied_from(stored),
             Value::Record(stored) => match record::from_message(stored)? {
-                record::Stored::Change(change) => changes.push(change),
-                record::Stored::ImageIndex(stored) => index = stored,
+                record::StoredRecord::Change(change) => changes.push(change),
+                record::StoredRecord::ImageIndex(stored) => index = stored,
             },
             _ => return Err(DecodeError::Field("state value").into()),
         }

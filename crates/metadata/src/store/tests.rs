@@ -62,7 +62,7 @@ fn name_cluster(index: u64) -> Entry {
 }
 
 #[tokio::test]
-async fn vote_log_and_state_are_there_after_reopening() {
+async fn vote_log_and_state_survive_reopening() {
     let folder = tempfile::tempdir().unwrap();
     {
         let mut stores = open(folder.path()).await.unwrap();
@@ -98,7 +98,7 @@ async fn vote_log_and_state_are_there_after_reopening() {
 }
 
 #[tokio::test]
-async fn a_snapshot_ahead_of_the_state_is_taken_up_when_the_folder_is_opened() {
+async fn snapshot_ahead_of_state_is_loaded_on_open() {
     let ahead = tempfile::tempdir().unwrap();
     let behind = tempfile::tempdir().unwrap();
     {
@@ -127,7 +127,7 @@ async fn a_snapshot_ahead_of_the_state_is_taken_up_when_the_folder_is_opened() {
 }
 
 #[tokio::test]
-async fn a_damaged_snapshot_refuses_to_open() {
+async fn damaged_snapshot_is_refused() {
     let folder = tempfile::tempdir().unwrap();
     let mut stores = open(folder.path()).await.unwrap();
     stores.log.save_vote(&Vote::new(1, 7)).await.unwrap();
@@ -144,7 +144,7 @@ async fn a_damaged_snapshot_refuses_to_open() {
 }
 
 #[tokio::test]
-async fn m30_a_folder_whose_database_lost_its_vote_is_refused() {
+async fn m30_folder_that_lost_vote_is_refused() {
     let folder = tempfile::tempdir().unwrap();
     drop(open(folder.path()).await.unwrap());
     drop(
@@ -175,7 +175,7 @@ async fn m30_a_folder_whose_database_lost_its_vote_is_refused() {
 }
 
 #[tokio::test]
-async fn a_database_of_another_broker_or_directory_is_refused() {
+async fn foreign_database_is_refused() {
     let folder = tempfile::tempdir().unwrap();
     drop(open(folder.path()).await.unwrap());
     let others = [
@@ -220,7 +220,7 @@ async fn lost_synced_writes_are_refused() {
 }
 
 #[tokio::test]
-async fn a_log_with_a_gap_is_refused() {
+async fn log_with_gap_is_refused() {
     for (damage, gap) in [
         (RaftKey::Log(3), (3, 3)),
         (RaftKey::Log(5), (5, 5)),
@@ -250,7 +250,7 @@ async fn a_log_with_a_gap_is_refused() {
 
 /// A restarted leader's disk may have been rolled back, so it must not resume leading.
 #[tokio::test]
-async fn m27_a_vote_is_kept_and_an_election_is_not() {
+async fn m27_restart_keeps_vote_but_not_leadership() {
     let folder = tempfile::tempdir().unwrap();
     let mut stores = open(folder.path()).await.unwrap();
     stores.log.save_vote(&Vote::new_committed(3, 7)).await.unwrap();
@@ -260,7 +260,7 @@ async fn m27_a_vote_is_kept_and_an_election_is_not() {
 }
 
 #[tokio::test]
-async fn m26_another_entry_in_the_place_of_an_applied_one_is_noticed() {
+async fn m26_conflict_with_applied_entry_is_detected() {
     let folder = tempfile::tempdir().unwrap();
     let mut stores = open(folder.path()).await.unwrap();
     let entries = || (0..=5).map(name_cluster);
@@ -287,7 +287,7 @@ async fn m26_another_entry_in_the_place_of_an_applied_one_is_noticed() {
 }
 
 #[tokio::test]
-async fn the_mark_is_exact_after_an_orderly_close() {
+async fn mark_is_exact_after_clean_close() {
     let folder = tempfile::tempdir().unwrap();
     let mut stores = open(folder.path()).await.unwrap();
     for term in 1..=20 {
@@ -300,7 +300,7 @@ async fn the_mark_is_exact_after_an_orderly_close() {
 
 /// The state machine's task writes an installed snapshot while Raft is already purging the log.
 #[tokio::test]
-async fn m27_a_purge_waits_until_the_snapshot_that_covers_it_is_durable() {
+async fn m27_purge_waits_for_durable_snapshot() {
     let folder = tempfile::tempdir().unwrap();
     let mut stores = open(folder.path()).await.unwrap();
     stores

@@ -7,7 +7,7 @@ use tokio::time::timeout;
 use super::*;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_missed_broker_is_waited_for_until_it_answers_or_is_fenced_or_the_limit_is_over() {
+async fn wait_ends_on_response_fencing_or_timeout() {
     const FOR_EVER: Duration = Duration::from_hours(1);
     const A_MOMENT: Duration = Duration::from_millis(200);
     let mut group = Group::new(2, 1).await;
@@ -20,7 +20,7 @@ async fn a_missed_broker_is_waited_for_until_it_answers_or_is_fenced_or_the_limi
         directory: group.disks[&broker].directory,
         peer_address: group.addresses[&broker].clone(),
         listeners: Vec::new(),
-        speaks: FeatureLevel::NEWEST,
+        supported_level: FeatureLevel::NEWEST,
     });
     let epoch = node.propose(register, PROPOSE).await.unwrap().result.unwrap();
     let incarnation = BrokerIncarnation { broker, epoch };

@@ -24,7 +24,7 @@ async fn led() -> (Group, u32, u64) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_leader_that_a_majority_answers_grants_nobody_a_vote() {
+async fn leader_with_quorum_grants_no_vote() {
     let (group, leader, term) = led().await;
     let candidate = group.node(group.follower_of(leader));
     let lease = group.raft.election_max;
@@ -45,7 +45,7 @@ async fn a_leader_that_a_majority_answers_grants_nobody_a_vote() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_leader_that_gives_its_office_up_is_succeeded_and_follows() {
+async fn leader_steps_down_and_follows_successor() {
     let (group, leader, term) = led().await;
     group.node(leader).abdicate("a test wants it to");
     let mut leaders = group.node(leader).leader_watch();
@@ -64,7 +64,7 @@ async fn a_leader_that_gives_its_office_up_is_succeeded_and_follows() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_nobody_can_call_is_not_elected_and_learns_who_is() {
+async fn unreachable_node_is_not_elected_but_learns_leader() {
     let (mut group, leader, term) = led().await;
     let deaf = group.follower_of(leader);
     let server = group.nodes.get_mut(&id(deaf)).unwrap().server.take();
@@ -81,7 +81,7 @@ async fn a_node_that_nobody_can_call_is_not_elected_and_learns_who_is() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_only_voter_leads_on() {
+async fn only_voter_keeps_leading() {
     let mut group = Group::new(1, 1).await;
     group.start(1).await;
     group.register(1, 10).await;
@@ -92,12 +92,12 @@ async fn the_only_voter_leads_on() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_vote_that_is_promised_right_after_the_leaders_death_is_granted() {
+async fn vote_promised_after_leader_death_is_granted() {
     let (mut group, leader, term) = led().await;
     let voter = group.follower_of(leader);
     group.register(voter, 11).await;
     for node in group.nodes.values() {
-        node.metadata.office().stand_aside();
+        node.metadata.leadership().stand_aside();
     }
     group.stop(leader).await;
     let (candidate, to_node) = (
@@ -124,7 +124,7 @@ async fn a_vote_that_is_promised_right_after_the_leaders_death_is_granted() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_does_not_stand_while_it_votes() {
+async fn node_does_not_campaign_while_voting() {
     let (mut group, leader, _) = led().await;
     let contacts = [1, 2, 3].map(|broker| group.node(broker).contact());
     let mut ballots = Vec::new();

@@ -110,7 +110,7 @@ async fn replace(mut group: Group, victim: u32) {
                 directory: old.directory,
                 peer_address: String::new(),
                 listeners: Vec::new(),
-                speaks: FeatureLevel::NEWEST,
+                supported_level: FeatureLevel::NEWEST,
             }),
             PROPOSE,
         )
@@ -144,20 +144,20 @@ async fn with_registrations() -> (Group, u32) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn m30_an_emptied_follower_takes_its_place_by_itself_and_its_old_directory_never_votes_again() {
+async fn m30_wiped_follower_replaces_its_old_node() {
     let (group, leader) = with_registrations().await;
     let victim = group.follower_of(leader);
     replace(group, victim).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn m30_an_emptied_leader_takes_its_place_by_itself_and_its_old_directory_never_votes_again() {
+async fn m30_wiped_leader_replaces_its_old_node() {
     let (group, leader) = with_registrations().await;
     replace(group, leader).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn m30_two_emptied_voters_form_no_cluster_and_forget_nothing() {
+async fn m30_two_wiped_voters_form_no_cluster() {
     let (mut group, _) = with_registrations().await;
     for broker in 1..=3 {
         group.stop(broker).await;
@@ -223,7 +223,7 @@ impl Group {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn m30_of_two_processes_with_one_broker_id_the_one_that_was_there_keeps_its_place() {
+async fn m30_duplicate_broker_id_cannot_replace_member() {
     let (mut group, leader) = with_registrations().await;
     let follower = group.follower_of(leader);
     for (victim, why) in [
@@ -247,7 +247,7 @@ async fn m30_of_two_processes_with_one_broker_id_the_one_that_was_there_keeps_it
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn m30_a_directory_with_a_session_keeps_its_place_until_the_session_is_over() {
+async fn m30_directory_with_session_is_not_replaced() {
     let (mut group, leader) = with_registrations().await;
     let victim = group.follower_of(leader);
     let register = RegisterBroker {
@@ -255,14 +255,14 @@ async fn m30_a_directory_with_a_session_keeps_its_place_until_the_session_is_ove
         directory: group.disks[&id(victim)].directory,
         peer_address: group.addresses[&id(victim)].clone(),
         listeners: Vec::new(),
-        speaks: FeatureLevel::NEWEST,
+        supported_level: FeatureLevel::NEWEST,
     };
     let via = group.node(leader);
     let registered = via
         .propose(Command::RegisterBroker(register), PROPOSE)
         .await
         .unwrap();
-    let Ok(Accepted::BrokerRegistered { epoch }) = registered.result else {
+    let Ok(CommandOutput::BrokerRegistered { epoch }) = registered.result else {
         panic!("{registered:?}")
     };
     let incarnation = BrokerIncarnation {
@@ -288,7 +288,7 @@ async fn m30_a_directory_with_a_session_keeps_its_place_until_the_session_is_ove
 /// Simulates a leader that died halfway: the new directory is a learner, and the old directory
 /// still votes.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_replacement_that_was_begun_is_finished() {
+async fn interrupted_replacement_is_finished() {
     let (mut group, leader) = with_registrations().await;
     let victim = group.follower_of(leader);
     group.stop(victim).await;

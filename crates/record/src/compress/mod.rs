@@ -7,13 +7,13 @@ use std::io::{self, Read as _};
 use crate::compression::{Compression, MAX_OPENED_BYTES};
 use crate::{CompressionError, HEADER_BYTES};
 
-pub(crate) use opener::Opener;
+pub(crate) use decompressor::Decompressor;
 
+mod decompressor;
 #[cfg(feature = "gzip")]
 mod gzip;
 #[cfg(feature = "lz4")]
 mod lz4;
-mod opener;
 #[cfg(feature = "snappy")]
 mod snappy;
 #[cfg(feature = "zstd")]

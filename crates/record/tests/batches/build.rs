@@ -19,7 +19,7 @@ fn codecs() -> impl Iterator<Item = Compression> {
 }
 
 #[test]
-fn sizes_are_known_before_and_after_an_append() {
+fn sizes_are_known_before_and_after_append() {
     let headers = [
         HeaderRef {
             key: "k",
@@ -49,14 +49,14 @@ fn sizes_are_known_before_and_after_an_append() {
 }
 
 #[test]
-fn an_empty_batch_takes_any_record_but_is_never_built() {
+fn empty_builder_accepts_any_record_but_cannot_build() {
     let builder = BatchBuilder::new(Compression::None);
     assert!(builder.would_fit(&NewRecord::new(0, None, Some(&[0; 100])), 10));
     assert_eq!(builder.build(None), Err(BuildError::Empty));
 }
 
 #[test]
-fn a_refused_record_leaves_the_batch_as_it_was() {
+fn refused_record_leaves_batch_unchanged() {
     let mut builder = BatchBuilder::new(Compression::None);
     builder.append(NewRecord::new(5, None, Some(b"kept"))).unwrap();
     for timestamp_ms in [-2, i64::MIN, i64::MAX] {
@@ -75,7 +75,7 @@ fn a_refused_record_leaves_the_batch_as_it_was() {
 }
 
 #[test]
-fn a_stamp_is_the_same_early_or_late() {
+fn early_and_late_stamping_agree() {
     let build = || {
         let mut builder = BatchBuilder::new(Compression::None);
         builder.append(NewRecord::new(5, Some(b"k"), Some(b"v"))).unwrap();
@@ -90,7 +90,7 @@ fn a_stamp_is_the_same_early_or_late() {
 }
 
 #[test]
-fn assigning_keeps_the_checksum_and_writes_in_place_when_it_may() {
+fn assign_keeps_checksum_and_copies_only_if_shared() {
     let batch = small(3);
     let (payload, address) = (batch.view().payload().to_vec(), batch.bytes().as_ptr());
     let alone = batch.assign(Offset(41), LeaderEpoch(9));
@@ -119,7 +119,7 @@ fn assigning_keeps_the_checksum_and_writes_in_place_when_it_may() {
 }
 
 #[test]
-fn an_emptied_range_keeps_what_is_known_of_it() {
+fn emptied_range_keeps_batch_metadata() {
     let stored = small(4).stamped(Some(STAMP)).assign(Offset(100), LeaderEpoch(3));
     let emptied = Batch::header_only(EmptiedRange::from(stored.info())).unwrap();
     assert_eq!(emptied.bytes().len(), HEADER_BYTES);
@@ -137,7 +137,7 @@ fn an_emptied_range_keeps_what_is_known_of_it() {
 }
 
 #[test]
-fn an_emptied_range_spans_what_its_field_can_hold() {
+fn emptied_range_is_limited_by_offset_delta() {
     let range = |first, last| {
         Batch::header_only(EmptiedRange {
             base_offset: Offset(first),
@@ -172,7 +172,7 @@ fn owned_records_share_the_batchs_buffer() {
 }
 
 #[test]
-fn a_header_key_may_stand_twice_and_the_last_one_counts() {
+fn last_of_duplicate_header_keys_wins() {
     let headers = [("a", "1"), ("b", "2"), ("a", "3")].map(|(key, value)| HeaderRef {
         key,
         value: Some(value.as_bytes()),
@@ -196,7 +196,7 @@ fn a_header_key_may_stand_twice_and_the_last_one_counts() {
 }
 
 #[test]
-fn the_brokers_timestamp_holds_for_every_record() {
+fn log_append_time_applies_to_every_record() {
     let batch = small(3);
     let bytes = with(&batch, craft::ATTRIBUTES, &(1_u16 << 3).to_be_bytes());
     let batch = Batch::framed(bytes).unwrap();
@@ -211,7 +211,7 @@ fn the_brokers_timestamp_holds_for_every_record() {
 }
 
 #[test]
-fn every_codec_gives_back_what_it_was_given() {
+fn every_codec_round_trips() {
     for codec in codecs() {
         for size in [0, 1, 100, 32 * 1024, 64 * 1024 + 1, 1_000_000] {
             let value: Vec<u8> = (0..size).map(|index| (index / 100) as u8).collect();
@@ -260,7 +260,7 @@ fn a_bomb_is_stopped_at_the_limit() {
 
 #[cfg(feature = "zstd")]
 #[test]
-fn no_limit_goes_beyond_the_named_maximum() {
+fn limit_is_capped_at_max_opened_bytes() {
     let frame = zstd::encode_all(&vec![0; 16 << 20][..], 1).unwrap();
     let batch = Batch::framed(around(Compression::Zstd, &frame.repeat(64), 1)).unwrap();
     let error = CompressionError::TooLarge {
@@ -272,7 +272,7 @@ fn no_limit_goes_beyond_the_named_maximum() {
 
 #[cfg(feature = "snappy")]
 #[test]
-fn snappy_is_read_framed_and_raw_and_its_claims_are_not_believed() {
+fn snappy_reads_framed_and_raw_and_checks_sizes() {
     let payload = small(3).view().payload().to_vec();
     let raw = snap::raw::Encoder::new().compress_vec(&payload).unwrap();
     let batch = Batch::framed(around(Compression::Snappy, &raw, 3)).unwrap();
@@ -332,7 +332,7 @@ fn every_malformed_field_is_named() {
 }
 
 #[test]
-fn records_fill_the_payload_and_rise() {
+fn records_must_fill_payload_with_rising_offsets() {
     let record = |delta: u8| [0x0c, 0, 0, delta << 1, 0x01, 0x01, 0];
     let read = |payload: &[u8], records| {
         let batch = Batch::framed(around(Compression::None, payload, records)).unwrap();
@@ -368,7 +368,7 @@ fn records_fill_the_payload_and_rise() {
 }
 
 #[test]
-fn a_codec_that_is_not_built_in_says_so() {
+fn missing_codec_is_reported() {
     for codec in Compression::ALL.into_iter().filter(|codec| !codec.is_built_in()) {
         let mut builder = BatchBuilder::new(codec);
         builder.append(NewRecord::new(1, None, None)).unwrap();

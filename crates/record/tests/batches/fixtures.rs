@@ -193,14 +193,14 @@ fn read(folder: &str, name: &str) -> Bytes {
 }
 
 #[test]
-fn what_kafka_python_wrote_is_read() {
+fn kafka_python_fixtures_are_readable() {
     for case in Case::all().iter().filter(|case| case.compression().is_built_in()) {
         case.check(&Batch::from_producer(read("python", &case.name), LIMIT).unwrap());
     }
 }
 
 #[test]
-fn what_our_builder_wrote_is_read() {
+fn own_fixtures_are_readable() {
     for case in Case::all().iter().filter(|case| case.compression().is_built_in()) {
         case.check(&Batch::from_producer(read("ours", &case.name), LIMIT).unwrap());
     }
@@ -209,7 +209,7 @@ fn what_our_builder_wrote_is_read() {
 /// Compressed bytes may vary with the codec version and with the flate2 backend. The records in
 /// them must not.
 #[test]
-fn our_builder_writes_what_it_wrote() {
+fn builder_output_matches_fixtures() {
     for case in Case::all().iter().filter(|case| case.compression().is_built_in()) {
         let built = case.build();
         if std::env::var_os("TIDELOG_WRITE_FIXTURES").is_some() {
@@ -225,7 +225,7 @@ fn our_builder_writes_what_it_wrote() {
 /// kafka-python leaves the leader epoch 0 where Kafka's own clients write -1; the broker overwrites
 /// it anyway.
 #[test]
-fn our_builder_and_kafka_python_agree_to_the_byte() {
+fn builder_matches_kafka_python_byte_for_byte() {
     let (base_offset, epoch) = (Offset(1 << 40), LeaderEpoch(7));
     for case in Case::all()
         .iter()
@@ -247,7 +247,7 @@ fn a_damaged_file_is_refused() {
 }
 
 #[test]
-fn a_lying_record_under_a_right_checksum_is_found_when_it_is_opened() {
+fn bad_record_with_valid_checksum_fails_on_read() {
     let batch = Batch::from_producer(read("python", "corrupt-record"), LIMIT).unwrap();
     let first = batch
         .open(DEFAULT_OPENED_BYTES)

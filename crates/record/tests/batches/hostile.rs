@@ -63,7 +63,7 @@ proptest! {
     }
 
     #[test]
-    fn arbitrary_payloads_under_a_right_header_never_panic(
+    fn arbitrary_payloads_with_valid_header_never_panic(
         codec in codec(),
         payload in vec(any::<u8>(), 0..200),
         records in 1_u32..20,
@@ -95,7 +95,7 @@ proptest! {
     }
 
     #[test]
-    fn a_flip_under_the_checksum_is_always_found(mut raw in batch(), at in any::<Index>(), bit in 0_u32..8) {
+    fn checksummed_bit_flip_is_detected(mut raw in batch(), at in any::<Index>(), bit in 0_u32..8) {
         prop_assert!(Batch::from_producer(raw.clone().into(), 1 << 20).is_ok());
         let at = craft::CRC + at.index(raw.len() - craft::CRC);
         raw[at] ^= 1_u8 << bit;
@@ -103,7 +103,7 @@ proptest! {
     }
 
     #[test]
-    fn a_cut_is_always_found(raw in batch(), at in any::<Index>()) {
+    fn truncation_is_detected(raw in batch(), at in any::<Index>()) {
         let end = at.index(raw.len());
         prop_assert!(Batch::from_producer(Bytes::from(raw).slice(..end), 1 << 20).is_err());
     }

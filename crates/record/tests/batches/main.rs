@@ -4,10 +4,10 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by it")]
 #![expect(clippy::disallowed_methods, reason = "fixtures stand in files")]
 
-mod arrive;
 mod build;
 mod craft;
 mod fixtures;
 mod hostile;
 mod oracle;
+mod record_check;
 mod refuse;

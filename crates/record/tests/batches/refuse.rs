@@ -14,7 +14,7 @@ fn refused(bytes: Bytes) -> BatchError {
 }
 
 #[test]
-fn a_good_batch_is_taken_whole() {
+fn valid_batch_is_accepted_unchanged() {
     let batch = small(3);
     let taken = Batch::from_producer(batch.bytes().clone(), LIMIT).unwrap();
     assert_eq!(taken, batch);
@@ -70,7 +70,7 @@ fn a_produce_holds_exactly_one_batch() {
 }
 
 #[test]
-fn a_batch_larger_than_the_topic_takes_is_refused_by_its_size_alone() {
+fn oversized_batch_is_refused() {
     let bytes = small(2).into_bytes();
     let max_bytes = bytes.len() as u32;
     assert!(Batch::from_producer(bytes.clone(), max_bytes).is_ok());
@@ -80,7 +80,7 @@ fn a_batch_larger_than_the_topic_takes_is_refused_by_its_size_alone() {
 }
 
 #[test]
-fn every_flip_under_the_checksum_is_found() {
+fn every_checksummed_bit_flip_is_detected() {
     let bytes = small(2).into_bytes();
     for bit in craft::CRC * 8..bytes.len() * 8 {
         let mut flipped = bytes.to_vec();
@@ -190,7 +190,7 @@ fn attributes_a_producer_may_not_set_are_refused() {
 }
 
 #[test]
-fn producer_fields_must_fit_each_other() {
+fn producer_fields_must_be_consistent() {
     let batch = small(2);
     let fields = |id: i64, epoch: i16, sequence: i32| {
         let raw = [
@@ -240,7 +240,7 @@ fn no_record_is_older_than_1970() {
 }
 
 #[test]
-fn a_stored_batch_needs_its_leader_epoch_and_its_checksum() {
+fn stored_batch_needs_leader_epoch_and_checksum() {
     let batch = small(2);
     let error = Batch::from_log(batch.bytes().clone()).unwrap_err();
     assert_eq!(
@@ -266,7 +266,7 @@ fn a_stored_batch_needs_its_leader_epoch_and_its_checksum() {
 }
 
 #[test]
-fn a_refusal_says_what_to_do_in_the_words_of_the_api() {
+fn refusal_has_code_and_actionable_message() {
     let error = Refusal::from(refused(with(&small(1), craft::MAGIC, &[1])));
     assert_eq!(error.code, ErrorCode::CorruptMessage);
     assert!(

@@ -10,11 +10,11 @@ use tidelog_types::{BatchInfo, Offset};
 use crate::producers::NeededStamps;
 
 /// Maximum last offset delta of one header. The field has 31 bits.
-const LONGEST: u64 = i32::MAX as u64;
+const MAX_OFFSET_DELTA: u64 = i32::MAX as u64;
 
 /// A header-only batch that replaces one or more emptied batches.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Emptied {
+pub struct MergedHeader {
     /// The new header. Until it is written, its size is still that of the first replaced batch.
     pub header: BatchInfo,
     /// The stored headers of the replaced batches.
@@ -23,7 +23,7 @@ pub struct Emptied {
 
 /// Finds runs of adjacent emptied batches in a range of a log.
 #[derive(Debug)]
-pub struct Neighbours<'a> {
+pub struct RunMerger<'a> {
     log_start: Offset,
     needed: &'a NeededStamps,
     run: Vec<BatchInfo>,
@@ -31,7 +31,7 @@ pub struct Neighbours<'a> {
     is_new: bool,
 }
 
-impl<'a> Neighbours<'a> {
+impl<'a> RunMerger<'a> {
     /// Creates a merger with an empty run. Batches in `needed` are never merged, nor is a batch
     /// that contains the log start in its middle.
     pub fn new(log_start: Offset, needed: &'a NeededStamps) -> Self {
@@ -45,12 +45,8 @@ impl<'a> Neighbours<'a> {
 
     /// Adds the next batch, which has no records left. `had_records` is true if this pass emptied
     /// it. Returns the previous run if this batch cannot extend it.
-    pub fn emptied(&mut self, batch: &BatchInfo, had_records: bool) -> Option<Emptied> {
-        let before = if self.goes_on_with(batch) {
-            None
-        } else {
-            self.end()
-        };
+    pub fn emptied(&mut self, batch: &BatchInfo, had_records: bool) -> Option<MergedHeader> {
+        let before = if self.can_extend(batch) { None } else { self.end() };
         self.run.push(*batch);
         self.is_new |= had_records;
         before
@@ -58,7 +54,7 @@ impl<'a> Neighbours<'a> {
 
     /// Ends the current run, because the next batch has records or there is none. Returns the run
     /// if it needs to be rewritten.
-    pub fn end(&mut self) -> Option<Emptied> {
+    pub fn end(&mut self) -> Option<MergedHeader> {
         let replaced = std::mem::take(&mut self.run);
         let is_new = std::mem::take(&mut self.is_new);
         let (first, last) = (*replaced.first()?, replaced.last()?);
@@ -71,12 +67,12 @@ impl<'a> Neighbours<'a> {
             producer: first.producer.filter(|_| replaced.len() == 1),
             ..first
         };
-        Some(Emptied { header, replaced })
+        Some(MergedHeader { header, replaced })
     }
 
     /// True if `next` can extend the run. A run must not cross an epoch boundary, where a follower
     /// may truncate, or drop stamps that a follower needs to rebuild producer state.
-    fn goes_on_with(&self, next: &BatchInfo) -> bool {
+    fn can_extend(&self, next: &BatchInfo) -> bool {
         let (Some(first), Some(last)) = (self.run.first(), self.run.last()) else {
             return false;
         };
@@ -86,7 +82,7 @@ impl<'a> Neighbours<'a> {
         is_readable
             && (is_of_epoch || mutant::is_on(Mutant::MergeAcrossEpochs))
             && (!is_needed || mutant::is_on(Mutant::MergeNeededStamps))
-            && next.last_offset.distance_from(first.base_offset) <= LONGEST
+            && next.last_offset.distance_from(first.base_offset) <= MAX_OFFSET_DELTA
     }
 }
 
@@ -125,23 +121,23 @@ mod tests {
     /// Returns the offset range of each header that is written if all these batches lose their
     /// records.
     fn headers(batches: &[BatchInfo], needed: &NeededStamps) -> Vec<(u64, u64)> {
-        let mut neighbours = Neighbours::new(Offset(2), needed);
+        let mut merger = RunMerger::new(Offset(2), needed);
         let mut found: Vec<_> = batches
             .iter()
-            .filter_map(|batch| neighbours.emptied(batch, true))
+            .filter_map(|batch| merger.emptied(batch, true))
             .collect();
-        found.extend(neighbours.end());
+        found.extend(merger.end());
         assert_eq!(
             found.iter().flat_map(|one| &one.replaced).collect::<Vec<_>>(),
             batches.iter().collect::<Vec<_>>(),
             "each once"
         );
-        let bounds = |one: &Emptied| (one.header.base_offset.0, one.header.last_offset.0);
+        let bounds = |one: &MergedHeader| (one.header.base_offset.0, one.header.last_offset.0);
         found.iter().map(bounds).collect()
     }
 
     #[test]
-    fn neighbours_of_an_epoch_become_one_with_the_largest_timestamp() {
+    fn same_epoch_neighbours_merge_with_largest_timestamp() {
         let none = NeededStamps::default();
         let late = BatchInfo {
             max_timestamp_ms: 9,
@@ -155,40 +151,36 @@ mod tests {
             batch(11, 1, 2),
         ];
         assert_eq!(headers(&batches, &none), [(0, 2), (3, 10), (11, 11)]);
-        let mut neighbours = Neighbours::new(Offset::ZERO, &none);
+        let mut merger = RunMerger::new(Offset::ZERO, &none);
         assert!(
             batches[..4]
                 .iter()
-                .all(|batch| neighbours.emptied(batch, false).is_none())
+                .all(|batch| merger.emptied(batch, false).is_none())
         );
-        assert_eq!(neighbours.end().unwrap().header.max_timestamp_ms, 9);
+        assert_eq!(merger.end().unwrap().header.max_timestamp_ms, 9);
     }
 
     #[test]
-    fn a_header_that_stands_alone_is_not_written_again() {
+    fn lone_header_is_not_rewritten() {
         let none = NeededStamps::default();
-        let mut neighbours = Neighbours::new(Offset::ZERO, &none);
-        assert_eq!(neighbours.end(), None);
-        assert_eq!(neighbours.emptied(&batch(0, 5, 1), false), None);
-        assert_eq!(neighbours.end(), None);
-        assert_eq!(neighbours.emptied(&batch(0, 5, 1), true), None);
-        assert_eq!(neighbours.end().unwrap().replaced, [batch(0, 5, 1)]);
+        let mut merger = RunMerger::new(Offset::ZERO, &none);
+        assert_eq!(merger.end(), None);
+        assert_eq!(merger.emptied(&batch(0, 5, 1), false), None);
+        assert_eq!(merger.end(), None);
+        assert_eq!(merger.emptied(&batch(0, 5, 1), true), None);
+        assert_eq!(merger.end().unwrap().replaced, [batch(0, 5, 1)]);
     }
 
     #[test]
-    fn a_header_covers_as_many_offsets_as_it_can_name() {
-        let most = 1 << 31;
-        let batches = [
-            batch(2, most - 1, 1),
-            batch(most + 1, 1, 1),
-            batch(most + 2, 1, 1),
-        ];
+    fn header_is_limited_by_max_offset_delta() {
+        let max = 1 << 31;
+        let batches = [batch(2, max - 1, 1), batch(max + 1, 1, 1), batch(max + 2, 1, 1)];
         let headers = headers(&batches, &NeededStamps::default());
-        assert_eq!(headers, [(2, most + 1), (most + 2, most + 2)]);
+        assert_eq!(headers, [(2, max + 1), (max + 2, max + 2)]);
     }
 
     #[test]
-    fn the_stamps_stay_that_a_replay_needs() {
+    fn stamps_needed_for_replay_are_kept() {
         let batches: Vec<_> = (1..9).map(|n| stamped(2 * n, 2 * n)).collect();
         let mut table = ProducerTable::default();
         for batch in &batches {
@@ -201,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn a_follower_is_sent_the_rest_of_what_its_log_has_in_part() {
+    fn follower_gets_remainder_of_merged_batch() {
         let run = batch(10, 10, 3);
         assert_eq!(rest(&run, Offset(10)), None);
         assert_eq!(rest(&run, Offset(15)), Some(batch(15, 5, 3)));

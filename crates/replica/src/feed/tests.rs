@@ -1,7 +1,7 @@
 use tidelog_types::{BrokerEpoch, BrokerId, Offset, PartitionIndex, TopicId};
 
 use super::*;
-use crate::fetched::{DivergingEpoch, Told};
+use crate::fetch_result::{DivergingEpoch, LeaderProgress};
 
 const LIMITS: Limits = Limits {
     partition_bytes: 100,
@@ -39,13 +39,13 @@ fn fetch(offset: u64) -> FollowerFetch {
     }
 }
 
-fn with<B>(batches: B) -> Fetched<B> {
-    Fetched::Batches {
+fn with<B>(batches: B) -> FetchResult<B> {
+    FetchResult::Batches {
         batches,
-        told: Told {
+        progress: LeaderProgress {
             high_watermark: Offset(4),
             log_start: Offset(1),
-            ..Told::default()
+            ..LeaderProgress::default()
         },
     }
 }
@@ -57,19 +57,19 @@ fn range() -> LogRange {
     }
 }
 
-fn on_disk() -> Found<Bytes> {
-    Found::OnDisk {
+fn on_disk() -> FetchAttempt<Bytes> {
+    FetchAttempt::OnDisk {
         range: range(),
-        answer: with(range()),
+        response: with(range()),
     }
 }
 
-fn in_memory(bytes: Bytes) -> Found<Bytes> {
-    Found::Answer(with(bytes))
+fn in_memory(bytes: Bytes) -> FetchAttempt<Bytes> {
+    FetchAttempt::PartitionResponse(with(bytes))
 }
 
-fn answer(partition: u32, result: Result<Fetched<Bytes>, ErrorCode>) -> Answer<Bytes> {
-    Answer {
+fn response(partition: u32, result: Result<FetchResult<Bytes>, ErrorCode>) -> PartitionResponse<Bytes> {
+    PartitionResponse {
         partition: id(partition),
         leader_epoch: LeaderEpoch(3),
         result,
@@ -89,47 +89,55 @@ fn fetched(partitions: &[u32]) -> Feed<Bytes> {
 fn try_next(
     feed: &mut Feed<Bytes>,
     partition: u32,
-    found: Result<Found<Bytes>, ErrorCode>,
+    attempt: Result<FetchAttempt<Bytes>, ErrorCode>,
 ) -> Option<DiskRead> {
     let (next, fetch) = feed.next_fetch().expect("a fetch");
     assert_eq!(next, id(partition));
-    feed.tried(next, fetch, found)
+    feed.tried(next, fetch, attempt)
 }
 
 /// Asserts the contents of the next message.
-fn assert_sends(feed: &mut Feed<Bytes>, now: Duration, answers: Vec<Answer<Bytes>>, progressed: &[u32]) {
+fn assert_sends(
+    feed: &mut Feed<Bytes>,
+    now: Duration,
+    responses: Vec<PartitionResponse<Bytes>>,
+    progressed: &[u32],
+) {
     let message = Message {
-        answers,
+        responses,
         progressed: progressed.iter().map(|partition| id(*partition)).collect(),
     };
     assert_eq!(feed.message(now), Some(message));
 }
 
 #[test]
-fn fetches_are_answered_together_in_the_order_they_came() {
+fn responses_are_batched_in_arrival_order() {
     let mut feed = fetched(&[3, 1, 2]);
     assert_eq!(feed.next_wake(), Some(ms(0)));
-    let diverging = Fetched::Diverging(DivergingEpoch {
+    let diverging = FetchResult::Diverging(DivergingEpoch {
         epoch: LeaderEpoch(1),
         end_offset: Offset(3),
     });
     assert_eq!(try_next(&mut feed, 3, Ok(in_memory(10))), None);
     assert_eq!(try_next(&mut feed, 1, Err(ErrorCode::FencedLeaderEpoch)), None);
-    assert_eq!(try_next(&mut feed, 2, Ok(Found::Answer(diverging))), None);
+    assert_eq!(
+        try_next(&mut feed, 2, Ok(FetchAttempt::PartitionResponse(diverging))),
+        None
+    );
     assert_eq!(feed.next_fetch(), None);
-    let answers = vec![
-        answer(3, Ok(with(10))),
-        answer(1, Err(ErrorCode::FencedLeaderEpoch)),
-        answer(2, Ok(diverging)),
+    let responses = vec![
+        response(3, Ok(with(10))),
+        response(1, Err(ErrorCode::FencedLeaderEpoch)),
+        response(2, Ok(diverging)),
     ];
-    assert_sends(&mut feed, ms(0), answers, &[]);
+    assert_sends(&mut feed, ms(0), responses, &[]);
     assert_eq!((feed.message(ms(0)), feed.next_wake()), (None, None));
 }
 
 #[test]
-fn a_fetch_waits_until_its_partition_has_something() {
+fn fetch_waits_until_partition_is_ready() {
     let mut feed = fetched(&[1]);
-    assert_eq!(try_next(&mut feed, 1, Ok(Found::Nothing)), None);
+    assert_eq!(try_next(&mut feed, 1, Ok(FetchAttempt::Nothing)), None);
     assert_eq!(
         (feed.next_fetch(), feed.message(ms(0)), feed.next_wake()),
         (None, None, None)
@@ -143,64 +151,67 @@ fn a_fetch_waits_until_its_partition_has_something() {
 }
 
 #[test]
-fn a_partition_that_is_ready_while_it_is_asked_is_asked_again() {
+fn partition_ready_during_attempt_is_retried() {
     let mut feed = fetched(&[1]);
     let (partition, fetch) = feed.next_fetch().unwrap();
     feed.ready(partition);
-    assert_eq!(feed.tried(partition, fetch, Ok(Found::Nothing)), None);
+    assert_eq!(feed.tried(partition, fetch, Ok(FetchAttempt::Nothing)), None);
     assert_eq!(feed.next_fetch(), Some((partition, fetch)));
 }
 
 #[test]
-fn a_new_fetch_takes_the_place_of_one_that_waits() {
+fn new_fetch_replaces_pending_one() {
     let mut feed = fetched(&[1]);
     feed.fetch(id(1), fetch(5));
     let (partition, taken) = feed.next_fetch().unwrap();
     assert_eq!(taken, fetch(5));
     // A new fetch arrives while the previous one is being tried.
     feed.fetch(id(1), fetch(6));
-    assert_eq!(feed.tried(partition, taken, Ok(Found::Nothing)), None);
+    assert_eq!(feed.tried(partition, taken, Ok(FetchAttempt::Nothing)), None);
     assert_eq!(feed.next_fetch(), Some((id(1), fetch(6))));
     assert_eq!(feed.next_fetch(), None);
 }
 
 #[test]
-fn what_is_read_from_the_disk_is_answered_later_and_holds_nobody_back() {
+fn disk_read_does_not_delay_other_partitions() {
     let mut feed = fetched(&[1, 2]);
     let read = try_next(&mut feed, 1, Ok(on_disk())).unwrap();
     assert_eq!((read.partition, read.range), (id(1), range()));
     let failed = try_next(&mut feed, 2, Ok(on_disk())).unwrap();
     feed.fetch(id(3), fetch(0));
     try_next(&mut feed, 3, Ok(in_memory(10)));
-    assert_sends(&mut feed, ms(0), vec![answer(3, Ok(with(10)))], &[]);
+    assert_sends(&mut feed, ms(0), vec![response(3, Ok(with(10)))], &[]);
     assert_eq!(feed.next_wake(), None);
 
     feed.read(read, Ok(70));
     feed.read(failed, Err(ErrorCode::StorageError));
     assert_eq!(feed.next_wake(), Some(ms(0)));
     assert_eq!(feed.next_fetch(), None);
-    let answers = vec![answer(1, Ok(with(70))), answer(2, Err(ErrorCode::StorageError))];
-    assert_sends(&mut feed, ms(0), answers, &[]);
+    let responses = vec![
+        response(1, Ok(with(70))),
+        response(2, Err(ErrorCode::StorageError)),
+    ];
+    assert_sends(&mut feed, ms(0), responses, &[]);
     assert_eq!(feed.reading_bytes, 0);
 }
 
 #[test]
-fn a_message_is_full_at_its_bytes_and_the_next_one_takes_what_is_left() {
+fn full_message_leaves_rest_for_next() {
     let mut feed = fetched(&[1, 2, 3, 4]);
     let reads = [1, 2].map(|partition| try_next(&mut feed, partition, Ok(on_disk())).unwrap());
     for read in reads {
         feed.read(read, Ok(150));
     }
     assert_eq!(feed.next_fetch(), None, "what was read goes first, and fills it");
-    let read = |partition| answer(partition, Ok(with(150)));
+    let read = |partition| response(partition, Ok(with(150)));
     assert_sends(&mut feed, ms(0), vec![read(1), read(2)], &[]);
     try_next(&mut feed, 3, Ok(in_memory(299)));
     try_next(&mut feed, 4, Ok(in_memory(299)));
-    assert_eq!(feed.message(ms(0)).unwrap().answers.len(), 2);
+    assert_eq!(feed.message(ms(0)).unwrap().responses.len(), 2);
 }
 
 #[test]
-fn fetches_beyond_the_budget_of_reads_wait_until_answers_are_sent() {
+fn fetches_over_read_budget_are_deferred() {
     let mut feed = fetched(&[1, 2, 3, 4]);
     let first = try_next(&mut feed, 1, Ok(on_disk())).unwrap();
     let second = try_next(&mut feed, 2, Ok(on_disk())).unwrap();
@@ -224,7 +235,7 @@ fn fetches_beyond_the_budget_of_reads_wait_until_answers_are_sent() {
 }
 
 #[test]
-fn a_finished_read_takes_room_until_its_answer_goes_out() {
+fn finished_read_holds_budget_until_sent() {
     let mut feed = fetched(&[1, 2, 3]);
     let read = try_next(&mut feed, 1, Ok(on_disk())).unwrap();
     feed.read(read, Ok(250));
@@ -240,13 +251,13 @@ fn a_finished_read_takes_room_until_its_answer_goes_out() {
 }
 
 #[test]
-fn a_high_watermark_rides_along_or_follows_shortly_after() {
+fn high_watermark_is_piggybacked_or_flushed() {
     let mut feed = fetched(&[1]);
     assert!(feed.progressed(id(2), ms(100)));
     assert!(!feed.progressed(id(3), ms(110)), "they go together");
     assert_eq!(feed.message(ms(119)), None);
     try_next(&mut feed, 1, Ok(in_memory(10)));
-    assert_sends(&mut feed, ms(119), vec![answer(1, Ok(with(10)))], &[2, 3]);
+    assert_sends(&mut feed, ms(119), vec![response(1, Ok(with(10)))], &[2, 3]);
     assert_eq!((feed.message(ms(120)), feed.next_wake()), (None, None));
 
     assert!(feed.progressed(id(2), ms(200)));
@@ -257,11 +268,11 @@ fn a_high_watermark_rides_along_or_follows_shortly_after() {
 }
 
 #[test]
-fn what_an_answer_says_of_the_high_watermark_is_not_told_twice() {
+fn high_watermark_in_response_is_not_repeated() {
     let mut feed = fetched(&[1]);
     feed.progressed(id(1), ms(0));
     try_next(&mut feed, 1, Ok(in_memory(10)));
-    assert_sends(&mut feed, ms(5), vec![answer(1, Ok(with(10)))], &[]);
+    assert_sends(&mut feed, ms(5), vec![response(1, Ok(with(10)))], &[]);
     // No separate update is sent later either.
     feed.fetch(id(1), fetch(0));
     feed.progressed(id(1), ms(10));
@@ -273,22 +284,22 @@ fn what_an_answer_says_of_the_high_watermark_is_not_told_twice() {
 }
 
 #[test]
-fn a_high_watermark_that_no_answer_tells_is_told_apart() {
+fn high_watermark_missing_from_response_is_sent_separately() {
     // The high watermark moved while the partition was being queried.
     let mut feed = fetched(&[1]);
     let (partition, fetch) = feed.next_fetch().unwrap();
     feed.progressed(partition, ms(0));
     feed.tried(partition, fetch, Ok(in_memory(10)));
-    assert_sends(&mut feed, ms(0), vec![answer(1, Ok(with(10)))], &[1]);
+    assert_sends(&mut feed, ms(0), vec![response(1, Ok(with(10)))], &[1]);
     // The response has no high watermark, is delayed, or does not exist yet.
-    for found in [
+    for attempt in [
         Err(ErrorCode::FencedLeaderEpoch),
         Ok(on_disk()),
-        Ok(Found::Nothing),
+        Ok(FetchAttempt::Nothing),
     ] {
         let mut feed = fetched(&[1]);
         feed.progressed(id(1), ms(0));
-        try_next(&mut feed, 1, found);
+        try_next(&mut feed, 1, attempt);
         assert_eq!(feed.message(ms(20)).unwrap().progressed, [id(1)]);
     }
 }

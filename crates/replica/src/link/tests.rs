@@ -33,8 +33,8 @@ fn position(leader: u32) -> FetchPosition {
     }
 }
 
-fn ask(partition: u32, fetch: bool, durable: bool) -> Ask {
-    Ask {
+fn query(partition: u32, fetch: bool, durable: bool) -> LinkQuery {
+    LinkQuery {
         partition: id(partition),
         fetch,
         durable,
@@ -43,10 +43,10 @@ fn ask(partition: u32, fetch: bool, durable: bool) -> Ask {
 }
 
 /// Returns a partition's first query on a stream.
-fn first(partition: u32, durable: bool) -> Ask {
-    Ask {
+fn first(partition: u32, durable: bool) -> LinkQuery {
+    LinkQuery {
         is_new: true,
-        ..ask(partition, true, durable)
+        ..query(partition, true, durable)
     }
 }
 
@@ -62,15 +62,18 @@ fn open(partitions: &[u32]) -> Link {
         link.queue(id(*partition), LinkWork::Fetch);
     }
     let ids: Vec<_> = partitions.iter().map(|partition| id(*partition)).collect();
-    assert_eq!(due(&mut link, ms(0)), [Step::Look(ids), Step::Open(EPOCH)]);
+    assert_eq!(
+        due(&mut link, ms(0)),
+        [Step::CheckMembers(ids), Step::Open(EPOCH)]
+    );
     link.opened(ms(0));
-    assert_eq!(link.ask().len(), partitions.len());
-    assert_eq!(due(&mut link, ms(0)), [Step::Beat]);
+    assert_eq!(link.take_queries().len(), partitions.len());
+    assert_eq!(due(&mut link, ms(0)), [Step::Heartbeat]);
     link
 }
 
 #[test]
-fn a_stream_is_opened_once_something_follows_and_the_broker_is_registered() {
+fn stream_opens_once_registered_and_following() {
     let mut link = Link::new(broker(2), 10);
     assert_eq!(due(&mut link, ms(0)), []);
     assert_eq!(link.next_wake(), None);
@@ -79,27 +82,27 @@ fn a_stream_is_opened_once_something_follows_and_the_broker_is_registered() {
     assert_eq!(link.next_wake(), None, "only a registration helps");
     assert_eq!(
         due(&mut link, ms(2)),
-        [Step::Look(vec![id(1)]), Step::Open(EPOCH)]
+        [Step::CheckMembers(vec![id(1)]), Step::Open(EPOCH)]
     );
     assert!(
-        !link.has_to_say() && link.ask().is_empty(),
+        !link.has_pending() && link.take_queries().is_empty(),
         "the stream is not open yet"
     );
     link.opened(ms(3));
-    assert_eq!(due(&mut link, ms(3)), [Step::Beat]);
-    assert_eq!(link.ask(), [first(1, true)], "and it fetches, too");
-    assert!(!link.has_to_say());
+    assert_eq!(due(&mut link, ms(3)), [Step::Heartbeat]);
+    assert_eq!(link.take_queries(), [first(1, true)], "and it fetches, too");
+    assert!(!link.has_pending());
 }
 
 #[test]
-fn no_stream_is_opened_for_partitions_that_follow_no_more() {
+fn no_stream_opens_without_following_partitions() {
     let mut link = Link::new(broker(2), 10);
     for partition in [1, 2] {
         link.queue(id(partition), LinkWork::Fetch);
     }
     assert_eq!(
         link.advance(ms(0), Some(EPOCH)),
-        Some(Step::Look(vec![id(1), id(2)]))
+        Some(Step::CheckMembers(vec![id(1), id(2)]))
     );
     // One partition starts following again during the check.
     link.queue(id(2), LinkWork::Fetch);
@@ -109,7 +112,7 @@ fn no_stream_is_opened_for_partitions_that_follow_no_more() {
     link.closed(ms(1), 0);
     assert_eq!(
         link.advance(ms(100), Some(EPOCH)),
-        Some(Step::Look(vec![id(2)])),
+        Some(Step::CheckMembers(vec![id(2)])),
         "after every stream"
     );
     link.gone(&[id(2)]);
@@ -117,7 +120,7 @@ fn no_stream_is_opened_for_partitions_that_follow_no_more() {
 }
 
 #[test]
-fn pauses_between_streams_double_until_one_lasts() {
+fn reconnect_pause_doubles_until_stream_lasts() {
     let mut link = open(&[1]);
     let mut now = ms(0);
     let mut reopen = |link: &mut Link, lasts: Option<u64>, jitter_per_mille: u32| {
@@ -127,7 +130,10 @@ fn pauses_between_streams_double_until_one_lasts() {
         let pause = open_at.saturating_sub(now);
         assert_eq!(due(link, open_at.saturating_sub(ms(1))), []);
         now = open_at;
-        assert_eq!(due(link, now), [Step::Look(vec![id(1)]), Step::Open(EPOCH)]);
+        assert_eq!(
+            due(link, now),
+            [Step::CheckMembers(vec![id(1)]), Step::Open(EPOCH)]
+        );
         if lasts.is_some() {
             link.opened(now);
         }
@@ -148,13 +154,13 @@ fn pauses_between_streams_double_until_one_lasts() {
 }
 
 #[test]
-fn a_stream_that_does_not_open_in_time_is_closed() {
+fn stream_is_closed_after_open_timeout() {
     let mut link = open(&[1]);
     link.closed(ms(0), 0);
     assert_eq!(due(&mut link, ms(20)).last(), Some(&Step::Open(EPOCH)));
     assert_eq!(link.next_wake(), Some(ms(5_020)));
     assert_eq!(due(&mut link, ms(5_019)), []);
-    let close = Step::Close(Closing::NotOpened);
+    let close = Step::Close(CloseReason::NotOpened);
     assert_eq!(link.advance(ms(5_020), Some(EPOCH)), Some(close));
     link.closed(ms(5_020), 0);
     assert_eq!(
@@ -165,8 +171,8 @@ fn a_stream_that_does_not_open_in_time_is_closed() {
 }
 
 #[test]
-fn a_stream_ends_with_the_registration_that_it_was_opened_under() {
-    let anew = Some(BrokerEpoch(8));
+fn new_broker_epoch_closes_stream() {
+    let new_epoch = Some(BrokerEpoch(8));
     for is_open in [false, true] {
         let mut link = Link::new(broker(2), 10);
         link.queue(id(1), LinkWork::Fetch);
@@ -174,21 +180,24 @@ fn a_stream_ends_with_the_registration_that_it_was_opened_under() {
         if is_open {
             link.opened(ms(1));
         }
-        let close = Some(Step::Close(Closing::RegisteredAnew));
+        let close = Some(Step::Close(CloseReason::Reregistered));
         assert_eq!(link.advance(ms(2), None), close);
-        assert_eq!(link.advance(ms(2), anew), close);
+        assert_eq!(link.advance(ms(2), new_epoch), close);
         link.closed(ms(2), 0);
-        assert_eq!(link.advance(ms(30), anew), Some(Step::Look(vec![id(1)])));
-        assert_eq!(link.advance(ms(30), anew), Some(Step::Open(BrokerEpoch(8))));
+        assert_eq!(
+            link.advance(ms(30), new_epoch),
+            Some(Step::CheckMembers(vec![id(1)]))
+        );
+        assert_eq!(link.advance(ms(30), new_epoch), Some(Step::Open(BrokerEpoch(8))));
     }
 }
 
 #[test]
-fn a_sign_of_life_is_due_when_the_stream_opens_and_every_half_second() {
+fn heartbeat_on_open_and_every_half_second() {
     let mut link = open(&[1]);
     assert_eq!(link.next_wake(), Some(ms(500)));
     assert_eq!(due(&mut link, ms(499)), []);
-    assert_eq!(due(&mut link, ms(700)), [Step::Beat]);
+    assert_eq!(due(&mut link, ms(700)), [Step::Heartbeat]);
     assert_eq!(
         link.next_wake(),
         Some(ms(1200)),
@@ -197,47 +206,47 @@ fn a_sign_of_life_is_due_when_the_stream_opens_and_every_half_second() {
 }
 
 #[test]
-fn a_partition_is_asked_once_however_much_it_has_to_say() {
+fn partition_is_queued_only_once() {
     let mut link = open(&[1, 2]);
     link.queue(id(2), LinkWork::Durable);
     link.queue(id(1), LinkWork::Fetch);
     link.queue(id(2), LinkWork::Fetch);
     link.queue(id(1), LinkWork::Fetch);
-    assert_eq!(link.ask(), [ask(2, true, true), ask(1, true, false)]);
-    assert_eq!(link.ask(), []);
+    assert_eq!(link.take_queries(), [query(2, true, true), query(1, true, false)]);
+    assert_eq!(link.take_queries(), []);
 }
 
 #[test]
-fn a_message_speaks_of_so_many_partitions_and_the_next_of_the_others() {
+fn partitions_over_limit_go_into_next_message() {
     let mut link = Link::new(broker(2), 2);
     for partition in 1..=3 {
         link.queue(id(partition), LinkWork::Fetch);
     }
     assert_eq!(due(&mut link, ms(0)).len(), 2);
     link.opened(ms(0));
-    assert_eq!(link.ask(), [first(1, false), first(2, false)]);
-    assert!(link.has_to_say());
+    assert_eq!(link.take_queries(), [first(1, false), first(2, false)]);
+    assert!(link.has_pending());
     // A partition that is queued again goes to the back.
     link.queue(id(1), LinkWork::Durable);
-    assert_eq!(link.ask(), [first(3, false), ask(1, false, true)]);
-    assert!(!link.has_to_say());
+    assert_eq!(link.take_queries(), [first(3, false), query(1, false, true)]);
+    assert!(!link.has_pending());
 }
 
 #[test]
-fn a_request_holds_what_is_for_this_leader_and_who_follows_another_is_forgotten() {
+fn request_drops_partitions_following_other_leaders() {
     let mut link = open(&[1, 2, 3, 4, 5]);
-    let standing = |follows: Option<u32>, fetch: Option<u32>, durable: Option<u32>| Standing {
+    let reply = |follows: Option<u32>, fetch: Option<u32>, durable: Option<u32>| LinkReply {
         follows: follows.map(broker),
         fetch: fetch.map(position),
         durable: durable.map(position),
     };
     let replies = vec![
-        (id(1), standing(Some(2), Some(2), Some(2))),
+        (id(1), reply(Some(2), Some(2), Some(2))),
         // This partition may not fetch now, but stays a member.
-        (id(2), standing(Some(2), None, Some(2))),
-        (id(3), standing(Some(9), Some(9), Some(9))),
-        (id(4), Standing::default()),
-        (id(5), Standing::default()),
+        (id(2), reply(Some(2), None, Some(2))),
+        (id(3), reply(Some(9), Some(9), Some(9))),
+        (id(4), LinkReply::default()),
+        (id(5), LinkReply::default()),
     ];
     // This partition started following again after it was queried.
     link.queue(id(5), LinkWork::Fetch);
@@ -252,51 +261,57 @@ fn a_request_holds_what_is_for_this_leader_and_who_follows_another_is_forgotten(
 }
 
 #[test]
-fn a_refused_partition_fetches_again_after_a_while() {
+fn refused_partition_retries_after_delay() {
     let mut link = open(&[1, 2, 3]);
-    link.taken(id(1), Taken::Refused, ms(10));
-    link.taken(id(3), Taken::Refused, ms(40));
+    link.fetch_outcome(id(1), FetchOutcome::Refused, ms(10));
+    link.fetch_outcome(id(3), FetchOutcome::Refused, ms(40));
     assert_eq!(link.next_wake(), Some(ms(60)));
     assert_eq!(due(&mut link, ms(59)), []);
-    assert!(!link.has_to_say());
+    assert!(!link.has_pending());
     assert_eq!(due(&mut link, ms(60)), []);
-    assert_eq!(link.ask(), [ask(1, true, false), ask(3, true, false)]);
+    assert_eq!(
+        link.take_queries(),
+        [query(1, true, false), query(3, true, false)]
+    );
     // A partition that is refused later is not retried early, and one that is gone is not retried
     // at all.
-    link.taken(id(1), Taken::Refused, ms(70));
-    link.taken(id(2), Taken::Refused, ms(70));
+    link.fetch_outcome(id(1), FetchOutcome::Refused, ms(70));
+    link.fetch_outcome(id(2), FetchOutcome::Refused, ms(70));
     link.gone(&[id(2)]);
     assert_eq!(due(&mut link, ms(119)), []);
-    assert!(!link.has_to_say());
+    assert!(!link.has_pending());
     assert_eq!(due(&mut link, ms(120)), []);
-    assert_eq!(link.ask(), [ask(1, true, false)]);
+    assert_eq!(link.take_queries(), [query(1, true, false)]);
 }
 
 #[test]
-fn on_a_new_stream_everything_is_fetched_and_nothing_waits_for_having_been_refused() {
+fn new_stream_refetches_all_without_retry_delay() {
     let mut link = open(&[1, 2]);
-    link.taken(id(1), Taken::Refused, ms(10));
+    link.fetch_outcome(id(1), FetchOutcome::Refused, ms(10));
     link.closed(ms(11), 0);
     assert_eq!(due(&mut link, ms(31)).len(), 2);
     link.opened(ms(32));
-    assert_eq!(due(&mut link, ms(32)), [Step::Beat]);
-    assert_eq!(link.ask(), [first(1, false), first(2, false)]);
+    assert_eq!(due(&mut link, ms(32)), [Step::Heartbeat]);
+    assert_eq!(link.take_queries(), [first(1, false), first(2, false)]);
     assert_eq!(due(&mut link, ms(100)), []);
-    assert_eq!(link.ask(), []);
+    assert_eq!(link.take_queries(), []);
 }
 
 #[test]
-fn a_taken_answer_lets_a_partition_fetch_on_and_a_silent_one_is_asked_whether_it_follows() {
+fn accepted_response_refetches_and_silent_one_rechecks() {
     let mut link = open(&[1, 2]);
-    link.taken(id(2), Taken::FetchOn, ms(10));
-    link.taken(id(1), Taken::Silent, ms(10));
-    link.taken(id(9), Taken::Silent, ms(10));
-    assert_eq!(link.ask(), [ask(2, true, false), ask(1, false, false)]);
+    link.fetch_outcome(id(2), FetchOutcome::FetchOn, ms(10));
+    link.fetch_outcome(id(1), FetchOutcome::Silent, ms(10));
+    link.fetch_outcome(id(9), FetchOutcome::Silent, ms(10));
+    assert_eq!(
+        link.take_queries(),
+        [query(2, true, false), query(1, false, false)]
+    );
     assert!(!link.has(id(9)));
 }
 
 #[test]
-fn what_a_partition_made_of_an_answer() {
+fn fetch_errors_map_to_outcomes() {
     let stale = InvalidFetch::Stale {
         answered: LeaderEpoch(1),
     };
@@ -310,13 +325,13 @@ fn what_a_partition_made_of_an_answer() {
         after: Some(LeaderEpoch(2)),
     };
     assert_eq!(
-        [Ok(true), Ok(false), Err(&stale), Err(&gap), Err(&disorder)].map(Taken::from),
+        [Ok(true), Ok(false), Err(&stale), Err(&gap), Err(&disorder)].map(FetchOutcome::from),
         [
-            Taken::FetchOn,
-            Taken::Silent,
-            Taken::Silent,
-            Taken::Refused,
-            Taken::Refused
+            FetchOutcome::FetchOn,
+            FetchOutcome::Silent,
+            FetchOutcome::Silent,
+            FetchOutcome::Refused,
+            FetchOutcome::Refused
         ]
     );
 }

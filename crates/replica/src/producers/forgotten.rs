@@ -12,23 +12,23 @@ use super::ProducerChanges;
 
 /// Ids from this value on are never used by producers, because Kafka's ids are non-negative signed
 /// integers.
-const NOBODYS: u64 = 1 << 63;
+const FIRST_RESERVED_ID: u64 = 1 << 63;
 
 /// The highest producer id whose state may have been dropped. All lower ids may have been dropped
 /// too.
 ///
 /// A log persists it among its producers, as a marker entry with a reserved id and no batches.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(super) struct Forgotten(Option<ProducerId>);
+pub(super) struct ForgottenIds(Option<ProducerId>);
 
-impl Forgotten {
+impl ForgottenIds {
     /// The highest valid producer id.
-    pub(super) const ANYBODY: ProducerId = ProducerId(NOBODYS - 1);
+    pub(super) const MAX_ID: ProducerId = ProducerId(FIRST_RESERVED_ID - 1);
 
     /// Removes the marker from a log's stored producers, and returns its value.
     pub(super) fn take_from(producers: &mut Vec<ProducerState>) -> Self {
-        let notes = producers.extract_if(.., |state| state.id.0 >= NOBODYS);
-        Self(notes.map(|note| ProducerId(note.id.0 - NOBODYS)).max())
+        let notes = producers.extract_if(.., |state| state.id.0 >= FIRST_RESERVED_ID);
+        Self(notes.map(|note| ProducerId(note.id.0 - FIRST_RESERVED_ID)).max())
     }
 
     pub(super) fn may_include(self, id: ProducerId) -> bool {
@@ -51,6 +51,6 @@ impl Forgotten {
     }
 
     fn note(self) -> Option<ProducerId> {
-        self.0.map(|highest| ProducerId(NOBODYS + highest.0))
+        self.0.map(|highest| ProducerId(FIRST_RESERVED_ID + highest.0))
     }
 }

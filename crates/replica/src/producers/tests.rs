@@ -2,8 +2,8 @@ use tidelog_types::{LeaderEpoch, ProducerEpoch, Sequence};
 
 use super::*;
 
-const OURS: IfForgotten = IfForgotten::BeginsAnew;
-const KAFKAS: IfForgotten = IfForgotten::GoesOn;
+const OURS: IfForgotten = IfForgotten::BumpsEpoch;
+const KAFKAS: IfForgotten = IfForgotten::Continues;
 
 fn stamp(id: u64, epoch: u16, sequence: i32) -> ProducerStamp {
     ProducerStamp {
@@ -31,7 +31,7 @@ fn table(batches: u64) -> ProducerTable {
 }
 
 #[test]
-fn r9_the_last_five_batches_are_recognised_as_duplicates() {
+fn r9_last_five_batches_are_recognised_as_duplicates() {
     let table = table(7);
     for n in 2..7 {
         let SequenceCheck::Duplicate(original) = table.check(stamp(7, 0, 2 * n), 2, OURS) else {
@@ -78,7 +78,7 @@ fn r9_epochs_fence_and_begin_at_zero() {
 }
 
 #[test]
-fn kafka_w18_r9_a_producer_that_was_forgotten_goes_on() {
+fn kafka_w18_r9_forgotten_producer_continues() {
     let day = Duration::from_hours(24);
     let mut table = table(3);
     table.replay(&batch(6, 1, stamp(9, 0, 0)), day);
@@ -110,21 +110,21 @@ fn kafka_w18_r9_a_producer_that_was_forgotten_goes_on() {
 
 /// Kafka's clients track sequences by topic name.
 #[test]
-fn kafka_w18_r9_a_producer_goes_on_where_its_topic_was_made_anew() {
+fn kafka_w18_r9_producer_continues_in_recreated_topic() {
     let mut table = ProducerTable::default();
     let gap = SequenceCheck::Refused(ErrorCode::OutOfOrderSequenceNumber);
     assert_eq!(table.check(stamp(7, 0, 4), 2, KAFKAS), gap);
-    let anew = IfForgotten::GoesOnAnew;
-    assert_eq!(table.check(stamp(7, 0, 4), 2, anew), SequenceCheck::Next);
+    let always = IfForgotten::AlwaysContinues;
+    assert_eq!(table.check(stamp(7, 0, 4), 2, always), SequenceCheck::Next);
     table.replay(&batch(0, 2, stamp(7, 0, 4)), Duration::ZERO);
     assert_eq!(table.check(stamp(7, 0, 6), 2, KAFKAS), SequenceCheck::Next);
-    assert_eq!(table.check(stamp(7, 0, 8), 2, anew), gap, "it is known by now");
+    assert_eq!(table.check(stamp(7, 0, 8), 2, always), gap, "it is known by now");
 }
 
 #[test]
-fn kafka_w18_r9_what_was_in_flight_before_the_first_known_batch_is_not_stored() {
+fn kafka_w18_r9_batch_before_first_known_is_refused() {
     let mut table = ProducerTable::default();
-    table.begin_anew(Offset(40));
+    table.reset(Offset(40));
     assert_eq!(table.check(stamp(7, 0, 8), 2, KAFKAS), SequenceCheck::Next);
     table.replay(&batch(40, 2, stamp(7, 0, 8)), Duration::ZERO);
     let missing = SequenceCheck::Refused(ErrorCode::OutOfOrderSequenceNumber);
@@ -145,7 +145,7 @@ fn kafka_w18_r9_what_was_in_flight_before_the_first_known_batch_is_not_stored() 
 }
 
 #[test]
-fn kafka_w18_r9_one_note_is_stored_of_all_who_were_forgotten() {
+fn kafka_w18_r9_one_marker_covers_all_forgotten() {
     let mut table = ProducerTable::default();
     let mut stored = std::collections::BTreeMap::new();
     for id in [5, 3, 8] {
@@ -175,7 +175,7 @@ fn kafka_w19_r9_sequences_wrap() {
 }
 
 #[test]
-fn p25_truncation_gives_what_a_replay_of_the_rest_gives() {
+fn p25_truncation_equals_replay_of_remainder() {
     for left in 0..8 {
         let mut truncated = table(8);
         truncated.truncate(Offset(2 * left), Duration::ZERO);
@@ -184,7 +184,7 @@ fn p25_truncation_gives_what_a_replay_of_the_rest_gives() {
 }
 
 #[test]
-fn p25_truncation_names_what_changed() {
+fn p25_truncation_returns_changes() {
     let mut table = table(1);
     table.replay(&batch(2, 2, stamp(7, 0, 2)), Duration::ZERO);
     table.replay(&batch(4, 1, stamp(9, 0, 0)), Duration::ZERO);
@@ -200,7 +200,7 @@ fn p25_truncation_names_what_changed() {
 }
 
 #[test]
-fn p25_a_recovered_tail_takes_a_scan() {
+fn p25_recovered_tail_needs_scan() {
     let states = table(3).states();
     let mut recovered = ProducerTable::recovered(states, Offset(6), Duration::ZERO);
     assert!(recovered.can_truncate(Offset(6)));
@@ -211,7 +211,7 @@ fn p25_a_recovered_tail_takes_a_scan() {
 }
 
 #[test]
-fn p25_a_scan_concerns_those_who_wrote_behind_the_new_end() {
+fn p25_scan_affects_only_truncated_producers() {
     let mut states = table(3).states();
     let mut other = ProducerTable::default();
     other.replay(&batch(6, 1, stamp(8, 0, 3)), Duration::ZERO);
@@ -228,7 +228,7 @@ fn p25_a_scan_concerns_those_who_wrote_behind_the_new_end() {
 }
 
 #[test]
-fn p25_what_was_deleted_below_the_new_end_is_still_remembered() {
+fn p25_trimmed_batches_stay_remembered() {
     let mut recovered = ProducerTable::recovered(table(4).states(), Offset(8), Duration::ZERO);
     let changes = recovered.rebuilt(vec![], Offset(6), Duration::ZERO);
     assert_eq!(changes.changed, table(3).states());
@@ -236,7 +236,7 @@ fn p25_what_was_deleted_below_the_new_end_is_still_remembered() {
 }
 
 #[test]
-fn p25_a_replay_without_the_stamps_that_nobody_needs_gives_the_same() {
+fn p25_replay_without_unneeded_stamps_is_equal() {
     let batches: Vec<_> = (0..14)
         .map(|n| batch(2 * n, 2, stamp(7 + n % 2, 0, n as i32)))
         .collect();
@@ -272,7 +272,7 @@ fn p25_a_replay_without_the_stamps_that_nobody_needs_gives_the_same() {
 }
 
 #[test]
-fn r9_an_idle_producer_expires_but_not_with_something_uncommitted() {
+fn r9_idle_producer_expires_unless_uncommitted() {
     let day = Duration::from_hours(24);
     let mut table = table(1);
     assert_eq!(table.expire(day, day).forgotten, []);

@@ -13,7 +13,7 @@ use tidelog_types::{
 };
 
 use super::*;
-use crate::fetched::{DivergingEpoch, Told};
+use crate::fetch_result::{DivergingEpoch, LeaderProgress};
 use crate::log::tests::batch;
 use crate::messages::NewBatch;
 
@@ -80,14 +80,14 @@ fn request(offset_count: u64) -> AppendRequest {
         leader_epoch: None,
         batch,
         acks_all: true,
-        if_forgotten: IfForgotten::BeginsAnew,
+        if_forgotten: IfForgotten::BumpsEpoch,
     }
 }
 
 fn append(replica: &mut Replica, offset_count: u64) -> Offset {
     match replica.append(&request(offset_count), T0).unwrap() {
-        Appended::New { info, .. } => info.base_offset,
-        Appended::Duplicate { .. } => panic!("without a producer nothing is a duplicate"),
+        AppendOutcome::New { info, .. } => info.base_offset,
+        AppendOutcome::Duplicate { .. } => panic!("without a producer nothing is a duplicate"),
     }
 }
 
@@ -111,23 +111,23 @@ fn code<T>(result: Result<T, Refusal>) -> ErrorCode {
 }
 
 /// Builds a response that confirms the follower's log as a prefix of the leader's.
-fn prefix(batches: &[BatchInfo], high_watermark: u64, log_start: u64) -> Fetched<&[BatchInfo]> {
-    Fetched::Batches {
+fn prefix(batches: &[BatchInfo], high_watermark: u64, log_start: u64) -> FetchResult<&[BatchInfo]> {
+    FetchResult::Batches {
         batches,
-        told: Told {
+        progress: LeaderProgress {
             high_watermark: Offset(high_watermark),
             log_start: Offset(log_start),
-            ..Told::default()
+            ..LeaderProgress::default()
         },
     }
 }
 
-fn fetched(replica: &mut Replica, answer: Fetched<&[BatchInfo]>) -> TakenFromLeader {
+fn fetched(replica: &mut Replica, response: FetchResult<&[BatchInfo]>) -> AcceptedFetch {
     let leader_epoch = replica.leader().1;
     replica
         .fetched(FetchedFromLeader {
             leader_epoch,
-            answer,
+            response,
             now: T0,
         })
         .unwrap()
@@ -147,7 +147,7 @@ fn three_epochs() -> PartitionLog {
 }
 
 #[test]
-fn r1_the_high_watermark_is_the_lowest_durable_end() {
+fn r1_high_watermark_is_lowest_durable_end() {
     let mut leader = leader(&[1, 2, 3]);
     append(&mut leader, 10);
     assert_eq!(
@@ -180,7 +180,7 @@ fn r1_the_high_watermark_is_the_lowest_durable_end() {
 
 /// Records deleted by retention must be removed from every disk, even if nothing more is appended.
 #[test]
-fn a_follower_hears_of_a_later_log_start_without_a_batch() {
+fn follower_learns_new_log_start_without_batch() {
     let mut leader = leader(&[1, 2]);
     append(&mut leader, 10);
     leader.written(Offset(10));
@@ -192,16 +192,16 @@ fn a_follower_hears_of_a_later_log_start_without_a_batch() {
     };
     let must_wait = |leader: &mut Replica, log_start| {
         let fetch = fetch(log_start);
-        let (answer, _) = leader.follower_fetch(&fetch, T0).unwrap();
-        fetch.must_wait(&answer)
+        let (response, _) = leader.follower_fetch(&fetch, T0).unwrap();
+        fetch.must_wait(&response)
     };
     assert!(must_wait(&mut leader, Some(0)));
     let first = FollowerFetch {
         is_prefix: false,
         ..fetch(Some(0))
     };
-    let (answer, _) = leader.follower_fetch(&first, T0).unwrap();
-    assert!(!first.must_wait(&answer), "it is told that its log is a prefix");
+    let (response, _) = leader.follower_fetch(&first, T0).unwrap();
+    assert!(!first.must_wait(&response), "it is told that its log is a prefix");
     leader.trim(None, Offset(10)).unwrap();
     assert!(!must_wait(&mut leader, Some(0)));
     assert!(must_wait(&mut leader, Some(10)), "it knows");
@@ -222,7 +222,7 @@ fn a_follower_hears_of_a_later_log_start_without_a_batch() {
 }
 
 #[test]
-fn r1_what_is_only_written_at_the_leader_is_not_committed() {
+fn r1_unsynced_leader_write_is_not_committed() {
     let mut leader = leader(&[1, 2]);
     append(&mut leader, 10);
     assert_eq!(leader.written(Offset(10)), [Effect::Written(Offset(10))]);
@@ -235,13 +235,13 @@ fn r1_what_is_only_written_at_the_leader_is_not_committed() {
 }
 
 #[test]
-fn r1_it_stands_while_the_committed_isr_is_too_small() {
+fn r1_high_watermark_stalls_under_min_isr() {
     let mut leader = leader(&[1]);
     leader
         .append(
             &AppendRequest {
                 acks_all: false,
-                if_forgotten: IfForgotten::BeginsAnew,
+                if_forgotten: IfForgotten::BumpsEpoch,
                 ..request(1)
             },
             T0,
@@ -251,7 +251,7 @@ fn r1_it_stands_while_the_committed_isr_is_too_small() {
 }
 
 #[test]
-fn r1_a_replica_that_is_being_added_counts() {
+fn r1_joining_replica_counts() {
     let mut leader = leader(&[1, 2]);
     leader.follower_fetch(&fetch(2, 0, None, 0), T0).unwrap();
     leader.follower_fetch(&fetch(3, 0, None, 0), T0).unwrap();
@@ -263,7 +263,7 @@ fn r1_a_replica_that_is_being_added_counts() {
 }
 
 #[test]
-fn r2_a_small_isr_refuses_before_and_fails_after_the_append() {
+fn r2_small_isr_refuses_new_and_fails_pending() {
     let mut small = leader(&[1]);
     assert_eq!(code(small.append(&request(1), T0)), ErrorCode::NotEnoughReplicas);
     assert_eq!(small.log().log_end(), Offset(0));
@@ -276,7 +276,7 @@ fn r2_a_small_isr_refuses_before_and_fails_after_the_append() {
 
 /// A retry of a stored batch must never get an error that claims nothing was appended.
 #[test]
-fn r9_a_duplicate_is_recognised_before_the_isr_is_looked_at() {
+fn r9_duplicate_check_precedes_isr_check() {
     let stamped = |base_sequence| {
         let mut request = request(1);
         request.batch.producer = Some(ProducerStamp {
@@ -299,7 +299,7 @@ fn r9_a_duplicate_is_recognised_before_the_isr_is_looked_at() {
     let committed = leader.append(&stamped(0), T0).unwrap();
     assert!(matches!(
         committed,
-        Appended::Duplicate {
+        AppendOutcome::Duplicate {
             base_offset: Offset(0),
             ..
         }
@@ -317,7 +317,7 @@ fn r9_a_duplicate_is_recognised_before_the_isr_is_looked_at() {
 }
 
 #[test]
-fn r3_an_image_older_than_the_registration_makes_no_leader() {
+fn r3_stale_image_does_not_make_leader() {
     let mut replica = replica_on(1, PartitionLog::default());
     let registration = registration(1, 5, 1, &[1, 2, 3]);
     let alive = alive();
@@ -359,7 +359,7 @@ fn r3_a_new_registration_ends_a_leadership() {
 }
 
 #[test]
-fn r4_no_latest_offset_before_what_was_there_is_committed() {
+fn r4_no_latest_offset_before_epoch_start_commits() {
     let mut replica = replica_on(1, three_epochs());
     let effects = apply(&mut replica, &registration(1, 5, 1, &[1, 2]));
     assert_eq!(
@@ -375,23 +375,23 @@ fn r4_no_latest_offset_before_what_was_there_is_committed() {
 }
 
 #[test]
-fn r7_stable_storage_is_told_only_of_a_prefix_of_the_leaders_log() {
+fn r7_durable_report_requires_confirmed_prefix() {
     let mut follower = replica_on(2, three_epochs());
     apply(&mut follower, &registration(1, 5, 1, &[1, 2]));
     assert!(follower.next_fetch().is_some());
     assert_eq!(follower.durable_report(), None, "its tail may yet be cut off");
-    let answer = prefix(&[], 0, 0);
-    fetched(&mut follower, answer);
+    let response = prefix(&[], 0, 0);
+    fetched(&mut follower, response);
     assert_eq!(follower.durable_report(), follower.next_fetch());
 }
 
 #[test]
-fn r7_a_follower_whose_fetch_waits_fetches_again_when_all_is_on_stable_storage() {
+fn r7_waiting_follower_refetches_once_durable() {
     let mut follower = replica_on(2, PartitionLog::default());
     apply(&mut follower, &registration(1, 5, 1, &[1, 2]));
     let batches = [batch(0, 4, 5)];
-    let answer = prefix(&batches, 0, 0);
-    fetched(&mut follower, answer);
+    let response = prefix(&batches, 0, 0);
+    fetched(&mut follower, response);
     // A new epoch begins. The leader has too few in-sync replicas to append, so it has no batches
     // to respond with.
     apply(&mut follower, &registration(1, 6, 2, &[1]));
@@ -405,25 +405,25 @@ fn r7_a_follower_whose_fetch_waits_fetches_again_when_all_is_on_stable_storage()
 }
 
 #[test]
-fn r6_epochs_older_and_newer_are_told_apart() {
+fn r6_older_and_newer_epochs_get_distinct_errors() {
     let mut leader = leader(&[1, 2, 3]);
     for (epoch, expected) in [
         (4, ErrorCode::FencedLeaderEpoch),
         (6, ErrorCode::UnknownLeaderEpoch),
     ] {
-        let asked = Some(LeaderEpoch(epoch));
+        let requested = Some(LeaderEpoch(epoch));
         assert_eq!(
             code(leader.append(
                 &AppendRequest {
-                    leader_epoch: asked,
+                    leader_epoch: requested,
                     ..request(1)
                 },
                 T0
             )),
             expected
         );
-        assert_eq!(code(leader.consumer_read(asked, Offset(0))), expected);
-        assert_eq!(code(leader.latest_offset(asked)), expected);
+        assert_eq!(code(leader.consumer_read(requested, Offset(0))), expected);
+        assert_eq!(code(leader.latest_offset(requested)), expected);
         let fetch = FollowerFetch {
             leader_epoch: LeaderEpoch(epoch),
             ..fetch(2, 0, None, 0)
@@ -466,7 +466,7 @@ fn r8_without_a_leader_the_replica_waits() {
 }
 
 #[test]
-fn r9_a_duplicate_is_answered_by_the_original() {
+fn r9_duplicate_returns_original_offset() {
     let mut leader = leader(&[1, 2]);
     let stamp = ProducerStamp {
         id: ProducerId(4),
@@ -481,7 +481,7 @@ fn r9_a_duplicate_is_answered_by_the_original() {
     let leader_epoch = LeaderEpoch(5);
     assert_eq!(
         again,
-        Appended::Duplicate {
+        AppendOutcome::Duplicate {
             base_offset: Offset(2),
             end: Offset(5),
             leader_epoch
@@ -491,7 +491,7 @@ fn r9_a_duplicate_is_answered_by_the_original() {
 }
 
 #[test]
-fn r9_a_truncation_of_a_recovered_tail_asks_for_a_scan() {
+fn r9_truncating_recovered_tail_requests_scan() {
     let mut table = crate::ProducerTable::default();
     let stamp = ProducerStamp {
         id: ProducerId(4),
@@ -517,7 +517,7 @@ fn r9_a_truncation_of_a_recovered_tail_asks_for_a_scan() {
         epoch: LeaderEpoch(2),
         end_offset: Offset(4),
     };
-    let taken = fetched(&mut follower, Fetched::Diverging(diverging));
+    let taken = fetched(&mut follower, FetchResult::Diverging(diverging));
     assert_eq!(
         taken.effects,
         [Effect::RebuildProducers {
@@ -538,13 +538,13 @@ fn r9_a_truncation_of_a_recovered_tail_asks_for_a_scan() {
 }
 
 #[test]
-fn r10_consumers_read_to_the_high_watermark_and_followers_to_the_written_end() {
+fn r10_consumer_and_follower_read_limits() {
     let mut leader = leader(&[1, 2]);
     append(&mut leader, 5);
     leader.written(Offset(5));
-    let (answer, _) = leader.follower_fetch(&fetch(2, 0, None, 0), T0).unwrap();
-    let Fetched::Batches { batches, .. } = answer else {
-        panic!("{answer:?}")
+    let (response, _) = leader.follower_fetch(&fetch(2, 0, None, 0), T0).unwrap();
+    let FetchResult::Batches { batches, .. } = response else {
+        panic!("{response:?}")
     };
     assert_eq!(
         batches,
@@ -566,15 +566,15 @@ fn r10_consumers_read_to_the_high_watermark_and_followers_to_the_written_end() {
 }
 
 #[test]
-fn p21_a_follower_takes_no_gap_and_no_older_epoch() {
+fn p21_follower_rejects_gaps_and_bad_epochs() {
     let mut follower = replica_on(2, three_epochs());
     apply(&mut follower, &registration(1, 5, 1, &[1, 2]));
     for wrong in [batch(7, 1, 5), batch(6, 1, 2), batch(6, 1, 6)] {
         let headers = [wrong];
-        let answer = prefix(&headers, 0, 0);
+        let response = prefix(&headers, 0, 0);
         let fetched = FetchedFromLeader {
             leader_epoch: LeaderEpoch(5),
-            answer,
+            response,
             now: T0,
         };
         follower.fetched(fetched).unwrap_err();
@@ -587,8 +587,8 @@ fn a_followers_high_watermark_stays_within_its_log() {
     let mut follower = replica_on(2, PartitionLog::default());
     apply(&mut follower, &registration(1, 5, 1, &[1, 2]));
     let batches = [batch(0, 2, 5)];
-    let answer = prefix(&batches, 9, 1);
-    let taken = fetched(&mut follower, answer);
+    let response = prefix(&batches, 9, 1);
+    let taken = fetched(&mut follower, response);
     assert_eq!(
         taken.effects,
         [
@@ -600,7 +600,7 @@ fn a_followers_high_watermark_stays_within_its_log() {
 
 /// A replica on a slow disk delays every acknowledgement once it is in the ISR.
 #[test]
-fn r7_a_replica_on_a_slow_disk_joins_only_an_isr_that_is_too_small() {
+fn r7_slow_replica_joins_only_undersized_isr() {
     let asks_for_it = |isr: &[u32], slow| {
         let mut leader = replica_on(1, PartitionLog::default());
         let registration = registration(1, 5, 1, isr);

@@ -26,11 +26,11 @@ fn log(days_ago: &[i64], tail_days_ago: i64) -> LogIntervals {
     }
 }
 
-fn bounds(log_start: u64, high_watermark: u64) -> Told {
-    Told {
+fn bounds(log_start: u64, high_watermark: u64) -> LeaderProgress {
+    LeaderProgress {
         high_watermark: Offset(high_watermark),
         log_start: Offset(log_start),
-        ..Told::default()
+        ..LeaderProgress::default()
     }
 }
 
@@ -54,13 +54,13 @@ fn at(now_ms: i64) -> Moment {
 }
 
 /// Returns the new log start, or `None` if nothing is deleted.
-fn start(log: &LogIntervals, bounds: Told, policy: Policy) -> Option<u64> {
+fn start(log: &LogIntervals, bounds: LeaderProgress, policy: Policy) -> Option<u64> {
     let expired = plan(log, bounds, policy, at(NOW_MS)).expired;
     expired.map(|expired| expired.log_start.0)
 }
 
 #[test]
-fn what_was_appended_too_long_ago_goes_but_for_the_last_such_batch() {
+fn old_intervals_expire_except_their_last_batch() {
     let log = log(&[9, 8, 7, 6], 0);
     assert_eq!(start(&log, bounds(0, 50), days(30)), None);
     assert_eq!(start(&log, bounds(0, 50), days(8)), Some(10));
@@ -75,7 +75,7 @@ fn what_was_appended_too_long_ago_goes_but_for_the_last_such_batch() {
 }
 
 #[test]
-fn a_log_that_is_old_as_a_whole_is_emptied_up_to_the_high_watermark() {
+fn fully_expired_log_empties_to_high_watermark() {
     assert_eq!(start(&log(&[9, 8], 8), bounds(0, 33), days(7)), Some(33));
     assert_eq!(start(&log(&[], 8), bounds(0, 33), days(7)), Some(33));
     assert_eq!(start(&log(&[], 8), bounds(33, 33), days(7)), None);
@@ -93,7 +93,7 @@ fn a_log_that_is_old_as_a_whole_is_emptied_up_to_the_high_watermark() {
 }
 
 #[test]
-fn nothing_goes_that_is_not_committed() {
+fn uncommitted_records_are_never_deleted() {
     let log = log(&[9, 8, 7], 7);
     assert_eq!(start(&log, bounds(0, 15), days(1)), Some(15));
     assert_eq!(start(&log, bounds(0, 15), bytes(1)), Some(10));
@@ -101,7 +101,7 @@ fn nothing_goes_that_is_not_committed() {
 }
 
 #[test]
-fn the_extremes_of_the_configs_hold() {
+fn extreme_config_values_work() {
     let log = log(&[3, 2, 1], 1);
     let ms = |ms| Policy {
         ms: Some(ms),
@@ -119,7 +119,7 @@ fn the_extremes_of_the_configs_hold() {
 }
 
 #[test]
-fn the_oldest_go_while_the_rest_is_as_large_as_asked() {
+fn size_retention_keeps_at_least_limit() {
     let log = log(&[0, 0, 0, 0], 0);
     assert_eq!(start(&log, bounds(0, 50), bytes(3 * MIB + 101)), None);
     assert_eq!(start(&log, bounds(0, 50), bytes(3 * MIB + 100)), Some(10));
@@ -135,7 +135,7 @@ fn the_oldest_go_while_the_rest_is_as_large_as_asked() {
 }
 
 #[test]
-fn clocks_that_were_set_do_not_hold_up_a_log_for_long_nor_cost_a_young_record() {
+fn clock_jumps_neither_stall_nor_hasten_retention() {
     // The second interval was appended while the clock was ten years ahead.
     let ahead = log(&[9, -3650, 8, 0], 0);
     assert_eq!(start(&ahead, bounds(0, 50), days(7)), Some(30));
@@ -148,7 +148,7 @@ fn clocks_that_were_set_do_not_hold_up_a_log_for_long_nor_cost_a_young_record() 
 }
 
 #[test]
-fn what_has_no_known_age_counts_from_when_the_broker_began_to_look() {
+fn unknown_age_counts_from_first_check() {
     let mut unknown = log(&[9, 0, 0], 0);
     unknown.intervals[1].append_ms = UNKNOWN_APPEND_MS;
     unknown.intervals[2].append_ms = UNKNOWN_APPEND_MS;
@@ -161,7 +161,7 @@ fn what_has_no_known_age_counts_from_when_the_broker_began_to_look() {
 }
 
 #[test]
-fn much_goes_by_steps() {
+fn large_deletion_proceeds_in_steps() {
     let mut log = log(&[9; 8], 9);
     for interval in &mut log.intervals {
         interval.size_bytes = 400 * MIB;
@@ -169,17 +169,17 @@ fn much_goes_by_steps() {
     let first = plan(&log, bounds(0, 90), days(1), at(NOW_MS));
     assert_eq!(first.expired.unwrap().log_start, Offset(20));
     assert_eq!(first.expired.unwrap().size_bytes, 800 * MIB);
-    assert_eq!(first.next, Some(NextLook::SOON));
+    assert_eq!(first.next, Some(NextCheck::SOON));
     assert_eq!(start(&log, bounds(20, 90), days(1)), Some(40));
     log.intervals[0].size_bytes = 5000 * MIB;
     assert_eq!(start(&log, bounds(0, 90), days(1)), Some(10), "one may be larger");
 }
 
 #[test]
-fn a_log_is_looked_at_again_when_something_may_go() {
+fn next_check_is_at_earliest_expiry() {
     let next = |log: &LogIntervals, bounds, policy| plan(log, bounds, policy, at(NOW_MS)).next;
     let at = |at_ms| {
-        Some(NextLook {
+        Some(NextCheck {
             at_ms,
             at_bytes: u64::MAX,
         })
@@ -188,7 +188,7 @@ fn a_log_is_looked_at_again_when_something_may_go() {
     assert_eq!(next(&young, bounds(0, 50), days(7)), at(NOW_MS + 2 * DAY_MS + 1));
     assert_eq!(
         next(&young, bounds(0, 50), Policy::default()),
-        Some(NextLook::NEVER)
+        Some(NextCheck::NEVER)
     );
     let all_old = log(&[9], 9);
     assert_eq!(next(&all_old, bounds(0, 50), days(7)), None, "once there is more");
@@ -199,7 +199,7 @@ fn a_log_is_looked_at_again_when_something_may_go() {
     // The log has more intervals than were examined, and they may be old too.
     let mut long = log(&[9, 8], 8);
     long.tail = None;
-    assert_eq!(next(&long, bounds(0, 50), days(7)), Some(NextLook::SOON));
+    assert_eq!(next(&long, bounds(0, 50), days(7)), Some(NextCheck::SOON));
     assert_eq!(
         next(&long, bounds(20, 20), days(7)),
         None,
@@ -213,7 +213,7 @@ fn a_log_is_looked_at_again_when_something_may_go() {
 /// Applies retention repeatedly until nothing more is deleted, and compares the result batch by
 /// batch with what may and what must be deleted.
 #[test]
-fn neither_too_much_nor_too_little_goes() {
+fn deletes_neither_too_much_nor_too_little() {
     let mut seed = 7_u64;
     let mut draw = |below: u64| {
         seed = seed
@@ -235,8 +235,8 @@ fn neither_too_much_nor_too_little_goes() {
         };
         let now_ms = append_ms + draw(60) as i64;
         let high_watermark = draw(end + 1);
-        let mut told = intervals_of(&batches);
-        let expired = plan(&told, bounds(0, high_watermark), policy, at(now_ms)).expired;
+        let mut reported = intervals_of(&batches);
+        let expired = plan(&reported, bounds(0, high_watermark), policy, at(now_ms)).expired;
         let log_start = expired.map_or(0, |expired| expired.log_start.0);
         assert!(log_start <= high_watermark, "round {round}");
 
@@ -251,9 +251,10 @@ fn neither_too_much_nor_too_little_goes() {
         );
 
         // Not even one more interval could be deleted.
-        told.intervals
+        reported
+            .intervals
             .retain(|interval| interval.last_batch.0 > log_start);
-        if let Some(next) = told.intervals.first() {
+        if let Some(next) = reported.intervals.first() {
             let may_go = log_start < high_watermark && is_old(next.append_ms);
             assert!(!may_go, "round {round}: too little goes of {batches:?}");
         }
@@ -261,18 +262,18 @@ fn neither_too_much_nor_too_little_goes() {
 }
 
 fn intervals_of(batches: &[(u64, i64, u64, bool)]) -> LogIntervals {
-    let mut told = LogIntervals::default();
+    let mut reported = LogIntervals::default();
     let mut tail = LogTail {
         append_ms: i64::MAX,
         max_timestamp_ms: 0,
         size_bytes: 0,
     };
     for &(base, append_ms, size_bytes, ends) in batches {
-        told.size_bytes += size_bytes;
+        reported.size_bytes += size_bytes;
         tail.append_ms = append_ms;
         tail.size_bytes += size_bytes;
         if ends {
-            told.intervals.push(LogInterval {
+            reported.intervals.push(LogInterval {
                 last_batch: Offset(base),
                 append_ms,
                 max_timestamp_ms: 0,
@@ -280,12 +281,12 @@ fn intervals_of(batches: &[(u64, i64, u64, bool)]) -> LogIntervals {
             });
         }
     }
-    told.tail = Some(tail);
-    told
+    reported.tail = Some(tail);
+    reported
 }
 
 #[test]
-fn a_copy_is_as_old_as_its_leader_says_and_never_of_the_future() {
+fn copy_keeps_leader_append_time_capped_at_now() {
     assert_eq!(copied_ms(Some(5), 9), 5);
     assert_eq!(copied_ms(Some(12), 9), 9);
     assert_eq!(copied_ms(None, 9), 9);
@@ -298,51 +299,51 @@ fn partition(index: u32) -> TopicIdPartition {
     }
 }
 
-fn taken(agenda: &mut Agenda, now_ms: i64) -> Option<TopicIdPartition> {
-    let (partition, moment) = agenda.take_due(now_ms)?;
+fn taken(schedule: &mut RetentionSchedule, now_ms: i64) -> Option<TopicIdPartition> {
+    let (partition, moment) = schedule.take_due(now_ms)?;
     assert_eq!(moment.now_ms, now_ms);
     Some(partition)
 }
 
 #[test]
-fn partitions_are_looked_at_when_that_is_due_and_not_before() {
-    let mut agenda = Agenda::default();
+fn partitions_are_checked_only_when_due() {
+    let mut schedule = RetentionSchedule::default();
     let [a, b, c] = [0, 1, 2].map(partition);
-    agenda.soon(a);
-    agenda.looked(
+    schedule.soon(a);
+    schedule.checked(
         b,
-        Some(NextLook {
+        Some(NextCheck {
             at_ms: 50,
             at_bytes: 900,
         }),
     );
-    agenda.looked(c, Some(NextLook::NEVER));
-    assert!(agenda.is_due(0));
-    assert_eq!(taken(&mut agenda, 49), Some(a));
-    assert_eq!(agenda.take_due(49), None);
+    schedule.checked(c, Some(NextCheck::NEVER));
+    assert!(schedule.is_due(0));
+    assert_eq!(taken(&mut schedule, 49), Some(a));
+    assert_eq!(schedule.take_due(49), None);
     // Only the first of these partitions has a size trigger.
-    agenda.moved(b, 899);
-    agenda.moved(c, u64::MAX - 1);
-    assert!(!agenda.is_due(49));
-    agenda.moved(b, 900);
-    assert_eq!(taken(&mut agenda, 49), Some(b));
-    assert!(!agenda.is_due(i64::MAX));
-    agenda.forget(c);
-    assert!(agenda.waiting.is_empty() && agenda.by_time.is_empty());
+    schedule.moved(b, 899);
+    schedule.moved(c, u64::MAX - 1);
+    assert!(!schedule.is_due(49));
+    schedule.moved(b, 900);
+    assert_eq!(taken(&mut schedule, 49), Some(b));
+    assert!(!schedule.is_due(i64::MAX));
+    schedule.forget(c);
+    assert!(schedule.waiting.is_empty() && schedule.by_time.is_empty());
 }
 
 #[test]
-fn what_is_heard_of_a_partition_during_a_look_counts() {
-    let mut agenda = Agenda::default();
+fn reschedule_during_check_is_kept() {
+    let mut schedule = RetentionSchedule::default();
     let id = partition(0);
-    agenda.soon(id);
-    assert_eq!(taken(&mut agenda, 0), Some(id));
-    agenda.moved(id, 1);
-    agenda.looked(id, Some(NextLook::NEVER));
-    assert_eq!(taken(&mut agenda, 0), Some(id));
+    schedule.soon(id);
+    assert_eq!(taken(&mut schedule, 0), Some(id));
+    schedule.moved(id, 1);
+    schedule.checked(id, Some(NextCheck::NEVER));
+    assert_eq!(taken(&mut schedule, 0), Some(id));
     // An empty log has no entry until its first record is committed.
-    agenda.looked(id, None);
-    assert!(agenda.waiting.is_empty() && !agenda.is_due(i64::MAX));
-    agenda.moved(id, 0);
-    assert!(agenda.is_due(0));
+    schedule.checked(id, None);
+    assert!(schedule.waiting.is_empty() && !schedule.is_due(i64::MAX));
+    schedule.moved(id, 0);
+    assert!(schedule.is_due(0));
 }

@@ -9,7 +9,7 @@ use tidelog_cluster::{ClusterImage, MetadataIndex};
 use tidelog_types::{BrokerId, TopicId};
 
 use crate::context::Context;
-use crate::raft::{Saved, Snapshot};
+use crate::raft::{DurableState, Snapshot};
 use crate::recorder::{digest_of, digest_onto};
 
 /// Minimum and maximum number of entries applied between two snapshots.
@@ -17,7 +17,7 @@ const SNAPSHOT_EVERY: (u64, u64) = (10, 80);
 
 /// The metadata state as of an index.
 #[derive(Debug)]
-pub(crate) struct Applied {
+pub(crate) struct AppliedMetadata {
     pub(crate) image: Arc<ClusterImage>,
     pub(crate) index: u64,
     snapshot_at: u64,
@@ -32,9 +32,9 @@ struct Digests {
     deleted: BTreeMap<TopicId, (Arc<TopicImage>, u64)>,
 }
 
-impl Applied {
+impl AppliedMetadata {
     /// Restores the state from the snapshot on disk. Later entries are applied as usual.
-    pub(super) fn restored(saved: &Saved, context: &mut Context) -> Self {
+    pub(super) fn restored(saved: &DurableState, context: &mut Context) -> Self {
         let mut image = ClusterImage::default();
         image.feature_level = context.config.feature_level;
         image.replay(MetadataIndex(saved.snapshot.index), &saved.snapshot.changes);
@@ -121,28 +121,28 @@ mod tests {
         }))
     }
 
-    fn replay(applied: &mut Applied, change: Change) -> u64 {
+    fn replay(applied: &mut AppliedMetadata, change: Change) -> u64 {
         applied.index += 1;
         Arc::make_mut(&mut applied.image).replay(MetadataIndex(applied.index), &[change]);
         applied.digest()
     }
 
     #[test]
-    fn a_digest_is_of_all_that_an_image_holds_and_a_snapshot_brings_it_back() {
+    fn digest_covers_whole_image_and_survives_snapshot() {
         let mut random = Random::new(1);
         let config = Config::draw(&mut random);
         let mut context = Context::new(random, config, Recorder::new(Options::default()));
-        let mut saved = Saved::default();
-        let mut applied = Applied::restored(&saved, &mut context);
+        let mut saved = DurableState::default();
+        let mut applied = AppliedMetadata::restored(&saved, &mut context);
         replay(&mut applied, broker(1, false));
         let before = replay(&mut applied, broker(2, false));
         saved.snapshot = Snapshot {
             index: applied.index,
             changes: applied.image.to_changes(),
         };
-        assert_eq!(Applied::restored(&saved, &mut context).digest(), before);
+        assert_eq!(AppliedMetadata::restored(&saved, &mut context).digest(), before);
         let after = replay(&mut applied, Change::NextProducerId(ProducerId(5)));
-        let mut restored = Applied::restored(&saved, &mut context);
+        let mut restored = AppliedMetadata::restored(&saved, &mut context);
         assert_eq!(
             replay(&mut restored, Change::NextProducerId(ProducerId(5))),
             after,
@@ -152,7 +152,7 @@ mod tests {
         let mut changes = saved.snapshot.changes.iter_mut();
         let known = changes.find(|change| matches!(change, Change::Broker(_)));
         *known.unwrap() = broker(1, true);
-        let mut other = Applied::restored(&saved, &mut context);
+        let mut other = AppliedMetadata::restored(&saved, &mut context);
         assert_ne!(replay(&mut other, Change::NextProducerId(ProducerId(5))), after);
     }
 }

@@ -4,10 +4,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tidelog_history::What;
+use tidelog_history::EventKind;
 use tidelog_history::event::{Entry, Value};
-use tidelog_replica::compaction::emptied::{Emptied, Neighbours};
-use tidelog_replica::compaction::{Cleaned, KeyHash, Left, Newest, Policy, Record, Settled};
+use tidelog_replica::compaction::emptied::{MergedHeader, RunMerger};
+use tidelog_replica::compaction::{
+    CleanableRange, CleanerState, KeyHash, OffsetMap, Policy, Record, RetainedStats,
+};
 use tidelog_types::{Offset, TopicIdPartition};
 
 use super::{Process, Timer};
@@ -15,17 +17,17 @@ use crate::context::Context;
 use crate::disk::{Batch, Write};
 
 /// Interval between checks for a log that needs compaction.
-const LOOK_INTERVAL: Duration = Duration::from_secs(1);
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Maximum number of keys in a pass's offset map. Smaller than the key space, so that some passes
 /// run out of room.
-const MOST_KEYS: usize = 10;
+const MAX_KEYS: usize = 10;
 
 /// Compaction state of this process's logs. At most one pass runs at a time.
 #[derive(Debug, Default)]
 pub(super) struct Compaction {
-    logs: BTreeMap<TopicIdPartition, Cleaned>,
-    look_at: Duration,
-    is_under_way: bool,
+    logs: BTreeMap<TopicIdPartition, CleanerState>,
+    check_at: Duration,
+    is_running: bool,
     /// A finished pass and the number of its last write, which may not be durable yet.
     written: Option<(u64, Pass)>,
 }
@@ -34,9 +36,9 @@ pub(super) struct Compaction {
 #[derive(Debug)]
 pub(crate) struct Pass {
     partition: TopicIdPartition,
-    settled: Settled,
-    newest: Newest,
-    left: Left,
+    settled: CleanableRange,
+    newest: OffsetMap,
+    left: RetainedStats,
     /// Replacements for the batches that lose records.
     batches: Vec<Batch>,
 }
@@ -54,19 +56,19 @@ impl Process {
         }
         // A pass reads from the disk, so the previous pass's replacements must have been written.
         let is_written = !self.disk.may_write() && !self.disk.is_held_up();
-        if self.compaction.look_at > context.now || self.compaction.is_under_way || !is_written {
+        if self.compaction.check_at > context.now || self.compaction.is_running || !is_written {
             return;
         }
-        self.compaction.look_at = context.now + LOOK_INTERVAL;
+        self.compaction.check_at = context.now + CHECK_INTERVAL;
         let ids: Vec<_> = self.replicas.keys().copied().collect();
         for id in &ids {
             self.age_compacted(*id, context);
         }
         let now_ms = self.expiry_ms(context);
         if let Some(pass) = ids.into_iter().find_map(|id| self.read_pass(id, now_ms)) {
-            self.compaction.is_under_way = true;
+            self.compaction.is_running = true;
             let after = context.random.micros(50, 600_000);
-            self.plan(after, Timer::Compact(Box::new(pass)), context);
+            self.schedule(after, Timer::Compact(Box::new(pass)), context);
         }
     }
 
@@ -80,7 +82,7 @@ impl Process {
         else {
             return;
         };
-        let end = cleaned.clean_end(&partition.replica.settled(), now_ms, policy);
+        let end = cleaned.clean_end(&partition.replica.cleanable_range(), now_ms, policy);
         let effects = partition.replica.cleaned_to(end);
         self.perform(id, effects, context);
     }
@@ -90,7 +92,7 @@ impl Process {
         topic.is_compacted().then(|| Policy {
             dirty_ratio: topic.configs.min_cleanable_dirty_ratio(),
             lag_ms: topic.configs.min_compaction_lag_ms(),
-            most_lag_ms: topic.configs.max_compaction_lag_ms(),
+            max_lag_ms: topic.configs.max_compaction_lag_ms(),
             delete_retention_ms: topic.configs.delete_retention_ms(),
         })
     }
@@ -100,14 +102,14 @@ impl Process {
         let policy = self.compaction_of(id)?;
         let size_bytes = self.disk.size_bytes(id);
         let replica = &self.replicas.get(&id)?.replica;
-        let settled = replica.settled();
+        let settled = replica.cleanable_range();
         let cleaned = self.compaction.logs.entry(id).or_default();
-        let policy = cleaned.asked(policy, &settled, now_ms);
+        let policy = cleaned.effective_policy(policy, &settled, now_ms);
         if !cleaned.is_due(size_bytes, &settled, policy) {
             return None;
         }
         let from = cleaned.from(&settled);
-        let mut newest = Newest::new(&settled, from, MOST_KEYS);
+        let mut newest = OffsetMap::new(&settled, from, MAX_KEYS);
         let mut noted_bytes = cleaned.outdated_bytes(&settled);
         for batch in self.disk.read(id, from, settled.until, usize::MAX) {
             let mut records = batch.entry.records();
@@ -122,8 +124,8 @@ impl Process {
         }
         let needed = replica.needed_stamps(settled.until);
         let read = self.disk.read(id, settled.log_start, newest.until(), usize::MAX);
-        let mut left = Left::default();
-        let neighbours = Neighbours::new(settled.log_start, &needed);
+        let mut left = RetainedStats::default();
+        let neighbours = RunMerger::new(settled.log_start, &needed);
         let batches = rewritten(&read, &newest, neighbours, &mut left);
         Some(Pass {
             partition: id,
@@ -137,24 +139,24 @@ impl Process {
     /// Runs the write phase of a pass, some time after the read. Only batches that are still in the
     /// log are replaced.
     pub(super) fn compact(&mut self, mut pass: Pass, context: &mut Context) {
-        self.compaction.is_under_way = false;
+        self.compaction.is_running = false;
         let id = pass.partition;
         let Some(partition) = self.replicas.get(&id) else {
             return;
         };
-        let now = partition.replica.settled();
+        let now = partition.replica.cleanable_range();
         let mut batches = std::mem::take(&mut pass.batches);
-        let is_in_vain = batches
+        let is_wasted = batches
             .iter()
             .any(|batch| now.starts_within(&pass.settled, &batch.info));
         batches.retain(|batch| now.still_has(&pass.settled, &batch.info));
         for batch in &batches {
-            context.history.seen.compacted_batches += 1;
+            context.history.stats.compacted_batches += 1;
             let replaced = self
                 .disk
                 .read(id, batch.info.base_offset, batch.info.end_offset(), 2);
-            context.history.seen.merged_batches += u64::from(replaced.len() > 1);
-            context.record(What::Compacted {
+            context.history.stats.merged_batches += u64::from(replaced.len() > 1);
+            context.record(EventKind::Compacted {
                 broker: self.broker,
                 partition: id,
                 entry: Arc::clone(&batch.entry),
@@ -165,14 +167,19 @@ impl Process {
             self.disk.enqueue(id, Write::Checkpoint(high_watermark));
             self.disk.enqueue(id, Write::Replace(batches));
         }
-        if !is_in_vain {
-            self.compaction.written = Some((self.disk.taken(), pass));
+        if !is_wasted {
+            self.compaction.written = Some((self.disk.enqueued(), pass));
         }
     }
 }
 
 /// Returns the replacements for batches that lose records or are merged.
-fn rewritten(read: &[Batch], newest: &Newest, mut neighbours: Neighbours<'_>, all: &mut Left) -> Vec<Batch> {
+fn rewritten(
+    read: &[Batch],
+    newest: &OffsetMap,
+    mut neighbours: RunMerger<'_>,
+    all: &mut RetainedStats,
+) -> Vec<Batch> {
     let (mut rewritten, mut emptied) = (Vec::new(), Vec::new());
     for batch in read {
         all.size_bytes += u64::from(batch.info.size_bytes);
@@ -189,7 +196,7 @@ fn rewritten(read: &[Batch], newest: &Newest, mut neighbours: Neighbours<'_>, al
         }
     }
     emptied.extend(neighbours.end());
-    for Emptied { header, replaced } in emptied {
+    for MergedHeader { header, replaced } in emptied {
         let gone = &replaced[1..];
         all.size_bytes -= gone.iter().map(|old| u64::from(old.size_bytes)).sum::<u64>();
         let first = read
@@ -202,7 +209,7 @@ fn rewritten(read: &[Batch], newest: &Newest, mut neighbours: Neighbours<'_>, al
 }
 
 /// Returns the batch without its obsolete records. `None` if it is unchanged.
-fn retain(batch: &Batch, newest: &Newest) -> Option<Batch> {
+fn retain(batch: &Batch, newest: &OffsetMap) -> Option<Batch> {
     let mut values = batch.entry.values.clone();
     for (value, offset) in values.iter_mut().zip((batch.info.base_offset.0..).map(Offset)) {
         if *value != Value::GONE && !newest.keeps(record(*value, offset)) {

@@ -10,18 +10,18 @@ use tidelog_cluster::configs::{
     CLEANUP_POLICY, DELETE_RETENTION_MS, MIN_CLEANABLE_DIRTY_RATIO, MIN_INSYNC_REPLICAS, RETENTION_BYTES,
     RETENTION_MS,
 };
-use tidelog_cluster::duties::{DialOf, Duties, Duty, Ground};
+use tidelog_cluster::failure_detector::{DetectorAction, FailureDetector, FenceReason, PendingDial};
 use tidelog_cluster::ids::BrokerIncarnation;
 use tidelog_cluster::image::TopicImage;
 use tidelog_cluster::placement::place;
-use tidelog_cluster::sessions::{Dial, HeartbeatAnswer, answers_heartbeats};
-use tidelog_cluster::upkeep::{Acted, InternalTopic, Moment, Upkeep, internal_topics};
+use tidelog_cluster::sessions::{Dial, HeartbeatReply, answers_heartbeats};
+use tidelog_cluster::upkeep::{InternalTopic, PurgeProgress, Upkeep, UpkeepInput, internal_topics};
 use tidelog_cluster::{ClusterImage, Command, FeatureLevel};
 use tidelog_types::{BrokerId, TopicId};
 
 use super::Process;
 use super::metadata::Purpose;
-use super::reach::Beat;
+use super::reach::PendingHeartbeat;
 use crate::config::{Config, TopicSpec};
 use crate::context::Context;
 use crate::message::{Heartbeat, Message};
@@ -32,18 +32,18 @@ use crate::world::VOTERS;
 /// Timeout for the controller's proposals.
 const PROPOSE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Interval at which the simulated operator requests a missing topic.
-const ORDER_INTERVAL: Duration = Duration::from_millis(200);
+const OPERATOR_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Controller state for one term of metadata leadership.
 pub(super) struct Controller {
     term: u64,
-    duties: Duties,
+    detector: FailureDetector,
     /// Dials in flight, by dial id.
-    dials: BTreeMap<u64, DialOf>,
+    dials: BTreeMap<u64, PendingDial>,
     upkeep: Upkeep,
-    acted: Acted,
+    purge_progress: PurgeProgress,
     clocks: Clocks,
-    order_at: Duration,
+    operate_at: Duration,
 }
 
 impl Process {
@@ -51,14 +51,14 @@ impl Process {
         let leads = self.raft.leads();
         if self.controller.as_ref().map(|controller| controller.term) != leads {
             self.controller = leads.map(|term| self.begin_leadership(term, context));
-            self.spoken.clear();
+            self.supported_levels.clear();
         }
         if self.controller.is_none() {
             return;
         }
         self.follow_sessions(context);
-        self.do_duties(context);
-        self.keep_up(context);
+        self.run_detector(context);
+        self.run_upkeep(context);
         self.operate(context);
     }
 
@@ -67,7 +67,7 @@ impl Process {
         let now = self.local(context);
         let image = &self.applied.image;
         if let Some(controller) = &mut self.controller {
-            controller.duties.follow(image, now);
+            controller.detector.follow(image, now);
         }
     }
 
@@ -90,41 +90,46 @@ impl Process {
         let epoch = heartbeat.epoch;
         let incarnation = BrokerIncarnation { broker, epoch };
         self.registrations_of_sessions.insert(handle, incarnation);
-        self.spoken.insert(broker, heartbeat.speaks);
-        let beat = Beat {
+        self.supported_levels.insert(broker, heartbeat.supported_level);
+        let beat = PendingHeartbeat {
             handle,
             incarnation,
             sequence: heartbeat.sequence,
-            acted: heartbeat.acted,
+            purged_index: heartbeat.purged_index,
             wall_ms: heartbeat.wall_ms,
         };
         if let Some(is_reached) = self.is_reached(beat, &heartbeat.unreachable, context) {
-            self.answer_heartbeat(beat, is_reached, context);
+            self.respond_to_heartbeat(beat, is_reached, context);
         }
     }
 
     /// Responds to a heartbeat once the broker's reachability is known.
-    pub(super) fn answer_heartbeat(&mut self, beat: Beat, is_reached: bool, context: &mut Context) {
+    pub(super) fn respond_to_heartbeat(
+        &mut self,
+        beat: PendingHeartbeat,
+        is_reached: bool,
+        context: &mut Context,
+    ) {
         let since_quorum_ack = self.raft.since_quorum_ack(context).unwrap_or(Duration::MAX);
         let image = &self.applied.image;
-        let answer = HeartbeatAnswer::of(image, beat.incarnation, is_reached, since_quorum_ack);
+        let answer = HeartbeatReply::of(image, beat.incarnation, is_reached, since_quorum_ack);
         let now = self.local(context);
         // Voters count even before they are registered.
         let brokers = self.applied.image.unfenced().max(VOTERS);
         let mut time = None;
         if let Some(controller) = self.controller.as_mut().filter(|_| answer.keeps_session()) {
             let broker = beat.incarnation.broker;
-            controller.duties.heard(beat.incarnation, now);
-            controller.acted.insert(broker, beat.acted);
-            controller.clocks.heard(broker, beat.wall_ms, now);
+            controller.detector.record_heartbeat(beat.incarnation, now);
+            controller.purge_progress.insert(broker, beat.purged_index);
+            controller.clocks.record(broker, beat.wall_ms, now);
             time = controller.clocks.time(brokers, now);
         }
-        let answer = Message::HeartbeatAnswer {
+        let answer = Message::HeartbeatResponse {
             sequence: beat.sequence,
-            answer,
+            response: answer,
             time,
         };
-        context.say(beat.handle, answer);
+        context.send_on(beat.handle, answer);
     }
 
     /// Handles the loss of a broker's session stream.
@@ -132,7 +137,7 @@ impl Process {
         let now = self.local(context);
         let broken = self.registrations_of_sessions.remove(&handle);
         if let (Some(controller), Some(broker)) = (&mut self.controller, broken) {
-            controller.duties.broken(broker, now);
+            controller.detector.broken(broker, now);
         }
     }
 
@@ -146,12 +151,12 @@ impl Process {
         if let Some(controller) = &mut self.controller
             && let Some(dial) = controller.dials.remove(&id)
         {
-            controller.duties.dialled(dial, outcome, now);
+            controller.detector.dialled(dial, outcome, now);
         }
     }
 
     /// Handles the outcome of an upkeep command.
-    pub(super) fn upkeep_fated(&mut self, term: u64, is_accepted: bool, context: &Context) {
+    pub(super) fn upkeep_ended(&mut self, term: u64, is_accepted: bool, context: &Context) {
         let now = self.local(context);
         if let Some(controller) = self.controller.as_mut().filter(|known| known.term == term) {
             controller.upkeep.ended(is_accepted, now);
@@ -162,30 +167,30 @@ impl Process {
         let now = self.local(context);
         Controller {
             term,
-            duties: Duties::begin(self.broker, context.config.session, &self.applied.image, now),
+            detector: FailureDetector::begin(self.broker, context.config.session, &self.applied.image, now),
             dials: BTreeMap::new(),
             upkeep: Upkeep::begin(topics_of(&context.config), context.config.balance_interval, now),
-            acted: Acted::new(),
+            purge_progress: PurgeProgress::new(),
             clocks: Clocks::default(),
-            order_at: Duration::ZERO,
+            operate_at: Duration::ZERO,
         }
     }
 
-    fn do_duties(&mut self, context: &mut Context) {
+    fn run_detector(&mut self, context: &mut Context) {
         let now = self.local(context);
         while let Some(controller) = &mut self.controller
-            && let Some(duty) = controller.duties.advance(now)
+            && let Some(duty) = controller.detector.advance(now)
         {
             match duty {
-                Duty::Dial(dial) => {
+                DetectorAction::Dial(dial) => {
                     let id = context.fresh();
                     // Earlier dials to this broker have been abandoned.
                     controller.dials.retain(|_, known| known.broker != dial.broker);
                     controller.dials.insert(id, dial);
                     context.dial(self.address, dial.broker.broker, id);
                 }
-                Duty::Fence(broker, ground) => {
-                    let purpose = Purpose::Fencing(controller.term, broker, ground);
+                DetectorAction::Fence(broker, reason) => {
+                    let purpose = Purpose::Fencing(controller.term, broker, reason);
                     self.propose(Command::FenceBroker(broker), purpose, PROPOSE_TIMEOUT, context);
                 }
             }
@@ -193,30 +198,30 @@ impl Process {
     }
 
     /// Handles the end of a fencing proposal, whatever its outcome.
-    pub(super) fn fencing_fated(
+    pub(super) fn fencing_ended(
         &mut self,
         term: u64,
         broker: BrokerIncarnation,
-        ground: Ground,
+        reason: FenceReason,
         context: &Context,
     ) {
         let now = self.local(context);
         if let Some(controller) = self.controller.as_mut().filter(|known| known.term == term) {
-            controller.duties.fencing_ended(broker, ground, now);
+            controller.detector.fencing_ended(broker, reason, now);
         }
     }
 
-    fn keep_up(&mut self, context: &mut Context) {
+    fn run_upkeep(&mut self, context: &mut Context) {
         let (now, wall_ms) = (self.local(context), self.expiry_ms(context));
         let Some(controller) = &mut self.controller else {
             return;
         };
         let fresh_id = || context.config.offsets_topic.id;
-        let moment = Moment {
+        let moment = UpkeepInput {
             image: &self.applied.image,
             voters: VOTERS as u32,
-            acted: &controller.acted,
-            spoken: &self.spoken,
+            purge_progress: &controller.purge_progress,
+            supported: &self.supported_levels,
             now,
             wall_ms,
         };
@@ -234,10 +239,10 @@ impl Process {
         let Some(controller) = &mut self.controller else {
             return;
         };
-        if controller.order_at > context.now {
+        if controller.operate_at > context.now {
             return;
         }
-        controller.order_at = context.now + ORDER_INTERVAL;
+        controller.operate_at = context.now + OPERATOR_INTERVAL;
         let image = &self.applied.image;
         let command = if let Some(topic) = missing_topic(image, &context.config).cloned() {
             let placement_start = if context.config.is_directed {
@@ -280,11 +285,11 @@ fn missing_topic<'a>(image: &ClusterImage, config: &'a Config) -> Option<&'a Top
 fn topic_to_restore(image: &ClusterImage, context: &Context) -> Option<TopicId> {
     let after_ms = context.config.restored_after.as_millis() as i64;
     let until_ms = context.wall_ms() - after_ms;
-    let is_over = |topic: &&Arc<TopicImage>| {
+    let is_due = |topic: &&Arc<TopicImage>| {
         let deletion = topic.deletion;
         deletion.is_some_and(|deletion| deletion.deleted_ms <= until_ms)
     };
-    image.deleted_topics().find(is_over).map(|topic| topic.id)
+    image.deleted_topics().find(is_due).map(|topic| topic.id)
 }
 
 /// Chooses the placement start so that metadata and data fail independently. The first partition's
@@ -314,8 +319,8 @@ fn create(topic: &TopicSpec, placement_start: u64) -> CreateTopic {
     let policy = (CLEANUP_POLICY.to_owned(), policy.to_owned());
     // With a dirty ratio of 0, any new record makes the log due for compaction.
     let compacted = topic.is_compacted.then(|| {
-        let told_ms = set(DELETE_RETENTION_MS, topic.delete_retention_ms);
-        [policy, set(MIN_CLEANABLE_DIRTY_RATIO, 0), told_ms]
+        let delete_retention = set(DELETE_RETENTION_MS, topic.delete_retention_ms);
+        [policy, set(MIN_CLEANABLE_DIRTY_RATIO, 0), delete_retention]
     });
     CreateTopic {
         name: topic.name.clone(),

@@ -2,22 +2,22 @@
 
 use std::time::Duration;
 
-use tidelog_history::{Invariant, What};
+use tidelog_history::{EventKind, Invariant};
 use tidelog_replica::link::LinkWork;
 use tidelog_replica::{Effect, IsrProposal, LostProduces, ProducerTable};
 use tidelog_types::{ErrorCode, LeaderEpoch, Offset, ProducerState, Refusal, TopicIdPartition};
 
 use tidelog_cluster::command::AlterPartition;
 use tidelog_cluster::ids::BrokerIncarnation;
-use tidelog_cluster::{Accepted, Command};
+use tidelog_cluster::{Command, CommandOutput};
 use tidelog_replica::IsrChangeOutcome;
 
-use super::metadata::{Fate, Purpose};
+use super::metadata::{MaybeOutcome, Purpose};
 use super::partition::Deletion;
 use super::{Process, Timer};
 use crate::context::Context;
 use crate::disk::Write;
-use crate::message::{Answer, Message};
+use crate::message::{ClientResponse, Message};
 
 /// Time after which the outcome of an uncommitted ISR change counts as unknown.
 const PROPOSE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -37,12 +37,12 @@ impl Process {
     pub(super) fn perform(&mut self, id: TopicIdPartition, effects: Vec<Effect>, context: &mut Context) {
         let truncates = effects
             .iter()
-            .any(|effect| matches!(effect, Effect::Truncate { .. } | Effect::BeginAnew { .. }));
+            .any(|effect| matches!(effect, Effect::Truncate { .. } | Effect::ResetLog { .. }));
         for effect in effects {
             self.perform_one(id, effect, context);
         }
         self.tick_later(id);
-        self.note_counts(id, context);
+        self.note_maximal_isr(id, context);
         if truncates {
             self.note_derived(id, context);
         }
@@ -54,21 +54,23 @@ impl Process {
                 self.became_leader(id, epoch, start_offset, context);
             }
             Effect::BecameFollower { .. } => {
-                self.agenda.forget(id);
+                self.retention_schedule.forget(id);
                 self.role_changed(id, context);
                 self.resign(id, context);
-                self.tell_leader(id, LinkWork::Fetch, context);
+                self.notify_leader(id, LinkWork::Fetch, context);
             }
             Effect::WentOffline => {
-                self.agenda.forget(id);
+                self.retention_schedule.forget(id);
                 self.role_changed(id, context);
                 self.resign(id, context);
             }
             Effect::Written(_) => self.wake_followers(id, context),
-            Effect::Durable(_) => self.tell_leader(id, LinkWork::Durable, context),
+            Effect::Durable(_) => self.notify_leader(id, LinkWork::Durable, context),
             Effect::HighWatermark(end) => self.high_watermark_moved(id, end, context),
-            Effect::DurableStart(_) | Effect::CleanEnd(_) => self.tell_leader(id, LinkWork::Durable, context),
-            Effect::DeleteHorizon(_) => self.tell_progress(id, context),
+            Effect::DurableStart(_) | Effect::CleanEnd(_) => {
+                self.notify_leader(id, LinkWork::Durable, context);
+            }
+            Effect::DeleteHorizon(_) => self.notify_followers(id, context),
             Effect::CommittedStart(log_start) => self.start_committed(id, log_start, context),
             Effect::FailProduces(reason) => {
                 let what = match reason {
@@ -94,8 +96,8 @@ impl Process {
                         forgotten,
                     },
                 );
-                context.history.seen.truncations += 1;
-                context.record(What::Truncated {
+                context.history.stats.truncations += 1;
+                context.record(EventKind::Truncated {
                     broker: self.broker,
                     partition: id,
                     to,
@@ -103,19 +105,19 @@ impl Process {
             }
             Effect::Trim { log_start } => {
                 self.disk.enqueue(id, Write::Trim(log_start));
-                context.history.seen.trims += 1;
-                context.record(What::Trimmed {
+                context.history.stats.trims += 1;
+                context.record(EventKind::Trimmed {
                     broker: self.broker,
                     partition: id,
                     log_start,
                 });
                 self.wake_followers(id, context);
             }
-            Effect::BeginAnew { start, producers } => {
-                self.disk.enqueue(id, Write::BeginAnew { start, producers });
-                context.history.seen.truncations += 1;
-                context.history.seen.trims += 1;
-                context.record(What::BeganAnew {
+            Effect::ResetLog { start, producers } => {
+                self.disk.enqueue(id, Write::ResetLog { start, producers });
+                context.history.stats.truncations += 1;
+                context.history.stats.trims += 1;
+                context.record(EventKind::LogReset {
                     broker: self.broker,
                     partition: id,
                     start,
@@ -129,9 +131,9 @@ impl Process {
                     found: None,
                 };
                 let after = context.random.micros(50, 10_000);
-                self.plan(after, Timer::Rebuild(Box::new(rebuild)), context);
+                self.schedule(after, Timer::Rebuild(Box::new(rebuild)), context);
             }
-            Effect::FetchAgain => self.tell_leader(id, LinkWork::Fetch, context),
+            Effect::FetchAgain => self.notify_leader(id, LinkWork::Fetch, context),
             Effect::TruncatedCommitted {
                 new_end,
                 high_watermark,
@@ -150,17 +152,17 @@ impl Process {
         start: Offset,
         context: &mut Context,
     ) {
-        context.history.seen.leaderships += 1;
+        context.history.stats.leaderships += 1;
         if let Some(partition) = self.replicas.get_mut(&id) {
-            partition.counts.clear();
+            partition.maximal_isr.clear();
         }
-        context.record(What::Leads {
+        context.record(EventKind::Leads {
             broker: self.broker,
-            life: self.address.life,
+            incarnation: self.address.incarnation,
             partition: id,
             epoch,
         });
-        self.agenda.soon(id);
+        self.retention_schedule.soon(id);
         self.role_changed(id, context);
         self.lead_groups(id, epoch, start, context);
     }
@@ -178,7 +180,7 @@ impl Process {
         let leading = partition.replica.is_leader();
         let epoch = partition.replica.leader().1;
         let reached = partition.reached(end);
-        context.record(What::HighWatermark {
+        context.record(EventKind::HighWatermark {
             broker: self.broker,
             partition: id,
             epoch,
@@ -189,12 +191,12 @@ impl Process {
             self.acknowledge(id, &waiter, context);
         }
         self.wake_readers_soon(id, context);
-        self.tell_progress(id, context);
+        self.notify_followers(id, context);
         self.shard_soon(id, context);
     }
 
     /// Sends the leader's progress to every follower.
-    fn tell_progress(&mut self, id: TopicIdPartition, context: &mut Context) {
+    fn notify_followers(&mut self, id: TopicIdPartition, context: &mut Context) {
         let partition = self.replicas.get(&id);
         let streams: Option<Vec<_>> =
             partition.map(|partition| partition.followers.streams().copied().collect());
@@ -210,11 +212,11 @@ impl Process {
         let (leader, epoch) = partition.replica.leader();
         let error = indeterminate(what).with_leader(leader.map(|leader| (leader, epoch)));
         for waiter in std::mem::take(&mut partition.waiters) {
-            let answer = Message::Produced {
+            let response = Message::Produced {
                 attempt: waiter.attempt,
                 result: Err(error.clone()),
             };
-            context.say(waiter.handle, answer);
+            context.send_on(waiter.handle, response);
         }
     }
 
@@ -225,7 +227,12 @@ impl Process {
         let waiting = partition.map(|partition| std::mem::take(&mut partition.deletions));
         for deletion in waiting.into_iter().flatten() {
             let refused = Refusal::new(ErrorCode::NotLeaderOrFollower, "the leadership moved");
-            self.answer(deletion.asker, deletion.id, Answer::Refused(refused), context);
+            self.reply(
+                deletion.caller,
+                deletion.id,
+                ClientResponse::Refused(refused),
+                context,
+            );
         }
     }
 
@@ -243,20 +250,20 @@ impl Process {
     }
 
     pub(super) fn deleted(&self, partition: TopicIdPartition, deletion: &Deletion, context: &mut Context) {
-        context.history.seen.deletions += 1;
-        context.record(What::RecordsDeleted {
+        context.history.stats.deletions += 1;
+        context.record(EventKind::RecordsDeleted {
             partition,
             log_start: deletion.log_start,
             leader_epoch: deletion.leader_epoch,
         });
-        self.answer(deletion.asker, deletion.id, Answer::Done, context);
+        self.reply(deletion.caller, deletion.id, ClientResponse::Done, context);
     }
 
     fn propose_isr(&mut self, id: TopicIdPartition, proposal: IsrProposal, context: &mut Context) {
         let incarnation = |&(broker, epoch): &(_, _)| BrokerIncarnation { broker, epoch };
         let leader = proposal.isr.iter().find(|(broker, _)| *broker == self.broker);
         let Some(leader) = leader.map(incarnation) else {
-            self.isr_fated(id, &proposal, None, context);
+            self.isr_proposal_ended(id, &proposal, None, context);
             return;
         };
         let command = Command::AlterPartition(AlterPartition {
@@ -269,15 +276,15 @@ impl Process {
         self.propose(command, Purpose::Isr(id, proposal), PROPOSE_TIMEOUT, context);
     }
 
-    pub(super) fn isr_fated(
+    pub(super) fn isr_proposal_ended(
         &mut self,
         id: TopicIdPartition,
         proposal: &IsrProposal,
-        fate: Fate,
+        maybe_outcome: MaybeOutcome,
         context: &mut Context,
     ) {
-        let outcome = match fate.map(|outcome| outcome.result) {
-            Some(Ok(Accepted::PartitionAltered { registration })) => {
+        let outcome = match maybe_outcome.map(|outcome| outcome.result) {
+            Some(Ok(CommandOutput::PartitionAltered { registration })) => {
                 IsrChangeOutcome::Committed(registration)
             }
             Some(Err(refused)) => IsrChangeOutcome::Rejected(refused.code),
@@ -296,9 +303,9 @@ impl Process {
         let Some(states) = rebuild.found.take() else {
             rebuild.found = Some(self.scan(rebuild.partition, rebuild.from, rebuild.until));
             let after = context.random.micros(50, 10_000);
-            return self.plan(after, Timer::Rebuild(Box::new(rebuild)), context);
+            return self.schedule(after, Timer::Rebuild(Box::new(rebuild)), context);
         };
-        context.history.seen.rebuilds += 1;
+        context.history.stats.rebuilds += 1;
         let now = self.local(context);
         if let Some(partition) = self.replicas.get_mut(&rebuild.partition) {
             let effects = partition.replica.producers_rebuilt(rebuild.until, states, now);
@@ -316,15 +323,15 @@ impl Process {
     }
 
     /// Records the leader's maximal ISR in the history, if it has changed.
-    fn note_counts(&mut self, id: TopicIdPartition, context: &mut Context) {
+    fn note_maximal_isr(&mut self, id: TopicIdPartition, context: &mut Context) {
         let Some(partition) = self.replicas.get_mut(&id) else {
             return;
         };
         let members = partition.replica.maximal_isr();
-        if !members.is_empty() && members != partition.counts {
-            partition.counts.clone_from(&members);
+        if !members.is_empty() && members != partition.maximal_isr {
+            partition.maximal_isr.clone_from(&members);
             let epoch = partition.replica.leader().1;
-            context.record(What::Counts {
+            context.record(EventKind::MaximalIsrChanged {
                 broker: self.broker,
                 partition: id,
                 epoch,
@@ -337,7 +344,7 @@ impl Process {
     pub(super) fn note_derived(&self, id: TopicIdPartition, context: &mut Context) {
         if let Some(partition) = self.replicas.get(&id) {
             let log = partition.replica.log();
-            context.record(What::Derived {
+            context.record(EventKind::Derived {
                 broker: self.broker,
                 partition: id,
                 epochs: log.epochs().entries().to_vec(),

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use tidelog_replica::compaction::emptied;
-use tidelog_replica::feed::{DiskRead, Feed, Found, Limits};
+use tidelog_replica::feed::{DiskRead, Feed, FetchAttempt, Limits};
 use tidelog_replica::link::Request;
 use tidelog_replica::{FollowerDurable, FollowerFetch, LogRange};
 use tidelog_types::{BrokerEpoch, BrokerId, ErrorCode, TopicIdPartition};
@@ -65,7 +65,7 @@ impl Process {
             };
             session.feed.fetch(id, fetch);
         }
-        self.heard_from(broker, context);
+        self.note_seen(broker, context);
         let now = self.local(context);
         for (id, position) in request.durable {
             let durable = FollowerDurable {
@@ -117,7 +117,7 @@ impl Process {
             let at = at.max(context.now + after);
             if session.planned.is_none_or(|planned| planned > at) {
                 session.planned = Some(at);
-                self.plan(
+                self.schedule(
                     at.saturating_sub(context.now),
                     Timer::FlushSession(handle),
                     context,
@@ -141,9 +141,9 @@ impl Process {
         if let Some(message) = session.feed.message(context.now) {
             let progress = |id| Some((id, self.replicas.get(&id)?.replica.progress()?));
             let progress: Vec<_> = message.progressed.into_iter().filter_map(progress).collect();
-            let answers = message.answers;
-            if !answers.is_empty() || !progress.is_empty() {
-                context.say(handle, Message::ReplicaAnswer { answers, progress });
+            let responses = message.responses;
+            if !responses.is_empty() || !progress.is_empty() {
+                context.send_on(handle, Message::ReplicaResponse { responses, progress });
             }
         }
         self.flush_session_soon(handle, context);
@@ -157,7 +157,7 @@ impl Process {
         context: &mut Context,
     ) {
         let found = self.find(handle, id, &fetch, context);
-        let needs_disk = matches!(found, Ok(Found::OnDisk { .. }));
+        let needs_disk = matches!(found, Ok(FetchAttempt::OnDisk { .. }));
         let Some(session) = self.followers.get_mut(&handle) else {
             return;
         };
@@ -165,9 +165,9 @@ impl Process {
             Some(read) => {
                 let after = context.random.micros(50, 60_000);
                 let late = LateRead { handle, read };
-                self.plan(after, Timer::FollowerRead(Box::new(late)), context);
+                self.schedule(after, Timer::FollowerRead(Box::new(late)), context);
             }
-            None => context.history.seen.deferred_fetches += u64::from(needs_disk),
+            None => context.history.stats.deferred_fetches += u64::from(needs_disk),
         }
     }
 
@@ -177,31 +177,31 @@ impl Process {
         id: TopicIdPartition,
         fetch: &FollowerFetch,
         context: &mut Context,
-    ) -> Result<Found<Vec<Batch>>, ErrorCode> {
+    ) -> Result<FetchAttempt<Vec<Batch>>, ErrorCode> {
         let now = self.local(context);
         let partition = self.replicas.get_mut(&id);
         let replica = &mut partition.ok_or(ErrorCode::UnknownTopicOrPartition)?.replica;
         let fetched = replica.follower_fetch(fetch, now);
-        let (answer, effects) = fetched.map_err(|error| error.code)?;
-        let must_wait = fetch.must_wait(&answer);
+        let (response, effects) = fetched.map_err(|error| error.code)?;
+        let must_wait = fetch.must_wait(&response);
         if let Some(partition) = self.replicas.get_mut(&id)
-            && answer.batches().is_some()
+            && response.batches().is_some()
         {
             let lasts = |handle: &Handle| self.followers.contains_key(handle);
             partition.followers.fetched(handle, must_wait, lasts);
         }
         self.perform(id, effects, context);
-        let Some(&range) = answer.batches() else {
-            return Ok(Found::Answer(answer.map(|_| Vec::new())));
+        let Some(&range) = response.batches() else {
+            return Ok(FetchAttempt::PartitionResponse(response.map(|_| Vec::new())));
         };
         Ok(if must_wait {
-            Found::Nothing
+            FetchAttempt::Nothing
         } else if range.is_empty() {
-            Found::Answer(answer.map(|_| Vec::new()))
+            FetchAttempt::PartitionResponse(response.map(|_| Vec::new()))
         } else if context.random.per_mille(context.config.cold_per_mille) {
-            Found::OnDisk { range, answer }
+            FetchAttempt::OnDisk { range, response }
         } else {
-            Found::Answer(answer.map(|range| self.read_for_follower(id, range, context)))
+            FetchAttempt::PartitionResponse(response.map(|range| self.read_for_follower(id, range, context)))
         })
     }
 
@@ -212,13 +212,13 @@ impl Process {
             && first.is_emptied()
             && let Some(rest) = emptied::rest(&first.info, range.from)
         {
-            context.history.seen.cut_batches += 1;
+            context.history.stats.cut_batches += 1;
             *first = first.emptied(rest);
         }
         let is_trimmed = batches
             .first()
             .is_some_and(|first| first.info.base_offset < range.from);
-        context.history.seen.trimmed_batches += u64::from(is_trimmed);
+        context.history.stats.trimmed_batches += u64::from(is_trimmed);
         batches
     }
 

@@ -12,7 +12,7 @@ use tidelog_types::{GroupId, LeaderEpoch, Offset, PartitionIndex, Refusal, Topic
 use super::Process;
 use super::shard::{Shard, not_here};
 use crate::context::Context;
-use crate::message::{Address, Answer, MemberSays, Message};
+use crate::message::{Address, ClientResponse, MemberMessage, Message};
 use crate::network::Handle;
 
 /// Maximum time that a commit waits for replication.
@@ -88,22 +88,27 @@ impl Process {
             if let Some(shard) = self.groups.shards.get_mut(&partition) {
                 shard.set_topics(Arc::clone(&self.groups.topics));
             }
-            self.shard_turn(partition, context);
+            self.run_shard(partition, context);
         }
     }
 
     pub(super) fn tick_groups(&mut self, context: &mut Context) {
         let partitions: Vec<_> = self.groups.shards.keys().copied().collect();
         for partition in partitions {
-            self.shard_turn(partition, context);
+            self.run_shard(partition, context);
         }
     }
 
     /// Handles a message on a member's stream.
-    pub(super) fn member_says(&mut self, handle: Handle, says: MemberSays, context: &mut Context) {
+    pub(super) fn on_member_message(
+        &mut self,
+        handle: Handle,
+        message: MemberMessage,
+        context: &mut Context,
+    ) {
         let known = self.stream_of(handle);
-        let (partition, command) = match (says, known) {
-            (MemberSays::Join(join), _) => {
+        let (partition, command) = match (message, known) {
+            (MemberMessage::Join(join), _) => {
                 let partition = partition_of(&join.group, context.config.offsets_topic.partitions);
                 if let Err(error) = self.serving_shard(partition) {
                     return self.end_stream(handle, None, error, context);
@@ -115,10 +120,10 @@ impl Process {
                 }
                 (partition, Command::Join { stream, join })
             }
-            (MemberSays::Heartbeat(epoch), Some((partition, stream))) => {
+            (MemberMessage::Heartbeat(epoch), Some((partition, stream))) => {
                 (partition, Command::Heartbeat { stream, epoch })
             }
-            (MemberSays::Revoked { version, owned }, Some((partition, stream))) => (
+            (MemberMessage::Revoked { version, owned }, Some((partition, stream))) => (
                 partition,
                 Command::Revoked {
                     stream,
@@ -126,7 +131,7 @@ impl Process {
                     owned,
                 },
             ),
-            (MemberSays::Leave, Some((partition, stream))) => (
+            (MemberMessage::Leave, Some((partition, stream))) => (
                 partition,
                 Command::Leave {
                     stream,
@@ -135,7 +140,7 @@ impl Process {
             ),
             (_, None) => return,
         };
-        self.shard_takes(partition, command, context);
+        self.submit_to_shard(partition, command, context);
     }
 
     /// Handles the loss of a member's stream.
@@ -144,14 +149,14 @@ impl Process {
             if let Some(shard) = self.groups.shards.get_mut(&partition) {
                 shard.streams.remove(&stream);
             }
-            self.shard_takes(partition, Command::Disconnected { stream }, context);
+            self.submit_to_shard(partition, Command::Disconnected { stream }, context);
         }
     }
 
     /// Commits offsets. Responds once they are replicated.
     pub(super) fn commit(
         &mut self,
-        asker: Address,
+        caller: Address,
         id: u64,
         group: GroupId,
         member: Option<(MemberId, MemberEpoch)>,
@@ -160,9 +165,9 @@ impl Process {
     ) {
         let partition = partition_of(&group, context.config.offsets_topic.partitions);
         if let Err(error) = self.serving_shard(partition) {
-            return self.answer(asker, id, Answer::Refused(error), context);
+            return self.reply(caller, id, ClientResponse::Refused(error), context);
         }
-        let request = self.wait(partition, asker, id, context);
+        let request = self.wait(partition, caller, id, context);
         let command = Command::Commit {
             request,
             group,
@@ -170,25 +175,25 @@ impl Process {
             instance_id: None,
             offsets,
         };
-        self.shard_takes(partition, command, context);
+        self.submit_to_shard(partition, command, context);
     }
 
     /// Deletes a group. Responds once the deletion is replicated.
-    pub(super) fn delete_group(&mut self, asker: Address, id: u64, group: GroupId, context: &mut Context) {
+    pub(super) fn delete_group(&mut self, caller: Address, id: u64, group: GroupId, context: &mut Context) {
         let partition = partition_of(&group, context.config.offsets_topic.partitions);
         if let Err(error) = self.serving_shard(partition) {
-            return self.answer(asker, id, Answer::Refused(error), context);
+            return self.reply(caller, id, ClientResponse::Refused(error), context);
         }
-        let request = self.wait(partition, asker, id, context);
-        self.shard_takes(partition, Command::Delete { request, group }, context);
+        let request = self.wait(partition, caller, id, context);
+        self.submit_to_shard(partition, Command::Delete { request, group }, context);
     }
 
-    fn wait(&mut self, partition: PartitionIndex, asker: Address, id: u64, context: &Context) -> RequestId {
+    fn wait(&mut self, partition: PartitionIndex, caller: Address, id: u64, context: &Context) -> RequestId {
         self.groups.next_request += 1;
         let request = RequestId(self.groups.next_request);
         if let Some(shard) = self.groups.shards.get_mut(&partition) {
             let deadline = context.now + REPLICATE_TIMEOUT;
-            shard.waiters.insert(request, (asker, id, deadline));
+            shard.waiters.insert(request, (caller, id, deadline));
         }
         request
     }
@@ -200,21 +205,23 @@ impl Process {
         member: Option<&(MemberId, MemberEpoch)>,
         partition: TopicIdPartition,
         context: &mut Context,
-    ) -> Result<Answer, Refusal> {
+    ) -> Result<ClientResponse, Refusal> {
         let of = partition_of(group, context.config.offsets_topic.partitions);
         self.serving_shard(of)?;
         self.check_shard(of, context)?;
         let shard = self.groups.shards.get(&of).ok_or_else(not_here)?;
         let found = shard
-            .turn()?
+            .executor()?
             .machine()
             .offsets(group, member, Some(&[partition]))?;
-        Ok(Answer::Offset(found.first().map(|found| found.committed.offset)))
+        Ok(ClientResponse::Offset(
+            found.first().map(|found| found.committed.offset),
+        ))
     }
 
     fn serving_shard(&self, partition: PartitionIndex) -> Result<(), Refusal> {
         let shard = self.groups.shards.get(&partition).ok_or_else(not_here)?;
-        shard.turn().map(drop)
+        shard.executor().map(drop)
     }
 
     fn stream_of(&self, handle: Handle) -> Option<(PartitionIndex, StreamId)> {
@@ -235,7 +242,7 @@ impl Process {
             stream: stream.unwrap_or(StreamId(0)),
             error: Some(error),
         };
-        context.say(handle, Message::Coordinator(end));
+        context.send_on(handle, Message::Coordinator(end));
         self.uses.remove(&handle);
         context.close(handle);
     }

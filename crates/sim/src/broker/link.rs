@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
-use tidelog_history::What;
-use tidelog_replica::feed::Answer;
-use tidelog_replica::link::{Ask, Link, LinkWork, Request, Step, Taken};
+use tidelog_history::EventKind;
+use tidelog_replica::feed::PartitionResponse;
+use tidelog_replica::link::{FetchOutcome, Link, LinkQuery, LinkWork, Request, Step};
 use tidelog_replica::retention::copied_ms;
-use tidelog_replica::{Fetched, FetchedFromLeader, InvalidFetch, Progress};
+use tidelog_replica::{FetchResult, FetchedFromLeader, InvalidFetch, Progress};
 use tidelog_types::{BrokerId, LeaderEpoch, TopicIdPartition};
 
-use super::{Process, Timer, Use};
+use super::{ConnectionUse, Process, Timer};
 use crate::context::Context;
 use crate::disk::{Batch, Write};
 use crate::message::{Lane, Message};
@@ -32,7 +32,7 @@ impl LeaderStream {
 
 impl Process {
     /// Queues work for a followed partition on the link to its leader.
-    pub(super) fn tell_leader(&mut self, id: TopicIdPartition, work: LinkWork, context: &mut Context) {
+    pub(super) fn notify_leader(&mut self, id: TopicIdPartition, work: LinkWork, context: &mut Context) {
         let partition = self.replicas.get(&id);
         let Some(leader) = partition.and_then(|partition| partition.replica.follows()) else {
             return;
@@ -61,7 +61,7 @@ impl Process {
             && let Some(step) = stream.link.advance(context.now, registration)
         {
             match (step, stream.handle) {
-                (Step::Look(partitions), _) => {
+                (Step::CheckMembers(partitions), _) => {
                     let follows = |id: &_| self.replicas.get(id)?.replica.follows();
                     let gone: Vec<_> = partitions
                         .into_iter()
@@ -71,16 +71,18 @@ impl Process {
                 }
                 (Step::Open(epoch), _) => {
                     let handle = context.open(self.address, leader, Lane::Replication(epoch));
-                    self.uses.insert(handle, Use::Link(leader));
+                    self.uses.insert(handle, ConnectionUse::Link(leader));
                     stream.handle = Some(handle);
                 }
-                (Step::Beat, Some(handle)) => context.say(handle, Message::ReplicaFetch(Request::default())),
+                (Step::Heartbeat, Some(handle)) => {
+                    context.send_on(handle, Message::ReplicaFetch(Request::default()));
+                }
                 (Step::Close(_), Some(handle)) => {
                     self.uses.remove(&handle);
                     context.close(handle);
                     self.link_closed(leader, context);
                 }
-                (Step::Beat | Step::Close(_), None) => unreachable!("there is no stream"),
+                (Step::Heartbeat | Step::Close(_), None) => unreachable!("there is no stream"),
             }
         }
         self.flush_link_soon(leader, context);
@@ -88,11 +90,11 @@ impl Process {
 
     fn flush_link_soon(&mut self, leader: BrokerId, context: &mut Context) {
         if let Some(stream) = self.links.get_mut(&leader)
-            && stream.link.has_to_say()
+            && stream.link.has_pending()
             && !std::mem::replace(&mut stream.is_flushing, true)
         {
             let after = context.random.micros(5, 200);
-            self.plan(after, Timer::FlushLink(leader), context);
+            self.schedule(after, Timer::FlushLink(leader), context);
         }
     }
 
@@ -103,17 +105,17 @@ impl Process {
         };
         stream.is_flushing = false;
         let replicas = &self.replicas;
-        let reply = |ask: Ask| {
-            let partition = replicas.get(&ask.partition);
-            let standing = partition.map(|partition| partition.replica.standing(ask));
-            (ask.partition, standing.unwrap_or_default())
+        let reply = |query: LinkQuery| {
+            let partition = replicas.get(&query.partition);
+            let link_reply = partition.map(|partition| partition.replica.link_reply(query));
+            (query.partition, link_reply.unwrap_or_default())
         };
-        let replies = stream.link.ask().into_iter().map(reply).collect();
+        let replies = stream.link.take_queries().into_iter().map(reply).collect();
         let request = stream.link.request(replies);
         if let Some(handle) = stream.handle
             && !request.is_empty()
         {
-            context.say(handle, Message::ReplicaFetch(request));
+            context.send_on(handle, Message::ReplicaFetch(request));
         }
         self.flush_link_soon(leader, context);
     }
@@ -135,27 +137,27 @@ impl Process {
     }
 
     /// Handles a leader's fetch responses and progress reports.
-    pub(super) fn take_answers(
+    pub(super) fn take_responses(
         &mut self,
         leader: BrokerId,
-        answers: Vec<Answer<Vec<Batch>>>,
+        responses: Vec<PartitionResponse<Vec<Batch>>>,
         progress: Vec<(TopicIdPartition, Progress)>,
         context: &mut Context,
     ) {
-        for answer in answers {
-            let id = answer.partition;
+        for response in responses {
+            let id = response.partition;
             if !self.follows_on(leader, id) {
                 continue;
             }
-            let taken = match answer.result {
+            let taken = match response.result {
                 Ok(fetched) => {
-                    let taken = self.take_fetched(id, answer.leader_epoch, fetched, context);
-                    Taken::from(taken.as_ref().copied())
+                    let taken = self.take_fetched(id, response.leader_epoch, fetched, context);
+                    FetchOutcome::from(taken.as_ref().copied())
                 }
-                Err(_) => Taken::Refused,
+                Err(_) => FetchOutcome::Refused,
             };
             if let Some(stream) = self.links.get_mut(&leader) {
-                stream.link.taken(id, taken, context.now);
+                stream.link.fetch_outcome(id, taken, context.now);
             }
         }
         for (id, progress) in progress {
@@ -177,7 +179,7 @@ impl Process {
         &mut self,
         id: TopicIdPartition,
         leader_epoch: LeaderEpoch,
-        fetched: Fetched<Vec<Batch>>,
+        fetched: FetchResult<Vec<Batch>>,
         context: &mut Context,
     ) -> Result<bool, InvalidFetch> {
         let now = self.local(context);
@@ -188,12 +190,12 @@ impl Process {
         let headers: Vec<_> = batches.map(|batch| batch.info).collect();
         let taken = partition.replica.fetched(FetchedFromLeader {
             leader_epoch,
-            answer: fetched.as_ref().map(|_| headers.as_slice()),
+            response: fetched.as_ref().map(|_| headers.as_slice()),
             now,
         })?;
         let batches = fetched.into_batches().unwrap_or_default();
         for batch in &batches {
-            context.record(What::Appended {
+            context.record(EventKind::Appended {
                 broker: self.broker,
                 partition: id,
                 entry: Arc::clone(&batch.entry),

@@ -9,16 +9,16 @@ use tidelog_cluster::configs::MIN_INSYNC_REPLICAS;
 use tidelog_cluster::ids::BrokerIncarnation;
 use tidelog_cluster::level::{self, level_of};
 use tidelog_cluster::{Change, Command, DiskPace, MetadataIndex, Outcome, decide, proposer};
-use tidelog_history::{Invariant, What};
+use tidelog_history::{EventKind, Invariant};
 use tidelog_replica::IsrProposal;
 use tidelog_types::{BrokerId, TopicId, TopicIdPartition};
 
 use super::Process;
 use crate::context::Context;
-use crate::message::{Address, Message, Proposed, Site};
+use crate::message::{Address, Message, ProposalResult, Site};
 use crate::raft::Payload;
 use crate::recorder::digest_of;
-use tidelog_cluster::duties::Ground;
+use tidelog_cluster::failure_detector::FenceReason;
 
 /// Pause before a proposal is retried after the leader did not accept it.
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
@@ -35,35 +35,35 @@ pub(super) enum Purpose {
     /// The metadata leader's upkeep, in the given term.
     Upkeep(u64),
     /// A fencing by the metadata leader. It is proposed again while the reason persists.
-    Fencing(u64, BrokerIncarnation, Ground),
+    Fencing(u64, BrokerIncarnation, FenceReason),
     /// An operator's command. The outcome is ignored, because the operator checks the state again.
     Operator,
 }
 
 /// The outcome of a proposal. `None` if it is unknown.
-pub(super) type Fate = Option<Outcome>;
+pub(super) type MaybeOutcome = Option<Outcome>;
 
-struct Waiting {
+struct PendingProposal {
     command: Arc<Command>,
     purpose: Purpose,
     deadline: Duration,
     /// Time of the next attempt to send the proposal. `None` while it is in flight.
     retry_at: Option<Duration>,
     /// Deadline for the leader's response.
-    answer_by: Duration,
+    response_deadline: Duration,
 }
 
 /// The recipient of an entry's outcome.
 #[derive(Debug, Clone, Copy)]
 enum Origin {
-    Here(u64),
-    There(Address, u64),
+    Local(u64),
+    Remote(Address, u64),
 }
 
 /// This broker's own proposals, and those that it accepted as the leader.
 #[derive(Default)]
 pub(super) struct Proposals {
-    own: BTreeMap<u64, Waiting>,
+    own: BTreeMap<u64, PendingProposal>,
     taken: BTreeMap<u64, (u64, Origin)>,
 }
 
@@ -77,12 +77,12 @@ impl Process {
         context: &mut Context,
     ) {
         let id = context.fresh();
-        let waiting = Waiting {
+        let waiting = PendingProposal {
             command: Arc::new(command),
             purpose,
             deadline: context.now + timeout,
             retry_at: Some(context.now),
-            answer_by: Duration::MAX,
+            response_deadline: Duration::MAX,
         };
         self.proposals.own.insert(id, waiting);
         self.hand_over(id, context);
@@ -100,7 +100,7 @@ impl Process {
     }
 
     /// Proposes an operator's topic command.
-    pub(crate) fn order(&mut self, command: Command, context: &mut Context) {
+    pub(crate) fn propose_as_operator(&mut self, command: Command, context: &mut Context) {
         self.propose(command, Purpose::Operator, Duration::from_secs(5), context);
     }
 
@@ -135,13 +135,13 @@ impl Process {
             .filter(|(_, waiting)| {
                 waiting.retry_at.is_some_and(|at| at <= now)
                     || waiting.deadline <= now
-                    || waiting.answer_by <= now
+                    || waiting.response_deadline <= now
             })
-            .map(|(id, waiting)| (*id, waiting.deadline <= now || waiting.answer_by <= now))
+            .map(|(id, waiting)| (*id, waiting.deadline <= now || waiting.response_deadline <= now))
             .collect();
-        for (id, is_over) in due {
-            if is_over {
-                self.fated(id, None, context);
+        for (id, is_expired) in due {
+            if is_expired {
+                self.finish_proposal(id, None, context);
             } else {
                 self.hand_over(id, context);
             }
@@ -154,16 +154,16 @@ impl Process {
         };
         waiting.retry_at = None;
         let command = Arc::clone(&waiting.command);
-        let origin = Origin::Here(id);
+        let origin = Origin::Local(id);
         let handed = match self.raft.leader() {
             Some(leader) if leader == self.broker => self.propose_here(&command, origin, context),
             Some(leader) => {
-                waiting.answer_by = context.now + context.random.millis(500, 2000);
+                waiting.response_deadline = context.now + context.random.millis(500, 2000);
                 let message = Message::Propose { id, command };
                 context.send(self.address, Site::Broker(leader), None, message);
                 Ok(())
             }
-            None => Err(Proposed::NotLeader),
+            None => Err(ProposalResult::NotLeader),
         };
         if let Err(refused) = handed {
             self.proposed(id, refused, context);
@@ -179,7 +179,7 @@ impl Process {
         context: &mut Context,
     ) {
         if let Err(refused) = self.take_proposal(from, id, command, context) {
-            self.tell(Origin::There(from, id), refused, context);
+            self.report_outcome(Origin::Remote(from, id), refused, context);
         }
     }
 
@@ -191,11 +191,11 @@ impl Process {
         id: u64,
         command: &Arc<Command>,
         context: &mut Context,
-    ) -> Result<(), Proposed> {
+    ) -> Result<(), ProposalResult> {
         if broker_at(from).is_none_or(|broker| proposer::check(command, broker).is_err()) {
-            return Err(Proposed::Indeterminate);
+            return Err(ProposalResult::Indeterminate);
         }
-        self.propose_here(command, Origin::There(from, id), context)
+        self.propose_here(command, Origin::Remote(from, id), context)
     }
 
     /// Appends a command if this broker is the leader. A command that another broker does not
@@ -206,62 +206,67 @@ impl Process {
         command: &Arc<Command>,
         origin: Origin,
         context: &mut Context,
-    ) -> Result<(), Proposed> {
-        let checked = level::check_proposal(&self.applied.image, &self.spoken, command);
+    ) -> Result<(), ProposalResult> {
+        let checked = level::check_proposal(&self.applied.image, &self.supported_levels, command);
         if self.raft.leads().is_some() && checked.is_err() {
-            return Err(Proposed::Indeterminate);
+            return Err(ProposalResult::Indeterminate);
         }
-        let (index, term) = self.raft.propose(command, context).ok_or(Proposed::NotLeader)?;
+        let (index, term) = self
+            .raft
+            .propose(command, context)
+            .ok_or(ProposalResult::NotLeader)?;
         self.proposals.taken.insert(index, (term, origin));
         Ok(())
     }
 
     /// Handles the leader's response to a proposal.
-    pub(super) fn proposed(&mut self, id: u64, result: Proposed, context: &mut Context) {
+    pub(super) fn proposed(&mut self, id: u64, result: ProposalResult, context: &mut Context) {
         match result {
-            Proposed::Applied(outcome) => self.fated(id, Some(outcome), context),
-            Proposed::Indeterminate => self.fated(id, None, context),
-            Proposed::NotLeader => {
+            ProposalResult::Applied(outcome) => self.finish_proposal(id, Some(outcome), context),
+            ProposalResult::Indeterminate => self.finish_proposal(id, None, context),
+            ProposalResult::NotLeader => {
                 if let Some(waiting) = self.proposals.own.get_mut(&id) {
                     waiting.retry_at = Some(context.now + RETRY_PAUSE);
-                    waiting.answer_by = Duration::MAX;
+                    waiting.response_deadline = Duration::MAX;
                 }
             }
         }
     }
 
     /// Passes a proposal's outcome to its handler.
-    fn fated(&mut self, id: u64, fate: Fate, context: &mut Context) {
+    fn finish_proposal(&mut self, id: u64, maybe_outcome: MaybeOutcome, context: &mut Context) {
         let Some(waiting) = self.proposals.own.remove(&id) else {
             return;
         };
-        if let Some(outcome) = &fate {
-            context.record(What::CommandAcknowledged {
+        if let Some(outcome) = &maybe_outcome {
+            context.record(EventKind::CommandAcknowledged {
                 index: outcome.index.0,
                 command: digest_of(&waiting.command),
             });
         }
         match waiting.purpose {
             Purpose::Register | Purpose::Unfence(_) | Purpose::Drain | Purpose::Leave => {
-                self.registration_fated(&waiting.purpose, fate, context);
+                self.registration_proposal_ended(&waiting.purpose, maybe_outcome, context);
             }
-            Purpose::Isr(partition, proposal) => self.isr_fated(partition, &proposal, fate, context),
-            Purpose::ProducerIds => self.producer_ids_fated(fate, context),
+            Purpose::Isr(partition, proposal) => {
+                self.isr_proposal_ended(partition, &proposal, maybe_outcome, context);
+            }
+            Purpose::ProducerIds => self.producer_ids_proposal_ended(maybe_outcome, context),
             Purpose::Upkeep(term) => {
-                let is_accepted = fate.is_some_and(|outcome| outcome.result.is_ok());
-                self.upkeep_fated(term, is_accepted, context);
+                let is_accepted = maybe_outcome.is_some_and(|outcome| outcome.result.is_ok());
+                self.upkeep_ended(term, is_accepted, context);
             }
-            Purpose::Fencing(term, broker, ground) => self.fencing_fated(term, broker, ground, context),
+            Purpose::Fencing(term, broker, ground) => self.fencing_ended(term, broker, ground, context),
             Purpose::Operator => {}
         }
     }
 
-    fn tell(&mut self, origin: Origin, result: Proposed, context: &mut Context) {
+    fn report_outcome(&mut self, origin: Origin, result: ProposalResult, context: &mut Context) {
         match origin {
-            Origin::Here(id) => self.proposed(id, result, context),
-            Origin::There(to, id) => {
-                let message = Message::Proposed { id, result };
-                context.send(self.address, to.site, Some(to.life), message);
+            Origin::Local(id) => self.proposed(id, result, context),
+            Origin::Remote(to, id) => {
+                let message = Message::ProposalResult { id, result };
+                context.send(self.address, to.site, Some(to.incarnation), message);
             }
         }
     }
@@ -272,7 +277,7 @@ impl Process {
         let last = self.raft.committed(index);
         if let Some(Payload::Command(_, digest)) = last.as_deref().map(|entry| &entry.payload) {
             let state = self.applied.digest();
-            context.record(What::Applied {
+            context.record(EventKind::Applied {
                 broker: self.broker,
                 index,
                 command: *digest,
@@ -299,10 +304,10 @@ impl Process {
             self.applied.index = index;
             if let Some((term, origin)) = self.proposals.taken.remove(&index) {
                 let result = match outcome {
-                    Some(outcome) if term == entry.term => Proposed::Applied(outcome),
-                    _ => Proposed::Indeterminate,
+                    Some(outcome) if term == entry.term => ProposalResult::Applied(outcome),
+                    _ => ProposalResult::Indeterminate,
                 };
-                self.tell(origin, result, context);
+                self.report_outcome(origin, result, context);
             }
         }
         if self.applied.index > before {
@@ -319,7 +324,7 @@ impl Process {
         digest: u64,
         context: &mut Context,
     ) -> Outcome {
-        if level_of(command) > self.speaks {
+        if level_of(command) > self.supported_level {
             let why = format!(
                 "broker {} does not know the command at {index}: {command:?}",
                 self.broker
@@ -333,7 +338,7 @@ impl Process {
         }
         Arc::make_mut(&mut self.applied.image).replay(MetadataIndex(index), &changes);
         let state = self.applied.digest();
-        context.record(What::Applied {
+        context.record(EventKind::Applied {
             broker: self.broker,
             index,
             command: digest,
@@ -348,19 +353,19 @@ impl Process {
         let (term, origin) = self.proposals.taken.get(&index)?;
         let entry = self.raft.committed(index).filter(|entry| entry.term == *term);
         match origin {
-            Origin::There(from, _) => entry.and(broker_at(*from)),
-            Origin::Here(_) => None,
+            Origin::Remote(from, _) => entry.and(broker_at(*from)),
+            Origin::Local(_) => None,
         }
     }
 
     /// Records a command's changes in the history. Called once, by the first broker that applies
     /// it.
     fn record_changes(&self, index: u64, command: &Command, changes: &[Change], context: &mut Context) {
-        let seen = &mut context.history.seen;
+        let seen = &mut context.history.stats;
         if matches!(command, Command::FenceBroker(_)) && !changes.is_empty() {
             seen.fencings += 1;
         }
-        let figure = match command {
+        let counter = match command {
             _ if changes.is_empty() => None,
             Command::AlterTopicConfigs(_) => Some(&mut seen.alterations),
             Command::RestoreTopic(_) => Some(&mut seen.restored_topics),
@@ -368,8 +373,8 @@ impl Process {
             Command::RaiseFeatureLevel(_) => Some(&mut seen.upgrades),
             _ => None,
         };
-        if let Some(figure) = figure {
-            *figure += 1;
+        if let Some(counter) = counter {
+            *counter += 1;
         }
         for change in changes {
             match change {
@@ -380,12 +385,12 @@ impl Process {
                 } => {
                     let before = self.applied.image.partition(*partition);
                     if let Some(before) = before {
-                        let seen = &mut context.history.seen;
+                        let seen = &mut context.history.stats;
                         seen.joins += u64::from(registration.isr.len() > before.isr.len());
                         let elected = registration.leader.filter(|leader| before.elr.contains(leader));
                         seen.elected_from_elr += u64::from(before.isr.is_empty() && elected.is_some());
                     }
-                    context.record(What::Registered {
+                    context.record(EventKind::Registered {
                         partition: *partition,
                         registration: registration.clone(),
                     });
@@ -393,11 +398,11 @@ impl Process {
                 Change::Broker(broker) => {
                     if let Some(by) = self.proposer_of(index) {
                         let broker = broker.id;
-                        context.record(What::StandingChanged { broker, by });
+                        context.record(EventKind::BrokerStateChanged { broker, by });
                     }
                     let known = self.applied.image.broker(broker.id);
                     if known.is_none_or(|known| known.epoch != broker.epoch) {
-                        context.record(What::BrokerRegistered {
+                        context.record(EventKind::BrokerRegistered {
                             broker: broker.id,
                             epoch: broker.epoch,
                             directory: broker.directory,

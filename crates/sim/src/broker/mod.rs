@@ -42,19 +42,19 @@ use std::time::Duration;
 
 use tidelog_cluster::clocks::ClusterClock;
 use tidelog_cluster::ids::BrokerIncarnation;
-use tidelog_cluster::level::{FeatureLevel, Spoken};
-use tidelog_history::event::{Entry, Life};
+use tidelog_cluster::level::{FeatureLevel, SupportedLevels};
+use tidelog_history::event::{Entry, Incarnation};
 use tidelog_replica::ConsumerRead;
-use tidelog_replica::retention::Agenda;
+use tidelog_replica::retention::RetentionSchedule;
 use tidelog_types::{BrokerId, DirectoryId, PartitionIndex, TopicId, TopicIdPartition};
 
-use crate::context::{Context, Happening};
+use crate::context::{Context, SimEvent};
 use crate::disk::{Batch, Disk};
 use crate::message::{Address, Lane, Message, Site};
-use crate::network::{Handle, Heard};
+use crate::network::{Handle, NetworkEvent};
 use crate::raft::{MetadataDisk, NodeId, Raft, node_id};
 
-use applied::Applied;
+use applied::AppliedMetadata;
 use compaction::{Compaction, Pass};
 use controller::Controller;
 use effects::Rebuild;
@@ -97,7 +97,7 @@ pub(crate) enum Timer {
 /// A disk read in progress for a consumer.
 #[derive(Debug)]
 pub(crate) struct PendingRead {
-    pub(crate) asker: Address,
+    pub(crate) caller: Address,
     pub(crate) id: u64,
     pub(crate) partition: TopicIdPartition,
     pub(crate) read: ConsumerRead,
@@ -108,7 +108,7 @@ pub(crate) struct PendingRead {
 
 /// The purpose of a connection, from this broker's side.
 #[derive(Debug, Clone, Copy)]
-enum Use {
+enum ConnectionUse {
     /// This broker's session with the metadata leader.
     OwnSession,
     /// This broker's stream to a leader.
@@ -141,7 +141,7 @@ pub(crate) struct Process {
     broker: BrokerId,
     clock: Clock,
     raft: Raft,
-    applied: Applied,
+    applied: AppliedMetadata,
     disk: Disk,
     proposals: Proposals,
     registration: Registration,
@@ -149,14 +149,14 @@ pub(crate) struct Process {
     controller: Option<Controller>,
     manager: Manager,
     /// Schedule of retention checks for the logs that this broker leads.
-    agenda: Agenda,
+    retention_schedule: RetentionSchedule,
     compaction: Compaction,
     replicas: BTreeMap<TopicIdPartition, Partition>,
     links: BTreeMap<BrokerId, LeaderStream>,
     followers: BTreeMap<Handle, FollowerSession>,
     groups: Groups,
     producer_ids: ProducerIds,
-    uses: BTreeMap<Handle, Use>,
+    uses: BTreeMap<Handle, ConnectionUse>,
     /// The broker incarnation that last sent a heartbeat on each session stream.
     registrations_of_sessions: BTreeMap<Handle, BrokerIncarnation>,
     is_writing: bool,
@@ -165,19 +165,19 @@ pub(crate) struct Process {
     /// Offset of the wall clock from the true time, in milliseconds.
     pub(crate) ahead_ms: i64,
     /// The feature level that this process's binary supports.
-    speaks: FeatureLevel,
+    supported_level: FeatureLevel,
     /// The feature levels that other brokers have reported.
-    spoken: Spoken,
+    supported_levels: SupportedLevels,
     cluster_clock: ClusterClock,
     pub(crate) fails_next_sync: bool,
     /// Set when the process must exit, after a disk failure or a completed graceful stop.
-    pub(crate) ended: Option<Ended>,
+    pub(crate) ended: Option<ExitReason>,
     stopping: Option<Duration>,
 }
 
 /// The reason for a process to exit by itself.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Ended {
+pub(crate) enum ExitReason {
     DiskFailed,
     Stopped,
 }
@@ -186,14 +186,14 @@ impl Process {
     /// Starts a process on existing disks.
     pub(crate) fn start(
         broker: BrokerId,
-        life: Life,
-        speaks: FeatureLevel,
+        incarnation: Incarnation,
+        supported_level: FeatureLevel,
         disks: Disks,
         context: &mut Context,
     ) -> Self {
         let address = Address {
             site: Site::Broker(broker),
-            life,
+            incarnation,
         };
         let clock = Clock {
             started: context.now,
@@ -201,7 +201,7 @@ impl Process {
             per_mille: context.random.between(990, 1010) as u32,
         };
         let node = node_id(broker, disks.records.directory);
-        let applied = Applied::restored(&disks.metadata.saved, context);
+        let applied = AppliedMetadata::restored(&disks.metadata.saved, context);
         let raft = Raft::new(node, address, disks.metadata, context);
         let mut process = Self {
             address,
@@ -215,7 +215,7 @@ impl Process {
             reach: Reach::default(),
             controller: None,
             manager: Manager::default(),
-            agenda: Agenda::default(),
+            retention_schedule: RetentionSchedule::default(),
             compaction: Compaction::default(),
             replicas: BTreeMap::new(),
             links: BTreeMap::new(),
@@ -227,8 +227,8 @@ impl Process {
             is_writing: false,
             is_slow: false,
             ahead_ms: 0,
-            speaks,
-            spoken: Spoken::new(),
+            supported_level,
+            supported_levels: SupportedLevels::new(),
             cluster_clock: ClusterClock::default(),
             fails_next_sync: false,
             ended: None,
@@ -236,7 +236,7 @@ impl Process {
         };
         process.recover(context);
         process.restore(context);
-        process.plan(Duration::ZERO, Timer::Tick, context);
+        process.schedule(Duration::ZERO, Timer::Tick, context);
         process
     }
 
@@ -249,14 +249,14 @@ impl Process {
     }
 
     /// Handles a network event.
-    pub(crate) fn hear(&mut self, heard: Heard, context: &mut Context) {
-        match heard {
-            Heard::Accepted { handle, from, lane } => self.accepted(handle, from, lane, context),
-            Heard::Opened(handle) => self.opened(handle, context),
-            Heard::Said(handle, message) => self.said(handle, message, context),
-            Heard::Closed(handle) => self.closed(handle, context),
-            Heard::Dialled { id, refused } => self.dialled(id, refused, context),
-            Heard::Datagram(from, message) => self.datagram(from, message, context),
+    pub(crate) fn receive(&mut self, event: NetworkEvent, context: &mut Context) {
+        match event {
+            NetworkEvent::Accepted { handle, from, lane } => self.accepted(handle, from, lane, context),
+            NetworkEvent::Opened(handle) => self.opened(handle, context),
+            NetworkEvent::Received(handle, message) => self.on_message(handle, message, context),
+            NetworkEvent::Closed(handle) => self.closed(handle, context),
+            NetworkEvent::Dialled { id, refused } => self.dialled(id, refused, context),
+            NetworkEvent::Datagram(from, message) => self.datagram(from, message, context),
         }
         self.after(context);
     }
@@ -276,7 +276,7 @@ impl Process {
             Timer::Read(read) => self.finish_read(*read, context),
             Timer::Rebuild(rebuild) => self.rebuild(*rebuild, context),
             Timer::Compact(pass) => self.compact(*pass, context),
-            Timer::Shard(partition) => self.shard_turn(partition, context),
+            Timer::Shard(partition) => self.run_shard(partition, context),
         }
         self.after(context);
     }
@@ -335,7 +335,7 @@ impl Process {
     }
 
     /// Returns the metadata that this process has applied.
-    pub(crate) fn applied(&self) -> &Applied {
+    pub(crate) fn applied(&self) -> &AppliedMetadata {
         &self.applied
     }
 
@@ -344,9 +344,16 @@ impl Process {
         self.disk_later(context);
     }
 
-    fn plan(&self, after: Duration, timer: Timer, context: &mut Context) {
-        let (broker, life) = (self.broker, self.address.life);
-        context.later(after, Happening::Broker { broker, life, timer });
+    fn schedule(&self, after: Duration, timer: Timer, context: &mut Context) {
+        let (broker, incarnation) = (self.broker, self.address.incarnation);
+        context.later(
+            after,
+            SimEvent::Broker {
+                broker,
+                incarnation,
+                timer,
+            },
+        );
     }
 
     /// Returns the time on this process's monotonic clock.
@@ -388,25 +395,25 @@ impl Process {
         self.tick_groups(context);
         self.tick_stop(context);
         let after = context.random.millis(20, 60);
-        self.plan(after, Timer::Tick, context);
+        self.schedule(after, Timer::Tick, context);
     }
 
     fn accepted(&mut self, handle: Handle, from: Address, lane: Lane, context: &mut Context) {
         let Site::Broker(broker) = from.site else {
             let used = if lane == Lane::Group {
-                Use::Member
+                ConnectionUse::Member
             } else {
-                Use::Producer
+                ConnectionUse::Producer
             };
             self.uses.insert(handle, used);
             return;
         };
         match lane {
             Lane::Session => {
-                self.uses.insert(handle, Use::Session(broker));
+                self.uses.insert(handle, ConnectionUse::Session(broker));
             }
             Lane::Replication(epoch) => {
-                self.uses.insert(handle, Use::Follower);
+                self.uses.insert(handle, ConnectionUse::Follower);
                 let session = FollowerSession::new(broker, epoch, context.config.feed);
                 self.followers.insert(handle, session);
             }
@@ -416,52 +423,52 @@ impl Process {
 
     fn opened(&mut self, handle: Handle, context: &mut Context) {
         match self.uses.get(&handle) {
-            Some(Use::OwnSession) => self.session_opened(context),
-            Some(Use::Link(leader)) => self.link_opened(*leader, context),
+            Some(ConnectionUse::OwnSession) => self.session_opened(context),
+            Some(ConnectionUse::Link(leader)) => self.link_opened(*leader, context),
             _ => {}
         }
     }
 
     fn closed(&mut self, handle: Handle, context: &mut Context) {
         match self.uses.remove(&handle) {
-            Some(Use::OwnSession) => self.session_closed(context),
-            Some(Use::Link(leader)) => self.link_closed(leader, context),
-            Some(Use::Session(_)) => self.session_broken(handle, context),
-            Some(Use::Follower) => {
+            Some(ConnectionUse::OwnSession) => self.session_closed(context),
+            Some(ConnectionUse::Link(leader)) => self.link_closed(leader, context),
+            Some(ConnectionUse::Session(_)) => self.session_broken(handle, context),
+            Some(ConnectionUse::Follower) => {
                 self.followers.remove(&handle);
             }
-            Some(Use::Member) => self.member_gone(handle, context),
-            Some(Use::Producer) | None => {}
+            Some(ConnectionUse::Member) => self.member_gone(handle, context),
+            Some(ConnectionUse::Producer) | None => {}
         }
     }
 
-    fn said(&mut self, handle: Handle, message: Message, context: &mut Context) {
+    fn on_message(&mut self, handle: Handle, message: Message, context: &mut Context) {
         let Some(used) = self.uses.get(&handle).copied() else {
             return;
         };
         match (used, message) {
             (
-                Use::OwnSession,
-                Message::HeartbeatAnswer {
+                ConnectionUse::OwnSession,
+                Message::HeartbeatResponse {
                     sequence,
-                    answer,
+                    response,
                     time,
                 },
             ) => {
-                self.heartbeat_answered(sequence, answer, time, context);
+                self.on_heartbeat_response(sequence, response, time, context);
             }
-            (Use::Session(broker), Message::Heartbeat(heartbeat)) => {
+            (ConnectionUse::Session(broker), Message::Heartbeat(heartbeat)) => {
                 self.raft.called_by(broker, context);
                 self.heartbeat(handle, broker, &heartbeat, context);
             }
-            (Use::Link(leader), Message::ReplicaAnswer { answers, progress }) => {
-                self.take_answers(leader, answers, progress, context);
+            (ConnectionUse::Link(leader), Message::ReplicaResponse { responses, progress }) => {
+                self.take_responses(leader, responses, progress, context);
             }
-            (Use::Follower, Message::ReplicaFetch(request)) => {
+            (ConnectionUse::Follower, Message::ReplicaFetch(request)) => {
                 self.replica_fetch(handle, request, context);
             }
             (
-                Use::Producer,
+                ConnectionUse::Producer,
                 Message::Produce {
                     attempt,
                     partition,
@@ -480,7 +487,9 @@ impl Process {
                 };
                 self.produce(produce, context);
             }
-            (Use::Member, Message::Member(says)) => self.member_says(handle, says, context),
+            (ConnectionUse::Member, Message::Member(member_message)) => {
+                self.on_member_message(handle, member_message, context);
+            }
             _ => {}
         }
     }
@@ -494,8 +503,8 @@ impl Process {
                 }
                 self.propose_for(from, id, &command, context);
             }
-            Message::Proposed { id, result } => self.proposed(id, result, context),
-            Message::Ask { id, ask } => self.ask(from, id, ask, context),
+            Message::ProposalResult { id, result } => self.proposed(id, result, context),
+            Message::ClientRequest { id, request } => self.request(from, id, request, context),
             _ => {}
         }
     }
@@ -506,7 +515,7 @@ impl Process {
         if self.has_left() || waited > Duration::from_secs(8) {
             self.disk.close();
             self.raft.disk.close();
-            self.ended = Some(Ended::Stopped);
+            self.ended = Some(ExitReason::Stopped);
         }
     }
 }

@@ -25,7 +25,7 @@ pub(super) struct Partition {
     pub(super) is_ticking: bool,
     pub(super) to_checkpoint: bool,
     /// The maximal ISR as last recorded in the history.
-    pub(super) counts: Vec<BrokerId>,
+    pub(super) maximal_isr: Vec<BrokerId>,
     pub(super) is_waking: bool,
 }
 
@@ -45,7 +45,7 @@ pub(super) struct Waiter {
 /// A pending `DeleteRecords` request.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Deletion {
-    pub(super) asker: Address,
+    pub(super) caller: Address,
     pub(super) id: u64,
     /// All records below this offset are to be deleted.
     pub(super) log_start: Offset,
@@ -55,7 +55,7 @@ pub(super) struct Deletion {
 /// A consumer fetch that is waiting for records.
 #[derive(Debug, Clone)]
 pub(super) struct ParkedFetch {
-    pub(super) asker: Address,
+    pub(super) caller: Address,
     pub(super) id: u64,
     pub(super) leader_epoch: Option<LeaderEpoch>,
     pub(super) offset: Offset,
@@ -73,7 +73,7 @@ impl Partition {
             followers: Subscriptions::default(),
             is_ticking: false,
             to_checkpoint: false,
-            counts: Vec::new(),
+            maximal_isr: Vec::new(),
             is_waking: false,
         }
     }

@@ -3,18 +3,18 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use tidelog_cluster::{Accepted, Command};
-use tidelog_history::What;
+use tidelog_cluster::{Command, CommandOutput};
+use tidelog_history::EventKind;
 use tidelog_history::event::Entry;
-use tidelog_replica::{AppendRequest, Appended, IfForgotten, NewBatch};
+use tidelog_replica::{AppendOutcome, AppendRequest, IfForgotten, NewBatch};
 use tidelog_types::{BatchInfo, ErrorCode, LeaderEpoch, Offset, ProducerId, Refusal, TopicIdPartition};
 
 use super::Process;
-use super::metadata::{Fate, Purpose};
+use super::metadata::{MaybeOutcome, Purpose};
 use super::partition::Waiter;
 use crate::context::Context;
 use crate::disk::{Batch, Write};
-use crate::message::{Address, Answer, Message, Payload};
+use crate::message::{Address, ClientResponse, Message, Payload};
 use crate::network::Handle;
 
 /// An incoming produce request.
@@ -33,7 +33,7 @@ pub(super) struct Produce {
 pub(super) struct ProducerIds {
     next: u64,
     end: u64,
-    asking: Vec<(Address, u64)>,
+    waiting: Vec<(Address, u64)>,
 }
 
 impl Process {
@@ -48,17 +48,17 @@ impl Process {
                 producer: produce.payload.stamp,
             },
             acks_all: true,
-            if_forgotten: IfForgotten::BeginsAnew,
+            if_forgotten: IfForgotten::BumpsEpoch,
         };
         let (attempt, handle) = (produce.attempt, produce.handle);
         match self.append(produce.partition, &request, context) {
             Ok(appended) => self.appended(produce, &appended, context),
             Err(error) => {
                 if error.code == ErrorCode::NotEnoughReplicas {
-                    context.history.seen.under_min_isr += 1;
+                    context.history.stats.under_min_isr += 1;
                 }
                 let result = Err(error);
-                context.say(handle, Message::Produced { attempt, result });
+                context.send_on(handle, Message::Produced { attempt, result });
             }
         }
     }
@@ -68,7 +68,7 @@ impl Process {
         id: TopicIdPartition,
         request: &AppendRequest,
         context: &Context,
-    ) -> Result<Appended, Refusal> {
+    ) -> Result<AppendOutcome, Refusal> {
         let now = self.local(context);
         self.target(id)?;
         self.check_serving(context)?;
@@ -79,10 +79,10 @@ impl Process {
         appended
     }
 
-    fn appended(&mut self, produce: Produce, appended: &Appended, context: &mut Context) {
+    fn appended(&mut self, produce: Produce, appended: &AppendOutcome, context: &mut Context) {
         let id = produce.partition;
         let (base_offset, end, leader_epoch) = match appended {
-            Appended::New { info, .. } => {
+            AppendOutcome::New { info, .. } => {
                 let entry = Arc::new(Entry {
                     base_offset: info.base_offset,
                     leader_epoch: info.leader_epoch,
@@ -92,12 +92,12 @@ impl Process {
                 self.store(id, appended, entry, None, context);
                 (info.base_offset, info.end_offset(), info.leader_epoch)
             }
-            Appended::Duplicate {
+            AppendOutcome::Duplicate {
                 base_offset,
                 end,
                 leader_epoch,
             } => {
-                context.history.seen.duplicates += 1;
+                context.history.stats.duplicates += 1;
                 (*base_offset, *end, *leader_epoch)
             }
         };
@@ -124,12 +124,12 @@ impl Process {
     fn store(
         &mut self,
         id: TopicIdPartition,
-        appended: &Appended,
+        appended: &AppendOutcome,
         entry: Arc<Entry>,
         records: Option<Arc<Vec<tidelog_group::Record>>>,
         context: &mut Context,
     ) {
-        let Appended::New {
+        let AppendOutcome::New {
             info,
             epoch,
             producer,
@@ -151,7 +151,7 @@ impl Process {
             append_ms,
         };
         self.disk.enqueue(id, write);
-        context.record(What::Appended {
+        context.record(EventKind::Appended {
             broker: self.broker,
             partition: id,
             entry,
@@ -176,10 +176,10 @@ impl Process {
                 producer: None,
             },
             acks_all: true,
-            if_forgotten: IfForgotten::BeginsAnew,
+            if_forgotten: IfForgotten::BumpsEpoch,
         };
         let appended = self.append(id, &request, context)?;
-        let Appended::New { info, .. } = &appended else {
+        let AppendOutcome::New { info, .. } = &appended else {
             let message = "records without a producer are no duplicates";
             return Err(Refusal::new(ErrorCode::UnknownServerError, message));
         };
@@ -196,17 +196,17 @@ impl Process {
 
     /// Acknowledges a committed produce.
     pub(super) fn acknowledge(&mut self, id: TopicIdPartition, waiter: &Waiter, context: &mut Context) {
-        context.record(What::Acknowledges {
+        context.record(EventKind::Acknowledges {
             broker: self.broker,
             partition: id,
             base_offset: waiter.base_offset,
             values: waiter.payload.values.clone(),
         });
-        let answer = Message::Produced {
+        let response = Message::Produced {
             attempt: waiter.attempt,
             result: Ok((waiter.base_offset, waiter.leader_epoch)),
         };
-        context.say(waiter.handle, answer);
+        context.send_on(waiter.handle, response);
     }
 
     /// Fails the produces that have timed out.
@@ -219,17 +219,17 @@ impl Process {
             for waiter in late {
                 let error = Refusal::new(ErrorCode::RequestTimedOut, "not acknowledged in time");
                 let (attempt, result) = (waiter.attempt, Err(error));
-                context.say(waiter.handle, Message::Produced { attempt, result });
+                context.send_on(waiter.handle, Message::Produced { attempt, result });
             }
         }
     }
 
     /// Allocates a producer id for a client.
-    pub(super) fn init_producer(&mut self, asker: Address, id: u64, context: &mut Context) {
-        self.producer_ids.asking.push((asker, id));
+    pub(super) fn init_producer(&mut self, caller: Address, id: u64, context: &mut Context) {
+        self.producer_ids.waiting.push((caller, id));
         if self.producer_ids.next < self.producer_ids.end {
             self.give_producer_ids(context);
-        } else if self.producer_ids.asking.len() == 1
+        } else if self.producer_ids.waiting.len() == 1
             && let Some(incarnation) = self.incarnation()
         {
             let (command, timeout) = (Command::AllocateProducerIds(incarnation), Duration::from_secs(5));
@@ -239,8 +239,9 @@ impl Process {
         }
     }
 
-    pub(super) fn producer_ids_fated(&mut self, fate: Fate, context: &mut Context) {
-        if let Some(Ok(Accepted::ProducerIdsAllocated { first, count })) = fate.map(|outcome| outcome.result)
+    pub(super) fn producer_ids_proposal_ended(&mut self, maybe_outcome: MaybeOutcome, context: &mut Context) {
+        if let Some(Ok(CommandOutput::ProducerIdsAllocated { first, count })) =
+            maybe_outcome.map(|outcome| outcome.result)
         {
             (self.producer_ids.next, self.producer_ids.end) = (first.0, first.0 + count);
             self.give_producer_ids(context);
@@ -250,17 +251,17 @@ impl Process {
     }
 
     fn give_producer_ids(&mut self, context: &mut Context) {
-        for (asker, id) in std::mem::take(&mut self.producer_ids.asking) {
+        for (caller, id) in std::mem::take(&mut self.producer_ids.waiting) {
             let producer = ProducerId(self.producer_ids.next);
             self.producer_ids.next += 1;
-            self.answer(asker, id, Answer::Producer(producer), context);
+            self.reply(caller, id, ClientResponse::Producer(producer), context);
         }
     }
 
     fn refuse_producer_ids(&mut self, context: &mut Context) {
-        for (asker, id) in std::mem::take(&mut self.producer_ids.asking) {
+        for (caller, id) in std::mem::take(&mut self.producer_ids.waiting) {
             let error = Refusal::new(ErrorCode::LeaderNotAvailable, "no producer id can be had now");
-            self.answer(asker, id, Answer::Refused(error), context);
+            self.reply(caller, id, ClientResponse::Refused(error), context);
         }
     }
 }

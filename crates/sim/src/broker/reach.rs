@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use tidelog_cluster::MetadataIndex;
 use tidelog_cluster::ids::BrokerIncarnation;
-use tidelog_cluster::reaching::{DIAL_TIMEOUT, DOUBT_INTERVAL, Doubts, Reports, is_reached};
+use tidelog_cluster::reachability::{DIAL_TIMEOUT, FailedCalls, PROBE_INTERVAL, Reports, is_reached};
 use tidelog_types::BrokerId;
 
 use super::Process;
@@ -15,12 +15,12 @@ use crate::network::Handle;
 
 /// A heartbeat that awaits its response.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Beat {
+pub(super) struct PendingHeartbeat {
     pub(super) handle: Handle,
     pub(super) incarnation: BrokerIncarnation,
     pub(super) sequence: u64,
     /// The metadata index up to which the broker has removed purged topics.
-    pub(super) acted: MetadataIndex,
+    pub(super) purged_index: MetadataIndex,
     /// The broker's wall clock time.
     pub(super) wall_ms: i64,
 }
@@ -30,30 +30,30 @@ pub(super) struct Beat {
 pub(super) struct Reach {
     /// Time of the last successful dial to each broker.
     reached: BTreeMap<BrokerId, Duration>,
-    doubts: Doubts,
-    look_at: Duration,
+    failed_calls: FailedCalls,
+    probe_at: Duration,
     reports: Reports,
     /// Dials in flight, by dial id.
-    dials: BTreeMap<u64, Dialling>,
+    dials: BTreeMap<u64, ReachDial>,
 }
 
 #[derive(Debug)]
-struct Dialling {
+struct ReachDial {
     broker: BrokerId,
     by: Duration,
     /// The heartbeat that waits for this dial. `None` if the dial follows a failed call.
-    beat: Option<Beat>,
+    beat: Option<PendingHeartbeat>,
 }
 
 impl Reach {
     /// Returns the brokers that heartbeats report as unreachable.
     pub(super) fn unreachable(&self) -> Vec<BrokerId> {
-        self.doubts.unreachable()
+        self.failed_calls.unreachable()
     }
 
     /// Records a failed call to a broker.
     pub(super) fn missed(&mut self, broker: BrokerId) {
-        self.doubts.missed(broker);
+        self.failed_calls.missed(broker);
     }
 }
 
@@ -62,29 +62,29 @@ impl Process {
     /// sender must be dialled first.
     pub(super) fn is_reached(
         &mut self,
-        beat: Beat,
+        beat: PendingHeartbeat,
         unreachable: &[BrokerId],
         context: &mut Context,
     ) -> Option<bool> {
         let (broker, now) = (beat.incarnation.broker, context.now);
         let reports = &mut self.reach.reports;
-        reports.heard(broker, unreachable.iter().copied(), now);
+        reports.record(broker, unreachable.iter().copied(), now);
         if reports.against(broker, &self.applied.image, now).is_some() {
             return Some(false);
         }
         let since_dial = self.reach.reached.get(&broker);
         let since_dial = since_dial.map(|at| now.saturating_sub(*at));
-        let since_answer = self.raft.since_answer(broker, context);
-        if broker == self.broker || is_reached(since_answer) || is_reached(since_dial) {
+        let since_ack = self.raft.since_ack(broker, context);
+        if broker == self.broker || is_reached(since_ack) || is_reached(since_dial) {
             return Some(true);
         }
         self.dial(broker, Some(beat), context);
         None
     }
 
-    fn dial(&mut self, broker: BrokerId, beat: Option<Beat>, context: &mut Context) {
+    fn dial(&mut self, broker: BrokerId, beat: Option<PendingHeartbeat>, context: &mut Context) {
         let (id, by) = (context.fresh(), context.now + DIAL_TIMEOUT);
-        self.reach.dials.insert(id, Dialling { broker, by, beat });
+        self.reach.dials.insert(id, ReachDial { broker, by, beat });
         context.dial(self.address, broker, id);
     }
 
@@ -97,16 +97,16 @@ impl Process {
         true
     }
 
-    fn end_dial(&mut self, dialling: &Dialling, is_reached: bool, context: &mut Context) {
+    fn end_dial(&mut self, dialling: &ReachDial, is_reached: bool, context: &mut Context) {
         let broker = dialling.broker;
         if is_reached {
             self.reach.reached.insert(broker, context.now);
-            self.reach.doubts.reached(broker);
+            self.reach.failed_calls.reached(broker);
         } else {
-            self.reach.doubts.not_reached(broker);
+            self.reach.failed_calls.not_reached(broker);
         }
         if let Some(beat) = dialling.beat {
-            self.answer_heartbeat(beat, is_reached, context);
+            self.respond_to_heartbeat(beat, is_reached, context);
         }
     }
 
@@ -119,9 +119,9 @@ impl Process {
             let dialling = entry.remove();
             self.end_dial(&dialling, false, context);
         }
-        if now >= self.reach.look_at {
-            self.reach.look_at = now + DOUBT_INTERVAL;
-            for broker in self.reach.doubts.to_dial() {
+        if now >= self.reach.probe_at {
+            self.reach.probe_at = now + PROBE_INTERVAL;
+            for broker in self.reach.failed_calls.to_dial() {
                 self.dial(broker, None, context);
             }
         }

@@ -5,13 +5,13 @@ use std::time::Duration;
 use tidelog_cluster::clocks::ClusterTime;
 use tidelog_cluster::command::RegisterBroker;
 use tidelog_cluster::ids::BrokerIncarnation;
-use tidelog_cluster::session::{BrokerSession, Heartbeats, Loss, RETRY, Step};
-use tidelog_cluster::sessions::HeartbeatAnswer;
-use tidelog_cluster::{Accepted, ClusterImage, Command};
+use tidelog_cluster::session::{BrokerSession, Heartbeats, LossReason, RETRY, Step};
+use tidelog_cluster::sessions::HeartbeatReply;
+use tidelog_cluster::{ClusterImage, Command, CommandOutput};
 use tidelog_types::{BrokerEpoch, BrokerId};
 
-use super::metadata::{Fate, Purpose};
-use super::{Process, Use};
+use super::metadata::{MaybeOutcome, Purpose};
+use super::{ConnectionUse, Process};
 use crate::context::Context;
 use crate::message::{Heartbeat, Lane, Message};
 use crate::network::Handle;
@@ -65,7 +65,7 @@ impl Registration {
 
 impl Process {
     /// True if this broker's session is still valid by its own clock.
-    pub(super) fn session_lasts(&self, context: &Context) -> bool {
+    pub(super) fn is_session_valid(&self, context: &Context) -> bool {
         !self.registration.leaving && self.local(context) < self.registration.session.serves_until()
     }
 
@@ -112,7 +112,7 @@ impl Process {
                     directory: self.disk.directory,
                     peer_address: String::new(),
                     listeners: Vec::new(),
-                    speaks: self.speaks,
+                    supported_level: self.supported_level,
                 });
                 self.propose(command, Purpose::Register, timeout, context);
             }
@@ -121,7 +121,7 @@ impl Process {
                 self.propose(command, Purpose::Unfence(incarnation), timeout, context);
             }
             Step::Lost { why, .. } => {
-                context.history.seen.self_fencings += u64::from(why == Loss::Silence);
+                context.history.stats.self_fencings += u64::from(why == LossReason::Silence);
                 self.drop_stream(context);
                 self.registration.open_at = None;
                 self.registration.left = self.registration.draining;
@@ -150,12 +150,17 @@ impl Process {
         }
     }
 
-    pub(super) fn registration_fated(&mut self, purpose: &Purpose, fate: Fate, context: &mut Context) {
+    pub(super) fn registration_proposal_ended(
+        &mut self,
+        purpose: &Purpose,
+        maybe_outcome: MaybeOutcome,
+        context: &mut Context,
+    ) {
         let local = self.local(context);
         let session = &mut self.registration.session;
-        let accepted = fate.map(|outcome| (outcome.index, outcome.result));
+        let accepted = maybe_outcome.map(|outcome| (outcome.index, outcome.result));
         match (purpose, accepted) {
-            (Purpose::Register, Some((index, Ok(Accepted::BrokerRegistered { epoch })))) => {
+            (Purpose::Register, Some((index, Ok(CommandOutput::BrokerRegistered { epoch })))) => {
                 session.registered(epoch, index, local);
                 self.follow_soon(context);
             }
@@ -209,7 +214,7 @@ impl Process {
                 self.registration.open_at = is_late.then_some((known, now + RETRY));
             }
         }
-        let (local, acted, wall_ms) = (self.local(context), self.acted(), self.wall_ms(context));
+        let (local, acted, wall_ms) = (self.local(context), self.purged_index(), self.wall_ms(context));
         match (&mut self.registration.stream, leader) {
             (Some(stream), _) => {
                 if stream.is_open
@@ -219,11 +224,11 @@ impl Process {
                         epoch,
                         sequence,
                         unreachable: self.reach.unreachable(),
-                        acted,
+                        purged_index: acted,
                         wall_ms,
-                        speaks: self.speaks,
+                        supported_level: self.supported_level,
                     };
-                    context.say(stream.handle, Message::Heartbeat(heartbeat));
+                    context.send_on(stream.handle, Message::Heartbeat(heartbeat));
                 }
             }
             (None, Some(leader))
@@ -233,7 +238,7 @@ impl Process {
                     .is_none_or(|(refused, at)| at <= now || leader != refused) =>
             {
                 let handle = context.open(self.address, leader, Lane::Session);
-                self.uses.insert(handle, Use::OwnSession);
+                self.uses.insert(handle, ConnectionUse::OwnSession);
                 self.registration.stream = Some(Stream {
                     handle,
                     leader,
@@ -263,10 +268,10 @@ impl Process {
         }
     }
 
-    pub(super) fn heartbeat_answered(
+    pub(super) fn on_heartbeat_response(
         &mut self,
         sequence: u64,
-        answer: HeartbeatAnswer,
+        response: HeartbeatReply,
         time: Option<ClusterTime>,
         context: &mut Context,
     ) {
@@ -278,9 +283,9 @@ impl Process {
         };
         if let Some(time) = time {
             let now = self.local(context);
-            self.cluster_clock.told(time, sent, now);
+            self.cluster_clock.reported(time, sent, now);
         }
-        if let Some(lost) = self.registration.session.heartbeat_answered(sent, answer) {
+        if let Some(lost) = self.registration.session.heartbeat_answered(sent, response) {
             self.perform_step(lost, context);
         }
     }

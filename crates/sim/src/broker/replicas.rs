@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tidelog_cluster::plan::{Applied, Plan, Show, Standing};
+use tidelog_cluster::plan::{AppliedImage, NotifyScope, Plan, ServingState};
 use tidelog_cluster::{ClusterImage, MetadataIndex};
-use tidelog_history::What;
-use tidelog_replica::{Assignment, Replica, Silence};
+use tidelog_history::EventKind;
+use tidelog_replica::{Assignment, Replica, SilenceDetector};
 use tidelog_types::{BrokerEpoch, BrokerId, ErrorCode, Refusal, TopicIdPartition};
 
 use super::partition::Partition;
@@ -24,8 +24,8 @@ const DERIVED_INTERVAL: Duration = Duration::from_secs(10);
 #[derive(Debug, Default)]
 pub(super) struct Manager {
     /// Determines whether acknowledgements and reads are served (R3).
-    standing: Standing,
-    pub(super) applied: Applied,
+    serving: ServingState,
+    pub(super) applied: AppliedImage,
     /// The broker epoch that was last passed to the replicas.
     noted: Option<BrokerEpoch>,
     is_following: bool,
@@ -33,8 +33,8 @@ pub(super) struct Manager {
     checkpoint_at: Duration,
     derived_at: Duration,
     /// Time of the last message on each broker's replication stream, by this process's clock.
-    heard: BTreeMap<BrokerId, Duration>,
-    silence: Silence,
+    last_seen: BTreeMap<BrokerId, Duration>,
+    silence: SilenceDetector,
     /// Partitions that need periodic ticks.
     ticking: Vec<TopicIdPartition>,
 }
@@ -45,7 +45,7 @@ impl Process {
         let now = self.local(context);
         for id in self.disk.partitions() {
             let state = self.disk.load(id).expect("the partition is on this disk");
-            context.record(What::Recovered {
+            context.record(EventKind::Recovered {
                 broker: self.broker,
                 partition: id,
                 log_start: state.log_start,
@@ -54,7 +54,7 @@ impl Process {
             let replica = Replica::new(self.broker, state, context.config.replica, now);
             let (high_watermark, epoch) = (replica.log().high_watermark(), replica.leader().1);
             if high_watermark > replica.log().log_start() {
-                context.record(What::HighWatermark {
+                context.record(EventKind::HighWatermark {
                     broker: self.broker,
                     partition: id,
                     epoch,
@@ -71,7 +71,7 @@ impl Process {
 
     /// Fails if this broker must not acknowledge writes or serve reads.
     pub(super) fn check_serving(&self, context: &Context) -> Result<(), Refusal> {
-        if !self.manager.standing.serves() || !self.session_lasts(context) {
+        if !self.manager.serving.serves() || !self.is_session_valid(context) {
             let message = "this broker is cut off from the cluster";
             return Err(Refusal::new(ErrorCode::NotLeaderOrFollower, message));
         }
@@ -99,7 +99,7 @@ impl Process {
             90..98 => random.millis(1, 40),
             _ => random.millis(100, 900),
         };
-        self.plan(after, Timer::Follow, context);
+        self.schedule(after, Timer::Follow, context);
     }
 
     pub(super) fn metadata_moved(&mut self, context: &mut Context) {
@@ -124,18 +124,18 @@ impl Process {
 
     /// Stops all acknowledgements and reads until this broker has registered again.
     pub(super) fn fence_replicas(&mut self, context: &mut Context) {
-        self.manager.standing.fence();
-        self.fail_what_waits(context);
+        self.manager.serving.fence();
+        self.fail_pending_requests(context);
     }
 
     fn registered_as(&mut self, epoch: BrokerEpoch, context: &mut Context) {
-        if self.manager.standing.registered(epoch) {
-            self.fail_what_waits(context);
+        if self.manager.serving.registered(epoch) {
+            self.fail_pending_requests(context);
             self.advance_links(context);
         }
     }
 
-    fn fail_what_waits(&mut self, context: &mut Context) {
+    fn fail_pending_requests(&mut self, context: &mut Context) {
         let ids: Vec<_> = self.replicas.keys().copied().collect();
         for id in ids {
             self.fail_produces(id, "this broker was cut off from the cluster", context);
@@ -145,14 +145,14 @@ impl Process {
     }
 
     /// Returns the metadata index up to which this broker has removed purged topics.
-    pub(super) fn acted(&self) -> MetadataIndex {
+    pub(super) fn purged_index(&self) -> MetadataIndex {
         let applied = self.manager.applied.image();
         applied.map_or(MetadataIndex(0), |image| image.index)
     }
 
     /// Returns the broker epoch as the replicas know it.
     pub(super) fn broker_epoch(&self) -> Option<BrokerEpoch> {
-        self.manager.standing.broker_epoch()
+        self.manager.serving.broker_epoch()
     }
 
     fn apply_image(&mut self, image: &Arc<ClusterImage>, context: &mut Context) {
@@ -166,23 +166,29 @@ impl Process {
         };
         let gone = plan.gone(image, || self.replicas.keys().copied());
         self.delete(&gone, context);
-        for id in &plan.make {
+        for id in &plan.create {
             self.make(*id, context);
         }
-        let shown = match &plan.show {
-            Show::All => self.replicas.keys().copied().collect(),
-            Show::These(ids) => ids.clone(),
+        let shown = match &plan.notify {
+            NotifyScope::All => self.replicas.keys().copied().collect(),
+            NotifyScope::Only(ids) => ids.clone(),
         };
         for id in shown {
-            self.show(id, image, &plan, context);
+            self.apply_registration(id, image, &plan, context);
         }
         self.note_retention(image);
         self.manager.applied.done(Arc::clone(image), &plan);
-        self.manager.standing.applied(plan.broker_epoch);
+        self.manager.serving.applied(plan.broker_epoch);
     }
 
     /// Applies a partition's registration from the image to the local replica, if both exist.
-    fn show(&mut self, id: TopicIdPartition, image: &ClusterImage, plan: &Plan, context: &mut Context) {
+    fn apply_registration(
+        &mut self,
+        id: TopicIdPartition,
+        image: &ClusterImage,
+        plan: &Plan,
+        context: &mut Context,
+    ) {
         let now = self.local(context);
         let (Some(partition), Some(registration)) = (self.replicas.get_mut(&id), image.kept_partition(id))
         else {
@@ -215,17 +221,17 @@ impl Process {
             for waiter in partition.waiters {
                 let error = Refusal::new(ErrorCode::UnknownTopicOrPartition, "the topic was deleted");
                 let (attempt, result) = (waiter.attempt, Err(error));
-                context.say(waiter.handle, Message::Produced { attempt, result });
+                context.send_on(waiter.handle, Message::Produced { attempt, result });
             }
             self.resign(id, context);
-            self.agenda.forget(id);
+            self.retention_schedule.forget(id);
             self.disk.delete(id);
         }
     }
 
-    pub(super) fn heard_from(&mut self, broker: BrokerId, context: &Context) {
+    pub(super) fn note_seen(&mut self, broker: BrokerId, context: &Context) {
         let now = self.local(context);
-        self.manager.heard.insert(broker, now);
+        self.manager.last_seen.insert(broker, now);
     }
 
     pub(super) fn tick_replicas(&mut self, context: &mut Context) {
@@ -234,9 +240,11 @@ impl Process {
         if self.manager.tick_at <= context.now {
             self.manager.tick_at = context.now + TICK_INTERVAL;
             let (now, lag_time_max) = (self.local(context), context.config.replica.lag_time_max);
-            let Manager { heard, silence, .. } = &mut self.manager;
-            let heard = heard.iter().map(|(broker, heard)| (*broker, *heard));
-            if silence.begins(heard, lag_time_max, now) {
+            let Manager {
+                last_seen, silence, ..
+            } = &mut self.manager;
+            let last_seen = last_seen.iter().map(|(broker, last_seen)| (*broker, *last_seen));
+            if silence.begins(last_seen, lag_time_max, now) {
                 let ids: Vec<_> = self.replicas.keys().copied().collect();
                 for id in ids {
                     self.tick_replica(id, context);
@@ -278,9 +286,9 @@ impl Process {
         let Some(partition) = self.replicas.get_mut(&id) else {
             return false;
         };
-        let heard = &self.manager.heard;
-        let heard = |broker: BrokerId| heard.get(&broker).copied().unwrap_or_default();
-        let effects = partition.replica.tick(now, &heard);
+        let last_seen = &self.manager.last_seen;
+        let last_seen = |broker: BrokerId| last_seen.get(&broker).copied().unwrap_or_default();
+        let effects = partition.replica.tick(now, &last_seen);
         self.perform(id, effects, context);
         let Some(partition) = self.replicas.get_mut(&id) else {
             return false;
@@ -296,7 +304,7 @@ impl Process {
                 let offset = partition.replica.log().high_watermark();
                 self.disk.enqueue(*id, Write::Checkpoint(offset));
                 if partition.replica.expires().is_some() {
-                    self.agenda.moved(*id, self.disk.size_bytes(*id));
+                    self.retention_schedule.moved(*id, self.disk.size_bytes(*id));
                 }
             }
         }

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use tidelog_cluster::ClusterImage;
-use tidelog_history::What;
-use tidelog_replica::retention::{LOOK_INTERVALS, Moment, NextLook, Policy, Reason, plan};
+use tidelog_history::EventKind;
+use tidelog_replica::retention::{INTERVALS_PER_CHECK, Moment, NextCheck, Policy, Reason, plan};
 use tidelog_types::TopicIdPartition;
 
 use super::Process;
@@ -19,9 +19,9 @@ impl Process {
         let Some(now_ms) = self.expiry_ms(context) else {
             return;
         };
-        while let Some((id, moment)) = self.agenda.take_due(now_ms) {
-            let next = self.look(id, moment, context);
-            self.agenda.looked(id, next);
+        while let Some((id, moment)) = self.retention_schedule.take_due(now_ms) {
+            let next = self.check_retention(id, moment, context);
+            self.retention_schedule.checked(id, next);
         }
     }
 
@@ -31,28 +31,33 @@ impl Process {
         let Some(before) = self.manager.applied.image() else {
             return;
         };
-        let topics = image.topics_of_other_retention(before);
+        let topics = image.topics_with_changed_retention(before);
         for (id, registration) in topics.flat_map(|topic| topic.iter()) {
             if registration.leader == Some(self.broker) {
-                self.agenda.soon(id);
+                self.retention_schedule.soon(id);
             }
         }
     }
 
-    fn look(&mut self, id: TopicIdPartition, moment: Moment, context: &mut Context) -> Option<NextLook> {
+    fn check_retention(
+        &mut self,
+        id: TopicIdPartition,
+        moment: Moment,
+        context: &mut Context,
+    ) -> Option<NextCheck> {
         let bounds = self.replicas.get(&id)?.replica.expires()?;
         let policy = self.retention_of(id);
         if policy == Policy::default() {
-            return Some(NextLook::NEVER);
+            return Some(NextCheck::NEVER);
         }
-        let log = self.disk.intervals(id, LOOK_INTERVALS);
-        let plan = plan(&log, bounds.told, policy, moment);
+        let log = self.disk.intervals(id, INTERVALS_PER_CHECK);
+        let plan = plan(&log, bounds.offsets, policy, moment);
         let Some(expired) = plan.expired else {
             return plan.next;
         };
-        let retry = NextLook {
+        let retry = NextCheck {
             at_ms: moment.now_ms + RETRY_MS,
-            ..NextLook::NEVER
+            ..NextCheck::NEVER
         };
         if self.check_serving(context).is_err() {
             return Some(retry);
@@ -62,14 +67,14 @@ impl Process {
             return Some(retry);
         };
         let kept_ms = policy.ms.filter(|_| expired.reason == Reason::Time);
-        context.record(What::Expired {
+        context.record(EventKind::Expired {
             broker: self.broker,
             partition: id,
             log_start: expired.log_start,
             kept: kept_ms.map(|ms| Duration::from_millis(ms.unsigned_abs())),
             leading: replica.is_leader(),
         });
-        context.history.seen.expiries += 1;
+        context.history.stats.expiries += 1;
         self.perform(id, effects, context);
         plan.next
     }

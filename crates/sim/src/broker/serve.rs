@@ -3,27 +3,27 @@
 use std::time::Duration;
 
 use tidelog_cluster::level;
-use tidelog_history::What;
+use tidelog_history::EventKind;
 use tidelog_types::{ErrorCode, LeaderEpoch, Offset, Refusal, TopicIdPartition};
 
 use super::partition::{Deletion, ParkedFetch};
 use super::{PendingRead, Process, Timer};
 use crate::context::Context;
-use crate::message::{Address, Answer, Ask, Message};
+use crate::message::{Address, ClientRequest, ClientResponse, Message};
 
 impl Process {
     /// Dispatches a client's request.
-    pub(super) fn ask(&mut self, from: Address, id: u64, ask: Ask, context: &mut Context) {
-        match ask {
-            Ask::Metadata => {
+    pub(super) fn request(&mut self, from: Address, id: u64, request: ClientRequest, context: &mut Context) {
+        match request {
+            ClientRequest::Metadata => {
                 let topics = self.applied.image.topics();
                 let partitions = topics.flat_map(|topic| topic.iter());
                 let leaders = partitions.map(|(id, known)| (id, known.leader, known.leader_epoch));
-                let answer = Answer::Metadata(leaders.collect());
-                self.answer(from, id, answer, context);
+                let reply = ClientResponse::Metadata(leaders.collect());
+                self.reply(from, id, reply, context);
             }
-            Ask::InitProducer => self.init_producer(from, id, context),
-            Ask::Fetch {
+            ClientRequest::InitProducer => self.init_producer(from, id, context),
+            ClientRequest::Fetch {
                 partition,
                 leader_epoch,
                 offset,
@@ -31,7 +31,7 @@ impl Process {
                 max_wait,
             } => {
                 let fetch = ParkedFetch {
-                    asker: from,
+                    caller: from,
                     id,
                     leader_epoch,
                     offset,
@@ -40,53 +40,53 @@ impl Process {
                 };
                 self.fetch(partition, fetch, context);
             }
-            Ask::Ends {
+            ClientRequest::Ends {
                 partition,
                 leader_epoch,
             } => {
-                let answer = self.ends(partition, leader_epoch, context);
-                self.answer_or_refuse(from, id, answer, context);
+                let reply = self.ends(partition, leader_epoch, context);
+                self.reply_or_refuse(from, id, reply, context);
             }
-            Ask::DeleteRecords { partition, back } => {
+            ClientRequest::DeleteRecords { partition, back } => {
                 if let Err(error) = self.delete_records(partition, back, (from, id), context) {
-                    self.answer(from, id, Answer::Refused(error), context);
+                    self.reply(from, id, ClientResponse::Refused(error), context);
                 }
             }
-            Ask::Commit {
+            ClientRequest::Commit {
                 group,
                 member,
                 offsets,
             } => self.commit(from, id, group, member, offsets, context),
-            Ask::DeleteGroup(group) => self.delete_group(from, id, group, context),
-            Ask::Offsets {
+            ClientRequest::DeleteGroup(group) => self.delete_group(from, id, group, context),
+            ClientRequest::Offsets {
                 group,
                 member,
                 partition,
             } => {
-                let answer = self.committed(&group, member.as_ref(), partition, context);
-                self.answer_or_refuse(from, id, answer, context);
+                let reply = self.committed(&group, member.as_ref(), partition, context);
+                self.reply_or_refuse(from, id, reply, context);
             }
         }
     }
 
-    pub(super) fn answer(&self, to: Address, id: u64, answer: Answer, context: &mut Context) {
+    pub(super) fn reply(&self, to: Address, id: u64, reply: ClientResponse, context: &mut Context) {
         context.send(
             self.address,
             to.site,
-            Some(to.life),
-            Message::Answer { id, answer },
+            Some(to.incarnation),
+            Message::ClientResponse { id, response: reply },
         );
     }
 
-    pub(super) fn answer_or_refuse(
+    pub(super) fn reply_or_refuse(
         &self,
         to: Address,
         id: u64,
-        answer: Result<Answer, Refusal>,
+        reply: Result<ClientResponse, Refusal>,
         context: &mut Context,
     ) {
-        let answer = answer.unwrap_or_else(Answer::Refused);
-        self.answer(to, id, answer, context);
+        let reply = reply.unwrap_or_else(ClientResponse::Refused);
+        self.reply(to, id, reply, context);
     }
 
     fn fetch(&mut self, id: TopicIdPartition, fetch: ParkedFetch, context: &mut Context) {
@@ -96,7 +96,7 @@ impl Process {
         });
         let read = match bounds {
             Ok(read) => read,
-            Err(error) => return self.answer(fetch.asker, fetch.id, Answer::Refused(error), context),
+            Err(error) => return self.reply(fetch.caller, fetch.id, ClientResponse::Refused(error), context),
         };
         if read.until <= read.from && context.now < fetch.deadline {
             if let Some(partition) = self.replicas.get_mut(&id) {
@@ -105,7 +105,7 @@ impl Process {
             return;
         }
         let pending = PendingRead {
-            asker: fetch.asker,
+            caller: fetch.caller,
             id: fetch.id,
             partition: id,
             read,
@@ -124,7 +124,7 @@ impl Process {
             85..95 => random.micros(100, 3000),
             _ => random.millis(5, 400),
         };
-        self.plan(after, Timer::Read(Box::new(read)), context);
+        self.schedule(after, Timer::Read(Box::new(read)), context);
     }
 
     pub(super) fn finish_read(&mut self, mut read: PendingRead, context: &mut Context) {
@@ -136,7 +136,7 @@ impl Process {
             read.batches = Some(batches);
             if context.random.per_mille(100) {
                 let after = context.random.micros(50, 50_000);
-                self.plan(after, Timer::Read(Box::new(read)), context);
+                self.schedule(after, Timer::Read(Box::new(read)), context);
                 return;
             }
         }
@@ -148,25 +148,25 @@ impl Process {
             partition.replica.consumer_read(epoch, bounds.from)
         });
         if let Err(error) = checked {
-            return self.answer(read.asker, read.id, Answer::Refused(error), context);
+            return self.reply(read.caller, read.id, ClientResponse::Refused(error), context);
         }
         let next = batches
             .last()
             .map_or(bounds.from, |batch| batch.info.end_offset());
         if !batches.is_empty() {
-            context.record(What::Serves {
+            context.record(EventKind::Serves {
                 broker: self.broker,
                 partition: read.partition,
                 until: next,
             });
         }
-        let answer = Answer::Fetched {
+        let reply = ClientResponse::Fetched {
             batches,
             log_start: bounds.log_start,
             leader_epoch: bounds.leader_epoch,
             next: next.max(bounds.from),
         };
-        self.answer(read.asker, read.id, answer, context);
+        self.reply(read.caller, read.id, reply, context);
     }
 
     fn ends(
@@ -174,19 +174,19 @@ impl Process {
         id: TopicIdPartition,
         epoch: Option<LeaderEpoch>,
         context: &mut Context,
-    ) -> Result<Answer, Refusal> {
+    ) -> Result<ClientResponse, Refusal> {
         let partition = self.target(id)?;
         self.check_serving(context)?;
         let (start, _) = partition.replica.earliest_offset(epoch)?;
         let (end, leader_epoch) = partition.replica.latest_offset(epoch)?;
         for offset in [start, end] {
-            context.record(What::TellsOffset {
+            context.record(EventKind::ReportsOffset {
                 broker: self.broker,
                 partition: id,
                 offset,
             });
         }
-        Ok(Answer::Ends {
+        Ok(ClientResponse::Ends {
             start,
             end,
             leader_epoch,
@@ -198,7 +198,7 @@ impl Process {
         &mut self,
         id: TopicIdPartition,
         back: u64,
-        (asker, question): (Address, u64),
+        (caller, request_id): (Address, u64),
         context: &mut Context,
     ) -> Result<(), Refusal> {
         self.target(id)?;
@@ -215,8 +215,8 @@ impl Process {
             .map_or(wanted, |batch| batch.info.base_offset.max(log.log_start()));
         let (is_committed, effects) = partition.replica.delete_records(None, log_start)?;
         let deletion = Deletion {
-            asker,
-            id: question,
+            caller,
+            id: request_id,
             log_start,
             leader_epoch: partition.replica.leader().1,
         };
@@ -237,7 +237,7 @@ impl Process {
         };
         if !partition.parked.is_empty() && !partition.is_waking {
             partition.is_waking = true;
-            self.plan(Duration::from_micros(10), Timer::WakeReaders(id), context);
+            self.schedule(Duration::from_micros(10), Timer::WakeReaders(id), context);
         }
     }
 

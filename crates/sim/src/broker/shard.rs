@@ -4,23 +4,23 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use tidelog_coordinator::{Leadership, LoadStep, Loading, Machine as _, NotServed, Now, Step, Turn};
+use tidelog_coordinator::{Executor, Leadership, LoadStep, Loader, Machine as _, NotServed, Now, Step};
 use tidelog_group::{
     Command, Coordinator, Effect, GroupConfig, Record, Reply, RequestId, State, StreamId, Topics,
 };
-use tidelog_history::{Invariant, What};
+use tidelog_history::{EventKind, Invariant};
 use tidelog_types::{ErrorCode, LeaderEpoch, Offset, PartitionIndex, Refusal, TopicIdPartition};
 
 use super::{Process, Timer};
 use crate::context::Context;
-use crate::message::{Address, Answer, Message};
+use crate::message::{Address, ClientResponse, Message};
 use crate::network::Handle;
-use crate::recorder::{Place, name};
+use crate::recorder::{RecordPosition, name};
 
 /// Maximum number of batches per read.
 const BATCHES_AT_ONCE: usize = 4;
 /// Kept small, so that logs are trimmed often.
-const SHORTEST_LOG_BYTES: usize = 6 * 1024;
+const MIN_LOG_BYTES: usize = 6 * 1024;
 /// Maximum number of records per batch when a decision is split.
 const RECORDS_AT_ONCE: u64 = 3;
 
@@ -35,21 +35,21 @@ pub(super) struct Shard {
     /// Commands that arrived while the rest of a decision was waiting for room in the log.
     queue: VecDeque<Command>,
     /// Membership events that are appended but not yet replicated.
-    members: VecDeque<(Place, What)>,
+    members: VecDeque<(RecordPosition, EventKind)>,
     is_planned: bool,
 }
 
 /// Lifecycle state of a shard.
 pub(super) enum Phase {
     Loading(Box<Load>),
-    Serving(Box<Turn<Coordinator>>),
+    Serving(Box<Executor<Coordinator>>),
     Ended,
 }
 
 /// A log replay in progress.
 pub(super) struct Load {
     coordinator: Coordinator,
-    loading: Loading,
+    loading: Loader,
     step: LoadStep,
     /// The next offset to replay.
     next: Offset,
@@ -62,7 +62,7 @@ impl Load {
         let config = GroupConfig {
             heartbeat_interval: context.config.group_heartbeat,
             session_timeout: context.config.group_session,
-            shortest_log_bytes: SHORTEST_LOG_BYTES,
+            min_log_bytes: MIN_LOG_BYTES,
             ..GroupConfig::default()
         };
         let loading = leadership.load();
@@ -100,9 +100,9 @@ impl Shard {
     }
 
     /// Returns the shard's executor, or an error unless the shard is serving.
-    pub(super) fn turn(&self) -> Result<&Turn<Coordinator>, Refusal> {
+    pub(super) fn executor(&self) -> Result<&Executor<Coordinator>, Refusal> {
         match &self.phase {
-            Phase::Serving(turn) => Ok(turn),
+            Phase::Serving(executor) => Ok(executor),
             Phase::Loading(_) => Err(Coordinator::refusal(NotServed::Loading)),
             Phase::Ended => Err(not_here()),
         }
@@ -111,7 +111,7 @@ impl Shard {
     pub(super) fn set_topics(&mut self, topics: Arc<Topics>) {
         match &mut self.phase {
             Phase::Loading(load) => load.coordinator.set_topics(topics),
-            Phase::Serving(turn) => turn.machine_mut().set_topics(topics),
+            Phase::Serving(executor) => executor.machine_mut().set_topics(topics),
             Phase::Ended => {}
         }
     }
@@ -132,11 +132,11 @@ impl Process {
         if let Some(shard) = shard.filter(|shard| !shard.is_planned) {
             shard.is_planned = true;
             let after = context.random.micros(10, 300);
-            self.plan(after, Timer::Shard(id.partition), context);
+            self.schedule(after, Timer::Shard(id.partition), context);
         }
     }
 
-    pub(super) fn shard_turn(&mut self, partition: PartitionIndex, context: &mut Context) {
+    pub(super) fn run_shard(&mut self, partition: PartitionIndex, context: &mut Context) {
         let Some(shard) = self.groups.shards.get_mut(&partition) else {
             return;
         };
@@ -147,8 +147,8 @@ impl Process {
                     self.load(partition, context);
                 }
             }
-            Phase::Serving(turn) => {
-                if turn.awaits_replication() && !turn.is_appending() {
+            Phase::Serving(executor) => {
+                if executor.awaits_replication() && !executor.is_appending() {
                     match self.check_shard(partition, context) {
                         Ok(high_watermark) => self.advance_shard(partition, high_watermark, context),
                         Err(error) => return self.shard_refused(partition, error, context),
@@ -216,43 +216,48 @@ impl Process {
                 for (record, at) in batch.records.iter().flat_map(|records| records.iter()).zip(1..) {
                     load.coordinator.replay(record);
                     load.replayed_bytes += record.size_bytes();
-                    let place = Place {
+                    let place = RecordPosition {
                         partition,
                         epoch: batch.info.leader_epoch,
                         end: batch.info.base_offset + at,
                     };
-                    if let Some(what) = of_member(record) {
-                        context.history.became(context.now, place, what);
+                    if let Some(what) = member_event(record) {
+                        context.history.record_membership(context.now, place, what);
                     }
                 }
             }
             load.next = batches.last().map_or(from, |last| last.info.end_offset());
             load.step = load.loading.read(load.next, high_watermark);
         }
-        context.history.seen.coordinators += 1;
+        context.history.stats.coordinators += 1;
         shard.leadership.loaded();
         let end = shard.leadership.replay_until();
         if let Phase::Loading(load) = std::mem::replace(&mut shard.phase, Phase::Ended) {
-            let turn = Turn::new(load.coordinator, end, Some(load.replayed_bytes), now);
-            shard.phase = Phase::Serving(Box::new(turn));
+            let executor = Executor::new(load.coordinator, end, Some(load.replayed_bytes), now);
+            shard.phase = Phase::Serving(Box::new(executor));
         }
         self.work(partition, context);
     }
 
     /// Queues a client's command. It runs at once unless an earlier decision is waiting for room in
     /// the log.
-    pub(super) fn shard_takes(&mut self, partition: PartitionIndex, command: Command, context: &mut Context) {
+    pub(super) fn submit_to_shard(
+        &mut self,
+        partition: PartitionIndex,
+        command: Command,
+        context: &mut Context,
+    ) {
         if let Some(shard) = self.groups.shards.get_mut(&partition)
-            && shard.turn().is_ok()
+            && shard.executor().is_ok()
         {
             shard.queue.push_back(command);
             self.work(partition, context);
         }
     }
 
-    fn turn_mut(&mut self, partition: PartitionIndex) -> Option<&mut Turn<Coordinator>> {
+    fn executor_mut(&mut self, partition: PartitionIndex) -> Option<&mut Executor<Coordinator>> {
         match &mut self.groups.shards.get_mut(&partition)?.phase {
-            Phase::Serving(turn) => Some(turn),
+            Phase::Serving(executor) => Some(executor),
             Phase::Loading(_) | Phase::Ended => None,
         }
     }
@@ -267,7 +272,7 @@ impl Process {
             let Some(command) = shard.and_then(|shard| shard.queue.pop_front()) else {
                 return;
             };
-            let checked = if context.random.per_mille(context.config.mishaps.lapse) {
+            let checked = if context.random.per_mille(context.config.coordinator_faults.lapse) {
                 let message = "the broker's session lapsed for a moment";
                 Err(Refusal::new(ErrorCode::NotLeaderOrFollower, message))
             } else {
@@ -277,8 +282,8 @@ impl Process {
                 return self.shard_refused(partition, error, context);
             }
             let now = self.group_now(context);
-            if let Some(turn) = self.turn_mut(partition) {
-                turn.take(command, now);
+            if let Some(executor) = self.executor_mut(partition) {
+                executor.take(command, now);
             }
         }
     }
@@ -293,25 +298,28 @@ impl Process {
                 .shards
                 .get(&partition)
                 .is_none_or(|shard| shard.queue.is_empty());
-            let Some(turn) = self.turn_mut(partition) else {
+            let Some(executor) = self.executor_mut(partition) else {
                 return false;
             };
             let next = if is_last {
-                turn.next(now)
+                executor.next(now)
             } else {
-                turn.next_given(now)
+                executor.next_submitted(now)
             };
             match next {
                 None => return true,
-                Some(Step::Tell(effect)) => self.tell_effect(partition, effect, context),
-                Some(Step::Trim(log_start)) => self.cut_log(partition, log_start, context),
-                Some(Step::Append { records, as_one }) => {
-                    let most = if as_one {
+                Some(Step::Send(effect)) => self.send_effect(partition, effect, context),
+                Some(Step::Trim(log_start)) => self.trim_log(partition, log_start, context),
+                Some(Step::Append {
+                    records,
+                    single_batch: as_one,
+                }) => {
+                    let max = if as_one {
                         records.len()
                     } else {
                         context.random.between(1, RECORDS_AT_ONCE) as usize
                     };
-                    let records = records[..most.min(records.len())].to_vec();
+                    let records = records[..max.min(records.len())].to_vec();
                     // Computation takes no simulated time, so model the cost of a large group's
                     // assignment.
                     let took = if context.config.is_directed {
@@ -319,14 +327,16 @@ impl Process {
                     } else {
                         context.random.millis(0, 40)
                     };
-                    if let Some(turn) = self.turn_mut(partition) {
-                        turn.took(took, now);
+                    if let Some(executor) = self.executor_mut(partition) {
+                        executor.took(took, now);
                     }
                     self.append_some(partition, records, context);
-                    let waits = self.turn_mut(partition).is_some_and(|turn| turn.is_appending());
+                    let waits = self
+                        .executor_mut(partition)
+                        .is_some_and(|executor| executor.is_appending());
                     if waits && context.random.per_mille(700) {
                         let after = context.random.millis(1, 800);
-                        self.plan(after, Timer::Shard(partition), context);
+                        self.schedule(after, Timer::Shard(partition), context);
                         return false;
                     }
                 }
@@ -334,7 +344,7 @@ impl Process {
         }
     }
 
-    fn cut_log(&mut self, partition: PartitionIndex, log_start: Offset, context: &mut Context) {
+    fn trim_log(&mut self, partition: PartitionIndex, log_start: Offset, context: &mut Context) {
         let Some(shard) = self.groups.shards.get(&partition) else {
             return;
         };
@@ -343,7 +353,7 @@ impl Process {
             return;
         };
         if let Ok(effects) = replica.trim(Some(epoch), log_start) {
-            context.history.seen.cut_logs += 1;
+            context.history.stats.cut_logs += 1;
             self.perform(id, effects, context);
         }
     }
@@ -353,10 +363,10 @@ impl Process {
             return;
         };
         let (id, epoch, count) = (shard.id, shard.epoch, records.len());
-        let is_rest = shard.turn().is_ok_and(Turn::has_appended_some);
-        let mishaps = context.config.mishaps;
+        let is_rest = shard.executor().is_ok_and(Executor::has_appended_some);
+        let mishaps = context.config.coordinator_faults;
         let is_full = context.random.per_mille(if is_rest {
-            mishaps.cut_decision
+            mishaps.partial_decision
         } else {
             mishaps.full_log
         });
@@ -371,51 +381,51 @@ impl Process {
         let Some(shard) = self.groups.shards.get_mut(&partition) else {
             return;
         };
-        let Phase::Serving(turn) = &mut shard.phase else {
+        let Phase::Serving(executor) = &mut shard.phase else {
             return;
         };
         let end = match appended {
             Ok(end) => end,
             Err(error) => {
-                context.history.seen.cut_decisions += u64::from(is_rest);
-                return turn.refused(error);
+                context.history.stats.cut_decisions += u64::from(is_rest);
+                return executor.refused(error);
             }
         };
-        let is_expiry = matches!(turn.under_way(), Some(Command::Expire { .. }));
+        let is_expiry = matches!(executor.in_progress(), Some(Command::Expire { .. }));
         let first = end - count as u64;
         for (record, at) in records.iter().zip(1..) {
-            let place = Place {
+            let place = RecordPosition {
                 partition,
                 epoch,
                 end: first + at,
             };
             if is_expiry {
-                context.history.was_silent(place);
+                context.history.note_timeout(place);
             }
-            let news = of_member(record).filter(|_| !turn.is_copying());
+            let news = member_event(record).filter(|_| !executor.is_copying());
             shard.members.extend(news.map(|what| (place, what)));
         }
-        turn.appended(count, end);
+        executor.appended(count, end);
     }
 
     fn note_commit(&self, partition: PartitionIndex, context: &mut Context) {
-        let Some(turn) = self
+        let Some(executor) = self
             .groups
             .shards
             .get(&partition)
-            .and_then(|shard| shard.turn().ok())
+            .and_then(|shard| shard.executor().ok())
         else {
             return;
         };
-        let Some(Command::Commit { group, member, .. }) = turn.under_way() else {
+        let Some(Command::Commit { group, member, .. }) = executor.in_progress() else {
             return;
         };
-        let known = turn.machine().latest().group(group);
+        let known = executor.machine().latest().group(group);
         let held = member.as_ref().and_then(|(member, _)| {
             let known = known.filter(|known| known.member(member).is_some())?;
             Some(known.member_epoch(member).0)
         });
-        context.record(What::CommitTaken {
+        context.record(EventKind::CommitAccepted {
             group: name(group.as_str()),
             member: member
                 .as_ref()
@@ -428,59 +438,62 @@ impl Process {
         let Some(shard) = self.groups.shards.get_mut(&partition) else {
             return;
         };
-        let Phase::Serving(turn) = &mut shard.phase else {
+        let Phase::Serving(executor) = &mut shard.phase else {
             return;
         };
-        turn.advance(high_watermark);
-        let covered = turn.high_watermark();
+        executor.advance(high_watermark);
+        let covered = executor.high_watermark();
         while let Some((place, what)) = shard.members.pop_front_if(|(place, _)| place.end <= covered) {
-            context.history.became(context.now, place, what);
+            context.history.record_membership(context.now, place, what);
         }
     }
 
-    fn tell_effect(&mut self, partition: PartitionIndex, effect: Effect, context: &mut Context) {
+    fn send_effect(&mut self, partition: PartitionIndex, effect: Effect, context: &mut Context) {
         let Some(shard) = self.groups.shards.get_mut(&partition) else {
             return;
         };
         match &effect {
             Effect::Reply { request, reply } => {
                 // The caller may have timed out.
-                let Some((asker, id, _)) = shard.waiters.remove(request) else {
+                let Some((caller, id, _)) = shard.waiters.remove(request) else {
                     return;
                 };
-                let answer = match reply {
-                    Reply::Committed(Ok(failures)) => Answer::Committed(failures.clone()),
+                let response = match reply {
+                    Reply::Committed(Ok(failures)) => ClientResponse::Committed(failures.clone()),
                     Reply::Committed(Err(error)) | Reply::Deleted(Err(error)) => {
-                        Answer::Refused(error.clone())
+                        ClientResponse::Refused(error.clone())
                     }
-                    Reply::Deleted(Ok(())) => Answer::Done,
+                    Reply::Deleted(Ok(())) => ClientResponse::Done,
                     // Simulated members use neither the classic protocol nor polling.
                     Reply::Classic(_) | Reply::Polled(_) => return,
                 };
-                self.answer(asker, id, answer, context);
+                self.reply(caller, id, response, context);
             }
             Effect::End { stream, .. } => {
                 if let Some(handle) = shard.streams.remove(stream) {
-                    context.say(handle, Message::Coordinator(effect));
+                    context.send_on(handle, Message::Coordinator(effect));
                     self.uses.remove(&handle);
                     context.close(handle);
                 }
             }
             Effect::Joined { stream, .. }
             | Effect::Assign { stream, .. }
-            | Effect::HeartbeatAnswer { stream, .. } => {
+            | Effect::HeartbeatResponse { stream, .. } => {
                 let Some(handle) = shard.streams.get(stream).copied() else {
                     return;
                 };
                 // Occasionally simulate a full stream, whose member has stopped reading.
-                if !context.random.per_mille(context.config.mishaps.deaf_member) {
-                    return context.say(handle, Message::Coordinator(effect));
+                if !context
+                    .random
+                    .per_mille(context.config.coordinator_faults.slow_member)
+                {
+                    return context.send_on(handle, Message::Coordinator(effect));
                 }
                 shard.streams.remove(stream);
-                if let Phase::Serving(turn) = &mut shard.phase {
-                    turn.unheard(&effect);
+                if let Phase::Serving(executor) = &mut shard.phase {
+                    executor.undelivered(&effect);
                 }
-                context.history.seen.slow_members += 1;
+                context.history.stats.slow_members += 1;
                 self.uses.remove(&handle);
                 context.close(handle);
             }
@@ -496,9 +509,9 @@ impl Process {
             .waiters
             .extract_if(.., |_, (.., deadline)| *deadline <= now)
             .collect();
-        for (_, (asker, id, _)) in late {
+        for (_, (caller, id, _)) in late {
             let error = Refusal::new(ErrorCode::RequestTimedOut, "not replicated in time");
-            self.answer(asker, id, Answer::Refused(error), context);
+            self.reply(caller, id, ClientResponse::Refused(error), context);
         }
     }
 
@@ -508,13 +521,13 @@ impl Process {
             return;
         };
         let mut leadership = shard.leadership;
-        let log_end = shard.turn().map_or(Offset::ZERO, Turn::log_end);
-        let loads_anew = leadership.interrupted(&error, log_end);
-        context.history.seen.interrupted_coordinators += u64::from(loads_anew);
+        let log_end = shard.executor().map_or(Offset::ZERO, Executor::log_end);
+        let reloads = leadership.interrupted(&error, log_end);
+        context.history.stats.interrupted_coordinators += u64::from(reloads);
         self.end_shard(&mut shard, &Coordinator::refusal(NotServed::Log(error)), context);
         let topics = Arc::clone(&self.groups.topics);
         let mut next = Shard::new(shard.id, shard.epoch, leadership, topics, context);
-        if !loads_anew {
+        if !reloads {
             next.phase = Phase::Ended;
         }
         self.groups.shards.insert(partition, next);
@@ -526,8 +539,8 @@ impl Process {
         for (stream, handle) in std::mem::take(&mut shard.streams) {
             self.end_stream(handle, Some(stream), why.clone(), context);
         }
-        for (asker, id, _) in std::mem::take(&mut shard.waiters).into_values() {
-            self.answer(asker, id, Answer::Refused(why.clone()), context);
+        for (caller, id, _) in std::mem::take(&mut shard.waiters).into_values() {
+            self.reply(caller, id, ClientResponse::Refused(why.clone()), context);
         }
     }
 
@@ -539,11 +552,11 @@ impl Process {
         let Some(shard) = self.groups.shards.get(&partition) else {
             return;
         };
-        let Ok(turn) = shard.turn() else { return };
+        let Ok(executor) = shard.executor() else { return };
         let Ok(target) = self.target(shard.id) else { return };
         let log = target.replica.log();
-        let is_settled = !turn.is_appending()
-            && log.log_end() == turn.log_end()
+        let is_settled = !executor.is_appending()
+            && log.log_end() == executor.log_end()
             && log.written_end() == log.log_end()
             && self.check_shard(partition, context).is_ok();
         if !is_settled {
@@ -555,7 +568,7 @@ impl Process {
                 replayed.replay(record);
             }
         }
-        if replayed != *turn.machine().latest() {
+        if replayed != *executor.machine().latest() {
             let (broker, id) = (self.broker, shard.id);
             let why =
                 format!("the coordinator of {id} on broker {broker} holds another state than its log gives");
@@ -572,13 +585,13 @@ impl Process {
 }
 
 /// Returns the membership event for a record, to be recorded once the record is replicated.
-fn of_member(record: &Record) -> Option<What> {
+fn member_event(record: &Record) -> Option<EventKind> {
     let Record::Member { group, member, value } = record else {
         return None;
     };
     let (group, member) = (name(group.as_str()), name(member.as_str()));
     Some(match value {
-        Some(_) => What::MemberJoined { group, member },
-        None => What::MemberRemoved { group, member },
+        Some(_) => EventKind::MemberJoined { group, member },
+        None => EventKind::MemberRemoved { group, member },
     })
 }

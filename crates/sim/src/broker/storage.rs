@@ -1,10 +1,10 @@
 //! Drives disk writes and syncs, and reports their progress to the replicas.
 
-use tidelog_history::What;
+use tidelog_history::EventKind;
 use tidelog_log::Progress;
 use tidelog_types::TopicIdPartition;
 
-use super::{Ended, Process, Timer};
+use super::{ExitReason, Process, Timer};
 use crate::context::Context;
 
 /// Maximum number of steps written at once.
@@ -16,7 +16,7 @@ impl Process {
         if self.disk.may_write() && !self.is_writing {
             self.is_writing = true;
             let after = context.random.micros(20, 300);
-            self.plan(after, Timer::Write, context);
+            self.schedule(after, Timer::Write, context);
         }
         if self.disk.may_sync() {
             self.disk.begin_sync();
@@ -28,7 +28,7 @@ impl Process {
             } else {
                 random.micros(600, 6000)
             };
-            self.plan(after, Timer::Synced, context);
+            self.schedule(after, Timer::Synced, context);
         }
     }
 
@@ -52,7 +52,7 @@ impl Process {
         if self.fails_next_sync {
             // A failed sync is never retried. The process exits, and a restart recovers from
             // whatever is on disk.
-            self.ended = Some(Ended::DiskFailed);
+            self.ended = Some(ExitReason::DiskFailed);
             return;
         }
         let synced = self.disk.end_sync();
@@ -65,7 +65,7 @@ impl Process {
                 log_start,
                 end,
             } = progress;
-            context.record(What::Durable {
+            context.record(EventKind::Durable {
                 broker: self.broker,
                 partition,
                 end,

@@ -3,9 +3,9 @@
 use tidelog_history::event::{ReadRecord, SendId, Value};
 use tidelog_types::TopicIdPartition;
 
-use super::keeper::{Errand, Told};
 use super::member::Member;
 use super::reader::Reader;
+use super::standalone::{Task, TaskOutcome};
 use super::{Client, Clients};
 use crate::context::Context;
 
@@ -15,8 +15,8 @@ impl Clients {
         for slot in &mut self.slots {
             match &mut slot.client {
                 Client::Producer(producer) => producer.is_quiet = false,
-                Client::Keeper(keeper) => keeper.is_quiet = false,
-                Client::Reader(_) | Client::Asker(_) | Client::Member(_) => {}
+                Client::Standalone(consumer) => consumer.is_quiet = false,
+                Client::Reader(_) | Client::Prober(_) | Client::Member(_) => {}
             }
         }
     }
@@ -37,8 +37,8 @@ impl Clients {
     /// Has the prober trim a log to its latest `back` records.
     pub(crate) fn trim(&mut self, partition: TopicIdPartition, back: u64) {
         for slot in &mut self.slots {
-            if let Client::Asker(asker) = &mut slot.client {
-                asker.to_trim = Some((partition, back));
+            if let Client::Prober(prober) = &mut slot.client {
+                prober.to_trim = Some((partition, back));
             }
         }
     }
@@ -46,25 +46,25 @@ impl Clients {
     /// Cancels the pending trim.
     pub(crate) fn stop_trimming(&mut self) {
         for slot in &mut self.slots {
-            if let Client::Asker(asker) = &mut slot.client {
-                asker.to_trim = None;
+            if let Client::Prober(prober) = &mut slot.client {
+                prober.to_trim = None;
             }
         }
     }
 
     /// Gives the standalone consumer a task.
-    pub(crate) fn send_out(&mut self, errand: Errand) {
+    pub(crate) fn assign_task(&mut self, task: Task) {
         for slot in &mut self.slots {
-            if let Client::Keeper(keeper) = &mut slot.client {
-                keeper.send_out(errand);
+            if let Client::Standalone(consumer) = &mut slot.client {
+                consumer.assign_task(task);
             }
         }
     }
 
     /// Returns the outcome of the task, once it is done.
-    pub(crate) fn told(&self) -> Option<Told> {
+    pub(crate) fn task_outcome(&self) -> Option<TaskOutcome> {
         self.slots.iter().find_map(|slot| match &slot.client {
-            Client::Keeper(keeper) => keeper.told(),
+            Client::Standalone(consumer) => consumer.outcome(),
             _ => None,
         })
     }

@@ -6,34 +6,34 @@ use std::time::Duration;
 use tidelog_types::{BrokerId, LeaderEpoch, Refusal, TopicIdPartition};
 
 use crate::context::Context;
-use crate::message::{Address, Answer, Ask, Message, Site};
+use crate::message::{Address, ClientRequest, ClientResponse, Message, Site};
 
 /// Minimum and maximum pause between metadata requests, in milliseconds.
 const REFRESH: (u64, u64) = (30, 250);
 /// Timeout for a response that the broker can send immediately.
-const ANSWER_TIMEOUT: Duration = Duration::from_millis(1500);
+const RESPONSE_TIMEOUT: Duration = Duration::from_millis(1500);
 
 /// A client's cache of partition leaders.
 #[derive(Debug, Default)]
 pub(super) struct Leaders {
     known: BTreeMap<TopicIdPartition, (BrokerId, LeaderEpoch)>,
-    asking: Option<(u64, Duration)>,
-    ask_at: Duration,
-    is_old: bool,
+    pending: Option<(u64, Duration)>,
+    refresh_at: Duration,
+    is_stale: bool,
 }
 
 impl Leaders {
     /// Returns a partition's leader. If none is known, marks the cache for a refresh.
     pub(super) fn of(&mut self, partition: TopicIdPartition) -> Option<(BrokerId, LeaderEpoch)> {
         let known = self.known.get(&partition).copied();
-        self.is_old |= known.is_none();
+        self.is_stale |= known.is_none();
         known
     }
 
     /// Handles an error or timeout from a leader. Marks the cache for a refresh, and adopts the new
     /// leader if the error names one.
     pub(super) fn refused(&mut self, partition: TopicIdPartition, error: Option<&Refusal>) {
-        self.is_old = true;
+        self.is_stale = true;
         if let Some((leader, epoch)) = error.and_then(|error| error.leader) {
             self.learn(partition, Some(leader), epoch);
         }
@@ -41,10 +41,10 @@ impl Leaders {
 
     /// Sends a metadata request to a random broker, if one is due.
     pub(super) fn refresh(&mut self, from: Address, context: &mut Context) {
-        if self.asking.is_some_and(|(_, by)| by <= context.now) {
-            self.asking = None;
+        if self.pending.is_some_and(|(_, deadline)| deadline <= context.now) {
+            self.pending = None;
         }
-        if !self.is_old || self.asking.is_some() || self.ask_at > context.now {
+        if !self.is_stale || self.pending.is_some() || self.refresh_at > context.now {
             return;
         }
         let brokers: Vec<_> = context.config.broker_ids().collect();
@@ -53,20 +53,25 @@ impl Leaders {
         };
         let id = context.fresh();
         let pause = context.random.millis(REFRESH.0, REFRESH.1);
-        self.ask_at = context.now + pause;
-        self.asking = Some((id, context.now + Duration::from_millis(500)));
-        let ask = Ask::Metadata;
-        context.send(from, Site::Broker(broker), None, Message::Ask { id, ask });
+        self.refresh_at = context.now + pause;
+        self.pending = Some((id, context.now + Duration::from_millis(500)));
+        let request = ClientRequest::Metadata;
+        context.send(
+            from,
+            Site::Broker(broker),
+            None,
+            Message::ClientRequest { id, request },
+        );
     }
 
     /// Consumes a metadata response. Returns false for any other response.
-    pub(super) fn take(&mut self, id: u64, answer: &Answer) -> bool {
-        let Answer::Metadata(partitions) = answer else {
+    pub(super) fn take(&mut self, id: u64, response: &ClientResponse) -> bool {
+        let ClientResponse::Metadata(partitions) = response else {
             return false;
         };
-        if self.asking.is_some_and(|(asked, _)| asked == id) {
-            self.asking = None;
-            self.is_old = false;
+        if self.pending.is_some_and(|(pending_id, _)| pending_id == id) {
+            self.pending = None;
+            self.is_stale = false;
         }
         for (partition, leader, epoch) in partitions {
             self.learn(*partition, *leader, *epoch);
@@ -88,38 +93,43 @@ impl Leaders {
 
 /// A request that awaits a broker's response.
 #[derive(Debug)]
-pub(super) struct Question<T> {
+pub(super) struct PendingRequest<T> {
     id: u64,
-    by: Duration,
-    pub(super) about: T,
+    deadline: Duration,
+    pub(super) purpose: T,
 }
 
-impl<T> Question<T> {
+impl<T> PendingRequest<T> {
     /// Sends the request. `wait` is the time that the broker may take to handle it.
-    pub(super) fn ask(
+    pub(super) fn request(
         from: Address,
         to: BrokerId,
-        ask: Ask,
+        request: ClientRequest,
         wait: Duration,
-        about: T,
+        purpose: T,
         context: &mut Context,
     ) -> Self {
         let id = context.fresh();
-        context.send(from, Site::Broker(to), None, Message::Ask { id, ask });
+        context.send(
+            from,
+            Site::Broker(to),
+            None,
+            Message::ClientRequest { id, request },
+        );
         Self {
             id,
-            by: context.now + wait + ANSWER_TIMEOUT,
-            about,
+            deadline: context.now + wait + RESPONSE_TIMEOUT,
+            purpose,
         }
     }
 
     /// True if a response with this id belongs to the request.
-    pub(super) fn is_answered_by(&self, id: u64) -> bool {
+    pub(super) fn has_id(&self, id: u64) -> bool {
         self.id == id
     }
 
     /// True if the request has timed out.
-    pub(super) fn is_over(&self, context: &Context) -> bool {
-        self.by <= context.now
+    pub(super) fn is_expired(&self, context: &Context) -> bool {
+        self.deadline <= context.now
     }
 }

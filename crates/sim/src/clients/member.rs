@@ -8,16 +8,16 @@ use std::time::Duration;
 use tidelog_group::{
     AssignmentVersion, AssignorName, Effect, Join, MemberEpoch, MemberId, OffsetToCommit, Subscription,
 };
-use tidelog_history::What;
+use tidelog_history::EventKind;
 use tidelog_history::event::{CommitResult, Name, Request};
 use tidelog_types::{ErrorCode, GroupId, LeaderEpoch, Offset, Refusal, TopicIdPartition};
 
-use super::leaders::{Leaders, Question};
+use super::leaders::{Leaders, PendingRequest};
 use super::reader::records_of;
 use crate::broker::partition_of;
 use crate::context::Context;
-use crate::message::{Address, Answer, Ask, Lane, MemberSays, Message};
-use crate::network::{Handle, Heard};
+use crate::message::{Address, ClientRequest, ClientResponse, Lane, MemberMessage, Message};
+use crate::network::{Handle, NetworkEvent};
 use crate::recorder::name;
 
 /// Timeout for opening the stream to the coordinator.
@@ -33,11 +33,11 @@ pub(super) struct Member {
     id: MemberId,
     epoch: MemberEpoch,
     stream: Option<Stream>,
-    owned: BTreeMap<TopicIdPartition, Owned>,
+    owned: BTreeMap<TopicIdPartition, OwnedPartition>,
     /// An assignment that has yet to be applied, with its due time.
     directive: Option<Directive>,
     /// Send time of the last message that the coordinator is known to have received.
-    heard: Option<Duration>,
+    received: Option<Duration>,
     connect_at: Duration,
     /// True after a stall. The member's next action is based on its outdated state.
     was_stalled: bool,
@@ -57,21 +57,21 @@ struct Directive {
 struct Stream {
     handle: Handle,
     is_open: bool,
-    by: Duration,
+    deadline: Duration,
     /// Send times of the messages that await a response.
-    unanswered: Vec<Duration>,
+    unacked: Vec<Duration>,
     beat_at: Duration,
 }
 
 /// State of a partition that the member owns.
 #[derive(Debug, Default)]
-struct Owned {
+struct OwnedPartition {
     position: Option<Offset>,
     epoch: Option<LeaderEpoch>,
     committed: Option<Offset>,
-    reading: Option<Question<()>>,
-    asking: Option<Question<Request>>,
-    committing: Option<Question<(Request, Offset)>>,
+    reading: Option<PendingRequest<()>>,
+    fetching_offset: Option<PendingRequest<Request>>,
+    committing: Option<PendingRequest<(Request, Offset)>>,
     commit_at: Duration,
     read_at: Duration,
 }
@@ -90,7 +90,7 @@ impl Member {
             stream: None,
             owned: BTreeMap::new(),
             directive: None,
-            heard: None,
+            received: None,
             connect_at: Duration::from_secs(2),
             was_stalled: false,
             is_calm: context.config.is_directed,
@@ -128,7 +128,10 @@ impl Member {
             }
         }
         let session = context.config.group_session;
-        if self.heard.is_some_and(|heard| heard + session <= context.now) {
+        if self
+            .received
+            .is_some_and(|received| received + session <= context.now)
+        {
             self.lose(context);
         }
         self.behave(context);
@@ -139,16 +142,18 @@ impl Member {
         }
     }
 
-    pub(super) fn hear(&mut self, heard: Heard, context: &mut Context) {
-        match heard {
-            Heard::Opened(handle) => self.opened(handle, context),
-            Heard::Closed(handle) if self.is_on(handle) => self.broken(context),
-            Heard::Said(handle, Message::Coordinator(effect)) if self.is_on(handle) => {
-                self.told(effect, context);
+    pub(super) fn receive(&mut self, received: NetworkEvent, context: &mut Context) {
+        match received {
+            NetworkEvent::Opened(handle) => self.opened(handle, context),
+            NetworkEvent::Closed(handle) if self.is_on(handle) => self.broken(context),
+            NetworkEvent::Received(handle, Message::Coordinator(effect)) if self.is_on(handle) => {
+                self.on_effect(effect, context);
             }
-            Heard::Datagram(_, Message::Answer { id, answer }) if !self.leaders.take(id, &answer) => {
-                context.history.seen.operations += 1;
-                self.answered(id, answer, context);
+            NetworkEvent::Datagram(_, Message::ClientResponse { id, response })
+                if !self.leaders.take(id, &response) =>
+            {
+                context.history.stats.operations += 1;
+                self.on_response(id, response, context);
             }
             _ => {}
         }
@@ -190,14 +195,14 @@ impl Member {
     pub(super) fn leave(&mut self, context: &mut Context) {
         self.give_up(&self.owned.keys().copied().collect(), context);
         if let Some(stream) = self.stream.as_ref().filter(|stream| stream.is_open) {
-            context.say(stream.handle, Message::Member(MemberSays::Leave));
+            context.send_on(stream.handle, Message::Member(MemberMessage::Leave));
         }
         self.end(context);
     }
 
     /// Ends this member. A new member with a new id joins in its place.
     fn end(&mut self, context: &mut Context) {
-        context.record(What::MemberEnded {
+        context.record(EventKind::MemberEnded {
             group: Self::group(),
             member: self.name(),
         });
@@ -215,7 +220,7 @@ impl Member {
             return self.end(context);
         }
         // Rejoin under the same member id, with no partitions.
-        context.record(What::MemberEnded {
+        context.record(EventKind::MemberEnded {
             group: Self::group(),
             member: self.name(),
         });
@@ -225,23 +230,23 @@ impl Member {
 
     fn forget(&mut self, context: &mut Context) {
         for id in self.partitions() {
-            self.settle_questions(id, context);
+            self.abandon_commit(id, context);
         }
         self.owned.clear();
         self.directive = None;
         self.epoch = MemberEpoch::NONE;
-        self.heard = None;
+        self.received = None;
         if let Some(stream) = self.stream.take() {
             context.close(stream.handle);
         }
     }
 
     /// Abandons a pending commit and records its outcome as unknown.
-    fn settle_questions(&mut self, id: TopicIdPartition, context: &mut Context) {
+    fn abandon_commit(&mut self, id: TopicIdPartition, context: &mut Context) {
         let committing = self.owned.get_mut(&id).and_then(|owned| owned.committing.take());
-        if let Some(asked) = committing {
-            context.record(What::CommitEnded {
-                request: asked.about.0,
+        if let Some(pending) = committing {
+            context.record(EventKind::CommitEnded {
+                request: pending.purpose.0,
                 result: CommitResult::Unknown,
             });
         }
@@ -259,7 +264,7 @@ impl Member {
 
     fn keep_stream(&mut self, context: &mut Context) {
         let now = context.now;
-        let patience = context.config.group_session / 3;
+        let timeout = context.config.group_session / 3;
         let Some(stream) = &mut self.stream else {
             if self.connect_at <= now
                 && let Some((leader, _)) = self.leaders.of(self.coordinator(context))
@@ -267,24 +272,24 @@ impl Member {
                 self.stream = Some(Stream {
                     handle: context.open(self.address, leader, Lane::Group),
                     is_open: false,
-                    by: now + JOIN_TIMEOUT,
-                    unanswered: Vec::new(),
+                    deadline: now + JOIN_TIMEOUT,
+                    unacked: Vec::new(),
                     beat_at: now + context.config.group_heartbeat,
                 });
             }
             return;
         };
-        let is_late = !stream.is_open && stream.by <= now;
-        let is_silent = stream
-            .unanswered
-            .first()
-            .is_some_and(|sent| *sent + patience <= now);
+        let is_late = !stream.is_open && stream.deadline <= now;
+        let is_silent = stream.unacked.first().is_some_and(|sent| *sent + timeout <= now);
         if is_late || is_silent {
             self.broken(context);
         } else if stream.is_open && stream.beat_at <= now && self.epoch != MemberEpoch::NONE {
             stream.beat_at = now + context.config.group_heartbeat;
-            stream.unanswered.push(now);
-            context.say(stream.handle, Message::Member(MemberSays::Heartbeat(self.epoch)));
+            stream.unacked.push(now);
+            context.send_on(
+                stream.handle,
+                Message::Member(MemberMessage::Heartbeat(self.epoch)),
+            );
         }
     }
 
@@ -310,18 +315,18 @@ impl Member {
             return;
         };
         stream.is_open = true;
-        stream.unanswered.push(context.now);
-        context.say(handle, Message::Member(MemberSays::Join(Box::new(join))));
+        stream.unacked.push(context.now);
+        context.send_on(handle, Message::Member(MemberMessage::Join(Box::new(join))));
     }
 
-    fn told(&mut self, effect: Effect, context: &mut Context) {
+    fn on_effect(&mut self, effect: Effect, context: &mut Context) {
         match effect {
             Effect::Joined { epoch, .. } => {
-                self.hears();
+                self.note_response();
                 self.epoch = epoch;
             }
-            Effect::HeartbeatAnswer { epoch, .. } => {
-                self.hears();
+            Effect::HeartbeatResponse { epoch, .. } => {
+                self.note_response();
                 self.epoch = self.epoch.max(epoch);
             }
             Effect::Assign {
@@ -358,11 +363,11 @@ impl Member {
         }
     }
 
-    fn hears(&mut self) {
+    fn note_response(&mut self) {
         if let Some(stream) = &mut self.stream
-            && !stream.unanswered.is_empty()
+            && !stream.unacked.is_empty()
         {
-            self.heard = Some(stream.unanswered.remove(0));
+            self.received = Some(stream.unacked.remove(0));
         }
     }
 
@@ -391,7 +396,7 @@ impl Member {
             .copied()
             .collect();
         if !new.is_empty() {
-            context.record(What::Assigned {
+            context.record(EventKind::Assigned {
                 group: Self::group(),
                 member: self.name(),
                 epoch: Some(epoch.0),
@@ -399,12 +404,12 @@ impl Member {
             });
         }
         for id in new {
-            self.owned.insert(id, Owned::default());
+            self.owned.insert(id, OwnedPartition::default());
         }
         if let Some(stream) = &self.stream {
             let owned = self.owned.keys().copied().collect();
-            let says = MemberSays::Revoked { version, owned };
-            context.say(stream.handle, Message::Member(says));
+            let message = MemberMessage::Revoked { version, owned };
+            context.send_on(stream.handle, Message::Member(message));
         }
     }
 
@@ -413,10 +418,10 @@ impl Member {
             return;
         }
         for id in partitions {
-            self.settle_questions(*id, context);
+            self.abandon_commit(*id, context);
             self.owned.remove(id);
         }
-        context.record(What::GaveUp {
+        context.record(EventKind::GaveUp {
             group: Self::group(),
             member: self.name(),
             partitions: partitions.iter().copied().collect(),
@@ -425,33 +430,41 @@ impl Member {
 
     fn work(&mut self, id: TopicIdPartition, context: &mut Context) {
         let now = context.now;
-        let is_late = |owned: &Owned| {
+        let is_late = |owned: &OwnedPartition| {
             owned
                 .committing
                 .as_ref()
-                .is_some_and(|asked| asked.is_over(context))
+                .is_some_and(|pending| pending.is_expired(context))
         };
         if self.owned.get(&id).is_some_and(is_late) {
-            self.settle_questions(id, context);
+            self.abandon_commit(id, context);
         }
         let Some(owned) = self.owned.get_mut(&id) else {
             return;
         };
-        if owned.reading.take_if(|asked| asked.is_over(context)).is_some() {
+        if owned
+            .reading
+            .take_if(|pending| pending.is_expired(context))
+            .is_some()
+        {
             self.leaders.refused(id, None);
         }
-        if owned.asking.take_if(|asked| asked.is_over(context)).is_some() {
+        if owned
+            .fetching_offset
+            .take_if(|pending| pending.is_expired(context))
+            .is_some()
+        {
             let coordinator = self.coordinator(context);
             self.leaders.refused(coordinator, None);
         }
         let Some(owned) = self.owned.get_mut(&id) else {
             return;
         };
-        if owned.read_at > now || owned.reading.is_some() || owned.asking.is_some() {
+        if owned.read_at > now || owned.reading.is_some() || owned.fetching_offset.is_some() {
             return self.commit_if_due(id, context);
         }
         match owned.position {
-            None => self.ask_committed(id, context),
+            None => self.fetch_committed(id, context),
             Some(offset) => self.fetch(id, offset, context),
         }
         self.commit_if_due(id, context);
@@ -465,34 +478,42 @@ impl Member {
             return;
         };
         let max_wait = Duration::from_millis(300);
-        let ask = Ask::Fetch {
+        let body = ClientRequest::Fetch {
             partition: id,
             leader_epoch: Some(owned.epoch.map_or(epoch, |seen| seen.max(epoch))),
             offset,
             max_batches: context.random.between(1, 16) as usize,
             max_wait,
         };
-        owned.reading = Some(Question::ask(self.address, leader, ask, max_wait, (), context));
+        owned.reading = Some(PendingRequest::request(
+            self.address,
+            leader,
+            body,
+            max_wait,
+            (),
+            context,
+        ));
     }
 
-    fn ask_committed(&mut self, id: TopicIdPartition, context: &mut Context) {
+    fn fetch_committed(&mut self, id: TopicIdPartition, context: &mut Context) {
         let Some((leader, _)) = self.leaders.of(self.coordinator(context)) else {
             return;
         };
         let request = Request(context.fresh());
-        context.record(What::OffsetAsked {
+        context.record(EventKind::OffsetRequested {
             request,
             group: Self::group(),
             partition: id,
         });
-        let ask = Ask::Offsets {
+        let body = ClientRequest::Offsets {
             group: self.group.clone(),
             member: Some((self.id.clone(), self.epoch)),
             partition: id,
         };
-        let question = Question::ask(self.address, leader, ask, Duration::ZERO, request, context);
+        let pending_request =
+            PendingRequest::request(self.address, leader, body, Duration::ZERO, request, context);
         if let Some(owned) = self.owned.get_mut(&id) {
-            owned.asking = Some(question);
+            owned.fetching_offset = Some(pending_request);
         }
     }
 
@@ -525,13 +546,13 @@ impl Member {
             return;
         }
         let request = Request(context.fresh());
-        context.record(What::CommitBegan {
+        context.record(EventKind::CommitBegan {
             request,
             group: Self::group(),
             partition: id,
             offset: Some(offset),
         });
-        let ask = Ask::Commit {
+        let body = ClientRequest::Commit {
             group: self.group.clone(),
             member: Some((self.id.clone(), self.epoch)),
             offsets: vec![OffsetToCommit {
@@ -545,41 +566,41 @@ impl Member {
             }],
         };
         let wait = Duration::from_secs(3);
-        owned.committing = Some(Question::ask(
+        owned.committing = Some(PendingRequest::request(
             self.address,
             leader,
-            ask,
+            body,
             wait,
             (request, offset),
             context,
         ));
     }
 
-    fn answered(&mut self, id: u64, answer: Answer, context: &mut Context) {
+    fn on_response(&mut self, id: u64, response: ClientResponse, context: &mut Context) {
         for partition in self.partitions() {
             let Some(owned) = self.owned.get_mut(&partition) else {
                 continue;
             };
-            if owned.reading.take_if(|asked| asked.is_answered_by(id)).is_some() {
-                return self.fetched(partition, answer, context);
+            if owned.reading.take_if(|pending| pending.has_id(id)).is_some() {
+                return self.fetched(partition, response, context);
             }
-            if let Some(asked) = owned.asking.take_if(|asked| asked.is_answered_by(id)) {
-                return self.found_committed(partition, asked.about, answer, context);
+            if let Some(pending) = owned.fetching_offset.take_if(|pending| pending.has_id(id)) {
+                return self.found_committed(partition, pending.purpose, response, context);
             }
-            if let Some(asked) = owned.committing.take_if(|asked| asked.is_answered_by(id)) {
-                return self.committed(partition, asked.about, answer, context);
+            if let Some(pending) = owned.committing.take_if(|pending| pending.has_id(id)) {
+                return self.committed(partition, pending.purpose, response, context);
             }
         }
     }
 
-    fn fetched(&mut self, id: TopicIdPartition, answer: Answer, context: &mut Context) {
+    fn fetched(&mut self, id: TopicIdPartition, response: ClientResponse, context: &mut Context) {
         let pause = context.random.millis(1, 80);
         let Some(owned) = self.owned.get_mut(&id) else {
             return;
         };
         owned.read_at = context.now + pause;
-        match answer {
-            Answer::Fetched {
+        match response {
+            ClientResponse::Fetched {
                 batches,
                 leader_epoch,
                 next,
@@ -588,7 +609,7 @@ impl Member {
                 owned.epoch = owned.epoch.max(Some(leader_epoch));
                 let from = owned.position.unwrap_or(next);
                 for record in records_of(&batches).filter(|record| record.offset >= from) {
-                    context.record(What::Delivered {
+                    context.record(EventKind::Delivered {
                         group: Self::group(),
                         partition: id,
                         offset: record.offset,
@@ -596,8 +617,8 @@ impl Member {
                 }
                 owned.position = Some(next);
             }
-            Answer::Ends { start, .. } => owned.position = owned.position.max(Some(start)),
-            Answer::Refused(error) => {
+            ClientResponse::Ends { start, .. } => owned.position = owned.position.max(Some(start)),
+            ClientResponse::Refused(error) => {
                 self.leaders.refused(id, Some(&error));
                 if error.code == ErrorCode::OffsetOutOfRange {
                     self.find_start(id, context);
@@ -612,13 +633,14 @@ impl Member {
         let Some((leader, _)) = self.leaders.of(id) else {
             return;
         };
-        let ask = Ask::Ends {
+        let body = ClientRequest::Ends {
             partition: id,
             leader_epoch: None,
         };
-        let question = Question::ask(self.address, leader, ask, Duration::ZERO, (), context);
+        let pending_request =
+            PendingRequest::request(self.address, leader, body, Duration::ZERO, (), context);
         if let Some(owned) = self.owned.get_mut(&id) {
-            owned.reading = Some(question);
+            owned.reading = Some(pending_request);
         }
     }
 
@@ -626,18 +648,18 @@ impl Member {
         &mut self,
         id: TopicIdPartition,
         request: Request,
-        answer: Answer,
+        response: ClientResponse,
         context: &mut Context,
     ) {
-        match answer {
-            Answer::Offset(offset) => {
-                context.record(What::OffsetAnswered { request, offset });
+        match response {
+            ClientResponse::Offset(offset) => {
+                context.record(EventKind::OffsetReturned { request, offset });
                 if let Some(owned) = self.owned.get_mut(&id) {
                     owned.position = Some(offset.unwrap_or(Offset::ZERO));
                     owned.committed = offset;
                 }
             }
-            Answer::Refused(error) => self.refused(id, &error, context),
+            ClientResponse::Refused(error) => self.refused(id, &error, context),
             _ => {}
         }
     }
@@ -646,17 +668,17 @@ impl Member {
         &mut self,
         id: TopicIdPartition,
         (request, offset): (Request, Offset),
-        answer: Answer,
+        response: ClientResponse,
         context: &mut Context,
     ) {
-        let result = match &answer {
-            Answer::Committed(failures) if failures.is_empty() => CommitResult::Acknowledged,
-            Answer::Committed(_) => CommitResult::Refused,
-            Answer::Refused(error) if is_definite(error) => CommitResult::Refused,
+        let result = match &response {
+            ClientResponse::Committed(failures) if failures.is_empty() => CommitResult::Acknowledged,
+            ClientResponse::Committed(_) => CommitResult::Refused,
+            ClientResponse::Refused(error) if is_definite(error) => CommitResult::Refused,
             _ => CommitResult::Unknown,
         };
-        context.record(What::CommitEnded { request, result });
-        let seen = &mut context.history.seen;
+        context.record(EventKind::CommitEnded { request, result });
+        let seen = &mut context.history.stats;
         match result {
             CommitResult::Acknowledged => {
                 seen.commits += 1;
@@ -667,7 +689,7 @@ impl Member {
             CommitResult::Refused => seen.zombie_commits += 1,
             CommitResult::Unknown => {}
         }
-        if let Answer::Refused(error) = answer {
+        if let ClientResponse::Refused(error) = response {
             self.refused(id, &error, context);
         }
     }

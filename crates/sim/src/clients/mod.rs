@@ -1,30 +1,30 @@
 //! The clients of a run. Each runs on its own simulated machine.
 
-mod asker;
 mod directed;
-mod keeper;
 mod leaders;
 mod member;
+mod prober;
 mod producer;
 mod reader;
+mod standalone;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use tidelog_history::What;
-use tidelog_history::event::{Life, Sender};
+use tidelog_history::EventKind;
+use tidelog_history::event::{Incarnation, Sender};
 use tidelog_types::{Offset, TopicIdPartition};
 
-use crate::context::{Context, Happening};
+use crate::context::{Context, SimEvent};
 use crate::message::{Address, Site};
-use crate::network::Heard;
+use crate::network::NetworkEvent;
 
-use asker::Asker;
-use keeper::Keeper;
-pub(crate) use keeper::{Errand, Told};
 use member::Member;
+use prober::Prober;
 use producer::Producer;
 use reader::Reader;
+use standalone::StandaloneConsumer;
+pub(crate) use standalone::{Task, TaskOutcome};
 
 /// The clients of one run.
 #[derive(Default)]
@@ -38,15 +38,15 @@ struct Slot {
     client: Client,
     /// The client is paused until this time.
     paused_until: Option<Duration>,
-    stash: VecDeque<Heard>,
+    stash: VecDeque<NetworkEvent>,
 }
 
 enum Client {
     Producer(Producer),
     Reader(Reader),
-    Asker(Asker),
+    Prober(Prober),
     Member(Member),
-    Keeper(Keeper),
+    Standalone(StandaloneConsumer),
 }
 
 impl Clients {
@@ -63,14 +63,14 @@ impl Clients {
             let reader = Reader::new(clients.next(), context);
             clients.add(Client::Reader(reader), context);
         }
-        let asker = Asker::new(clients.next(), context);
-        clients.add(Client::Asker(asker), context);
+        let prober = Prober::new(clients.next(), context);
+        clients.add(Client::Prober(prober), context);
         for number in 0..config.members {
             let member = Member::new(clients.next(), number, context);
             clients.add(Client::Member(member), context);
         }
-        let keeper = Keeper::new(clients.next(), context);
-        clients.add(Client::Keeper(keeper), context);
+        let consumer = StandaloneConsumer::new(clients.next(), context);
+        clients.add(Client::Standalone(consumer), context);
         clients
     }
 
@@ -94,7 +94,7 @@ impl Clients {
             return;
         };
         let after = context.random.millis(5, 40);
-        context.later(after, Happening::Client(id));
+        context.later(after, SimEvent::Client(id));
         if slot.paused_until.is_some_and(|until| until > context.now) {
             return;
         }
@@ -103,26 +103,26 @@ impl Clients {
                 member.wake();
                 member.tick(context);
             }
-            for heard in std::mem::take(&mut slot.stash) {
-                slot.client.hear(heard, context);
+            for event in std::mem::take(&mut slot.stash) {
+                slot.client.receive(event, context);
             }
         }
         match &mut slot.client {
             Client::Producer(producer) => producer.tick(context),
             Client::Reader(reader) => reader.tick(context),
-            Client::Asker(asker) => asker.tick(context),
+            Client::Prober(prober) => prober.tick(context),
             Client::Member(member) => member.tick(context),
-            Client::Keeper(keeper) => keeper.tick(context),
+            Client::Standalone(consumer) => consumer.tick(context),
         }
     }
 
     /// Delivers a network event to a client.
-    pub(crate) fn hear(&mut self, id: u32, heard: Heard, context: &mut Context) {
+    pub(crate) fn receive(&mut self, id: u32, event: NetworkEvent, context: &mut Context) {
         if let Some(slot) = self.slots.get_mut(id as usize) {
             if slot.paused_until.is_some() {
-                slot.stash.push_back(heard);
+                slot.stash.push_back(event);
             } else {
-                slot.client.hear(heard, context);
+                slot.client.receive(event, context);
             }
         }
     }
@@ -160,8 +160,8 @@ impl Clients {
         for slot in &mut self.slots {
             match &mut slot.client {
                 Client::Producer(producer) => producer.is_quiet = true,
-                Client::Asker(asker) => asker.is_stopping = true,
-                Client::Reader(_) | Client::Member(_) | Client::Keeper(_) => {}
+                Client::Prober(prober) => prober.is_stopping = true,
+                Client::Reader(_) | Client::Member(_) | Client::Standalone(_) => {}
             }
         }
     }
@@ -170,7 +170,7 @@ impl Clients {
     pub(crate) fn are_done_sending(&self) -> bool {
         self.slots.iter().all(|slot| match &slot.client {
             Client::Producer(producer) => producer.is_idle(),
-            Client::Reader(_) | Client::Asker(_) | Client::Member(_) | Client::Keeper(_) => true,
+            Client::Reader(_) | Client::Prober(_) | Client::Member(_) | Client::Standalone(_) => true,
         })
     }
 
@@ -217,7 +217,7 @@ impl Clients {
             position.is_some_and(|position| position >= *end)
         });
         if is_settled {
-            context.record(What::GroupSettled {
+            context.record(EventKind::GroupSettled {
                 group: Member::group(),
                 partitions: ends.keys().copied().collect(),
             });
@@ -228,14 +228,14 @@ impl Clients {
     fn reader(&self, id: Option<u32>) -> Option<&Reader> {
         match &self.slots.get(id? as usize)?.client {
             Client::Reader(reader) => Some(reader),
-            Client::Producer(_) | Client::Asker(_) | Client::Member(_) | Client::Keeper(_) => None,
+            Client::Producer(_) | Client::Prober(_) | Client::Member(_) | Client::Standalone(_) => None,
         }
     }
 
     fn next(&self) -> Address {
         Address {
             site: Site::Client(self.slots.len() as u32),
-            life: Life(0),
+            incarnation: Incarnation(0),
         }
     }
 
@@ -247,18 +247,18 @@ impl Clients {
             stash: VecDeque::new(),
         });
         let after = context.random.millis(1, 50);
-        context.later(after, Happening::Client(id));
+        context.later(after, SimEvent::Client(id));
     }
 }
 
 impl Client {
-    fn hear(&mut self, heard: Heard, context: &mut Context) {
+    fn receive(&mut self, event: NetworkEvent, context: &mut Context) {
         match self {
-            Self::Producer(producer) => producer.hear(heard, context),
-            Self::Reader(reader) => reader.hear(heard, context),
-            Self::Asker(asker) => asker.hear(heard, context),
-            Self::Member(member) => member.hear(heard, context),
-            Self::Keeper(keeper) => keeper.hear(heard, context),
+            Self::Producer(producer) => producer.receive(event, context),
+            Self::Reader(reader) => reader.receive(event, context),
+            Self::Prober(prober) => prober.receive(event, context),
+            Self::Member(member) => member.receive(event, context),
+            Self::Standalone(consumer) => consumer.receive(event, context),
         }
     }
 }

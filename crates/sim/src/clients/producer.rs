@@ -4,17 +4,17 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tidelog_history::What;
+use tidelog_history::EventKind;
 use tidelog_history::event::{SendId, Sender, Value};
-use tidelog_producer::{Answer, Effect, Identity, Line, LineSettings, NewBatch};
+use tidelog_producer::{AttemptOutcome, Effect, Identity, NewBatch, SendQueue, SendQueueSettings};
 use tidelog_types::{
     BrokerId, ErrorCode, LeaderEpoch, Offset, ProducerEpoch, ProducerStamp, Refusal, TopicIdPartition,
 };
 
-use super::leaders::{Leaders, Question};
+use super::leaders::{Leaders, PendingRequest};
 use crate::context::Context;
-use crate::message::{Address, Answer as Told, Ask, Lane, Message, Payload};
-use crate::network::{Handle, Heard};
+use crate::message::{Address, ClientRequest, ClientResponse, Lane, Message, Payload};
+use crate::network::{Handle, NetworkEvent};
 
 /// Maximum number of batches in flight per partition. Equals the number that a broker remembers
 /// (R9).
@@ -25,15 +25,15 @@ pub(super) struct Producer {
     address: Address,
     sender: Sender,
     is_idempotent: bool,
-    settings: LineSettings,
+    settings: SendQueueSettings,
     leaders: Leaders,
-    lines: BTreeMap<TopicIdPartition, Line<Refusal>>,
+    queues: BTreeMap<TopicIdPartition, SendQueue<Refusal>>,
     /// The leader that received the last attempt for each partition.
     led_by: BTreeMap<TopicIdPartition, (BrokerId, LeaderEpoch)>,
     streams: BTreeMap<BrokerId, Stream>,
     attempts: BTreeMap<u64, Attempt>,
-    identity: Option<Question<TopicIdPartition>>,
-    sends: BTreeMap<SendId, Sent>,
+    identity: Option<PendingRequest<TopicIdPartition>>,
+    sends: BTreeMap<SendId, PendingSend>,
     request_timeout: Duration,
     send_at: Duration,
     /// A partition to send to at a high rate, and the time to stop.
@@ -44,7 +44,7 @@ pub(super) struct Producer {
 
 /// A batch whose outcome is not known yet.
 #[derive(Debug)]
-struct Sent {
+struct PendingSend {
     values: Vec<Value>,
     /// The epoch of the leader that acknowledged it.
     stored_in: Option<LeaderEpoch>,
@@ -54,7 +54,7 @@ struct Sent {
 struct Stream {
     handle: Handle,
     is_open: bool,
-    by: Duration,
+    deadline: Duration,
     waiting: Vec<Message>,
 }
 
@@ -63,12 +63,12 @@ struct Attempt {
     partition: TopicIdPartition,
     send: SendId,
     broker: BrokerId,
-    by: Duration,
+    deadline: Duration,
 }
 
 impl Producer {
     pub(super) fn new(address: Address, sender: Sender, is_idempotent: bool, context: &mut Context) -> Self {
-        let settings = LineSettings {
+        let settings = SendQueueSettings {
             idempotent: is_idempotent,
             max_in_flight: MAX_IN_FLIGHT,
         };
@@ -78,7 +78,7 @@ impl Producer {
             is_idempotent,
             settings,
             leaders: Leaders::default(),
-            lines: BTreeMap::new(),
+            queues: BTreeMap::new(),
             led_by: BTreeMap::new(),
             streams: BTreeMap::new(),
             attempts: BTreeMap::new(),
@@ -105,71 +105,77 @@ impl Producer {
 
     /// True if no batch is pending.
     pub(super) fn is_idle(&self) -> bool {
-        self.lines.values().all(Line::is_empty)
+        self.queues.values().all(SendQueue::is_empty)
     }
 
-    pub(super) fn hear(&mut self, heard: Heard, context: &mut Context) {
-        match heard {
-            Heard::Opened(handle) => {
+    pub(super) fn receive(&mut self, event: NetworkEvent, context: &mut Context) {
+        match event {
+            NetworkEvent::Opened(handle) => {
                 let stream = self.streams.values_mut().find(|stream| stream.handle == handle);
                 if let Some(stream) = stream {
                     stream.is_open = true;
                     for message in std::mem::take(&mut stream.waiting) {
-                        context.say(handle, message);
+                        context.send_on(handle, message);
                     }
                 }
             }
-            Heard::Closed(handle) => {
+            NetworkEvent::Closed(handle) => {
                 let broker = self.streams.iter().find(|(_, stream)| stream.handle == handle);
                 if let Some(broker) = broker.map(|(broker, _)| *broker) {
                     self.lost(broker, context);
                 }
             }
-            Heard::Said(_, Message::Produced { attempt, result }) => {
+            NetworkEvent::Received(_, Message::Produced { attempt, result }) => {
                 if let Some(attempt) = self.attempts.remove(&attempt) {
-                    context.history.seen.operations += 1;
-                    let answer = match result {
+                    context.history.stats.operations += 1;
+                    let response = match result {
                         Ok((offset, epoch)) => {
                             if let Some(sent) = self.sends.get_mut(&attempt.send) {
                                 sent.stored_in = Some(epoch);
                             }
-                            Answer::Stored {
+                            AttemptOutcome::Stored {
                                 base_offset: offset.0,
                             }
                         }
                         Err(error) => {
                             self.leaders.refused(attempt.partition, Some(&error));
                             let at_once = error.leader.is_some();
-                            Answer::Refused { error, at_once }
+                            AttemptOutcome::Refused { error, at_once }
                         }
                     };
-                    self.answered(&attempt, answer, context);
+                    self.on_outcome(&attempt, response, context);
                 }
             }
-            Heard::Datagram(_, Message::Answer { id, answer }) if !self.leaders.take(id, &answer) => {
-                self.identified(id, &answer);
+            NetworkEvent::Datagram(_, Message::ClientResponse { id, response })
+                if !self.leaders.take(id, &response) =>
+            {
+                self.identified(id, &response);
             }
             _ => {}
         }
-        self.push_on(context);
+        self.resend_due(context);
     }
 
     pub(super) fn tick(&mut self, context: &mut Context) {
         self.leaders.refresh(self.address, context);
-        if self.identity.as_ref().is_some_and(|asked| asked.is_over(context)) {
+        if self
+            .identity
+            .as_ref()
+            .is_some_and(|pending| pending.is_expired(context))
+        {
             self.identity = None;
         }
         let now = context.now;
         let late: Vec<_> = self
             .attempts
             .values()
-            .filter(|attempt| attempt.by <= now)
+            .filter(|attempt| attempt.deadline <= now)
             .map(|attempt| attempt.broker)
             .collect();
         let unopened = self
             .streams
             .iter()
-            .filter(|(_, stream)| !stream.is_open && stream.by <= now);
+            .filter(|(_, stream)| !stream.is_open && stream.deadline <= now);
         let mut gone: Vec<_> = unopened.map(|(broker, _)| *broker).chain(late).collect();
         gone.sort_unstable();
         gone.dedup();
@@ -181,22 +187,22 @@ impl Producer {
             self.lost(broker, context);
         }
         self.note_partitions(context);
-        let partitions: Vec<_> = self.lines.keys().copied().collect();
+        let partitions: Vec<_> = self.queues.keys().copied().collect();
         for partition in partitions {
-            let effects = self.lines.get_mut(&partition).map(|line| line.expire(now));
+            let effects = self.queues.get_mut(&partition).map(|queue| queue.expire(now));
             self.perform(partition, effects.unwrap_or_default(), context);
         }
         self.send_new(context);
-        self.push_on(context);
+        self.resend_due(context);
     }
 
     /// Creates a send queue for each partition, including newly added ones.
     fn note_partitions(&mut self, context: &Context) {
         let count: u32 = context.config.topics.iter().map(|topic| topic.partitions).sum();
-        if self.lines.len() < count as usize {
+        if self.queues.len() < count as usize {
             for id in context.config.partitions() {
-                let line = || Line::new(self.settings, None);
-                self.lines.entry(id).or_insert_with(line);
+                let queue = || SendQueue::new(self.settings, None);
+                self.queues.entry(id).or_insert_with(queue);
             }
         }
     }
@@ -214,7 +220,7 @@ impl Producer {
             } else {
                 pause
             };
-        let partitions: Vec<_> = self.lines.keys().copied().collect();
+        let partitions: Vec<_> = self.queues.keys().copied().collect();
         let any = context.random.pick(&partitions);
         let Some(partition) = self.hurry.map(|(partition, _)| partition).or(any) else {
             return;
@@ -240,25 +246,25 @@ impl Producer {
         values: Vec<Value>,
         context: &mut Context,
     ) -> Option<SendId> {
-        let line = self.lines.get_mut(&partition)?;
-        if !line.takes_more(context.now) || self.leaders.of(partition).is_none() {
+        let queue = self.queues.get_mut(&partition)?;
+        if !queue.takes_more(context.now) || self.leaders.of(partition).is_none() {
             return None;
         }
         let send = SendId(context.fresh());
         let record_count = values.len() as u32;
-        let sent = Sent {
+        let sent = PendingSend {
             values: values.clone(),
             stored_in: None,
         };
         self.sends.insert(send, sent);
-        context.record(What::SendBegan {
+        context.record(EventKind::SendBegan {
             sender: self.sender,
             send,
             partition,
             values,
             idempotent: self.is_idempotent,
         });
-        let effect = line.send(NewBatch {
+        let effect = queue.send(NewBatch {
             id: send.0,
             record_count,
             deadline: context.now + context.config.delivery_timeout,
@@ -268,65 +274,65 @@ impl Producer {
     }
 
     /// Resends every batch that is ready for a retry.
-    fn push_on(&mut self, context: &mut Context) {
-        let partitions: Vec<_> = self.lines.keys().copied().collect();
+    fn resend_due(&mut self, context: &mut Context) {
+        let partitions: Vec<_> = self.queues.keys().copied().collect();
         for partition in partitions {
-            let Some(line) = self.lines.get_mut(&partition) else {
+            let Some(queue) = self.queues.get_mut(&partition) else {
                 continue;
             };
-            if line.needs_identity() {
-                self.ask_identity(partition, context);
+            if queue.needs_identity() {
+                self.request_identity(partition, context);
                 continue;
             }
             let Some(leader) = self.leaders.of(partition) else {
                 continue;
             };
             if self.led_by.insert(partition, leader) != Some(leader) {
-                line.leader_changed();
+                queue.leader_changed();
             }
-            let effects = line.resend(context.now);
+            let effects = queue.resend(context.now);
             self.perform(partition, effects, context);
         }
     }
 
-    fn ask_identity(&mut self, partition: TopicIdPartition, context: &mut Context) {
+    fn request_identity(&mut self, partition: TopicIdPartition, context: &mut Context) {
         if self.identity.is_some() {
             return;
         }
         let brokers: Vec<_> = context.config.broker_ids().collect();
         if let Some(broker) = context.random.pick(&brokers) {
-            let question = Question::ask(
+            let request = PendingRequest::request(
                 self.address,
                 broker,
-                Ask::InitProducer,
+                ClientRequest::InitProducer,
                 Duration::ZERO,
                 partition,
                 context,
             );
-            self.identity = Some(question);
+            self.identity = Some(request);
         }
     }
 
-    fn identified(&mut self, id: u64, answer: &Told) {
-        let Some(asked) = self.identity.take_if(|asked| asked.is_answered_by(id)) else {
+    fn identified(&mut self, id: u64, response: &ClientResponse) {
+        let Some(pending) = self.identity.take_if(|pending| pending.has_id(id)) else {
             return;
         };
-        if let Told::Producer(producer) = answer
-            && let Some(line) = self
-                .lines
-                .get_mut(&asked.about)
-                .filter(|line| line.needs_identity())
+        if let ClientResponse::Producer(producer) = response
+            && let Some(queue) = self
+                .queues
+                .get_mut(&pending.purpose)
+                .filter(|queue| queue.needs_identity())
         {
-            line.identified(Identity {
+            queue.set_identity(Identity {
                 id: *producer,
                 epoch: ProducerEpoch(0),
             });
         }
     }
 
-    fn answered(&mut self, attempt: &Attempt, answer: Answer<Refusal>, context: &mut Context) {
-        if let Some(line) = self.lines.get_mut(&attempt.partition) {
-            let effects = line.answered(attempt.send.0, answer, context.now);
+    fn on_outcome(&mut self, attempt: &Attempt, response: AttemptOutcome<Refusal>, context: &mut Context) {
+        if let Some(queue) = self.queues.get_mut(&attempt.partition) {
+            let effects = queue.attempt_ended(attempt.send.0, response, context.now);
             self.perform(attempt.partition, effects, context);
         }
     }
@@ -341,9 +347,9 @@ impl Producer {
                         continue;
                     };
                     let leader_epoch = sent.stored_in.expect("what is complete was stored");
-                    context.history.seen.acknowledged += sent.values.len() as u64;
+                    context.history.stats.acknowledged += sent.values.len() as u64;
                     context.saw_acknowledgement(partition, send, leader_epoch);
-                    context.record(What::SendAcknowledged {
+                    context.record(EventKind::SendAcknowledged {
                         send,
                         base_offset: Offset(base_offset),
                         leader_epoch,
@@ -354,18 +360,18 @@ impl Producer {
                 } => {
                     let send = SendId(batch);
                     self.sends.remove(&send);
-                    context.history.seen.unknown += u64::from(maybe_written);
+                    context.history.stats.unknown += u64::from(maybe_written);
                     context.record(if maybe_written {
-                        What::SendUnknown { send }
+                        EventKind::SendUnknown { send }
                     } else {
-                        What::SendRefused { send }
+                        EventKind::SendRefused { send }
                     });
                 }
-                Effect::Divide { .. } => unreachable!("no broker here refuses some records of a batch"),
+                Effect::Split { .. } => unreachable!("no broker here refuses some records of a batch"),
                 Effect::RaiseEpoch(Identity { id, epoch }) => {
-                    if let Some(line) = self.lines.get_mut(&partition) {
+                    if let Some(queue) = self.queues.get_mut(&partition) {
                         let epoch = epoch.next();
-                        line.identified(Identity { id, epoch });
+                        queue.set_identity(Identity { id, epoch });
                     }
                 }
             }
@@ -386,20 +392,20 @@ impl Producer {
                 partition,
                 send,
                 broker: context.config.broker_ids().next().expect("a cluster has brokers"),
-                by: context.now,
+                deadline: context.now,
             };
-            return self.answered(&attempt, no_answer(), context);
+            return self.on_outcome(&attempt, no_response(), context);
         };
         let values = self.sends.get(&send).map(|sent| sent.values.clone());
         let attempt = context.fresh();
-        let by = context.now + self.request_timeout + Duration::from_millis(300);
+        let deadline = context.now + self.request_timeout + Duration::from_millis(300);
         self.attempts.insert(
             attempt,
             Attempt {
                 partition,
                 send,
                 broker: leader,
-                by,
+                deadline,
             },
         );
         let leader_epoch = context.random.per_mille(800).then_some(epoch);
@@ -414,18 +420,18 @@ impl Producer {
             payload: Arc::new(payload),
             timeout: self.request_timeout,
         };
-        self.say(leader, message, context);
+        self.send_to(leader, message, context);
     }
 
-    fn say(&mut self, broker: BrokerId, message: Message, context: &mut Context) {
+    fn send_to(&mut self, broker: BrokerId, message: Message, context: &mut Context) {
         let stream = self.streams.entry(broker).or_insert_with(|| Stream {
             handle: context.open(self.address, broker, Lane::Produce),
             is_open: false,
-            by: context.now + Duration::from_secs(2),
+            deadline: context.now + Duration::from_secs(2),
             waiting: Vec::new(),
         });
         if stream.is_open {
-            context.say(stream.handle, message);
+            context.send_on(stream.handle, message);
         } else {
             stream.waiting.push(message);
         }
@@ -441,12 +447,12 @@ impl Producer {
             .collect();
         for attempt in lost {
             self.leaders.refused(attempt.partition, None);
-            self.answered(&attempt, no_answer(), context);
+            self.on_outcome(&attempt, no_response(), context);
         }
     }
 }
 
-fn no_answer() -> Answer<Refusal> {
+fn no_response() -> AttemptOutcome<Refusal> {
     let error = Refusal::new(ErrorCode::LeaderNotAvailable, "no answer will come");
-    Answer::Lost { error }
+    AttemptOutcome::Lost { error }
 }

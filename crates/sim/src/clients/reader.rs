@@ -5,15 +5,15 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use tidelog_history::What;
+use tidelog_history::EventKind;
 use tidelog_history::event::{ReadRecord, Reader as ReaderId};
 use tidelog_types::{ErrorCode, LeaderEpoch, Offset, TopicIdPartition};
 
-use super::leaders::{Leaders, Question};
+use super::leaders::{Leaders, PendingRequest};
 use crate::context::Context;
 use crate::disk::Batch;
-use crate::message::{Address, Answer, Ask, Message};
-use crate::network::Heard;
+use crate::message::{Address, ClientRequest, ClientResponse, Message};
+use crate::network::NetworkEvent;
 
 /// A reader of one partition at a time.
 pub(super) struct Reader {
@@ -26,8 +26,8 @@ pub(super) struct Reader {
     /// The log start as reported in the last offsets response. The next leader may not know about
     /// that trim yet.
     begins: Offset,
-    asked: Option<Question<()>>,
-    ask_at: Duration,
+    pending: Option<PendingRequest<()>>,
+    request_at: Duration,
     /// For a visiting reader, the partitions still to visit. The next one is last.
     visit: Option<Vec<TopicIdPartition>>,
     /// Progress of an auditing reader.
@@ -62,8 +62,8 @@ impl Reader {
             epoch: None,
             position: None,
             begins: Offset::ZERO,
-            asked: None,
-            ask_at: Duration::ZERO,
+            pending: None,
+            request_at: Duration::ZERO,
             visit: None,
             audit: None,
         }
@@ -108,15 +108,19 @@ impl Reader {
 
     pub(super) fn tick(&mut self, context: &mut Context) {
         self.leaders.refresh(self.address, context);
-        if self.asked.as_ref().is_some_and(|asked| asked.is_over(context)) {
-            self.asked = None;
+        if self
+            .pending
+            .as_ref()
+            .is_some_and(|pending| pending.is_expired(context))
+        {
+            self.pending = None;
             self.leaders.refused(self.partition, None);
         }
-        if self.asked.is_some() || self.ask_at > context.now || self.is_done() {
+        if self.pending.is_some() || self.request_at > context.now || self.is_done() {
             return;
         }
         if self.audit.is_none() && self.visit.is_none() && context.random.per_mille(4) {
-            self.start_anew(context);
+            self.restart(context);
         }
         let Some((leader, epoch)) = self.leaders.of(self.partition) else {
             return;
@@ -125,9 +129,9 @@ impl Reader {
             self.epoch = self.epoch.max(context.acknowledged_epoch(self.partition));
         }
         let leader_epoch = Some(self.epoch.map_or(epoch, |seen| seen.max(epoch)));
-        let (ask, wait) = match self.position {
+        let (body, wait) = match self.position {
             None => (
-                Ask::Ends {
+                ClientRequest::Ends {
                     partition: self.partition,
                     leader_epoch,
                 },
@@ -135,34 +139,41 @@ impl Reader {
             ),
             Some(offset) => {
                 let max_wait = context.random.millis(0, 500);
-                let ask = Ask::Fetch {
+                let body = ClientRequest::Fetch {
                     partition: self.partition,
                     leader_epoch,
                     offset,
                     max_batches: context.random.between(1, 20) as usize,
                     max_wait,
                 };
-                (ask, max_wait)
+                (body, max_wait)
             }
         };
-        self.asked = Some(Question::ask(self.address, leader, ask, wait, (), context));
+        self.pending = Some(PendingRequest::request(
+            self.address,
+            leader,
+            body,
+            wait,
+            (),
+            context,
+        ));
     }
 
-    pub(super) fn hear(&mut self, heard: Heard, context: &mut Context) {
-        let Heard::Datagram(_, Message::Answer { id, answer }) = heard else {
+    pub(super) fn receive(&mut self, event: NetworkEvent, context: &mut Context) {
+        let NetworkEvent::Datagram(_, Message::ClientResponse { id, response }) = event else {
             return;
         };
-        if self.leaders.take(id, &answer) || self.asked.take_if(|asked| asked.is_answered_by(id)).is_none() {
+        if self.leaders.take(id, &response) || self.pending.take_if(|pending| pending.has_id(id)).is_none() {
             return;
         }
-        context.history.seen.operations += 1;
-        match answer {
-            Answer::Ends {
+        context.history.stats.operations += 1;
+        match response {
+            ClientResponse::Ends {
                 start,
                 end,
                 leader_epoch,
             } => self.found_ends(start, end, leader_epoch, context),
-            Answer::Fetched {
+            ClientResponse::Fetched {
                 batches,
                 log_start,
                 leader_epoch,
@@ -171,11 +182,11 @@ impl Reader {
                 self.epoch = self.epoch.max(Some(leader_epoch));
                 self.read(&batches, log_start, next, context);
             }
-            Answer::Refused(error) => {
+            ClientResponse::Refused(error) => {
                 self.leaders.refused(self.partition, Some(&error));
-                self.ask_at = context.now + context.random.millis(5, 150);
+                self.request_at = context.now + context.random.millis(5, 150);
                 if error.code == ErrorCode::OffsetOutOfRange {
-                    self.start_anew(context);
+                    self.restart(context);
                 }
             }
             _ => {}
@@ -213,7 +224,7 @@ impl Reader {
             audit.records.extend(&records);
         }
         if next > from {
-            context.record(What::Read {
+            context.record(EventKind::Read {
                 reader: self.id,
                 partition: self.partition,
                 from,
@@ -227,7 +238,7 @@ impl Reader {
             self.visit_next();
         }
         self.finish_partition(context);
-        self.ask_at = context.now + context.random.micros(200, 60_000);
+        self.request_at = context.now + context.random.micros(200, 60_000);
     }
 
     /// Moves a visiting reader to the next partition after a successful read.
@@ -249,7 +260,7 @@ impl Reader {
         let records: Vec<_> = std::mem::take(&mut audit.records);
         audit.read.insert(self.partition, records.clone());
         if audit.is_last {
-            context.record(What::ReadToEnd {
+            context.record(EventKind::ReadToEnd {
                 partition: self.partition,
                 log_start: start,
                 end: end.max(self.position.unwrap_or(end)),
@@ -269,7 +280,7 @@ impl Reader {
         self.id = ReaderId(context.fresh() as u32);
     }
 
-    fn start_anew(&mut self, context: &mut Context) {
+    fn restart(&mut self, context: &mut Context) {
         self.position = None;
         if self.visit.is_some() {
             return;

@@ -23,13 +23,13 @@ impl World {
         };
         let others = self.context.config.broker_ids();
         let others: Vec<_> = others.filter(|broker| *broker != leader).collect();
-        let (liar, victim) = (others[turn % others.len()], others[(turn + 1) % others.len()]);
+        let (forger, victim) = (others[turn % others.len()], others[(turn + 1) % others.len()]);
         let command = if turn.is_multiple_of(2) {
             self.fencing_of(victim)
         } else {
-            self.registration_as(victim, liar)
+            self.registration_as(victim, forger)
         };
-        let (Some(command), Some(from)) = (command, self.address_of(liar)) else {
+        let (Some(command), Some(from)) = (command, self.address_of(forger)) else {
             return;
         };
         let host = &mut self.hosts[Self::index_of(leader)];
@@ -37,7 +37,7 @@ impl World {
             return;
         };
         let taken = process.take_proposal(from, 0, &Arc::new(command), &mut self.context);
-        self.context.history.seen.forgeries += u64::from(taken.is_err());
+        self.context.history.stats.forgeries += u64::from(taken.is_err());
     }
 
     fn address_of(&self, broker: BrokerId) -> Option<Address> {
@@ -51,14 +51,14 @@ impl World {
         Some(Command::FenceBroker(BrokerIncarnation { broker, epoch }))
     }
 
-    fn registration_as(&self, victim: BrokerId, liar: BrokerId) -> Option<Command> {
-        let directory = self.newest_image()?.broker(liar)?.directory;
+    fn registration_as(&self, victim: BrokerId, forger: BrokerId) -> Option<Command> {
+        let directory = self.newest_image()?.broker(forger)?.directory;
         Some(Command::RegisterBroker(RegisterBroker {
             broker: victim,
             directory,
             peer_address: String::new(),
             listeners: Vec::new(),
-            speaks: FeatureLevel::NEWEST,
+            supported_level: FeatureLevel::NEWEST,
         }))
     }
 }

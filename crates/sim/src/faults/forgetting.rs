@@ -30,18 +30,18 @@ impl World {
         let has_all = |(_, (term, index)): &(BrokerId, (u64, u64))| *term == own.0 && *index >= own.1;
         if ends.len() == VOTERS && ends.iter().all(has_all) {
             let count = self.context.random.between(1, MAX_FORGOTTEN);
-            self.go_back(leader, own.1.saturating_sub(count));
+            self.roll_back(leader, own.1.saturating_sub(count));
         }
         true
     }
 
     /// Rolls back the metadata log of a stopped broker so that it ends at `index`.
-    pub(crate) fn go_back(&mut self, broker: BrokerId, index: u64) {
+    pub(crate) fn roll_back(&mut self, broker: BrokerId, index: u64) {
         let disks = self.hosts[Self::index_of(broker)].disks.as_mut();
         if let Some(disks) = disks
-            && disks.metadata.go_back(index)
+            && disks.metadata.roll_back(index)
         {
-            self.context.history.seen.forgetful_disks += 1;
+            self.context.history.stats.forgetful_disks += 1;
         }
     }
 }

@@ -20,7 +20,7 @@ fn later(world: &mut World, after: Duration) {
 }
 
 #[test]
-fn what_breaks_nothing_is_no_fault() {
+fn action_that_breaks_nothing_is_no_fault() {
     let mut world = formed(1);
     let broker = world.hosts[0].broker;
     assert!(world.inflict(Kind::PowerLoss));
@@ -34,7 +34,7 @@ fn what_breaks_nothing_is_no_fault() {
 }
 
 #[test]
-fn healing_ends_every_fault_and_calls_off_what_was_planned() {
+fn healing_ends_faults_and_cancels_scheduled_ones() {
     for seed in 0..4 {
         let mut world = formed(seed);
         assert!(world.roll());
@@ -45,16 +45,16 @@ fn healing_ends_every_fault_and_calls_off_what_was_planned() {
         world.pause_one(Some(paused));
         later(&mut world, Duration::from_millis(20));
         world.heal_everything();
-        assert!(world.is_whole() && world.nemesis.is_healed());
+        assert!(world.is_healthy() && world.nemesis.is_healed());
         for _ in 0..100 {
             later(&mut world, Duration::from_millis(100));
-            assert!(world.is_whole(), "seed {seed}: a broker is down after healing");
+            assert!(world.is_healthy(), "seed {seed}: a broker is down after healing");
         }
     }
 }
 
 #[test]
-fn a_broker_that_goes_down_after_healing_breaks_the_run() {
+fn broker_crash_after_healing_fails_run() {
     let mut world = formed(1);
     world.heal_everything();
     world.crash(0);

@@ -6,7 +6,7 @@ use tidelog_cluster::{Command, FeatureLevel};
 use crate::world::World;
 
 /// Maximum number of partitions that a topic can grow to.
-const MOST_PARTITIONS: u32 = 4;
+const MAX_PARTITIONS: u32 = 4;
 
 impl World {
     /// Changes a topic's min.insync.replicas. It stays at 2 or more in runs that may lose a disk.
@@ -14,12 +14,9 @@ impl World {
         let config = &self.context.config;
         let topic = self.context.random.below(config.topics.len() as u64) as usize;
         let topic = &config.topics[topic];
-        let least = if config.survives_disk_loss { 2 } else { 1 };
-        let most = u64::from(topic.replication_factor);
-        let (id, replicas) = (
-            topic.id,
-            self.context.random.between(least.min(most), most) as u32,
-        );
+        let min = if config.survives_disk_loss { 2 } else { 1 };
+        let max = u64::from(topic.replication_factor);
+        let (id, replicas) = (topic.id, self.context.random.between(min.min(max), max) as u32);
         let Some(broker) = self.some_broker() else {
             return false;
         };
@@ -40,7 +37,7 @@ impl World {
             return false;
         };
         let now_ms = self.context.wall_ms();
-        self.order(Command::DeleteTopic(DeleteTopic {
+        self.submit_command(Command::DeleteTopic(DeleteTopic {
             topic_id,
             now_ms,
             at_once: false,
@@ -50,7 +47,7 @@ impl World {
     /// Adds one partition to a topic.
     pub(super) fn add_partition(&mut self) -> bool {
         let topics = self.context.config.topics.iter();
-        let growing = topics.filter(|topic| topic.partitions < MOST_PARTITIONS);
+        let growing = topics.filter(|topic| topic.partitions < MAX_PARTITIONS);
         let growing: Vec<_> = growing.map(|topic| (topic.id, topic.partitions)).collect();
         let Some((topic_id, expected)) = self.context.random.pick(&growing) else {
             return false;
@@ -59,7 +56,7 @@ impl World {
             return false;
         }
         let now_ms = self.context.wall_ms();
-        self.order(Command::AddPartitions(AddPartitions {
+        self.submit_command(Command::AddPartitions(AddPartitions {
             topic_id,
             expected,
             total: expected + 1,
@@ -82,14 +79,14 @@ impl World {
         let old = self
             .hosts
             .iter()
-            .filter(|host| host.speaks < FeatureLevel::NEWEST);
+            .filter(|host| host.supported_level < FeatureLevel::NEWEST);
         let old: Vec<_> = old.map(|host| host.broker).collect();
         let Some(broker) = self.context.random.pick(&old) else {
             return false;
         };
         let index = Self::index_of(broker);
         self.crash(index);
-        self.hosts[index].speaks = FeatureLevel::NEWEST;
+        self.hosts[index].supported_level = FeatureLevel::NEWEST;
         self.restart_later(broker, 50, 1500);
         true
     }
@@ -100,11 +97,11 @@ impl World {
     }
 
     /// Submits an operator's command to the metadata leader, if there is one.
-    fn order(&mut self, command: Command) -> bool {
+    fn submit_command(&mut self, command: Command) -> bool {
         let leader = self.metadata_leader();
         let process = leader.and_then(|leader| self.hosts[Self::index_of(leader)].process.as_mut());
         process
-            .map(|process| process.order(command, &mut self.context))
+            .map(|process| process.propose_as_operator(command, &mut self.context))
             .is_some()
     }
 }

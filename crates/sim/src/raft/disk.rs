@@ -18,7 +18,7 @@ pub(crate) struct Snapshot {
 
 /// The state that survives a crash.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Saved {
+pub(crate) struct DurableState {
     pub(crate) term: u64,
     pub(crate) vote: Option<NodeId>,
     /// The log, starting at index 1.
@@ -41,7 +41,7 @@ pub(crate) enum Save {
 /// The metadata database of one node.
 #[derive(Debug, Default)]
 pub(crate) struct MetadataDisk {
-    pub(crate) saved: Saved,
+    pub(crate) saved: DurableState,
     pending: VecDeque<Save>,
     enqueued: u64,
     syncing: Option<usize>,
@@ -51,9 +51,9 @@ impl MetadataDisk {
     /// Creates a disk that holds the log of an already formed cluster.
     pub(crate) fn formed(log: Vec<Arc<LogEntry>>) -> Self {
         Self {
-            saved: Saved {
+            saved: DurableState {
                 log,
-                ..Saved::default()
+                ..DurableState::default()
             },
             ..Self::default()
         }
@@ -88,13 +88,13 @@ impl MetadataDisk {
     /// Completes the sync in progress.
     pub(crate) fn end_sync(&mut self) {
         let count = self.syncing.take().unwrap_or(0);
-        self.harden(count);
+        self.make_durable(count);
     }
 
     /// Loses the unsynced writes, except for a random prefix.
     pub(crate) fn crash(&mut self, random: &mut Random) {
         let kept = random.below(self.pending.len() as u64 + 1) as usize;
-        self.harden(kept);
+        self.make_durable(kept);
         self.lose_unsynced();
     }
 
@@ -112,7 +112,7 @@ impl MetadataDisk {
 
     /// Discards the synced entries after `index`. Votes and snapshots are kept. Returns true if any
     /// entry was discarded.
-    pub(crate) fn go_back(&mut self, index: u64) -> bool {
+    pub(crate) fn roll_back(&mut self, index: u64) -> bool {
         let saved = &mut self.saved;
         // Keep the first entry, which defines the voters.
         let index = index.max(saved.snapshot.index).max(1);
@@ -124,11 +124,11 @@ impl MetadataDisk {
 
     /// Syncs all writes.
     pub(crate) fn close(&mut self) {
-        self.harden(self.pending.len());
+        self.make_durable(self.pending.len());
         self.syncing = None;
     }
 
-    fn harden(&mut self, count: usize) {
+    fn make_durable(&mut self, count: usize) {
         for save in self.pending.drain(..count) {
             match save {
                 Save::Vote(term, vote) => (self.saved.term, self.saved.vote) = (term, vote),

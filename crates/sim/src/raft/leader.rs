@@ -25,7 +25,7 @@ pub(super) struct Peer {
     next: u64,
     matched: u64,
     sent: Duration,
-    is_answered: bool,
+    is_acked: bool,
     /// Send time of the latest message that the peer acknowledged.
     acked: Option<Duration>,
 }
@@ -65,7 +65,7 @@ impl Raft {
     }
 
     /// On a leader, returns the time since the last message that a broker acknowledged was sent.
-    pub(crate) fn since_answer(&self, broker: BrokerId, context: &Context) -> Option<Duration> {
+    pub(crate) fn since_ack(&self, broker: BrokerId, context: &Context) -> Option<Duration> {
         let Role::Leader(peers) = &self.role else {
             return None;
         };
@@ -85,14 +85,14 @@ impl Raft {
             next,
             matched: 0,
             sent: Duration::ZERO,
-            is_answered: true,
+            is_acked: true,
             acked: None,
         };
         let peers: BTreeMap<_, _> = peers.map(|broker| (broker, peer())).collect();
         self.role = Role::Leader(peers);
         self.durable = 0;
-        self.begin_to_listen(context);
-        context.history.seen.metadata_leaders += 1;
+        self.reset_inbound_monitor(context);
+        context.history.stats.metadata_leaders += 1;
         self.push(Payload::Blank, context);
         self.replicate(context);
     }
@@ -103,7 +103,7 @@ impl Raft {
         if let Role::Leader(peers) = &mut self.role {
             for peer in peers.values_mut() {
                 // The last message may have been lost.
-                if !peer.is_answered && now.saturating_sub(peer.sent) >= HEARTBEAT && peer.matched > 0 {
+                if !peer.is_acked && now.saturating_sub(peer.sent) >= HEARTBEAT && peer.matched > 0 {
                     peer.next = peer.matched + 1;
                 }
             }
@@ -124,11 +124,11 @@ impl Raft {
         };
         for (broker, peer) in peers {
             let is_due = now.saturating_sub(peer.sent) >= silence;
-            let has_more = peer.is_answered && peer.next <= end;
+            let has_more = peer.is_acked && peer.next <= end;
             if !is_due && !has_more {
                 continue;
             }
-            (peer.sent, peer.is_answered) = (now, false);
+            (peer.sent, peer.is_acked) = (now, false);
             messages.push((*broker, peer.next));
         }
         for (broker, next) in messages {
@@ -146,7 +146,7 @@ impl Raft {
                 commit: self.commit,
                 sent: now,
             };
-            self.tell(broker, message, context);
+            self.send(broker, message, context);
         }
     }
 
@@ -166,7 +166,7 @@ impl Raft {
             if peer.node != Some(node) {
                 (peer.node, peer.matched, peer.acked) = (Some(node), 0, None);
             }
-            peer.is_answered = true;
+            peer.is_acked = true;
             peer.acked = peer.acked.max(Some(sent));
             match matched {
                 Ok(index) => {
@@ -240,7 +240,7 @@ impl Raft {
             .map(|voter| replaced(voter).unwrap_or(*voter))
             .collect();
         if new != *old {
-            context.history.seen.voters_replaced += 1;
+            context.history.stats.voters_replaced += 1;
             self.push(Payload::Membership(vec![old.clone(), new]), context);
             self.replicate(context);
         }

@@ -14,16 +14,16 @@
 mod disk;
 mod leader;
 mod node;
-mod polls;
+mod pre_vote;
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use tidelog_cluster::Command;
-use tidelog_cluster::voting::{MetadataLeader, Opinion};
+use tidelog_cluster::voting::{MetadataLeader, PreVote};
 use tidelog_types::{BrokerId, DirectoryId};
 
-pub(crate) use disk::{MetadataDisk, Saved, Snapshot};
+pub(crate) use disk::{DurableState, MetadataDisk, Snapshot};
 pub(crate) use node::{ELECTION_MAX, Raft};
 
 /// A Raft node id: the broker id in the high half, and 32 bits of the directory id in the low half.
@@ -62,7 +62,7 @@ pub(crate) enum Payload {
 /// A message between Raft nodes.
 #[derive(Debug, Clone)]
 pub(crate) enum RaftMessage {
-    AskVote {
+    RequestVote {
         term: u64,
         candidate: NodeId,
         last: (u64, u64),
@@ -90,25 +90,30 @@ pub(crate) enum RaftMessage {
         sent: Duration,
     },
     /// Requests a pre-vote for the sender, whose log ends at `last`.
-    AskOpinion {
+    RequestPreVote {
         poll: u64,
         last: (u64, u64),
     },
-    Opinion {
+    PreVote {
         poll: u64,
         node: NodeId,
-        opinion: Opinion,
+        pre_vote: PreVote,
     },
-    WhoLeads,
-    Leads(MetadataLeader),
+    LeaderRequest,
+    LeaderResponse(MetadataLeader),
 }
 
 impl RaftMessage {
     /// True for a response. It is delivered only if the requester can dial the responder.
-    pub(crate) fn is_answer(&self) -> bool {
+    pub(crate) fn is_response(&self) -> bool {
         match self {
-            Self::Vote { .. } | Self::Appended { .. } | Self::Opinion { .. } | Self::Leads(_) => true,
-            Self::AskVote { .. } | Self::Append { .. } | Self::AskOpinion { .. } | Self::WhoLeads => false,
+            Self::Vote { .. } | Self::Appended { .. } | Self::PreVote { .. } | Self::LeaderResponse(_) => {
+                true
+            }
+            Self::RequestVote { .. }
+            | Self::Append { .. }
+            | Self::RequestPreVote { .. }
+            | Self::LeaderRequest => false,
         }
     }
 }

@@ -5,16 +5,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tidelog_cluster::voting::{MAX_TERMS_SKIPPED, is_majority, term_after_start};
-use tidelog_history::What;
+use tidelog_history::EventKind;
 use tidelog_types::BrokerId;
 use tidelog_types::mutant::{self, Mutant};
 
 use super::disk::{MetadataDisk, Save, Snapshot};
 use super::leader::Peer;
-use super::polls::Polls;
+use super::pre_vote::PreVoteState;
 use super::{LogEntry, NodeId, Payload, RaftMessage, broker_of};
 use crate::broker::Timer;
-use crate::context::{Context, Happening};
+use crate::context::{Context, SimEvent};
 use crate::message::{Address, Message, Site};
 
 /// Minimum time without a leader before a node starts an election.
@@ -37,12 +37,12 @@ pub(crate) struct Raft {
     /// The leader of this term, if this node knows it first-hand.
     pub(super) leader: Option<BrokerId>,
     /// Time of the last message from that leader.
-    pub(super) heard: Option<Duration>,
+    pub(super) leader_contact: Option<Duration>,
     /// True from startup until the node first follows a leader or campaigns.
     pub(super) is_new: bool,
     election_at: Duration,
-    after: VecDeque<(u64, After)>,
-    pub(super) polls: Polls,
+    after: VecDeque<(u64, AfterSync)>,
+    pub(super) pre_votes: PreVoteState,
 }
 
 /// The Raft role of a node.
@@ -55,9 +55,9 @@ pub(super) enum Role {
 
 /// An action that runs once all earlier writes are durable.
 #[derive(Debug)]
-enum After {
-    AskVotes(u64),
-    Answer(Address, RaftMessage),
+enum AfterSync {
+    RequestVotes(u64),
+    Respond(Address, RaftMessage),
     Matched(u64),
 }
 
@@ -78,11 +78,11 @@ impl Raft {
             log: saved.log,
             role: Role::Follower,
             leader: None,
-            heard: None,
+            leader_contact: None,
             is_new: true,
             election_at: context.now + context.random.millis(10, 200),
             after: VecDeque::new(),
-            polls: Polls::default(),
+            pre_votes: PreVoteState::default(),
         };
         if led && mutant::is_on(Mutant::LeadOnAfterRestart) {
             raft.lead(context);
@@ -140,12 +140,12 @@ impl Raft {
 
     /// Runs the timers that are due.
     pub(crate) fn tick(&mut self, context: &mut Context) {
-        self.tick_polls(context);
+        self.tick_pre_votes(context);
         if let Role::Leader(_) = self.role {
             self.tick_leader(context);
         } else if context.now >= self.election_at {
             self.election_at = if self.voters().iter().any(|set| set.contains(&self.node)) {
-                self.ask_to_stand(context)
+                self.request_pre_votes(context)
             } else {
                 context.now + election_timeout(context)
             };
@@ -165,16 +165,16 @@ impl Raft {
     /// Handles a message from another node.
     pub(crate) fn receive(&mut self, from: Address, message: RaftMessage, context: &mut Context) {
         match message {
-            RaftMessage::AskOpinion { poll, last } => self.asked_for_opinion(from, poll, last, context),
-            RaftMessage::Opinion { poll, node, opinion } => self.opinion(poll, node, opinion, context),
-            RaftMessage::WhoLeads => self.asked_who_leads(from, context),
-            RaftMessage::Leads(leader) => self.told(leader),
-            RaftMessage::AskVote {
+            RaftMessage::RequestPreVote { poll, last } => self.on_pre_vote_request(from, poll, last, context),
+            RaftMessage::PreVote { poll, node, pre_vote } => self.pre_vote(poll, node, pre_vote, context),
+            RaftMessage::LeaderRequest => self.on_leader_request(from, context),
+            RaftMessage::LeaderResponse(leader) => self.reported_leader(leader),
+            RaftMessage::RequestVote {
                 term,
                 candidate,
                 last,
             } => {
-                self.asked(from, term, candidate, last, context);
+                self.on_vote_request(from, term, candidate, last, context);
             }
             RaftMessage::Vote { term, node, granted } => {
                 self.see_term(term, context);
@@ -191,7 +191,7 @@ impl Raft {
                 sent,
             } => {
                 if term < self.term {
-                    self.answer(from, Err(0), sent, context);
+                    self.respond_to_append(from, Err(0), sent, context);
                     return;
                 }
                 self.see_term(term, context);
@@ -200,7 +200,7 @@ impl Raft {
                 if let Ok(index) = matched {
                     self.commit = self.commit.max(commit.min(index));
                 }
-                self.answer(from, matched, sent, context);
+                self.respond_to_append(from, matched, sent, context);
             }
             RaftMessage::Appended {
                 term,
@@ -237,17 +237,22 @@ impl Raft {
         self.log.push(Arc::clone(&entry));
         let index = self.log.len() as u64;
         self.save(Save::Entries(index, vec![entry]), context);
-        self.when_durable(After::Matched(index), context);
+        self.when_durable(AfterSync::Matched(index), context);
         index
     }
 
-    pub(super) fn tell(&self, to: BrokerId, message: RaftMessage, context: &mut Context) {
+    pub(super) fn send(&self, to: BrokerId, message: RaftMessage, context: &mut Context) {
         context.send(self.address, Site::Broker(to), None, Message::Raft(message));
     }
 
     /// Sends a response immediately, without waiting for a sync.
     pub(super) fn reply(&self, to: Address, message: RaftMessage, context: &mut Context) {
-        context.send(self.address, to.site, Some(to.life), Message::Raft(message));
+        context.send(
+            self.address,
+            to.site,
+            Some(to.incarnation),
+            Message::Raft(message),
+        );
     }
 
     fn sync_later(&mut self, context: &mut Context) {
@@ -256,19 +261,19 @@ impl Raft {
                 return;
             };
             let after = context.random.micros(500, 4000);
-            let life = self.address.life;
+            let incarnation = self.address.incarnation;
             context.later(
                 after,
-                Happening::Broker {
+                SimEvent::Broker {
                     broker,
-                    life,
+                    incarnation,
                     timer: Timer::MetadataSynced,
                 },
             );
         }
     }
 
-    fn when_durable(&mut self, after: After, context: &mut Context) {
+    fn when_durable(&mut self, after: AfterSync, context: &mut Context) {
         let ticket = self.disk.enqueued();
         if ticket <= self.disk.synced() {
             self.perform(after, context);
@@ -277,35 +282,35 @@ impl Raft {
         }
     }
 
-    fn perform(&mut self, after: After, context: &mut Context) {
+    fn perform(&mut self, after: AfterSync, context: &mut Context) {
         match after {
-            After::AskVotes(term) => {
+            AfterSync::RequestVotes(term) => {
                 if term != self.term || !matches!(self.role, Role::Candidate(_)) {
                     return;
                 }
-                context.record(What::Voted {
+                context.record(EventKind::Voted {
                     node: self.node,
                     term,
                     candidate: self.node,
                 });
-                let message = RaftMessage::AskVote {
+                let message = RaftMessage::RequestVote {
                     term,
                     candidate: self.node,
                     last: self.last(),
                 };
                 for broker in context.config.broker_ids() {
                     if Some(broker) != broker_of(self.node) {
-                        self.tell(broker, message.clone(), context);
+                        self.send(broker, message.clone(), context);
                     }
                 }
                 self.count(self.node, context);
             }
-            After::Answer(to, message) => {
+            AfterSync::Respond(to, message) => {
                 if let RaftMessage::Vote { term, node, granted } = message
                     && granted
                     && let Some(candidate) = self.vote.filter(|_| term == self.term)
                 {
-                    context.record(What::Voted {
+                    context.record(EventKind::Voted {
                         node,
                         term,
                         candidate,
@@ -313,7 +318,7 @@ impl Raft {
                 }
                 self.reply(to, message, context);
             }
-            After::Matched(index) => {
+            AfterSync::Matched(index) => {
                 let entry = self.log.get(index as usize - 1);
                 if self.leads().is_some() && entry.is_some_and(|entry| entry.term == self.term) {
                     self.durable = self.durable.max(index);
@@ -331,12 +336,12 @@ impl Raft {
         }
         self.vote = Some(self.node);
         self.role = Role::Candidate(BTreeSet::new());
-        (self.leader, self.heard) = (None, None);
+        (self.leader, self.leader_contact) = (None, None);
         self.save(Save::Vote(self.term, self.vote), context);
-        self.when_durable(After::AskVotes(self.term), context);
+        self.when_durable(AfterSync::RequestVotes(self.term), context);
     }
 
-    fn asked(
+    fn on_vote_request(
         &mut self,
         from: Address,
         term: u64,
@@ -364,7 +369,7 @@ impl Raft {
             node: self.node,
             granted,
         };
-        self.when_durable(After::Answer(from, message), context);
+        self.when_durable(AfterSync::Respond(from, message), context);
     }
 
     fn count(&mut self, node: NodeId, context: &mut Context) {
@@ -384,7 +389,7 @@ impl Raft {
             self.term = term;
             self.vote = None;
             self.role = Role::Follower;
-            (self.leader, self.heard) = (None, None);
+            (self.leader, self.leader_contact) = (None, None);
             self.save(Save::Vote(term, None), context);
         }
     }
@@ -398,7 +403,7 @@ impl Raft {
         );
         self.role = Role::Follower;
         self.leader = broker_of(leader);
-        self.heard = Some(context.now);
+        self.leader_contact = Some(context.now);
         self.is_new = false;
         // No node would vote for another candidate before then.
         self.election_at = context.now + ELECTION_MAX + context.random.millis(10, 500);
@@ -434,14 +439,20 @@ impl Raft {
         Ok(end)
     }
 
-    fn answer(&mut self, to: Address, matched: Result<u64, u64>, sent: Duration, context: &mut Context) {
+    fn respond_to_append(
+        &mut self,
+        to: Address,
+        matched: Result<u64, u64>,
+        sent: Duration,
+        context: &mut Context,
+    ) {
         let message = RaftMessage::Appended {
             term: self.term,
             node: self.node,
             matched,
             sent,
         };
-        self.when_durable(After::Answer(to, message), context);
+        self.when_durable(AfterSync::Respond(to, message), context);
     }
 }
 

@@ -1,7 +1,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use tidelog_history::event::Life;
+use tidelog_history::event::Incarnation;
 use tidelog_types::{BrokerId, DirectoryId};
 
 use super::*;
@@ -20,7 +20,7 @@ fn context() -> Context {
 fn address(broker: u32) -> Address {
     Address {
         site: Site::Broker(BrokerId::new(broker).unwrap()),
-        life: Life(1),
+        incarnation: Incarnation(1),
     }
 }
 
@@ -42,12 +42,12 @@ fn leader(context: &mut Context) -> Raft {
     context.now = Duration::from_secs(10);
     raft.tick(context);
     for voter in [2, 3] {
-        let opinion = RaftMessage::Opinion {
+        let pre_vote = RaftMessage::PreVote {
             poll: 1,
             node: node(voter),
-            opinion: Opinion::UNASKED,
+            pre_vote: PreVote::GRANTED,
         };
-        raft.receive(address(voter), opinion, context);
+        raft.receive(address(voter), pre_vote, context);
     }
     raft.synced(context);
     let granted = RaftMessage::Vote {
@@ -61,12 +61,12 @@ fn leader(context: &mut Context) -> Raft {
 }
 
 #[test]
-fn a_leader_knows_since_when_no_majority_answered_it() {
+fn leader_tracks_time_since_quorum_ack() {
     let mut context = context();
     let mut raft = leader(&mut context);
     let elected = context.now;
     assert_eq!(raft.since_quorum_ack(&context), None, "nobody answered yet");
-    let answer = |broker, sent| RaftMessage::Appended {
+    let response = |broker, sent| RaftMessage::Appended {
         term: 1,
         node: node(broker),
         matched: Ok(1),
@@ -74,7 +74,7 @@ fn a_leader_knows_since_when_no_majority_answered_it() {
     };
     let second = Duration::from_secs(1);
     context.now = elected + 2 * second;
-    raft.receive(address(2), answer(2, elected), &mut context);
+    raft.receive(address(2), response(2, elected), &mut context);
     assert_eq!(
         raft.since_quorum_ack(&context),
         Some(2 * second),
@@ -82,9 +82,9 @@ fn a_leader_knows_since_when_no_majority_answered_it() {
     );
     context.now = elected + 5 * second;
     assert_eq!(raft.since_quorum_ack(&context), Some(5 * second));
-    raft.receive(address(3), answer(3, elected + 4 * second), &mut context);
+    raft.receive(address(3), response(3, elected + 4 * second), &mut context);
     assert_eq!(raft.since_quorum_ack(&context), Some(second));
-    raft.receive(address(2), answer(2, elected + second), &mut context);
+    raft.receive(address(2), response(2, elected + second), &mut context);
     assert_eq!(
         raft.since_quorum_ack(&context),
         Some(second),

@@ -3,15 +3,15 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use tidelog_history::What;
+use tidelog_history::EventKind;
 use tidelog_history::event::{CommitResult, SendId, Value};
 use tidelog_types::Offset;
 
-use super::{Cluster, LOOK, PATIENCE};
-use crate::clients::{Errand, Told};
+use super::{CHECK_INTERVAL, Cluster, TIMEOUT};
+use crate::clients::{Task, TaskOutcome};
 
 /// A handle for asserting the outcome of a sent record.
-pub struct Sent<'a> {
+pub struct SentRecord<'a> {
     cluster: &'a mut Cluster,
     name: String,
     send: SendId,
@@ -19,8 +19,8 @@ pub struct Sent<'a> {
 
 /// The outcome of a send, as its producer knows it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Fate {
-    UnderWay,
+enum SendOutcome {
+    InFlight,
     Acknowledged,
     /// The record is certainly not stored.
     Refused,
@@ -28,23 +28,23 @@ enum Fate {
     Unknown,
 }
 
-impl Sent<'_> {
+impl SentRecord<'_> {
     /// Waits until the record is acknowledged.
     #[track_caller]
     pub fn is_acknowledged(self) {
-        self.has(Fate::Acknowledged);
+        self.has(SendOutcome::Acknowledged);
     }
 
     /// Waits until the send fails and the producer knows that the record is not stored.
     #[track_caller]
     pub fn is_refused(self) {
-        self.has(Fate::Refused);
+        self.has(SendOutcome::Refused);
     }
 
     /// Waits until the send fails with an unknown outcome.
     #[track_caller]
     pub fn is_in_doubt(self) {
-        self.has(Fate::Unknown);
+        self.has(SendOutcome::Unknown);
     }
 
     /// Advances time and checks that the record stays unacknowledged.
@@ -52,17 +52,17 @@ impl Sent<'_> {
     pub fn is_not_acknowledged_for(self, time: Duration) {
         let send = self.send;
         self.cluster
-            .throughout(time, |now| now.fate(send) != Fate::Acknowledged);
+            .throughout(time, |now| now.outcome(send) != SendOutcome::Acknowledged);
     }
 
     #[track_caller]
-    fn has(self, fate: Fate) {
+    fn has(self, outcome: SendOutcome) {
         let (cluster, send) = (self.cluster, self.send);
-        cluster.until(|now| now.fate(send) != Fate::UnderWay);
-        let seen = cluster.fate(send);
-        if seen != fate {
+        cluster.until(|now| now.outcome(send) != SendOutcome::InFlight);
+        let seen = cluster.outcome(send);
+        if seen != outcome {
             let name = &self.name;
-            cluster.fail(&format!("record {name:?} is to be {fate:?} and is {seen:?}"));
+            cluster.fail(&format!("record {name:?} is to be {outcome:?} and is {seen:?}"));
         }
     }
 }
@@ -74,7 +74,7 @@ impl Cluster {
     /// # Panics
     /// If the producer cannot send, because too many batches are in flight or there is no leader.
     #[track_caller]
-    pub fn produce(&mut self, name: &str) -> Sent<'_> {
+    pub fn produce(&mut self, name: &str) -> SentRecord<'_> {
         let used: BTreeSet<_> = self.values.keys().map(|value| value.key()).collect();
         let is_free = |value: Value| used.len() as u64 == Value::KEYS || !used.contains(&value.key());
         let value = self.fresh(|value| !value.deletes_key() && is_free(value));
@@ -86,7 +86,7 @@ impl Cluster {
     /// # Panics
     /// Like [`Self::produce`], and if no record has that name.
     #[track_caller]
-    pub fn delete_key_of(&mut self, sent: &str, name: &str) -> Sent<'_> {
+    pub fn delete_key_of(&mut self, sent: &str, name: &str) -> SentRecord<'_> {
         let of_name = self.values.iter().find(|(_, known)| *known == sent);
         let key = of_name.expect("a record of that name was sent").0.key();
         let value = self.fresh(|value| value.deletes_key() && value.key() == key);
@@ -104,7 +104,7 @@ impl Cluster {
     }
 
     #[track_caller]
-    fn send(&mut self, name: &str, value: Value) -> Sent<'_> {
+    fn send(&mut self, name: &str, value: Value) -> SentRecord<'_> {
         let partition = self.partition();
         self.values.insert(value, name.to_owned());
         let began = self.world.context.now;
@@ -113,10 +113,10 @@ impl Cluster {
             if let Some(send) = world.clients.send(partition, vec![value], &mut world.context) {
                 break send;
             }
-            if self.world.context.now > began + PATIENCE {
+            if self.world.context.now > began + TIMEOUT {
                 self.fail(&format!("record {name:?} cannot be sent"));
             }
-            self.pass(LOOK);
+            self.pass(CHECK_INTERVAL);
         };
         self.sends.insert(name.to_owned(), send);
         self.sent(name)
@@ -127,9 +127,9 @@ impl Cluster {
     /// # Panics
     /// If no record has that name.
     #[track_caller]
-    pub fn sent(&mut self, name: &str) -> Sent<'_> {
+    pub fn sent(&mut self, name: &str) -> SentRecord<'_> {
         let send = self.sends.get(name).copied();
-        Sent {
+        SentRecord {
             send: send.unwrap_or_else(|| panic!("no record {name:?} was sent")),
             cluster: self,
             name: name.to_owned(),
@@ -140,9 +140,9 @@ impl Cluster {
     /// their leader.
     #[track_caller]
     pub fn trim_to(&mut self, left: u64) {
-        let (partition, before) = (self.partition(), self.seen().trims);
+        let (partition, before) = (self.partition(), self.stats().trims);
         self.world.clients.trim(partition, left);
-        self.until(|now| now.seen().trims > before);
+        self.until(|now| now.stats().trims > before);
         // The response may be delayed until a stopped replica has left the ISR.
         self.world.clients.stop_trimming();
     }
@@ -161,23 +161,25 @@ impl Cluster {
     /// is acknowledged.
     #[track_caller]
     pub fn commit(&mut self, offset: u64) {
-        let errand = Errand::Commit(Some(Offset(offset)));
-        self.run_until(errand, |told| *told == Told::Settled(CommitResult::Acknowledged));
+        let task = Task::Commit(Some(Offset(offset)));
+        self.run_until(task, |result| {
+            *result == TaskOutcome::Settled(CommitResult::Acknowledged)
+        });
     }
 
     /// Deletes the group without members. Returns true if the deletion was acknowledged.
     #[track_caller]
     pub fn delete_group(&mut self) -> bool {
-        self.run(Errand::Delete) == Told::Settled(CommitResult::Acknowledged)
+        self.run(Task::Delete) == TaskOutcome::Settled(CommitResult::Acknowledged)
     }
 
     /// Returns the partition's committed offset in the group without members.
     #[track_caller]
     pub fn committed(&mut self) -> Option<u64> {
-        let errand = Errand::AskOffset(Some(self.partition()));
-        match self.run_until(errand, |told| matches!(told, Told::Offset(_))) {
-            Told::Offset(offset) => offset.map(|offset| offset.0),
-            Told::Settled(_) | Told::Refused => unreachable!("it was waited for"),
+        let task = Task::FetchOffset(Some(self.partition()));
+        match self.run_until(task, |result| matches!(result, TaskOutcome::Offset(_))) {
+            TaskOutcome::Offset(offset) => offset.map(|offset| offset.0),
+            TaskOutcome::Settled(_) | TaskOutcome::Refused => unreachable!("it was waited for"),
         }
     }
 
@@ -212,24 +214,24 @@ impl Cluster {
 
     /// Repeats a task until it has the wanted outcome.
     #[track_caller]
-    fn run_until(&mut self, errand: Errand, is_wanted: impl Fn(&Told) -> bool) -> Told {
-        let until = self.world.context.now + PATIENCE;
+    fn run_until(&mut self, task: Task, is_wanted: impl Fn(&TaskOutcome) -> bool) -> TaskOutcome {
+        let until = self.world.context.now + TIMEOUT;
         loop {
-            let told = self.run(errand);
-            if is_wanted(&told) {
-                return told;
+            let result = self.run(task);
+            if is_wanted(&result) {
+                return result;
             }
             if self.world.context.now >= until {
-                self.fail(&format!("{errand:?} came to nothing for {PATIENCE:?}: {told:?}"));
+                self.fail(&format!("{task:?} came to nothing for {TIMEOUT:?}: {result:?}"));
             }
         }
     }
 
     #[track_caller]
-    fn run(&mut self, errand: Errand) -> Told {
-        self.world.clients.send_out(errand);
-        self.until(|now| now.world.clients.told().is_some());
-        self.world.clients.told().expect("it was waited for")
+    fn run(&mut self, task: Task) -> TaskOutcome {
+        self.world.clients.assign_task(task);
+        self.until(|now| now.world.clients.task_outcome().is_some());
+        self.world.clients.task_outcome().expect("it was waited for")
     }
 
     pub(super) fn name_of(&self, value: Value) -> String {
@@ -237,15 +239,17 @@ impl Cluster {
         name.cloned().unwrap_or_else(|| format!("#{}", value.0))
     }
 
-    fn fate(&self, send: SendId) -> Fate {
+    fn outcome(&self, send: SendId) -> SendOutcome {
         let events = self.world.context.history.events().iter().rev();
-        let mut fates = events.filter_map(|event| match &event.what {
-            What::SendAcknowledged { send: known, .. } if *known == send => Some(Fate::Acknowledged),
-            What::SendRefused { send: known } if *known == send => Some(Fate::Refused),
-            What::SendUnknown { send: known } if *known == send => Some(Fate::Unknown),
-            What::SendBegan { send: known, .. } if *known == send => Some(Fate::UnderWay),
+        let mut outcomes = events.filter_map(|event| match &event.kind {
+            EventKind::SendAcknowledged { send: known, .. } if *known == send => {
+                Some(SendOutcome::Acknowledged)
+            }
+            EventKind::SendRefused { send: known } if *known == send => Some(SendOutcome::Refused),
+            EventKind::SendUnknown { send: known } if *known == send => Some(SendOutcome::Unknown),
+            EventKind::SendBegan { send: known, .. } if *known == send => Some(SendOutcome::InFlight),
             _ => None,
         });
-        fates.next().unwrap_or(Fate::UnderWay)
+        outcomes.next().unwrap_or(SendOutcome::InFlight)
     }
 }

@@ -7,9 +7,9 @@ use tidelog_types::BrokerId;
 use super::Cluster;
 use crate::broker::Process;
 use crate::context::Context;
-use crate::faults::Relief;
+use crate::faults::FaultStep;
 use crate::message::Site;
-use crate::network::Cut;
+use crate::network::NetworkCut;
 use crate::world::World;
 
 impl Cluster {
@@ -26,10 +26,10 @@ impl Cluster {
     }
 
     /// Rolls back a broker's metadata log to the length of another's. Both brokers must be down.
-    pub fn forget_what_lacks(&mut self, broker: BrokerId, other: BrokerId) {
+    pub fn roll_back_to_match(&mut self, broker: BrokerId, other: BrokerId) {
         let disks = self.world.hosts[World::index_of(other)].disks.as_ref();
         let (_, end) = disks.map_or((0, 0), |disks| disks.metadata.last());
-        self.world.go_back(broker, end);
+        self.world.roll_back(broker, end);
     }
 
     /// Starts a stopped broker on its existing disk.
@@ -60,25 +60,25 @@ impl Cluster {
 
     /// Cuts the path from one broker to another, in that direction only.
     pub fn cut(&mut self, from: BrokerId, to: BrokerId) {
-        self.break_way(Cut::Path(Site::Broker(from), Site::Broker(to)));
+        self.apply_cut(NetworkCut::Path(Site::Broker(from), Site::Broker(to)));
     }
 
     /// Makes a broker unreachable for all other brokers: their requests and its responses are lost.
     /// It can still call them, and clients still reach it.
-    pub fn deafen(&mut self, broker: BrokerId) {
+    pub fn make_unreachable(&mut self, broker: BrokerId) {
         for other in self.world.context.config.broker_ids() {
             if other != broker {
-                self.break_way(Cut::Dials(other, broker));
+                self.apply_cut(NetworkCut::Dials(other, broker));
             }
         }
     }
 
     /// Lets one broker dial the other again.
-    pub fn mend_dials(&mut self, from: BrokerId, to: BrokerId) {
-        self.world.context.heal(Some(Cut::Dials(from, to)));
+    pub fn heal_dials(&mut self, from: BrokerId, to: BrokerId) {
+        self.world.context.heal(Some(NetworkCut::Dials(from, to)));
     }
 
-    fn break_way(&mut self, cut: Cut) {
+    fn apply_cut(&mut self, cut: NetworkCut) {
         let context = &mut self.world.context;
         context.network.cut(cut, context.now);
     }
@@ -96,14 +96,14 @@ impl Cluster {
     /// Cuts the path from a broker to all clients. It still receives their messages.
     pub fn silence_to_clients(&mut self, broker: BrokerId) {
         for client in self.world.clients.sites() {
-            self.break_way(Cut::Path(Site::Broker(broker), client));
+            self.apply_cut(NetworkCut::Path(Site::Broker(broker), client));
         }
     }
 
     /// Heals the path from one broker to another. Held messages arrive unless their connection has
     /// timed out.
-    pub fn mend(&mut self, from: BrokerId, to: BrokerId) {
-        let path = Cut::Path(Site::Broker(from), Site::Broker(to));
+    pub fn heal_path(&mut self, from: BrokerId, to: BrokerId) {
+        let path = NetworkCut::Path(Site::Broker(from), Site::Broker(to));
         self.world.context.heal(Some(path));
     }
 
@@ -115,15 +115,15 @@ impl Cluster {
     /// Breaks every connection between two brokers. Messages in transit are lost.
     pub fn sever(&mut self, one: BrokerId, other: BrokerId) {
         let (one, other) = (Site::Broker(one), Site::Broker(other));
-        let heard = self.world.context.sever_between(one, other);
-        self.world.tell_all(heard);
+        let events = self.world.context.sever_between(one, other);
+        self.world.deliver_all(events);
     }
 
     /// Breaks every connection between a broker and the clients. Messages in transit are lost.
     pub fn sever_clients(&mut self, broker: BrokerId) {
         for client in self.world.clients.sites() {
-            let heard = self.world.context.sever_between(Site::Broker(broker), client);
-            self.world.tell_all(heard);
+            let events = self.world.context.sever_between(Site::Broker(broker), client);
+            self.world.deliver_all(events);
         }
     }
 
@@ -141,7 +141,7 @@ impl Cluster {
 
     /// Triggers a preferred leader election.
     pub fn elect_preferred_leaders(&mut self) {
-        self.world.relieve(Relief::Balance);
+        self.world.run_fault_step(FaultStep::Balance);
     }
 
     /// Changes the topic's min.insync.replicas through the broker `by`.
@@ -153,18 +153,18 @@ impl Cluster {
     }
 
     /// While enabled, a coordinator's log accepts only the first part of every splittable decision.
-    pub fn cut_decisions(&mut self, is_so: bool) {
-        self.world.context.config.mishaps.cut_decision = always(is_so);
+    pub fn cut_decisions(&mut self, enabled: bool) {
+        self.world.context.config.coordinator_faults.partial_decision = always(enabled);
     }
 
     /// While enabled, a coordinator finds its broker's session lapsed before each command.
-    pub fn interrupt_coordinators(&mut self, is_so: bool) {
-        self.world.context.config.mishaps.lapse = always(is_so);
+    pub fn interrupt_coordinators(&mut self, enabled: bool) {
+        self.world.context.config.coordinator_faults.lapse = always(enabled);
     }
 
     /// While enabled, members do not read their streams.
-    pub fn deafen_members(&mut self, is_so: bool) {
-        self.world.context.config.mishaps.deaf_member = always(is_so);
+    pub fn stop_members_reading(&mut self, enabled: bool) {
+        self.world.context.config.coordinator_faults.slow_member = always(enabled);
     }
 
     /// Stalls a member. It later continues as if no time had passed.
@@ -185,6 +185,6 @@ impl Cluster {
     }
 }
 
-const fn always(is_so: bool) -> u64 {
-    if is_so { 1000 } else { 0 }
+const fn always(enabled: bool) -> u64 {
+    if enabled { 1000 } else { 0 }
 }

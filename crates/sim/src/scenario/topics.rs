@@ -19,7 +19,7 @@ impl Cluster {
     #[track_caller]
     pub fn restore_topic(&mut self) {
         let (topic_id, name) = (self.partition().topic_id, None);
-        self.order(Command::RestoreTopic(RestoreTopic { topic_id, name }));
+        self.submit_command(Command::RestoreTopic(RestoreTopic { topic_id, name }));
         let partition = self.partition();
         self.until(|now| {
             now.is_known_by_all(|image| {
@@ -77,7 +77,7 @@ impl Cluster {
 
     /// Requests a restorable deletion of the topic, without waiting for the outcome.
     #[track_caller]
-    pub fn ask_to_delete_topic(&mut self) {
+    pub fn request_topic_deletion(&mut self) {
         let topic = self.partition().topic_id;
         self.delete(topic, false);
     }
@@ -85,7 +85,7 @@ impl Cluster {
     #[track_caller]
     fn delete(&mut self, topic_id: TopicId, at_once: bool) {
         let now_ms = self.world.context.wall_ms();
-        self.order(Command::DeleteTopic(DeleteTopic {
+        self.submit_command(Command::DeleteTopic(DeleteTopic {
             topic_id,
             now_ms,
             at_once,
@@ -93,15 +93,17 @@ impl Cluster {
     }
 
     #[track_caller]
-    pub(super) fn order(&mut self, command: Command) {
+    pub(super) fn submit_command(&mut self, command: Command) {
         self.until(|now| !now.has_no_metadata_leader());
         let leader = self.metadata_leader();
-        self.with(leader, |process, context| process.order(command, context));
+        self.with(leader, |process, context| {
+            process.propose_as_operator(command, context);
+        });
     }
 
     /// True if the condition holds for the image of every running broker.
-    fn is_known_by_all(&self, is_so: impl Fn(&tidelog_cluster::ClusterImage) -> bool) -> bool {
+    fn is_known_by_all(&self, condition: impl Fn(&tidelog_cluster::ClusterImage) -> bool) -> bool {
         let mut processes = self.world.hosts.iter().filter_map(|host| host.process.as_ref());
-        processes.all(|process| is_so(&process.applied().image))
+        processes.all(|process| condition(&process.applied().image))
     }
 }

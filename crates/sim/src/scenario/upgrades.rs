@@ -11,16 +11,16 @@ use crate::world::World;
 impl Cluster {
     /// Kills a broker and restarts it on the same disk, with a binary that supports the given
     /// feature level.
-    pub fn replace_program(&mut self, broker: BrokerId, speaks: FeatureLevel) {
+    pub fn replace_program(&mut self, broker: BrokerId, level: FeatureLevel) {
         self.kill(broker);
-        self.world.hosts[World::index_of(broker)].speaks = speaks;
+        self.world.hosts[World::index_of(broker)].supported_level = level;
         self.start(broker);
     }
 
     /// Requests the newest feature level.
     #[track_caller]
     pub fn finalize(&mut self) {
-        self.order(Command::RaiseFeatureLevel(FeatureLevel::NEWEST));
+        self.submit_command(Command::RaiseFeatureLevel(FeatureLevel::NEWEST));
     }
 
     /// Requests the newest feature level once a second until the cluster has reached it.
@@ -28,7 +28,7 @@ impl Cluster {
     /// # Panics
     /// If that takes more than 30 seconds.
     #[track_caller]
-    pub fn rise(&mut self) {
+    pub fn finalize_and_wait(&mut self) {
         for _ in 0..30 {
             self.finalize();
             self.pass(Duration::from_secs(1));

@@ -8,7 +8,7 @@ use tidelog_sim::{Cluster, Scenario};
 const KEYS: usize = 12;
 
 #[test]
-pub(crate) fn every_replica_keeps_the_newest_record_of_each_key_and_a_new_one_copies_that() {
+pub(crate) fn replicas_keep_and_copy_latest_record_per_key() {
     let mut cluster = Scenario::of_brokers(6).topic(1, 3).compacted().build();
     let replicas: [_; 3] = cluster.replicas();
     for number in 0..4 * KEYS {
@@ -25,7 +25,7 @@ pub(crate) fn every_replica_keeps_the_newest_record_of_each_key_and_a_new_one_co
 }
 
 #[test]
-pub(crate) fn a_key_that_is_deleted_while_a_replica_is_down_stays_deleted() {
+pub(crate) fn key_deleted_while_replica_down_stays_deleted() {
     let mut cluster = Scenario::of_brokers(6).topic(1, 3).compacted().build();
     let [leader, follower, away] = cluster.replicas();
     cluster.produce("a price").is_acknowledged();
@@ -36,11 +36,11 @@ pub(crate) fn a_key_that_is_deleted_while_a_replica_is_down_stays_deleted() {
         .delete_key_of("a price", "none any more")
         .is_acknowledged();
     cluster.produce("of another key").is_acknowledged();
-    let told = |now: &Cluster, broker| now.log_of(broker) == ["none any more", "of another key"];
-    cluster.until(|now| told(now, leader) && told(now, follower));
+    let has_tombstone = |now: &Cluster, broker| now.log_of(broker) == ["none any more", "of another key"];
+    cluster.until(|now| has_tombstone(now, leader) && has_tombstone(now, follower));
     // The tombstone is kept for longer than the other replicas need it.
     cluster.throughout(Duration::from_secs(10), |now| {
-        told(now, leader) && told(now, follower)
+        has_tombstone(now, leader) && has_tombstone(now, follower)
     });
     cluster.start(away);
     cluster.until(|now| {
@@ -52,7 +52,7 @@ pub(crate) fn a_key_that_is_deleted_while_a_replica_is_down_stays_deleted() {
 }
 
 #[test]
-pub(crate) fn a_replica_comes_back_whose_log_ends_within_what_compaction_made_one() {
+pub(crate) fn replica_ending_inside_merged_batch_catches_up() {
     let mut cluster = Scenario::of_brokers(6).topic(1, 3).compacted().build();
     let [leader, _, away] = cluster.replicas();
     for number in 0..3 {

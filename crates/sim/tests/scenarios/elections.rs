@@ -5,7 +5,7 @@ use tidelog_sim::{Cluster, Scenario};
 use crate::{ms, seconds};
 
 #[test]
-pub(crate) fn a_leader_that_was_paused_beyond_its_session_acknowledges_nothing_afterwards() {
+pub(crate) fn leader_paused_beyond_session_acknowledges_nothing() {
     let mut cluster = Scenario::of_brokers(3).topic(1, 3).build();
     cluster.produce("a").is_acknowledged();
     let leader = cluster.leader();
@@ -20,24 +20,24 @@ pub(crate) fn a_leader_that_was_paused_beyond_its_session_acknowledges_nothing_a
 }
 
 #[test]
-pub(crate) fn a_leader_that_nobody_answers_fences_itself() {
+pub(crate) fn isolated_leader_fences_itself() {
     let mut cluster = Scenario::of_brokers(6).topic(1, 3).build();
     let leader = cluster.leader();
-    let before = cluster.seen().self_fencings;
+    let before = cluster.stats().self_fencings;
     cluster.isolate(leader);
-    cluster.within(seconds(4), |now| now.seen().self_fencings > before);
+    cluster.within(seconds(4), |now| now.stats().self_fencings > before);
     cluster.until(|now| now.has_another_leader_than(leader));
     cluster.produce("a").is_acknowledged();
     cluster.ends_well();
 }
 
 #[test]
-pub(crate) fn a_metadata_leader_without_a_majority_fences_itself_too() {
+pub(crate) fn metadata_leader_without_majority_fences_itself() {
     let mut cluster = Scenario::of_brokers(3).topic(1, 3).build();
     let leader = cluster.metadata_leader();
-    let before = cluster.seen().self_fencings;
+    let before = cluster.stats().self_fencings;
     cluster.isolate(leader);
-    cluster.within(seconds(6), |now| now.seen().self_fencings > before);
+    cluster.within(seconds(6), |now| now.stats().self_fencings > before);
     cluster.until(|now| now.has_another_metadata_leader_than(leader) && now.is_fenced(leader));
     cluster.produce("a").is_acknowledged();
     cluster.ends_well();
@@ -45,11 +45,11 @@ pub(crate) fn a_metadata_leader_without_a_majority_fences_itself_too() {
 
 /// The voter can still call the others, so plain Raft would treat it as a healthy candidate.
 #[test]
-pub(crate) fn a_voter_that_nobody_reaches_changes_no_metadata_leader_and_others_lead_its_partition() {
+pub(crate) fn unreachable_voter_loses_partition_without_metadata_election() {
     let mut cluster = Scenario::of_brokers(3).topic(1, 3).build();
     let (leader, metadata) = (cluster.leader(), cluster.metadata_leader());
     let term = cluster.metadata_term();
-    cluster.deafen(leader);
+    cluster.make_unreachable(leader);
     cluster.produce("a");
     cluster.within(seconds(6), |now| now.has_another_leader_than(leader));
     cluster.sent("a").is_acknowledged();
@@ -67,23 +67,27 @@ pub(crate) fn a_voter_that_nobody_reaches_changes_no_metadata_leader_and_others_
 }
 
 #[test]
-pub(crate) fn a_metadata_leader_that_nobody_reaches_is_succeeded_and_the_others_go_on() {
+pub(crate) fn unreachable_metadata_leader_is_replaced() {
     let mut cluster = Scenario::of_brokers(3).topic(1, 3).build();
-    let deaf = cluster.metadata_leader();
-    cluster.deafen(deaf);
-    cluster.within(seconds(7), |now| now.has_another_metadata_leader_than(deaf));
-    cluster.within(seconds(6), |now| now.is_fenced(deaf) && !now.has_no_leader());
+    let unreachable = cluster.metadata_leader();
+    cluster.make_unreachable(unreachable);
+    cluster.within(seconds(7), |now| {
+        now.has_another_metadata_leader_than(unreachable)
+    });
+    cluster.within(seconds(6), |now| {
+        now.is_fenced(unreachable) && !now.has_no_leader()
+    });
     cluster.produce("a").is_acknowledged();
     let term = cluster.metadata_term();
     cluster.heal();
-    cluster.until(|now| now.is_in_sync(deaf));
+    cluster.until(|now| now.is_in_sync(unreachable));
     cluster.pass(seconds(12));
     assert_eq!(cluster.metadata_term(), term, "its return causes no election");
     cluster.ends_well();
 }
 
 #[test]
-pub(crate) fn a_voter_that_was_cut_off_both_ways_causes_no_election_when_it_returns() {
+pub(crate) fn returning_isolated_voter_causes_no_election() {
     let mut cluster = Scenario::of_brokers(3).topic(1, 3).build();
     let [voter, _] = cluster.other_voters();
     let term = cluster.metadata_term();
@@ -97,26 +101,26 @@ pub(crate) fn a_voter_that_was_cut_off_both_ways_causes_no_election_when_it_retu
 }
 
 #[test]
-pub(crate) fn a_voter_that_nobody_reaches_is_not_elected_even_if_nobody_else_can_be() {
+pub(crate) fn unreachable_voter_is_never_elected() {
     let mut cluster = Scenario::of_brokers(3).topic(1, 3).build();
     let leader = cluster.metadata_leader();
-    let [deaf, _] = cluster.other_voters();
-    cluster.deafen(deaf);
+    let [unreachable, _] = cluster.other_voters();
+    cluster.make_unreachable(unreachable);
     cluster.pass(seconds(2));
     cluster.kill(leader);
     cluster.throughout(seconds(5), Cluster::has_no_metadata_leader);
     cluster.start(leader);
-    cluster.until(|now| now.has_another_metadata_leader_than(deaf));
+    cluster.until(|now| now.has_another_metadata_leader_than(unreachable));
     cluster.ends_well();
 }
 
 /// The metadata leader can still reach the broker, but its partitions cannot be replicated.
 #[test]
-pub(crate) fn a_leader_that_most_brokers_call_in_vain_is_fenced_too() {
+pub(crate) fn leader_unreachable_for_most_brokers_is_fenced() {
     let mut cluster = Scenario::of_brokers(5).topic(20, 3).build();
     let (leader, metadata) = (cluster.leader(), cluster.metadata_leader());
-    cluster.deafen(leader);
-    cluster.mend_dials(metadata, leader);
+    cluster.make_unreachable(leader);
+    cluster.heal_dials(metadata, leader);
     cluster.until(|now| now.has_another_leader_than(leader));
     cluster.produce("a").is_acknowledged();
     cluster.throughout(seconds(5), |now| now.is_fenced(leader));
@@ -124,7 +128,7 @@ pub(crate) fn a_leader_that_most_brokers_call_in_vain_is_fenced_too() {
 }
 
 #[test]
-pub(crate) fn a_dead_broker_is_fenced_before_its_session_is_over() {
+pub(crate) fn dead_broker_is_fenced_before_session_expires() {
     let mut cluster = Scenario::of_brokers(6).topic(1, 3).build();
     let leader = cluster.leader();
     cluster.kill(leader);
@@ -134,7 +138,7 @@ pub(crate) fn a_dead_broker_is_fenced_before_its_session_is_over() {
 
 /// The broker's stream was to the old metadata leader, so the new one never sees it break.
 #[test]
-pub(crate) fn a_broker_that_dies_with_its_metadata_leader_is_fenced_soon_by_the_next() {
+pub(crate) fn broker_dying_with_metadata_leader_is_fenced_soon() {
     let mut cluster = Scenario::of_brokers(6).topic(1, 3).build();
     let (leader, metadata) = (cluster.leader(), cluster.metadata_leader());
     cluster.kill(metadata);
@@ -145,7 +149,7 @@ pub(crate) fn a_broker_that_dies_with_its_metadata_leader_is_fenced_soon_by_the_
 }
 
 #[test]
-pub(crate) fn a_leader_that_restarts_within_a_moment_leads_in_a_new_epoch() {
+pub(crate) fn quickly_restarted_leader_gets_new_epoch() {
     let mut cluster = Scenario::of_brokers(6).topic(1, 3).build();
     let [leader, one, other] = cluster.replicas();
     cluster.produce("a").is_acknowledged();
@@ -162,7 +166,7 @@ pub(crate) fn a_leader_that_restarts_within_a_moment_leads_in_a_new_epoch() {
 }
 
 #[test]
-pub(crate) fn the_last_replica_that_has_everything_is_waited_for() {
+pub(crate) fn election_waits_for_last_complete_replica() {
     let mut cluster = Scenario::of_brokers(6).topic_with_min_insync(1, 3, 1).build();
     let [first, second, last] = cluster.replicas();
     cluster.kill(first);
@@ -181,7 +185,7 @@ pub(crate) fn the_last_replica_that_has_everything_is_waited_for() {
 }
 
 #[test]
-pub(crate) fn an_orderly_stop_moves_the_leadership_away_first() {
+pub(crate) fn graceful_stop_moves_leadership_first() {
     let mut cluster = Scenario::of_brokers(6).topic(1, 3).build();
     let leader = cluster.leader();
     cluster.stop(leader);
@@ -193,7 +197,7 @@ pub(crate) fn an_orderly_stop_moves_the_leadership_away_first() {
 }
 
 #[test]
-pub(crate) fn a_leadership_goes_back_to_the_preferred_leader_once_that_is_in_sync() {
+pub(crate) fn leadership_returns_to_in_sync_preferred_leader() {
     let scenario = Scenario::of_brokers(6).topic(1, 3).balanced_every(seconds(3));
     let mut cluster = scenario.build();
     let preferred = cluster.leader();
@@ -205,7 +209,7 @@ pub(crate) fn a_leadership_goes_back_to_the_preferred_leader_once_that_is_in_syn
 }
 
 #[test]
-pub(crate) fn a_broker_whose_disk_fails_ends_and_another_one_leads() {
+pub(crate) fn disk_failure_stops_broker_and_moves_leadership() {
     let mut cluster = Scenario::of_brokers(6).topic(1, 3).build();
     let leader = cluster.leader();
     cluster.fail_sync(leader);

@@ -3,7 +3,7 @@
 use tidelog_sim::Scenario;
 
 #[test]
-pub(crate) fn without_a_majority_of_voters_nobody_is_elected_and_with_one_somebody_is() {
+pub(crate) fn leader_election_needs_majority_of_voters() {
     let mut cluster = Scenario::of_brokers(6).topic(1, 3).build();
     let [one, other] = cluster.other_voters();
     let leader = cluster.leader();
@@ -17,7 +17,7 @@ pub(crate) fn without_a_majority_of_voters_nobody_is_elected_and_with_one_somebo
 }
 
 #[test]
-pub(crate) fn a_voter_that_lost_its_disk_votes_again_under_another_name() {
+pub(crate) fn voter_with_lost_disk_rejoins_as_new_node() {
     let mut cluster = Scenario::of_brokers(3).topic(1, 3).build();
     let [voter, _] = cluster.other_voters();
     cluster.lose_disk(voter);
@@ -29,7 +29,7 @@ pub(crate) fn a_voter_that_lost_its_disk_votes_again_under_another_name() {
 }
 
 #[test]
-pub(crate) fn a_metadata_leader_that_forgot_is_succeeded_by_the_voter_that_knows_most() {
+pub(crate) fn rolled_back_leader_yields_to_most_current_voter() {
     let mut cluster = Scenario::of_brokers(3).topic(1, 3).build();
     let leader = cluster.metadata_leader();
     let [knows, lacks] = cluster.other_voters();
@@ -37,7 +37,7 @@ pub(crate) fn a_metadata_leader_that_forgot_is_succeeded_by_the_voter_that_knows
     cluster.set_min_insync(leader, 1);
     cluster.until(|now| now.min_insync() == 1);
     cluster.cut_power(&[leader, knows, lacks]);
-    cluster.forget_what_lacks(leader, lacks);
+    cluster.roll_back_to_match(leader, lacks);
     cluster.heal();
     // The held messages are dropped, because no broker is running.
     cluster.pass(std::time::Duration::from_millis(100));

@@ -5,7 +5,7 @@ use tidelog_sim::Scenario;
 use crate::seconds;
 
 #[test]
-pub(crate) fn a_record_sent_again_after_its_answer_was_lost_is_stored_once() {
+pub(crate) fn retry_after_lost_response_is_stored_once() {
     let mut cluster = Scenario::of_brokers(6).topic(1, 3).build();
     let leader = cluster.leader();
     cluster.produce("a").is_acknowledged();
@@ -20,7 +20,7 @@ pub(crate) fn a_record_sent_again_after_its_answer_was_lost_is_stored_once() {
 }
 
 #[test]
-pub(crate) fn a_record_sent_again_to_the_next_leader_is_stored_once() {
+pub(crate) fn retry_to_next_leader_is_stored_once() {
     let mut cluster = Scenario::of_brokers(6).topic(1, 3).build();
     let [leader, one, other] = cluster.replicas();
     cluster.produce("a").is_acknowledged();
@@ -34,7 +34,7 @@ pub(crate) fn a_record_sent_again_to_the_next_leader_is_stored_once() {
 }
 
 #[test]
-pub(crate) fn a_duplicate_is_answered_only_once_the_original_is_replicated() {
+pub(crate) fn duplicate_is_acknowledged_only_after_replication() {
     let mut cluster = Scenario::of_brokers(6).topic(1, 3).build();
     let [leader, one, other] = cluster.replicas();
     cluster.cut(one, leader);
@@ -42,7 +42,7 @@ pub(crate) fn a_duplicate_is_answered_only_once_the_original_is_replicated() {
     cluster.produce("a");
     cluster.until(|now| now.log_of(leader) == ["a"]);
     cluster.sever_clients(leader);
-    cluster.until(|now| now.seen().duplicates > 0);
+    cluster.until(|now| now.stats().duplicates > 0);
     cluster.sent("a").is_not_acknowledged_for(seconds(1));
     cluster.heal();
     cluster.sent("a").is_acknowledged();
@@ -50,7 +50,7 @@ pub(crate) fn a_duplicate_is_answered_only_once_the_original_is_replicated() {
 }
 
 #[test]
-pub(crate) fn a_producer_that_never_hears_of_a_stored_record_does_not_call_it_refused() {
+pub(crate) fn stored_record_without_response_is_in_doubt() {
     let mut cluster = Scenario::of_brokers(6).topic(1, 3).build();
     let leader = cluster.leader();
     cluster.produce("a").is_acknowledged();
@@ -64,7 +64,7 @@ pub(crate) fn a_producer_that_never_hears_of_a_stored_record_does_not_call_it_re
 /// The producer state was loaded from disk and includes the tail, so there is no undo information
 /// in memory.
 #[test]
-pub(crate) fn a_restarted_replica_that_loses_its_tail_forgets_what_a_producer_wrote_in_it() {
+pub(crate) fn truncation_after_restart_rebuilds_producer_state() {
     let mut cluster = Scenario::of_brokers(6).topic(1, 3).build();
     let [leader, one, other] = cluster.replicas();
     cluster.produce("a").is_acknowledged();
@@ -76,10 +76,10 @@ pub(crate) fn a_restarted_replica_that_loses_its_tail_forgets_what_a_producer_wr
     cluster.kill(leader);
     cluster.until(|now| now.has_another_leader_than(leader));
     cluster.sent("b").is_acknowledged();
-    let before = cluster.seen().rebuilds;
+    let before = cluster.stats().rebuilds;
     cluster.heal();
     cluster.start(leader);
     cluster.until(|now| now.is_in_sync(leader));
-    assert!(cluster.seen().rebuilds > before);
+    assert!(cluster.stats().rebuilds > before);
     cluster.ends_well();
 }

@@ -5,7 +5,7 @@ use tidelog_sim::Scenario;
 use crate::{ms, seconds};
 
 #[test]
-pub(crate) fn a_record_acknowledged_before_the_leader_dies_is_read_from_its_successor() {
+pub(crate) fn acknowledged_record_survives_leader_crash() {
     let mut cluster = Scenario::of_brokers(3).topic(1, 3).build();
     cluster.produce("a").is_acknowledged();
     let leader = cluster.leader();
@@ -16,7 +16,7 @@ pub(crate) fn a_record_acknowledged_before_the_leader_dies_is_read_from_its_succ
 }
 
 #[test]
-pub(crate) fn a_record_that_every_log_and_no_disk_has_when_the_power_fails_was_not_acknowledged() {
+pub(crate) fn unsynced_record_is_not_acknowledged_before_power_loss() {
     let mut cluster = Scenario::of_brokers(3).topic(1, 3).build();
     cluster.produce("a").is_acknowledged();
     let all: [_; 3] = cluster.replicas();
@@ -48,7 +48,7 @@ pub(crate) fn a_leader_waits_for_its_own_disk_too() {
 }
 
 #[test]
-pub(crate) fn two_replicas_that_lose_an_unsynced_tail_are_caught_up_by_the_third() {
+pub(crate) fn replicas_losing_unsynced_tail_catch_up() {
     let mut cluster = Scenario::of_brokers(6).topic(1, 3).build();
     let [leader, follower, third] = cluster.replicas();
     cluster.slow_disk(leader);
@@ -70,7 +70,7 @@ pub(crate) fn two_replicas_that_lose_an_unsynced_tail_are_caught_up_by_the_third
 }
 
 #[test]
-pub(crate) fn a_follower_that_lost_its_disk_leaves_the_isr_and_is_caught_up() {
+pub(crate) fn follower_with_lost_disk_leaves_isr_then_recovers() {
     let mut cluster = Scenario::of_brokers(3).topic(1, 3).build();
     cluster.produce("a").is_acknowledged();
     let [_, follower, _] = cluster.replicas();
@@ -83,7 +83,7 @@ pub(crate) fn a_follower_that_lost_its_disk_leaves_the_isr_and_is_caught_up() {
 
 /// The leader still remembers the position of the lost disk.
 #[test]
-pub(crate) fn a_follower_that_lost_its_disk_is_not_in_sync_before_it_says_what_it_has() {
+pub(crate) fn wiped_follower_must_fetch_before_joining_isr() {
     let mut cluster = Scenario::of_brokers(6).topic(1, 3).build();
     let [leader, follower, _] = cluster.replicas();
     cluster.produce("a").is_acknowledged();
@@ -98,7 +98,7 @@ pub(crate) fn a_follower_that_lost_its_disk_is_not_in_sync_before_it_says_what_i
 }
 
 #[test]
-pub(crate) fn a_follower_that_the_leader_no_longer_hears_leaves_the_isr_until_it_does() {
+pub(crate) fn silent_follower_leaves_isr_until_it_fetches() {
     let mut cluster = Scenario::of_brokers(6).topic(1, 3).build();
     let [leader, follower, _] = cluster.replicas();
     cluster.cut(follower, leader);
@@ -115,7 +115,7 @@ pub(crate) fn a_follower_that_the_leader_no_longer_hears_leaves_the_isr_until_it
 /// Both streams that the follower opened during the pause are queued, and the leader sometimes
 /// handles the older one last.
 #[test]
-pub(crate) fn a_leader_that_was_paused_answers_the_newest_stream_of_a_follower() {
+pub(crate) fn resumed_leader_serves_newest_follower_stream() {
     let mut cluster = Scenario::of_brokers(6).topic_with_min_insync(1, 2, 2).build();
     let [leader, follower] = cluster.replicas();
     for round in 0..50 {
@@ -133,7 +133,7 @@ pub(crate) fn a_leader_that_was_paused_answers_the_newest_stream_of_a_follower()
 }
 
 #[test]
-pub(crate) fn with_too_few_replicas_in_sync_a_record_is_refused_until_they_are_back() {
+pub(crate) fn produce_is_refused_below_min_isr() {
     let mut cluster = Scenario::of_brokers(3).topic_with_min_insync(1, 3, 3).build();
     let [_, follower, _] = cluster.replicas();
     cluster.kill(follower);
@@ -147,7 +147,7 @@ pub(crate) fn with_too_few_replicas_in_sync_a_record_is_refused_until_they_are_b
 }
 
 #[test]
-pub(crate) fn a_leader_heeds_a_higher_minimum_from_the_moment_it_is_set() {
+pub(crate) fn raised_min_isr_takes_effect_immediately() {
     let mut cluster = Scenario::of_brokers(6).topic(1, 3).build();
     let [leader, follower, _] = cluster.replicas();
     cluster.produce("a").is_acknowledged();
@@ -161,7 +161,7 @@ pub(crate) fn a_leader_heeds_a_higher_minimum_from_the_moment_it_is_set() {
 }
 
 #[test]
-pub(crate) fn a_record_that_waits_while_the_isr_becomes_too_small_is_not_acknowledged() {
+pub(crate) fn pending_record_is_not_acknowledged_below_min_isr() {
     let mut cluster = Scenario::of_brokers(6).topic_with_min_insync(1, 3, 3).build();
     let [_, follower, _] = cluster.replicas();
     cluster.produce("a").is_acknowledged();
@@ -172,7 +172,7 @@ pub(crate) fn a_record_that_waits_while_the_isr_becomes_too_small_is_not_acknowl
 }
 
 #[test]
-pub(crate) fn consumers_wait_for_what_only_the_leader_has() {
+pub(crate) fn consumers_do_not_read_unreplicated_records() {
     let mut cluster = Scenario::of_brokers(6).topic(1, 3).build();
     let [leader, one, other] = cluster.replicas();
     cluster.produce("a").is_acknowledged();
@@ -188,7 +188,7 @@ pub(crate) fn consumers_wait_for_what_only_the_leader_has() {
 }
 
 #[test]
-pub(crate) fn a_deposed_leader_cuts_off_what_it_alone_has() {
+pub(crate) fn deposed_leader_truncates_unreplicated_tail() {
     let mut cluster = Scenario::of_brokers(6).topic(1, 3).build();
     let leader = cluster.leader();
     cluster.produce("a").is_acknowledged();
@@ -197,10 +197,10 @@ pub(crate) fn a_deposed_leader_cuts_off_what_it_alone_has() {
     cluster.until(|now| now.log_of(leader) == ["a", "b"]);
     cluster.until(|now| now.has_another_leader_than(leader));
     cluster.sent("b").is_acknowledged();
-    let before = cluster.seen().truncations;
+    let before = cluster.stats().truncations;
     cluster.heal();
     cluster.until(|now| now.is_in_sync(leader));
-    assert!(cluster.seen().truncations > before, "its b is of an older epoch");
+    assert!(cluster.stats().truncations > before, "its b is of an older epoch");
     assert_eq!(cluster.log_of(leader), ["a", "b"]);
     cluster.ends_well();
 }
@@ -208,7 +208,7 @@ pub(crate) fn a_deposed_leader_cuts_off_what_it_alone_has() {
 /// A follower's delayed fetch arrives during the leader's second leadership, after the record that
 /// it reports was truncated. Random seeds rarely hit this.
 #[test]
-pub(crate) fn what_a_follower_said_of_its_log_in_an_older_epoch_counts_no_more() {
+pub(crate) fn follower_position_from_older_epoch_is_ignored() {
     let mut cluster = Scenario::of_brokers(6).topic(1, 3).build();
     let [preferred, leader, third] = cluster.replicas();
     let metadata = cluster.metadata_leader();
@@ -233,7 +233,7 @@ pub(crate) fn what_a_follower_said_of_its_log_in_an_older_epoch_counts_no_more()
     cluster.kill(preferred);
     cluster.until(|now| now.is_led_by(leader));
     cluster.pass(ms(100));
-    cluster.mend(third, leader);
+    cluster.heal_path(third, leader);
     cluster.pass(ms(100));
     cluster.heal();
     cluster.sent("c").is_acknowledged();
@@ -242,7 +242,7 @@ pub(crate) fn what_a_follower_said_of_its_log_in_an_older_epoch_counts_no_more()
 
 /// The successor has every record, but does not yet know that they are committed.
 #[test]
-pub(crate) fn a_replica_that_lacks_what_the_former_leader_acknowledged_does_not_join_early() {
+pub(crate) fn replica_lacking_acknowledged_record_cannot_join_isr() {
     let mut cluster = Scenario::of_brokers(6).topic(1, 3).build();
     let [leader, successor, third] = cluster.replicas();
     cluster.produce("a").is_acknowledged();
@@ -260,7 +260,7 @@ pub(crate) fn a_replica_that_lacks_what_the_former_leader_acknowledged_does_not_
 
 /// The follower has one extra record, and does not know that the one before it is committed.
 #[test]
-pub(crate) fn a_follower_cuts_off_no_more_than_its_next_leader_lacks() {
+pub(crate) fn follower_truncates_only_what_new_leader_lacks() {
     let mut cluster = Scenario::of_brokers(6).topic(1, 3).build();
     let [leader, successor, third] = cluster.replicas();
     cluster.produce("a").is_acknowledged();
@@ -280,7 +280,7 @@ pub(crate) fn a_follower_cuts_off_no_more_than_its_next_leader_lacks() {
 }
 
 #[test]
-pub(crate) fn a_successor_tells_no_end_before_it_knows_what_is_committed() {
+pub(crate) fn new_leader_withholds_end_offset_until_committed() {
     let mut cluster = Scenario::of_brokers(6).topic(1, 3).build();
     let [leader, successor, third] = cluster.replicas();
     cluster.produce("a").is_acknowledged();
@@ -300,7 +300,7 @@ pub(crate) fn a_successor_tells_no_end_before_it_knows_what_is_committed() {
 }
 
 #[test]
-pub(crate) fn a_follower_asks_again_when_its_leader_had_not_heard_yet_that_it_leads() {
+pub(crate) fn follower_retries_fetch_refused_by_lagging_leader() {
     let mut cluster = Scenario::of_brokers(6).topic(1, 3).build();
     let [leader, successor, third] = cluster.replicas();
     let metadata = cluster.metadata_leader();
@@ -315,7 +315,7 @@ pub(crate) fn a_follower_asks_again_when_its_leader_had_not_heard_yet_that_it_le
 }
 
 #[test]
-pub(crate) fn a_broken_connection_between_two_brokers_costs_the_follower_nothing() {
+pub(crate) fn follower_stays_in_sync_after_broken_connection() {
     let mut cluster = Scenario::of_brokers(6).topic(1, 3).build();
     let [leader, follower, _] = cluster.replicas();
     cluster.produce("a").is_acknowledged();
@@ -327,7 +327,7 @@ pub(crate) fn a_broken_connection_between_two_brokers_costs_the_follower_nothing
 }
 
 #[test]
-pub(crate) fn a_link_to_a_dead_leader_is_given_up() {
+pub(crate) fn link_to_dead_leader_is_closed() {
     let mut cluster = Scenario::of_brokers(6).topic(1, 3).build();
     let [leader, one, other] = cluster.replicas();
     cluster.produce("a").is_acknowledged();

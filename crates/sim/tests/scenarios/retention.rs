@@ -5,15 +5,18 @@ use tidelog_sim::{Cluster, Scenario};
 use crate::seconds;
 
 /// Retention time of the topics in these scenarios, in seconds.
-const KEPT: u64 = 6;
+const RETENTION_SECS: u64 = 6;
 
 /// Builds a cluster with one topic on three of six brokers. None of the three is a metadata voter.
 fn short_lived() -> Cluster {
-    Scenario::of_brokers(6).topic(1, 3).keeping(seconds(KEPT)).build()
+    Scenario::of_brokers(6)
+        .topic(1, 3)
+        .with_retention(seconds(RETENTION_SECS))
+        .build()
 }
 
 #[test]
-pub(crate) fn an_idle_log_is_emptied_on_every_replica_and_goes_on() {
+pub(crate) fn idle_log_expires_everywhere_and_stays_writable() {
     let mut cluster = short_lived();
     let replicas: [_; 3] = cluster.replicas();
     cluster.produce("a").is_acknowledged();
@@ -25,7 +28,7 @@ pub(crate) fn an_idle_log_is_emptied_on_every_replica_and_goes_on() {
 
 /// The leader has nothing to send except the log start.
 #[test]
-pub(crate) fn a_replica_that_comes_back_to_an_idle_log_is_emptied_too() {
+pub(crate) fn returning_replica_of_idle_log_is_emptied() {
     let mut cluster = short_lived();
     let leader = cluster.leader();
     let replicas: [_; 3] = cluster.replicas();
@@ -42,7 +45,7 @@ pub(crate) fn a_replica_that_comes_back_to_an_idle_log_is_emptied_too() {
 }
 
 #[test]
-pub(crate) fn a_follower_that_does_not_hear_its_leader_deletes_nothing() {
+pub(crate) fn follower_cut_off_from_leader_deletes_nothing() {
     let mut cluster = short_lived();
     let leader = cluster.leader();
     let replicas: [_; 3] = cluster.replicas();
@@ -52,7 +55,7 @@ pub(crate) fn a_follower_that_does_not_hear_its_leader_deletes_nothing() {
     cluster.until(|now| now.log_of(follower) == ["a"]);
     cluster.pass(seconds(1));
     cluster.cut(leader, follower);
-    cluster.throughout(seconds(3 * KEPT), |now| now.log_of(follower) == ["a"]);
+    cluster.throughout(seconds(3 * RETENTION_SECS), |now| now.log_of(follower) == ["a"]);
     assert!(cluster.log_of(leader).is_empty());
     cluster.heal();
     cluster.until(|now| now.log_of(follower).is_empty());
@@ -60,7 +63,7 @@ pub(crate) fn a_follower_that_does_not_hear_its_leader_deletes_nothing() {
 }
 
 #[test]
-pub(crate) fn what_is_not_committed_stays_however_old_it_is() {
+pub(crate) fn uncommitted_records_never_expire_by_age() {
     let mut cluster = short_lived();
     let leader = cluster.leader();
     cluster.produce("a").is_acknowledged();
@@ -73,7 +76,7 @@ pub(crate) fn what_is_not_committed_stays_however_old_it_is() {
         cluster.produce(name);
     }
     cluster.until(|now| now.log_of(leader) == waiting);
-    cluster.throughout(seconds(2 * KEPT), |now| now.log_of(leader) == waiting);
+    cluster.throughout(seconds(2 * RETENTION_SECS), |now| now.log_of(leader) == waiting);
     cluster.heal();
     cluster.until(|now| now.log_of(leader).is_empty());
     cluster.ends_well();
@@ -81,8 +84,11 @@ pub(crate) fn what_is_not_committed_stays_however_old_it_is() {
 
 /// Otherwise a topic whose replicas keep moving would never expire.
 #[test]
-pub(crate) fn a_log_that_is_copied_is_as_old_as_it_was() {
-    let mut cluster = Scenario::of_brokers(6).topic(1, 3).keeping(seconds(60)).build();
+pub(crate) fn copied_log_keeps_its_age() {
+    let mut cluster = Scenario::of_brokers(6)
+        .topic(1, 3)
+        .with_retention(seconds(60))
+        .build();
     let leader = cluster.leader();
     let replicas: [_; 3] = cluster.replicas();
     let others: Vec<_> = replicas

@@ -5,7 +5,7 @@ use tidelog_sim::Scenario;
 use crate::seconds;
 
 #[test]
-pub(crate) fn a_restored_topic_has_every_record_though_all_brokers_started_anew_meanwhile() {
+pub(crate) fn restored_topic_keeps_records_after_full_restart() {
     let mut cluster = Scenario::of_brokers(3).topic(1, 3).build();
     cluster.produce("a").is_acknowledged();
     cluster.commit(1);
@@ -26,7 +26,7 @@ pub(crate) fn a_restored_topic_has_every_record_though_all_brokers_started_anew_
 
 /// All three replicas acknowledged the lost disk's records, so both others have them.
 #[test]
-pub(crate) fn a_topic_is_restored_though_a_disk_was_lost_meanwhile() {
+pub(crate) fn topic_is_restored_after_disk_loss() {
     let mut cluster = Scenario::of_brokers(3).topic(1, 3).build();
     cluster.produce("a").is_acknowledged();
     let leader = cluster.leader();
@@ -41,7 +41,7 @@ pub(crate) fn a_topic_is_restored_though_a_disk_was_lost_meanwhile() {
 }
 
 #[test]
-pub(crate) fn a_broker_that_was_down_when_a_topic_was_purged_removes_it_when_it_is_back() {
+pub(crate) fn returning_broker_removes_purged_topic() {
     let mut cluster = Scenario::of_brokers(4).topic(1, 4).topic(1, 4).build();
     let away = cluster.replicas::<4>()[3];
     let purged = cluster.last_topic();

@@ -7,7 +7,7 @@ use crate::seconds;
 /// The replica's remaining records may never have been committed, and the leader has nothing left
 /// to compare them with.
 #[test]
-pub(crate) fn a_replica_that_shares_nothing_with_its_leaders_trimmed_log_begins_anew() {
+pub(crate) fn replica_without_overlap_with_leader_resets_log() {
     let mut cluster = Scenario::of_brokers(6).topic(1, 3).build();
     let deposed = cluster.leader();
     cluster.produce("a").is_acknowledged();
@@ -26,7 +26,7 @@ pub(crate) fn a_replica_that_shares_nothing_with_its_leaders_trimmed_log_begins_
 
 /// The leader has no records left from the epoch of the replica's last record.
 #[test]
-pub(crate) fn a_replica_that_ends_just_where_the_trimmed_log_begins_fetches_on() {
+pub(crate) fn replica_ending_at_log_start_keeps_fetching() {
     let mut cluster = Scenario::of_brokers(6).topic(1, 3).build();
     let [first, leader, third] = cluster.replicas();
     cluster.produce("a").is_acknowledged();

@@ -19,7 +19,7 @@ pub struct BackgroundWatch {
 impl BackgroundWatch {
     /// Returns an error if background work has failed. Cheap enough to call every second, or on
     /// every write.
-    pub fn look(&mut self, db: &DB) -> Result<(), String> {
+    pub fn check(&mut self, db: &DB) -> Result<(), String> {
         let property = |name| db.property_int_value(name).ok().flatten().unwrap_or(0);
         let errors = property(BACKGROUND_ERRORS);
         if errors > 0 {

@@ -39,7 +39,7 @@ impl Ballast {
     }
 
     /// Deletes the ballast file if this start needs more space than is free.
-    pub(crate) fn give_way(&self, free_bytes: u64, needed_bytes: u64) {
+    pub(crate) fn release(&self, free_bytes: u64, needed_bytes: u64) {
         if free_bytes >= needed_bytes {
             return;
         }
@@ -56,7 +56,7 @@ impl Ballast {
     }
 
     /// Deletes the empty files if there are fewer free inodes than a start needs.
-    pub(crate) fn give_way_to_files(&self, free_files: Option<u64>) {
+    pub(crate) fn release_files(&self, free_files: Option<u64>) {
         let Some(free_files) = free_files.filter(|free| *free < FILES) else {
             return;
         };
@@ -72,7 +72,7 @@ impl Ballast {
     }
 
     /// Creates the empty files, unless they exist or inodes are scarce.
-    pub(crate) fn keep_files(&self, free_files: Option<u64>) -> io::Result<()> {
+    pub(crate) fn reserve_files(&self, free_files: Option<u64>) -> io::Result<()> {
         if self.folder.exists() || free_files.is_none_or(|free| free < 8 * FILES) {
             return Ok(());
         }
@@ -86,7 +86,7 @@ impl Ballast {
 
     /// Creates the ballast file, unless it exists with the right size or the space cannot be
     /// spared.
-    pub(crate) fn keep(&self, spare_bytes: u64) -> io::Result<()> {
+    pub(crate) fn reserve(&self, spare_bytes: u64) -> io::Result<()> {
         let held_bytes = std::fs::metadata(&self.path).map_or(0, |file| file.len());
         if held_bytes == self.size_bytes || spare_bytes < self.size_bytes {
             return Ok(());
@@ -111,42 +111,42 @@ mod tests {
     use super::*;
 
     #[test]
-    fn room_is_kept_if_there_is_some_and_given_to_a_start_without() {
+    fn space_is_reserved_and_released_when_needed() {
         let folder = tempfile::tempdir().unwrap();
         let ballast = Ballast::new(folder.path(), 10_000);
         let kept = || std::fs::metadata(folder.path().join(FILE)).map_or(0, |file| file.len());
-        ballast.keep(9_999).unwrap();
+        ballast.reserve(9_999).unwrap();
         assert_eq!(kept(), 0);
-        ballast.keep(10_000).unwrap();
+        ballast.reserve(10_000).unwrap();
         assert_eq!(kept(), 10_000);
-        ballast.give_way(500, 500);
+        ballast.release(500, 500);
         assert_eq!(kept(), 10_000, "the start has what it needs");
-        ballast.give_way(499, 500);
+        ballast.release(499, 500);
         assert_eq!(kept(), 0);
-        ballast.give_way(0, 500);
+        ballast.release(0, 500);
     }
 
     #[test]
-    fn files_are_kept_for_a_start_that_could_make_none() {
+    fn inodes_are_reserved_and_released_when_needed() {
         let folder = tempfile::tempdir().unwrap();
         let ballast = Ballast::new(folder.path(), 10_000);
         let kept = || std::fs::read_dir(folder.path().join(FOLDER)).map_or(0, Iterator::count);
-        ballast.keep_files(Some(8 * FILES - 1)).unwrap();
-        ballast.keep_files(None).unwrap();
+        ballast.reserve_files(Some(8 * FILES - 1)).unwrap();
+        ballast.reserve_files(None).unwrap();
         assert_eq!(kept(), 0, "others need them, or there is no end of them");
-        ballast.keep_files(Some(8 * FILES)).unwrap();
+        ballast.reserve_files(Some(8 * FILES)).unwrap();
         assert_eq!(kept(), FILES as usize);
-        ballast.give_way_to_files(Some(FILES));
+        ballast.release_files(Some(FILES));
         assert_eq!(kept(), FILES as usize);
-        ballast.give_way_to_files(Some(FILES - 1));
+        ballast.release_files(Some(FILES - 1));
         assert_eq!(kept(), 0);
     }
 
     #[test]
-    fn another_size_is_made_anew() {
+    fn ballast_of_other_size_is_recreated() {
         let folder = tempfile::tempdir().unwrap();
-        Ballast::new(folder.path(), 10_000).keep(u64::MAX).unwrap();
-        Ballast::new(folder.path(), 4_000).keep(u64::MAX).unwrap();
+        Ballast::new(folder.path(), 10_000).reserve(u64::MAX).unwrap();
+        Ballast::new(folder.path(), 4_000).reserve(u64::MAX).unwrap();
         let file = std::fs::metadata(folder.path().join(FILE)).unwrap();
         assert_eq!(file.len(), 4_000);
     }

@@ -19,30 +19,30 @@ use tidelog_types::LocalPartition;
 use super::db::Family;
 use super::keys;
 use super::reclaim::compact;
-use super::shared::Shared;
+use super::shared::SharedState;
 
 /// Maximum size that one compaction rewrites, in memtables, unless the keys are large. About as
 /// many memtables are flushed meanwhile, and RocksDB slows writes down when it is 20 behind.
-const MEMTABLES_A_PASS: u64 = 8;
+const MEMTABLES_PER_PASS: u64 = 8;
 /// Every compaction also rewrites all keys. If the keys are large, it may rewrite this many times
 /// their size in blobs, so that fewer compactions are needed.
 const BLOBS_PER_KEYS: u64 = 4;
 /// Time for which a collection runs before it yields to other reclaim work.
-const TURN: Duration = Duration::from_secs(10);
+const TIME_SLICE: Duration = Duration::from_secs(10);
 
 /// A garbage collection of blob files. It passes over the files once, oldest first, while the
 /// garbage is above the limit.
-pub(crate) struct Collection {
+pub(crate) struct BlobGc {
     pass_bytes: u64,
     /// Number of files still to process. 0 if no collection is in progress.
     left: u64,
 }
 
-impl Collection {
+impl BlobGc {
     /// Creates an idle collector for a database with memtables of this size.
     pub(crate) fn new(memtable_bytes: u64) -> Self {
         Self {
-            pass_bytes: MEMTABLES_A_PASS * memtable_bytes,
+            pass_bytes: MEMTABLES_PER_PASS * memtable_bytes,
             left: 0,
         }
     }
@@ -52,23 +52,23 @@ impl Collection {
     }
 
     /// Continues the collection for one time slice, or starts one if there is too much garbage.
-    pub(crate) fn go_on(&mut self, shared: &Shared) -> Result<(), rocksdb::Error> {
+    pub(crate) fn resume(&mut self, shared: &SharedState) -> Result<(), rocksdb::Error> {
         let db = &shared.engine.db.inner;
         let records = shared.engine.db.family(Family::Records);
         let began = Instant::now();
         let mut left = match self.left {
-            0 => BlobFiles::look(db, &records)?.count,
+            0 => BlobFiles::read(db, &records)?.count,
             left => left,
         };
         // An error ends the collection.
         self.left = 0;
         while left > 0 {
-            let blobs = BlobFiles::look(db, &records)?;
-            let is_much = shared
+            let blobs = BlobFiles::read(db, &records)?;
+            let is_over_limit = shared
                 .room
                 .garbage_limit()
                 .is_reached(blobs.garbage_bytes, blobs.total_bytes);
-            if !is_much || shared.to_reclaim.is_stopped() {
+            if !is_over_limit || shared.to_reclaim.is_stopped() {
                 break;
             }
             let free_bytes = shared.room.disk().map_or(0, |disk| disk.free_bytes);
@@ -86,7 +86,7 @@ impl Collection {
             );
             collect(shared, blobs.part(files))?;
             left = left.saturating_sub(files);
-            if began.elapsed() >= TURN {
+            if began.elapsed() >= TIME_SLICE {
                 self.left = left;
                 break;
             }
@@ -96,7 +96,7 @@ impl Collection {
 }
 
 /// Rewrites the live blobs of the oldest blob files. `part` is their fraction of all files.
-fn collect(shared: &Shared, part: f64) -> Result<(), rocksdb::Error> {
+fn collect(shared: &SharedState, part: f64) -> Result<(), rocksdb::Error> {
     let records = shared.engine.db.family(Family::Records);
     let part = part.to_string();
     let switch = |on| {
@@ -130,7 +130,7 @@ struct BlobFiles {
 }
 
 impl BlobFiles {
-    fn look(db: &DB, records: &impl AsColumnFamilyRef) -> Result<Self, rocksdb::Error> {
+    fn read(db: &DB, records: &impl AsColumnFamilyRef) -> Result<Self, rocksdb::Error> {
         let value = |name: &str| Ok(db.property_int_value_cf(records, name)?.unwrap_or(0));
         Ok(Self {
             count: value("rocksdb.num-blob-files")?,
@@ -147,8 +147,8 @@ impl BlobFiles {
     /// continue meanwhile, and a compaction that runs out of space would fail the store.
     fn files_for_a_pass(&self, free_bytes: u64, pass_bytes: u64) -> Option<u64> {
         let file_bytes = (self.total_bytes / self.count.max(1)).max(1);
-        let most = pass_bytes.max(BLOBS_PER_KEYS * self.key_bytes).max(file_bytes);
-        let room = (free_bytes / 4 * 3).min(most);
+        let max_bytes = pass_bytes.max(BLOBS_PER_KEYS * self.key_bytes).max(file_bytes);
+        let room = (free_bytes / 4 * 3).min(max_bytes);
         if self.total_bytes - self.garbage_bytes <= room {
             return Some(self.count);
         }
@@ -173,7 +173,7 @@ mod tests {
     const MIB: u64 = 1024 * 1024;
 
     #[test]
-    fn as_many_blob_files_are_collected_as_fit_into_what_is_free() {
+    fn pass_size_is_limited_by_free_space() {
         let blobs = BlobFiles {
             count: 100,
             total_bytes: 200 * MIB,
@@ -189,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pass_is_short_unless_the_keys_alone_are_much() {
+    fn pass_is_short_unless_keys_are_large() {
         let blobs = |key_bytes| BlobFiles {
             count: 1000,
             total_bytes: 100_000 * MIB,

@@ -278,7 +278,7 @@ mod tests {
     }
 
     #[test]
-    fn long_runs_become_references_and_short_ones_copies() {
+    fn long_runs_are_referenced_and_short_runs_copied() {
         let (busy, quiet) = (LocalPartition(2), LocalPartition(1));
         let half = LONG_RUN_BYTES / 2;
         let appended = [
@@ -332,7 +332,7 @@ mod tests {
     }
 
     #[test]
-    fn a_range_is_touched_by_keys_and_ranges_within_it() {
+    fn touches_matches_keys_and_ranges_within_bounds() {
         let mut changes = Changes::default();
         changes.put(Family::State, b"c", b"");
         changes.delete_range(Family::Times, b"b", b"d");

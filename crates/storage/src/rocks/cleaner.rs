@@ -21,12 +21,12 @@ use tidelog_types::{LocalPartition, Offset};
 
 use super::changes::Changes;
 use super::db::Family;
+use super::disk_space::GarbageLimit;
 use super::engine::{cause, failed};
 use super::entries::{Entries, Entry, Value};
 use super::journal::{self, Journal, io_failed};
 use super::queue::{Command, MAX_GROUP_BYTES};
-use super::room::GarbageLimit;
-use super::shared::Shared;
+use super::shared::SharedState;
 use super::{keys, log_files, spans};
 
 /// After a round, the thread sleeps this many times as long as choosing the files took. With many
@@ -36,7 +36,7 @@ const REST_PER_CHOICE: u32 = 10;
 const READER_POLL: Duration = Duration::from_millis(2);
 
 /// Triggers the cleaner's rounds, and stops the thread.
-pub(crate) struct Cleaning {
+pub(crate) struct CleanerSignal {
     /// Bytes written between two rounds. This bounds the replay at startup.
     round_bytes: u64,
     state: Mutex<State>,
@@ -67,7 +67,7 @@ struct Usage {
     live_bytes: u64,
 }
 
-impl Cleaning {
+impl CleanerSignal {
     pub(crate) fn new(round_bytes: u64) -> Self {
         Self {
             round_bytes,
@@ -115,12 +115,12 @@ impl Cleaning {
             if state.stopped {
                 return None;
             }
-            let is_much = state.written_bytes >= self.round_bytes;
-            if is_much {
+            let is_due = state.written_bytes >= self.round_bytes;
+            if is_due {
                 state.written_bytes = 0;
             }
-            if is_much || !state.requests.is_empty() {
-                return Some((is_much, std::mem::take(&mut state.requests)));
+            if is_due || !state.requests.is_empty() {
+                return Some((is_due, std::mem::take(&mut state.requests)));
             }
             self.changed.wait(&mut state);
         }
@@ -136,7 +136,7 @@ impl Cleaner {
     }
 
     /// Runs until stopped.
-    pub(crate) fn run(mut self, shared: &Shared) {
+    pub(crate) fn run(mut self, shared: &SharedState) {
         while let Some((is_flush_due, requests)) = shared.cleaning.next() {
             let Some(journal) = shared.engine.journal() else {
                 continue;
@@ -157,7 +157,7 @@ impl Cleaner {
     /// Runs one round, and returns the time that choosing the files took.
     fn round(
         &mut self,
-        shared: &Shared,
+        shared: &SharedState,
         journal: &Journal,
         is_flush_due: bool,
     ) -> Result<Duration, StoreError> {
@@ -172,7 +172,7 @@ impl Cleaner {
         let choosing = began.elapsed();
         let newest = chosen.iter().map(|usage| usage.file).max();
         if newest >= Some(journal::applied_position(db)?.file) {
-            shared.ask(Command::Roll)?;
+            shared.call(Command::Roll)?;
         }
 
         let (mut emptied, mut moved_bytes) = (Vec::new(), 0);
@@ -212,7 +212,7 @@ impl Cleaner {
         Ok(choosing)
     }
 
-    fn survey(&self, shared: &Shared, journal: &Journal) -> Result<Vec<Usage>, StoreError> {
+    fn survey(&self, shared: &SharedState, journal: &Journal) -> Result<Vec<Usage>, StoreError> {
         let db = &shared.engine.db;
         let unread = |error| io_failed("listing the log files", &error);
         // Spans of later frames may not be in the index yet.
@@ -245,7 +245,7 @@ impl Cleaner {
     }
 
     /// Moves every referenced batch of `file` into the index. Returns the number of bytes moved.
-    fn empty(&self, shared: &Shared, journal: &Journal, file: u32) -> Result<u64, StoreError> {
+    fn empty(&self, shared: &SharedState, journal: &Journal, file: u32) -> Result<u64, StoreError> {
         let db = &shared.engine.db;
         let (mut moved_bytes, mut unflushed_bytes) = (0, 0);
         for (local, span) in spans::of_file(db, file)? {
@@ -273,7 +273,7 @@ impl Cleaner {
 
 /// True if the disk has space for the file's live batches and the memtables. A flush without space
 /// would fail the store, and other writes continue meanwhile.
-fn has_room_to_move(shared: &Shared, usage: Usage) -> bool {
+fn has_room_to_move(shared: &SharedState, usage: Usage) -> bool {
     let room = shared.room.disk().map_or(0, |disk| disk.free_bytes / 4 * 3);
     usage.live_bytes == 0 || usage.live_bytes + shared.engine.db.memtable_bytes() <= room
 }
@@ -281,7 +281,7 @@ fn has_room_to_move(shared: &Shared, usage: Usage) -> bool {
 /// Moves the next batches of `file` into the index, about one write's worth. Returns their size in
 /// bytes, or 0 if none are left.
 fn move_some(
-    shared: &Shared,
+    shared: &SharedState,
     journal: &Journal,
     local: LocalPartition,
     file: u32,
@@ -321,7 +321,7 @@ fn move_some(
 }
 
 /// Flushes the index, and deletes `files`, which must no longer be referenced.
-fn delete(shared: &Shared, journal: &Journal, files: &[u32]) -> Result<(), StoreError> {
+fn delete(shared: &SharedState, journal: &Journal, files: &[u32]) -> Result<(), StoreError> {
     let db = &shared.engine.db;
     let applied = journal::applied_position(db)?;
     assert!(
@@ -395,7 +395,7 @@ mod tests {
     }
 
     #[test]
-    fn dead_files_go_and_others_only_for_much_garbage() {
+    fn live_files_are_chosen_only_above_garbage_limit() {
         assert_eq!(chosen(&[(100, 0), (100, 30), (100, 100), (50, 50)]), [0]);
         assert_eq!(chosen(&[(100, 30), (100, 10), (100, 100), (1, 1)]), [1]);
         assert_eq!(chosen(&[(100, 30), (100, 10), (100, 50), (1, 1)]), [1, 0, 2]);
@@ -403,7 +403,7 @@ mod tests {
     }
 
     #[test]
-    fn the_open_file_goes_only_with_much_garbage_of_its_own() {
+    fn open_file_is_chosen_only_for_own_garbage() {
         assert_eq!(chosen(&[(100, 10), (4, 0)]), [0]);
         assert_eq!(chosen(&[(100, 100), (20, 0)]), [1]);
         assert_eq!(chosen(&[(100, 100), (20, 1)]), [0; 0]);

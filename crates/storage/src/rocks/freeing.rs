@@ -19,7 +19,7 @@ use std::time::{Duration, Instant, SystemTime};
 
 use rustix::fs::{FlockOperation, flock};
 
-use super::room::filesystem;
+use super::disk_space::filesystem;
 use super::upkeep::Upkeep;
 
 /// Bytes freed in one step, which a sync may have to wait for. The upper bound applies if steps are
@@ -31,11 +31,11 @@ const PART: u64 = 4;
 const MAX_PACE_BYTES: u64 = 56 * MIB;
 /// Window over which the deletion rate is measured. Freeing exceeds its usual limit to keep up with
 /// that rate.
-const MEMORY: Duration = Duration::from_mins(1);
+const RATE_WINDOW: Duration = Duration::from_mins(1);
 /// Freeing also exceeds its usual limit if the backlog would take longer than this, in seconds.
-const MOST_SECONDS: u64 = 300;
+const MAX_BACKLOG_SECONDS: u64 = 300;
 /// Hard limit on the bytes freed per second.
-const MOST_BYTES: u64 = 400 * MIB;
+const HARD_LIMIT_BYTES: u64 = 400 * MIB;
 /// Interval between scans for deleted files, and the delay after an error.
 const TICK: Duration = Duration::from_secs(1);
 const RETRY: Duration = Duration::from_mins(1);
@@ -45,7 +45,7 @@ const MIB: u64 = 1024 * 1024;
 
 /// Manages the hard links to a database's files. Each link is named after the file's inode, so that
 /// files are not confused in a copy of the folder.
-pub(crate) struct Freeing {
+pub(crate) struct GradualDeleter {
     database: PathBuf,
     log_files: PathBuf,
     names: PathBuf,
@@ -59,7 +59,7 @@ pub(crate) struct Freeing {
     flow: VecDeque<(Instant, u64)>,
 }
 
-impl Freeing {
+impl GradualDeleter {
     /// Creates the folder of links. It may contain links from an earlier process.
     pub(crate) fn new(database: PathBuf, log_files: PathBuf, names: PathBuf) -> Self {
         if let Err(error) = std::fs::create_dir_all(&names) {
@@ -101,7 +101,7 @@ impl Freeing {
                 pause = TICK;
                 continue;
             }
-            pause = match self.look().and_then(|()| self.free(upkeep)) {
+            pause = match self.scan().and_then(|()| self.free(upkeep)) {
                 Ok(()) if self.deleted.is_empty() => TICK,
                 Ok(()) => Duration::ZERO,
                 Err(error) => {
@@ -117,7 +117,7 @@ impl Freeing {
     }
 
     /// Links new files, and detects deleted files.
-    fn look(&mut self) -> io::Result<()> {
+    fn scan(&mut self) -> io::Result<()> {
         let mut changed = std::fs::metadata(&self.database)?.modified()?;
         let has_log_files = self.log_files.exists();
         if has_log_files {
@@ -127,7 +127,7 @@ impl Freeing {
             return Ok(());
         }
         let mut living: HashMap<_, _> = files(&self.database)?
-            .map(|(inode, name)| (second_name(inode, &name), self.database.join(name)))
+            .map(|(inode, name)| (link_name(inode, &name), self.database.join(name)))
             .collect();
         if has_log_files {
             // Log files share the `.log` extension with WALs, which are freed at a different rate.
@@ -160,7 +160,11 @@ impl Freeing {
 
     /// Frees part of the backlog, for about a second.
     fn free(&mut self, upkeep: &Upkeep) -> io::Result<()> {
-        while self.flow.front().is_some_and(|(at, _)| at.elapsed() > MEMORY) {
+        while self
+            .flow
+            .front()
+            .is_some_and(|(at, _)| at.elapsed() > RATE_WINDOW)
+        {
             self.flow.pop_front();
         }
         let left = |wals: bool| {
@@ -250,7 +254,7 @@ fn files(folder: &Path) -> io::Result<impl Iterator<Item = (u64, OsString)>> {
     }))
 }
 
-fn second_name(inode: u64, name: &OsString) -> OsString {
+fn link_name(inode: u64, name: &OsString) -> OsString {
     let mut second = OsString::from(inode.to_string());
     if let Some(end) = Path::new(name).extension() {
         second.push(".");
@@ -268,9 +272,9 @@ fn is_wal(name: &OsString) -> bool {
 fn pace(wal_bytes: u64, data_bytes: u64, flow_bytes: u64) -> u64 {
     let usual = (data_bytes / PART).min(MAX_PACE_BYTES);
     // Exceed the deletion rate by a quarter, so that the backlog shrinks.
-    let keeps_up = flow_bytes * 5 / 4 / MEMORY.as_secs();
-    let data = usual.max(keeps_up).max(data_bytes / MOST_SECONDS);
-    (wal_bytes / PART + data).clamp(MIB, MOST_BYTES)
+    let keeps_up = flow_bytes * 5 / 4 / RATE_WINDOW.as_secs();
+    let data = usual.max(keeps_up).max(data_bytes / MAX_BACKLOG_SECONDS);
+    (wal_bytes / PART + data).clamp(MIB, HARD_LIMIT_BYTES)
 }
 
 #[cfg(test)]
@@ -278,25 +282,25 @@ mod tests {
     use super::*;
 
     /// Creates a database folder with two linked files of 5 MiB.
-    fn two_files() -> (tempfile::TempDir, Freeing) {
+    fn two_files() -> (tempfile::TempDir, GradualDeleter) {
         let dir = tempfile::tempdir().unwrap();
         let database = dir.path().join("db");
         std::fs::create_dir(&database).unwrap();
         for name in ["000001.blob", "000002.log", "CURRENT"] {
             std::fs::write(database.join(name), vec![7; 5 * MIB as usize]).unwrap();
         }
-        let mut freeing = of(&dir);
-        freeing.look().unwrap();
-        assert!(freeing.deleted.is_empty());
-        assert_eq!(freeing.ends(), ["blob", "log"]);
-        (dir, freeing)
+        let mut deleter = of(&dir);
+        deleter.scan().unwrap();
+        assert!(deleter.deleted.is_empty());
+        assert_eq!(deleter.ends(), ["blob", "log"]);
+        (dir, deleter)
     }
 
     /// Creates a deleter that works however little free space the test machine has.
-    fn of(dir: &tempfile::TempDir) -> Freeing {
-        Freeing {
+    fn of(dir: &tempfile::TempDir) -> GradualDeleter {
+        GradualDeleter {
             min_room_bytes: 0,
-            ..Freeing::new(
+            ..GradualDeleter::new(
                 dir.path().join("db"),
                 dir.path().join("batches"),
                 dir.path().join("deleted"),
@@ -304,7 +308,7 @@ mod tests {
         }
     }
 
-    impl Freeing {
+    impl GradualDeleter {
         /// Returns the extensions of the links.
         fn ends(&self) -> Vec<String> {
             let names = files(&self.names).unwrap().map(|(_, name)| name);
@@ -319,83 +323,83 @@ mod tests {
             let path = self.database.join(name);
             let inode = std::fs::metadata(&path).unwrap().ino();
             std::fs::remove_file(path).unwrap();
-            self.look().unwrap();
-            self.names.join(second_name(inode, &name.into()))
+            self.scan().unwrap();
+            self.names.join(link_name(inode, &name.into()))
         }
     }
 
     #[test]
-    fn a_deleted_file_is_freed_step_by_step_and_no_other_one() {
-        let (_dir, mut freeing) = two_files();
-        let deleted = freeing.delete("000001.blob");
+    fn only_deleted_file_is_freed_in_steps() {
+        let (_dir, mut deleter) = two_files();
+        let deleted = deleter.delete("000001.blob");
         let mut sizes = Vec::new();
-        while !freeing.deleted.is_empty() {
-            freeing.step(2 * MIB).unwrap();
+        while !deleter.deleted.is_empty() {
+            deleter.step(2 * MIB).unwrap();
             sizes.push(std::fs::metadata(&deleted).map_or(0, |file| file.len() / MIB));
         }
         assert_eq!(sizes, [3, 1, 0]);
-        let living = std::fs::metadata(freeing.database.join("000002.log")).unwrap();
+        let living = std::fs::metadata(deleter.database.join("000002.log")).unwrap();
         assert_eq!(living.len(), 5 * MIB);
-        assert_eq!(freeing.ends(), ["log"]);
+        assert_eq!(deleter.ends(), ["log"]);
     }
 
     #[test]
-    fn a_deleted_log_file_is_freed_like_a_data_file() {
-        let (_dir, mut freeing) = two_files();
-        let file = freeing.log_files.join("00000001.log");
-        std::fs::create_dir(&freeing.log_files).unwrap();
+    fn log_file_is_freed_like_data_file() {
+        let (_dir, mut deleter) = two_files();
+        let file = deleter.log_files.join("00000001.log");
+        std::fs::create_dir(&deleter.log_files).unwrap();
         std::fs::write(&file, [7; 100]).unwrap();
-        freeing.forget();
-        freeing.look().unwrap();
+        deleter.forget();
+        deleter.scan().unwrap();
         std::fs::remove_file(file).unwrap();
-        freeing.look().unwrap();
-        assert_eq!(freeing.ends(), ["blob", "data", "log"]);
-        assert_eq!(freeing.flow.iter().map(|(_, bytes)| bytes).sum::<u64>(), 100);
+        deleter.scan().unwrap();
+        assert_eq!(deleter.ends(), ["blob", "data", "log"]);
+        assert_eq!(deleter.flow.iter().map(|(_, bytes)| bytes).sum::<u64>(), 100);
     }
 
     #[test]
-    fn who_has_a_deleted_file_open_or_linked_keeps_all_of_it() {
-        let (dir, mut freeing) = two_files();
-        let reading = hold(&freeing.names).unwrap();
-        let mut open = File::open(freeing.database.join("000001.blob")).unwrap();
+    fn open_or_linked_file_is_not_truncated() {
+        let (dir, mut deleter) = two_files();
+        let reading = hold(&deleter.names).unwrap();
+        let mut open = File::open(deleter.database.join("000001.blob")).unwrap();
         let copy = dir.path().join("copy");
-        std::fs::hard_link(freeing.database.join("000002.log"), &copy).unwrap();
-        let deleted = freeing.delete("000001.blob");
-        freeing.step(2 * MIB).unwrap();
+        std::fs::hard_link(deleter.database.join("000002.log"), &copy).unwrap();
+        let deleted = deleter.delete("000001.blob");
+        deleter.step(2 * MIB).unwrap();
         assert!(!deleted.exists(), "as if it had no second name");
         let mut bytes = Vec::new();
         io::Read::read_to_end(&mut open, &mut bytes).unwrap();
         assert_eq!(bytes.len() as u64, 5 * MIB);
         drop(reading);
 
-        freeing.delete("000002.log");
-        freeing.step(2 * MIB).unwrap();
+        deleter.delete("000002.log");
+        deleter.step(2 * MIB).unwrap();
         assert_eq!(std::fs::metadata(copy).unwrap().len(), 5 * MIB);
-        assert_eq!(freeing.ends(), [""; 0]);
+        assert_eq!(deleter.ends(), [""; 0]);
     }
 
     #[test]
-    fn an_ended_process_leaves_what_was_deleted_to_the_next_one() {
-        let (dir, mut freeing) = two_files();
-        freeing.delete("000001.blob");
+    fn deleted_files_are_left_to_next_process() {
+        let (dir, mut deleter) = two_files();
+        deleter.delete("000001.blob");
         let upkeep = Upkeep::default();
         upkeep.stop();
-        freeing.run(&upkeep);
+        deleter.run(&upkeep);
         let mut next = of(&dir);
         assert_eq!(next.ends(), ["blob"], "living files have one name again");
-        next.look().unwrap();
+        next.scan().unwrap();
         assert_eq!(next.deleted.len(), 1);
     }
 
     #[test]
-    fn without_room_nothing_is_kept() {
-        let (_dir, mut freeing) = two_files();
-        freeing.delete("000001.blob");
-        assert!(!freeing.make_room());
-        freeing.min_room_bytes = u64::MAX;
-        assert!(freeing.make_room());
-        assert_eq!(freeing.ends(), [""; 0]);
-        let living = std::fs::metadata(freeing.database.join("000002.log")).unwrap();
+    fn low_space_removes_all_links() {
+        let (_dir, mut deleter) = two_files();
+        deleter.delete("000001.blob");
+        assert!(!deleter.make_room());
+        deleter.min_room_bytes = u64::MAX;
+        assert!(deleter.make_room());
+        assert_eq!(deleter.ends(), [""; 0]);
+        let living = std::fs::metadata(deleter.database.join("000002.log")).unwrap();
         assert_eq!(living.len(), 5 * MIB);
     }
 

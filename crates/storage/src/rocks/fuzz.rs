@@ -96,7 +96,7 @@ mod tests {
 
     /// The sum of base offset and last offset delta must not overflow.
     #[test]
-    fn a_batch_whose_offsets_overflow_is_refused() {
+    fn batch_with_overflowing_offsets_is_refused() {
         for base in [u64::MAX, Offset::MAX.0] {
             let mut bytes = vec![0; 80];
             bytes[..8].copy_from_slice(&base.to_be_bytes());

@@ -66,7 +66,7 @@ mod tests {
     use tidelog_log::conformance::Recorder;
 
     #[test]
-    fn after_a_failure_only_the_first_is_told_and_nothing_else() {
+    fn only_first_failure_is_reported() {
         let recorder = Arc::new(Recorder::default());
         let health = Health::new(Arc::clone(&recorder) as Arc<dyn StoreListener>);
         let step = Progress {
@@ -82,7 +82,7 @@ mod tests {
         health.durable(&[step]);
         health.written(&[step]);
         assert_eq!(health.check(), Err(first.clone()));
-        let heard = recorder.heard();
+        let heard = recorder.reports();
         assert_eq!(
             (heard.durable.len(), heard.written.len(), heard.failures),
             (1, 0, vec![first])

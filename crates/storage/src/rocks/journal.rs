@@ -38,7 +38,7 @@ const MAX_PENDING_BYTES: u64 = 12 * 1024 * 1024;
 pub(crate) struct Journal {
     tail: Mutex<Tail>,
     pub(crate) syncer: Arc<Syncer>,
-    pending: Mutex<Pending>,
+    pending: Mutex<PendingFrames>,
     /// Held during every write to the index.
     applying: Mutex<()>,
     mark: Mutex<SyncMark>,
@@ -51,7 +51,7 @@ struct Tail {
 
 /// Frames that are not applied to the index yet, oldest first.
 #[derive(Default)]
-struct Pending {
+struct PendingFrames {
     frames: VecDeque<Arc<PendingFrame>>,
     bytes: u64,
 }

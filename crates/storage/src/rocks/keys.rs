@@ -225,7 +225,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_of_another_length_or_kind_is_none() {
+    fn key_of_wrong_length_or_kind_is_rejected() {
         assert_eq!(parse_record_key(&[0; 11]), None);
         assert_eq!(parse_time_key(&[0; 21]), None);
         for key in [
@@ -240,7 +240,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn keys_sort_as_what_they_name(a in any::<(u32, i64, u64)>(), b in any::<(u32, i64, u64)>()) {
+        fn keys_sort_like_their_fields(a in any::<(u32, i64, u64)>(), b in any::<(u32, i64, u64)>()) {
             let time = |(local, at, base)| time_key(LocalPartition(local), at, Offset(base));
             let record = |(local, _, base): (u32, i64, u64)| record_key(LocalPartition(local), Offset(base));
             prop_assert_eq!(time(a).cmp(&time(b)), a.cmp(&b));

@@ -145,14 +145,14 @@ pub(crate) fn remove_abandoned(dir: &Path) {
     let Ok(entries) = std::fs::read_dir(dir) else {
         return;
     };
-    let looks = entries
+    let folders = entries
         .filter_map(Result::ok)
         .filter(|entry| entry.file_name().to_string_lossy().starts_with(PREFIX));
-    for look in looks {
-        let is_abandoned = File::open(look.path())
+    for folder in folders {
+        let is_abandoned = File::open(folder.path())
             .is_ok_and(|it| flock(&it, FlockOperation::NonBlockingLockExclusive).is_ok());
-        if is_abandoned && let Err(error) = std::fs::remove_dir_all(look.path()) {
-            tracing::warn!(%error, path = %look.path().display(), "an abandoned folder keeps deleted files");
+        if is_abandoned && let Err(error) = std::fs::remove_dir_all(folder.path()) {
+            tracing::warn!(%error, path = %folder.path().display(), "an abandoned folder keeps deleted files");
         }
     }
 }

@@ -15,13 +15,13 @@ use super::directory::create_dir_durably;
 use super::journal::{self, Journal};
 use super::keys::{self, FORMAT_LOG_FILES, MetaKind};
 use super::log_files::{self, Appender, Position};
-use super::shared::Shared;
+use super::shared::SharedState;
 use super::sync_mark::SyncMark;
 
 const FIRST_FRAME: Position = Position::first_in(1, 1);
 
 /// Runs on the write thread. After an inner error, the directory is intact and still in format 1.
-pub(crate) fn to_log_files(shared: &Shared) -> Result<io::Result<()>, StoreError> {
+pub(crate) fn to_log_files(shared: &SharedState) -> Result<io::Result<()>, StoreError> {
     let engine = &shared.engine;
     if engine.journal().is_some() {
         return Ok(Ok(()));
@@ -40,7 +40,7 @@ pub(crate) fn to_log_files(shared: &Shared) -> Result<io::Result<()>, StoreError
     Ok(Ok(()))
 }
 
-fn begin_log(shared: &Shared) -> io::Result<Journal> {
+fn begin_log(shared: &SharedState) -> io::Result<Journal> {
     let _waiting = shared.engine.waits.write();
     let folder = shared.layout.log_files();
     create_dir_durably(&folder)?;

@@ -21,8 +21,9 @@ mod changes;
 mod cleaner;
 mod codec;
 mod db;
+mod deleted_ranges;
 mod directory;
-mod emptied;
+mod disk_space;
 mod engine;
 mod entries;
 mod freeing;
@@ -42,7 +43,6 @@ mod reclaim;
 mod recovery;
 mod reference;
 mod replay;
-mod room;
 mod shared;
 mod spans;
 mod sync_mark;
@@ -64,40 +64,40 @@ use std::thread::JoinHandle;
 use parking_lot::Mutex;
 use rocksdb::DB;
 use tidelog_log::{
-    Append, BeginAnew, LogStore, ReadBatches, Replace, StoreError, StoreListener, StoredPartition, Truncate,
+    Append, LogStore, ReadBatches, Replace, ResetLog, StoreError, StoreListener, StoredPartition, Truncate,
 };
 use tidelog_types::{ClusterId, LocalPartition, LogIntervals, Offset, PartitionLog, TopicIdPartition};
 
 pub use background::BackgroundWatch;
 pub use directory::{DirectoryMeta, OpenError, create_dir_durably};
+pub use disk_space::Space;
 pub use options::{
     MAX_OPEN_FILES, MIN_MEMORY_BUDGET_BYTES, RocksOptions, direct_io_works, open_unchanged, safe_options,
 };
 pub use read_only::{BatchIter, ReadOnlyStore, with_frozen};
-pub use room::Space;
 pub use sync_mark::SyncMark;
-pub use waits::{DiskWaits, Wait, Waiting};
+pub use waits::{DiskWaits, Wait, WaitGuard};
 
 use self::ballast::Ballast;
-use self::blobs::Collection;
+use self::blobs::BlobGc;
 use self::changes::Changes;
-use self::cleaner::{Cleaner, Cleaning};
+use self::cleaner::{Cleaner, CleanerSignal};
 use self::codec::DirectoryIdentity;
 use self::db::{Db, Family};
+use self::deleted_ranges::DeletedRanges;
 use self::directory::Layout;
-use self::emptied::Emptied;
+use self::disk_space::{DataDisk, filesystem};
 use self::engine::Engine;
-use self::freeing::Freeing;
+use self::freeing::GradualDeleter;
 use self::health::Health;
 use self::journal::{Journal, io_failed};
 use self::keys::{FORMAT_LOG_FILES, MetaKind};
 use self::log_files::FileReader;
 use self::options::Budget;
 use self::queue::{Command, Queue};
-use self::reclaim::{Reclaimer, ToReclaim};
-use self::recovery::Found;
-use self::room::{Room, filesystem};
-use self::shared::Shared;
+use self::reclaim::{ReclaimQueue, Reclaimer};
+use self::recovery::RecoveredLogs;
+use self::shared::SharedState;
 use self::syncer::Tickets;
 use self::tails::Bounds;
 use self::upkeep::Upkeep;
@@ -113,7 +113,7 @@ const MAX_READ_ATTEMPTS: usize = 8;
 /// Dropping the store writes and syncs the queued commands, but does not mark the directory as
 /// cleanly closed. See [`RocksStore::close`].
 pub struct RocksStore {
-    shared: Arc<Shared>,
+    shared: Arc<SharedState>,
     meta: DirectoryMeta,
     threads: Mutex<Option<Threads>>,
     /// Keeps other processes out of the directory. Dropped after the database.
@@ -131,12 +131,12 @@ struct Threads {
 
 /// Stops the reclaim thread on drop, aborting any running compaction. Drop it only when the
 /// database has no more work to do.
-struct Reclaiming<'a> {
-    shared: &'a Shared,
+struct ReclaimGuard<'a> {
+    shared: &'a SharedState,
     thread: Option<JoinHandle<()>>,
 }
 
-impl Drop for Reclaiming<'_> {
+impl Drop for ReclaimGuard<'_> {
     fn drop(&mut self) {
         // After this, RocksDB accepts no flush and starts no background work.
         self.shared.engine.db.inner.cancel_all_background_work(false);
@@ -170,22 +170,22 @@ impl RocksStore {
 
         layout.make_database_folder()?;
         links::remove_abandoned(dir);
-        let mut freeing = Freeing::new(layout.database(), layout.log_files(), layout.deleted());
+        let mut freeing = GradualDeleter::new(layout.database(), layout.log_files(), layout.deleted());
         freeing.make_room();
         let disk = filesystem(dir).map_err(|error| layout.io("asking for free space", error))?;
         let mut budget = Budget::of(options.memory_budget).on_disk(disk.total_bytes);
         budget.data_file = budget.data_file.min(options.max_data_file_bytes);
         let ballast = Ballast::new(dir, budget.start());
         let unflushed_bytes = layout.wal_bytes() + checked.replay_bytes();
-        ballast.give_way(disk.free_bytes, unflushed_bytes + budget.wal_ahead());
-        ballast.give_way_to_files(disk.free_files);
+        ballast.release(disk.free_bytes, unflushed_bytes + budget.wal_ahead());
+        ballast.release_files(disk.free_files);
         let database = options::store_options(&budget, options.max_open_files, direct_io_works(dir));
         let inner = DB::open_cf_descriptors(&database, layout.database(), options::families(&budget))
             .map_err(|error| layout.database_error(&error))?;
         let max_open = options::open_log_files(options.max_open_files);
         let files = FileReader::new(layout.log_files(), max_open as usize);
         let engine = Engine::new(Db { inner, files });
-        let Found { tails, logs } = checked.finish(&layout, &engine, &budget, mark.sequence())?;
+        let RecoveredLogs { tails, logs } = checked.finish(&layout, &engine, &budget, mark.sequence())?;
         let (meta, next_local) = recovery::take_over(&layout, &engine, &options)?;
         let sequence = engine.sequence();
         engine.sync().map_err(|error| layout.store_error(error))?;
@@ -199,10 +199,10 @@ impl RocksStore {
             broker: meta.broker,
             cluster: meta.cluster,
         };
-        let shared = Arc::new(Shared {
+        let shared = Arc::new(SharedState {
             layout: layout.clone(),
             budget,
-            room: Room {
+            room: DataDisk {
                 dir: dir.to_owned(),
                 reserve_bytes: options.reserve_bytes,
             },
@@ -213,8 +213,8 @@ impl RocksStore {
             tails,
             cache: TailCache::new(budget.tail_cache),
             upkeep: Upkeep::default(),
-            to_reclaim: ToReclaim::default(),
-            cleaning: Cleaning::new(budget.wals),
+            to_reclaim: ReclaimQueue::default(),
+            cleaning: CleanerSignal::new(budget.wals),
             identity: Mutex::new(identity),
         });
         for (&local, log) in &logs {
@@ -224,7 +224,7 @@ impl RocksStore {
             }
         }
         let writer = Writer::new(Arc::clone(&shared), logs, next_local);
-        let collection = Collection::new(budget.records_memtable as u64);
+        let collection = BlobGc::new(budget.records_memtable as u64);
         let threads = spawn(&shared, writer, mark, &options, (ballast, collection, freeing))
             .map_err(|error| layout.io("starting threads", error))?;
         Ok(Arc::new(Self {
@@ -267,7 +267,7 @@ impl RocksStore {
             None => {}
         }
         self.shared
-            .ask(|reply| Command::AdoptCluster(cluster, reply))
+            .call(|reply| Command::AdoptCluster(cluster, reply))
             .map_err(|error| self.shared.layout.store_error(error))
     }
 
@@ -282,7 +282,7 @@ impl RocksStore {
     /// After [`OpenError::Io`] the store continues in format 1, and this may be called again.
     pub fn use_log_files(&self) -> Result<(), OpenError> {
         let layout = &self.shared.layout;
-        let begun = self.shared.ask(Command::UseLogFiles);
+        let begun = self.shared.call(Command::UseLogFiles);
         begun
             .map_err(|error| layout.store_error(error))?
             .map_err(|error| layout.io("beginning the log files", error))
@@ -312,7 +312,7 @@ impl RocksStore {
     /// Deletes the data trimmed before this call and compacts, without waiting for the reclaim
     /// interval. Blocks until done.
     pub fn reclaim(&self) -> Result<(), StoreError> {
-        self.shared.ask(Command::Barrier)?;
+        self.shared.call(Command::Barrier)?;
         // Returns when the reclaim thread drops the sender, because it is done or stopped.
         let _ = self.shared.to_reclaim.reclaim_now().recv();
         self.shared.health.check()
@@ -345,7 +345,7 @@ impl RocksStore {
     /// Stops the threads once all queued commands are written and synced. Returns the sync mark for
     /// its final update, and a guard for the reclaim thread. That thread may still be compacting,
     /// and stops when the guard is dropped.
-    fn stop(&self) -> Option<(Option<SyncMark>, Reclaiming<'_>)> {
+    fn stop(&self) -> Option<(Option<SyncMark>, ReclaimGuard<'_>)> {
         let threads = self.threads.lock().take()?;
         let health = &self.shared.health;
         self.shared.upkeep.stop();
@@ -357,7 +357,7 @@ impl RocksStore {
         let mark = join(health, threads.upkeep);
         join(health, threads.cleaner);
         join(health, threads.freeing);
-        let reclaiming = Reclaiming {
+        let reclaiming = ReclaimGuard {
             shared: &self.shared,
             thread: Some(threads.reclaim),
         };
@@ -372,7 +372,7 @@ impl RocksStore {
         bounds: Bounds,
         (from, until): (Offset, Offset),
         max_bytes: usize,
-    ) -> Result<reader::Found, StoreError> {
+    ) -> Result<reader::ReadResult, StoreError> {
         let (from, until) = bounds.clamp(from, until);
         let read = || {
             reader::read(
@@ -404,10 +404,10 @@ impl RocksStore {
     }
 
     /// Adds the append time of the last batch to a result read from the disk.
-    fn dated(
+    fn with_append_time(
         &self,
         partition: LocalPartition,
-        reader::Found { mut read, last, .. }: reader::Found,
+        reader::ReadResult { mut read, last, .. }: reader::ReadResult,
     ) -> Result<ReadBatches, StoreError> {
         if let Some(last) = last {
             // Read this before the index. A batch that is not indexed yet is no newer than this
@@ -454,7 +454,7 @@ fn panicked() -> StoreError {
 
 /// Held by every thread of the store. A panic poisons the store like a failed write: the other
 /// threads stop, every waiting caller gets an error, and the listener is notified.
-struct PanicGuard(Arc<Shared>);
+struct PanicGuard(Arc<SharedState>);
 
 impl Drop for PanicGuard {
     fn drop(&mut self) {
@@ -468,16 +468,16 @@ impl Drop for PanicGuard {
 }
 
 fn spawn(
-    shared: &Arc<Shared>,
+    shared: &Arc<SharedState>,
     writer: Writer,
     mark: SyncMark,
     options: &RocksOptions,
-    (ballast, collection, freeing): (Ballast, Collection, Freeing),
+    (ballast, collection, freeing): (Ballast, BlobGc, GradualDeleter),
 ) -> std::io::Result<Threads> {
     fn guarded<T: Send + 'static>(
-        shared: &Arc<Shared>,
+        shared: &Arc<SharedState>,
         name: &str,
-        run: impl FnOnce(&Shared) -> T + Send + 'static,
+        run: impl FnOnce(&SharedState) -> T + Send + 'static,
     ) -> std::io::Result<JoinHandle<T>> {
         let guard = PanicGuard(Arc::clone(shared));
         let thread = std::thread::Builder::new().name(name.to_owned());
@@ -490,7 +490,7 @@ fn spawn(
         interval: options.reclaim_interval,
         ballast: options.keeps_ballast.then_some(ballast),
         collection,
-        emptied: Emptied::default(),
+        deleted_ranges: DeletedRanges::default(),
     };
     Ok(Threads {
         writer: guarded(shared, "store-write", move |_| writer.run())?,
@@ -513,15 +513,15 @@ impl LogStore for RocksStore {
     }
 
     fn create(&self, partition: TopicIdPartition) -> Result<LocalPartition, StoreError> {
-        self.shared.ask(|reply| Command::Create(partition, reply))
+        self.shared.call(|reply| Command::Create(partition, reply))
     }
 
     fn delete(&self, partition: LocalPartition) -> Result<(), StoreError> {
-        self.shared.ask(|reply| Command::Delete(partition, reply))
+        self.shared.call(|reply| Command::Delete(partition, reply))
     }
 
     fn load(&self, partition: LocalPartition) -> Result<PartitionLog, StoreError> {
-        self.shared.ask(Command::Barrier)?;
+        self.shared.call(Command::Barrier)?;
         let bounds = self.shared.tails.get(partition)?.bounds();
         for family in [Family::Records, Family::State] {
             self.shared.engine.catch_up_on(family, partition)?;
@@ -544,8 +544,8 @@ impl LogStore for RocksStore {
         self.push(Command::Trim(partition, log_start));
     }
 
-    fn begin_anew(&self, anew: BeginAnew) {
-        self.push(Command::BeginAnew(anew));
+    fn reset_log(&self, reset: ResetLog) {
+        self.push(Command::ResetLog(reset));
     }
 
     fn replace(&self, replace: Replace) {
@@ -553,7 +553,7 @@ impl LogStore for RocksStore {
     }
 
     fn sync(&self) -> Result<(), StoreError> {
-        self.shared.ask(Command::Barrier)?;
+        self.shared.call(Command::Barrier)?;
         // Sync on the caller's thread, so that the write thread is not blocked.
         let synced = self.shared.engine.settle();
         if let Err(error) = &synced {
@@ -607,7 +607,7 @@ impl LogStore for RocksStore {
             // If the log was trimmed meanwhile, absent data is not an error, so retry.
             let is_missing = read.is_err() && now.start == bounds.start;
             if now.generation == bounds.generation && (read.is_ok() || is_missing) {
-                return self.dated(partition, read?);
+                return self.with_append_time(partition, read?);
             }
         }
         Err(StoreError::Failed(format!(
@@ -638,11 +638,11 @@ impl LogStore for RocksStore {
         Ok(self.shared.tails.get(partition)?.index().size_bytes)
     }
 
-    fn intervals(&self, partition: LocalPartition, most: usize) -> Result<LogIntervals, StoreError> {
-        self.shared.ask(Command::Barrier)?;
+    fn intervals(&self, partition: LocalPartition, max: usize) -> Result<LogIntervals, StoreError> {
+        self.shared.call(Command::Barrier)?;
         let end = self.shared.tails.get(partition)?.index();
         self.shared.engine.catch_up_on(Family::Times, partition)?;
-        times::intervals(&self.shared.engine.db, partition, end, most)
+        times::intervals(&self.shared.engine.db, partition, end, max)
     }
 
     fn queued_bytes(&self) -> usize {

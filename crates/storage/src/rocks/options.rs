@@ -310,20 +310,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_budget_bounds_what_may_be_taken_together() {
+    fn parts_stay_within_memory_budget() {
         for budget in [64 * MIB, 256 * MIB, 512 * MIB, 4096 * MIB] {
             let parts = Budget::of(budget);
             let small = 4 * 3 * SMALL_MEMTABLE_BYTES;
             let memtables = 3 * (parts.records_memtable + parts.records_memtable / 4);
-            let most = memtables + parts.block_cache + parts.tail_cache + small;
-            assert!(most <= budget + small, "{budget}: {parts:?}");
+            let max = memtables + parts.block_cache + parts.tail_cache + small;
+            assert!(max <= budget + small, "{budget}: {parts:?}");
         }
         assert_eq!(Budget::of(512 * MIB).records_memtable, 64 * MIB);
         assert_eq!(Budget::of(0), Budget::of(MIN_MEMORY_BUDGET_BYTES));
     }
 
     #[test]
-    fn a_small_disk_is_not_filled_by_what_is_on_its_way() {
+    fn small_disk_limits_wal_and_file_sizes() {
         let budget = Budget::of(512 * MIB);
         let large = budget.on_disk(1024 * 1024 * MIB as u64);
         assert_eq!(

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc::SyncSender;
 
 use parking_lot::{Condvar, Mutex};
-use tidelog_log::{Append, BeginAnew, Replace, StoreError, Truncate};
+use tidelog_log::{Append, Replace, ResetLog, StoreError, Truncate};
 use tidelog_types::{ClusterId, LocalPartition, Offset, TopicIdPartition};
 
 /// Maximum size of the appends in one write, in bytes, unless a single append is larger.
@@ -24,7 +24,7 @@ pub(crate) enum Command {
     Checkpoint(LocalPartition, Offset),
     Trim(LocalPartition, Offset),
     Truncate(Truncate),
-    BeginAnew(BeginAnew),
+    ResetLog(ResetLog),
     Replace(Replace),
     Create(TopicIdPartition, Reply<LocalPartition>),
     Delete(LocalPartition, Reply<()>),

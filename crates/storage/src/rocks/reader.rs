@@ -14,7 +14,7 @@ use super::tails::Bounds;
 use crate::batch_header::BatchHeader;
 
 /// The result of a read from the disk.
-pub(crate) struct Found {
+pub(crate) struct ReadResult {
     pub(crate) read: ReadBatches,
     /// The header of the last batch.
     pub(crate) last: Option<BatchHeader>,
@@ -30,9 +30,9 @@ pub(crate) fn read(
     bounds: Bounds,
     (from, until): (Offset, Offset),
     max_bytes: usize,
-) -> Result<Found, StoreError> {
+) -> Result<ReadResult, StoreError> {
     let (from, until) = bounds.clamp(from, until);
-    let mut found = Found {
+    let mut found = ReadResult {
         read: ReadBatches {
             next: from,
             ..ReadBatches::default()

@@ -16,35 +16,35 @@ use rocksdb::{BottommostLevelCompaction, CompactOptions};
 use tidelog_types::{LocalPartition, Offset};
 
 use super::ballast::Ballast;
-use super::blobs::Collection;
+use super::blobs::BlobGc;
 use super::db::Family;
-use super::emptied::{self, Emptied};
+use super::deleted_ranges::{self, DeletedRanges};
 use super::keys;
 use super::queue::Command;
-use super::shared::Shared;
+use super::shared::SharedState;
 
 /// Delay before the space of deleted partitions or of a large trim is freed. An operator who
 /// deletes a topic may need the space now. The delay is long enough to handle all partitions of a
 /// topic together.
-const SOON: Duration = Duration::from_secs(2);
+const URGENT_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Pending work for the reclaim thread.
 #[derive(Default)]
-pub(crate) struct ToReclaim {
+pub(crate) struct ReclaimQueue {
     state: Mutex<State>,
     changed: Condvar,
 }
 
 /// A sender that is dropped when the round is done.
-type Waiting = mpsc::SyncSender<()>;
+type Waiter = mpsc::SyncSender<()>;
 
 #[derive(Default)]
 struct State {
     work: Work,
     /// Deleted batch bytes at which a round is run early.
-    much_bytes: u64,
+    threshold_bytes: u64,
     /// Callers of [`ReclaimQueue::reclaim_now`].
-    waiting: Vec<Waiting>,
+    waiting: Vec<Waiter>,
     stopped: bool,
 }
 
@@ -63,15 +63,15 @@ struct Work {
 impl State {
     /// Returns the time to wait after the last round.
     fn interval(&self, usual: Duration) -> Duration {
-        if self.work.deleted.is_empty() && self.work.gone_bytes < self.much_bytes {
+        if self.work.deleted.is_empty() && self.work.gone_bytes < self.threshold_bytes {
             usual
         } else {
-            usual.min(SOON)
+            usual.min(URGENT_INTERVAL)
         }
     }
 }
 
-impl ToReclaim {
+impl ReclaimQueue {
     /// Records that a log start advanced by `gone_bytes`, so that the data below it gets deleted.
     pub(crate) fn trimmed(&self, local: LocalPartition, log_start: Offset, gone_bytes: u64) {
         let mut state = self.state.lock();
@@ -81,7 +81,7 @@ impl ToReclaim {
 
     fn gone(&self, state: &mut State, bytes: u64) {
         state.work.gone_bytes += bytes;
-        if state.work.gone_bytes >= state.much_bytes {
+        if state.work.gone_bytes >= state.threshold_bytes {
             self.changed.notify_all();
         }
     }
@@ -128,9 +128,9 @@ impl ToReclaim {
 
     /// Waits until the next round is due: `usual` after `last`, or sooner once `threshold_bytes`
     /// were removed. Returns the work and its waiters, or `None` once stopped.
-    fn next(&self, last: Instant, usual: Duration, much_bytes: u64) -> Option<(Work, Vec<Waiting>)> {
+    fn next(&self, last: Instant, usual: Duration, threshold_bytes: u64) -> Option<(Work, Vec<Waiter>)> {
         let mut state = self.state.lock();
-        state.much_bytes = much_bytes;
+        state.threshold_bytes = threshold_bytes;
         loop {
             if state.stopped {
                 return None;
@@ -154,23 +154,23 @@ pub(crate) struct Reclaimer {
     pub(crate) interval: Duration,
     /// `None` if no space is reserved for the next start.
     pub(crate) ballast: Option<Ballast>,
-    pub(crate) collection: Collection,
-    pub(crate) emptied: Emptied,
+    pub(crate) collection: BlobGc,
+    pub(crate) deleted_ranges: DeletedRanges,
 }
 
 impl Reclaimer {
     /// Runs until stopped.
-    pub(crate) fn run(mut self, shared: &Shared) {
+    pub(crate) fn run(mut self, shared: &SharedState) {
         let db = &shared.engine.db;
         let mut last = Instant::now();
         loop {
-            let much_bytes = emptied::much_bytes(db);
+            let threshold_bytes = deleted_ranges::threshold_bytes(db);
             let interval = if self.collection.is_under_way() {
                 Duration::ZERO
             } else {
                 self.interval
             };
-            let Some((work, waiting)) = shared.to_reclaim.next(last, interval, much_bytes) else {
+            let Some((work, waiting)) = shared.to_reclaim.next(last, interval, threshold_bytes) else {
                 return;
             };
             self.round(shared, work, !waiting.is_empty());
@@ -179,35 +179,35 @@ impl Reclaimer {
         }
     }
 
-    fn round(&mut self, shared: &Shared, work: Work, is_asked_for: bool) {
+    fn round(&mut self, shared: &SharedState, work: Work, is_requested: bool) {
         let db = &shared.engine.db;
-        let is_urgent = is_asked_for || !work.deleted.is_empty();
+        let is_urgent = is_requested || !work.deleted.is_empty();
         if !work.trimmed.is_empty() {
-            delete(shared, work.trimmed, &mut self.emptied);
+            delete(shared, work.trimmed, &mut self.deleted_ranges);
         }
         // Compactions and the cleaner rely on the index. A failure here is left for the writer to
         // detect.
         let _ = shared.engine.catch_up(|_| true);
         let cleaned = shared.cleaning.request();
-        if is_asked_for {
+        if is_requested {
             // Returns when the cleaner drops the sender.
             let _ = cleaned.recv();
         }
-        self.emptied.gone_bytes += work.gone_bytes;
+        self.deleted_ranges.gone_bytes += work.gone_bytes;
         let deleted = work
             .deleted
             .into_iter()
             .map(|local| (local, Offset::ZERO..Offset::MAX));
         for (local, offsets) in work.replaced.into_iter().chain(deleted) {
-            self.emptied.add(local, offsets);
+            self.deleted_ranges.add(local, offsets);
         }
-        if is_urgent || shared.room.is_short() || self.emptied.is_worth_it(db) {
-            compact_emptied(shared, &mut self.emptied);
+        if is_urgent || shared.room.is_short() || self.deleted_ranges.is_worth_it(db) {
+            compact_deleted(shared, &mut self.deleted_ranges);
         }
         // Run this even without new work. A collection that lacked space earlier may have it now.
-        let mut collected = self.collection.go_on(shared);
-        while collected.is_ok() && is_asked_for && self.collection.is_under_way() {
-            collected = self.collection.go_on(shared);
+        let mut collected = self.collection.resume(shared);
+        while collected.is_ok() && is_requested && self.collection.is_under_way() {
+            collected = self.collection.resume(shared);
         }
         if let Err(error) = collected {
             tracing::warn!(%error, "blob files could not be collected; tried again later");
@@ -216,8 +216,8 @@ impl Reclaimer {
             && let Ok(disk) = shared.room.disk()
             && let spare_bytes = shared.room.spare_bytes(disk).saturating_sub(db.memtable_bytes())
             && let Err(error) = kept
-                .keep(spare_bytes)
-                .and_then(|()| kept.keep_files(disk.free_files))
+                .reserve(spare_bytes)
+                .and_then(|()| kept.reserve_files(disk.free_files))
         {
             tracing::warn!(%error, "this filesystem keeps no room for a start on a full disk");
             self.ballast = None;
@@ -226,28 +226,32 @@ impl Reclaimer {
 }
 
 /// Deletes the data below the log starts.
-fn delete(shared: &Shared, trimmed: HashMap<LocalPartition, Offset>, emptied: &mut Emptied) {
+fn delete(
+    shared: &SharedState,
+    trimmed: HashMap<LocalPartition, Offset>,
+    deleted_ranges: &mut DeletedRanges,
+) {
     let trimmed: Vec<_> = trimmed.into_iter().collect();
     // An error means that the store failed or is closing. The next start finds the remaining data
     // below the log start again.
     if shared
-        .ask(|reply| Command::Reclaim(trimmed.clone(), reply))
+        .call(|reply| Command::Reclaim(trimmed.clone(), reply))
         .is_ok()
     {
         for (local, below) in trimmed {
-            emptied.add(local, Offset::ZERO..below);
+            deleted_ranges.add(local, Offset::ZERO..below);
         }
     }
 }
 
-fn compact_emptied(shared: &Shared, emptied: &mut Emptied) {
-    if let Some((first, last)) = emptied.take() {
+fn compact_deleted(shared: &SharedState, deleted_ranges: &mut DeletedRanges) {
+    if let Some((first, last)) = deleted_ranges.take() {
         compact(shared, &keys::partition_start(first), &keys::partition_end(last));
     }
 }
 
 /// Compacts a key range of `records`, unless the store is closing.
-pub(crate) fn compact(shared: &Shared, from: &[u8], until: &[u8]) {
+pub(crate) fn compact(shared: &SharedState, from: &[u8], until: &[u8]) {
     #[cfg(test)]
     while shared.engine.faults.holds_compactions() && !shared.to_reclaim.is_stopped() {
         std::thread::yield_now();

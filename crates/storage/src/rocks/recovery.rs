@@ -42,9 +42,9 @@ pub(crate) fn open_files_read_only(
 }
 
 /// Result of the checks before opening.
-pub(crate) enum Checked {
+pub(crate) enum CheckResult {
     /// Format 1, or a fresh directory.
-    Wal(Found),
+    Wal(RecoveredLogs),
     /// Format 2. Its partitions are known only after the replay.
     LogFiles(Box<Replay>),
 }
@@ -56,7 +56,7 @@ pub(crate) struct Replay {
     mark: SyncMark,
 }
 
-impl Checked {
+impl CheckResult {
     /// Returns the size of the frames that the index lacks, in bytes.
     pub(crate) fn replay_bytes(&self) -> u64 {
         match self {
@@ -73,7 +73,7 @@ impl Checked {
         engine: &Engine,
         budget: &Budget,
         wal_sequence: u64,
-    ) -> Result<Found, OpenError> {
+    ) -> Result<RecoveredLogs, OpenError> {
         let Replay {
             scan,
             directory,
@@ -98,7 +98,7 @@ impl Checked {
 
 /// All partitions of a directory, with the bounds of their logs.
 #[derive(Default)]
-pub(crate) struct Found {
+pub(crate) struct RecoveredLogs {
     pub(crate) tails: Tails,
     pub(crate) logs: HashMap<LocalPartition, LogTail>,
 }
@@ -112,7 +112,7 @@ pub(crate) fn check_before_opening(
     layout: &Layout,
     mark: &SyncMark,
     options: &RocksOptions,
-) -> Result<Checked, OpenError> {
+) -> Result<CheckResult, OpenError> {
     let log_mark = layout
         .log_mark()
         .exists()
@@ -131,7 +131,7 @@ pub(crate) fn check_before_opening(
         return if was_synced {
             Err(incomplete("the database's CURRENT file is gone"))
         } else {
-            Ok(Checked::Wal(Found::default()))
+            Ok(CheckResult::Wal(RecoveredLogs::default()))
         };
     }
     let known = DB::list_cf(&options::safe_options(), layout.database())
@@ -143,7 +143,7 @@ pub(crate) fn check_before_opening(
         return if was_synced {
             Err(incomplete("a column family is gone"))
         } else {
-            Ok(Checked::Wal(Found::default()))
+            Ok(CheckResult::Wal(RecoveredLogs::default()))
         };
     }
     let db = open_read_only(layout, &Budget::of(options.memory_budget))?;
@@ -167,7 +167,7 @@ pub(crate) fn check_before_opening(
         if marked_frame > 0 {
             return Err(lost("its database is older than its log files"));
         }
-        return find_partitions(layout, &db).map(Checked::Wal);
+        return find_partitions(layout, &db).map(CheckResult::Wal);
     };
     let mark = log_mark.ok_or_else(|| incomplete("the file `batches/mark` is gone"))?;
     if let Some(name) = replay::missing_file(&db).map_err(|error| layout.store_error(error))? {
@@ -176,7 +176,7 @@ pub(crate) fn check_before_opening(
     let scan = replay::scan(&db, directory, marked_frame).map_err(|error| layout.store_error(error))?;
     match scan.damage() {
         Some(what) => Err(lost(what)),
-        None => Ok(Checked::LogFiles(Box::new(Replay {
+        None => Ok(CheckResult::LogFiles(Box::new(Replay {
             scan,
             directory,
             mark,
@@ -232,15 +232,15 @@ pub(crate) fn take_over(
 }
 
 /// Finds every partition and the bounds of its log, and checks the end of each log.
-fn find_partitions(layout: &Layout, db: &Db) -> Result<Found, OpenError> {
-    let Found { tails, mut logs } = Found::default();
+fn find_partitions(layout: &Layout, db: &Db) -> Result<RecoveredLogs, OpenError> {
+    let RecoveredLogs { tails, mut logs } = RecoveredLogs::default();
     for (local, partition) in registered(layout, db)? {
         let log = recover_log(db, local).map_err(|error| layout.store_error_in(partition, error))?;
         let tail = Tail::new(partition, log.start, log.end, log.times.end());
         tails.insert(local, tail);
         logs.insert(local, log);
     }
-    Ok(Found { tails, logs })
+    Ok(RecoveredLogs { tails, logs })
 }
 
 /// Finds every partition, whatever state its log is in.

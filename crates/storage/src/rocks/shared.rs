@@ -5,24 +5,24 @@ use std::sync::{Arc, mpsc};
 use parking_lot::Mutex;
 use tidelog_log::StoreError;
 
-use super::cleaner::Cleaning;
+use super::cleaner::CleanerSignal;
 use super::codec::DirectoryIdentity;
 use super::directory::Layout;
+use super::disk_space::DataDisk;
 use super::engine::Engine;
 use super::health::Health;
 use super::options::Budget;
 use super::queue::{Command, Queue, Reply};
-use super::reclaim::ToReclaim;
-use super::room::Room;
+use super::reclaim::ReclaimQueue;
 use super::syncer::Tickets;
 use super::tails::Tails;
 use super::upkeep::Upkeep;
 use crate::cache::TailCache;
 
-pub(crate) struct Shared {
+pub(crate) struct SharedState {
     pub(crate) layout: Layout,
     pub(crate) budget: Budget,
-    pub(crate) room: Room,
+    pub(crate) room: DataDisk,
     pub(crate) engine: Engine,
     pub(crate) health: Health,
     pub(crate) queue: Queue,
@@ -30,14 +30,14 @@ pub(crate) struct Shared {
     pub(crate) tails: Tails,
     pub(crate) cache: TailCache,
     pub(crate) upkeep: Upkeep,
-    pub(crate) to_reclaim: ToReclaim,
-    pub(crate) cleaning: Cleaning,
+    pub(crate) to_reclaim: ReclaimQueue,
+    pub(crate) cleaning: CleanerSignal,
     pub(crate) identity: Mutex<DirectoryIdentity>,
 }
 
-impl Shared {
+impl SharedState {
     /// Sends a command to the writer and waits for its result.
-    pub(crate) fn ask<T>(&self, command: impl FnOnce(Reply<T>) -> Command) -> Result<T, StoreError> {
+    pub(crate) fn call<T>(&self, command: impl FnOnce(Reply<T>) -> Command) -> Result<T, StoreError> {
         self.health.check()?;
         let (reply, answer) = mpsc::sync_channel(1);
         self.queue.push(command(reply));

@@ -170,7 +170,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_lives_follows_the_first_offset_and_compaction() {
+    fn live_bytes_follow_first_offset_and_compaction() {
         let span = Span {
             offsets: Offset(100)..Offset(200),
             bytes: 10,

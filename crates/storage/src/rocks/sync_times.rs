@@ -83,7 +83,7 @@ mod tests {
     }
 
     #[test]
-    fn half_of_the_syncs_are_below_the_median() {
+    fn half_of_syncs_are_below_median() {
         let mut times = SyncTimes::default();
         assert_eq!(times.median(SECOND), None);
         for (elapsed, count) in [(2 * MS, 51), (400 * MS, 49)] {
@@ -99,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_older_than_half_a_minute_counts_no_more() {
+    fn syncs_older_than_window_are_ignored() {
         let mut times = SyncTimes::default();
         (0..100).for_each(|_| times.note(300 * MS, 5 * SECOND));
         times.note(MS, 20 * SECOND);
@@ -112,7 +112,7 @@ mod tests {
     }
 
     #[test]
-    fn the_shortest_and_the_longest_have_a_class() {
+    fn extreme_durations_have_buckets() {
         let mut times = SyncTimes::default();
         times.note(Duration::ZERO, SECOND);
         assert!(times.median(SECOND).unwrap() < 2 * MS / 1000);

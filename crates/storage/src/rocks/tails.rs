@@ -88,7 +88,7 @@ impl Tail {
 
     /// Makes the whole log unreadable before it is removed. The log then starts and ends at
     /// `start`.
-    pub(crate) fn begin_anew(&self, start: Offset) {
+    pub(crate) fn reset(&self, start: Offset) {
         let mut bounds = self.bounds.lock();
         (bounds.start, bounds.end) = (start, start);
         bounds.generation += 1;

@@ -15,7 +15,7 @@ mod trims;
 use std::sync::{Arc, mpsc};
 
 use tidelog_log::conformance::{BatchSpec, Recorder};
-use tidelog_log::{BatchToAppend, BeginAnew, Progress};
+use tidelog_log::{BatchToAppend, Progress, ResetLog};
 use tidelog_types::{
     BrokerId, ClusterId, DirectoryId, EpochEntry, LeaderEpoch, LocalPartition, Offset, PartitionIndex,
     TopicId, TopicIdPartition,
@@ -90,8 +90,8 @@ fn append(partition: LocalPartition, batches: Vec<BatchToAppend>) -> Append {
 }
 
 /// Returns a command that resets a log to `start`, without producer state.
-fn empty_from(partition: LocalPartition, start: u64) -> BeginAnew {
-    BeginAnew {
+fn empty_from(partition: LocalPartition, start: u64) -> ResetLog {
+    ResetLog {
         partition,
         start: Offset(start),
         producers: Vec::new(),

@@ -234,7 +234,7 @@ impl TimeCursor {
             }
             iterator.next();
         }
-        let Moved { entries, tail_bytes } = moved(&found, batches);
+        let MovedEntries { entries, tail_bytes } = moved(&found, batches);
         let (before, after): (HashSet<_>, HashSet<_>) = (found.iter().collect(), entries.iter().collect());
         for entry in before.difference(&after) {
             changes.delete(Family::Times, &entry.key(local));
@@ -328,9 +328,9 @@ pub(crate) fn intervals(
     db: &Db,
     local: LocalPartition,
     end: IndexEnd,
-    most: usize,
+    max: usize,
 ) -> Result<LogIntervals, StoreError> {
-    let mut told = LogIntervals {
+    let mut result = LogIntervals {
         size_bytes: end.size_bytes,
         intervals: Vec::new(),
         tail: Some(end.tail),
@@ -339,11 +339,11 @@ pub(crate) fn intervals(
     iterator.seek_to_first();
     while let Some(entry) = Entry::at(&iterator, local)? {
         if entry.base_offset >= end.counted_from {
-            if told.intervals.len() == most {
-                told.tail = None;
+            if result.intervals.len() == max {
+                result.tail = None;
                 break;
             }
-            told.intervals.push(LogInterval {
+            result.intervals.push(LogInterval {
                 last_batch: entry.base_offset,
                 append_ms: entry.append_ms.unwrap_or(UNKNOWN_APPEND_MS),
                 max_timestamp_ms: entry.largest_ms,
@@ -352,7 +352,7 @@ pub(crate) fn intervals(
         }
         iterator.next();
     }
-    Ok(told)
+    Ok(result)
 }
 
 /// Returns an upper bound on a batch's append time, from the interval that contains it. Returns
@@ -400,7 +400,7 @@ fn seek_from(
 
 /// The entries of some intervals after batches in them are replaced.
 #[derive(Debug, PartialEq, Eq)]
-struct Moved {
+struct MovedEntries {
     entries: Vec<Entry>,
     /// Change in the size of the batches after the last entry, in bytes.
     tail_bytes: i64,
@@ -411,7 +411,7 @@ struct Moved {
 ///
 /// A merged entry keeps the append time of the first merged entry. That time also applies to the
 /// records before it, which would otherwise never age next to constantly updated keys.
-fn moved(found: &[Entry], batches: &[Replacement]) -> Moved {
+fn moved(found: &[Entry], batches: &[Replacement]) -> MovedEntries {
     let mut entries: Vec<Entry> = Vec::new();
     // Change in the size of the interval that ends with the next entry.
     let mut more_bytes = 0_i64;
@@ -458,7 +458,7 @@ fn moved(found: &[Entry], batches: &[Replacement]) -> Moved {
     if let Some(behind) = rest.next() {
         pass(behind, &mut more_bytes);
     }
-    Moved {
+    MovedEntries {
         entries,
         tail_bytes: more_bytes,
     }

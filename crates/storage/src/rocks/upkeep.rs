@@ -11,7 +11,7 @@ use tidelog_log::StoreError;
 
 use super::background::BackgroundWatch;
 use super::journal::io_failed;
-use super::shared::Shared;
+use super::shared::SharedState;
 use super::sync_mark::SyncMark;
 
 /// Interval between error checks and mark updates.
@@ -41,11 +41,11 @@ impl Upkeep {
 }
 
 /// Runs until stopped. Returns the mark for its final update.
-pub(crate) fn run(shared: &Shared, mut mark: SyncMark) -> SyncMark {
+pub(crate) fn run(shared: &SharedState, mut mark: SyncMark) -> SyncMark {
     let mut background = BackgroundWatch::default();
     while !shared.upkeep.wait(TICK) {
-        let looked = background.look(&shared.engine.db.inner);
-        let done = looked.map_err(StoreError::Failed).and_then(|()| {
+        let checked = background.check(&shared.engine.db.inner);
+        let done = checked.map_err(StoreError::Failed).and_then(|()| {
             keep_marks(shared, &mut mark).map_err(|error| io_failed("writing the sync mark", &error))
         });
         if let Err(error) = done {
@@ -56,7 +56,7 @@ pub(crate) fn run(shared: &Shared, mut mark: SyncMark) -> SyncMark {
     mark
 }
 
-fn keep_marks(shared: &Shared, mark: &mut SyncMark) -> std::io::Result<()> {
+fn keep_marks(shared: &SharedState, mark: &mut SyncMark) -> std::io::Result<()> {
     let engine = &shared.engine;
     let synced = shared.tickets.synced_sequence();
     if synced > mark.sequence() {

@@ -34,7 +34,7 @@ pub struct Wait {
 
 /// Marks a disk operation as finished when dropped.
 #[must_use = "the wait lasts as long as this"]
-pub struct Waiting<'a> {
+pub struct WaitGuard<'a> {
     waits: &'a DiskWaits,
     id: u64,
     is_sync: bool,
@@ -51,12 +51,12 @@ impl Default for DiskWaits {
 
 impl DiskWaits {
     /// Records the start of a write.
-    pub fn write(&self) -> Waiting<'_> {
+    pub fn write(&self) -> WaitGuard<'_> {
         self.begin("a write", false)
     }
 
     /// Records the start of a sync, or of a synced write.
-    pub fn sync(&self) -> Waiting<'_> {
+    pub fn sync(&self) -> WaitGuard<'_> {
         self.begin("a sync", true)
     }
 
@@ -73,13 +73,13 @@ impl DiskWaits {
         self.state.lock().syncs.median(self.origin.elapsed())
     }
 
-    fn begin(&self, what: &'static str, is_sync: bool) -> Waiting<'_> {
+    fn begin(&self, what: &'static str, is_sync: bool) -> WaitGuard<'_> {
         let since = Instant::now();
         let mut state = self.state.lock();
         let id = state.next;
         state.next += 1;
         state.under_way.push((id, Wait { what, since }));
-        Waiting {
+        WaitGuard {
             waits: self,
             id,
             is_sync,
@@ -87,7 +87,7 @@ impl DiskWaits {
     }
 }
 
-impl Drop for Waiting<'_> {
+impl Drop for WaitGuard<'_> {
     fn drop(&mut self) {
         let mut state = self.waits.state.lock();
         let Some(at) = state.under_way.iter().position(|(id, _)| *id == self.id) else {
@@ -106,7 +106,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_longest_wait_is_told_until_it_ends() {
+    fn longest_wait_is_reported_until_it_ends() {
         let waits = DiskWaits::default();
         assert_eq!(waits.longest(), None);
         let write = waits.write();

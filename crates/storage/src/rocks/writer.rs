@@ -10,7 +10,7 @@ use std::collections::HashMap;
 use std::ops::Range;
 use std::sync::Arc;
 
-use tidelog_log::{Append, BatchToAppend, BeginAnew, Progress, Replace, StoreError, Truncate};
+use tidelog_log::{Append, BatchToAppend, Progress, Replace, ResetLog, StoreError, Truncate};
 use tidelog_types::crash::point;
 use tidelog_types::{ClusterId, LocalPartition, Offset, TopicIdPartition};
 
@@ -21,7 +21,7 @@ use super::keys::{self, MetaKind, StateKind};
 use super::migration;
 use super::queue::{Command, Group};
 use super::reader;
-use super::shared::Shared;
+use super::shared::SharedState;
 use super::spans;
 use super::tails::Tail;
 use super::times::{self, TimeCursor};
@@ -68,7 +68,7 @@ impl LogTail {
 
 /// The state of the write thread.
 pub(crate) struct Writer {
-    shared: Arc<Shared>,
+    shared: Arc<SharedState>,
     logs: HashMap<LocalPartition, LogTail>,
     next_local: u32,
 }
@@ -97,7 +97,11 @@ enum LogEffect {
 }
 
 impl Writer {
-    pub(crate) fn new(shared: Arc<Shared>, logs: HashMap<LocalPartition, LogTail>, next_local: u32) -> Self {
+    pub(crate) fn new(
+        shared: Arc<SharedState>,
+        logs: HashMap<LocalPartition, LogTail>,
+        next_local: u32,
+    ) -> Self {
         Self {
             shared,
             logs,
@@ -145,15 +149,15 @@ impl Writer {
     fn perform_alone(&mut self, command: Command) -> Result<(), StoreError> {
         match command {
             Command::Truncate(truncate) => self.truncate(truncate),
-            Command::BeginAnew(anew) => self.begin_anew(&anew),
+            Command::ResetLog(request) => self.reset_log(&request),
             Command::Replace(replace) => self.replace(&replace),
-            Command::Create(partition, reply) => answer(&reply, self.create(partition)),
-            Command::Delete(local, reply) => answer(&reply, self.delete(local)),
-            Command::Reclaim(trimmed, reply) => answer(&reply, self.reclaim(&trimmed)),
-            Command::Barrier(reply) => answer(&reply, Ok(())),
-            Command::AdoptCluster(cluster, reply) => answer(&reply, self.adopt_cluster(cluster)),
-            Command::UseLogFiles(reply) => answer(&reply, migration::to_log_files(&self.shared)),
-            Command::Roll(reply) => answer(&reply, self.roll()),
+            Command::Create(partition, reply) => respond(&reply, self.create(partition)),
+            Command::Delete(local, reply) => respond(&reply, self.delete(local)),
+            Command::Reclaim(trimmed, reply) => respond(&reply, self.reclaim(&trimmed)),
+            Command::Barrier(reply) => respond(&reply, Ok(())),
+            Command::AdoptCluster(cluster, reply) => respond(&reply, self.adopt_cluster(cluster)),
+            Command::UseLogFiles(reply) => respond(&reply, migration::to_log_files(&self.shared)),
+            Command::Roll(reply) => respond(&reply, self.roll()),
             Command::Append(_) | Command::Checkpoint(..) | Command::Trim(..) => {
                 unreachable!("these are staged, never performed alone")
             }
@@ -256,7 +260,7 @@ impl Writer {
         Ok(())
     }
 
-    fn apply(&mut self, shared: &Shared, effect: Effect) -> Result<(), StoreError> {
+    fn apply(&mut self, shared: &SharedState, effect: Effect) -> Result<(), StoreError> {
         let (local, effect) = match effect {
             Effect::Cache(local, batch, append_ms) => {
                 shared.cache.insert(local, batch, append_ms);
@@ -329,13 +333,13 @@ impl Writer {
         Ok(())
     }
 
-    fn begin_anew(&mut self, anew: &BeginAnew) -> Result<(), StoreError> {
-        let (local, start) = (anew.partition, anew.start);
+    fn reset_log(&mut self, request: &ResetLog) -> Result<(), StoreError> {
+        let (local, start) = (request.partition, request.start);
         let shared = Arc::clone(&self.shared);
         let (Some(log), Ok(tail)) = (self.logs.get_mut(&local), shared.tails.get(local)) else {
             return Ok(());
         };
-        tail.begin_anew(start);
+        tail.reset(start);
         shared.cache.remove(local);
         let mut changes = Changes::default();
         (log.start, log.end) = (start, start);
@@ -345,7 +349,7 @@ impl Writer {
             let (from, until) = (keys::state_key(local, kind), keys::state_kind_end(local, kind));
             changes.delete_range(Family::State, &from, &until);
         }
-        for producer in &anew.producers {
+        for producer in &request.producers {
             let value = codec::encode_producer(producer);
             changes.put(Family::State, &keys::producer_key(local, producer.id), &value);
         }
@@ -555,7 +559,7 @@ fn check_replacements(replace: &Replace, log: &LogTail) -> Result<Range<Offset>,
 
 /// Sends a result to the caller. Returns an error, which stops the writer, only if the store itself
 /// failed.
-fn answer<T>(reply: &super::queue::Reply<T>, result: Result<T, StoreError>) -> Result<(), StoreError> {
+fn respond<T>(reply: &super::queue::Reply<T>, result: Result<T, StoreError>) -> Result<(), StoreError> {
     let failed = match &result {
         Err(error @ (StoreError::Failed(_) | StoreError::Corrupt { .. })) => Err(error.clone()),
         _ => Ok(()),
@@ -616,7 +620,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn deleted_ranges_lie_side_by_side() {
+    fn deleted_ranges_do_not_overlap() {
         let mut log = LogTail::new(Offset(70), Offset(90), TimeCursor::EMPTY);
         let mut reclaim = |below| {
             log.reclaim(Offset(below))

@@ -13,7 +13,7 @@ pub(crate) enum UnknownTopics {
     /// The request fails with an unknown-topic error.
     Refused,
     /// The topic is auto-created with this number of partitions.
-    Made(u32),
+    AutoCreated(u32),
 }
 
 /// Starts three brokers.
@@ -21,7 +21,7 @@ pub(crate) async fn serve(unknown_topics: UnknownTopics) -> Result<Cluster> {
     let mut cluster = Cluster::prepare(3, false, &kafka::LISTEN)?;
     for id in 1..=3 {
         let broker = cluster.broker(id);
-        if let UnknownTopics::Made(partitions) = unknown_topics {
+        if let UnknownTopics::AutoCreated(partitions) = unknown_topics {
             broker.set_env("TIDELOG__KAFKA__AUTO_CREATE_TOPICS", "true");
             broker.set_env("TIDELOG__DEFAULTS__PARTITIONS", partitions.to_string());
         }

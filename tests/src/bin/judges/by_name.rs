@@ -9,20 +9,20 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, ensure};
 use tokio::process::Command;
 
-use crate::list::Listed;
+use crate::list::ListedTest;
 
 /// Timeout for compiling and running the tests of one file.
-const PATIENCE: Duration = Duration::from_mins(20);
+const TIMEOUT: Duration = Duration::from_mins(20);
 
 /// The tests of one judge (compatibility suite).
 pub(crate) struct Suite<'a> {
     /// The name of the suite.
     pub(crate) name: &'a str,
-    pub(crate) listed: Vec<Listed<'a>>,
+    pub(crate) listed: Vec<ListedTest<'a>>,
     /// Builds the command that runs the given tests of a file.
     pub(crate) run: &'a dyn Fn(&str, &[&str]) -> Command,
     /// Parses an output line into a test's name and whether it passed.
-    pub(crate) told: fn(&str) -> Option<(&str, bool)>,
+    pub(crate) parse_result: fn(&str) -> Option<(&str, bool)>,
 }
 
 impl Suite<'_> {
@@ -30,7 +30,7 @@ impl Suite<'_> {
     pub(crate) async fn judge(&self, folder: &Path) -> Result<()> {
         let mut files = BTreeMap::<_, Vec<_>>::new();
         for one in &self.listed {
-            files.entry(one.by).or_default().push(one.test);
+            files.entry(one.mode).or_default().push(one.test);
         }
         let mut failed = Vec::new();
         for (file, tests) in &files {
@@ -71,10 +71,10 @@ impl Suite<'_> {
             .stderr(output)
             .kill_on_drop(true);
         // Ignore the exit status: a test without a result line counts as not run.
-        let _ = tokio::time::timeout(PATIENCE, command.status()).await;
-        let said = String::from_utf8_lossy(&std::fs::read(log)?).into_owned();
+        let _ = tokio::time::timeout(TIMEOUT, command.status()).await;
+        let printed = String::from_utf8_lossy(&std::fs::read(log)?).into_owned();
         let mut passed = BTreeMap::new();
-        for (test, is_passed) in said.lines().filter_map(self.told) {
+        for (test, is_passed) in printed.lines().filter_map(self.parse_result) {
             *passed.entry(test.to_owned()).or_insert(true) &= is_passed;
         }
         Ok(passed)

@@ -12,7 +12,7 @@ use crate::by_name::Suite;
 use crate::{list, sources};
 
 /// A crate whose tests are run.
-pub(crate) struct Tested {
+pub(crate) struct TestedCrate {
     name: &'static str,
     version: &'static str,
     list: &'static str,
@@ -23,16 +23,16 @@ pub(crate) struct Tested {
     settings: &'static [(&'static str, &'static str)],
 }
 
-pub(crate) const RDKAFKA: Tested = Tested {
+pub(crate) const RDKAFKA: TestedCrate = TestedCrate {
     name: "rdkafka",
     version: "0.39.0",
     list: include_str!("../../../judges/rdkafka.txt"),
     addresses: "KAFKA_HOST",
-    unknown_topics: UnknownTopics::Made(3),
+    unknown_topics: UnknownTopics::AutoCreated(3),
     settings: &[("KAFKA_VERSION", KAFKA_VERSION)],
 };
 
-pub(crate) const RSKAFKA: Tested = Tested {
+pub(crate) const RSKAFKA: TestedCrate = TestedCrate {
     name: "rskafka",
     version: "0.6.0",
     list: include_str!("../../../judges/rskafka.txt"),
@@ -41,7 +41,7 @@ pub(crate) const RSKAFKA: Tested = Tested {
     settings: &[("TEST_INTEGRATION", "1"), ("TEST_BROKER_IMPL", "kafka")],
 };
 
-impl Tested {
+impl TestedCrate {
     pub(crate) async fn judge(&self, folder: &Path, only: &[String]) -> Result<()> {
         let listed = list::read(self.list, only)?;
         let (sources, is_new) = sources::copied(folder, self.name, self.version).await?;
@@ -69,14 +69,14 @@ impl Tested {
             name: self.name,
             listed,
             run: &run,
-            told,
+            parse_result,
         };
         suite.judge(folder).await
     }
 }
 
 /// Parses `test NAME ... ok`. Any other last word counts as a failure.
-fn told(line: &str) -> Option<(&str, bool)> {
+fn parse_result(line: &str) -> Option<(&str, bool)> {
     let (test, ended) = line.strip_prefix("test ")?.split_once(" ... ")?;
     Some((test, ended == "ok"))
 }

@@ -35,7 +35,7 @@ pub(crate) async fn judge(folder: &Path, only: &[String]) -> Result<()> {
         name: "franz-go",
         listed,
         run: &run,
-        told,
+        parse_result,
     };
     suite.judge(folder).await
 }
@@ -57,7 +57,7 @@ async fn built(folder: &Path) -> Result<PathBuf> {
 
 /// Parses `--- PASS: NAME (TIME)`, or the same with `FAIL` or `SKIP`. A subtest's result counts for
 /// its test, so that a test cannot pass by skipping its subtests.
-fn told(line: &str) -> Option<(&str, bool)> {
+fn parse_result(line: &str) -> Option<(&str, bool)> {
     let (ended, rest) = line.trim_start().strip_prefix("--- ")?.split_once(": ")?;
     Some((rest.split([' ', '/']).next()?, ended == "PASS"))
 }
@@ -67,10 +67,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_skipped_subtest_counts_against_its_test() {
-        assert_eq!(told("--- PASS: TestPing (0.01s)"), Some(("TestPing", true)));
-        assert_eq!(told("--- FAIL: TestPing (0.01s)"), Some(("TestPing", false)));
-        assert_eq!(told("    --- SKIP: TestETL/848 (0s)"), Some(("TestETL", false)));
-        assert_eq!(told("=== RUN   TestPing"), None);
+    fn skipped_subtest_fails_its_test() {
+        assert_eq!(
+            parse_result("--- PASS: TestPing (0.01s)"),
+            Some(("TestPing", true))
+        );
+        assert_eq!(
+            parse_result("--- FAIL: TestPing (0.01s)"),
+            Some(("TestPing", false))
+        );
+        assert_eq!(
+            parse_result("    --- SKIP: TestETL/848 (0s)"),
+            Some(("TestETL", false))
+        );
+        assert_eq!(parse_result("=== RUN   TestPing"), None);
     }
 }

@@ -10,13 +10,13 @@ use tidelog_tests::kafka;
 use tidelog_tests::kafka::java::ClassPath;
 use tokio::time::timeout;
 
-use crate::list::{self, Listed};
+use crate::list::{self, ListedTest};
 use crate::{brokers, jvm};
 
 const LIST: &str = "judges/java.txt";
 const RECORDED: &str = "judges/java-on-kafka.txt";
 /// Timeout for running all programs against one cluster.
-const PATIENCE: Duration = Duration::from_mins(20);
+const TIMEOUT: Duration = Duration::from_mins(20);
 
 /// The value of each outcome, by its name.
 type Outcomes = BTreeMap<String, String>;
@@ -34,7 +34,7 @@ pub(crate) async fn judge(folder: &Path, only: &[String]) -> Result<()> {
         class_path: jvm::class_path()?,
         folder,
     };
-    let (alone, compared): (Vec<_>, Vec<_>) = listed.iter().cloned().partition(|one| one.by == "alone");
+    let (alone, compared): (Vec<_>, Vec<_>) = listed.iter().cloned().partition(|one| one.mode == "alone");
     let (mut ours, mut kafkas) = (Outcomes::new(), Outcomes::new());
     if !compared.is_empty() {
         (kafkas, ours) = tokio::try_join!(programs.on_kafka(&compared), programs.on_tidelog(3, &compared))?;
@@ -65,11 +65,11 @@ pub(crate) async fn judge_by_record(folder: &Path, only: &[String]) -> Result<()
     compare(&listed, &ours, &outcomes(&jvm::read(RECORDED)?), folder)
 }
 
-fn compare(listed: &[Listed<'_>], ours: &Outcomes, kafkas: &Outcomes, folder: &Path) -> Result<()> {
+fn compare(listed: &[ListedTest<'_>], ours: &Outcomes, kafkas: &Outcomes, folder: &Path) -> Result<()> {
     let mut failed = 0;
     for one in listed {
         match (ours.get(one.test), kafkas.get(one.test)) {
-            (Some(_), _) if one.by == "alone" => {}
+            (Some(_), _) if one.mode == "alone" => {}
             (Some(ours), Some(kafkas)) if ours == kafkas => {}
             (ours, kafkas) => {
                 let [ours, kafkas] = [ours, kafkas].map(|value| value.map_or("no outcome", String::as_str));
@@ -89,13 +89,13 @@ fn compare(listed: &[Listed<'_>], ours: &Outcomes, kafkas: &Outcomes, folder: &P
 }
 
 impl Programs<'_> {
-    async fn on_kafka(&self, listed: &[Listed<'_>]) -> Result<Outcomes> {
+    async fn on_kafka(&self, listed: &[ListedTest<'_>]) -> Result<Outcomes> {
         let kafka = jvm::kafka(&[]).await?;
         self.run(&kafka.bootstrap(), listed, &self.folder.join("java-kafka"))
             .await
     }
 
-    async fn on_tidelog(&self, brokers: u32, listed: &[Listed<'_>]) -> Result<Outcomes> {
+    async fn on_tidelog(&self, brokers: u32, listed: &[ListedTest<'_>]) -> Result<Outcomes> {
         let cluster = brokers::serve_for_java(brokers).await?;
         let files = self.folder.join(format!("java-tidelog-{brokers}"));
         self.run(&kafka::addresses(&cluster)?, listed, &files).await
@@ -103,7 +103,7 @@ impl Programs<'_> {
 
     /// Runs the programs of these tests. Their outcomes are kept in `files`.out, and their log in
     /// `files`.log.
-    async fn run(&self, servers: &str, listed: &[Listed<'_>], files: &Path) -> Result<Outcomes> {
+    async fn run(&self, servers: &str, listed: &[ListedTest<'_>], files: &Path) -> Result<Outcomes> {
         let programs: BTreeSet<_> = listed
             .iter()
             .filter_map(|one| one.test.split('/').next())
@@ -113,7 +113,7 @@ impl Programs<'_> {
         let mut java = jvm::java(&self.class_path, folder.path());
         java.args(["Program", servers]).args(programs);
         java.stdout(File::create(&out)?).stderr(File::create(&log)?);
-        let ended = timeout(PATIENCE, java.status()).await;
+        let ended = timeout(TIMEOUT, java.status()).await;
         let status = ended.with_context(|| format!("a program hangs, see {}", log.display()))??;
         ensure!(status.success(), "{status}, see {}", log.display());
         Ok(outcomes(&std::fs::read_to_string(out)?))

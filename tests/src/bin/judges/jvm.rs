@@ -16,7 +16,7 @@ use tokio::process::{Child, ChildStdout, Command};
 use tokio::time::{interval, timeout};
 
 /// Timeout for one tool command.
-const PATIENCE: Duration = Duration::from_mins(2);
+const TIMEOUT: Duration = Duration::from_mins(2);
 
 /// Kafka's command-line tools, in one JVM that ends when this is dropped.
 pub(crate) struct Tools {
@@ -26,7 +26,7 @@ pub(crate) struct Tools {
 
 /// The exit code and output of a command.
 #[derive(Deserialize)]
-pub(crate) struct Ended {
+pub(crate) struct CommandOutput {
     pub(crate) code: i32,
     /// Standard output and standard error.
     pub(crate) output: String,
@@ -46,7 +46,7 @@ impl Tools {
     }
 
     /// Runs a command. Its arguments must not contain spaces, and may be in single quotes.
-    pub(crate) async fn run(&mut self, command: &str, input: &str) -> Result<Ended> {
+    pub(crate) async fn run(&mut self, command: &str, input: &str) -> Result<CommandOutput> {
         let words: Vec<_> = command
             .split_whitespace()
             .map(|word| word.trim_matches('\''))
@@ -54,21 +54,21 @@ impl Tools {
         let line = format!("{}\n", json!({ "words": words, "input": input }));
         let commands = self.child.stdin.as_mut().context("the JVM's input")?;
         commands.write_all(line.as_bytes()).await?;
-        let answer = timeout(PATIENCE, self.answers.next_line()).await;
+        let answer = timeout(TIMEOUT, self.answers.next_line()).await;
         let answer = answer.with_context(|| format!("{command} hangs"))??;
         let answer = answer.with_context(|| format!("{command} ended the JVM"))?;
         Ok(serde_json::from_str(&answer)?)
     }
 
     /// Runs a command that must succeed.
-    pub(crate) async fn ok(&mut self, command: &str) -> Result<Ended> {
+    pub(crate) async fn ok(&mut self, command: &str) -> Result<CommandOutput> {
         let ended = self.run(command, "").await?;
         ensure!(ended.is_success(), "{command}: {}", ended.output);
         Ok(ended)
     }
 }
 
-impl Ended {
+impl CommandOutput {
     /// Returns true if the command succeeded. Also checks the output, because some tools print an
     /// exception and exit with 0.
     pub(crate) fn is_success(&self) -> bool {

@@ -21,7 +21,7 @@ pub(crate) async fn judge(folder: &Path, only: &[String]) -> Result<()> {
     std::fs::create_dir_all(folder)?;
     let python = python::environment(folder, &requirements)?.join("bin/python");
     let sources = fetched(folder, &python).await?;
-    let cluster = brokers::serve(UnknownTopics::Made(4)).await?;
+    let cluster = brokers::serve(UnknownTopics::AutoCreated(4)).await?;
     let address = format!("kafka://{}", kafka::address(&cluster.brokers()[0])?);
     let run = |file: &str, tests: &[&str]| {
         let mut command = Command::new(&python);
@@ -39,7 +39,7 @@ pub(crate) async fn judge(folder: &Path, only: &[String]) -> Result<()> {
         name: "kafka-python",
         listed,
         run: &run,
-        told,
+        parse_result,
     };
     suite.judge(folder).await
 }
@@ -59,7 +59,7 @@ async fn fetched(folder: &Path, python: &Path) -> Result<PathBuf> {
 }
 
 /// Parses `PASSED FILE::NAME[PARAMETERS]`, or the same with `FAILED` or `ERROR` and a reason.
-fn told(line: &str) -> Option<(&str, bool)> {
+fn parse_result(line: &str) -> Option<(&str, bool)> {
     let (ended, place) = line.split_once(' ')?;
     let is_passed = match ended {
         "PASSED" => true,

@@ -10,10 +10,10 @@ use anyhow::{Context, Result, bail, ensure};
 use tidelog_tests::kafka;
 
 use crate::brokers;
-use crate::jvm::{self, Ended, Tools};
+use crate::jvm::{self, CommandOutput, Tools};
 
 /// Time for which a read-only command is retried.
-const SETTLES: Duration = Duration::from_secs(15);
+const RETRY_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Maximum number of commands that Tidelog may refuse by design.
 const MAX_REFUSED: usize = 8;
@@ -127,12 +127,12 @@ impl Step<'_> {
         details.filter_map(move |(mark, text)| (*mark == wanted).then_some(*text))
     }
 
-    async fn run(&self, tools: &mut Tools, command: &str, refusal: Option<&str>) -> Result<Ended> {
+    async fn run(&self, tools: &mut Tools, command: &str, refusal: Option<&str>) -> Result<CommandOutput> {
         let input = self.marked("<").collect::<Vec<_>>().join("\n");
         let mut ended = tools.run(command, &input).await?;
         if self.mark == "?" && self.check(&ended, refusal).is_err() {
             // The caller checks the last attempt.
-            let _ = jvm::until("the output", SETTLES, async || {
+            let _ = jvm::until("the output", RETRY_TIMEOUT, async || {
                 ended = tools.run(command, &input).await?;
                 self.check(&ended, refusal)
             })
@@ -141,7 +141,7 @@ impl Step<'_> {
         Ok(ended)
     }
 
-    fn check(&self, ended: &Ended, refusal: Option<&str>) -> Result<()> {
+    fn check(&self, ended: &CommandOutput, refusal: Option<&str>) -> Result<()> {
         if let Some(words) = refusal {
             ensure!(
                 !ended.is_success() && ended.has(words),
@@ -169,7 +169,7 @@ mod tests {
         let steps = steps("$ tool\n  = a * c\n  ! d\n").unwrap();
         let holds = |code, output: &str, refusal| {
             let output = output.to_owned();
-            steps[0].check(&Ended { code, output }, refusal).is_ok()
+            steps[0].check(&CommandOutput { code, output }, refusal).is_ok()
         };
         assert!(holds(0, "a\tb   c", None));
         assert!(!holds(1, "a b c", None));

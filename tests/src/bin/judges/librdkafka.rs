@@ -12,14 +12,14 @@ use tidelog_tests::kafka::{self, sources};
 use tokio::process::Command;
 
 use crate::brokers::{self, KAFKA_VERSION, UnknownTopics};
-use crate::list::{self, Listed};
+use crate::list::{self, ListedTest};
 
 const LIST: &str = include_str!("../../../judges/librdkafka.txt");
 /// Number of tests that run concurrently. Most of them spend their time waiting.
-const AT_ONCE: usize = 6;
+const CONCURRENCY: usize = 6;
 /// Timeout for one test. The longest has a hundred subtests that wait. Most hanging tests end
 /// sooner by themselves.
-const PATIENCE: Duration = Duration::from_mins(30);
+const TIMEOUT: Duration = Duration::from_mins(30);
 
 /// Downloads and builds the tests if necessary, and runs the listed ones.
 pub(crate) async fn judge(only: &[String]) -> Result<()> {
@@ -28,20 +28,20 @@ pub(crate) async fn judge(only: &[String]) -> Result<()> {
     let mut failed = Vec::new();
     // Most tests need a broker that auto-creates topics; some need one that does not.
     for makes_topics in [true, false] {
-        let wanted = |one: &(u32, &Listed<'_>)| (one.1.by != "noautocreate") == makes_topics;
+        let wanted = |one: &(u32, &ListedTest<'_>)| (one.1.mode != "noautocreate") == makes_topics;
         let runs: Vec<_> = (1..).zip(&listed).filter(wanted).collect();
         if runs.is_empty() {
             continue;
         }
         let unknown_topics = if makes_topics {
-            UnknownTopics::Made(4)
+            UnknownTopics::AutoCreated(4)
         } else {
             UnknownTopics::Refused
         };
         let cluster = brokers::serve(unknown_topics).await?;
         // Runs of the same test are sequential, because a test inspects all topics and groups with
         // its name.
-        let is_of_same = |one: &(u32, &Listed<'_>), next: &(u32, &Listed<'_>)| {
+        let is_of_same = |one: &(u32, &ListedTest<'_>), next: &(u32, &ListedTest<'_>)| {
             one.1.test.split(':').next() == next.1.test.split(':').next()
         };
         let judged = runs.chunk_by(is_of_same).map(async |parts| {
@@ -51,7 +51,7 @@ pub(crate) async fn judge(only: &[String]) -> Result<()> {
             }
             Ok::<_, anyhow::Error>(failed)
         });
-        let judged: Vec<_> = stream::iter(judged).buffer_unordered(AT_ONCE).collect().await;
+        let judged: Vec<_> = stream::iter(judged).buffer_unordered(CONCURRENCY).collect().await;
         for result in judged {
             failed.extend(result?);
         }
@@ -69,9 +69,9 @@ pub(crate) async fn judge(only: &[String]) -> Result<()> {
 
 /// Runs one test, and returns its name if it failed. `seed` must be unique, because topic names are
 /// derived from it.
-async fn run(tests: &Path, cluster: &Cluster, one: &Listed<'_>, seed: u32) -> Result<Option<String>> {
+async fn run(tests: &Path, cluster: &Cluster, one: &ListedTest<'_>, seed: u32) -> Result<Option<String>> {
     let (test, part) = one.test.split_once(':').unwrap_or((one.test, ""));
-    let name = format!("{}-{}", one.test.replace(':', "-"), one.by);
+    let name = format!("{}-{}", one.test.replace(':', "-"), one.mode);
     let addresses = kafka::addresses(cluster)?;
     let config = cluster.folder().join(format!("{name}.conf"));
     // The tests' timeouts assume that the broker has the machine to itself.
@@ -79,7 +79,7 @@ async fn run(tests: &Path, cluster: &Cluster, one: &Listed<'_>, seed: u32) -> Re
     std::fs::write(&config, settings)?;
     let log = tests.join(format!("{name}.log"));
     let output = File::create(&log)?;
-    let (protocol, scenario) = match one.by {
+    let (protocol, scenario) = match one.mode {
         "consumer" => ("consumer", "default"),
         "noautocreate" => ("classic", "noautocreate"),
         _ => ("classic", "default"),
@@ -115,18 +115,18 @@ async fn run(tests: &Path, cluster: &Cluster, one: &Listed<'_>, seed: u32) -> Re
         command.env("SUBTESTS", part);
     }
     let began = Instant::now();
-    let ended = tokio::time::timeout(PATIENCE, command.status()).await;
+    let ended = tokio::time::timeout(TIMEOUT, command.status()).await;
     let is_success = matches!(ended, Ok(Ok(status)) if status.success());
-    let said = String::from_utf8_lossy(&std::fs::read(&log)?).into_owned();
+    let printed = String::from_utf8_lossy(&std::fs::read(&log)?).into_owned();
     let took = began.elapsed().as_secs();
-    if is_success && has_passed(&said, part) {
-        println!("{} {}: passed in {took} s", one.test, one.by);
+    if is_success && has_passed(&printed, part) {
+        println!("{} {}: passed in {took} s", one.test, one.mode);
         return Ok(None);
     }
     println!(
         "{} {}: FAILED after {took} s, see {}",
         one.test,
-        one.by,
+        one.mode,
         log.display()
     );
     Ok(Some(name))
@@ -134,8 +134,8 @@ async fn run(tests: &Path, cluster: &Cluster, one: &Listed<'_>, seed: u32) -> Re
 
 /// Returns true if the test really ran and passed. A test also exits successfully if it or all its
 /// subtests were skipped, but then it takes no time.
-fn has_passed(said: &str, part: &str) -> bool {
-    let mut lines = said.lines();
+fn has_passed(printed: &str, part: &str) -> bool {
+    let mut lines = printed.lines();
     if part.is_empty() {
         let has_run = |line: &str| line.contains(" PASSED |") && !line.contains(" 0.000s");
         lines.any(|line| line.starts_with('|') && has_run(line) && !line.contains("<MAIN>"))

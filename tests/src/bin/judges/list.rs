@@ -5,14 +5,14 @@ use anyhow::{Context, Result, ensure};
 
 /// A test that must pass.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Listed<'a> {
+pub(crate) struct ListedTest<'a> {
     pub(crate) test: &'a str,
     /// The run mode, as written in the list.
-    pub(crate) by: &'a str,
+    pub(crate) mode: &'a str,
 }
 
 /// Returns the listed tests that must pass, with one entry per run mode.
-pub(crate) fn read<'a>(list: &'a str, only: &[String]) -> Result<Vec<Listed<'a>>> {
+pub(crate) fn read<'a>(list: &'a str, only: &[String]) -> Result<Vec<ListedTest<'a>>> {
     let mut listed = Vec::new();
     let lines = list
         .lines()
@@ -27,7 +27,7 @@ pub(crate) fn read<'a>(list: &'a str, only: &[String]) -> Result<Vec<Listed<'a>>
             continue;
         }
         if only.is_empty() || only.iter().any(|only| test.starts_with(only.as_str())) {
-            listed.extend(rest.split_whitespace().map(|by| Listed { test, by }));
+            listed.extend(rest.split_whitespace().map(|mode| ListedTest { test, mode }));
         }
     }
     ensure!(!listed.is_empty(), "no test of the list runs");
@@ -39,18 +39,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_test_runs_in_all_its_ways_or_there_is_a_reason() {
+    fn test_runs_in_all_modes_or_has_reason() {
         let list = "# Tests\n0011  classic\n\n0018  classic consumer\n0103  - transactions\n";
-        let told = |only: &[&str]| {
+        let summary = |only: &[&str]| {
             let only: Vec<_> = only.iter().map(ToString::to_string).collect();
             read(list, &only).map(|listed| {
-                let words = listed.iter().map(|one| format!("{} {}", one.test, one.by));
+                let words = listed.iter().map(|one| format!("{} {}", one.test, one.mode));
                 words.collect::<Vec<_>>().join(", ")
             })
         };
-        assert_eq!(told(&[]).unwrap(), "0011 classic, 0018 classic, 0018 consumer");
-        assert_eq!(told(&["0011"]).unwrap(), "0011 classic");
-        assert!(told(&["0103"]).is_err(), "nothing would run");
+        assert_eq!(summary(&[]).unwrap(), "0011 classic, 0018 classic, 0018 consumer");
+        assert_eq!(summary(&["0011"]).unwrap(), "0011 classic");
+        assert!(summary(&["0103"]).is_err(), "nothing would run");
         assert!(read("0103 -", &[]).is_err(), "there is no reason");
         assert!(read("0103", &[]).is_err());
     }

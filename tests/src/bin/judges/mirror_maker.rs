@@ -15,10 +15,10 @@ use tidelog_tests::python;
 use tokio::process::{Child, Command};
 
 use crate::brokers;
-use crate::jvm::{self, Ended, Tools};
+use crate::jvm::{self, CommandOutput, Tools};
 
 /// Time allowed for MirrorMaker to replicate a change.
-const PATIENCE: Duration = Duration::from_mins(3);
+const TIMEOUT: Duration = Duration::from_mins(3);
 
 /// Kafka's topics before the migration: name, partitions and configs.
 const TOPICS: [(&str, u32, &str); 6] = [
@@ -43,7 +43,7 @@ const TOPICS: [(&str, u32, &str); 6] = [
 ];
 
 /// Both clusters, and the tools to operate them.
-struct Move {
+struct Migration {
     kafka: String,
     tidelog: String,
     page: String,
@@ -54,32 +54,32 @@ struct Move {
 pub(crate) async fn judge(folder: &Path) -> Result<()> {
     let source = jvm::kafka(&["log.retention.ms=-1", "log.cleaner.backoff.ms=500"]).await?;
     let cluster = brokers::serve_for_java(3).await?;
-    let mut moving = Move::new(source.bootstrap(), kafka::addresses(&cluster)?)?;
-    moving.fill_kafka().await?;
-    moving.follow("1. Check").await?;
+    let mut migration = Migration::new(source.bootstrap(), kafka::addresses(&cluster)?)?;
+    migration.fill_kafka().await?;
+    migration.follow("1. Check").await?;
     let log = folder.join("mirror-maker.log");
-    let mut mirror_maker = moving.start_mirror_maker(&log)?;
+    let mut mirror_maker = migration.start_mirror_maker(&log)?;
     println!("mirror-maker: copying, see {}", log.display());
     for (topic, ..) in TOPICS {
-        moving.wait_for_topic(topic).await?;
+        migration.wait_for_topic(topic).await?;
     }
-    moving.wait_for_group("billing").await?;
-    moving.change_kafka().await?;
+    migration.wait_for_group("billing").await?;
+    migration.change_kafka().await?;
     for topic in ["refunds", "orders", "sessions"] {
-        moving.wait_for_topic(topic).await?;
+        migration.wait_for_topic(topic).await?;
     }
-    moving.wait_for_group("billing").await?;
-    moving.wait_for_group("search").await?;
-    moving.follow("3. Switch").await?;
+    migration.wait_for_group("billing").await?;
+    migration.wait_for_group("search").await?;
+    migration.follow("3. Switch").await?;
     mirror_maker.kill().await?;
-    moving.copy_by_kcat(&cluster).await?;
-    moving.check_switch().await?;
-    moving.check_clean_up().await?;
+    migration.copy_by_kcat(&cluster).await?;
+    migration.check_switch().await?;
+    migration.check_clean_up().await?;
     println!("mirror-maker: topics, configs, records and offsets moved, and later changes, too");
     Ok(())
 }
 
-impl Move {
+impl Migration {
     fn new(kafka: String, tidelog: String) -> Result<Self> {
         let page = jvm::read("../docs/moving-from-kafka.md")?;
         let page = page
@@ -125,7 +125,7 @@ impl Move {
         // The tombstone opens a new segment, so Kafka compacts the earlier records.
         self.shell(&format!("echo gone: | {kcat} -t users -K: -Z"))
             .await?;
-        jvm::until("Kafka to compact", PATIENCE, async || {
+        jvm::until("Kafka to compact", TIMEOUT, async || {
             let count = records(&self.kafka, "users").await?.len();
             ensure!(count == 51, "{count} records of 51 keys");
             Ok(())
@@ -174,7 +174,7 @@ impl Move {
         let mut wanted_configs = configs(&self.on_kafka(&describe).await?);
         wanted_configs.remove("message.timestamp.type=LogAppendTime");
         let wanted = records(&self.kafka, topic).await?;
-        jvm::until(&format!("the copy of {topic}"), PATIENCE, async || {
+        jvm::until(&format!("the copy of {topic}"), TIMEOUT, async || {
             let found = records(&self.tidelog, topic).await?;
             ensure!(
                 found == wanted,
@@ -196,7 +196,7 @@ impl Move {
             .await?
             .output;
         let describe = format!("kafka-consumer-groups.sh --describe --group {group}");
-        jvm::until(&format!("the offsets of {group}"), PATIENCE, async || {
+        jvm::until(&format!("the offsets of {group}"), TIMEOUT, async || {
             let found = self.on_tidelog(&describe).await?;
             let is_reached = |end: &str| found.has(&format!("{} * 0 -", end.replace(':', " ")));
             ensure!(ends.lines().all(is_reached), "{}", found.output);
@@ -228,7 +228,7 @@ impl Move {
             .on_kafka("kafka-topics.sh --list --exclude-internal")
             .await?
             .output;
-        jvm::until("the same topics as in Kafka", PATIENCE, async || {
+        jvm::until("the same topics as in Kafka", TIMEOUT, async || {
             let found = self.on_tidelog("kafka-topics.sh --list").await?.output;
             ensure!(
                 found.replace("orders-copy\n", "") == wanted,
@@ -298,13 +298,13 @@ impl Move {
         self.on_kafka(&reset).await.map(drop)
     }
 
-    async fn on_kafka(&mut self, command: &str) -> Result<Ended> {
+    async fn on_kafka(&mut self, command: &str) -> Result<CommandOutput> {
         self.tools
             .ok(&format!("{command} --bootstrap-server {}", self.kafka))
             .await
     }
 
-    async fn on_tidelog(&mut self, command: &str) -> Result<Ended> {
+    async fn on_tidelog(&mut self, command: &str) -> Result<CommandOutput> {
         self.tools
             .ok(&format!("{command} --bootstrap-server {}", self.tidelog))
             .await
@@ -322,7 +322,7 @@ impl Move {
 }
 
 /// Returns `NAME=VALUE` for each config that `kafka-configs.sh` described.
-fn configs(described: &Ended) -> BTreeSet<String> {
+fn configs(described: &CommandOutput) -> BTreeSet<String> {
     let words = described
         .output
         .lines()
@@ -357,7 +357,7 @@ async fn kcat(servers: &str, arguments: &[&str]) -> Result<Vec<u8>> {
     kcat.args(["-b", servers, "-e", "-q"])
         .args(arguments)
         .kill_on_drop(true);
-    let output = tokio::time::timeout(PATIENCE, kcat.output()).await??;
+    let output = tokio::time::timeout(TIMEOUT, kcat.output()).await??;
     ensure!(
         output.status.success(),
         "kcat: {}",

@@ -30,13 +30,13 @@ pub(crate) async fn judge(folder: &Path, only: &[String]) -> Result<()> {
         name: "node",
         listed,
         run: &run,
-        told,
+        parse_result,
     };
     suite.judge(folder).await
 }
 
 /// Parses `PASSED NAME` or `FAILED NAME`.
-fn told(line: &str) -> Option<(&str, bool)> {
+fn parse_result(line: &str) -> Option<(&str, bool)> {
     match line.split_once(' ')? {
         ("PASSED", test) => Some((test, true)),
         ("FAILED", test) => Some((test, false)),

@@ -16,7 +16,7 @@ const TOPIC: &str = "failover";
 const PARTITIONS: u32 = 6;
 const BROKERS: u32 = 3;
 /// Timeout for each step.
-const PATIENCE: Duration = Duration::from_secs(90);
+const TIMEOUT: Duration = Duration::from_secs(90);
 
 /// The fault to inject into a leader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
@@ -105,12 +105,12 @@ impl Bench {
 
     async fn repeat(&mut self, fault: Fault) -> Result<Duration> {
         let (victim, led) = self.choose(fault).await?;
-        self.probes.all_acknowledge(PATIENCE).await?;
+        self.probes.all_acknowledge(TIMEOUT).await?;
         let began = Instant::now();
-        self.strike(fault, victim)?;
+        self.inject(fault, victim)?;
         let waited = self
             .probes
-            .acknowledged_since(&led, began, PATIENCE)
+            .acknowledged_since(&led, began, TIMEOUT)
             .await
             .with_context(|| format!("broker {victim}, which led {led:?}"))?;
         eprintln!(
@@ -126,9 +126,9 @@ impl Bench {
     /// Waits until everything is in sync, then chooses a broker that fits the fault. Returns it
     /// with the partitions that it leads.
     async fn choose(&self, fault: Fault) -> Result<(u32, Vec<u32>)> {
-        in_sync(&self.client, TOPIC, BROKERS, PATIENCE).await?;
+        in_sync(&self.client, TOPIC, BROKERS, TIMEOUT).await?;
         let admin = self.client.admin();
-        wait::until("a leader that fits", PATIENCE, async || {
+        wait::until("a leader that fits", TIMEOUT, async || {
             let topic = admin.describe_topic(TOPIC).await?;
             let metadata_leader = admin.describe_cluster().await?.metadata_leader;
             let metadata_leader = metadata_leader.context("no metadata leader")?;
@@ -150,7 +150,7 @@ impl Bench {
         .await
     }
 
-    fn strike(&mut self, fault: Fault, victim: u32) -> Result<()> {
+    fn inject(&mut self, fault: Fault, victim: u32) -> Result<()> {
         match fault {
             Fault::KillLeader | Fault::KillMetadataLeader => {
                 self.links.close(victim);
@@ -167,7 +167,7 @@ impl Bench {
     }
 
     async fn heal(&mut self, fault: Fault, victim: u32) -> Result<()> {
-        self.links.mend();
+        self.links.heal();
         let broker = self.cluster.broker(victim);
         match fault {
             Fault::Pause => broker.signal(Signal::CONT)?,

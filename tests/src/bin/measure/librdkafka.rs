@@ -29,7 +29,7 @@ pub(crate) struct Performance {
 
 /// The results of one client, in MB/s.
 struct Figures {
-    who: &'static str,
+    client_name: &'static str,
     produced: Vec<f64>,
     read: Vec<f64>,
 }
@@ -45,8 +45,8 @@ pub(crate) async fn measure(records: u32, rounds: u32) -> Result<()> {
     let admin = Client::builder(cluster.bootstrap()).connect().await?.admin();
 
     let names = ["Tidelog's client", "librdkafka", "librdkafka, idempotent"];
-    let mut figures = names.map(|who| Figures {
-        who,
+    let mut figures = names.map(|client_name| Figures {
+        client_name,
         produced: Vec::new(),
         read: Vec::new(),
     });
@@ -78,8 +78,17 @@ pub(crate) async fn measure(records: u32, rounds: u32) -> Result<()> {
         }
     }
     println!("{records} records of 1 KiB, MB/s, median of {rounds} rounds (least to most):");
-    for Figures { who, produced, read } in &mut figures {
-        println!("{who}: produces {}, reads {}", spread(produced), spread(read));
+    for Figures {
+        client_name,
+        produced,
+        read,
+    } in &mut figures
+    {
+        println!(
+            "{client_name}: produces {}, reads {}",
+            spread(produced),
+            spread(read)
+        );
     }
     Ok(())
 }
@@ -127,9 +136,9 @@ impl Performance {
             .env("LD_LIBRARY_PATH", self.sources.join("src"))
             .output()
             .context("running rdkafka_performance")?;
-        let told = String::from_utf8_lossy(&output.stdout);
-        let last = told.lines().rfind(|line| line.contains(" MB/s"));
-        let last = last.with_context(|| format!("rdkafka_performance {mode} tells no figure: {told}"))?;
+        let printed = String::from_utf8_lossy(&output.stdout);
+        let last = printed.lines().rfind(|line| line.contains(" MB/s"));
+        let last = last.with_context(|| format!("rdkafka_performance {mode} tells no figure: {printed}"))?;
         ensure!(last.contains(count), "not all records came through: {last}");
         let (before, _) = last.split_once(" MB/s").context("a figure")?;
         let figure = before.rsplit([' ', '(']).next();

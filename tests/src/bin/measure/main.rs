@@ -1,5 +1,5 @@
-//! The measurements reported in the README, run against real broker processes. Run by `cargo xtask
-//! measure WHAT`; `--help` lists the measurements.
+//! The measurements of `docs/performance.md`, run against real broker processes. Run by `cargo
+//! xtask measure WHAT`; `--help` lists the measurements.
 
 mod failover;
 mod footprint;
@@ -26,11 +26,11 @@ use clap::{Parser, Subcommand};
 #[derive(Parser)]
 struct Args {
     #[command(subcommand)]
-    what: What,
+    what: Measurement,
 }
 
 #[derive(Subcommand)]
-enum What {
+enum Measurement {
     /// Idle CPU and memory of three brokers, and how long starting and restarting take
     Footprint {
         /// The year's departures to load before the restart; by default the bundled week, repeated
@@ -166,36 +166,38 @@ async fn main() -> ExitCode {
 
 async fn run() -> Result<()> {
     match Args::parse().what {
-        What::Footprint { file, idle_seconds } => footprint::measure(file.as_deref(), idle_seconds).await,
-        What::Throughput {
+        Measurement::Footprint { file, idle_seconds } => {
+            footprint::measure(file.as_deref(), idle_seconds).await
+        }
+        Measurement::Throughput {
             seconds,
             against: Some(other),
             partitions,
             record_sizes,
             ..
         } => versions::measure(&other, seconds, &partitions, &record_sizes).await,
-        What::Kafka(options) => kafka::measure(&options).await,
-        What::Throughput {
+        Measurement::Kafka(options) => kafka::measure(&options).await,
+        Measurement::Throughput {
             seconds,
             retained_mib,
             ..
         } => throughput::measure(seconds, retained_mib).await,
-        What::Librdkafka { records, rounds } => librdkafka::measure(records, rounds).await,
-        What::Rebalance { repetitions } => groups::rebalance::measure(repetitions.into()).await,
-        What::Storm { members, kills } => groups::storm::measure(members, kills).await,
-        What::Groups { groups, seconds } => groups::scale::measure(groups, seconds).await,
-        What::Partitions {
+        Measurement::Librdkafka { records, rounds } => librdkafka::measure(records, rounds).await,
+        Measurement::Rebalance { repetitions } => groups::rebalance::measure(repetitions.into()).await,
+        Measurement::Storm { members, kills } => groups::storm::measure(members, kills).await,
+        Measurement::Groups { groups, seconds } => groups::scale::measure(groups, seconds).await,
+        Measurement::Partitions {
             partitions,
             idle_seconds,
         } => partitions::measure(partitions, idle_seconds).await,
-        What::Kills(options) => kills::measure(&options).await,
-        What::Offsets => groups::loading::measure().await,
-        What::Snapshots => groups::snapshots::measure().await,
-        What::Retention => space::cut::measure().await,
-        What::Purge { gib } => space::purge::measure(gib).await,
-        What::Turnover(load) => space::turnover::measure(&load).await,
-        What::Week { minutes } => space::week::measure(minutes).await,
-        What::Compaction { keys, rounds } => space::keys::measure(keys, rounds).await,
-        What::Failover { repetitions, only } => failover::measure(repetitions.into(), only).await,
+        Measurement::Kills(options) => kills::measure(&options).await,
+        Measurement::Offsets => groups::loading::measure().await,
+        Measurement::Snapshots => groups::snapshots::measure().await,
+        Measurement::Retention => space::cut::measure().await,
+        Measurement::Purge { gib } => space::purge::measure(gib).await,
+        Measurement::Turnover(load) => space::turnover::measure(&load).await,
+        Measurement::Week { minutes } => space::week::measure(minutes).await,
+        Measurement::Compaction { keys, rounds } => space::keys::measure(keys, rounds).await,
+        Measurement::Failover { repetitions, only } => failover::measure(repetitions.into(), only).await,
     }
 }

@@ -13,7 +13,7 @@ use crate::process;
 const TOPIC: &str = "many";
 const BROKERS: u32 = 3;
 /// Timeout for each step.
-const PATIENCE: Duration = Duration::from_mins(5);
+const TIMEOUT: Duration = Duration::from_mins(5);
 
 pub(crate) async fn measure(partitions: u32, idle_seconds: u64) -> Result<()> {
     let mut cluster = Cluster::start(BROKERS).await?;
@@ -23,7 +23,7 @@ pub(crate) async fn measure(partitions: u32, idle_seconds: u64) -> Result<()> {
     let topic = NewTopic::new(TOPIC)
         .partitions(partitions)
         .replication_factor(BROKERS);
-    client.admin().timeout(PATIENCE).create_topic(topic).await?;
+    client.admin().timeout(TIMEOUT).create_topic(topic).await?;
     done("made, and served", began);
     all_in_sync(&client).await?;
 
@@ -44,7 +44,7 @@ pub(crate) async fn measure(partitions: u32, idle_seconds: u64) -> Result<()> {
         .context("a broker that does not lead the metadata")?;
     cluster.broker(victim).kill()?;
     let began = Instant::now();
-    wait::until("others to lead", PATIENCE, async || {
+    wait::until("others to lead", TIMEOUT, async || {
         let now = client.admin().describe_cluster().await?;
         let is_dead = now
             .brokers
@@ -57,7 +57,7 @@ pub(crate) async fn measure(partitions: u32, idle_seconds: u64) -> Result<()> {
     done("a broker killed: others lead all of its partitions", began);
     let began = Instant::now();
     cluster.broker(victim).start()?;
-    cluster.wait_ready(PATIENCE).await?;
+    cluster.wait_ready(TIMEOUT).await?;
     done("that broker is ready again", began);
     all_in_sync(&client).await?;
     done("and in sync", began);
@@ -65,20 +65,20 @@ pub(crate) async fn measure(partitions: u32, idle_seconds: u64) -> Result<()> {
     cluster.kill_all()?;
     let began = Instant::now();
     cluster.start_all()?;
-    cluster.wait_ready(PATIENCE).await?;
+    cluster.wait_ready(TIMEOUT).await?;
     done("all killed and started: ready", began);
     all_in_sync(&client).await?;
 
     let began = Instant::now();
     client
         .admin()
-        .timeout(PATIENCE)
+        .timeout(TIMEOUT)
         .delete_topic_at_once(TOPIC)
         .await?;
     for broker in cluster.brokers() {
-        wait::until("the partitions to go", PATIENCE, async || {
-            let (_, told) = http_get(&broker.http_address(), "/metrics")?;
-            ensure!(!told.contains(&format!("topic=\"{TOPIC}\"")), "some are there");
+        wait::until("the partitions to go", TIMEOUT, async || {
+            let (_, metrics) = http_get(&broker.http_address(), "/metrics")?;
+            ensure!(!metrics.contains(&format!("topic=\"{TOPIC}\"")), "some are there");
             Ok(())
         })
         .await?;
@@ -92,7 +92,7 @@ fn done(what: &str, began: Instant) {
 }
 
 async fn all_in_sync(client: &Client) -> Result<()> {
-    wait::until("every replica to be in sync", PATIENCE, async || {
+    wait::until("every replica to be in sync", TIMEOUT, async || {
         let now = client.admin().describe_cluster().await?;
         ensure!(now.under_replicated == 0, "{} are not", now.under_replicated);
         Ok(())

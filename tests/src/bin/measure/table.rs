@@ -17,7 +17,7 @@ impl Table {
     }
 
     pub(crate) fn note(&mut self, line: &str, contender: &str, figure: f64) {
-        eprintln!("  {contender}: {line}: {}", Rounded(figure));
+        eprintln!("  {contender}: {line}: {}", RoundedNumber(figure));
         let known = self.lines.iter().position(|(known, _)| known == line);
         let at = known.unwrap_or_else(|| {
             self.lines.push((line.to_owned(), Default::default()));
@@ -42,9 +42,9 @@ impl fmt::Display for Table {
                     write!(
                         f,
                         " {} ({} to {})",
-                        Rounded(middle),
-                        Rounded(*least),
-                        Rounded(*most)
+                        RoundedNumber(middle),
+                        RoundedNumber(*least),
+                        RoundedNumber(*most)
                     )?;
                 }
                 write!(f, " |")?;
@@ -59,9 +59,9 @@ impl fmt::Display for Table {
 }
 
 /// Displays a number with two or three significant digits.
-struct Rounded(f64);
+struct RoundedNumber(f64);
 
-impl fmt::Display for Rounded {
+impl fmt::Display for RoundedNumber {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let decimals = usize::from(self.0 < 10.0) + usize::from(self.0 < 3.0);
         write!(f, "{:.decimals$}", self.0)

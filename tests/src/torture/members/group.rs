@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use anyhow::{Result, ensure};
 use parking_lot::Mutex;
 use tidelog_client::Client;
-use tidelog_history::What;
+use tidelog_history::EventKind;
 use tidelog_history::event::{CommitResult, Name, Request};
 use tidelog_types::{Offset, TopicIdPartition};
 
@@ -18,17 +18,17 @@ pub(super) struct Group {
     pub(super) recorder: Recorder,
     client: Client,
     topic: Topic,
-    delivered: Mutex<Delivered>,
+    delivered: Mutex<DeliveredOffsets>,
 }
 
 /// The offsets that were delivered to the group. In the end that must be all of them.
 #[derive(Debug, Default)]
-struct Delivered {
+struct DeliveredOffsets {
     partitions: BTreeMap<u32, Vec<bool>>,
     by_kind: ByKind,
 }
 
-impl Delivered {
+impl DeliveredOffsets {
     fn note(&mut self, kind: Kind, partition: u32, offset: u64) {
         *self.by_kind.entry(kind).or_default() += 1;
         let seen = self.partitions.entry(partition).or_default();
@@ -77,7 +77,7 @@ impl Group {
     /// Records that a member received a record.
     pub(super) fn read(&self, kind: Kind, partition: u32, offset: u64) {
         self.delivered.lock().note(kind, partition, offset);
-        self.recorder.note(What::Delivered {
+        self.recorder.note(EventKind::Delivered {
             group: GROUP.into(),
             partition: self.topic.named(partition),
             offset: Offset(offset),
@@ -86,7 +86,7 @@ impl Group {
 
     /// Records that a member was assigned partitions.
     pub(super) fn assigned(&self, member: &Name, partitions: impl IntoIterator<Item = u32>) {
-        self.recorder.note(What::Assigned {
+        self.recorder.note(EventKind::Assigned {
             group: GROUP.into(),
             member: member.clone(),
             epoch: None,
@@ -96,7 +96,7 @@ impl Group {
 
     /// Records that a member gave up partitions, before it reports that to the coordinator.
     pub(super) fn gave_up(&self, member: &Name, partitions: impl IntoIterator<Item = u32>) {
-        self.recorder.note(What::GaveUp {
+        self.recorder.note(EventKind::GaveUp {
             group: GROUP.into(),
             member: member.clone(),
             partitions: self.named(partitions),
@@ -105,7 +105,7 @@ impl Group {
 
     /// Records that a member has ended.
     pub(super) fn ended(&self, member: Name) {
-        self.recorder.note(What::MemberEnded {
+        self.recorder.note(EventKind::MemberEnded {
             group: GROUP.into(),
             member,
         });
@@ -120,7 +120,7 @@ impl Group {
         let began: Vec<Request> = offsets
             .iter()
             .map(|(partition, offset)| {
-                self.recorder.ask(|request| What::CommitBegan {
+                self.recorder.note_request(|request| EventKind::CommitBegan {
                     request,
                     group: GROUP.into(),
                     partition: self.topic.named(*partition),
@@ -134,13 +134,13 @@ impl Group {
             CommitResult::Unknown
         };
         for request in began {
-            self.recorder.note(What::CommitEnded { request, result });
+            self.recorder.note(EventKind::CommitEnded { request, result });
         }
     }
 
     /// Fetches and records the committed offsets.
-    pub(super) async fn look_at_commits(&self) {
-        look_at_commits(&self.client, &self.topic, &self.recorder).await;
+    pub(super) async fn record_committed_offsets(&self) {
+        record_committed_offsets(&self.client, &self.topic, &self.recorder).await;
     }
 
     fn named(&self, partitions: impl IntoIterator<Item = u32>) -> Vec<TopicIdPartition> {
@@ -150,30 +150,30 @@ impl Group {
 }
 
 /// Fetches the group's committed offsets, and records the request and the response in the history.
-pub async fn look_at_commits(client: &Client, topic: &Topic, recorder: &Recorder) {
-    let asked: BTreeMap<u32, Request> = topic
+pub async fn record_committed_offsets(client: &Client, topic: &Topic, recorder: &Recorder) {
+    let requests: BTreeMap<u32, Request> = topic
         .partitions
         .iter()
         .map(|partition| {
             let number = partition.partition.0;
-            let ask = |request| What::OffsetAsked {
+            let make_event = |request| EventKind::OffsetRequested {
                 request,
                 group: GROUP.into(),
                 partition: topic.named(number),
             };
-            (number, recorder.ask(ask))
+            (number, recorder.note_request(make_event))
         })
         .collect();
     // Without a response there is nothing to record.
     let Ok(offsets) = client.admin().group_offsets(GROUP).await else {
         return;
     };
-    for (number, request) in asked {
+    for (number, request) in requests {
         let committed = offsets
             .iter()
             .find(|committed| committed.partition.partition.0 == number)
             .map(|committed| Offset(committed.offset));
-        recorder.note(What::OffsetAnswered {
+        recorder.note(EventKind::OffsetReturned {
             request,
             offset: committed,
         });
@@ -185,8 +185,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_missing_is_counted_below_the_end() {
-        let mut delivered = Delivered::default();
+    fn missing_counts_only_offsets_below_end() {
+        let mut delivered = DeliveredOffsets::default();
         delivered.note(Kind::Tidelog, 0, 0);
         delivered.note(Kind::Librdkafka, 0, 3);
         delivered.note(Kind::Librdkafka, 0, 3);

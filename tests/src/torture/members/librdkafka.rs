@@ -11,7 +11,7 @@ use tokio_util::sync::CancellationToken;
 use super::GROUP;
 use super::group::Group;
 use crate::torture::Kind;
-use crate::torture::librdkafka::{Librdkafka, Tells, Told, numbers};
+use crate::torture::librdkafka::{Librdkafka, ProcessInput, ProcessOutput, numbers};
 
 /// Reads until `leave` is cancelled.
 pub(super) async fn read(
@@ -20,16 +20,16 @@ pub(super) async fn read(
     name: Name,
     leave: CancellationToken,
 ) -> Result<()> {
-    let (mut told, mut tells) = librdkafka.start("join", &[GROUP.to_owned()])?;
-    let (mut is_leaving, mut looks) = (false, JoinSet::new());
+    let (mut input, mut output) = librdkafka.start("join", &[GROUP.to_owned()])?;
+    let (mut is_leaving, mut offset_fetches) = (false, JoinSet::new());
     loop {
         let line = tokio::select! {
             () = leave.cancelled(), if !is_leaving => {
                 is_leaving = true;
-                told.tell("leave").await?;
+                input.send_line("leave").await?;
                 continue;
             }
-            line = tells.next() => line?,
+            line = output.next() => line?,
         };
         let Some(line) = line else {
             break;
@@ -43,14 +43,14 @@ pub(super) async fn read(
             "assigned" => group.assigned(&name, partitions(of)?),
             "gave-up" => {
                 group.gave_up(&name, partitions(of)?);
-                told.tell("go on").await?;
+                input.send_line("go on").await?;
             }
             "commit" => {
-                commit(&group, &offsets(of)?, &mut told, &mut tells).await?;
+                commit(&group, &offsets(of)?, &mut input, &mut output).await?;
                 // Fetch on a separate task, so that the process's events are still recorded
                 // promptly.
                 let group = Arc::clone(&group);
-                looks.spawn(async move { group.look_at_commits().await });
+                offset_fetches.spawn(async move { group.record_committed_offsets().await });
             }
             _ => bail!("librdkafka says {line:?}"),
         }
@@ -59,14 +59,19 @@ pub(super) async fn read(
     Ok(())
 }
 
-async fn commit(group: &Group, offsets: &[(u32, u64)], told: &mut Told, tells: &mut Tells) -> Result<()> {
+async fn commit(
+    group: &Group,
+    offsets: &[(u32, u64)],
+    input: &mut ProcessInput,
+    output: &mut ProcessOutput,
+) -> Result<()> {
     let mut outcome = Ok(None);
     let how = async || {
-        outcome = match told.tell("go on").await {
-            Ok(()) => tells.next().await,
+        outcome = match input.send_line("go on").await {
+            Ok(()) => output.next().await,
             Err(error) => Err(error),
         };
-        matches!(&outcome, Ok(Some(said)) if said == "committed")
+        matches!(&outcome, Ok(Some(reply)) if reply == "committed")
     };
     group.commit(offsets, how).await;
     outcome?.context("librdkafka ended while it committed")?;

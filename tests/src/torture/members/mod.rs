@@ -12,7 +12,7 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use rand::RngExt;
 use rand::rngs::StdRng;
-use tidelog_history::What;
+use tidelog_history::EventKind;
 use tidelog_history::event::Name;
 use tokio::task::{JoinHandle, JoinSet};
 use tokio_util::sync::CancellationToken;
@@ -20,7 +20,7 @@ use tokio_util::sync::CancellationToken;
 use super::recorder::Recorder;
 use super::{ByKind, Clients, Topic};
 use group::Group;
-pub use group::look_at_commits;
+pub use group::record_committed_offsets;
 
 /// The id of the group.
 pub const GROUP: &str = "torture";
@@ -50,7 +50,7 @@ struct Member {
     /// Cancelled to make the member leave.
     leave: CancellationToken,
     task: JoinHandle<Result<()>>,
-    ended: What,
+    ended: EventKind,
 }
 
 impl Members {
@@ -122,17 +122,17 @@ impl Members {
     fn join(&mut self) {
         let name: Name = format!("member-{}", self.next).into();
         let leave = CancellationToken::new();
-        let ended = What::MemberEnded {
+        let ended = EventKind::MemberEnded {
             group: GROUP.into(),
             member: name.clone(),
         };
-        let (group, told) = (Arc::clone(&self.group), leave.clone());
+        let (group, leave_signal) = (Arc::clone(&self.group), leave.clone());
         let task = if self.next.is_multiple_of(2) {
             let starting = self.clients.librdkafka.clone();
-            tokio::spawn(async move { librdkafka::read(&starting, group, name, told).await })
+            tokio::spawn(async move { librdkafka::read(&starting, group, name, leave_signal).await })
         } else {
             let client = self.clients.tidelog.clone();
-            tokio::spawn(async move { tidelog::read(&client, group, name, told).await })
+            tokio::spawn(async move { tidelog::read(&client, group, name, leave_signal).await })
         };
         self.next += 1;
         self.running.push(Member { leave, task, ended });

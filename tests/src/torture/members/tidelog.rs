@@ -68,7 +68,7 @@ async fn commit_all(group: &Group, consumer: &Consumer, positions: &Positions) {
         consumer.commit_offsets(offsets).await
     })
     .await;
-    group.look_at_commits().await;
+    group.record_committed_offsets().await;
 }
 
 fn read_up_to(positions: &BTreeMap<TopicPartition, u64>) -> Vec<(TopicPartition, u64)> {
@@ -82,11 +82,11 @@ async fn commit(
     offsets: Vec<(TopicPartition, u64)>,
     how: impl AsyncFnOnce(Vec<(TopicPartition, u64)>) -> tidelog_client::Result<()>,
 ) {
-    let told = offsets.iter();
-    let told: Vec<_> = told
+    let by_index = offsets.iter();
+    let by_index: Vec<_> = by_index
         .map(|(partition, offset)| (partition.partition.0, *offset))
         .collect();
-    group.commit(&told, async || how(offsets).await.is_ok()).await;
+    group.commit(&by_index, async || how(offsets).await.is_ok()).await;
 }
 
 struct Hooks {

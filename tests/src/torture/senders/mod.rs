@@ -1,6 +1,6 @@
 //! Idempotent producers of numbered records, using Tidelog's own client or librdkafka.
 
-mod producing;
+mod any_producer;
 mod recovery;
 
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result};
 use bytes::Bytes;
 use parking_lot::Mutex;
-use tidelog_history::What;
+use tidelog_history::EventKind;
 use tidelog_history::event::{SendId, Sender, Value};
 use tidelog_types::{LeaderEpoch, Offset};
 use tokio::sync::Semaphore;
@@ -19,7 +19,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::recorder::Recorder;
 use super::{ByKind, Clients, Kind, PARTITIONS, Topic};
-use producing::{Fate, Producing};
+use any_producer::{AnyProducer, SendOutcome};
 pub use recovery::Recovery;
 
 /// The epoch recorded for all acknowledgements and end-offset queries of Tidelog's client. One
@@ -28,7 +28,7 @@ pub use recovery::Recovery;
 pub const EPOCH: LeaderEpoch = LeaderEpoch(0);
 /// The epoch recorded for acknowledgements to librdkafka, which neither exposes its epoch nor
 /// shares it with other clients. No end-offset query carries this epoch.
-const UNTOLD_EPOCH: LeaderEpoch = LeaderEpoch(u32::MAX);
+const UNKNOWN_EPOCH: LeaderEpoch = LeaderEpoch(u32::MAX);
 /// The client of each producer.
 const SENDERS: [Kind; 3] = [Kind::Tidelog, Kind::Tidelog, Kind::Librdkafka];
 /// Time between two records of a producer.
@@ -99,7 +99,7 @@ impl Senders {
 async fn send(kind: Kind, clients: Clients, shared: Arc<Shared>, stop: CancellationToken) -> Result<()> {
     let room = Arc::new(Semaphore::new(MAX_OPEN));
     while !stop.is_cancelled() {
-        let mut producer = Producing::start(kind, &clients).await?;
+        let mut producer = AnyProducer::start(kind, &clients).await?;
         send_with(&mut producer, kind, &shared, &room, &stop).await?;
         producer.close().await?;
     }
@@ -108,7 +108,7 @@ async fn send(kind: Kind, clients: Clients, shared: Arc<Shared>, stop: Cancellat
 }
 
 async fn send_with(
-    producer: &mut Producing,
+    producer: &mut AnyProducer,
     kind: Kind,
     shared: &Arc<Shared>,
     room: &Arc<Semaphore>,
@@ -126,13 +126,13 @@ async fn send_with(
         let permit = Arc::clone(room).acquire_owned().await?;
         partition = (partition + 1) % PARTITIONS;
         let number = shared.next_value.fetch_add(1, Ordering::Relaxed);
-        let sent = Sent {
+        let sent = SentRecord {
             id: SendId(number),
             partition,
             at: Instant::now(),
             kind,
         };
-        shared.recorder.note(What::SendBegan {
+        shared.recorder.note(EventKind::SendBegan {
             sender,
             send: sent.id,
             partition: shared.topic.named(partition),
@@ -140,15 +140,15 @@ async fn send_with(
             idempotent: true,
         });
         match producer.send(partition, number, value(number)).await {
-            Ok(fate) => {
+            Ok(outcome) => {
                 let shared = Arc::clone(shared);
                 tokio::spawn(async move {
-                    shared.ended(sent, fate.await);
+                    shared.ended(sent, outcome.await);
                     drop(permit);
                 });
             }
-            Err(fate) => {
-                shared.ended(sent, fate);
+            Err(outcome) => {
+                shared.ended(sent, outcome);
                 return Ok(());
             }
         }
@@ -173,7 +173,7 @@ pub fn number_of(value: Option<&Bytes>) -> Result<Value> {
     )))
 }
 
-struct Sent {
+struct SentRecord {
     id: SendId,
     partition: u32,
     at: Instant,
@@ -181,27 +181,27 @@ struct Sent {
 }
 
 impl Shared {
-    fn ended(&self, sent: Sent, fate: Fate) {
+    fn ended(&self, sent: SentRecord, outcome: SendOutcome) {
         let send = sent.id;
-        self.recorder.note(match fate {
-            Fate::Acknowledged(offset) => What::SendAcknowledged {
+        self.recorder.note(match outcome {
+            SendOutcome::Acknowledged(offset) => EventKind::SendAcknowledged {
                 send,
                 base_offset: Offset(offset),
                 leader_epoch: match sent.kind {
                     Kind::Tidelog => EPOCH,
-                    Kind::Librdkafka => UNTOLD_EPOCH,
+                    Kind::Librdkafka => UNKNOWN_EPOCH,
                 },
             },
-            Fate::Refused => What::SendRefused { send },
-            Fate::Unknown => What::SendUnknown { send },
+            SendOutcome::Refused => EventKind::SendRefused { send },
+            SendOutcome::Unknown => EventKind::SendUnknown { send },
         });
-        match fate {
-            Fate::Acknowledged(_) => {
+        match outcome {
+            SendOutcome::Acknowledged(_) => {
                 *self.acknowledged.lock().entry(sent.kind).or_default() += 1;
                 self.recovery.acknowledged(sent.partition, sent.at);
             }
-            Fate::Refused => {}
-            Fate::Unknown => {
+            SendOutcome::Refused => {}
+            SendOutcome::Unknown => {
                 self.unknown.fetch_add(1, Ordering::Relaxed);
             }
         }

@@ -16,7 +16,7 @@ pub struct Recovery {
 
 impl Recovery {
     /// Starts the clock for every partition, because a fault was healed.
-    pub fn begins(&self) {
+    pub fn start(&self) {
         let now = Instant::now();
         let mut waiting = self.waiting.lock();
         for partition in 0..PARTITIONS {
@@ -25,7 +25,7 @@ impl Recovery {
     }
 
     /// Stops waiting for unrecovered partitions, because the next fault begins.
-    pub fn ends(&self) {
+    pub fn cancel(&self) {
         self.waiting.lock().clear();
     }
 
@@ -35,7 +35,7 @@ impl Recovery {
     }
 
     /// Returns true if every partition has acknowledged since the last healing.
-    pub fn is_over(&self) -> bool {
+    pub fn is_complete(&self) -> bool {
         self.waiting.lock().is_empty()
     }
 

@@ -175,7 +175,7 @@ fn lines(fixture: &str) -> impl Iterator<Item = (&str, Vec<u8>, Option<Vec<u8>>)
 }
 
 /// Asserts that each sample encodes to its fixture line and decodes from it.
-fn assert_stands_as(samples: &[(&str, Record)], fixture: &str) {
+fn assert_matches_fixture(samples: &[(&str, Record)], fixture: &str) {
     let rendered: Vec<String> = samples
         .iter()
         .map(|(name, record)| {
@@ -195,17 +195,17 @@ fn assert_stands_as(samples: &[(&str, Record)], fixture: &str) {
 }
 
 #[test]
-fn version_1_is_read_and_still_written_byte_for_byte() {
-    assert_stands_as(&samples(), FIXTURE);
+fn version_1_records_match_fixture() {
+    assert_matches_fixture(&samples(), FIXTURE);
 }
 
 #[test]
-fn classic_groups_are_read_and_still_written_byte_for_byte() {
-    assert_stands_as(&classic_samples(), CLASSIC);
+fn classic_group_records_match_fixture() {
+    assert_matches_fixture(&classic_samples(), CLASSIC);
 }
 
 #[test]
-fn that_an_assignment_is_due_survives_the_log() {
+fn assignment_due_flag_round_trips() {
     let record = Record::Group {
         group: "inventory".parse().unwrap(),
         value: Some(GroupValue {
@@ -221,7 +221,7 @@ fn that_an_assignment_is_due_survives_the_log() {
 }
 
 #[test]
-fn a_committed_beginning_survives_the_log() {
+fn committed_beginning_round_trips() {
     let record = Record::Offset {
         group: "inventory".parse().unwrap(),
         partition: TopicIdPartition {
@@ -241,7 +241,7 @@ fn a_committed_beginning_survives_the_log() {
 }
 
 #[test]
-fn damage_is_an_error_and_never_a_record() {
+fn corrupt_records_fail_to_decode() {
     let mut count = 0;
     for (name, key, value) in lines(CORRUPT) {
         let error = decode(&key, value.as_deref()).expect_err(name);
@@ -256,7 +256,7 @@ fn damage_is_an_error_and_never_a_record() {
 }
 
 #[test]
-fn a_kind_of_a_newer_broker_is_skipped() {
+fn unknown_record_type_is_skipped() {
     let key = stored::OffsetsKey {
         group_id: "g".to_owned(),
         kind: None,

@@ -11,8 +11,8 @@ use tidelog_proto::v1;
 use tidelog_types::{BrokerId, ErrorCode, PartitionRegistration, Refusal, TopicName};
 
 use crate::grpc::page::Page;
-use crate::grpc::refusals::foreign_token;
-use crate::service::about::{AboutBroker, Standing};
+use crate::grpc::refusals::invalid_token;
+use crate::service::about::{AboutBroker, BrokerHealth};
 use crate::service::access::Operation;
 use crate::service::leaders::LogBounds;
 use crate::service::{Caller, TopicRef};
@@ -24,12 +24,12 @@ pub(super) fn cluster_id(image: &ClusterImage) -> Bytes {
         .unwrap_or_default()
 }
 
-pub(super) fn standing(standing: Standing) -> v1::BrokerStanding {
+pub(super) fn broker_health(broker_health: BrokerHealth) -> v1::BrokerStanding {
     v1::BrokerStanding {
-        broker_id: standing.broker.get(),
-        contact_ms_ago: standing.since_contact.map(|since| since.as_millis() as u64),
-        stale: standing.is_stale,
-        unready_reasons: standing.unready_reasons,
+        broker_id: broker_health.broker.get(),
+        contact_ms_ago: broker_health.since_contact.map(|since| since.as_millis() as u64),
+        stale: broker_health.is_stale,
+        unready_reasons: broker_health.unready_reasons,
     }
 }
 
@@ -41,7 +41,7 @@ pub(super) fn about(about: &AboutBroker) -> v1::DescribeBrokerResponse {
         uptime_ms: about.started.elapsed().as_millis() as u64,
         disk_total_bytes: disk.total_bytes,
         disk_free_bytes: disk.free_bytes,
-        standing: Some(standing(about.standing())),
+        standing: Some(broker_health(about.current_health())),
         feature_level: FeatureLevel::NEWEST.0,
         troubles: about.health.troubles(),
         disk_used_bytes: disk.used_bytes,
@@ -104,7 +104,7 @@ pub(super) fn topics_of(
     let more = if request.all_topics {
         let after = match last.as_str() {
             "" => None,
-            last => Some(last.parse::<TopicName>().map_err(|_| foreign_token())?),
+            last => Some(last.parse::<TopicName>().map_err(|_| invalid_token())?),
         };
         page.fill(
             &mut topics,
@@ -127,7 +127,7 @@ pub(super) fn topics_of(
             let at = names
                 .iter()
                 .position(|name| **name == last)
-                .ok_or_else(foreign_token)?;
+                .ok_or_else(invalid_token)?;
             names.drain(..=at);
         }
         page.fill(

@@ -7,7 +7,7 @@ use tidelog_types::{Refusal, TopicPartition};
 
 use super::convert;
 use crate::grpc::page::Page;
-use crate::grpc::refusals::foreign_token;
+use crate::grpc::refusals::invalid_token;
 use crate::service::groups::GroupOffsets;
 
 /// The last entry of the previous page. Members sort before offsets.
@@ -31,7 +31,7 @@ impl Last {
             }),
             Some(_) => None,
         };
-        parsed.ok_or_else(foreign_token)
+        parsed.ok_or_else(invalid_token)
     }
 
     fn token(members: &[v1::GroupMember], offsets: &[v1::CommittedOffset]) -> String {
@@ -51,14 +51,14 @@ pub(super) fn offsets(
 ) -> Result<v1::OffsetsResponse, Refusal> {
     let mut page = Page::of(page);
     let last = Last::of(page.token())?;
-    let mut answer = v1::OffsetsResponse::default();
+    let mut response = v1::OffsetsResponse::default();
     if last == Last::Nothing {
-        answer.from_log_start = convert::by_topic(&offsets.from_log_start, topics);
+        response.from_log_start = convert::by_topic(&offsets.from_log_start, topics);
     }
-    if page.fill(&mut answer.offsets, after(offsets.committed, &last)) {
-        answer.next_token = Last::token(&[], &answer.offsets);
+    if page.fill(&mut response.offsets, after(offsets.committed, &last)) {
+        response.next_token = Last::token(&[], &response.offsets);
     }
-    Ok(answer)
+    Ok(response)
 }
 
 /// Returns the requested page of a group's members and offsets. Every page repeats the group's own
@@ -73,17 +73,17 @@ pub(super) fn description(
     let last = Last::of(page.token())?;
     let members = std::mem::take(&mut description.members);
     let offsets = std::mem::take(&mut description.offsets);
-    let mut answer = convert::description(group, &description);
+    let mut response = convert::description(group, &description);
     let members = members
         .iter()
         .filter(|member| Last::Member(member.member.to_string()) > last)
         .map(|member| convert::group_member(member, topics));
     let more =
-        page.fill(&mut answer.members, members) || page.fill(&mut answer.offsets, after(offsets, &last));
+        page.fill(&mut response.members, members) || page.fill(&mut response.offsets, after(offsets, &last));
     if more {
-        answer.next_token = Last::token(&answer.members, &answer.offsets);
+        response.next_token = Last::token(&response.members, &response.offsets);
     }
-    Ok(answer)
+    Ok(response)
 }
 
 /// Returns the offsets after `last`, sorted by topic and partition.
@@ -100,7 +100,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn tokens_are_read_back_and_others_are_refused() {
+    fn page_tokens_round_trip_and_invalid_ones_fail() {
         let partition = TopicPartition {
             topic: "a-b.c".parse().unwrap(),
             partition: tidelog_types::PartitionIndex(17),

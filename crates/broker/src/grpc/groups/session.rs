@@ -61,39 +61,41 @@ impl<L: StateLog> Member<L> {
         let (refusals, refused) = mpsc::channel(1);
         // The coordinator's last event ends the stream, even if the client keeps its half open.
         let over = CancellationToken::new();
-        let told_all = over.clone();
-        let speaker = self.clone();
+        let events_done = over.clone();
+        let member = self.clone();
         tasks.spawn(async move {
-            let why = over.run_until_cancelled(speaker.hear(&stream, requests)).await;
+            let why = over
+                .run_until_cancelled(member.forward_requests(&stream, requests))
+                .await;
             if let Some(Err(error)) = why {
                 // This is the only message on the channel, so the send fails only if the client is
                 // gone.
-                let _ = refusals.send(Ok(speaker.ended(error))).await;
+                let _ = refusals.send(Ok(member.ended(error))).await;
             }
             stream.send(|stream| Command::Broken { stream }).await;
         });
-        let told = ReceiverStream::new(events)
+        let outgoing = ReceiverStream::new(events)
             .filter_map(move |effect| futures::future::ready(self.event(effect).map(Ok)));
-        let over = futures::stream::once(async move { told_all.cancel() })
+        let over = futures::stream::once(async move { events_done.cancel() })
             .filter_map(|()| futures::future::ready(None));
-        told.chain(over).chain(ReceiverStream::new(refused)).boxed()
+        outgoing.chain(over).chain(ReceiverStream::new(refused)).boxed()
     }
 
     /// Forwards the member's messages until its stream or its coordinator is gone. An error means
     /// that the member sent an invalid request.
-    async fn hear(
+    async fn forward_requests(
         &self,
         stream: &MemberStream,
         mut requests: Streaming<v1::SessionRequest>,
     ) -> Result<(), Refusal> {
-        use v1::session_request::Request as Said;
+        use v1::session_request::Request as MemberRequest;
         while let Ok(Some(message)) = requests.message().await {
-            let heard = match message.request {
-                Some(Said::Heartbeat(heartbeat)) => {
+            let forwarded = match message.request {
+                Some(MemberRequest::Heartbeat(heartbeat)) => {
                     let epoch = MemberEpoch(heartbeat.member_epoch);
                     stream.send(|stream| Command::Heartbeat { stream, epoch }).await
                 }
-                Some(Said::Revoked(revoked)) => {
+                Some(MemberRequest::Revoked(revoked)) => {
                     let owned = self.service.resolve(&convert::partitions(revoked.owned)?)?;
                     let command = |stream| Command::Revoked {
                         stream,
@@ -102,13 +104,13 @@ impl<L: StateLog> Member<L> {
                     };
                     stream.send(command).await
                 }
-                Some(Said::Subscribe(subscribe)) => {
+                Some(MemberRequest::Subscribe(subscribe)) => {
                     let subscription = convert::subscription(subscribe)?;
                     stream
                         .send(|stream| Command::Subscribe { stream, subscription })
                         .await
                 }
-                Some(Said::Leave(v1::Leave { keep_instance })) => {
+                Some(MemberRequest::Leave(v1::Leave { keep_instance })) => {
                     stream
                         .send(|stream| Command::Leave {
                             stream,
@@ -116,14 +118,14 @@ impl<L: StateLog> Member<L> {
                         })
                         .await
                 }
-                Some(Said::Join(_)) => {
+                Some(MemberRequest::Join(_)) => {
                     let message = "a stream joins once: open another one to join again";
                     return Err(Refusal::new(ErrorCode::InvalidRequest, message));
                 }
                 // A newer client's request that this broker does not know.
                 None => true,
             };
-            if !heard {
+            if !forwarded {
                 break;
             }
         }
@@ -154,7 +156,7 @@ impl<L: StateLog> Member<L> {
                 partitions: convert::by_topic(&partitions, &self.service.topics()),
                 unknown_topics: unknown_topics.iter().map(ToString::to_string).collect(),
             }),
-            Effect::HeartbeatAnswer { epoch, .. } => Event::Heartbeat(v1::HeartbeatAnswer {
+            Effect::HeartbeatResponse { epoch, .. } => Event::Heartbeat(v1::HeartbeatAnswer {
                 member_epoch: epoch.0,
             }),
             // After an orderly leave the stream just ends.

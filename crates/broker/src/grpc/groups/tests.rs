@@ -13,7 +13,7 @@ use tidelog_proto::v1;
 use tidelog_proto::v1::groups_client::GroupsClient;
 use tidelog_proto::v1::groups_server::GroupsServer;
 use tidelog_proto::v1::session_event::Event;
-use tidelog_proto::v1::session_request::Request as Said;
+use tidelog_proto::v1::session_request::Request as MemberRequest;
 use tidelog_types::limits::CONSUMER_OFFSETS_PARTITIONS;
 use tidelog_types::{
     BrokerEpoch, BrokerId, DirectoryId, LeaderEpoch, PartitionEpoch, PartitionIndex, PartitionRegistration,
@@ -36,7 +36,7 @@ use crate::service::groups::GroupService;
 
 mod storms;
 
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 const GROUP: &str = "inventory";
 
 fn broker(id: u32) -> BrokerId {
@@ -223,7 +223,7 @@ impl Member {
         let (requests, sent) = mpsc::channel(16);
         requests
             .send(v1::SessionRequest {
-                request: Some(Said::Join(join)),
+                request: Some(MemberRequest::Join(join)),
             })
             .await
             .unwrap();
@@ -252,7 +252,7 @@ impl Member {
         member
     }
 
-    async fn say(&self, said: Said) {
+    async fn send(&self, said: MemberRequest) {
         self.requests
             .send(v1::SessionRequest { request: Some(said) })
             .await
@@ -260,7 +260,7 @@ impl Member {
     }
 
     async fn next(&mut self) -> Option<Event> {
-        let event = tokio::time::timeout(PATIENCE, self.events.message())
+        let event = tokio::time::timeout(TIMEOUT, self.events.message())
             .await
             .expect("no event came")
             .unwrap();
@@ -268,7 +268,7 @@ impl Member {
     }
 
     /// Receives one assignment and acknowledges it.
-    async fn obey(&mut self) {
+    async fn ack_assignment(&mut self) {
         match self.next().await {
             Some(Event::Assignment(assignment)) => self.take(assignment).await,
             other => panic!("expected an assignment, got {other:?}"),
@@ -282,7 +282,7 @@ impl Member {
             .iter()
             .flat_map(|topic| topic.partitions.clone())
             .collect();
-        self.say(Said::Revoked(v1::Revoked {
+        self.send(MemberRequest::Revoked(v1::Revoked {
             member_epoch: self.epoch,
             assignment_version: assignment.version,
             owned: assignment.partitions,
@@ -290,9 +290,9 @@ impl Member {
         .await;
     }
 
-    async fn obey_until(&mut self, count: usize) {
+    async fn ack_until_owning(&mut self, count: usize) {
         while self.owned.len() != count {
-            self.obey().await;
+            self.ack_assignment().await;
         }
     }
 }
@@ -311,26 +311,26 @@ async fn stable(rig: &Rig, members: usize) {
             tokio::task::yield_now().await;
         }
     };
-    tokio::time::timeout(PATIENCE, wait)
+    tokio::time::timeout(TIMEOUT, wait)
         .await
         .expect("the group never settled");
 }
 
 #[tokio::test]
-async fn members_share_a_topic_as_they_come_and_go() {
+async fn members_share_topic_as_they_join_and_leave() {
     let rig = Rig::new(1).await;
     let mut first = rig.join().await;
-    first.obey_until(3).await;
+    first.ack_until_owning(3).await;
     let mut second = rig.join().await;
-    first.obey_until(2).await;
-    second.obey_until(1).await;
+    first.ack_until_owning(2).await;
+    second.ack_until_owning(1).await;
     let mut third = rig.join().await;
-    first.obey_until(1).await;
-    third.obey_until(1).await;
+    first.ack_until_owning(1).await;
+    third.ack_until_owning(1).await;
     // The first member's epoch advanced when it revoked partitions. The second member kept its
     // partitions and its epoch.
     while first.epoch < third.epoch {
-        first.obey().await;
+        first.ack_assignment().await;
     }
     assert!(second.epoch < third.epoch);
     stable(&rig, 3).await;
@@ -348,7 +348,9 @@ async fn members_share_a_topic_as_they_come_and_go() {
     );
     assert_eq!(rig.offsets().await, [(second.owned[0], 40)]);
 
-    second.say(Said::Leave(v1::Leave { keep_instance: false })).await;
+    second
+        .send(MemberRequest::Leave(v1::Leave { keep_instance: false }))
+        .await;
     assert_eq!(
         second.next().await,
         None,
@@ -356,8 +358,8 @@ async fn members_share_a_topic_as_they_come_and_go() {
     );
     while first.owned.len() + third.owned.len() < 3 {
         tokio::select! {
-            () = first.obey() => {}
-            () = third.obey() => {}
+            () = first.ack_assignment() => {}
+            () = third.ack_assignment() => {}
         }
     }
     stable(&rig, 2).await;
@@ -372,15 +374,15 @@ async fn members_share_a_topic_as_they_come_and_go() {
 }
 
 #[tokio::test]
-async fn a_stale_epoch_is_refused_and_a_new_one_taken() {
+async fn stale_epoch_is_refused_and_current_accepted() {
     let rig = Rig::new(1).await;
     let mut first = rig.join().await;
-    first.obey_until(3).await;
+    first.ack_until_owning(3).await;
     let _second = rig.join().await;
     let stale = first.epoch;
-    first.obey_until(2).await;
+    first.ack_until_owning(2).await;
     while first.epoch == stale {
-        first.obey().await;
+        first.ack_assignment().await;
     }
     let fresh = std::mem::replace(&mut first.epoch, stale);
     assert_eq!(
@@ -399,10 +401,10 @@ async fn a_stale_epoch_is_refused_and_a_new_one_taken() {
 }
 
 #[tokio::test]
-async fn a_broken_stream_is_resumed() {
+async fn broken_stream_is_resumed() {
     let rig = Rig::new(1).await;
     let mut member = rig.join().await;
-    member.obey_until(3).await;
+    member.ack_until_owning(3).await;
     let (id, epoch) = (member.id.clone(), member.epoch);
     drop(member);
     let owned = vec![v1::TopicPartitions {
@@ -419,9 +421,9 @@ async fn a_broken_stream_is_resumed() {
     };
     let mut resumed = Member::open(rig.client.clone(), join).await;
     assert_eq!((resumed.id.clone(), resumed.epoch), (id, epoch));
-    resumed.obey_until(3).await;
+    resumed.ack_until_owning(3).await;
     resumed
-        .say(Said::Heartbeat(v1::Heartbeat { member_epoch: epoch }))
+        .send(MemberRequest::Heartbeat(v1::Heartbeat { member_epoch: epoch }))
         .await;
     assert_eq!(
         resumed.next().await,
@@ -493,7 +495,7 @@ async fn groups_are_found_listed_described_and_deleted() {
     assert_eq!(gone.error.unwrap().code, 69);
 
     let mut member = rig.join().await;
-    member.obey_until(3).await;
+    member.ack_until_owning(3).await;
     let busy = client
         .delete(v1::DeleteGroupRequest {
             group_id: GROUP.to_owned(),
@@ -508,7 +510,7 @@ async fn groups_are_found_listed_described_and_deleted() {
 }
 
 #[tokio::test]
-async fn a_wrong_broker_names_the_right_one() {
+async fn wrong_broker_redirects_to_coordinator() {
     let rig = Rig::new(2).await;
     let right = v1::Leader {
         broker_id: 2,
@@ -539,7 +541,7 @@ async fn a_wrong_broker_names_the_right_one() {
     };
     requests
         .send(v1::SessionRequest {
-            request: Some(Said::Join(join)),
+            request: Some(MemberRequest::Join(join)),
         })
         .await
         .unwrap();
@@ -556,14 +558,14 @@ async fn a_wrong_broker_names_the_right_one() {
 }
 
 #[tokio::test]
-async fn bad_input_is_refused_and_hurts_nobody() {
+async fn bad_input_is_refused_without_side_effects() {
     let rig = Rig::new(1).await;
     let mut client = rig.client.clone();
     let ended = async |join: v1::Join| {
         let (requests, sent) = mpsc::channel(1);
         requests
             .send(v1::SessionRequest {
-                request: Some(Said::Join(join)),
+                request: Some(MemberRequest::Join(join)),
             })
             .await
             .unwrap();
@@ -614,7 +616,7 @@ async fn bad_input_is_refused_and_hurts_nobody() {
     );
 
     let (requests, sent) = mpsc::channel(1);
-    let heartbeat = Said::Heartbeat(v1::Heartbeat { member_epoch: 1 });
+    let heartbeat = MemberRequest::Heartbeat(v1::Heartbeat { member_epoch: 1 });
     requests
         .send(v1::SessionRequest {
             request: Some(heartbeat),
@@ -638,7 +640,7 @@ async fn bad_input_is_refused_and_hurts_nobody() {
         3
     );
     let mut member = rig.join().await;
-    member.obey_until(3).await;
+    member.ack_until_owning(3).await;
 }
 
 /// Commits offsets for `partitions` partitions, each with a kilobyte of metadata.
@@ -665,11 +667,11 @@ async fn commit_much(rig: &Rig, partitions: u32) {
 
 /// The client accepts messages of up to 4 MiB, the gRPC default in every language.
 #[tokio::test]
-async fn what_a_large_group_committed_is_told_in_pages() {
+async fn large_group_offsets_are_paged() {
     const PARTITIONS: u32 = 10_000;
     let rig = Rig::with_topics(1, &[("orders", 3), ("wide", PARTITIONS)]).await;
     commit_much(&rig, PARTITIONS).await;
-    let (mut page, mut pages, mut told) = (None, 0, Vec::new());
+    let (mut page, mut pages, mut received) = (None, 0, Vec::new());
     loop {
         let request = v1::OffsetsRequest {
             group_id: GROUP.to_owned(),
@@ -678,7 +680,7 @@ async fn what_a_large_group_committed_is_told_in_pages() {
         };
         let answer = rig.client.clone().offsets(request).await.unwrap().into_inner();
         assert_eq!(answer.error, None);
-        told.extend(
+        received.extend(
             answer
                 .offsets
                 .iter()
@@ -696,12 +698,12 @@ async fn what_a_large_group_committed_is_told_in_pages() {
     let expected: Vec<_> = (0..PARTITIONS)
         .map(|partition| (partition, u64::from(partition)))
         .collect();
-    assert_eq!(told, expected, "each once, in order");
+    assert_eq!(received, expected, "each once, in order");
     assert_eq!(pages, 3, "10 MB");
 }
 
 #[tokio::test]
-async fn a_group_is_described_in_pages_members_first() {
+async fn group_description_is_paged_members_first() {
     let rig = Rig::with_topics(1, &[("orders", 3), ("wide", 5000)]).await;
     commit_much(&rig, 5000).await;
     let mut members = Vec::new();
@@ -724,12 +726,12 @@ async fn a_group_is_described_in_pages_members_first() {
     assert_eq!((first.members.len(), first.offsets.len()), (2, 0));
     let second = describe(2, &first.next_token).await;
     assert_eq!((second.members.len(), second.offsets.len()), (1, 1));
-    let told: Vec<_> = [first.members, second.members]
+    let received: Vec<_> = [first.members, second.members]
         .concat()
         .into_iter()
         .map(|member| member.member_id)
         .collect();
-    assert_eq!(told, ids);
+    assert_eq!(received, ids);
 
     let (mut token, mut offsets) = (second.next_token, second.offsets.len());
     let mut pages = 0;

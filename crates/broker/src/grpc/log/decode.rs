@@ -13,7 +13,7 @@ use tidelog_types::{
     ErrorCode, LeaderEpoch, Offset, PartitionIndex, ProducerEpoch, ProducerId, ProducerStamp, Refusal,
 };
 
-use super::encode::{FetchPlace, Place};
+use super::encode::{FetchKey, PartitionKey};
 use crate::grpc::refusals::topic_ref;
 use crate::partition::{Acks, OffsetQuery};
 use crate::partition::{FetchRequest, PartitionFetch};
@@ -23,20 +23,20 @@ use crate::service::init_producer::ProducerIdentity;
 use crate::service::offsets::PartitionOffsetQuery;
 use crate::service::plain::{PlainRecord, PlainRecords};
 use crate::service::produce::{PartitionProduce, ProduceData, ProduceRequest};
-use crate::service::producer_ids::NOBODY;
-use crate::service::{Decoded, TopicRef};
+use crate::service::producer_ids::UNSET_ID;
+use crate::service::{DecodeResult, TopicRef};
 
 /// Decodes a produce request. Also returns the partition keys and the correlation id for the
 /// response.
-pub(super) fn produce(request: v1::ProduceRequest) -> (Vec<Place>, ProduceRequest, u64) {
+pub(super) fn produce(request: v1::ProduceRequest) -> (Vec<PartitionKey>, ProduceRequest, u64) {
     let partitions = request.partitions.into_iter().map(|produce| {
-        let place = Place {
+        let key = PartitionKey {
             topic: produce.topic.clone(),
             partition: produce.partition,
         };
-        (place, partition_produce(produce))
+        (key, partition_produce(produce))
     });
-    let (places, partitions) = partitions.unzip();
+    let (keys, partitions) = partitions.unzip();
     let acks = match v1::Acks::try_from(request.acks) {
         Ok(v1::Acks::Leader) => Acks::Leader,
         Ok(v1::Acks::None) => Acks::None,
@@ -47,10 +47,10 @@ pub(super) fn produce(request: v1::ProduceRequest) -> (Vec<Place>, ProduceReques
         timeout: unless_zero(request.timeout_ms).map(|ms| Duration::from_millis(ms.into())),
         partitions,
     };
-    (places, decoded, request.correlation_id)
+    (keys, decoded, request.correlation_id)
 }
 
-fn partition_produce(produce: v1::PartitionProduce) -> Decoded<PartitionProduce> {
+fn partition_produce(produce: v1::PartitionProduce) -> DecodeResult<PartitionProduce> {
     use v1::partition_produce::Data;
     let data = match produce.data {
         Some(Data::Batch(bytes)) => ProduceData::Batch(bytes),
@@ -64,7 +64,7 @@ fn partition_produce(produce: v1::PartitionProduce) -> Decoded<PartitionProduce>
         topic: topic_ref(produce.topic, produce.topic_id.as_deref())?,
         partition: PartitionIndex(produce.partition),
         leader_epoch: produce.leader_epoch.map(LeaderEpoch),
-        if_forgotten: IfForgotten::BeginsAnew,
+        if_forgotten: IfForgotten::BumpsEpoch,
         data,
     })
 }
@@ -93,7 +93,7 @@ fn stamp(stamp: &v1::ProducerStamp) -> Result<ProducerStamp, Refusal> {
         let base_sequence = i32::try_from(stamp.base_sequence).ok()?;
         ProducerStamp::from_wire(id, epoch, base_sequence)
     };
-    if stamp.producer_id == NOBODY.0 {
+    if stamp.producer_id == UNSET_ID.0 {
         let text = "producer id 0 is nobody's, and a second record of it would pass for the first: ask InitProducer for an id, or leave \
                     the stamp out";
         return Err(Refusal::new(ErrorCode::UnknownProducerId, text));
@@ -115,28 +115,28 @@ fn stamp(stamp: &v1::ProducerStamp) -> Result<ProducerStamp, Refusal> {
 
 /// Decodes a fetch request. Also returns the partition keys and the correlation id for the
 /// response.
-pub(super) fn fetch(request: v1::FetchRequest) -> (Vec<FetchPlace>, FetchRequest<PartitionRef>, u64) {
+pub(super) fn fetch(request: v1::FetchRequest) -> (Vec<FetchKey>, FetchRequest<PartitionRef>, u64) {
     let partitions = request.partitions.into_iter().map(|fetch| {
-        let place = FetchPlace {
-            place: Place {
+        let key = FetchKey {
+            key: PartitionKey {
                 topic: fetch.topic.clone(),
                 partition: fetch.partition,
             },
             fetch_offset: fetch.fetch_offset,
         };
-        (place, partition_fetch(fetch))
+        (key, partition_fetch(fetch))
     });
-    let (places, partitions) = partitions.unzip();
+    let (keys, partitions) = partitions.unzip();
     let decoded = FetchRequest {
         max_wait: Duration::from_millis(request.max_wait_ms.into()),
         min_bytes: request.min_bytes as usize,
         max_bytes: unless_zero(request.max_bytes).map_or(usize::MAX, |bytes| bytes as usize),
         partitions,
     };
-    (places, decoded, request.correlation_id)
+    (keys, decoded, request.correlation_id)
 }
 
-fn partition_fetch(fetch: v1::PartitionFetch) -> Decoded<PartitionFetch<PartitionRef>> {
+fn partition_fetch(fetch: v1::PartitionFetch) -> DecodeResult<PartitionFetch<PartitionRef>> {
     /// Applies if the request has no limit. Kafka's default of max.partition.fetch.bytes.
     const DEFAULT_BYTES: usize = 1024 * 1024;
     let topic = topic_ref(fetch.topic, fetch.topic_id.as_deref())?;
@@ -151,18 +151,18 @@ fn partition_fetch(fetch: v1::PartitionFetch) -> Decoded<PartitionFetch<Partitio
 /// Decodes offset queries. Also returns the partition keys for the response.
 pub(super) fn offset_queries(
     queries: Vec<v1::PartitionOffsetQuery>,
-) -> (Vec<Place>, Vec<Decoded<PartitionOffsetQuery>>) {
+) -> (Vec<PartitionKey>, Vec<DecodeResult<PartitionOffsetQuery>>) {
     let decoded = queries.into_iter().map(|query| {
-        let place = Place {
+        let key = PartitionKey {
             topic: query.topic.clone(),
             partition: query.partition,
         };
-        (place, offset_query(query))
+        (key, offset_query(query))
     });
     decoded.unzip()
 }
 
-fn offset_query(query: v1::PartitionOffsetQuery) -> Decoded<PartitionOffsetQuery> {
+fn offset_query(query: v1::PartitionOffsetQuery) -> DecodeResult<PartitionOffsetQuery> {
     Ok(PartitionOffsetQuery {
         topic: topic_ref(query.topic, query.topic_id.as_deref())?,
         partition: PartitionIndex(query.partition),
@@ -180,21 +180,21 @@ fn offset_query(query: v1::PartitionOffsetQuery) -> Decoded<PartitionOffsetQuery
 /// timeout.
 pub(super) fn delete_records(
     request: v1::DeleteRecordsRequest,
-) -> (Vec<Place>, Vec<Decoded<PartitionDelete>>, Duration) {
+) -> (Vec<PartitionKey>, Vec<DecodeResult<PartitionDelete>>, Duration) {
     let timeout = unless_zero(request.timeout_ms)
         .map_or(delete_records::TIMEOUT, |ms| Duration::from_millis(ms.into()));
     let decoded = request.partitions.into_iter().map(|wanted| {
-        let place = Place {
+        let key = PartitionKey {
             topic: wanted.topic.clone(),
             partition: wanted.partition,
         };
-        (place, partition_delete(wanted))
+        (key, partition_delete(wanted))
     });
-    let (places, partitions) = decoded.unzip();
-    (places, partitions, timeout)
+    let (keys, partitions) = decoded.unzip();
+    (keys, partitions, timeout)
 }
 
-fn partition_delete(wanted: v1::PartitionDelete) -> Decoded<PartitionDelete> {
+fn partition_delete(wanted: v1::PartitionDelete) -> DecodeResult<PartitionDelete> {
     Ok(PartitionDelete {
         topic: topic_ref(wanted.topic, wanted.topic_id.as_deref())?,
         partition: PartitionIndex(wanted.partition),
@@ -261,7 +261,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_stamp_out_of_range_is_refused() {
+    fn out_of_range_producer_stamp_is_refused() {
         let stamped = |producer_id, producer_epoch, base_sequence| {
             stamp(&v1::ProducerStamp {
                 producer_id,
@@ -293,14 +293,14 @@ mod tests {
     }
 
     #[test]
-    fn a_stamp_that_was_not_filled_in_is_refused() {
+    fn default_producer_stamp_is_refused() {
         let error = stamp(&v1::ProducerStamp::default()).unwrap_err();
         assert_eq!(error.code, ErrorCode::UnknownProducerId, "{error}");
     }
 
     #[test]
-    fn a_producer_gives_its_id_and_its_epoch_or_neither() {
-        let ask = |producer_id, producer_epoch| {
+    fn producer_id_and_epoch_are_required_together() {
+        let decode_identity = |producer_id, producer_epoch| {
             let request = v1::InitProducerRequest {
                 producer_id,
                 producer_epoch,
@@ -308,16 +308,16 @@ mod tests {
             let identity = producer_identity(&request).map_err(|error| error.code);
             identity.map(|identity| identity.map(|identity| (identity.id.0, identity.epoch.0)))
         };
-        assert_eq!(ask(None, None), Ok(None));
-        assert_eq!(ask(Some(9), Some(32_767)), Ok(Some((9, 32_767))));
+        assert_eq!(decode_identity(None, None), Ok(None));
+        assert_eq!(decode_identity(Some(9), Some(32_767)), Ok(Some((9, 32_767))));
         for epoch in [32_768, 65_535, u32::MAX] {
             assert_eq!(
-                ask(Some(9), Some(epoch)),
+                decode_identity(Some(9), Some(epoch)),
                 Err(ErrorCode::InvalidRequest),
                 "{epoch}"
             );
         }
-        assert_eq!(ask(Some(5), None), Err(ErrorCode::InvalidRequest));
-        assert_eq!(ask(None, Some(5)), Err(ErrorCode::InvalidRequest));
+        assert_eq!(decode_identity(Some(5), None), Err(ErrorCode::InvalidRequest));
+        assert_eq!(decode_identity(None, Some(5)), Err(ErrorCode::InvalidRequest));
     }
 }

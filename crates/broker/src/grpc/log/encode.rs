@@ -5,8 +5,8 @@ use tidelog_proto::v1;
 use tidelog_record::Record;
 use tidelog_types::Refusal;
 
-use crate::grpc::page::{UNARY_ANSWER_BYTES, shorten};
-use crate::partition::{DeletedRecords, PartitionData, Produced, QueriedOffset};
+use crate::grpc::page::{MAX_UNARY_RESPONSE_BYTES, shorten};
+use crate::partition::{AppendInfo, DeletedRecords, PartitionData, QueriedOffset};
 
 /// Size of a partition entry in a response, without topic name and batches, in bytes.
 const PARTITION_FRAME_BYTES: usize = 100;
@@ -16,17 +16,17 @@ const RECORD_FRAME_BYTES: usize = 6;
 /// fifteenth of the batch size.
 const BATCH_FRAMES_BYTES: usize = 512 * 1024;
 /// Minimum space for batches, in bytes, however many partitions the request names.
-const LEAST_UNARY_BYTES: usize = 64 * 1024;
+const MIN_UNARY_BYTES: usize = 64 * 1024;
 
 /// A partition as the request names it, to be echoed in the response.
-pub(super) struct Place {
+pub(super) struct PartitionKey {
     pub(super) topic: String,
     pub(super) partition: u32,
 }
 
 /// A fetched partition and its fetch offset.
-pub(super) struct FetchPlace {
-    pub(super) place: Place,
+pub(super) struct FetchKey {
+    pub(super) key: PartitionKey,
     pub(super) fetch_offset: u64,
 }
 
@@ -38,23 +38,23 @@ pub(super) fn unary_fetch_bytes(request: &v1::FetchRequest) -> u32 {
         .iter()
         .map(|fetch| fetch.topic.len() + PARTITION_FRAME_BYTES)
         .sum();
-    let room = UNARY_ANSWER_BYTES.saturating_sub(BATCH_FRAMES_BYTES + beside);
-    room.max(LEAST_UNARY_BYTES) as u32
+    let room = MAX_UNARY_RESPONSE_BYTES.saturating_sub(BATCH_FRAMES_BYTES + beside);
+    room.max(MIN_UNARY_BYTES) as u32
 }
 
 pub(super) fn produced(
-    places: Vec<Place>,
-    results: Vec<Result<Produced, Refusal>>,
+    keys: Vec<PartitionKey>,
+    results: Vec<Result<AppendInfo, Refusal>>,
     refusal: impl Fn(Refusal) -> v1::Error,
 ) -> Vec<v1::PartitionProduced> {
-    let answer = |(Place { topic, partition }, result)| {
-        let place = v1::PartitionProduced {
+    let answer = |(PartitionKey { topic, partition }, result)| {
+        let key = v1::PartitionProduced {
             topic,
             partition,
             ..Default::default()
         };
         match result {
-            Ok(Produced {
+            Ok(AppendInfo {
                 base_offset,
                 leader_epoch,
                 log_start,
@@ -64,36 +64,36 @@ pub(super) fn produced(
                 leader_epoch: leader_epoch.0,
                 log_start_offset: log_start.0,
                 duplicate,
-                ..place
+                ..key
             },
             Err(error) => v1::PartitionProduced {
                 error: Some(refusal(error)),
-                ..place
+                ..key
             },
         }
     };
-    places.into_iter().zip(results).map(answer).collect()
+    keys.into_iter().zip(results).map(answer).collect()
 }
 
 /// Encodes the partitions that advanced or have an error, or all partitions if there are no such
 /// ones. A partition can advance without returning a record if its records were compacted away.
 pub(super) fn fetched(
-    places: Vec<FetchPlace>,
+    keys: Vec<FetchKey>,
     results: Vec<Result<(PartitionData, Vec<v1::Record>), Refusal>>,
     refusal: impl Fn(Refusal) -> v1::Error,
 ) -> Vec<v1::PartitionFetched> {
-    let is_worth_telling = |(place, result): &(FetchPlace, Result<(PartitionData, Vec<v1::Record>), _>)| {
+    let has_update = |(key, result): &(FetchKey, Result<(PartitionData, Vec<v1::Record>), _>)| {
         let next = result.as_ref().map(|(fetched, _)| fetched.next_offset.0);
-        next.map_or(true, |next| next > place.fetch_offset)
+        next.map_or(true, |next| next > key.fetch_offset)
     };
-    let answers: Vec<_> = places.into_iter().zip(results).collect();
-    let all = !answers.iter().any(is_worth_telling);
-    let answer = |(place, result): (FetchPlace, Result<(PartitionData, Vec<v1::Record>), _>)| {
-        let Place { topic, partition } = place.place;
+    let answers: Vec<_> = keys.into_iter().zip(results).collect();
+    let all = !answers.iter().any(has_update);
+    let answer = |(key, result): (FetchKey, Result<(PartitionData, Vec<v1::Record>), _>)| {
+        let PartitionKey { topic, partition } = key.key;
         let empty = v1::PartitionFetched {
             topic,
             partition,
-            next_offset: place.fetch_offset,
+            next_offset: key.fetch_offset,
             ..Default::default()
         };
         match result {
@@ -114,18 +114,18 @@ pub(super) fn fetched(
     };
     answers
         .into_iter()
-        .filter(|answer| all || is_worth_telling(answer))
+        .filter(|answer| all || has_update(answer))
         .map(answer)
         .collect()
 }
 
 pub(super) fn offsets(
-    places: Vec<Place>,
+    keys: Vec<PartitionKey>,
     results: Vec<Result<QueriedOffset, Refusal>>,
     refusal: impl Fn(Refusal) -> v1::Error,
 ) -> Vec<v1::PartitionOffset> {
-    let answer = |(Place { topic, partition }, result): (_, Result<QueriedOffset, _>)| {
-        let place = v1::PartitionOffset {
+    let answer = |(PartitionKey { topic, partition }, result): (_, Result<QueriedOffset, _>)| {
+        let key = v1::PartitionOffset {
             topic,
             partition,
             ..Default::default()
@@ -136,24 +136,24 @@ pub(super) fn offsets(
                 timestamp_ms: found.timestamp_ms,
                 leader_epoch: found.leader_epoch.0,
                 size_bytes: found.size_bytes,
-                ..place
+                ..key
             },
             Err(error) => v1::PartitionOffset {
                 error: Some(refusal(error)),
-                ..place
+                ..key
             },
         }
     };
-    places.into_iter().zip(results).map(answer).collect()
+    keys.into_iter().zip(results).map(answer).collect()
 }
 
 pub(super) fn deleted(
-    places: Vec<Place>,
+    keys: Vec<PartitionKey>,
     results: Vec<Result<DeletedRecords, Refusal>>,
     refusal: impl Fn(Refusal) -> v1::Error,
 ) -> Vec<v1::PartitionDeleted> {
-    let answer = |(Place { topic, partition }, result): (_, Result<DeletedRecords, _>)| {
-        let place = v1::PartitionDeleted {
+    let answer = |(PartitionKey { topic, partition }, result): (_, Result<DeletedRecords, _>)| {
+        let key = v1::PartitionDeleted {
             topic,
             partition,
             ..Default::default()
@@ -162,15 +162,15 @@ pub(super) fn deleted(
             Ok(deleted) => v1::PartitionDeleted {
                 log_start_offset: deleted.log_start.0,
                 leader_epoch: deleted.leader_epoch.0,
-                ..place
+                ..key
             },
             Err(error) => v1::PartitionDeleted {
                 error: Some(refusal(error)),
-                ..place
+                ..key
             },
         }
     };
-    places.into_iter().zip(results).map(answer).collect()
+    keys.into_iter().zip(results).map(answer).collect()
 }
 
 /// Encodes a record. Also returns its size in the response, in bytes.
@@ -242,10 +242,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_partition_that_was_read_further_is_told_also_without_records() {
+    fn advanced_partition_without_records_is_returned() {
         let partition = |partition, next, records| {
-            let place = FetchPlace {
-                place: Place {
+            let key = FetchKey {
+                key: PartitionKey {
                     topic: "t".to_owned(),
                     partition,
                 },
@@ -258,17 +258,17 @@ mod tests {
                 next_offset: Offset(next),
                 batches: Vec::new(),
             };
-            (place, Ok((fetched, records)))
+            (key, Ok((fetched, records)))
         };
         let busy = partition(0, 6, vec![v1::Record::default()]);
-        let (places, results) = [busy, partition(1, 50, Vec::new()), partition(2, 5, Vec::new())]
+        let (keys, results) = [busy, partition(1, 50, Vec::new()), partition(2, 5, Vec::new())]
             .into_iter()
             .unzip();
-        let told = fetched(places, results, |_| v1::Error::default());
-        let told: Vec<_> = told
+        let included = fetched(keys, results, |_| v1::Error::default());
+        let included: Vec<_> = included
             .iter()
-            .map(|told| (told.partition, told.next_offset))
+            .map(|included| (included.partition, included.next_offset))
             .collect();
-        assert_eq!(told, [(0, 6), (1, 50)]);
+        assert_eq!(included, [(0, 6), (1, 50)]);
     }
 }

@@ -2,9 +2,9 @@
 
 use bytes::Bytes;
 use tidelog_log::{BatchToAppend, Replacement};
-use tidelog_record::{Batch, DEFAULT_OPENED_BYTES, OpenError, RecordView, Retained};
-use tidelog_replica::compaction::emptied::{Emptied, Neighbours};
-use tidelog_replica::compaction::{Left, Newest};
+use tidelog_record::{Batch, DEFAULT_OPENED_BYTES, OpenError, RecordView, RetainOutcome};
+use tidelog_replica::compaction::emptied::{MergedHeader, RunMerger};
+use tidelog_replica::compaction::{OffsetMap, RetainedStats};
 use tidelog_replica::producers::NeededStamps;
 use tidelog_types::{BatchInfo, Offset};
 
@@ -14,16 +14,16 @@ use super::KeyHasher;
 const RECORD_BYTES: usize = 8;
 
 /// The inputs that decide which records a pass keeps.
-pub(super) struct Keeps {
+pub(super) struct RetainFilter {
     pub(super) log_start: Offset,
-    pub(super) newest: Newest,
+    pub(super) newest: OffsetMap,
     pub(super) needed: NeededStamps,
     pub(super) hasher: KeyHasher,
 }
 
-impl Keeps {
+impl RetainFilter {
     /// Filters a batch, and counts the retained records in `all`.
-    fn of(&self, batch: &Batch, all: &mut Left) -> Result<Retained, OpenError> {
+    fn of(&self, batch: &Batch, all: &mut RetainedStats) -> Result<RetainOutcome, OpenError> {
         let stays = |record: &RecordView<'_>| {
             let seen = self.hasher.record(record);
             let stays = self.newest.keeps(seen);
@@ -48,13 +48,13 @@ pub(super) struct Step {
     /// Total size of the batches as read, in bytes.
     pub(super) read_bytes: usize,
     /// Statistics of the retained data.
-    pub(super) left: Left,
+    pub(super) left: RetainedStats,
 }
 
 impl Step {
-    pub(super) fn of(batches: Vec<Bytes>, keeps: &Keeps) -> Self {
+    pub(super) fn of(batches: Vec<Bytes>, keeps: &RetainFilter) -> Self {
         let mut step = Self::default();
-        let mut neighbours = Neighbours::new(keeps.log_start, &keeps.needed);
+        let mut neighbours = RunMerger::new(keeps.log_start, &keeps.needed);
         for bytes in batches {
             let size_bytes = bytes.len();
             step.read_bytes += size_bytes;
@@ -72,25 +72,25 @@ impl Step {
     fn take(
         &mut self,
         bytes: Bytes,
-        keeps: &Keeps,
-        neighbours: &mut Neighbours<'_>,
+        keeps: &RetainFilter,
+        neighbours: &mut RunMerger<'_>,
     ) -> Result<(), OpenError> {
         let batch = Batch::framed(bytes)?;
         let retained = keeps.of(&batch, &mut self.left)?;
         let had_records = batch.header().record_count > 0;
-        if !had_records || retained == Retained::None {
+        if !had_records || retained == RetainOutcome::None {
             self.empty(neighbours.emptied(&batch.info(), had_records));
             return Ok(());
         }
         self.empty(neighbours.end());
-        if let Retained::Some(left) = retained {
+        if let RetainOutcome::Some(left) = retained {
             self.replace(left, vec![batch.info()]);
         }
         Ok(())
     }
 
-    fn empty(&mut self, emptied: Option<Emptied>) {
-        if let Some(Emptied { header, replaced }) = emptied {
+    fn empty(&mut self, emptied: Option<MergedHeader>) {
+        if let Some(MergedHeader { header, replaced }) = emptied {
             let header = Batch::header_only(header.into()).expect("these offsets stand in the log");
             self.replace(header, replaced);
         }
@@ -102,7 +102,7 @@ impl Step {
             bytes: left.into_bytes(),
         };
         let new = Replacement { batch, replaced };
-        self.left.size_bytes = self.left.size_bytes.saturating_sub(gone_bytes(&new));
+        self.left.size_bytes = self.left.size_bytes.saturating_sub(removed_bytes(&new));
         self.batches.push(new);
     }
 
@@ -113,7 +113,7 @@ impl Step {
 }
 
 /// Returns the number of bytes that a replacement saves.
-pub(super) fn gone_bytes(new: &Replacement) -> u64 {
+pub(super) fn removed_bytes(new: &Replacement) -> u64 {
     let before = new
         .replaced
         .iter()

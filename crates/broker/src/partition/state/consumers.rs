@@ -39,7 +39,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn who_waits_is_woken_each_time_until_it_leaves() {
+    fn reader_is_woken_each_time_until_it_leaves() {
         let mut consumers = Consumers::default();
         let (one, other) = (Arc::new(Notify::new()), Arc::new(Notify::new()));
         consumers.enter(&one);

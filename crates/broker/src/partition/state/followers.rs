@@ -43,7 +43,7 @@ impl Followers {
     }
 
     /// Wakes each stream with a waiting fetch, once.
-    pub(crate) fn answer(&mut self) {
+    pub(crate) fn wake_waiting(&mut self) {
         let waiting = self.subscriptions.take_waiting();
         for stream in waiting.filter_map(|stream| stream.0.upgrade()) {
             stream.ready(self.partition);
@@ -51,7 +51,7 @@ impl Followers {
     }
 
     /// Notifies every follower that the high watermark moved.
-    pub(crate) fn tell_progress(&self) {
+    pub(crate) fn notify_progress(&self) {
         let streams = self.subscriptions.streams();
         for stream in streams.filter_map(|stream| stream.0.upgrade()) {
             stream.progressed(self.partition);

@@ -50,7 +50,7 @@ pub(crate) struct State {
     /// True if the replica was the leader after its last role change.
     leads: bool,
     /// True once this leader has been found to know the latest offset (R4).
-    tells_latest: bool,
+    knows_latest: bool,
 }
 
 impl State {
@@ -69,7 +69,7 @@ impl State {
             is_subscribed: false,
             is_deleted: false,
             leads: false,
-            tells_latest: false,
+            knows_latest: false,
         }
     }
 
@@ -125,7 +125,7 @@ impl State {
     /// replica is a follower that was waiting for the write to resume fetching.
     pub(crate) fn written(&mut self, end: Offset) -> bool {
         self.produces.written(end);
-        self.followers.answer();
+        self.followers.wake_waiting();
         self.resume_fetching()
     }
 
@@ -139,18 +139,18 @@ impl State {
     pub(crate) fn committed(&mut self, end: Offset) -> bool {
         self.produces.committed(end);
         self.consumers.wake();
-        self.tell_followers();
+        self.notify_followers();
         !std::mem::replace(&mut self.awaits_checkpoint, true)
     }
 
     /// Returns true once, when this leader first knows the latest offset (R4). Requests that wait
     /// for it should then retry.
-    pub(crate) fn begins_to_tell_latest(&mut self) -> bool {
-        if self.tells_latest || self.replica.follows().is_some() {
+    pub(crate) fn latest_became_known(&mut self) -> bool {
+        if self.knows_latest || self.replica.follows().is_some() {
             return false;
         }
-        self.tells_latest = self.replica.latest_offset(None).is_ok();
-        self.tells_latest
+        self.knows_latest = self.replica.latest_offset(None).is_ok();
+        self.knows_latest
     }
 
     /// Records that the log was truncated to `end`. The removed batches are never reported as
@@ -161,14 +161,14 @@ impl State {
 
     /// Notifies followers that the log start has moved, including those with nothing to fetch.
     pub(crate) fn trimmed(&mut self) {
-        self.followers.answer();
+        self.followers.wake_waiting();
         // A follower with a full disk does not fetch, but must still delete.
-        self.tell_followers();
+        self.notify_followers();
     }
 
     /// Notifies every follower of this leader's progress.
-    pub(crate) fn tell_followers(&self) {
-        self.followers.tell_progress();
+    pub(crate) fn notify_followers(&self) {
+        self.followers.notify_progress();
     }
 
     /// Fails the produce requests that can no longer be acknowledged.
@@ -182,7 +182,7 @@ impl State {
     /// Records a role change and wakes all readers. Returns true if the replica was the leader
     /// before.
     pub(crate) fn role_changed(&mut self, leads: bool) -> bool {
-        self.tells_latest = false;
+        self.knows_latest = false;
         (self.is_fetch_deferred, self.is_subscribed) = (false, false);
         self.wake_readers();
         std::mem::replace(&mut self.leads, leads)
@@ -293,7 +293,7 @@ impl State {
 
     fn wake_readers(&mut self) {
         self.consumers.wake();
-        self.followers.answer();
+        self.followers.wake_waiting();
     }
 }
 
@@ -320,7 +320,7 @@ mod tests {
     }
 
     #[test]
-    fn a_follower_that_stopped_fetching_goes_on_once() {
+    fn paused_follower_resumes_once() {
         let mut state = state();
         assert!(!state.written(Offset(1)));
         state.defer_fetching();
@@ -332,7 +332,7 @@ mod tests {
     }
 
     #[test]
-    fn a_moved_high_watermark_is_listed_once_a_checkpoint_and_never_when_deleted() {
+    fn checkpoint_is_listed_once_and_skipped_when_deleted() {
         let mut state = state();
         assert!(state.committed(Offset(1)));
         assert!(!state.committed(Offset(2)));

@@ -96,7 +96,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_waits_for_its_own_end_in_whatever_order_they_came() {
+    fn each_produce_waits_for_its_own_end() {
         let mut produces = Produces::default();
         let mut last = produces.wait(Acks::All, Offset(9));
         // A duplicate waits for the earlier, original batch.
@@ -113,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn too_few_replicas_refuse_only_those_that_wait_for_them() {
+    fn too_few_replicas_fails_only_acks_all() {
         let mut produces = Produces::default();
         let mut all = produces.wait(Acks::All, Offset(1));
         let mut leader = produces.wait(Acks::Leader, Offset(1));
@@ -126,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn room_is_free_once_its_bytes_are_written_or_cut_off() {
+    fn permits_are_released_on_write_or_truncation() {
         let budget = Arc::new(Semaphore::new(10));
         let mut produces = Produces::default();
         for end in 1..=4 {

@@ -70,7 +70,7 @@ async fn read_by_default(channel: &Channel, topic: &str, ends: &[u64], plain_rec
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_fetch_that_says_nothing_of_bytes_stays_within_what_clients_take_by_default() {
+async fn default_fetch_fits_default_client_limit() {
     const PARTITIONS: u32 = 8;
     let dir = tempfile::tempdir().unwrap();
     let server = Server::start(config(dir.path(), free_port())).await.unwrap();
@@ -119,7 +119,7 @@ async fn a_fetch_that_says_nothing_of_bytes_stays_within_what_clients_take_by_de
 async fn fetch(channel: &Channel, request: v1::FetchRequest) -> (usize, Duration) {
     let began = Instant::now();
     let mut log = LogClient::new(channel.clone());
-    let answer = tokio::time::timeout(PATIENCE, log.fetch(request))
+    let answer = tokio::time::timeout(TIMEOUT, log.fetch(request))
         .await
         .expect("it waits for what cannot come");
     let partitions = answer.unwrap().into_inner().partitions;
@@ -140,7 +140,7 @@ fn of_partitions(partitions: u32, max_bytes: u32) -> Vec<v1::PartitionFetch> {
 /// Each fetch would wait beyond the test's timeout, unless the broker sees that waiting is
 /// pointless.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn more_than_may_be_answered_is_not_waited_for() {
+async fn fetch_does_not_wait_beyond_its_limits() {
     const WAIT_MS: u32 = 30_000;
     let dir = tempfile::tempdir().unwrap();
     let server = Server::start(config(dir.path(), free_port())).await.unwrap();
@@ -164,7 +164,7 @@ async fn more_than_may_be_answered_is_not_waited_for() {
         )
         .await;
     }
-    let ask = |min_bytes, max_bytes, partitions| v1::FetchRequest {
+    let request_with = |min_bytes, max_bytes, partitions| v1::FetchRequest {
         max_wait_ms: WAIT_MS,
         min_bytes,
         max_bytes,
@@ -174,25 +174,25 @@ async fn more_than_may_be_answered_is_not_waited_for() {
     // The third batch exceeds the response limit, then the partition limit, then the limits of both
     // partitions together.
     assert_eq!(
-        fetch(&channel, ask(1_000_000, 250_000, of_partitions(1, 0)))
+        fetch(&channel, request_with(1_000_000, 250_000, of_partitions(1, 0)))
             .await
             .0,
         2
     );
     assert_eq!(
-        fetch(&channel, ask(1_000_000, 0, of_partitions(1, 250_000)))
+        fetch(&channel, request_with(1_000_000, 0, of_partitions(1, 250_000)))
             .await
             .0,
         2
     );
     assert_eq!(
-        fetch(&channel, ask(1_000_000, 0, of_partitions(2, 250_000)))
+        fetch(&channel, request_with(1_000_000, 0, of_partitions(2, 250_000)))
             .await
             .0,
         4
     );
     assert_eq!(
-        fetch(&channel, ask(1_000_000, 50_000, of_partitions(2, 0)))
+        fetch(&channel, request_with(1_000_000, 50_000, of_partitions(2, 0)))
             .await
             .0,
         1
@@ -201,7 +201,7 @@ async fn more_than_may_be_answered_is_not_waited_for() {
     // If more data would fit, the fetch waits for it.
     let short = v1::FetchRequest {
         max_wait_ms: 300,
-        ..ask(1_000_000, 0, of_partitions(1, 0))
+        ..request_with(1_000_000, 0, of_partitions(1, 0))
     };
     let (batches, waited) = fetch(&channel, short).await;
     assert_eq!(batches, 3);

@@ -20,7 +20,7 @@ async fn broker() -> (Server, Channel, tempfile::TempDir) {
 }
 
 #[tokio::test]
-async fn a_topic_of_many_partitions_is_described_in_pages() {
+async fn wide_topic_is_described_in_pages() {
     let (server, channel, _dir) = broker().await;
     let mut admin = AdminClient::new(channel.clone());
     let wide = v1::CreateTopicRequest {
@@ -37,18 +37,18 @@ async fn a_topic_of_many_partitions_is_described_in_pages() {
         };
         admin.describe_topic(request).await.unwrap().into_inner()
     };
-    let (mut token, mut told) = (String::new(), Vec::new());
+    let (mut token, mut listed) = (String::new(), Vec::new());
     for size in [2, 2, 1] {
         let answer = describe(&token).await;
         assert_eq!((answer.error, answer.partitions.len()), (None, size));
         assert_eq!(answer.topic_id, created.topic_id, "each page says of which topic");
         let partitions = answer.partitions.iter();
-        told.extend(partitions.map(|one| (one.partition, one.leader, one.high_watermark)));
+        listed.extend(partitions.map(|one| (one.partition, one.leader, one.high_watermark)));
         token = answer.next_token;
     }
     assert_eq!(token, "", "there is no fourth");
     let expected: Vec<_> = (0..5).map(|partition| (partition, 1, Some(0))).collect();
-    assert_eq!(told, expected);
+    assert_eq!(listed, expected);
     // A page past the end is empty, and a non-numeric token is invalid.
     assert_eq!(describe("5").await.partitions, []);
     let refused = describe("nonsense").await.error.unwrap();
@@ -58,7 +58,7 @@ async fn a_topic_of_many_partitions_is_described_in_pages() {
 
 /// The response would repeat the name in three places.
 #[tokio::test]
-async fn a_name_of_mebibytes_is_not_told_back() {
+async fn huge_topic_name_is_not_echoed() {
     let (server, channel, _dir) = broker().await;
     let long = "y".repeat(3 << 20);
     let mut admin = AdminClient::new(channel.clone());
@@ -89,11 +89,11 @@ async fn a_name_of_mebibytes_is_not_told_back() {
 }
 
 #[tokio::test]
-async fn metadata_are_told_in_pages_of_all_topics_and_of_named_ones() {
+async fn metadata_is_paged_for_all_and_named_topics() {
     let (server, channel, _dir) = broker().await;
     let admin = AdminClient::new(channel.clone());
-    let told = async |all_topics: bool, topics: &[&str]| {
-        let (mut token, mut told) = (String::new(), Vec::new());
+    let listed = async |all_topics: bool, topics: &[&str]| {
+        let (mut token, mut listed) = (String::new(), Vec::new());
         for _ in 0..10 {
             let request = v1::MetadataRequest {
                 topics: topics.iter().map(ToString::to_string).collect(),
@@ -104,7 +104,7 @@ async fn metadata_are_told_in_pages_of_all_topics_and_of_named_ones() {
             let answer = admin.clone().metadata(request).await.unwrap().into_inner();
             assert_eq!(answer.error, None);
             assert_eq!(answer.brokers.len(), 1, "each page says who serves");
-            told.extend(
+            listed.extend(
                 answer
                     .topics
                     .into_iter()
@@ -112,19 +112,19 @@ async fn metadata_are_told_in_pages_of_all_topics_and_of_named_ones() {
             );
             token = answer.next_token;
             if token.is_empty() {
-                return told;
+                return listed;
             }
         }
-        panic!("the pages have no end: {told:?}");
+        panic!("the pages have no end: {listed:?}");
     };
     let known = |names: &[&str]| -> Vec<_> { names.iter().map(|name| ((*name).to_owned(), false)).collect() };
     assert_eq!(
-        told(true, &[]).await,
+        listed(true, &[]).await,
         known(&["__consumer_offsets", "a", "b", "c", "d"])
     );
     let mut expected = known(&["d", "b", "x", "a", "c"]);
     expected[2].1 = true;
-    assert_eq!(told(false, &["d", "b", "d", "x", "a", "c"]).await, expected);
+    assert_eq!(listed(false, &["d", "b", "d", "x", "a", "c"]).await, expected);
     let request = v1::MetadataRequest {
         topics: vec!["a".to_owned()],
         page: Some(page(3, "b")),

@@ -4,11 +4,11 @@ use std::fs::File;
 
 use rustix::fs::{CWD, FileType, Mode, mknodat};
 
-use super::strangers::get;
+use super::timeouts::get;
 use super::*;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_broker_whose_store_takes_long_to_open_is_alive_and_says_so() {
+async fn broker_with_slow_store_open_reports_alive() {
     let dir = tempfile::tempdir().unwrap();
     // Opening a FIFO for writing blocks until it has a reader, which keeps the store from opening.
     let lock = dir.path().join("lock");
@@ -23,7 +23,7 @@ async fn a_broker_whose_store_takes_long_to_open_is_alive_and_says_so() {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     };
-    tokio::time::timeout(PATIENCE, bound).await.unwrap();
+    tokio::time::timeout(TIMEOUT, bound).await.unwrap();
     assert!(get(&http, "/livez").await.starts_with("HTTP/1.1 200"));
     for path in ["/readyz", "/metrics"] {
         let answer = get(&http, path).await;
@@ -36,7 +36,7 @@ async fn a_broker_whose_store_takes_long_to_open_is_alive_and_says_so() {
         .await
         .unwrap();
     let server = starting.await.unwrap().unwrap();
-    tokio::time::timeout(PATIENCE, server.ready()).await.unwrap();
+    tokio::time::timeout(TIMEOUT, server.ready()).await.unwrap();
     assert!(get(&http, "/readyz").await.starts_with("HTTP/1.1 200"));
     assert!(get(&http, "/metrics").await.contains("tidelog_connections{"));
     server.shutdown().await;

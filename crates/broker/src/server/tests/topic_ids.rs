@@ -5,7 +5,7 @@ use bytes::Bytes;
 use super::*;
 
 /// A topic that was deleted and recreated, with both ids.
-struct Remade {
+struct RecreatedTopic {
     server: Server,
     channel: Channel,
     _dir: tempfile::TempDir,
@@ -13,7 +13,7 @@ struct Remade {
     new: Bytes,
 }
 
-impl Remade {
+impl RecreatedTopic {
     async fn new() -> Self {
         let dir = tempfile::tempdir().unwrap();
         let server = Server::start(config(dir.path(), free_port())).await.unwrap();
@@ -118,12 +118,12 @@ impl Remade {
             let mut client = GroupsClient::new(self.channel.clone());
             let answer = client.commit(request.clone()).await.unwrap().into_inner();
             let passing = |error: &v1::Error| ErrorCode::from_number(error.code).unwrap().is_retriable();
-            let (wait, told) = match answer.error {
+            let (wait, refusal) = match answer.error {
                 Some(error) if passing(&error) => (Some(error), None),
                 error => (None, error),
             };
             (
-                told.or(answer
+                refusal.or(answer
                     .failures
                     .into_iter()
                     .next()
@@ -160,8 +160,8 @@ fn offsets_of(partitions: Vec<v1::TopicPartitions>) -> v1::OffsetsRequest {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_request_for_a_topic_that_is_gone_does_nothing_in_the_one_that_has_its_name() {
-    let rig = Remade::new().await;
+async fn request_for_deleted_topic_spares_recreated_one() {
+    let rig = RecreatedTopic::new().await;
     let unknown = Some(ErrorCode::UnknownTopicId.number());
     assert_eq!(rig.codes(Some(rig.old.clone())).await, [unknown; 4]);
     assert_eq!(rig.committed_ids(Vec::new()).await, Vec::<Bytes>::new());
@@ -186,8 +186,8 @@ async fn a_request_for_a_topic_that_is_gone_does_nothing_in_the_one_that_has_its
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_id_that_none_can_be_is_refused_as_such() {
-    let rig = Remade::new().await;
+async fn malformed_topic_id_is_refused() {
+    let rig = RecreatedTopic::new().await;
     let invalid = Some(ErrorCode::InvalidRequest.number());
     for bad in [
         Bytes::new(),

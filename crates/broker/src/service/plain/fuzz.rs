@@ -10,7 +10,7 @@ pub(crate) fn target(data: &[u8]) {
 }
 
 /// Builds a batch from the records, if possible, and decodes it again.
-pub(crate) fn there_and_back(plain: &PlainRecords) {
+pub(crate) fn round_trip(plain: &PlainRecords) {
     let Ok(batch) = build(plain, MAX_BYTES, 0) else {
         return;
     };

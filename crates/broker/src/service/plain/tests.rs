@@ -27,7 +27,7 @@ fn room(max_bytes: usize, at_least_one: bool) -> Room<Record> {
 }
 
 #[test]
-fn what_was_built_opens_again_from_the_offset_asked_for() {
+fn built_batch_decodes_from_requested_offset() {
     let batch = build(&plain(&["a", "b", "c"]), 1000, 7)
         .unwrap()
         .assign(Offset(10), LeaderEpoch(1));
@@ -49,7 +49,7 @@ fn what_was_built_opens_again_from_the_offset_asked_for() {
 }
 
 #[test]
-fn too_many_records_for_one_batch_are_refused_as_such() {
+fn oversized_or_empty_record_list_is_refused() {
     let error = build(&plain(&["x"; 100]), 200, 0).unwrap_err();
     assert_eq!(error.code, ErrorCode::MessageTooLarge);
     let error = build(&plain(&[]), 200, 0).unwrap_err();
@@ -57,7 +57,7 @@ fn too_many_records_for_one_batch_are_refused_as_such() {
 }
 
 #[test]
-fn a_damaged_batch_ends_the_answer_before_it() {
+fn corrupt_batch_ends_result_before_it() {
     let good = build(&plain(&["a"]), 1000, 0)
         .unwrap()
         .assign(Offset(0), LeaderEpoch(0))
@@ -88,7 +88,7 @@ fn compressed(base: u64, value_bytes: usize, count: usize) -> Bytes {
 }
 
 #[test]
-fn opening_stops_where_the_records_would_take_more_than_was_asked_for() {
+fn decoding_stops_at_size_limit() {
     const MIB: usize = 1024 * 1024;
     let batches: Vec<_> = (0..30).map(|base| compressed(base, MIB, 1)).collect();
     assert!(batches.iter().map(Bytes::len).sum::<usize>() < MIB);
@@ -102,7 +102,7 @@ fn opening_stops_where_the_records_would_take_more_than_was_asked_for() {
 }
 
 #[test]
-fn a_batch_that_becomes_too_large_is_cut_or_named() {
+fn oversized_batch_is_split_or_reported() {
     const MAX_BYTES: usize = 1_000_000;
     // Small records take more space in a message than in a batch.
     let many = compressed(5, 0, 3_000_000);

@@ -132,7 +132,7 @@ impl TopicService {
         new: NewPartitions,
     ) -> Result<(u32, MetadataIndex), Refusal> {
         let (_, proposal) = self.growth(caller, topic, new)?;
-        Ok((self.judge(&proposal)?, self.metadata.applied_index()))
+        Ok((self.dry_run(&proposal)?, self.metadata.applied_index()))
     }
 
     /// Lists up to `size` restorable deleted topics with ids after `after`, sorted by id, and
@@ -180,8 +180,8 @@ impl TopicService {
     /// Waits until every partition that the topic has at metadata `index` is served.
     async fn until_served(&self, id: TopicId, index: MetadataIndex, until: Instant) -> Result<(), Refusal> {
         let until = until.min(Instant::now() + MAX_CREATE_WAIT);
-        let heard = tokio::time::timeout_at(until, self.metadata.wait_for_index(index)).await;
-        let missing = match heard {
+        let applied = tokio::time::timeout_at(until, self.metadata.wait_for_index(index)).await;
+        let missing = match applied {
             Ok(true) => served(&self.metadata, &self.leaders, id, index, until).await,
             _ => 1,
         };

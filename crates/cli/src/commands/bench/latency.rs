@@ -39,7 +39,7 @@ pub(crate) struct Flags {
 
 pub(super) async fn run(flags: &Flags, signalled: &CancellationToken) -> Result<()> {
     let common = &flags.common;
-    let Prepared {
+    let Setup {
         topic,
         producer,
         payload,
@@ -74,13 +74,13 @@ pub(super) async fn run(flags: &Flags, signalled: &CancellationToken) -> Result<
 }
 
 /// The resources that a run needs.
-struct Prepared {
+struct Setup {
     topic: BenchTopic,
     producer: Producer,
     payload: Payload,
 }
 
-async fn prepare(flags: &Flags) -> Result<Prepared> {
+async fn prepare(flags: &Flags) -> Result<Setup> {
     let common = &flags.common;
     let client = common.connect.client().await?;
     let topic = BenchTopic::ensure(&client, common, &flags.new_topic).await?;
@@ -90,7 +90,7 @@ async fn prepare(flags: &Flags) -> Result<Prepared> {
     producer
         .send(Record::to(&common.topic).value(payload.next()))
         .await?;
-    Ok(Prepared {
+    Ok(Setup {
         topic,
         producer,
         payload,
@@ -98,7 +98,7 @@ async fn prepare(flags: &Flags) -> Result<Prepared> {
 }
 
 /// A sent record and its scheduled send time.
-struct Sent {
+struct SentRecord {
     number: u64,
     due: Instant,
     delivery: DeliveryFuture,
@@ -116,7 +116,7 @@ struct Schedule {
 impl Schedule {
     /// Sends each record at its scheduled time, even if earlier ones were late. Returns the number
     /// of records rejected because the buffer was full.
-    fn run(mut self, sent: &mpsc::Sender<Sent>) -> u64 {
+    fn run(mut self, sent: &mpsc::Sender<SentRecord>) -> u64 {
         let began = Instant::now();
         let mut refused = 0;
         for number in 0..self.records {
@@ -130,7 +130,7 @@ impl Schedule {
             let record = Record::to(&self.topic).value(self.payload.next());
             match self.producer.try_enqueue(record) {
                 Ok(delivery) => {
-                    let record = Sent {
+                    let record = SentRecord {
                         number,
                         due,
                         delivery,
@@ -141,7 +141,7 @@ impl Schedule {
                 }
                 Err(error) => {
                     if refused == 0 {
-                        crate::tell!("tidelog: a record found no room: {error}");
+                        crate::report!("tidelog: a record found no room: {error}");
                     }
                     refused += 1;
                 }
@@ -172,7 +172,7 @@ impl Collector {
         })
     }
 
-    async fn collect(&mut self, mut sent: mpsc::Receiver<Sent>) {
+    async fn collect(&mut self, mut sent: mpsc::Receiver<SentRecord>) {
         let mut running = FuturesUnordered::new();
         let mut open = true;
         while open || !running.is_empty() {
@@ -180,7 +180,7 @@ impl Collector {
                 biased;
                 Some((number, due, outcome)) = running.next() => self.note(number, due, outcome),
                 next = sent.recv(), if open => match next {
-                    Some(Sent { number, due, delivery }) => running.push(async move {
+                    Some(SentRecord { number, due, delivery }) => running.push(async move {
                         let outcome = delivery.await.map(|_| ());
                         (number, due, outcome)
                     }),
@@ -193,7 +193,7 @@ impl Collector {
     fn note(&mut self, number: u64, due: Instant, outcome: tidelog_client::Result<()>) {
         if let Err(error) = outcome {
             if self.failed == 0 {
-                crate::tell!("tidelog: a record was not acknowledged: {error}");
+                crate::report!("tidelog: a record was not acknowledged: {error}");
             }
             self.failed += 1;
         } else if number >= self.warmup {

@@ -93,7 +93,7 @@ async fn prepare(flags: &Flags) -> Result<(BenchTopic, Producer)> {
     Ok((topic, producer))
 }
 
-type Timed = futures::future::BoxFuture<'static, (tidelog_client::Result<()>, Duration)>;
+type TimedDelivery = futures::future::BoxFuture<'static, (tidelog_client::Result<()>, Duration)>;
 
 struct Load {
     topic: String,
@@ -102,7 +102,7 @@ struct Load {
     producer: Producer,
     /// Deliveries in send order. One that completes out of order is counted slightly late.
     awaited: VecDeque<DeliveryFuture>,
-    timed: FuturesUnordered<Timed>,
+    timed: FuturesUnordered<TimedDelivery>,
     latencies: Latencies,
     acknowledged: u64,
     failed: u64,
@@ -162,7 +162,7 @@ impl Load {
             }
             Err(error) => {
                 if self.failed == 0 {
-                    crate::tell!("tidelog: a record was not acknowledged: {error}");
+                    crate::report!("tidelog: a record was not acknowledged: {error}");
                 }
                 self.failed += 1;
             }

@@ -22,7 +22,7 @@ pub(super) struct Progress {
 #[derive(Debug, Default)]
 struct Shared {
     records: AtomicU64,
-    over: AtomicBool,
+    finished: AtomicBool,
 }
 
 impl Progress {
@@ -48,7 +48,7 @@ impl Progress {
 
     /// Removes the bar.
     pub(super) fn end(mut self) {
-        self.shared.over.store(true, Ordering::Relaxed);
+        self.shared.finished.store(true, Ordering::Relaxed);
         if let Some(drawn) = self.drawn.take() {
             drawn.thread().unpark();
             // The results are shown even if the thread has panicked.
@@ -60,7 +60,7 @@ impl Progress {
 fn draw(bar: &ProgressBar, shared: &Shared, what: &str, by_time: bool) {
     let began = Instant::now();
     let mut before = 0;
-    while !shared.over.load(Ordering::Relaxed) {
+    while !shared.finished.load(Ordering::Relaxed) {
         let records = shared.records.load(Ordering::Relaxed);
         let rate = (records - before) as f64 / INTERVAL.as_secs_f64();
         before = records;

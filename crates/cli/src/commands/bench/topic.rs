@@ -9,7 +9,7 @@ use tidelog_client::{Client, ErrorCode, NewTopic, Producer};
 use tokio_util::sync::CancellationToken;
 
 use super::CommonFlags;
-use crate::tell;
+use crate::report;
 
 /// Timeout for closing a producer that has no pending records.
 const CLOSE: Duration = Duration::from_millis(200);
@@ -75,7 +75,7 @@ impl BenchTopic {
         let name = &self.name;
         let left = bytesize::ByteSize::b(bytes);
         if !self.created || self.keep {
-            tell!(
+            report!(
                 "tidelog: {left} are left in topic {name}, in each replica; `tidelog topic delete {name}` removes it"
             );
             return;
@@ -87,10 +87,10 @@ impl BenchTopic {
         };
         let admin = self.client.admin().timeout(within);
         match admin.delete_topic_at_once(name.as_str()).await {
-            Ok(_) => tell!(
+            Ok(_) => report!(
                 "tidelog: topic {name}, which was made for this, is deleted with its {left}; --keep keeps it"
             ),
-            Err(error) => tell!(
+            Err(error) => report!(
                 "tidelog: topic {name} is left behind, with {left} in each replica: {error}; `tidelog topic delete {name}` removes it"
             ),
         }

@@ -12,7 +12,7 @@ use crate::args::ConnectFlags;
 use crate::exit::{Exit, Failure};
 use crate::output::{self, OutputFlag, OutputFormat};
 use crate::probe;
-use crate::standing::stale;
+use crate::staleness::stale;
 
 /// Timeout for each step of the local health check. The container health check allows two seconds
 /// in total.
@@ -40,7 +40,7 @@ pub(crate) struct Flags {
 
 /// The JSON output.
 #[derive(Debug, Serialize)]
-struct Shown<'a> {
+struct HealthOutput<'a> {
     healthy: bool,
     troubles: &'a [String],
 }
@@ -62,7 +62,7 @@ pub(super) async fn run(flags: &Flags) -> Result<()> {
     let figures = figures(&admin, &cluster).await;
     let troubles = troubles(&cluster, &figures);
     let healthy = troubles.is_empty();
-    let shown = Shown {
+    let shown = HealthOutput {
         healthy,
         troubles: &troubles,
     };
@@ -83,18 +83,18 @@ pub(super) async fn run(flags: &Flags) -> Result<()> {
 
 /// Checks the health of this host's broker.
 pub(super) fn local(flags: &Flags) -> Result<()> {
-    let answer = probe::get(&flags.http, "/readyz", PROBE_TIMEOUT)?;
-    let readiness: Readiness = serde_json::from_str(&answer.body).unwrap_or_default();
+    let response = probe::get(&flags.http, "/readyz", PROBE_TIMEOUT)?;
+    let readiness: Readiness = serde_json::from_str(&response.body).unwrap_or_default();
     let troubles = [readiness.reasons, readiness.troubles].concat();
-    let ready = answer.status == 200;
+    let ready = response.status == 200;
     let healthy = ready && troubles.is_empty();
     if flags.output.output == OutputFormat::Json {
-        output::json_line(&Shown {
+        output::json_line(&HealthOutput {
             healthy,
             troubles: &troubles,
         })?;
     } else {
-        output::line(answer.body.trim())?;
+        output::line(response.body.trim())?;
     }
     if healthy {
         return Ok(());
@@ -108,7 +108,7 @@ pub(super) fn local(flags: &Flags) -> Result<()> {
     } else {
         format!(
             "the broker at {} is not ready (HTTP {}); wait, or look into its log",
-            flags.http, answer.status
+            flags.http, response.status
         )
     };
     Err(Failure::new(Exit::Unhealthy, text).into())
@@ -146,7 +146,7 @@ fn troubles(cluster: &ClusterDescription, figures: &Figures) -> Vec<String> {
 mod tests {
     use super::super::status::tests::{cluster, figures};
     use super::*;
-    use crate::standing::tests::standing;
+    use crate::staleness::tests::standing;
 
     #[test]
     fn every_trouble_is_named() {
@@ -172,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn of_a_cluster_that_nobody_knows_the_present_of_that_is_the_trouble() {
+    fn stale_response_is_only_trouble_reported() {
         let mut unknown = cluster();
         unknown.answered_by = Some(standing(true, Some(Duration::from_secs(9))));
         let troubles = troubles(&unknown, &figures());

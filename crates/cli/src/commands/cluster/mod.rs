@@ -7,7 +7,7 @@ mod status;
 use anyhow::Result;
 use clap::Subcommand;
 
-use super::{Effect, until_answered};
+use super::{Effect, run_interruptible};
 
 /// `tidelog cluster …`
 #[derive(Debug, Subcommand)]
@@ -25,9 +25,9 @@ pub(crate) enum Command {
 /// Runs the subcommand.
 pub(crate) fn run(command: &Command) -> Result<()> {
     match command {
-        Command::Status(flags) => until_answered(Effect::Reads, status::run(flags)),
+        Command::Status(flags) => run_interruptible(Effect::Reads, status::run(flags)),
         Command::Health(flags) if flags.local => health::local(flags),
-        Command::Health(flags) => until_answered(Effect::Reads, health::run(flags)),
-        Command::Finalize(flags) => until_answered(Effect::Changes, finalize::run(flags)),
+        Command::Health(flags) => run_interruptible(Effect::Reads, health::run(flags)),
+        Command::Finalize(flags) => run_interruptible(Effect::Changes, finalize::run(flags)),
     }
 }

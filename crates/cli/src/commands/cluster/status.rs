@@ -12,12 +12,12 @@ use tidelog_client::{Admin, BrokerDescription, BrokerFigures, ClusterDescription
 
 use crate::args::ConnectFlags;
 use crate::output::{self, Columns, OutputFlag, OutputFormat, join, or_dash};
-use crate::standing::refuse_stale;
+use crate::staleness::refuse_stale;
 
 /// Timeout for describing one broker. The other brokers are then shown without it.
 const FIGURES_TIMEOUT: Duration = Duration::from_secs(1);
 /// Maximum number of concurrent broker requests.
-const MAX_QUESTIONS: usize = 16;
+const MAX_CONCURRENT_REQUESTS: usize = 16;
 
 /// Flags of `tidelog cluster status`.
 #[derive(Debug, Args)]
@@ -88,9 +88,9 @@ pub(super) async fn run(flags: &Flags) -> Result<()> {
     let shown = ShownCluster::new(cluster, &figures);
     output::show(flags.output.output, &shown, |wide| brokers(&shown, wide))?;
     if flags.output.output != OutputFormat::Json {
-        crate::tell!("{}", shown.summary());
+        crate::report!("{}", shown.summary());
         for trouble in troubles(&figures) {
-            crate::tell!("{trouble}");
+            crate::report!("{trouble}");
         }
     }
     Ok(refuse_stale(answered_by.as_ref())?)
@@ -98,13 +98,13 @@ pub(super) async fn run(flags: &Flags) -> Result<()> {
 
 /// Lists the operations that ready brokers refuse, each prefixed with the broker's id.
 pub(super) fn troubles(figures: &Figures) -> Vec<String> {
-    let told = |(id, broker): (&u32, &BrokerFigures)| {
+    let reported = |(id, broker): (&u32, &BrokerFigures)| {
         let sentences = broker.troubles.iter();
         sentences
             .map(|trouble| format!("broker {id}: {trouble}"))
             .collect::<Vec<_>>()
     };
-    figures.iter().flat_map(told).collect()
+    figures.iter().flat_map(reported).collect()
 }
 
 /// Requests each broker's description of itself. Brokers that do not respond are omitted.
@@ -114,17 +114,17 @@ pub(super) async fn figures(admin: &Admin, cluster: &ClusterDescription) -> Figu
         .brokers
         .iter()
         .filter(|broker| broker.alive && !broker.address.is_empty());
-    let asked = there.map(|broker| {
+    let request = there.map(|broker| {
         let (admin, broker) = (admin.clone(), broker.clone());
         async move {
-            let asked = admin.describe_broker(&broker.address);
-            let told = tokio::time::timeout(FIGURES_TIMEOUT, asked).await.ok()?.ok()?;
+            let request = admin.describe_broker(&broker.address);
+            let reported = tokio::time::timeout(FIGURES_TIMEOUT, request).await.ok()?.ok()?;
             // A different broker may be using that address now.
-            (told.broker_id == broker.broker_id).then_some((told.broker_id, told))
+            (reported.broker_id == broker.broker_id).then_some((reported.broker_id, reported))
         }
     });
-    futures::stream::iter(asked)
-        .buffer_unordered(MAX_QUESTIONS)
+    futures::stream::iter(request)
+        .buffer_unordered(MAX_CONCURRENT_REQUESTS)
         .filter_map(futures::future::ready)
         .collect()
         .await
@@ -179,9 +179,9 @@ impl ShownCluster {
     /// Returns a note if an upgrade is in progress: some brokers support a higher feature level
     /// than the cluster has enabled.
     fn upgrade(&self) -> String {
-        let spoken = self.brokers.iter().filter_map(|broker| broker.feature_level);
+        let supported = self.brokers.iter().filter_map(|broker| broker.feature_level);
         let at = self.feature_level;
-        match spoken.max() {
+        match supported.max() {
             Some(newest) if newest > at => format!(
                 "; being upgraded from feature level {at} to {newest}: `tidelog cluster finalize` \
                  ends that"
@@ -268,7 +268,7 @@ fn brokers(cluster: &ShownCluster, wide: bool) -> Columns {
 #[cfg(test)]
 pub(super) mod tests {
     use super::*;
-    use crate::standing::tests::standing;
+    use crate::staleness::tests::standing;
 
     pub(in super::super) fn cluster() -> ClusterDescription {
         let broker = |id| BrokerDescription {
@@ -320,7 +320,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn the_status_has_the_promised_names() {
+    fn status_json_has_documented_field_names() {
         let shown = serde_json::to_value(ShownCluster::new(cluster(), &figures())).unwrap();
         assert_eq!(shown["brokers"][0]["id"], 1);
         assert_eq!(shown["brokers"][0]["alive"], true);
@@ -342,7 +342,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn what_a_broker_does_not_answer_is_a_dash() {
+    fn missing_broker_figures_show_as_dash() {
         let mut cluster = cluster();
         cluster.missing_voters = vec![3];
         let shown = ShownCluster::new(cluster, &figures());
@@ -361,7 +361,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn an_upgrade_that_is_under_way_is_told() {
+    fn upgrade_in_progress_is_reported() {
         let mut cluster = cluster();
         assert!(
             !ShownCluster::new(cluster.clone(), &figures())
@@ -374,7 +374,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn where_nobody_knows_the_present_nobody_is_called_alive_for_having_been() {
+    fn stale_metadata_shows_only_responding_brokers_alive() {
         let mut old = cluster();
         old.answered_by = Some(standing(true, Some(Duration::from_secs(9))));
         let shown = ShownCluster::new(old, &figures());

@@ -7,15 +7,15 @@ use std::time::{Duration, Instant};
 use anyhow::Result;
 use tidelog_client::{Client, ConsumedRecord, Consumer, ErrorCode, OffsetAt, TopicPartition};
 
-use crate::tell;
+use crate::report;
 
 /// Interval at which the group's commits are polled, for partitions that other members read.
 const COMMITS_INTERVAL: Duration = Duration::from_millis(500);
 /// Time without progress after which the command reports what it is waiting for.
-const SAY_AFTER: Duration = Duration::from_secs(5);
+const REPORT_AFTER: Duration = Duration::from_secs(5);
 
 /// A query for the end offsets of partitions.
-pub(super) struct Question<'a> {
+pub(super) struct EndsQuery<'a> {
     pub(super) client: &'a Client,
     pub(super) group: Option<&'a str>,
     pub(super) partitions: &'a [TopicPartition],
@@ -32,21 +32,21 @@ pub(super) struct Ends {
     snapshot: BTreeMap<TopicPartition, u64>,
     /// Ends that are not yet known to be reached. Empty partitions are left out.
     open: BTreeMap<TopicPartition, u64>,
-    looked: Option<Instant>,
+    last_check: Option<Instant>,
     /// Time at which an end was last reached.
     quiet_since: Instant,
-    told: bool,
+    reported: bool,
 }
 
 impl Ends {
-    pub(super) async fn of(question: &Question<'_>) -> Result<Self> {
-        let admin = question.client.admin().timeout(question.timeout);
+    pub(super) async fn of(query: &EndsQuery<'_>) -> Result<Self> {
+        let admin = query.client.admin().timeout(query.timeout);
         let at = |at| {
-            let partitions = question.partitions.iter().cloned();
+            let partitions = query.partitions.iter().cloned();
             partitions.map(move |partition| (partition, at))
         };
         let starts = admin.list_offsets(at(OffsetAt::Earliest)).await?;
-        let ends = admin.list_offsets(at(question.at)).await?;
+        let ends = admin.list_offsets(at(query.at)).await?;
         let ends: BTreeMap<_, _> = ends
             .into_iter()
             .map(|(partition, end)| (partition, end.offset))
@@ -57,14 +57,14 @@ impl Ends {
             .map(|(partition, end)| (partition.clone(), *end))
             .collect();
         Ok(Self {
-            client: question.client.clone(),
-            timeout: question.timeout,
-            group: question.group.map(str::to_owned),
+            client: query.client.clone(),
+            timeout: query.timeout,
+            group: query.group.map(str::to_owned),
             snapshot: ends,
             open,
-            looked: None,
+            last_check: None,
             quiet_since: Instant::now(),
-            told: false,
+            reported: false,
         })
     }
 
@@ -84,14 +84,14 @@ impl Ends {
                 .is_none_or(|position| position < *end)
         });
         let due = self
-            .looked
-            .is_none_or(|looked| looked.elapsed() >= COMMITS_INTERVAL);
+            .last_check
+            .is_none_or(|last_check| last_check.elapsed() >= COMMITS_INTERVAL);
         if let Some(group) = self.group.clone().filter(|_| due && !self.open.is_empty()) {
-            self.looked = Some(Instant::now());
+            self.last_check = Some(Instant::now());
             let committed = self.committed(&group).await?;
             self.open
                 .retain(|partition, end| committed.get(partition).is_none_or(|offset| offset < end));
-            self.say_who_is_waited_for(consumer, &group, &committed);
+            self.report_waiting(consumer, &group, &committed);
         }
         if self.open.len() < before {
             self.quiet_since = Instant::now();
@@ -100,7 +100,7 @@ impl Ends {
     }
 
     /// Reports the unfinished partitions of other members, which may be idle.
-    fn say_who_is_waited_for(
+    fn report_waiting(
         &mut self,
         consumer: &Consumer,
         group: &str,
@@ -108,7 +108,7 @@ impl Ends {
     ) {
         let own = consumer.assignment();
         let others = || self.open.iter().filter(|(partition, _)| !own.contains(partition));
-        if self.told || self.quiet_since.elapsed() < SAY_AFTER {
+        if self.reported || self.quiet_since.elapsed() < REPORT_AFTER {
             return;
         }
         let Some((partition, end)) = others().next() else {
@@ -118,11 +118,11 @@ impl Ends {
             Some(offset) => format!("is committed up to {offset} of {end}"),
             None => format!("has nothing committed of {end}"),
         };
-        tell!(
+        report!(
             "tidelog: waiting for other members of group {group}, which own {} partition(s) that are not at their ends: {partition} {at}",
             others().count()
         );
-        self.told = true;
+        self.reported = true;
     }
 
     async fn committed(&self, group: &str) -> Result<BTreeMap<TopicPartition, u64>> {

@@ -64,7 +64,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_way_to_begin_is_understood() {
+    fn all_from_values_parse() {
         let parse = |text: &str| text.parse::<From>();
         assert_eq!(parse("beginning"), Ok(From::Beginning));
         assert_eq!(parse("latest"), Ok(From::Latest));
@@ -89,7 +89,7 @@ mod tests {
     }
 
     #[test]
-    fn a_group_begins_at_an_end() {
+    fn group_accepts_only_beginning_or_latest() {
         assert_eq!(From::Beginning.reset().unwrap(), OffsetReset::Earliest);
         assert!(From::Offset(3).reset().unwrap_err().message.contains("--group"));
     }

@@ -4,11 +4,11 @@ use std::time::{Duration, Instant};
 
 use tidelog_client::{Client, Consumer, GroupDescription};
 
-use crate::tell;
-use crate::waiting::PATIENCE;
+use crate::report;
+use crate::waiting::NOTICE_DELAY;
 
 /// Timeout for describing the group.
-const LOOK: Duration = Duration::from_secs(2);
+const DESCRIBE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Maximum number of members named in the message.
 const MAX_NAMED: usize = 3;
 
@@ -18,7 +18,7 @@ pub(super) struct Idle {
     pub(super) client: Client,
     pub(super) group: Option<String>,
     pub(super) since: Instant,
-    pub(super) told: bool,
+    pub(super) reported: bool,
     /// True if the command ends after a number of records.
     pub(super) counts: bool,
 }
@@ -26,39 +26,39 @@ pub(super) struct Idle {
 impl Idle {
     /// Prints the notice if it is due. `left` is the number of records still expected, if there is
     /// a limit.
-    pub(super) async fn look(&mut self, consumer: &Consumer, has_read: bool, left: u64) {
-        if self.told || self.since.elapsed() < PATIENCE {
+    pub(super) async fn check(&mut self, consumer: &Consumer, has_read: bool, left: u64) {
+        if self.reported || self.since.elapsed() < NOTICE_DELAY {
             return;
         }
-        self.told = true;
+        self.reported = true;
         if self.counts && has_read {
-            tell!("tidelog: waiting for {left} more record(s)");
+            report!("tidelog: waiting for {left} more record(s)");
             return;
         }
         let Some(group) = &self.group else {
             if !has_read {
-                tell!("tidelog: waiting for records");
+                report!("tidelog: waiting for records");
             }
             return;
         };
         if !consumer.assignment().is_empty() {
             if !has_read {
-                tell!(
+                report!(
                     "tidelog: waiting for records; group {group} goes on where it committed, whatever --from says"
                 );
             }
             return;
         }
-        let admin = self.client.admin().timeout(LOOK);
+        let admin = self.client.admin().timeout(DESCRIBE_TIMEOUT);
         if let Ok(group) = admin.describe_group(group).await
             && consumer.assignment().is_empty()
         {
-            tell!("tidelog: {}", why(&group));
+            report!("tidelog: {}", explain(&group));
         }
     }
 }
 
-fn why(group: &GroupDescription) -> String {
+fn explain(group: &GroupDescription) -> String {
     let name = &group.group_id;
     let owners = group.members.iter().filter(|member| !member.assigned.is_empty());
     let owners: Vec<String> = owners
@@ -116,13 +116,13 @@ mod tests {
     }
 
     #[test]
-    fn who_owns_the_partitions_is_named() {
-        let told = why(&group(&[0, 6]));
+    fn notice_names_partition_owners() {
+        let reported = explain(&group(&[0, 6]));
         assert!(
-            told.contains("billing m1 at 10.0.0.7 (6)") && !told.contains("m0"),
-            "{told}"
+            reported.contains("billing m1 at 10.0.0.7 (6)") && !reported.contains("m0"),
+            "{reported}"
         );
-        assert!(why(&group(&[1; 5])).contains("and 2 more"));
-        assert!(why(&group(&[0])).contains("giving its partitions out"));
+        assert!(explain(&group(&[1; 5])).contains("and 2 more"));
+        assert!(explain(&group(&[0])).contains("giving its partitions out"));
     }
 }

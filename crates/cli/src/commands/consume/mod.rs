@@ -23,12 +23,12 @@ use crate::args::{ConnectFlags, moment};
 use crate::exit::{Exit, Failure};
 use crate::output::{FORMAT_HELP, Format};
 use crate::{interrupt, waiting};
-use ends::{Ends, Question};
+use ends::{Ends, EndsQuery};
 use filter::FilterFlags;
 use from::From;
 use idle::Idle;
 use printer::Printer;
-use reading::{Membership, Reading, Stop, Until};
+use reading::{ConsumeLoop, Membership, Stop, Until};
 use topics::TopicFlags;
 
 /// Default timeout for joining a group.
@@ -110,28 +110,28 @@ async fn consume(flags: &Flags, signalled: CancellationToken) -> Result<()> {
         prepared = prepare(flags) => prepared?,
         () = signalled.cancelled() => return Err(interrupt::ended("nothing was read")),
     };
-    let Prepared {
+    let Setup {
         client,
         partitions,
         ends,
         consumer,
     } = prepared;
-    let question = Question {
+    let query = EndsQuery {
         at: OffsetAt::Latest,
-        ..flags.question(&client, &partitions)
+        ..flags.query(&client, &partitions)
     };
     let membership = || Membership {
         commits_starts: flags.from == Some(From::Latest),
         ..Membership::default()
     };
-    let reading = Reading {
+    let reading = ConsumeLoop {
         consumer,
         printer: Printer::new(flags.output, flags.format.clone()),
         filter: &flags.filter,
         stop: Stop {
             until: flags.until.filter(|_| ends.is_none()).map(|moment_ms| Until {
                 moment_ms,
-                question,
+                query,
                 passed: BTreeSet::new(),
             }),
             ends,
@@ -144,7 +144,7 @@ async fn consume(flags: &Flags, signalled: CancellationToken) -> Result<()> {
             client: client.clone(),
             group: flags.group.clone(),
             since: Instant::now(),
-            told: false,
+            reported: false,
             counts: flags.records.is_some() && !flags.until_end && flags.until.is_none(),
         },
         read: 0,
@@ -154,14 +154,14 @@ async fn consume(flags: &Flags, signalled: CancellationToken) -> Result<()> {
 }
 
 /// The consumer and its end offsets.
-struct Prepared {
+struct Setup {
     client: Client,
     partitions: Vec<TopicPartition>,
     ends: Option<Ends>,
     consumer: Consumer,
 }
 
-async fn prepare(flags: &Flags) -> Result<Prepared> {
+async fn prepare(flags: &Flags) -> Result<Setup> {
     let reset = flags.from.filter(|_| flags.group.is_some()).map(From::reset);
     let reset = reset.transpose()?;
     let client = flags.connect.client().await?;
@@ -171,14 +171,14 @@ async fn prepare(flags: &Flags) -> Result<Prepared> {
     let partitions = partitions.await?;
     let ends = match flags.stops_at() {
         Some(at) => {
-            let question = Question {
+            let query = EndsQuery {
                 at,
-                ..flags.question(&client, &partitions)
+                ..flags.query(&client, &partitions)
             };
             Some(
                 waiting::on(
                     || "waiting for the ends of partitions".to_owned(),
-                    Ends::of(&question),
+                    Ends::of(&query),
                 )
                 .await?,
             )
@@ -189,7 +189,7 @@ async fn prepare(flags: &Flags) -> Result<Prepared> {
         Some(group) => join(flags, &client, group, &partitions, reset).await?,
         None => assign(flags, &client, &partitions).await?,
     };
-    Ok(Prepared {
+    Ok(Setup {
         client,
         partitions,
         ends,
@@ -198,8 +198,8 @@ async fn prepare(flags: &Flags) -> Result<Prepared> {
 }
 
 impl Flags {
-    fn question<'a>(&'a self, client: &'a Client, partitions: &'a [TopicPartition]) -> Question<'a> {
-        Question {
+    fn query<'a>(&'a self, client: &'a Client, partitions: &'a [TopicPartition]) -> EndsQuery<'a> {
+        EndsQuery {
             client,
             group: self.group.as_deref(),
             partitions,

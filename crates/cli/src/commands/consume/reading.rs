@@ -8,15 +8,15 @@ use futures::FutureExt;
 use tidelog_client::{ConsumedRecord, Consumer, OffsetAt, TopicPartition};
 use tokio_util::sync::CancellationToken;
 
-use super::ends::{Ends, Question};
+use super::ends::{Ends, EndsQuery};
 use super::filter::FilterFlags;
 use super::idle::Idle;
 use super::printer::{MAX_UNFLUSHED, Printer};
 use crate::exit::{Exit, Failure, is_broken_pipe};
-use crate::{interrupt, tell};
+use crate::{interrupt, report};
 
 /// Interval between checks for the end while no records arrive.
-const LOOK_INTERVAL: Duration = Duration::from_millis(100);
+const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// Time after a signal within which printed records must be flushed. After that they count as not
 /// written.
 const WRITE_GRACE: Duration = Duration::from_millis(500);
@@ -24,7 +24,7 @@ const WRITE_GRACE: Duration = Duration::from_millis(500);
 const CLOSE: Duration = Duration::from_secs(30);
 
 /// A run of `tidelog consume`.
-pub(super) struct Reading<'a> {
+pub(super) struct ConsumeLoop<'a> {
     pub(super) consumer: Consumer,
     pub(super) printer: Printer,
     pub(super) filter: &'a FilterFlags,
@@ -53,7 +53,7 @@ pub(super) struct Stop<'a> {
 pub(super) struct Until<'a> {
     pub(super) moment_ms: i64,
     /// The query to run once that time has come.
-    pub(super) question: Question<'a>,
+    pub(super) query: EndsQuery<'a>,
     /// Partitions that already had a record at or after that time. Record timestamps may be in the
     /// future.
     pub(super) passed: BTreeSet<TopicPartition>,
@@ -69,7 +69,7 @@ pub(super) struct Membership {
     pub(super) begun: BTreeSet<TopicPartition>,
 }
 
-impl Reading<'_> {
+impl ConsumeLoop<'_> {
     /// Reads until the run ends or a signal arrives, then leaves the group.
     pub(super) async fn run(mut self, signalled: &CancellationToken) -> Result<()> {
         let too_late = async {
@@ -102,14 +102,14 @@ impl Reading<'_> {
                 None => {
                     self.flush().await?;
                     self.commit_starts().await;
-                    self.idle.look(&self.consumer, self.read > 0, self.left).await;
+                    self.idle.check(&self.consumer, self.read > 0, self.left).await;
                     if self.at_end().await? {
                         break;
                     }
-                    let looks = self.stop.is_set() || self.group.is_some() || !self.idle.told;
+                    let polls = self.stop.is_set() || self.group.is_some() || !self.idle.reported;
                     tokio::select! {
                         () = signalled.cancelled() => break,
-                        () = tokio::time::sleep(LOOK_INTERVAL), if looks => continue,
+                        () = tokio::time::sleep(CHECK_INTERVAL), if polls => continue,
                         record = self.consumer.recv() => record?,
                     }
                 }
@@ -126,7 +126,7 @@ impl Reading<'_> {
             self.print(record)?;
             if self.unmarked.len() >= MAX_UNFLUSHED || self.printer.is_full() {
                 self.flush().await?;
-                self.stop.look().await?;
+                self.stop.resolve_ends().await?;
             }
         }
         Ok(())
@@ -148,7 +148,7 @@ impl Reading<'_> {
     }
 
     async fn at_end(&mut self) -> Result<bool> {
-        self.stop.look().await?;
+        self.stop.resolve_ends().await?;
         match &mut self.stop.ends {
             Some(ends) => ends.are_reached(&self.consumer).await,
             None => Ok(false),
@@ -211,7 +211,7 @@ impl Reading<'_> {
             )),
         };
         if !self.is_shown && !self.filter.is_empty() {
-            tell!(
+            report!(
                 "tidelog: none of the {} record(s) that were read matches the filter",
                 self.read
             );
@@ -225,7 +225,7 @@ impl Reading<'_> {
             return closed;
         }
         if let Err(error) = closed {
-            tell!("tidelog: {error}");
+            report!("tidelog: {error}");
         }
         let committed = if self.group.is_some() {
             ", and are not committed"
@@ -254,11 +254,11 @@ impl Stop<'_> {
     }
 
     /// Resolves the end offsets once the `--until` time has come.
-    async fn look(&mut self) -> Result<()> {
+    async fn resolve_ends(&mut self) -> Result<()> {
         let now = jiff::Timestamp::now().as_millisecond();
         if let Some(mut until) = self.until.take_if(|until| now >= until.moment_ms) {
-            until.question.at = OffsetAt::Timestamp(until.moment_ms);
-            self.ends = Some(Ends::of(&until.question).await?);
+            until.query.at = OffsetAt::Timestamp(until.moment_ms);
+            self.ends = Some(Ends::of(&until.query).await?);
         }
         Ok(())
     }

@@ -9,7 +9,7 @@ use tidelog_client::{Client, OffsetAt, OffsetReset, StartAt, TopicPartition};
 use super::ends::committed;
 use super::from::From;
 use crate::exit::Failure;
-use crate::tell;
+use crate::report;
 
 /// The log start and end offset of each partition.
 type Bounds = BTreeMap<TopicPartition, (u64, u64)>;
@@ -61,11 +61,11 @@ pub(super) async fn of_partitions(
     let bounds = bounds(client, partitions, timeout).await?;
     let start = |(partition, (start, end)): (TopicPartition, (u64, u64))| {
         if wanted > end {
-            tell!(
+            report!(
                 "tidelog: {partition} ends at offset {end}, so nothing is at {wanted}: it is read from {end} on"
             );
         } else if wanted < start {
-            tell!(
+            report!(
                 "tidelog: {partition} begins at offset {start}, so nothing is at {wanted}: it is read from {start} on"
             );
         }

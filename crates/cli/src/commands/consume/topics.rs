@@ -10,7 +10,7 @@ use tidelog_types::{PartitionIndex, TopicName};
 
 use crate::args::ConnectFlags;
 use crate::exit::{Exit, Failure};
-use crate::{tell, waiting};
+use crate::{report, waiting};
 
 /// Flags that select the topics and partitions.
 #[derive(Debug, Args)]
@@ -39,10 +39,10 @@ impl TopicFlags {
         if let Some(subscribed) = &self.topic_regex {
             let matching = matching(client, connect, subscribed).await?;
             if !in_group {
-                say_which(subscribed, &matching)?;
+                report_matches(subscribed, &matching)?;
             } else if matching.is_empty() {
                 let regex = subscribed.regex().unwrap_or_default();
-                tell!("tidelog: no topic matches {regex} now; `tidelog topic list` shows all");
+                report!("tidelog: no topic matches {regex} now; `tidelog topic list` shows all");
             }
             topics.extend(matching);
         }
@@ -91,13 +91,13 @@ async fn matching(client: &Client, connect: &ConnectFlags, subscribed: &Subscrip
     Ok(names.filter(covered).collect())
 }
 
-fn say_which(subscribed: &Subscription, topics: &[String]) -> Result<()> {
+fn report_matches(subscribed: &Subscription, topics: &[String]) -> Result<()> {
     if topics.is_empty() {
         let regex = subscribed.regex().unwrap_or_default();
         let text = format!("no topic matches {regex}; `tidelog topic list` shows all");
         return Err(Failure::new(Exit::NotFound, text).into());
     }
-    tell!(
+    report!(
         "tidelog: {} topic(s) match now and are read: {}; for those that come later read as a member of a group (-g)",
         topics.len(),
         topics.join(", ")
@@ -110,7 +110,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_expression_that_a_coordinator_refuses_is_refused_at_once() {
+    fn regex_invalid_for_coordinator_is_refused_early() {
         let refused = topic_regex("X)|(?:Y").unwrap_err();
         assert!(refused.contains("does not compile"), "{refused}");
         let subscribed = topic_regex("(?x) orders # the old )").unwrap();

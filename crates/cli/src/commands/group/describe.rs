@@ -8,7 +8,7 @@ use clap::Args;
 use serde::Serialize;
 use tidelog_client::{GroupCoordinator, GroupDescription, TopicPartition};
 
-use super::readable::{concerned, readable};
+use super::readable::{partitions_of, readable};
 use crate::args::ConnectFlags;
 use crate::output::{self, Columns, OutputFlag, or_dash};
 use crate::suggest;
@@ -80,7 +80,7 @@ pub(super) async fn run(flags: &Flags) -> Result<()> {
         Err(error) => return Err(suggest::group_error(&admin, &flags.group, error).await),
     };
     let (readable, coordinator) = tokio::join!(
-        readable(&admin, concerned(&group)),
+        readable(&admin, partitions_of(&group)),
         admin.group_coordinator(&flags.group)
     );
     // An error means that the coordinator has just moved. No coordinator is shown then.
@@ -159,7 +159,7 @@ pub(super) fn progress(
             partition: partition.partition.0,
         }
     };
-    concerned(group).into_iter().map(offset).collect()
+    partitions_of(group).into_iter().map(offset).collect()
 }
 
 fn summary(group: &ShownGroup) -> Columns {
@@ -274,7 +274,7 @@ mod tests {
     }
 
     #[test]
-    fn lag_is_what_stands_between_committed_and_end() {
+    fn lag_is_end_minus_committed() {
         let readable = BTreeMap::from([(partition(0), 0..8), (partition(1), 0..3)]);
         let shown = serde_json::to_value(ShownGroup::new(group(), None, &readable)).unwrap();
         assert_eq!(
@@ -289,7 +289,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_deleted_is_no_lag() {
+    fn deleted_records_do_not_count_as_lag() {
         for (readable, lag) in [(4..8, 3), (6..8, 2), (8..8, 0)] {
             let readable = BTreeMap::from([(partition(0), readable)]);
             assert_eq!(progress(&group(), &readable)[0].lag, Some(lag));
@@ -297,7 +297,7 @@ mod tests {
     }
 
     #[test]
-    fn a_partition_that_cannot_be_asked_has_no_end() {
+    fn unreachable_partition_has_no_end() {
         let shown = ShownGroup::new(group(), None, &BTreeMap::new());
         assert_eq!((shown.offsets[0].end, shown.offsets[0].lag), (None, None));
         let text = offsets(&shown).text();
@@ -305,7 +305,7 @@ mod tests {
     }
 
     #[test]
-    fn a_member_that_owns_nothing_is_shown_all_the_same() {
+    fn member_without_partitions_is_shown() {
         let mut idle = group();
         idle.members[0].assigned.clear();
         idle.members[0].topic_regex = Some("fl.*".to_owned());

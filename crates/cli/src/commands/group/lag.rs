@@ -9,10 +9,10 @@ use serde::Serialize;
 use tidelog_client::{Admin, ErrorCode, GroupDescription, TopicPartition};
 
 use super::describe::{ShownOffset, progress};
-use super::readable::{concerned, readable};
+use super::readable::{partitions_of, readable};
 use crate::args::ConnectFlags;
 use crate::output::{self, Columns, OutputFlag, or_dash};
-use crate::standing::refuse_stale;
+use crate::staleness::refuse_stale;
 use crate::suggest;
 
 /// Flags of `tidelog group lag`.
@@ -41,7 +41,7 @@ pub(super) async fn run(flags: &Flags) -> Result<()> {
     let admin = flags.connect.admin().await?;
     let groups = described(&admin, &flags.groups).await?;
     // Groups share topics, so query each partition only once.
-    let partitions: BTreeSet<TopicPartition> = groups.iter().flat_map(concerned).collect();
+    let partitions: BTreeSet<TopicPartition> = groups.iter().flat_map(partitions_of).collect();
     let readable = readable(&admin, partitions).await;
     let shown: Vec<ShownLag> = groups
         .iter()
@@ -148,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lag_that_is_unknown_everywhere_is_not_zero() {
+    fn entirely_unknown_lag_is_not_shown_as_zero() {
         let group = ShownLag {
             group: "g".to_owned(),
             state: "Stable".to_owned(),
@@ -159,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn a_topic_s_line_sums_its_partitions_and_counts_the_unknown() {
+    fn topic_row_sums_lag_and_counts_unknown() {
         let group = ShownLag {
             group: "g".to_owned(),
             state: "Stable".to_owned(),

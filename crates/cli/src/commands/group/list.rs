@@ -7,7 +7,7 @@ use tidelog_client::GroupListing;
 
 use crate::args::ConnectFlags;
 use crate::output::{self, Columns, OutputFlag};
-use crate::standing::refuse_stale;
+use crate::staleness::refuse_stale;
 
 /// Flags of `tidelog group list`.
 #[derive(Debug, Args)]

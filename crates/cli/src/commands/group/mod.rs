@@ -10,7 +10,7 @@ mod reset;
 use anyhow::Result;
 use clap::Subcommand;
 
-use super::{Effect, until_answered};
+use super::{Effect, run_interruptible};
 
 /// `tidelog group …`
 #[derive(Debug, Subcommand)]
@@ -36,7 +36,7 @@ pub(crate) fn run(command: &Command) -> Result<()> {
         Command::List(_) | Command::Describe(_) | Command::Lag(_) => Effect::Reads,
         Command::ResetOffsets(_) | Command::Delete(_) => Effect::Changes,
     };
-    until_answered(effect, async {
+    run_interruptible(effect, async {
         match command {
             Command::List(flags) => list::run(flags).await,
             Command::Describe(flags) => describe::run(flags).await,

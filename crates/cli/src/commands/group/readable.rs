@@ -10,7 +10,7 @@ use tidelog_client::{Admin, GroupDescription, OffsetAt, TopicPartition};
 /// Timeout for looking up one partition.
 const TIMEOUT: Duration = Duration::from_secs(2);
 /// Maximum number of partitions queried concurrently.
-const MAX_QUESTIONS: usize = 64;
+const MAX_CONCURRENT_REQUESTS: usize = 64;
 
 /// Looks up the readable offset range of each partition. A partition whose lookup fails is omitted,
 /// because its topic may have been deleted.
@@ -19,24 +19,24 @@ pub(super) async fn readable(
     partitions: impl IntoIterator<Item = TopicPartition>,
 ) -> BTreeMap<TopicPartition, Range<u64>> {
     let admin = admin.clone().timeout(TIMEOUT);
-    let asked = partitions.into_iter().map(|partition| {
+    let lookups = partitions.into_iter().map(|partition| {
         let admin = admin.clone();
         async move {
-            let ask = async |at| {
+            let list_offset = async |at| {
                 let found = admin.list_offsets([(partition.clone(), at)]).await.ok()?;
                 found.get(&partition).map(|found| found.offset)
             };
-            let (start, end) = tokio::join!(ask(OffsetAt::Earliest), ask(OffsetAt::Latest));
+            let (start, end) = tokio::join!(list_offset(OffsetAt::Earliest), list_offset(OffsetAt::Latest));
             let readable = start?..end?;
             Some((partition, readable))
         }
     });
-    let found = futures::stream::iter(asked).buffer_unordered(MAX_QUESTIONS);
+    let found = futures::stream::iter(lookups).buffer_unordered(MAX_CONCURRENT_REQUESTS);
     found.filter_map(futures::future::ready).collect().await
 }
 
 /// Returns the partitions that a group has committed or owns, sorted.
-pub(super) fn concerned(group: &GroupDescription) -> Vec<TopicPartition> {
+pub(super) fn partitions_of(group: &GroupDescription) -> Vec<TopicPartition> {
     let committed = group.offsets.iter().map(|offset| &offset.partition);
     let owned = group.members.iter().flat_map(|member| &member.assigned);
     let mut all: Vec<TopicPartition> = committed.chain(owned).cloned().collect();

@@ -8,7 +8,7 @@ use crate::exit::is_broken_pipe;
 use crate::output::{Stdout, write_json_line};
 
 /// Number of buffered bytes that triggers a flush.
-const ENOUGH_BYTES: usize = 32 * 1024;
+const FLUSH_BYTES: usize = 32 * 1024;
 
 /// The position of a stored record, in the JSON output.
 #[derive(Debug, Serialize)]
@@ -27,17 +27,17 @@ struct ShownAck<'a> {
 pub(super) struct Acks {
     out: Stdout,
     buffer: Vec<u8>,
-    tells_offsets: bool,
+    has_offsets: bool,
     /// True if the reader closed our output. Records are still sent.
     unread: bool,
 }
 
 impl Acks {
-    pub(super) fn new(tells_offsets: bool) -> Self {
+    pub(super) fn new(has_offsets: bool) -> Self {
         Self {
             out: Stdout::start(),
             buffer: Vec::new(),
-            tells_offsets,
+            has_offsets,
             unread: false,
         }
     }
@@ -47,14 +47,14 @@ impl Acks {
             record,
             topic: stored.topic.as_str(),
             partition: stored.partition,
-            offset: self.tells_offsets.then_some(stored.offset),
+            offset: self.has_offsets.then_some(stored.offset),
             timestamp: stored.timestamp_ms,
         };
         write_json_line(&mut self.buffer, &shown)
     }
 
-    pub(super) fn are_enough(&self) -> bool {
-        self.buffer.len() >= ENOUGH_BYTES
+    pub(super) fn should_flush(&self) -> bool {
+        self.buffer.len() >= FLUSH_BYTES
     }
 
     /// Writes the buffered acknowledgements.

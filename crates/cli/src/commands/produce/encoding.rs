@@ -127,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn text_is_the_same_however_it_was_saved() {
+    fn all_encodings_decode_to_same_text() {
         for text in ["k\tv\r\n", "grüße 🚀\n", "", "a"] {
             assert_eq!(read(text.into()).unwrap(), text);
             assert_eq!(read(format!("\u{feff}{text}").into()).unwrap(), text);
@@ -139,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_mark_is_kept_whole() {
+    fn partial_byte_order_mark_is_kept() {
         for bytes in [&b"\xef"[..], b"\xef\xbbx", b"\xff", b"\0\0\xfe"] {
             let mut read = Vec::new();
             decoded(Cursor::new(bytes))
@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_read_is_refused_by_name() {
+    fn undecodable_input_error_names_encoding() {
         let cut = read(b"\xff\xfea".to_vec()).unwrap_err().to_string();
         assert!(cut.contains("UTF-16"), "{cut}");
         let lone = read(b"\xff\xfe\x00\xd8a\0".to_vec()).unwrap_err().to_string();

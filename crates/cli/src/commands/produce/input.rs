@@ -5,8 +5,8 @@ use clap::{Args, ValueEnum};
 use tidelog_client::{Header, Record};
 
 use super::json::JsonRecord;
-use super::line::NoRecord;
-use super::lines::Cut;
+use super::line::InvalidRecord;
+use super::lines::Framing;
 use crate::args::{is_in_seconds, moment};
 use crate::escape::unescape;
 
@@ -61,16 +61,16 @@ pub(super) enum InputFormat {
 
 impl InputFlags {
     /// Returns how the input is split into records.
-    pub(super) fn cut(&self) -> Cut {
+    pub(super) fn framing(&self) -> Framing {
         match self.input {
-            _ if self.whole_file => Cut::Whole,
-            InputFormat::Text => Cut::Lines,
-            InputFormat::Json => Cut::Values,
+            _ if self.whole_file => Framing::Whole,
+            InputFormat::Text => Framing::Lines,
+            InputFormat::Json => Framing::Values,
         }
     }
 
     /// Parses a line into a record. Returns `None` for a blank line of JSON input.
-    pub(super) fn record(&self, topic: &str, line: Bytes) -> Result<Option<Record>, NoRecord> {
+    pub(super) fn record(&self, topic: &str, line: Bytes) -> Result<Option<Record>, InvalidRecord> {
         let mut record = match self.input {
             InputFormat::Json if line.iter().all(u8::is_ascii_whitespace) => return Ok(None),
             InputFormat::Json => of_json(topic, &line)?,
@@ -110,7 +110,7 @@ impl InputFlags {
     }
 }
 
-fn of_json(topic: &str, line: &[u8]) -> Result<Record, NoRecord> {
+fn of_json(topic: &str, line: &[u8]) -> Result<Record, InvalidRecord> {
     let parsed = JsonRecord::parse(line)?;
     Ok(Record {
         partition: parsed.partition,
@@ -221,7 +221,7 @@ mod tests {
     }
 
     #[test]
-    fn a_header_is_a_key_and_a_value_or_null() {
+    fn header_has_key_and_optional_value() {
         let is = |text, key: &str, value: Option<&'static str>| {
             let header = header(text).unwrap();
             assert_eq!((header.key.as_str(), header.value), (key, value.map(Bytes::from)));
@@ -233,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn headers_of_a_line_stand_before_key_and_value() {
+    fn line_headers_precede_key_and_value() {
         let words = ["--header-delimiter", r"\t", "-K", r"\t", "-H", "all=1"];
         let read = record(&words, "a=1,b\tk\tv");
         let keys: Vec<&str> = read.headers.iter().map(|header| header.key.as_str()).collect();
@@ -245,7 +245,7 @@ mod tests {
     }
 
     #[test]
-    fn null_is_asked_for() {
+    fn null_needs_tombstone_flag_or_marker() {
         assert_eq!(key_and_value(&["-K", ":"], "k:").1, Some("".into()));
         assert_eq!(key_and_value(&["-K", ":", "-Z"], "k:"), (Some("k".into()), None));
         let marked = ["-K", ":", "--null-marker", "NULL"];
@@ -255,7 +255,7 @@ mod tests {
     }
 
     #[test]
-    fn the_command_line_wins_over_a_line_except_for_its_key() {
+    fn flags_override_line_except_its_key() {
         let line =
             r#"{"partition":1,"timestamp":5,"key":"k","value":"v","headers":[{"key":"a","value":"1"}]}"#;
         let read = record(&["-i", "json"], line);
@@ -278,7 +278,7 @@ mod tests {
     }
 
     #[test]
-    fn a_timestamp_is_written_as_records_have_it_or_like_any_moment() {
+    fn timestamp_accepts_milliseconds_or_moment() {
         let stamped = |text| record(&["--timestamp", text], "v").timestamp_ms;
         for written in ["1796047200000", "@1796047200000", "@2026-11-30T14:00Z"] {
             assert_eq!(stamped(written), Some(1_796_047_200_000), "{written}");
@@ -290,14 +290,14 @@ mod tests {
     }
 
     #[test]
-    fn an_empty_line_of_json_is_nothing_and_a_broken_one_an_error() {
+    fn blank_json_line_skipped_and_malformed_one_fails() {
         let parsed = Line::try_parse_from(["tidelog", "-i", "json"]).unwrap();
         assert_eq!(parsed.flags.record("t", "  ".into()).unwrap(), None);
         assert!(refused(&["-i", "json"], "{").contains("EOF"));
     }
 
     #[test]
-    fn what_contradicts_itself_is_refused() {
+    fn conflicting_flags_are_refused() {
         for words in [
             &["-i", "json", "-K", ":"][..],
             &["-i", "json", "--null-marker", "x"],

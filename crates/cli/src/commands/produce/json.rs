@@ -9,7 +9,7 @@ use serde::de::{Error, IgnoredAny, MapAccess, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 use tidelog_client::Header;
 
-use super::line::NoRecord;
+use super::line::InvalidRecord;
 use crate::args::{is_in_seconds, moment};
 
 /// A record parsed from JSON. The fields `topic` and `offset` are accepted but not used for
@@ -134,10 +134,10 @@ impl<'de> Deserialize<'de> for Headers {
 }
 
 /// Converts a JSON error into its message and its line within the value.
-fn misread(error: &serde_json::Error) -> NoRecord {
+fn misread(error: &serde_json::Error) -> InvalidRecord {
     let text = error.to_string();
     let place = format!(" at line {} column {}", error.line(), error.column());
-    NoRecord {
+    InvalidRecord {
         why: text.strip_suffix(&place).unwrap_or(&text).to_owned(),
         // Report an unterminated value at its first line.
         after: if error.is_eof() {
@@ -167,7 +167,7 @@ impl Line {
 
 impl JsonRecord {
     /// Parses one JSON value.
-    pub(super) fn parse(line: &[u8]) -> Result<Self, NoRecord> {
+    pub(super) fn parse(line: &[u8]) -> Result<Self, InvalidRecord> {
         let line: Line = serde_json::from_slice(line).map_err(|error| misread(&error))?;
         let timestamp_ms = line.timestamp_ms()?;
         let header = |header: LineHeader| {
@@ -213,15 +213,15 @@ mod tests {
     use super::*;
     use crate::output::{ShownHeader, ShownRecord};
 
-    type Given = Option<Vec<u8>>;
+    type OptionalBytes = Option<Vec<u8>>;
 
-    fn given() -> impl Strategy<Value = Given> {
+    fn given() -> impl Strategy<Value = OptionalBytes> {
         proptest::option::of(proptest::collection::vec(any::<u8>(), 0..20))
     }
 
     proptest! {
         #[test]
-        fn what_is_shown_is_read_back(
+        fn printed_record_round_trips(
             key in given(),
             value in given(),
             headers in proptest::collection::vec((".{0,8}", given()), 0..3),
@@ -265,7 +265,7 @@ mod tests {
     }
 
     #[test]
-    fn headers_may_be_an_object_and_a_timestamp_text() {
+    fn headers_accept_object_and_timestamp_accepts_string() {
         let read = |line: &str| JsonRecord::parse(line.as_bytes()).unwrap();
         let list = r#"{"headers":[{"key":"b","value":"2"},{"key":"a"}]}"#;
         assert_eq!(read(r#"{"headers":{"b":"2","a":null}}"#), read(list));
@@ -277,13 +277,13 @@ mod tests {
     }
 
     #[test]
-    fn a_mistake_is_told_with_its_line() {
+    fn parse_error_reports_its_line() {
         let error = JsonRecord::parse(b"{\n\"value\":\n3}").unwrap_err();
         assert_eq!(error.after, 2);
     }
 
     #[test]
-    fn what_is_no_record_is_refused_with_why() {
+    fn invalid_record_is_refused_with_reason() {
         for (line, why) in [
             (r#"{"valeu":"v"}"#, "valeu"),
             (r#"{"value":"v","value_base64":"dg=="}"#, "text and as base64"),

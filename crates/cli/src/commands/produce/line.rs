@@ -13,13 +13,13 @@ pub(super) struct Line {
 
 /// Error for input that is not a valid record.
 #[derive(Debug)]
-pub(super) struct NoRecord {
+pub(super) struct InvalidRecord {
     pub(super) why: String,
     /// Offset of the faulty line from the record's first line.
     pub(super) after: u64,
 }
 
-impl<T: Into<String>> From<T> for NoRecord {
+impl<T: Into<String>> From<T> for InvalidRecord {
     fn from(why: T) -> Self {
         Self {
             why: why.into(),

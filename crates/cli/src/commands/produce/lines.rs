@@ -25,7 +25,7 @@ const MAX_WAITING: usize = 8;
 
 /// The way in which input is split into records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Cut {
+pub(super) enum Framing {
     /// One record per line of text.
     Lines,
     /// One record per JSON value.
@@ -47,41 +47,41 @@ pub(super) struct Source {
 }
 
 /// Opens the files in order, or standard input if there are none.
-pub(super) fn sources(files: &[PathBuf], cut: Cut) -> Result<VecDeque<Source>> {
+pub(super) fn sources(files: &[PathBuf], framing: Framing) -> Result<VecDeque<Source>> {
     if files.is_empty() {
         if io::stdin().is_terminal() {
-            crate::tell!("tidelog: type the records; Ctrl-D ends");
+            crate::report!("tidelog: type the records; Ctrl-D ends");
         }
         let input = BufReader::new(io::stdin());
-        return Ok(VecDeque::from([spawn("the input".to_owned(), input, cut)]));
+        return Ok(VecDeque::from([spawn("the input".to_owned(), input, framing)]));
     }
-    files.iter().map(|file| open(file, cut)).collect()
+    files.iter().map(|file| open(file, framing)).collect()
 }
 
-fn open(path: &Path, cut: Cut) -> Result<Source> {
+fn open(path: &Path, framing: Framing) -> Result<Source> {
     let name = path.display().to_string();
     let file = File::open(path)
         .map_err(|error| Failure::new(Exit::NotFound, format!("cannot open {name}: {error}")))?;
-    Ok(spawn(name, BufReader::with_capacity(256 * 1024, file), cut))
+    Ok(spawn(name, BufReader::with_capacity(256 * 1024, file), framing))
 }
 
-fn spawn(name: String, input: BufReader<impl Read + Send + 'static>, cut: Cut) -> Source {
+fn spawn(name: String, input: BufReader<impl Read + Send + 'static>, framing: Framing) -> Source {
     let (lines, receiver) = mpsc::channel(MAX_WAITING);
     let what = name.clone();
     // The thread is never joined, because it cannot be stopped while it is blocked on standard
     // input.
     std::thread::spawn(move || {
-        let read = match cut {
-            Cut::Whole => everything(input, &what).map(|bytes| {
+        let read = match framing {
+            Framing::Whole => read_all(input, &what).map(|bytes| {
                 // The send fails only if the receiver is gone.
                 let _ = lines.blocking_send(Ok(vec![Line { number: 1, bytes }]));
             }),
-            Cut::Lines => text(input).and_then(|input| pump(input, &lines)),
-            Cut::Values => text(input).and_then(|input| pump_values(input, &lines)),
+            Framing::Lines => text(input).and_then(|input| pump(input, &lines)),
+            Framing::Values => text(input).and_then(|input| pump_values(input, &lines)),
         };
         if let Err(error) = read {
-            let is_told = error.is::<Failure>();
-            let error = if is_told {
+            let is_failure = error.is::<Failure>();
+            let error = if is_failure {
                 error
             } else {
                 error.context(format!("reading {what}"))
@@ -95,7 +95,7 @@ fn spawn(name: String, input: BufReader<impl Read + Send + 'static>, cut: Cut) -
     }
 }
 
-fn everything(input: impl Read, name: &str) -> Result<Bytes> {
+fn read_all(input: impl Read, name: &str) -> Result<Bytes> {
     let mut bytes = Vec::new();
     input.take(MAX_LINE_BYTES as u64 + 1).read_to_end(&mut bytes)?;
     if bytes.len() > MAX_LINE_BYTES {
@@ -113,7 +113,7 @@ fn pump(mut input: BufReader<impl Read>, lines: &mpsc::Sender<Lines>) -> Result<
     let mut ready = Vec::new();
     loop {
         let line = one_line(&mut input, number + 1);
-        let over = !matches!(line, Ok(Some(_)));
+        let finished = !matches!(line, Ok(Some(_)));
         let failed = match line {
             Ok(Some(bytes)) => {
                 number += 1;
@@ -126,12 +126,12 @@ fn pump(mut input: BufReader<impl Read>, lines: &mpsc::Sender<Lines>) -> Result<
         // The next read may block, so send the available lines first.
         let more_at_hand = input.buffer().contains(&b'\n') && ready.len() < MAX_LINES;
         if !ready.is_empty()
-            && (over || !more_at_hand)
+            && (finished || !more_at_hand)
             && lines.blocking_send(Ok(std::mem::take(&mut ready))).is_err()
         {
             return Ok(());
         }
-        if over {
+        if finished {
             return failed;
         }
     }
@@ -142,10 +142,10 @@ fn pump_values(mut input: BufReader<impl Read>, lines: &mpsc::Sender<Lines>) -> 
     loop {
         let mut ready = Vec::new();
         let text = input.fill_buf()?;
-        let (length, is_over) = (text.len(), text.is_empty());
+        let (length, is_eof) = (text.len(), text.is_empty());
         values.take(text, &mut ready);
         input.consume(length);
-        if is_over {
+        if is_eof {
             ready.extend(values.end());
         }
         if !ready.is_empty() && lines.blocking_send(Ok(ready)).is_err() {
@@ -155,7 +155,7 @@ fn pump_values(mut input: BufReader<impl Read>, lines: &mpsc::Sender<Lines>) -> 
         if bytes > MAX_LINE_BYTES {
             return Err(too_long(&format!("the record that begins in line {line}")));
         }
-        if is_over {
+        if is_eof {
             return Ok(());
         }
     }
@@ -210,14 +210,14 @@ mod tests {
     }
 
     #[test]
-    fn a_whole_file_is_its_bytes_and_has_a_largest_size() {
-        assert_eq!(everything(&b"one\ntwo\r\n"[..], "f").unwrap(), "one\ntwo\r\n");
-        let error = everything(io::repeat(b'x'), "f").unwrap_err().to_string();
+    fn whole_file_is_read_verbatim_up_to_limit() {
+        assert_eq!(read_all(&b"one\ntwo\r\n"[..], "f").unwrap(), "one\ntwo\r\n");
+        let error = read_all(io::repeat(b'x'), "f").unwrap_err().to_string();
         assert!(error.starts_with("f is longer than 16777216 bytes"), "{error}");
     }
 
     #[test]
-    fn a_line_that_no_topic_takes_is_refused_after_those_before_it() {
+    fn oversized_line_fails_after_earlier_lines() {
         let long: &'static [u8] = Box::leak(
             [b"ok\n".to_vec(), vec![b'x'; MAX_LINE_BYTES + 1]]
                 .concat()

@@ -24,7 +24,7 @@ use super::with_cluster;
 use crate::args::ConnectFlags;
 use crate::{interrupt, waiting};
 use input::InputFlags;
-use run::{Run, Sending};
+use run::{Run, RunSettings};
 
 /// Default time for which a record is retried.
 const DELIVERY_TIMEOUT: Duration = Duration::from_mins(2);
@@ -136,23 +136,23 @@ pub(crate) fn run(flags: &Flags) -> Result<()> {
 }
 
 async fn produce(flags: &Flags, signalled: CancellationToken) -> Result<()> {
-    let sources = lines::sources(&flags.files, flags.input.cut())?;
+    let sources = lines::sources(&flags.files, flags.input.framing())?;
     let (client, producer) = tokio::select! {
         biased;
         prepared = prepare(flags) => prepared?,
         () = signalled.cancelled() => return Err(interrupt::ended("nothing was sent")),
     };
-    let tells_offsets = flags.producer.acks != AcksFlag::None;
-    let sending = Sending {
+    let has_offsets = flags.producer.acks != AcksFlag::None;
+    let settings = RunSettings {
         topic: &flags.topic,
         input: &flags.input,
         rate: flags.rate,
         producer,
         client,
-        acks: (flags.output == AckFormat::Json).then(|| acks::Acks::new(tells_offsets)),
+        acks: (flags.output == AckFormat::Json).then(|| acks::Acks::new(has_offsets)),
         sources,
     };
-    Run::new(sending).run(&signalled).await
+    Run::new(settings).run(&signalled).await
 }
 
 /// Connects. Fails before any input is sent if the topic or the partition does not exist.

@@ -15,12 +15,12 @@ use tokio_util::sync::CancellationToken;
 
 use super::acks::Acks;
 use super::input::InputFlags;
-use super::line::{Line, NoRecord};
+use super::line::{InvalidRecord, Line};
 use super::lines::Source;
 use super::tally::Tally;
 use crate::exit::{Exit, Failure};
-use crate::waiting::{self, Looked};
-use crate::{interrupt, tell};
+use crate::waiting::{self, TopicLookup};
+use crate::{interrupt, report};
 
 /// Maximum number of records awaiting acknowledgement.
 const MAX_AWAITED: usize = 10_000;
@@ -28,7 +28,7 @@ const MAX_AWAITED: usize = 10_000;
 const END: Duration = Duration::from_millis(200);
 
 /// The settings of a run.
-pub(super) struct Sending<'a> {
+pub(super) struct RunSettings<'a> {
     pub(super) topic: &'a str,
     pub(super) input: &'a InputFlags,
     pub(super) rate: Option<u32>,
@@ -41,9 +41,9 @@ pub(super) struct Sending<'a> {
 
 /// A run of `tidelog produce`.
 pub(super) struct Run<'a> {
-    sending: Sending<'a>,
+    settings: RunSettings<'a>,
     began: Instant,
-    awaited: FuturesUnordered<Awaited>,
+    awaited: FuturesUnordered<PendingRecord>,
     sent: u64,
     /// Lines that were read but not yet handed to the producer.
     unsent: u64,
@@ -54,14 +54,14 @@ pub(super) struct Run<'a> {
 }
 
 /// A record that awaits its acknowledgement.
-struct Awaited {
+struct PendingRecord {
     record: u64,
     bytes: u64,
     delivery: DeliveryFuture,
 }
 
 /// A record whose delivery has ended.
-struct Settled {
+struct FinishedRecord {
     record: u64,
     bytes: u64,
     outcome: tidelog_client::Result<RecordMetadata>,
@@ -69,14 +69,14 @@ struct Settled {
 
 /// The work that was unfinished when a signal arrived.
 #[derive(Debug, Default)]
-struct Left {
+struct Leftovers {
     /// Records that were sent and may have been stored.
     unacknowledged: u64,
     unsent: u64,
     failed: u64,
 }
 
-impl Left {
+impl Leftovers {
     fn error(&self) -> anyhow::Error {
         let Self {
             unacknowledged,
@@ -98,11 +98,11 @@ impl Left {
     }
 }
 
-impl Future for Awaited {
-    type Output = Settled;
+impl Future for PendingRecord {
+    type Output = FinishedRecord;
 
-    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Settled> {
-        self.delivery.poll_unpin(context).map(|outcome| Settled {
+    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<FinishedRecord> {
+        self.delivery.poll_unpin(context).map(|outcome| FinishedRecord {
             record: self.record,
             bytes: self.bytes,
             outcome,
@@ -111,9 +111,9 @@ impl Future for Awaited {
 }
 
 impl<'a> Run<'a> {
-    pub(super) fn new(sending: Sending<'a>) -> Self {
+    pub(super) fn new(settings: RunSettings<'a>) -> Self {
         Self {
-            sending,
+            settings,
             began: Instant::now(),
             awaited: FuturesUnordered::new(),
             sent: 0,
@@ -139,16 +139,16 @@ impl<'a> Run<'a> {
             return self.leave().await;
         };
         // Every record has an outcome, so closing loses none.
-        let _ = self.sending.producer.close(END).await;
-        self.say_figures();
+        let _ = self.settings.producer.close(END).await;
+        self.report_figures();
         if signalled.is_cancelled() {
             return Err(self.left().error());
         }
         let unsent = self.left().unsent;
         if input.is_err() && unsent > 0 {
-            tell!("tidelog: {unsent} record(s) that were read were not sent");
+            report!("tidelog: {unsent} record(s) that were read were not sent");
         }
-        let gone = self.ends_without_topic().await;
+        let gone = self.check_topic_exists().await;
         input.and(settled).and(gone)?;
         if self.tally.failed > 0 {
             let text = format!(
@@ -161,14 +161,14 @@ impl<'a> Run<'a> {
     }
 
     async fn drain(&mut self) -> Result<()> {
-        while let Some(source) = self.sending.sources.front_mut() {
+        while let Some(source) = self.settings.sources.front_mut() {
             let name = source.name.clone();
             while let Some(lines) = self.next_lines().await? {
                 self.unsent += lines.len() as u64;
                 for line in lines {
                     let number = line.number;
-                    let record = self.sending.input.record(self.sending.topic, line.bytes);
-                    let record = record.map_err(|NoRecord { why, after }| {
+                    let record = self.settings.input.record(self.settings.topic, line.bytes);
+                    let record = record.map_err(|InvalidRecord { why, after }| {
                         let text = format!("line {} of {name} is no record: {why}", number + after);
                         Failure::new(Exit::Failed, text)
                     })?;
@@ -178,7 +178,7 @@ impl<'a> Run<'a> {
                     }
                 }
             }
-            self.sending.sources.pop_front();
+            self.settings.sources.pop_front();
         }
         Ok(())
     }
@@ -187,7 +187,7 @@ impl<'a> Run<'a> {
     /// while waiting.
     async fn next_lines(&mut self) -> Result<Option<Vec<Line>>> {
         loop {
-            let Some(source) = self.sending.sources.front_mut() else {
+            let Some(source) = self.settings.sources.front_mut() else {
                 return Ok(None);
             };
             let settled = tokio::select! {
@@ -199,13 +199,13 @@ impl<'a> Run<'a> {
             while let Some(Some(settled)) = self.awaited.next().now_or_never() {
                 self.count(settled)?;
             }
-            self.ends_without_topic().await?;
+            self.check_topic_exists().await?;
             self.show().await?;
         }
     }
 
     async fn send(&mut self, record: Record) -> Result<()> {
-        if let Some(rate) = self.sending.rate {
+        if let Some(rate) = self.settings.rate {
             self.until(self.began + Duration::from_secs_f64(self.sent as f64 / f64::from(rate)))
                 .await?;
         }
@@ -214,38 +214,38 @@ impl<'a> Run<'a> {
         {
             self.count(settled)?;
         }
-        if self.sending.acks.as_ref().is_some_and(Acks::are_enough) {
+        if self.settings.acks.as_ref().is_some_and(Acks::should_flush) {
             self.show().await?;
         }
         let length = |bytes: &Option<Bytes>| bytes.as_ref().map_or(0, Bytes::len) as u64;
         let bytes = length(&record.key) + length(&record.value);
-        let enqueued = self.sending.producer.enqueue(record).await;
+        let enqueued = self.settings.producer.enqueue(record).await;
         self.sent += 1;
         self.unsent -= 1;
         match enqueued {
-            Ok(delivery) => self.awaited.push(Awaited {
+            Ok(delivery) => self.awaited.push(PendingRecord {
                 record: self.sent,
                 bytes,
                 delivery,
             }),
             Err(error) => self.fail(&error)?,
         }
-        self.ends_without_topic().await
+        self.check_topic_exists().await
     }
 
     /// Fails if the topic no longer exists, because every further record would only time out.
-    async fn ends_without_topic(&mut self) -> Result<()> {
+    async fn check_topic_exists(&mut self) -> Result<()> {
         if !std::mem::take(&mut self.topic_in_doubt) {
             return Ok(());
         }
         // If the topic exists, a record named a missing partition or the topic was recreated.
         // Further records may succeed.
-        match waiting::look_for(&self.sending.client, self.sending.topic).await {
-            Looked::Missing(missing) => {
+        match waiting::look_up_topic(&self.settings.client, self.settings.topic).await {
+            TopicLookup::Missing(missing) => {
                 let text = format!("{}: {missing}", ErrorCode::UnknownTopicOrPartition);
                 Err(Failure::new(Exit::NotFound, text).into())
             }
-            Looked::There | Looked::Unsure(_) => Ok(()),
+            TopicLookup::Exists | TopicLookup::Unsure(_) => Ok(()),
         }
     }
 
@@ -257,7 +257,7 @@ impl<'a> Run<'a> {
                 Some(settled) = self.awaited.next() => settled,
             };
             self.count(settled)?;
-            self.ends_without_topic().await?;
+            self.check_topic_exists().await?;
             self.show().await?;
         }
     }
@@ -267,7 +267,7 @@ impl<'a> Run<'a> {
         let mut shown = Ok(());
         while let Some(settled) = self.awaited.next().await {
             shown = shown.and(self.count(settled));
-            if self.sending.acks.as_ref().is_some_and(Acks::are_enough) {
+            if self.settings.acks.as_ref().is_some_and(Acks::should_flush) {
                 shown = shown.and(self.show().await);
             }
         }
@@ -281,7 +281,7 @@ impl<'a> Run<'a> {
         let mut unacknowledged = 0;
         if waited.is_err() {
             // Fail the pending records now. Their errors show whether they were sent.
-            let _ = tokio::time::timeout(END, self.sending.producer.close(Duration::ZERO)).await;
+            let _ = tokio::time::timeout(END, self.settings.producer.close(Duration::ZERO)).await;
             while let Some(Some(settled)) = self.awaited.next().now_or_never() {
                 match settled.outcome {
                     Err(error) if error.maybe_written() => unacknowledged += 1,
@@ -291,33 +291,33 @@ impl<'a> Run<'a> {
             }
             unacknowledged += self.awaited.len() as u64;
         }
-        let left = Left {
+        let left = Leftovers {
             unacknowledged,
             ..self.left()
         };
-        self.say_figures();
+        self.report_figures();
         Err(left.error())
     }
 
     /// Counts the unsent lines and the failed records. Drains the queued lines.
-    fn left(&mut self) -> Left {
-        for source in &mut self.sending.sources {
+    fn left(&mut self) -> Leftovers {
+        for source in &mut self.settings.sources {
             while let Ok(Ok(lines)) = source.lines.try_recv() {
                 self.unsent += lines.len() as u64;
             }
         }
-        Left {
+        Leftovers {
             unacknowledged: 0,
             unsent: self.unsent,
             failed: self.tally.failed,
         }
     }
 
-    fn count(&mut self, settled: Settled) -> Result<()> {
+    fn count(&mut self, settled: FinishedRecord) -> Result<()> {
         match settled.outcome {
             Ok(stored) => {
                 self.tally.acknowledge(settled.bytes);
-                if let Some(acks) = &mut self.sending.acks {
+                if let Some(acks) = &mut self.settings.acks {
                     acks.note(settled.record, &stored)?;
                 }
             }
@@ -328,13 +328,13 @@ impl<'a> Run<'a> {
 
     /// Counts a failure. Returns it as the run's error if all further records would fail too.
     fn fail(&mut self, error: &Error) -> Result<()> {
-        if let Some(told) = self.tally.fail(error) {
-            tell!(
+        if let Some(message) = self.tally.fail(error) {
+            report!(
                 "tidelog: a record was not acknowledged (others like it are counted): {}",
-                crate::exit::in_flags(&told)
+                crate::exit::in_flags(&message)
             );
         }
-        self.topic_in_doubt |= says_topic_is_gone(error);
+        self.topic_in_doubt |= is_topic_gone(error);
         match error.kind() {
             ErrorKind::ForeignCluster => Err(error.clone().into()),
             _ => Ok(()),
@@ -342,22 +342,22 @@ impl<'a> Run<'a> {
     }
 
     async fn show(&mut self) -> Result<()> {
-        match &mut self.sending.acks {
+        match &mut self.settings.acks {
             Some(acks) => acks.flush().await,
             None => Ok(()),
         }
     }
 
-    fn say_figures(&self) {
+    fn report_figures(&self) {
         for kind in self.tally.kinds() {
-            tell!("tidelog: {}", crate::exit::in_flags(&kind));
+            report!("tidelog: {}", crate::exit::in_flags(&kind));
         }
-        tell!("{}", self.tally.figures(self.began.elapsed()));
+        report!("{}", self.tally.figures(self.began.elapsed()));
     }
 }
 
 /// True if a record failed permanently because its topic or partition no longer exists.
-fn says_topic_is_gone(error: &Error) -> bool {
+fn is_topic_gone(error: &Error) -> bool {
     let codes = [ErrorCode::UnknownTopicOrPartition, ErrorCode::UnknownTopicId];
     !error.is_retriable() && error.code().is_some_and(|code| codes.contains(&code))
 }

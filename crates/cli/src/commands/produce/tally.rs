@@ -109,12 +109,12 @@ mod tests {
     }
 
     #[test]
-    fn failures_alike_are_told_once_and_counted() {
+    fn similar_failures_are_reported_once_and_counted() {
         let mut tally = Tally::default();
-        let told: Vec<String> = (0..500)
+        let reported: Vec<String> = (0..500)
             .filter_map(|n| tally.fail(&error(format!("orders-{} does not answer", n % 6))))
             .collect();
-        assert_eq!(told, ["orders-0 does not answer"]);
+        assert_eq!(reported, ["orders-0 does not answer"]);
         assert!(tally.kinds().is_empty(), "the sum says it");
         assert!(tally.fail(&error("another")).is_some());
         assert_eq!(
@@ -131,8 +131,8 @@ mod tests {
     fn kinds_are_bounded() {
         let mut tally = Tally::default();
         let text = |n: usize| "x".repeat(n + 1);
-        let told = (0..100).filter_map(|n| tally.fail(&error(text(n)))).count();
-        assert_eq!(told, MAX_KINDS);
+        let reported = (0..100).filter_map(|n| tally.fail(&error(text(n)))).count();
+        assert_eq!(reported, MAX_KINDS);
         assert_eq!(
             tally.kinds().last().unwrap(),
             &format!("{} record(s) failed in other ways", 100 - MAX_KINDS)
@@ -140,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_is_acknowledged_is_throughput() {
+    fn only_acknowledged_records_count_as_throughput() {
         let mut tally = Tally::default();
         tally.acknowledge(2_000_000);
         tally.fail(&error("no"));

@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn records_are_found_however_they_are_written() {
+    fn records_are_found_in_any_layout() {
         let (a, b) = (r#"{"value":"a, ]}\" {"}"#, r#"{"headers":[{"key":"h"}]}"#);
         for text in [
             format!("{a}\n{b}\n"),
@@ -133,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_broken_is_told_where_it_begins_and_not_after_all_that_follows() {
+    fn malformed_value_is_reported_at_its_start() {
         assert_eq!(
             values("{}\nplain words\n{}"),
             [

@@ -32,7 +32,7 @@ pub(crate) struct Flags {
 
 /// The JSON output.
 #[derive(Debug, Serialize)]
-struct Shown<'a> {
+struct AddPartitionsOutput<'a> {
     name: &'a str,
     partitions: u32,
     /// False after a dry run.
@@ -49,7 +49,7 @@ pub(super) async fn run(flags: &Flags) -> Result<()> {
     if let Err(error) = admin.add_partitions(name, new).await {
         return Err(suggest::topic_error(&admin, name, error).await);
     }
-    let shown = Shown {
+    let shown = AddPartitionsOutput {
         name,
         partitions,
         added: !flags.dry_run,

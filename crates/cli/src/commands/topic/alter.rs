@@ -7,7 +7,7 @@ use clap::Args;
 use serde::Serialize;
 use tidelog_client::{Admin, ConfigChange};
 
-use super::configs::{in_words, name_and_value, without_effect};
+use super::configs::{name_and_value, no_effect_note, without_effect};
 use crate::args::ConnectFlags;
 use crate::output::{self, OutputFlag};
 use crate::suggest;
@@ -40,7 +40,7 @@ pub(crate) struct Flags {
 
 /// The JSON output.
 #[derive(Debug, Serialize)]
-struct Shown<'a> {
+struct AlterOutput<'a> {
     name: &'a str,
     /// False after a dry run.
     altered: bool,
@@ -61,7 +61,7 @@ pub(super) async fn run(flags: &Flags) -> Result<()> {
     if let Err(error) = admin.alter_topic_configs(&flags.name, change).await {
         return Err(refused(&admin, flags, error).await);
     }
-    let shown = Shown {
+    let shown = AlterOutput {
         name: &flags.name,
         altered: !flags.dry_run,
         set: flags
@@ -79,7 +79,7 @@ pub(super) async fn run(flags: &Flags) -> Result<()> {
     // Report only configs that have no effect under any policy. `topic describe` shows the
     // policy-dependent ones.
     let set = flags.config.iter().map(|(name, _)| name.as_str());
-    let idle = in_words(&without_effect(set, "compact,delete"));
+    let idle = no_effect_note(&without_effect(set, "compact,delete"));
     output::done(
         flags.output.output,
         &shown,
@@ -92,6 +92,6 @@ async fn refused(admin: &Admin, flags: &Flags, error: tidelog_client::Error) -> 
     let names = set.chain(flags.delete_config.iter().map(String::as_str));
     match suggest::config_error(names, error).downcast::<tidelog_client::Error>() {
         Ok(error) => suggest::topic_error(admin, &flags.name, error).await,
-        Err(told) => told,
+        Err(failure) => failure,
     }
 }

@@ -46,7 +46,7 @@ pub(super) fn without_effect<'a>(
 
 /// Formats the note about configs without effect, to append to a result message. Empty if there are
 /// none.
-pub(super) fn in_words(without_effect: &[&str]) -> String {
+pub(super) fn no_effect_note(without_effect: &[&str]) -> String {
     match without_effect {
         [] => String::new(),
         names => format!("; without effect here: {}", names.join(", ")),
@@ -99,14 +99,14 @@ mod tests {
     }
 
     #[test]
-    fn what_does_nothing_is_named() {
+    fn configs_without_effect_are_listed() {
         let names = ["segment.bytes", "retention.ms", "max.message.bytes"];
         assert_eq!(without_effect(names, "delete"), ["segment.bytes"]);
         let idle = without_effect(names, "compact");
         assert_eq!(
-            in_words(&idle),
+            no_effect_note(&idle),
             "; without effect here: segment.bytes, retention.ms"
         );
-        assert_eq!(in_words(&[]), "");
+        assert_eq!(no_effect_note(&[]), "");
     }
 }

@@ -5,7 +5,7 @@ use clap::Args;
 use serde::Serialize;
 use tidelog_client::{CreatedTopic, ErrorCode, NewTopic};
 
-use super::configs::{in_words, name_and_value, without_effect};
+use super::configs::{name_and_value, no_effect_note, without_effect};
 use crate::args::ConnectFlags;
 use crate::exit::Failure;
 use crate::output::OutputFlag;
@@ -39,7 +39,7 @@ pub(crate) struct Flags {
 
 /// The JSON output.
 #[derive(Debug, Serialize)]
-struct Shown {
+struct CreateOutput {
     name: String,
     /// Null unless the topic was created.
     topic_id: Option<String>,
@@ -69,7 +69,7 @@ pub(super) async fn run(flags: &Flags) -> Result<()> {
     output::done(
         flags.output.output,
         &shown(flags, created.as_ref()),
-        &said(flags, created.as_ref()),
+        &message(flags, created.as_ref()),
     )
 }
 
@@ -101,9 +101,9 @@ fn flag_of(name: &str, value: &str) -> Option<Failure> {
     )))
 }
 
-fn shown(flags: &Flags, created: Option<&CreatedTopic>) -> Shown {
+fn shown(flags: &Flags, created: Option<&CreatedTopic>) -> CreateOutput {
     let topic_id = created.and_then(|created| created.topic_id);
-    Shown {
+    CreateOutput {
         name: flags.name.clone(),
         topic_id: topic_id.map(|id| id.to_string()),
         created: topic_id.is_some(),
@@ -120,7 +120,7 @@ fn idle(flags: &Flags) -> Vec<&str> {
     without_effect(flags.config.iter().map(|(name, _)| name.as_str()), policy)
 }
 
-fn said(flags: &Flags, created: Option<&CreatedTopic>) -> String {
+fn message(flags: &Flags, created: Option<&CreatedTopic>) -> String {
     let name = &flags.name;
     match created {
         None => format!("topic {name} exists already"),
@@ -133,7 +133,7 @@ fn said(flags: &Flags, created: Option<&CreatedTopic>) -> String {
             },
             created.partitions,
             created.replication_factor,
-            in_words(&idle(flags))
+            no_effect_note(&idle(flags))
         ),
     }
 }
@@ -143,7 +143,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_a_flag_is_named_as_one() {
+    fn config_with_own_flag_suggests_that_flag() {
         let refusal = flag_of("partitions", "12").unwrap();
         assert_eq!(refusal.exit, crate::exit::Exit::Usage);
         assert!(refusal.message.contains("--partitions 12"), "{refusal}");

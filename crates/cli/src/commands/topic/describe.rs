@@ -9,10 +9,10 @@ use serde::Serialize;
 use tidelog_client::{ConfigSource, PartitionDescription, TopicConfig, TopicDescription};
 
 use super::configs::without_effect;
-use super::kept::kept;
+use super::retention::kept;
 use crate::args::ConnectFlags;
 use crate::output::{self, Columns, OutputFlag, join, or_dash};
-use crate::standing::refuse_stale;
+use crate::staleness::refuse_stale;
 use crate::suggest;
 
 /// Flags of `tidelog topic describe`.
@@ -253,7 +253,7 @@ mod tests {
     }
 
     #[test]
-    fn a_partition_is_shown_with_the_promised_names() {
+    fn partition_json_has_documented_field_names() {
         let shown = ShownPartition::from(partition(2, Some(1_536)));
         assert_eq!(
             serde_json::to_string(&shown).unwrap(),
@@ -262,8 +262,8 @@ mod tests {
     }
 
     #[test]
-    fn the_size_of_a_topic_is_that_of_the_partitions_that_are_known() {
-        let told = [Some(1_536), None, Some(1_048_576)];
+    fn topic_size_sums_known_partition_sizes() {
+        let sizes = [Some(1_536), None, Some(1_048_576)];
         let topic = ShownTopic::from(TopicDescription {
             name: "orders".to_owned(),
             topic_id: TopicId::from_slice(&[1; 16]).unwrap(),
@@ -271,7 +271,7 @@ mod tests {
             configs: BTreeMap::new(),
             effective_configs: Vec::new(),
             partitions: (0..)
-                .zip(told)
+                .zip(sizes)
                 .map(|(number, size)| partition(number, size))
                 .collect(),
             answered_by: None,

@@ -9,15 +9,15 @@ use indicatif::BinaryBytes;
 use serde::Serialize;
 use tidelog_client::{Admin, DeletedListing, TopicListing, TopicListings};
 
-use super::kept::kept;
 use super::moment;
+use super::retention::kept;
 use crate::args::ConnectFlags;
 use crate::output::{self, Columns, OutputFlag, OutputFormat, or_dash};
-use crate::standing::{refuse_stale, stale};
+use crate::staleness::{refuse_stale, stale};
 use crate::waiting;
 
 /// Interval between retries while the cluster is forming.
-const LOOK_AGAIN: Duration = Duration::from_millis(200);
+const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 /// Maximum number of topics described concurrently.
 const TOPICS_AT_ONCE: usize = 16;
 
@@ -93,7 +93,7 @@ async fn listed(admin: &Admin, flags: &Flags) -> Result<TopicListings> {
             if !is_forming || Instant::now() >= deadline {
                 return Ok(listed);
             }
-            tokio::time::sleep(LOOK_AGAIN).await;
+            tokio::time::sleep(RETRY_INTERVAL).await;
         }
     };
     waiting::on(|| "waiting for the cluster to form".to_owned(), forming).await

@@ -6,9 +6,9 @@ mod configs;
 mod create;
 mod delete;
 mod describe;
-mod kept;
 mod list;
 mod restore;
+mod retention;
 mod trim;
 
 use anyhow::Result;
@@ -17,7 +17,7 @@ use jiff::Timestamp;
 use tidelog_client::{TopicId, TopicKey};
 use uuid::Uuid;
 
-use super::{Effect, until_answered};
+use super::{Effect, run_interruptible};
 
 /// `tidelog topic …`
 #[derive(Debug, Subcommand)]
@@ -54,7 +54,7 @@ pub(crate) fn run(command: &Command) -> Result<()> {
         | Command::Delete(_)
         | Command::Restore(_) => Effect::Changes,
     };
-    until_answered(effect, async {
+    run_interruptible(effect, async {
         match command {
             Command::Create(flags) => create::run(flags).await,
             Command::List(flags) => list::run(flags).await,
@@ -85,7 +85,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_topic_is_named_by_its_id_or_its_name() {
+    fn topic_argument_is_id_or_name() {
         let id = "67e55044-10b1-426f-9247-bb680e5fe0c8";
         assert!(matches!(key(id), TopicKey::Id(known) if known.to_string() == id));
         assert_eq!(key("orders"), TopicKey::Name("orders".to_owned()));

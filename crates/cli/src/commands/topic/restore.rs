@@ -27,7 +27,7 @@ pub(crate) struct Flags {
 
 /// The JSON output.
 #[derive(Debug, Serialize)]
-struct Shown {
+struct RestoreOutput {
     name: String,
     restored: bool,
 }
@@ -44,7 +44,7 @@ pub(super) async fn run(flags: &Flags) -> Result<()> {
     };
     let sentence = format!("topic {name} is back, with its records and the offsets of its groups");
     let restored = true;
-    output::done(flags.output.output, &Shown { name, restored }, &sentence)
+    output::done(flags.output.output, &RestoreOutput { name, restored }, &sentence)
 }
 
 async fn refused(admin: &Admin, flags: &Flags, error: Error) -> anyhow::Error {

@@ -64,15 +64,15 @@ impl FromStr for To {
 
 /// The JSON output.
 #[derive(Debug, Serialize)]
-struct Shown<'a> {
+struct TrimOutput<'a> {
     topic: &'a str,
     /// True if any record was deleted.
     trimmed: bool,
-    partitions: Vec<Trimmed>,
+    partitions: Vec<PartitionTrim>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
-struct Trimmed {
+struct PartitionTrim {
     partition: u32,
     /// Number of offsets deleted.
     records: u64,
@@ -86,7 +86,7 @@ struct Trimmed {
 
 /// A log's start and end, and the first offset to keep.
 #[derive(Debug, Clone, Copy)]
-struct Known {
+struct LogBounds {
     start: u64,
     end: u64,
     before: u64,
@@ -114,7 +114,7 @@ pub(super) async fn run(flags: &Flags) -> Result<()> {
     let known = look_up(&admin, &sizes, chosen(flags, all)?, flags.to).await?;
     let planned = plan(&known)?;
     let records: u64 = planned.values().map(|trimmed| trimmed.records).sum();
-    let mut shown = Shown {
+    let mut shown = TrimOutput {
         topic: &flags.name,
         trimmed: false,
         partitions: planned.values().copied().collect(),
@@ -137,9 +137,9 @@ pub(super) async fn run(flags: &Flags) -> Result<()> {
     }
     output::show(flags.output.output, &shown, |_| columns(&shown, flags.dry_run))?;
     if flags.dry_run {
-        crate::tell!("nothing was deleted: leave --dry-run out to do it");
+        crate::report!("nothing was deleted: leave --dry-run out to do it");
     } else if records == 0 {
-        crate::tell!("nothing was deleted: the topic has no records before that point");
+        crate::report!("nothing was deleted: the topic has no records before that point");
     } else if shown
         .partitions
         .iter()
@@ -147,7 +147,7 @@ pub(super) async fn run(flags: &Flags) -> Result<()> {
         .sum::<u64>()
         < records
     {
-        crate::tell!("some records stay: until `tidelog cluster finalize`, only whole batches are deleted");
+        crate::report!("some records stay: until `tidelog cluster finalize`, only whole batches are deleted");
     }
     Ok(())
 }
@@ -161,10 +161,10 @@ fn chosen(flags: &Flags, all: Vec<TopicPartition>) -> Result<Vec<TopicPartition>
         );
         return Err(Failure::new(Exit::NotFound, text));
     }
-    let is_meant = |partition: &TopicPartition| {
+    let is_selected = |partition: &TopicPartition| {
         flags.partition.is_empty() || flags.partition.contains(&partition.partition.0)
     };
-    Ok(all.into_iter().filter(is_meant).collect())
+    Ok(all.into_iter().filter(is_selected).collect())
 }
 
 /// Returns the known log sizes by partition, in bytes. They are used only for display.
@@ -180,16 +180,17 @@ async fn look_up(
     sizes: &BTreeMap<u32, u64>,
     partitions: Vec<TopicPartition>,
     to: To,
-) -> Result<BTreeMap<TopicPartition, Known>> {
-    let ask = |at| admin.list_offsets(partitions.iter().map(move |partition| (partition.clone(), at)));
-    let starts = ask(OffsetAt::Earliest).await?;
+) -> Result<BTreeMap<TopicPartition, LogBounds>> {
+    let list_offsets =
+        |at| admin.list_offsets(partitions.iter().map(move |partition| (partition.clone(), at)));
+    let starts = list_offsets(OffsetAt::Earliest).await?;
     let by_time = match to {
-        To::Timestamp(timestamp_ms) => ask(OffsetAt::Timestamp(timestamp_ms)).await?,
+        To::Timestamp(timestamp_ms) => list_offsets(OffsetAt::Timestamp(timestamp_ms)).await?,
         To::Offset(_) | To::End => BTreeMap::new(),
     };
-    let ends = ask(OffsetAt::Latest).await?;
+    let ends = list_offsets(OffsetAt::Latest).await?;
     let known = |(partition, end): (&TopicPartition, &PartitionOffset)| {
-        let known = Known {
+        let known = LogBounds {
             start: offset_of(partition, &starts).unwrap_or_default(),
             end: end.offset,
             before: match to {
@@ -210,7 +211,9 @@ fn offset_of(partition: &TopicPartition, found: &BTreeMap<TopicPartition, Partit
 
 /// Computes what to delete from each partition. Fails if any partition ends before the target
 /// offset.
-fn plan(known: &BTreeMap<TopicPartition, Known>) -> Result<BTreeMap<TopicPartition, Trimmed>, Failure> {
+fn plan(
+    known: &BTreeMap<TopicPartition, LogBounds>,
+) -> Result<BTreeMap<TopicPartition, PartitionTrim>, Failure> {
     if let Some((partition, known)) = known.iter().find(|(_, known)| known.before > known.end) {
         let text = format!(
             "{partition} ends at offset {}, so that it cannot begin at {}: nothing was deleted anywhere; choose partitions \
@@ -219,18 +222,18 @@ fn plan(known: &BTreeMap<TopicPartition, Known>) -> Result<BTreeMap<TopicPartiti
         );
         return Err(Failure::new(Exit::Failed, text));
     }
-    let one = |(partition, known): (&TopicPartition, &Known)| {
+    let one = |(partition, known): (&TopicPartition, &LogBounds)| {
         (partition.clone(), trimmed(partition, *known, known.before))
     };
     Ok(known.iter().map(one).collect())
 }
 
-fn trimmed(partition: &TopicPartition, known: Known, log_start: u64) -> Trimmed {
+fn trimmed(partition: &TopicPartition, known: LogBounds, log_start: u64) -> PartitionTrim {
     let log_start = log_start.max(known.start);
     let records = log_start - known.start;
     let all = u128::from(known.end - known.start).max(1);
     let part_of = |size_bytes: u64| (u128::from(size_bytes) * u128::from(records) / all) as u64;
-    Trimmed {
+    PartitionTrim {
         partition: partition.partition.0,
         records,
         about_bytes: known.size_bytes.map(part_of),
@@ -239,7 +242,7 @@ fn trimmed(partition: &TopicPartition, known: Known, log_start: u64) -> Trimmed 
     }
 }
 
-fn columns(shown: &Shown<'_>, dry_run: bool) -> Columns {
+fn columns(shown: &TrimOutput<'_>, dry_run: bool) -> Columns {
     let (deleted, begins) = if dry_run {
         ("WOULD-DELETE", "WOULD-BEGIN")
     } else {
@@ -265,7 +268,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_stays_is_an_offset_a_moment_or_nothing() {
+    fn trim_target_is_offset_moment_or_end() {
         let parse = |text: &str| text.parse::<To>();
         assert_eq!(parse("42"), Ok(To::Offset(42)));
         assert_eq!(parse("end"), Ok(To::End));
@@ -279,13 +282,13 @@ mod tests {
     }
 
     #[test]
-    fn a_part_of_the_records_is_that_part_of_the_size() {
+    fn size_estimate_is_proportional_to_records() {
         let partition = TopicPartition {
             topic: "orders".parse().unwrap(),
             partition: PartitionIndex(3),
         };
         let about = |before, size_bytes| {
-            let known = Known {
+            let known = LogBounds {
                 start: 10,
                 end: 90,
                 before,
@@ -296,7 +299,7 @@ mod tests {
         assert_eq!(about(30, Some(8000)), Some(2000));
         assert_eq!(about(90, Some(u64::MAX)), Some(u64::MAX));
         assert_eq!((about(10, Some(8000)), about(30, None)), (Some(0), None));
-        let empty = Known {
+        let empty = LogBounds {
             start: 5,
             end: 5,
             before: 5,
@@ -310,7 +313,7 @@ mod tests {
             topic: "orders".parse().unwrap(),
             partition: PartitionIndex(3),
         };
-        let known = Known {
+        let known = LogBounds {
             start,
             end,
             before,
@@ -322,14 +325,14 @@ mod tests {
     }
 
     #[test]
-    fn what_goes_is_counted_from_where_the_log_begins() {
+    fn deleted_records_are_counted_from_log_start() {
         assert_eq!(planned(10, 90, 40), Ok((30, 40)));
         assert_eq!(planned(10, 90, 90), Ok((80, 90)));
         assert_eq!(planned(10, 90, 4), Ok((0, 10)), "it is gone already");
     }
 
     #[test]
-    fn an_offset_past_the_end_is_refused_with_both_numbers() {
+    fn offset_past_end_error_names_both_offsets() {
         let refused = planned(10, 90, 91).unwrap_err();
         assert!(
             refused.contains("orders-3") && refused.contains("90") && refused.contains("91"),

@@ -25,7 +25,7 @@ use std::time::Duration;
 
 use tokio::sync::mpsc;
 
-use crate::wire::session::{Assigned, Subscription};
+use crate::wire::session::{AssignedPartition, Subscription};
 
 pub(super) use reconciler::Reconciler;
 pub(super) use session::Session;
@@ -43,12 +43,12 @@ pub(super) struct Membership {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Directive {
     /// The member's incarnation for this assignment. Partitions of earlier incarnations are lost.
-    pub(super) life: u64,
+    pub(super) incarnation: u64,
     /// Sequence number of the session stream.
     pub(super) stream: u64,
     pub(super) version: u64,
     /// `None` until this incarnation has received an assignment.
-    pub(super) target: Option<BTreeSet<Assigned>>,
+    pub(super) target: Option<BTreeSet<AssignedPartition>>,
 }
 
 /// A message that the reconciler wants the session to send to the coordinator.

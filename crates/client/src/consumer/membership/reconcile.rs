@@ -3,19 +3,19 @@
 
 use std::collections::BTreeSet;
 
-use crate::wire::session::Assigned;
+use crate::wire::session::AssignedPartition;
 
 /// The steps from the owned partitions to the target assignment.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(super) struct Steps {
     /// Partitions to revoke first.
-    pub(super) revoke: BTreeSet<Assigned>,
+    pub(super) revoke: BTreeSet<AssignedPartition>,
     /// Partitions to start reading afterwards.
-    pub(super) begin: BTreeSet<Assigned>,
+    pub(super) begin: BTreeSet<AssignedPartition>,
 }
 
 /// Compares the owned partitions with the target assignment.
-pub(super) fn steps(owned: &BTreeSet<Assigned>, target: &BTreeSet<Assigned>) -> Steps {
+pub(super) fn steps(owned: &BTreeSet<AssignedPartition>, target: &BTreeSet<AssignedPartition>) -> Steps {
     Steps {
         revoke: owned.difference(target).cloned().collect(),
         begin: target.difference(owned).cloned().collect(),
@@ -28,26 +28,26 @@ pub(super) fn steps(owned: &BTreeSet<Assigned>, target: &BTreeSet<Assigned>) -> 
 /// earlier on this stream, or which the member listed in its Join. This holds even if the member
 /// never started to read the partition.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub(super) struct Owed {
-    told: BTreeSet<Assigned>,
+pub(super) struct RevocationTracker {
+    last_assignment: BTreeSet<AssignedPartition>,
     version: Option<u64>,
 }
 
-impl Owed {
+impl RevocationTracker {
     /// Creates the tracker for a new stream whose Join listed `owned`.
-    pub(super) fn at_join(owned: BTreeSet<Assigned>) -> Self {
+    pub(super) fn at_join(owned: BTreeSet<AssignedPartition>) -> Self {
         Self {
-            told: owned,
+            last_assignment: owned,
             version: None,
         }
     }
 
     /// Records a received assignment.
-    pub(super) fn assigned(&mut self, version: u64, target: &BTreeSet<Assigned>) {
-        if !self.told.is_subset(target) {
+    pub(super) fn assigned(&mut self, version: u64, target: &BTreeSet<AssignedPartition>) {
+        if !self.last_assignment.is_subset(target) {
             self.version = Some(version);
         }
-        self.told.clone_from(target);
+        self.last_assignment.clone_from(target);
     }
 
     /// Records that the member has applied the assignment `version`. Returns true if Revoked must
@@ -69,12 +69,12 @@ mod tests {
     use super::*;
     use crate::testing::partition;
 
-    fn set(indexes: impl IntoIterator<Item = u32>) -> BTreeSet<Assigned> {
+    fn set(indexes: impl IntoIterator<Item = u32>) -> BTreeSet<AssignedPartition> {
         of_topic(1, indexes)
     }
 
-    fn of_topic(id: u128, indexes: impl IntoIterator<Item = u32>) -> BTreeSet<Assigned> {
-        let one = |index| Assigned {
+    fn of_topic(id: u128, indexes: impl IntoIterator<Item = u32>) -> BTreeSet<AssignedPartition> {
+        let one = |index| AssignedPartition {
             partition: partition("t", index),
             topic_id: TopicId(uuid::Uuid::from_u128(id)),
         };
@@ -82,7 +82,7 @@ mod tests {
     }
 
     #[test]
-    fn what_stays_is_not_touched() {
+    fn retained_partitions_are_untouched() {
         let steps = steps(&set([0, 1, 2]), &set([1, 2, 3]));
         assert_eq!(
             steps,
@@ -94,14 +94,14 @@ mod tests {
     }
 
     #[test]
-    fn a_topic_made_anew_is_given_up_and_begun() {
+    fn recreated_topic_is_revoked_and_restarted() {
         let steps = steps(&of_topic(1, [0]), &of_topic(2, [0]));
         assert_eq!((steps.revoke, steps.begin), (of_topic(1, [0]), of_topic(2, [0])));
     }
 
     #[test]
-    fn revocations_are_owed_from_the_newest_that_took_something_on() {
-        let mut owed = Owed::at_join(set([0, 1]));
+    fn revoked_is_due_from_newest_revoking_assignment() {
+        let mut owed = RevocationTracker::at_join(set([0, 1]));
         owed.assigned(1, &set([0, 1, 2]));
         assert!(!owed.reconciled(1), "nothing was taken away");
         owed.assigned(2, &set([0, 2]));
@@ -113,16 +113,16 @@ mod tests {
     }
 
     #[test]
-    fn what_was_pushed_and_never_begun_is_owed_too() {
-        let mut owed = Owed::at_join(set([]));
+    fn revoked_is_due_for_never_started_partition() {
+        let mut owed = RevocationTracker::at_join(set([]));
         owed.assigned(1, &set([7]));
         owed.assigned(2, &set([]));
         assert!(owed.reconciled(2));
     }
 
     #[test]
-    fn what_a_resumed_member_said_to_own_is_owed() {
-        let mut owed = Owed::at_join(set([0, 1]));
+    fn revoked_is_due_for_partition_listed_in_join() {
+        let mut owed = RevocationTracker::at_join(set([0, 1]));
         owed.assigned(1, &set([1]));
         assert!(owed.reconciled(1));
     }

@@ -17,7 +17,7 @@ use crate::consumer::listener::RebalanceListener;
 use crate::consumer::shared::Shared;
 use crate::consumer::slots::SlotId;
 use crate::error::Result;
-use crate::wire::session::Assigned;
+use crate::wire::session::AssignedPartition;
 
 /// Time for which a revocation waits for a record that the application is still processing. If
 /// processing takes longer, the new owner reads the record again, unless the listener waits for it.
@@ -33,7 +33,7 @@ pub(crate) struct Reconciler {
     pub(crate) commands: Commands,
     pub(crate) closing: mpsc::Receiver<oneshot::Sender<Result<()>>>,
     /// The incarnation in which the currently owned partitions were assigned.
-    pub(crate) life: u64,
+    pub(crate) incarnation: u64,
 }
 
 impl Reconciler {
@@ -58,12 +58,15 @@ impl Reconciler {
 
     async fn follow(&mut self) {
         let directive = self.directives.borrow_and_update().clone();
-        if directive.life != self.life {
-            self.life = directive.life;
+        if directive.incarnation != self.incarnation {
+            self.incarnation = directive.incarnation;
             self.lose().await;
         }
         let Some(target) = directive.target else { return };
-        let steps = steps(&self.shared.look(|slots| slots.owned(self.life)), &target);
+        let steps = steps(
+            &self.shared.with_slots(|slots| slots.owned(self.incarnation)),
+            &target,
+        );
         if !steps.revoke.is_empty() {
             let ids = self.stop(&steps.revoke);
             self.settle(&ids).await;
@@ -81,7 +84,7 @@ impl Reconciler {
     }
 
     /// Stops delivering the records of these partitions.
-    fn stop(&self, partitions: &BTreeSet<Assigned>) -> BTreeSet<SlotId> {
+    fn stop(&self, partitions: &BTreeSet<AssignedPartition>) -> BTreeSet<SlotId> {
         self.shared.change(|slots| {
             let ids: BTreeSet<SlotId> = partitions
                 .iter()
@@ -104,7 +107,7 @@ impl Reconciler {
             tokio::pin!(progress);
             progress.as_mut().enable();
             let (now, is_waiting) = self.shared.polls();
-            let is_settled = self.shared.look(|slots| {
+            let is_settled = self.shared.with_slots(|slots| {
                 ids.iter()
                     .all(|id| slots.by_id.get(id).is_none_or(|slot| slot.marks.is_settled()))
             });
@@ -132,11 +135,11 @@ impl Reconciler {
     }
 
     async fn lose(&self) {
-        let life = self.life;
-        let ids: BTreeSet<SlotId> = self.shared.look(|slots| {
+        let incarnation = self.incarnation;
+        let ids: BTreeSet<SlotId> = self.shared.with_slots(|slots| {
             let all: Vec<SlotId> = slots.by_id.keys().copied().collect();
             all.into_iter()
-                .filter(|id| !slots.is_of_life(*id, life))
+                .filter(|id| !slots.is_of_incarnation(*id, incarnation))
                 .collect()
         });
         let partitions = self.names(&ids);
@@ -146,19 +149,19 @@ impl Reconciler {
         }
     }
 
-    async fn begin(&self, partitions: BTreeSet<Assigned>) {
+    async fn begin(&self, partitions: BTreeSet<AssignedPartition>) {
         for assigned in &partitions {
             self.client.inner.metadata.want(&assigned.partition.topic);
         }
-        let life = self.life;
+        let incarnation = self.incarnation;
         let add = |slots: &mut crate::consumer::slots::Slots| {
-            let add = |assigned: Assigned| slots.add(assigned, Some(life));
+            let add = |assigned: AssignedPartition| slots.add(assigned, Some(incarnation));
             partitions.into_iter().map(add).collect::<BTreeSet<SlotId>>()
         };
         let ids = self.shared.change(add);
         // Reset the poll timer. Otherwise an assignment late in the poll interval would be given up
         // again at once.
-        self.shared.polled_now();
+        self.shared.reset_poll_timer();
         self.listener.assigned(&self.names(&ids)).await;
         self.shared.change(|slots| {
             for id in ids {
@@ -170,7 +173,7 @@ impl Reconciler {
     /// Revokes all partitions and leaves the group. Returns the commit's error, if any; the member
     /// leaves regardless.
     async fn leave(&mut self) -> Result<()> {
-        let all = self.shared.look(|slots| slots.owned(self.life));
+        let all = self.shared.with_slots(|slots| slots.owned(self.incarnation));
         let ids = self.stop(&all);
         let committed = self.revoke(&ids).await;
         let _ = self.commands.send(Command::Leave);
@@ -178,7 +181,7 @@ impl Reconciler {
     }
 
     fn names(&self, ids: &BTreeSet<SlotId>) -> Vec<TopicPartition> {
-        self.shared.look(|slots| {
+        self.shared.with_slots(|slots| {
             let mut names: Vec<TopicPartition> = ids
                 .iter()
                 .filter_map(|id| Some(slots.by_id.get(id)?.partition.clone()))

@@ -16,19 +16,19 @@ use crate::consumer::broker_stream::sleep_until;
 use crate::consumer::shared::Shared;
 use crate::error::{Error, ErrorKind, Result};
 use crate::reachability::Outage;
-use crate::wire::Refused;
-use crate::wire::session::{Assigned, Heard, JoinAsk, Said};
+use crate::wire::RefusalWithHint;
+use crate::wire::session::{AssignedPartition, CoordinatorEvent, JoinRequest, MemberMessage};
 
 /// Time for which a join waits for an instance id that another process still holds. After a process
 /// is killed, it takes a moment to detect its broken connection.
-const RELEASED_WITHIN: Duration = Duration::from_secs(15);
+const INSTANCE_RELEASE_TIMEOUT: Duration = Duration::from_secs(15);
 /// The member looks up its coordinator again after 1/`RESPONSE_TIMEOUT_DIVISOR` of the session
 /// timeout without a response.
-const ANSWER_SHARE: u32 = 3;
+const RESPONSE_TIMEOUT_DIVISOR: u32 = 3;
 
 /// The reason why a stream ended. Some reasons also end the member's incarnation.
 #[derive(Debug)]
-enum Over {
+enum StreamEnd {
     /// The member left.
     Left,
     /// The stream broke. The member keeps its partitions and resumes.
@@ -52,7 +52,7 @@ pub(crate) struct Session {
     stream: u64,
     /// The last time at which the coordinator is known to have received a message from this member,
     /// and the session timeout. `None` while not a member.
-    heard: Option<(Instant, Duration)>,
+    last_contact: Option<(Instant, Duration)>,
     leaving: bool,
     /// The time at which joining began to wait for the instance id to be released.
     unreleased: Option<Instant>,
@@ -75,7 +75,7 @@ impl Session {
             directives,
             commands,
             stream: 0,
-            heard: None,
+            last_contact: None,
             leaving: false,
             unreleased: None,
             outage: None,
@@ -86,32 +86,32 @@ impl Session {
     pub(crate) async fn run(mut self) {
         let mut pauses = crate::backoff::delays();
         loop {
-            let heard_before = self.heard;
-            match self.live().await {
-                Over::Left => return,
-                Over::Fatal(error) => {
+            let contact_before = self.last_contact;
+            match self.run_stream().await {
+                StreamEnd::Left => return,
+                StreamEnd::Fatal(error) => {
                     self.lose(&error);
                     self.shared.end(error);
                     return;
                 }
-                Over::Broken(error) => {
+                StreamEnd::Broken(error) => {
                     tracing::info!(group = %self.membership.group, %error, "the member has no stream to its coordinator: it tries to resume");
                     self.no_stream(&error);
                 }
-                Over::Lost(error) => {
+                StreamEnd::Lost(error) => {
                     self.lose(&error);
                     self.no_stream(&error);
                 }
-                Over::Idle => {
+                StreamEnd::Idle => {
                     self.lose(&idle(self.membership.max_poll_interval));
-                    self.called().await;
+                    self.wait_for_poll().await;
                 }
             }
             // Without a membership there is nothing to leave.
-            if self.leaving && self.heard.is_none() {
+            if self.leaving && self.last_contact.is_none() {
                 return;
             }
-            if self.heard != heard_before {
+            if self.last_contact != contact_before {
                 pauses = crate::backoff::delays();
             }
             let pause = pauses.next().unwrap_or(crate::backoff::LONGEST);
@@ -121,7 +121,7 @@ impl Session {
 
     /// Records why there is no stream, and logs a warning once a minute while the outage lasts.
     fn no_stream(&mut self, error: &Error) {
-        self.shared.note_trouble(Some(error.clone()));
+        self.shared.set_join_error(Some(error.clone()));
         let now = Instant::now();
         if let Some(lasts) = self.outage.get_or_insert_with(|| Outage::new(now)).is_due(now) {
             let group = &self.membership.group;
@@ -133,62 +133,62 @@ impl Session {
     }
 
     /// Returns the time at which the session expires unless the coordinator responds first.
-    fn silence(&self) -> Option<Instant> {
-        self.heard.map(|(at, patience)| at + patience)
+    fn session_deadline(&self) -> Option<Instant> {
+        self.last_contact.map(|(at, timeout)| at + timeout)
     }
 
     /// Opens a stream and serves it until it ends.
-    async fn live(&mut self) -> Over {
-        let silence = self.silence();
+    async fn run_stream(&mut self) -> StreamEnd {
+        let session_deadline = self.session_deadline();
         let shared = Arc::clone(&self.shared);
         let opened = tokio::select! {
             opened = self.open() => opened,
-            () = sleep_until(silence) => Err(Over::Lost(silent(&shared))),
+            () = sleep_until(session_deadline) => Err(StreamEnd::Lost(session_expired(&shared))),
         };
         let mut stream = match opened {
             Ok(stream) => stream,
-            Err(over) => return over,
+            Err(end) => return end,
         };
-        let over = self.serve(&mut stream).await;
-        if let Over::Broken(error) = &over
+        let end = self.serve(&mut stream).await;
+        if let StreamEnd::Broken(error) = &end
             && error.is_lost_connection()
         {
-            self.forget(&stream.address, &Refused::new(error.clone()));
+            self.forget(&stream.address, &RefusalWithHint::new(error.clone()));
         }
-        over
+        end
     }
 
-    async fn serve(&mut self, stream: &mut MemberStream) -> Over {
+    async fn serve(&mut self, stream: &mut MemberStream) -> StreamEnd {
         let of = |kind, what: &str| Error::new(kind, format!("the coordinator at {} {what}", stream.address));
         let no_answer = of(ErrorKind::TimedOut, "does not answer");
-        let no_word = of(ErrorKind::Unreachable, "ended the stream");
+        let stream_closed = of(ErrorKind::Unreachable, "ended the stream");
         loop {
-            let patience = self
-                .heard
-                .map_or(JOIN_TIMEOUT, |(_, session)| session / ANSWER_SHARE);
-            let answer_by = stream.unanswered_since().map(|sent| sent + patience);
+            let timeout = self
+                .last_contact
+                .map_or(JOIN_TIMEOUT, |(_, session)| session / RESPONSE_TIMEOUT_DIVISOR);
+            let answer_by = stream.unanswered_since().map(|sent| sent + timeout);
             let idle_by = self.idle_by();
-            let silence = self.silence();
-            let over = tokio::select! {
+            let session_deadline = self.session_deadline();
+            let end = tokio::select! {
                 event = stream.events.next() => match event {
-                    Ok(Some(event)) => self.hear(event, stream),
-                    Ok(None) if self.leaving => ControlFlow::Break(Over::Left),
-                    Ok(None) => ControlFlow::Break(Over::Broken(no_word.clone())),
-                    Err(error) => ControlFlow::Break(Over::Broken(error.context(&stream.address))),
+                    Ok(Some(event)) => self.on_event(event, stream),
+                    Ok(None) if self.leaving => ControlFlow::Break(StreamEnd::Left),
+                    Ok(None) => ControlFlow::Break(StreamEnd::Broken(stream_closed.clone())),
+                    Err(error) => ControlFlow::Break(StreamEnd::Broken(error.context(&stream.address))),
                 },
-                Some(command) = self.commands.recv() => self.obey(command, stream),
+                Some(command) = self.commands.recv() => self.on_command(command, stream),
                 () = stream.heartbeat.is_due() => self.beat(stream),
-                () = sleep_until(answer_by) => ControlFlow::Break(Over::Broken(no_answer.clone())),
+                () = sleep_until(answer_by) => ControlFlow::Break(StreamEnd::Broken(no_answer.clone())),
                 () = sleep_until(idle_by) => self.leave_if_idle(stream).await,
-                () = sleep_until(silence) => ControlFlow::Break(Over::Lost(silent(&self.shared))),
+                () = sleep_until(session_deadline) => ControlFlow::Break(StreamEnd::Lost(session_expired(&self.shared))),
             };
-            if let ControlFlow::Break(over) = over {
-                return over;
+            if let ControlFlow::Break(end) = end {
+                return end;
             }
         }
     }
 
-    async fn open(&mut self) -> Result<MemberStream, Over> {
+    async fn open(&mut self) -> Result<MemberStream, StreamEnd> {
         let inner = &self.client.inner;
         let found = inner
             .coordinators
@@ -197,9 +197,9 @@ impl Session {
         let identity = self.shared.identity();
         let owned = match identity.epoch {
             0 => BTreeSet::new(),
-            _ => self.shared.look(|slots| slots.owned(identity.life)),
+            _ => self.shared.with_slots(|slots| slots.owned(identity.incarnation)),
         };
-        let join = JoinAsk {
+        let join = JoinRequest {
             group: self.membership.group.to_string(),
             member_id: identity.member_id,
             epoch: identity.epoch,
@@ -209,35 +209,35 @@ impl Session {
             client_id: self.client.client_id().to_owned(),
             max_poll_interval: self.membership.max_poll_interval,
         };
-        let farewell = self.leaving.then(|| self.farewell());
-        match MemberStream::open(address.clone(), channel, join, farewell).await {
+        let leave_message = self.leaving.then(|| self.leave_message());
+        match MemberStream::open(address.clone(), channel, join, leave_message).await {
             Ok(stream) => {
                 self.stream += 1;
                 Ok(stream)
             }
             Err(error) => {
-                self.forget(&address, &Refused::new(error.clone()));
+                self.forget(&address, &RefusalWithHint::new(error.clone()));
                 Err(broken_or_fatal(error.context(&address)))
             }
         }
     }
 
     /// Forgets a coordinator that did not respond, or that does not coordinate the group.
-    fn forget(&self, address: &str, refusal: &Refused) {
+    fn forget(&self, address: &str, refusal: &RefusalWithHint) {
         let inner = &self.client.inner;
         let group = &self.membership.group;
         inner.coordinators.refused(inner, group, address, refusal);
     }
 
-    fn farewell(&self) -> Said {
-        Said::Leave {
-            keep_instance: self.membership.instance_id.is_some() && !self.shared.leaves_for_good(),
+    fn leave_message(&self) -> MemberMessage {
+        MemberMessage::Leave {
+            keep_instance: self.membership.instance_id.is_some() && !self.shared.leaves_permanently(),
         }
     }
 
-    fn hear(&mut self, event: Heard, stream: &mut MemberStream) -> ControlFlow<Over> {
+    fn on_event(&mut self, event: CoordinatorEvent, stream: &mut MemberStream) -> ControlFlow<StreamEnd> {
         match event {
-            Heard::Joined {
+            CoordinatorEvent::Joined {
                 member_id,
                 epoch,
                 heartbeat_interval,
@@ -246,7 +246,7 @@ impl Session {
                 self.answered(stream, session_timeout);
                 self.unreleased = None;
                 self.outage = None;
-                self.shared.note_trouble(None);
+                self.shared.set_join_error(None);
                 tracing::info!(group = %self.membership.group, coordinator = %stream.address, epoch, "the member has a stream to its coordinator");
                 stream.heartbeat = Heartbeat::every(heartbeat_interval);
                 self.shared.set_identity(|identity| {
@@ -254,7 +254,7 @@ impl Session {
                     identity.epoch = epoch;
                 });
             }
-            Heard::Assignment {
+            CoordinatorEvent::Assignment {
                 version,
                 epoch,
                 partitions,
@@ -263,25 +263,25 @@ impl Session {
                 if !unknown_topics.is_empty() {
                     tracing::warn!(group = %self.membership.group, ?unknown_topics, "subscribed topics do not exist yet");
                 }
-                stream.owed.assigned(version, &partitions);
+                stream.revocations.assigned(version, &partitions);
                 self.raise_epoch(epoch);
-                self.direct(version, partitions);
+                self.publish_assignment(version, partitions);
             }
-            Heard::Heartbeat { epoch } => {
-                let patience = self.heard.map_or(JOIN_TIMEOUT, |(_, patience)| patience);
-                self.answered(stream, patience);
+            CoordinatorEvent::Heartbeat { epoch } => {
+                let timeout = self.last_contact.map_or(JOIN_TIMEOUT, |(_, timeout)| timeout);
+                self.answered(stream, timeout);
                 self.raise_epoch(epoch);
             }
-            Heard::Ended(refusal) => return ControlFlow::Break(self.ended(refusal, stream)),
+            CoordinatorEvent::Ended(refusal) => return ControlFlow::Break(self.ended(refusal, stream)),
         }
         ControlFlow::Continue(())
     }
 
     /// Records a response. The coordinator renewed the session when it read the matching request,
     /// so the request's send time is a safe estimate of the last contact.
-    fn answered(&mut self, stream: &mut MemberStream, patience: Duration) {
+    fn answered(&mut self, stream: &mut MemberStream, timeout: Duration) {
         if let Some(sent) = stream.answered() {
-            self.heard = Some((sent, patience));
+            self.last_contact = Some((sent, timeout));
         }
     }
 
@@ -290,60 +290,60 @@ impl Session {
             .set_identity(|identity| identity.epoch = identity.epoch.max(epoch));
     }
 
-    fn direct(&self, version: u64, target: BTreeSet<Assigned>) {
-        let life = self.shared.identity().life;
+    fn publish_assignment(&self, version: u64, target: BTreeSet<AssignedPartition>) {
+        let incarnation = self.shared.identity().incarnation;
         self.directives.send_replace(Directive {
-            life,
+            incarnation,
             stream: self.stream,
             version,
             target: Some(target),
         });
     }
 
-    fn ended(&mut self, refusal: Refused, stream: &MemberStream) -> Over {
+    fn ended(&mut self, refusal: RefusalWithHint, stream: &MemberStream) -> StreamEnd {
         self.forget(&stream.address, &refusal);
         let group = &self.membership.group;
         let error = refusal.error.context(format!("group {group}"));
         match error.code() {
-            Some(ErrorCode::FencedMemberEpoch | ErrorCode::UnknownMemberId) => Over::Lost(error),
+            Some(ErrorCode::FencedMemberEpoch | ErrorCode::UnknownMemberId) => StreamEnd::Lost(error),
             Some(ErrorCode::UnreleasedInstanceId) => {
                 let since = *self.unreleased.get_or_insert_with(Instant::now);
-                if since.elapsed() < RELEASED_WITHIN {
-                    Over::Broken(error)
+                if since.elapsed() < INSTANCE_RELEASE_TIMEOUT {
+                    StreamEnd::Broken(error)
                 } else {
-                    Over::Fatal(error)
+                    StreamEnd::Fatal(error)
                 }
             }
             _ => broken_or_fatal(error),
         }
     }
 
-    fn obey(&mut self, command: Command, stream: &mut MemberStream) -> ControlFlow<Over> {
-        let said = match command {
+    fn on_command(&mut self, command: Command, stream: &mut MemberStream) -> ControlFlow<StreamEnd> {
+        let outgoing = match command {
             Command::Reconciled {
                 stream: number,
                 version,
             } => {
                 // On a new stream the Join has already listed the owned partitions.
-                if number != self.stream || !stream.owed.reconciled(version) {
+                if number != self.stream || !stream.revocations.reconciled(version) {
                     return ControlFlow::Continue(());
                 }
                 let identity = self.shared.identity();
-                Said::Revoked {
+                MemberMessage::Revoked {
                     epoch: identity.epoch,
                     version,
-                    owned: self.shared.look(|slots| slots.owned(identity.life)),
+                    owned: self.shared.with_slots(|slots| slots.owned(identity.incarnation)),
                 }
             }
             Command::Leave => {
                 self.leaving = true;
-                self.farewell()
+                self.leave_message()
             }
         };
-        broken_if_failed(stream.say(said))
+        broken_if_failed(stream.send(outgoing))
     }
 
-    fn beat(&mut self, stream: &mut MemberStream) -> ControlFlow<Over> {
+    fn beat(&mut self, stream: &mut MemberStream) -> ControlFlow<StreamEnd> {
         if self.leaving {
             return ControlFlow::Continue(());
         }
@@ -352,37 +352,37 @@ impl Session {
 
     /// Returns the time at which `max_poll_interval` expires unless the application polls first.
     fn idle_by(&self) -> Option<Instant> {
-        self.heard?;
+        self.last_contact?;
         let since = self.shared.idle_since().unwrap_or_else(Instant::now);
         Some(since + self.membership.max_poll_interval)
     }
 
-    async fn leave_if_idle(&mut self, stream: &mut MemberStream) -> ControlFlow<Over> {
+    async fn leave_if_idle(&mut self, stream: &mut MemberStream) -> ControlFlow<StreamEnd> {
         let is_over = self.idle_by().is_some_and(|by| by <= Instant::now());
         if !is_over || self.leaving || self.shared.assignment().is_empty() {
             // A member without partitions blocks no other member, so it may stay.
-            self.shared.polled_now();
+            self.shared.reset_poll_timer();
             return ControlFlow::Continue(());
         }
         self.stop_reading();
         stream.leave().await;
-        ControlFlow::Break(Over::Idle)
+        ControlFlow::Break(StreamEnd::Idle)
     }
 
     /// Starts a new incarnation. The partitions that this member owned may already belong to other
     /// members.
     fn lose(&mut self, why: &Error) {
-        self.heard = None;
-        let mut life = 0;
+        self.last_contact = None;
+        let mut incarnation = 0;
         self.shared.set_identity(|identity| {
-            identity.life += 1;
+            identity.incarnation += 1;
             identity.epoch = 0;
-            life = identity.life;
+            incarnation = identity.incarnation;
         });
         let count = self.stop_reading();
         tracing::warn!(group = %self.membership.group, error = %why, partitions = count, "the member lost its partitions");
         self.directives.send_replace(Directive {
-            life,
+            incarnation,
             stream: self.stream,
             version: 0,
             target: None,
@@ -402,7 +402,7 @@ impl Session {
     }
 
     /// Waits until the application polls for a record or closes the consumer.
-    async fn called(&mut self) {
+    async fn wait_for_poll(&mut self) {
         loop {
             let shared = Arc::clone(&self.shared);
             let progress = shared.progress();
@@ -422,26 +422,26 @@ impl Session {
     }
 }
 
-fn broken_if_failed(sent: Result<()>) -> ControlFlow<Over> {
+fn broken_if_failed(sent: Result<()>) -> ControlFlow<StreamEnd> {
     match sent {
         Ok(()) => ControlFlow::Continue(()),
-        Err(error) => ControlFlow::Break(Over::Broken(error)),
+        Err(error) => ControlFlow::Break(StreamEnd::Broken(error)),
     }
 }
 
-fn broken_or_fatal(error: Error) -> Over {
+fn broken_or_fatal(error: Error) -> StreamEnd {
     if error.is_retriable() {
-        Over::Broken(error)
+        StreamEnd::Broken(error)
     } else {
-        Over::Fatal(error)
+        StreamEnd::Fatal(error)
     }
 }
 
-fn silent(shared: &Shared) -> Error {
+fn session_expired(shared: &Shared) -> Error {
     let mut message =
         "the coordinator was not heard of for the session timeout: it has removed this member by now"
             .to_owned();
-    if let Some(error) = shared.trouble() {
+    if let Some(error) = shared.join_error() {
         message = format!("{message}; the last failure: {error}");
     }
     Error::new(ErrorKind::TimedOut, message)

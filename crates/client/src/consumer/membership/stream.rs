@@ -6,10 +6,10 @@ use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, Interval, MissedTickBehavior};
 
-use super::reconcile::Owed;
+use super::reconcile::RevocationTracker;
 use crate::connection::Channel;
 use crate::error::{Error, ErrorKind, Result};
-use crate::wire::session::{Events, JoinAsk, Said, session};
+use crate::wire::session::{Events, JoinRequest, MemberMessage, session};
 
 /// Timeout for finding the coordinator, and for being admitted by it.
 pub(super) const JOIN_TIMEOUT: Duration = Duration::from_secs(10);
@@ -21,8 +21,8 @@ const MAX_UNSENT: usize = 16;
 pub(super) struct MemberStream {
     pub(super) address: String,
     pub(super) events: Events,
-    unsent: mpsc::Sender<Said>,
-    pub(super) owed: Owed,
+    unsent: mpsc::Sender<MemberMessage>,
+    pub(super) revocations: RevocationTracker,
     /// Send times of the messages that await a response: the Join, then heartbeats.
     unanswered: VecDeque<Instant>,
     pub(super) heartbeat: Heartbeat,
@@ -38,17 +38,17 @@ impl MemberStream {
     pub(super) async fn open(
         address: String,
         channel: Channel,
-        join: JoinAsk,
-        farewell: Option<Said>,
+        join: JoinRequest,
+        leave_message: Option<MemberMessage>,
     ) -> Result<Self> {
-        let (unsent, said) = mpsc::channel(MAX_UNSENT);
-        let owed = Owed::at_join(join.owned.clone());
-        let _ = unsent.try_send(Said::Join(Box::new(join)));
-        if let Some(farewell) = farewell {
-            let _ = unsent.try_send(farewell);
+        let (unsent, outgoing) = mpsc::channel(MAX_UNSENT);
+        let revocations = RevocationTracker::at_join(join.owned.clone());
+        let _ = unsent.try_send(MemberMessage::Join(Box::new(join)));
+        if let Some(leave_message) = leave_message {
+            let _ = unsent.try_send(leave_message);
         }
         let sent_at = Instant::now();
-        let opened = tokio::time::timeout(JOIN_TIMEOUT, session(channel, said)).await;
+        let opened = tokio::time::timeout(JOIN_TIMEOUT, session(channel, outgoing)).await;
         let silent = |_| {
             let message =
                 format!("the coordinator at {address} does not take a stream within {JOIN_TIMEOUT:?}");
@@ -59,15 +59,15 @@ impl MemberStream {
             address,
             events,
             unsent,
-            owed,
+            revocations,
             unanswered: VecDeque::from([sent_at]),
             heartbeat: Heartbeat::default(),
         })
     }
 
     /// Queues a message. Fails if the queue is full, which means that the connection is dead.
-    pub(super) fn say(&self, said: Said) -> Result<()> {
-        self.unsent.try_send(said).map_err(|_| {
+    pub(super) fn send(&self, outgoing: MemberMessage) -> Result<()> {
+        self.unsent.try_send(outgoing).map_err(|_| {
             let message = format!("nothing more can be sent to the coordinator at {}", self.address);
             Error::new(ErrorKind::TimedOut, message)
         })
@@ -75,7 +75,7 @@ impl MemberStream {
 
     pub(super) fn beat(&mut self, epoch: u32) -> Result<()> {
         self.unanswered.push_back(Instant::now());
-        self.say(Said::Heartbeat { epoch })
+        self.send(MemberMessage::Heartbeat { epoch })
     }
 
     /// Returns the send time of the oldest message that awaits a response.
@@ -91,7 +91,7 @@ impl MemberStream {
     /// Sends Leave and waits until the coordinator ends the stream. Closing the stream from this
     /// side could drop the Leave.
     pub(super) async fn leave(&mut self) {
-        let _ = self.say(Said::Leave { keep_instance: false });
+        let _ = self.send(MemberMessage::Leave { keep_instance: false });
         let ended = async { while let Ok(Some(_)) = self.events.next().await {} };
         let _ = tokio::time::timeout(JOIN_TIMEOUT, ended).await;
     }

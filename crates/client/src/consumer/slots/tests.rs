@@ -15,16 +15,16 @@ fn slots(partitions: u32) -> Slots {
     slots
 }
 
-fn bring(slots: &mut Slots, slot: u64, batches: Vec<Batch>) {
+fn respond(slots: &mut Slots, slot: u64, batches: Vec<Batch>) {
     let id = SlotId(slot);
     slots.by_id.get_mut(&id).unwrap().in_flight = Some(9);
-    let brought = Brought {
+    let verified = VerifiedFetch {
         leader_epoch: LeaderEpoch(1),
         high_watermark: Offset(100),
         batches,
         damaged: None,
     };
-    slots.brought(id, 9, brought);
+    slots.fetched(id, 9, verified);
 }
 
 fn hand_out_all(slots: &mut Slots, ends: Option<&Ends>) -> Vec<(u32, u64)> {
@@ -37,8 +37,8 @@ fn hand_out_all(slots: &mut Slots, ends: Option<&Ends>) -> Vec<(u32, u64)> {
 #[test]
 fn partitions_take_turns_by_batch() {
     let mut slots = slots(2);
-    bring(&mut slots, 0, vec![batch(0, 2), batch(2, 2)]);
-    bring(&mut slots, 1, vec![batch(0, 1), batch(1, 1)]);
+    respond(&mut slots, 0, vec![batch(0, 2), batch(2, 2)]);
+    respond(&mut slots, 1, vec![batch(0, 1), batch(1, 1)]);
     assert_eq!(
         hand_out_all(&mut slots, None),
         [(0, 0), (0, 1), (1, 0), (0, 2), (0, 3), (1, 1)]
@@ -47,10 +47,10 @@ fn partitions_take_turns_by_batch() {
 }
 
 #[test]
-fn a_paused_partition_keeps_what_it_has() {
+fn paused_partition_keeps_buffered_records() {
     let mut slots = slots(2);
-    bring(&mut slots, 0, vec![batch(0, 2)]);
-    bring(&mut slots, 1, vec![batch(0, 1)]);
+    respond(&mut slots, 0, vec![batch(0, 2)]);
+    respond(&mut slots, 1, vec![batch(0, 1)]);
     slots.with(SlotId(0), |slot| slot.paused = true);
     assert_eq!(hand_out_all(&mut slots, None), [(1, 0)]);
     slots.with(SlotId(0), |slot| slot.paused = false);
@@ -58,11 +58,11 @@ fn a_paused_partition_keeps_what_it_has() {
 }
 
 #[test]
-fn nothing_at_an_end_or_beyond_is_taken() {
+fn records_at_or_beyond_end_are_not_delivered() {
     let mut slots = slots(2);
     let ends = Ends::from([(partition("t", 0), 1), (partition("t", 1), 0)]);
-    bring(&mut slots, 0, vec![batch(0, 3)]);
-    bring(&mut slots, 1, vec![batch(0, 1)]);
+    respond(&mut slots, 0, vec![batch(0, 3)]);
+    respond(&mut slots, 1, vec![batch(0, 1)]);
     assert!(!slots.have_reached(&ends));
     assert_eq!(hand_out_all(&mut slots, Some(&ends)), [(0, 0)]);
     assert!(slots.have_reached(&ends));
@@ -70,9 +70,9 @@ fn nothing_at_an_end_or_beyond_is_taken() {
 }
 
 #[test]
-fn what_is_being_given_up_is_not_handed_out_and_its_marks_stay() {
+fn revoked_partition_stops_delivery_and_keeps_marks() {
     let mut slots = slots(1);
-    bring(&mut slots, 0, vec![batch(0, 2)]);
+    respond(&mut slots, 0, vec![batch(0, 2)]);
     slots.hand_out(None, Instant::now()).record.unwrap().unwrap();
     slots.get_mut(&partition("t", 0)).unwrap().marks.mark(Offset(0));
     slots.leave(SlotId(0));
@@ -83,23 +83,23 @@ fn what_is_being_given_up_is_not_handed_out_and_its_marks_stay() {
 }
 
 #[test]
-fn an_answer_from_before_a_seek_is_not_taken() {
+fn response_from_before_seek_is_ignored() {
     let mut slots = slots(1);
     slots.by_id.get_mut(&SlotId(0)).unwrap().in_flight = Some(1);
     slots.with(SlotId(0), |slot| slot.seek(StartAt::Offset(50)));
-    let late = Brought {
+    let late = VerifiedFetch {
         leader_epoch: LeaderEpoch(1),
         high_watermark: Offset(9),
         batches: vec![batch(0, 3)],
         damaged: None,
     };
-    slots.brought(SlotId(0), 1, late);
+    slots.fetched(SlotId(0), 1, late);
     assert!(hand_out_all(&mut slots, None).is_empty());
     assert_eq!(slots.get(&partition("t", 0)).unwrap().position, Offset(50));
 }
 
 #[test]
-fn a_position_outside_the_log_is_reset_or_said() {
+fn out_of_range_position_is_reset_or_reported() {
     let now = Instant::now();
     let gone = || Error::new(ErrorKind::Refused(ErrorCode::OffsetOutOfRange), "gone");
     for reset in [OffsetReset::Earliest, OffsetReset::Latest, OffsetReset::None] {
@@ -112,7 +112,7 @@ fn a_position_outside_the_log_is_reset_or_said() {
             assert_eq!(error.code(), Some(ErrorCode::OffsetOutOfRange));
             assert!(error.message().contains("t-0 at offset 0"), "{error}");
         } else {
-            let log_start = Start::Wanted(Lookup::Log(OffsetAt::Earliest));
+            let log_start = Start::Needed(Lookup::Log(OffsetAt::Earliest));
             assert_eq!(slots.by_id[&SlotId(0)].start, log_start);
         }
     }
@@ -120,7 +120,7 @@ fn a_position_outside_the_log_is_reset_or_said() {
 
 /// Returns the start state after offset 5 was out of range and the log start was found at
 /// `log_start`.
-fn gone_on(log_start: u64, set: impl FnOnce(&mut FetchOptions)) -> Result<Start, Error> {
+fn reset_result(log_start: u64, set: impl FnOnce(&mut FetchOptions)) -> Result<Start, Error> {
     const EARLIEST: Lookup = Lookup::Log(OffsetAt::Earliest);
     let (mut slots, now) = (slots(1), Instant::now());
     set(&mut slots.options);
@@ -130,45 +130,45 @@ fn gone_on(log_start: u64, set: impl FnOnce(&mut FetchOptions)) -> Result<Start,
     });
     let gone = Error::new(ErrorKind::Refused(ErrorCode::OffsetOutOfRange), "gone");
     slots.refused(SlotId(0), 1, gone, now, false);
-    slots.with(SlotId(0), |slot| slot.start = Start::Asked(EARLIEST));
-    slots.found(SlotId(0), EARLIEST, Offset(log_start), None);
+    slots.with(SlotId(0), |slot| slot.start = Start::InFlight(EARLIEST));
+    slots.on_lookup_result(SlotId(0), EARLIEST, Offset(log_start), None);
     match slots.hand_out(None, now).record {
-        Some(told) => Err(told.unwrap_err()),
+        Some(reported) => Err(reported.unwrap_err()),
         None => Ok(slots.by_id[&SlotId(0)].start),
     }
 }
 
 #[test]
-fn behind_deleted_records_reading_goes_on_with_what_is_left() {
-    let latest = Start::Wanted(Lookup::Log(OffsetAt::Latest));
+fn reading_resumes_at_log_start_after_deletion() {
+    let latest = Start::Needed(Lookup::Log(OffsetAt::Latest));
     assert_eq!(
-        gone_on(8, |_| ()),
+        reset_result(8, |_| ()),
         Ok(Start::Known),
         "whatever auto_offset_reset says"
     );
     assert_eq!(
-        gone_on(8, |options| options.on_trimmed = Some(OffsetReset::Latest)),
+        reset_result(8, |options| options.on_trimmed = Some(OffsetReset::Latest)),
         Ok(latest)
     );
-    let told = gone_on(8, |options| options.on_trimmed = Some(OffsetReset::None)).unwrap_err();
+    let reported = reset_result(8, |options| options.on_trimmed = Some(OffsetReset::None)).unwrap_err();
     assert!(
-        told.message().contains("offset 5") && told.message().contains("below 8"),
-        "{told}"
+        reported.message().contains("offset 5") && reported.message().contains("below 8"),
+        "{reported}"
     );
-    assert_eq!(gone_on(0, |_| ()), Ok(latest), "beyond the end");
+    assert_eq!(reset_result(0, |_| ()), Ok(latest), "beyond the end");
 }
 
 #[test]
-fn damage_is_said_after_what_stands_before_it() {
+fn corruption_is_reported_after_preceding_records() {
     let mut slots = slots(1);
     slots.by_id.get_mut(&SlotId(0)).unwrap().in_flight = Some(1);
-    let brought = Brought {
+    let verified = VerifiedFetch {
         leader_epoch: LeaderEpoch(1),
         high_watermark: Offset(9),
         batches: vec![batch(0, 1)],
         damaged: Some((Offset(1), "a wrong CRC".to_owned())),
     };
-    slots.brought(SlotId(0), 1, brought);
+    slots.fetched(SlotId(0), 1, verified);
     assert_eq!(
         slots
             .hand_out(None, Instant::now())
@@ -189,11 +189,11 @@ fn damage_is_said_after_what_stands_before_it() {
 }
 
 #[test]
-fn an_error_that_was_told_holds_up_no_other_partition() {
+fn reported_error_does_not_block_other_partitions() {
     let mut slots = slots(2);
     let now = Instant::now();
     slots.with(SlotId(0), |slot| slot.fail(Error::new(ErrorKind::Corrupt, "bad")));
-    bring(&mut slots, 1, vec![batch(0, 2), batch(2, 2)]);
+    respond(&mut slots, 1, vec![batch(0, 2), batch(2, 2)]);
     let mut seen = Vec::new();
     loop {
         let taken = slots.hand_out(None, now);

@@ -4,10 +4,10 @@ use tidelog_types::ErrorCode;
 
 use super::*;
 use crate::OffsetReset;
-use crate::testing::{FakeCluster, Led, PATIENCE, batch, partition};
+use crate::testing::{FakeCluster, Leadership, TEST_TIMEOUT, batch, partition};
 
 #[tokio::test]
-async fn records_come_in_order_from_the_middle_of_a_batch_on() {
+async fn records_arrive_in_order_from_mid_batch() {
     let cluster = FakeCluster::start(1, 1).await;
     cluster.append(0, batch(0, 5));
     cluster.append(0, batch(5, 3));
@@ -21,7 +21,7 @@ async fn records_come_in_order_from_the_middle_of_a_batch_on() {
 }
 
 #[tokio::test]
-async fn a_call_that_is_given_up_loses_nothing() {
+async fn cancelled_recv_loses_no_record() {
     let cluster = FakeCluster::start(1, 1).await;
     let mut consumer = cluster.reader().await;
     let mut seen = Vec::new();
@@ -42,30 +42,30 @@ async fn a_call_that_is_given_up_loses_nothing() {
 }
 
 #[tokio::test]
-async fn a_leader_that_moves_is_followed_with_the_epoch_that_was_seen() {
+async fn moved_leader_is_followed_with_newest_epoch() {
     let cluster = FakeCluster::start(2, 1).await;
     cluster.append(0, batch(0, 1));
     let mut consumer = cluster.reader().await;
     assert_eq!(offsets(&mut consumer, 1).await, [0]);
     // The fetch that waits at the old leader is refused with a leader hint.
-    cluster.elect(0, Led { by: 2, epoch: 7 });
+    cluster.elect(0, Leadership { by: 2, epoch: 7 });
     cluster.append(0, batch(1, 1));
     assert_eq!(offsets(&mut consumer, 1).await, [1]);
-    let (broker, fetch) = cluster.asked().fetches.last().cloned().unwrap();
+    let (broker, fetch) = cluster.received().fetches.last().cloned().unwrap();
     assert_eq!((broker, fetch.leader_epoch), (2, Some(7)));
 
     // Stale metadata does not bring back an older epoch.
-    cluster.metadata_tell(0, Led { by: 2, epoch: 6 });
+    cluster.report_leader(0, Leadership { by: 2, epoch: 6 });
     consumer.client.inner.metadata.request_refresh();
     cluster.append(0, batch(2, 1));
     assert_eq!(offsets(&mut consumer, 1).await, [2]);
-    let asked = cluster.asked().fetches;
+    let asked = cluster.received().fetches;
     let epochs: Vec<_> = asked.iter().map(|(_, fetch)| fetch.leader_epoch).collect();
     assert!(epochs.is_sorted(), "{epochs:?}");
 }
 
 #[tokio::test]
-async fn a_position_below_the_log_start_is_reset() {
+async fn position_below_log_start_is_reset() {
     let cluster = FakeCluster::start(1, 1).await;
     cluster.append(0, batch(10, 2));
     cluster.trim(0, 10);
@@ -98,7 +98,7 @@ async fn a_position_below_the_log_start_is_reset() {
 }
 
 #[tokio::test]
-async fn a_batch_with_a_wrong_checksum_is_named_after_what_stands_before_it() {
+async fn bad_checksum_is_reported_after_preceding_records() {
     let cluster = FakeCluster::start(1, 1).await;
     cluster.append(0, batch(0, 2));
     let mut damaged = batch(2, 3).into_bytes().to_vec();
@@ -117,7 +117,7 @@ async fn a_batch_with_a_wrong_checksum_is_named_after_what_stands_before_it() {
 }
 
 #[tokio::test]
-async fn what_is_not_taken_is_not_fetched_on_and_on() {
+async fn prefetching_is_bounded() {
     let cluster = FakeCluster::start(1, 1).await;
     for at in 0..100 {
         cluster.append(0, batch(at * 10, 10));
@@ -128,16 +128,16 @@ async fn what_is_not_taken_is_not_fetched_on_and_on() {
         .await;
     assert_eq!(offsets(&mut consumer, 1).await, [0]);
     until(&consumer.shared, |slots| slots.buffered_bytes() >= 3 * size).await;
-    let asked = cluster.asked().fetches.len();
+    let asked = cluster.received().fetches.len();
     tokio::task::yield_now().await;
-    assert!(consumer.shared.look(|slots| slots.buffered_bytes()) <= 6 * size);
-    assert_eq!(cluster.asked().fetches.len(), asked);
+    assert!(consumer.shared.with_slots(|slots| slots.buffered_bytes()) <= 6 * size);
+    assert_eq!(cluster.received().fetches.len(), asked);
     let rest = offsets(&mut consumer, 999).await;
     assert_eq!(rest, (1..1000).collect::<Vec<_>>());
 }
 
 #[tokio::test]
-async fn a_paused_partition_waits_and_a_sought_one_goes_on_there() {
+async fn pause_and_seek_take_effect() {
     let cluster = FakeCluster::start(1, 2).await;
     for index in 0..2 {
         cluster.append(index, batch(0, 10));
@@ -154,7 +154,7 @@ async fn a_paused_partition_waits_and_a_sought_one_goes_on_there() {
 }
 
 #[tokio::test]
-async fn reading_until_the_ends_stops_exactly_there() {
+async fn recv_until_stops_exactly_at_ends() {
     let cluster = FakeCluster::start(1, 3).await;
     cluster.append(0, batch(0, 5));
     cluster.append(1, batch(0, 2));
@@ -172,30 +172,30 @@ async fn reading_until_the_ends_stops_exactly_there() {
 }
 
 #[tokio::test]
-async fn r6_an_end_is_asked_for_in_the_newest_epoch_that_was_seen() {
+async fn r6_end_offset_request_carries_newest_epoch() {
     let cluster = FakeCluster::start(1, 1).await;
     cluster.append(0, batch(0, 5));
-    cluster.metadata_tell(0, Led { by: 1, epoch: 3 });
+    cluster.report_leader(0, Leadership { by: 1, epoch: 3 });
     let client = cluster.client().await;
     let admin = client.admin();
     let end = admin.list_offsets([(partition("t", 0), OffsetAt::Latest)]);
     // A leader that does not know its new epoch yet may miss records acknowledged in between, so it
     // must not return an end offset.
     let asked_in_vain = async {
-        cluster.until(|model| !model.asked.offsets.is_empty()).await;
+        cluster.until(|model| !model.received.offsets.is_empty()).await;
         cluster.append(0, batch(5, 3));
-        cluster.elect(0, Led { by: 1, epoch: 3 });
+        cluster.elect(0, Leadership { by: 1, epoch: 3 });
     };
     let (end, ()) = within(async { tokio::join!(end, asked_in_vain) }).await;
     assert_eq!(end.unwrap()[&partition("t", 0)].offset, 8);
-    let asked = cluster.asked().offsets;
+    let asked = cluster.received().offsets;
     let epochs: Vec<_> = asked.iter().map(|query| query.leader_epoch).collect();
     assert!(epochs.iter().all(|epoch| *epoch == Some(3)), "{epochs:?}");
     assert!(asked.len() > 1, "refused, then answered: {asked:?}");
 }
 
 #[tokio::test]
-async fn a_stream_of_records_ends_after_the_last_error() {
+async fn record_stream_ends_after_fatal_error() {
     use futures::StreamExt;
     let cluster = FakeCluster::start(1, 1).await;
     cluster.append(0, batch(0, 3));
@@ -212,7 +212,7 @@ async fn a_stream_of_records_ends_after_the_last_error() {
 }
 
 #[tokio::test]
-async fn what_does_not_exist_is_refused_and_commits_are_the_groups() {
+async fn unknown_partition_and_groupless_commit_are_refused() {
     let cluster = FakeCluster::start(1, 1).await;
     let client = cluster.client().await;
     let none = client.consumer().partition("t", 7, 0).build().await.unwrap_err();
@@ -222,5 +222,5 @@ async fn what_does_not_exist_is_refused_and_commits_are_the_groups() {
         consumer.commit().await.unwrap_err().kind(),
         ErrorKind::InvalidArgument
     );
-    consumer.close(PATIENCE).await.unwrap();
+    consumer.close(TEST_TIMEOUT).await.unwrap();
 }

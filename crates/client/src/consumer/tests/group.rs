@@ -5,7 +5,7 @@ mod commits;
 use tidelog_types::ErrorCode;
 
 use super::*;
-use crate::testing::{FakeCluster, PATIENCE, batch, partition, topic_id};
+use crate::testing::{FakeCluster, TEST_TIMEOUT, batch, partition, topic_id};
 
 /// Starts a cluster with ten records in every partition of the topic.
 async fn cluster(partitions: u32) -> FakeCluster {
@@ -38,7 +38,7 @@ fn record(offset: u64) -> ConsumedRecord {
 }
 
 #[tokio::test]
-async fn reading_begins_at_what_the_group_committed() {
+async fn reading_starts_at_committed_offset() {
     let mut cluster = cluster(2).await;
     cluster.commit(1, 7);
     let (mut consumer, session) = cluster.member(&[0, 1]).await;
@@ -54,7 +54,7 @@ async fn reading_begins_at_what_the_group_committed() {
 
 /// The first partition starts at its end, and that offset is committed with the others.
 #[tokio::test]
-async fn a_partition_that_was_added_later_is_read_from_its_start_wherever_others_begin() {
+async fn added_partition_is_read_from_log_start() {
     let mut cluster = cluster(2).await;
     cluster.added_later(1);
     let latest = |usual: GroupConsumerBuilder| usual.auto_offset_reset(OffsetReset::Latest);
@@ -74,7 +74,7 @@ async fn a_partition_that_was_added_later_is_read_from_its_start_wherever_others
 }
 
 #[tokio::test]
-async fn a_partition_that_was_added_a_moment_ago_is_read_once_metadata_tell_of_it() {
+async fn added_partition_is_read_after_metadata_refresh() {
     let mut cluster = cluster(1).await;
     let (mut consumer, session) = cluster.member(&[0]).await;
     offsets(&mut consumer, 10).await;
@@ -93,7 +93,7 @@ async fn a_partition_that_was_added_a_moment_ago_is_read_once_metadata_tell_of_i
 }
 
 #[tokio::test]
-async fn partitions_are_given_up_after_hook_and_commit_and_never_handed_out_again() {
+async fn revocation_follows_hook_and_commit() {
     let mut cluster = cluster(2).await;
     let notes = cluster.notes().committing();
     let committing = |usual: GroupConsumerBuilder| usual.rebalance_listener(notes);
@@ -117,14 +117,14 @@ async fn partitions_are_given_up_after_hook_and_commit_and_never_handed_out_agai
 }
 
 #[tokio::test]
-async fn a_record_that_is_being_processed_holds_revoking_up_until_it_is_marked() {
+async fn revocation_waits_for_record_in_progress() {
     let mut cluster = cluster(1).await;
     let (mut consumer, mut session) = cluster.member(&[0]).await;
     mark_next(&mut consumer, 2).await;
     let busy = within(consumer.recv()).await.unwrap();
     session.assign(2, 1, &[]);
     until(&consumer.shared, |slots| {
-        slots.get(&busy.topic_partition()).unwrap().standing == slot::Standing::Leaving
+        slots.get(&busy.topic_partition()).unwrap().read_state == slot::ReadState::Leaving
     })
     .await;
     assert_eq!(cluster.events(), ["assigned t-0"]);
@@ -134,7 +134,7 @@ async fn a_record_that_is_being_processed_holds_revoking_up_until_it_is_marked()
 }
 
 #[tokio::test]
-async fn a_broken_stream_is_resumed_with_everything_owned() {
+async fn broken_stream_resumes_with_owned_partitions() {
     let mut cluster = cluster(2).await;
     let (mut consumer, session) = cluster.member(&[0, 1]).await;
     offsets(&mut consumer, 20).await;
@@ -163,7 +163,7 @@ async fn a_broken_stream_is_resumed_with_everything_owned() {
 }
 
 #[tokio::test]
-async fn what_a_resumed_stream_does_not_assign_is_given_up_on_it() {
+async fn partition_omitted_on_resumed_stream_is_revoked() {
     let mut cluster = cluster(2).await;
     let (mut consumer, session) = cluster.member(&[0, 1]).await;
     mark_next(&mut consumer, 20).await;
@@ -176,7 +176,7 @@ async fn what_a_resumed_stream_does_not_assign_is_given_up_on_it() {
 }
 
 #[tokio::test]
-async fn a_fenced_member_loses_everything_and_joins_anew() {
+async fn fenced_member_loses_partitions_and_rejoins() {
     let mut cluster = cluster(2).await;
     let (mut consumer, session) = cluster.member(&[0]).await;
     mark_next(&mut consumer, 4).await;
@@ -195,7 +195,7 @@ async fn a_fenced_member_loses_everything_and_joins_anew() {
 }
 
 #[tokio::test]
-async fn a_member_that_does_not_hear_of_its_coordinator_takes_itself_for_removed() {
+async fn member_assumes_removal_after_session_timeout() {
     let mut cluster = cluster(1).await;
     let joining = cluster.group().await.build();
     let admit = async {
@@ -225,7 +225,7 @@ async fn a_member_that_does_not_hear_of_its_coordinator_takes_itself_for_removed
 }
 
 #[tokio::test]
-async fn a_member_that_is_refused_for_good_says_so_for_ever() {
+async fn fatal_refusal_is_returned_by_every_call() {
     let mut cluster = cluster(1).await;
     let (mut consumer, session) = cluster.member(&[0]).await;
     offsets(&mut consumer, 10).await;
@@ -238,7 +238,7 @@ async fn a_member_that_is_refused_for_good_says_so_for_ever() {
 }
 
 #[tokio::test]
-async fn a_static_name_is_waited_for_until_its_last_holder_s_connection_is_noticed_broken() {
+async fn join_waits_for_instance_id_release() {
     let mut cluster = cluster(1).await;
     let joining = cluster.group().await.instance_id("one").build();
     let release = async {
@@ -254,25 +254,25 @@ async fn a_static_name_is_waited_for_until_its_last_holder_s_connection_is_notic
 }
 
 #[tokio::test]
-async fn a_static_member_keeps_its_name_when_it_closes_and_gives_it_up_when_it_leaves() {
+async fn static_member_releases_instance_id_only_on_leave() {
     for for_good in [false, true] {
         let mut cluster = cluster(1).await;
         let (consumer, session) = cluster.member_with(&[0], |usual| usual.instance_id("one")).await;
         let ended = async {
             if for_good {
-                consumer.leave(PATIENCE).await
+                consumer.leave(TEST_TIMEOUT).await
             } else {
-                consumer.close(PATIENCE).await
+                consumer.close(TEST_TIMEOUT).await
             }
         };
-        let (ended, keeps_its_name) = tokio::join!(ended, session.farewell());
+        let (ended, keeps_its_name) = tokio::join!(ended, session.expect_leave());
         ended.unwrap();
         assert_eq!(keeps_its_name, !for_good);
     }
 }
 
 #[tokio::test]
-async fn joining_in_vain_is_said_by_the_builder() {
+async fn builder_reports_refused_join() {
     let mut cluster = cluster(1).await;
     let joining = cluster.group().await.assignor("alphabetical").build();
     let refuse = async {
@@ -286,15 +286,15 @@ async fn joining_in_vain_is_said_by_the_builder() {
 }
 
 #[tokio::test]
-async fn closing_commits_what_is_marked_and_leaves() {
+async fn close_commits_marks_and_leaves() {
     let mut cluster = cluster(2).await;
     let (mut consumer, session) = cluster.member(&[0, 1]).await;
     mark_next(&mut consumer, 20).await;
     let leaving = async {
-        session.farewell().await;
+        session.expect_leave().await;
         cluster.note("left");
     };
-    let (closed, ()) = tokio::join!(consumer.close(PATIENCE), leaving);
+    let (closed, ()) = tokio::join!(consumer.close(TEST_TIMEOUT), leaving);
     closed.unwrap();
     let events = cluster.events();
     assert_eq!(events[1], "revoked t-0 t-1");
@@ -303,7 +303,7 @@ async fn closing_commits_what_is_marked_and_leaves() {
 }
 
 #[tokio::test]
-async fn closing_takes_no_longer_than_it_may() {
+async fn close_respects_deadline() {
     let mut cluster = cluster(1).await;
     let (consumer, session) = cluster.member(&[0]).await;
     let closed = consumer.close(Duration::from_millis(50)).await;
@@ -312,13 +312,13 @@ async fn closing_takes_no_longer_than_it_may() {
 }
 
 #[tokio::test]
-async fn an_application_that_stops_calling_leaves_and_comes_back_with_its_next_call() {
+async fn idle_member_leaves_and_rejoins_on_next_poll() {
     let mut cluster = cluster(1).await;
     let (mut consumer, session) = cluster
         .member_with(&[0], |usual| usual.max_poll_interval(Duration::from_millis(100)))
         .await;
     offsets(&mut consumer, 1).await;
-    session.farewell().await;
+    session.expect_leave().await;
     cluster.event("lost t-0").await;
     let again = async { cluster.admit(&[0]).await.keep_alive() };
     let (record, ()) = tokio::join!(within(consumer.recv()), again);
@@ -326,7 +326,7 @@ async fn an_application_that_stops_calling_leaves_and_comes_back_with_its_next_c
 }
 
 #[tokio::test]
-async fn a_hook_that_panics_ends_the_consumer_with_an_error() {
+async fn panicking_hook_ends_consumer_with_error() {
     struct Panics;
     impl RebalanceListener for Panics {
         fn assigned<'a>(&'a self, _: &'a [TopicPartition]) -> HookFuture<'a> {

@@ -19,7 +19,7 @@ async fn offsets(consumer: &mut Consumer, count: usize) -> Vec<u64> {
 /// Waits until `holds` is true for the consumer's partitions.
 async fn until(shared: &Shared, mut holds: impl FnMut(&mut slots::Slots) -> bool) {
     within(async {
-        while !shared.look(&mut holds) {
+        while !shared.with_slots(&mut holds) {
             tokio::task::yield_now().await;
         }
     })

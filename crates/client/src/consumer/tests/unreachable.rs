@@ -7,7 +7,7 @@ use tracing::subscriber::DefaultGuard;
 use tracing_subscriber::fmt::MakeWriter;
 
 use super::*;
-use crate::testing::{FakeCluster, Led, batch};
+use crate::testing::{FakeCluster, Leadership, batch};
 use crate::{ProducerBuilder, Record};
 
 /// An address without a listener.
@@ -70,14 +70,14 @@ impl MakeWriter<'_> for Log {
 async fn led_from_nowhere() -> (FakeCluster, String) {
     let cluster = FakeCluster::start(2, 1).await;
     cluster.append(0, batch(0, 1));
-    cluster.elect(0, Led { by: 2, epoch: 1 });
+    cluster.elect(0, Leadership { by: 2, epoch: 1 });
     let address = cluster.address(2);
     cluster.advertise(2, NOWHERE);
     (cluster, address)
 }
 
 #[tokio::test]
-async fn an_advertised_address_that_cannot_be_used_is_told_once_and_that_it_can_be_again() {
+async fn unreachable_advertised_address_and_recovery_are_logged_once() {
     let (log, _guard) = Log::capture();
     let (cluster, address) = led_from_nowhere().await;
     let mut consumer = cluster.reader().await;
@@ -91,10 +91,10 @@ async fn an_advertised_address_that_cannot_be_used_is_told_once_and_that_it_can_
         assert!(line.contains(what), "no {what:?} in {line}");
     }
     // Repeated failures are not logged again. Each failure triggers a metadata refresh.
-    let asked = cluster.asked().metadata;
+    let requests_before = cluster.received().metadata;
     tokio::select! {
         record = &mut waiting => panic!("{record:?} from nowhere"),
-        () = cluster.until(|model| model.asked.metadata >= asked + 3) => {}
+        () = cluster.until(|model| model.received.metadata >= requests_before + 3) => {}
     }
     assert_eq!(log.lines(NOWHERE).len(), 1, "{:?}", log.lines(NOWHERE));
     cluster.advertise(2, address);
@@ -102,7 +102,7 @@ async fn an_advertised_address_that_cannot_be_used_is_told_once_and_that_it_can_
 }
 
 #[tokio::test]
-async fn what_was_not_delivered_in_time_names_the_address_and_the_cause() {
+async fn delivery_timeout_names_address_and_cause() {
     let (cluster, _) = led_from_nowhere().await;
     let impatient = |usual: ProducerBuilder| {
         usual
@@ -120,7 +120,7 @@ async fn what_was_not_delivered_in_time_names_the_address_and_the_cause() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_call_that_is_not_answered_names_itself_and_the_address() {
+async fn unanswered_call_error_names_call_and_address() {
     // This listener accepts connections and never responds.
     let mute = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = mute.local_addr().unwrap().to_string();
@@ -157,7 +157,7 @@ async fn kill(process: tokio::runtime::Runtime) {
 }
 
 #[tokio::test]
-async fn a_loop_that_only_logs_waits_while_all_brokers_are_gone() {
+async fn polling_loop_waits_while_all_brokers_are_down() {
     let (log, _guard) = Log::capture();
     let process = process();
     let cluster = process.spawn(FakeCluster::start(1, 1)).await.unwrap();
@@ -181,7 +181,7 @@ async fn a_loop_that_only_logs_waits_while_all_brokers_are_gone() {
 }
 
 #[tokio::test]
-async fn a_broker_that_comes_back_is_told_once() {
+async fn broker_recovery_is_logged_once() {
     let (log, _guard) = Log::capture();
     let process = process();
     let cluster = process.spawn(FakeCluster::start(1, 1)).await.unwrap();
@@ -196,7 +196,7 @@ async fn a_broker_that_comes_back_is_told_once() {
 }
 
 #[tokio::test]
-async fn a_member_that_has_no_stream_for_a_minute_says_so() {
+async fn minute_without_coordinator_stream_is_logged() {
     let (log, _guard) = Log::capture();
     let process = process();
     let mut cluster = process.spawn(FakeCluster::start(1, 1)).await.unwrap();
@@ -213,7 +213,7 @@ async fn a_member_that_has_no_stream_for_a_minute_says_so() {
 
 /// Simulates a paused process: its kernel accepts connections, but nothing responds.
 #[tokio::test]
-async fn a_leader_that_says_nothing_is_left_as_soon_as_there_is_another_one() {
+async fn silent_leader_is_abandoned_for_new_leader() {
     let _log = Log::capture();
     let cluster = FakeCluster::start(2, 1).await;
     cluster.append(0, batch(0, 1));
@@ -221,7 +221,7 @@ async fn a_leader_that_says_nothing_is_left_as_soon_as_there_is_another_one() {
     assert_eq!(within(consumer.recv()).await.unwrap().offset, 0);
     let mute = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     cluster.advertise(1, mute.local_addr().unwrap().to_string());
-    cluster.elect(0, Led { by: 1, epoch: 2 });
+    cluster.elect(0, Leadership { by: 1, epoch: 2 });
     let waiting = consumer.recv();
     tokio::pin!(waiting);
     let (_held, _) = tokio::select! {
@@ -229,7 +229,7 @@ async fn a_leader_that_says_nothing_is_left_as_soon_as_there_is_another_one() {
         held = within(mute.accept()) => held.unwrap(),
     };
     cluster.append(0, batch(1, 1));
-    cluster.elect(0, Led { by: 2, epoch: 3 });
+    cluster.elect(0, Leadership { by: 2, epoch: 3 });
     // This is much shorter than the timeout for the silent leader's connection.
     let read = tokio::time::timeout(Duration::from_secs(5), waiting).await;
     assert_eq!(read.expect("the next leader is found").unwrap().offset, 1);

@@ -9,7 +9,7 @@ use super::*;
 use crate::error::Error;
 
 #[tokio::test]
-async fn a_flood_makes_large_batches_and_a_lone_record_waits_for_nothing() {
+async fn load_makes_large_batches_without_delaying_single_record() {
     let cluster = FakeCluster::start(1, 1).await;
     cluster.answer_next_produces([Reply::Hold]);
     let producer = cluster.producer().await;
@@ -20,7 +20,7 @@ async fn a_flood_makes_large_batches_and_a_lone_record_waits_for_nothing() {
     }
     cluster.release();
     producer.flush().await.unwrap();
-    let batches = cluster.asked().batches;
+    let batches = cluster.received().batches;
     let counts: Vec<_> = batches.iter().map(|batch| batch.record_count).collect();
     assert_eq!(counts, [1, 999]);
     assert_eq!(deliveries.pop().unwrap().await.unwrap().offset, 999);
@@ -34,9 +34,9 @@ async fn five_batches_are_in_flight() {
     for value in 0..12 {
         let _delivery = producer.enqueue(record(value)).await.unwrap();
     }
-    cluster.until(|model| model.asked.batches.len() >= 5).await;
+    cluster.until(|model| model.received.batches.len() >= 5).await;
     assert!(stays_pending(producer.flush()).await);
-    assert_eq!(cluster.asked().batches.len(), 5);
+    assert_eq!(cluster.received().batches.len(), 5);
     cluster.release();
     producer.flush().await.unwrap();
     assert_eq!(cluster.values(0).len(), 12);
@@ -50,7 +50,7 @@ async fn stays_pending(future: impl Future) -> bool {
 }
 
 #[tokio::test]
-async fn a_linger_gathers_records_and_ends() {
+async fn linger_gathers_records_then_sends() {
     let cluster = FakeCluster::start(1, 1).await;
     let producer = cluster
         .producer_with(|usual| usual.linger(Duration::from_secs(1)))
@@ -62,11 +62,11 @@ async fn a_linger_gathers_records_and_ends() {
         (first.await.unwrap().offset, second.await.unwrap().offset),
         (0, 1)
     );
-    assert_eq!(cluster.asked().batches[0].record_count, 2);
+    assert_eq!(cluster.received().batches[0].record_count, 2);
 }
 
 #[tokio::test]
-async fn flush_sends_what_lingers_and_waits_for_what_was_enqueued_before() {
+async fn flush_sends_lingering_batches_and_awaits_earlier_records() {
     let cluster = FakeCluster::start(1, 2).await;
     cluster.answer_produces(Reply::Hold);
     let producer = cluster.producer_with(|usual| usual.linger(LONG)).await;
@@ -83,7 +83,7 @@ async fn flush_sends_what_lingers_and_waits_for_what_was_enqueued_before() {
     let later = producer.enqueue(record("b")).await.unwrap();
     cluster.release();
     flushing.await.unwrap().unwrap();
-    let batches = cluster.asked().batches;
+    let batches = cluster.received().batches;
     assert_eq!(batches.len(), 2);
     // One broker's partitions went in one request.
     assert_eq!(batches[0].correlation_id, batches[1].correlation_id);
@@ -93,7 +93,7 @@ async fn flush_sends_what_lingers_and_waits_for_what_was_enqueued_before() {
 }
 
 #[tokio::test]
-async fn a_full_buffer_holds_back_and_gives_the_record_back() {
+async fn full_buffer_blocks_or_returns_record() {
     let cluster = FakeCluster::start(1, 1).await;
     cluster.answer_produces(Reply::Hold);
     let producer = cluster.producer_with(|usual| usual.buffer_memory(2_500)).await;
@@ -118,7 +118,7 @@ async fn a_full_buffer_holds_back_and_gives_the_record_back() {
 }
 
 #[tokio::test]
-async fn who_waits_for_room_too_long_is_told() {
+async fn waiting_for_buffer_memory_times_out() {
     let cluster = FakeCluster::start(1, 1).await;
     cluster.answer_produces(Reply::Silence);
     let hurried = |usual: ProducerBuilder| {
@@ -138,7 +138,7 @@ async fn who_waits_for_room_too_long_is_told() {
 }
 
 #[tokio::test]
-async fn keys_choose_partitions_as_kafka_does_and_keyless_records_move_on() {
+async fn keys_partition_like_kafka_and_keyless_records_rotate() {
     let cluster = FakeCluster::start(1, 3).await;
     let producer = cluster.producer().await;
     for key in ["customer-1", "customer-2", "customer-3", "customer-4"] {
@@ -157,7 +157,7 @@ async fn keys_choose_partitions_as_kafka_does_and_keyless_records_move_on() {
 }
 
 #[tokio::test]
-async fn what_can_never_be_sent_is_refused_at_once() {
+async fn unsendable_record_is_refused_immediately() {
     let cluster = FakeCluster::start(1, 1).await;
     let small_and_hurried = |usual: ProducerBuilder| {
         usual
@@ -189,7 +189,7 @@ async fn what_can_never_be_sent_is_refused_at_once() {
 }
 
 #[tokio::test]
-async fn a_topic_that_is_not_known_yet_is_asked_for() {
+async fn unknown_topic_triggers_metadata_request() {
     let cluster = FakeCluster::start(1, 1).await;
     let producer = cluster.producer().await;
     let refused: Error = producer.try_enqueue(record("a")).unwrap_err().into();
@@ -199,7 +199,7 @@ async fn a_topic_that_is_not_known_yet_is_asked_for() {
 }
 
 #[tokio::test]
-async fn acks_and_compression_are_as_chosen() {
+async fn acks_and_compression_settings_are_applied() {
     let cluster = FakeCluster::start(1, 1).await;
     let chosen = |usual: ProducerBuilder| {
         usual
@@ -209,7 +209,7 @@ async fn acks_and_compression_are_as_chosen() {
     };
     let producer = cluster.producer_with(chosen).await;
     producer.send(record("x".repeat(500))).await.unwrap();
-    let batch = cluster.asked().batches.remove(0);
+    let batch = cluster.received().batches.remove(0);
     assert_eq!((batch.acks, batch.stamp), (1, None));
     assert_eq!(cluster.values(0)[0].len(), 500);
 }

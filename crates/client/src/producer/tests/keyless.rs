@@ -1,7 +1,7 @@
 //! Tests of where keyless records go while some partitions are unavailable.
 
 use super::*;
-use crate::testing::{Led, within};
+use crate::testing::{Leadership, within};
 
 fn keyless(value: impl ToString) -> Record {
     Record::to(TOPIC).value(value.to_string())
@@ -15,13 +15,13 @@ fn lose_leader(
     let nobody = tidelog_ports::reserve().unwrap();
     cluster.advertise(2, format!("127.0.0.1:{}", nobody.get()));
     for partition in partitions {
-        cluster.elect(partition, Led { by: 2, epoch: 2 });
+        cluster.elect(partition, Leadership { by: 2, epoch: 2 });
     }
     nobody
 }
 
 #[tokio::test]
-async fn no_record_waits_for_a_dead_leader_while_others_serve() {
+async fn keyless_records_avoid_dead_leader() {
     let cluster = FakeCluster::start(2, 5).await;
     let _nobody = lose_leader(&cluster, 0..3);
     let producer = cluster.producer().await;
@@ -32,13 +32,13 @@ async fn no_record_waits_for_a_dead_leader_while_others_serve() {
 }
 
 #[tokio::test]
-async fn no_record_waits_behind_one_that_a_leader_does_not_answer() {
+async fn keyless_records_avoid_unresponsive_partition() {
     let cluster = FakeCluster::start(1, 2).await;
     cluster.answer_next_produces([Reply::Silence]);
     let producer = cluster.producer().await;
     let unanswered = producer.enqueue(keyless("a")).await.unwrap();
     cluster.produces(1).await;
-    let silent = cluster.asked().batches[0].partition;
+    let silent = cluster.received().batches[0].partition;
     for value in 0..10 {
         let stored = within(producer.send(keyless(value))).await.unwrap();
         assert_ne!(stored.partition, silent);
@@ -49,7 +49,7 @@ async fn no_record_waits_behind_one_that_a_leader_does_not_answer() {
 }
 
 #[tokio::test]
-async fn records_that_moved_stand_behind_none_that_was_enqueued_later() {
+async fn moved_records_keep_enqueue_order() {
     let cluster = FakeCluster::start(2, 4).await;
     let _nobody = lose_leader(&cluster, 0..2);
     let producer = cluster.producer().await;
@@ -62,7 +62,7 @@ async fn records_that_moved_stand_behind_none_that_was_enqueued_later() {
         tokio::task::yield_now().await;
     }
     for partition in 0..2 {
-        cluster.elect(partition, Led { by: 1, epoch: 3 });
+        cluster.elect(partition, Leadership { by: 1, epoch: 3 });
     }
     within(producer.flush()).await.unwrap();
     let mut count = 0;

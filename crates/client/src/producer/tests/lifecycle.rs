@@ -3,7 +3,7 @@
 use super::*;
 
 #[tokio::test]
-async fn close_waits_for_what_was_enqueued_and_takes_nothing_more() {
+async fn close_awaits_enqueued_records_and_refuses_more() {
     let cluster = FakeCluster::start(1, 1).await;
     let producer = cluster.producer_with(|usual| usual.linger(LONG)).await;
     let delivery = producer.enqueue(record("a")).await.unwrap();
@@ -18,7 +18,7 @@ async fn close_waits_for_what_was_enqueued_and_takes_nothing_more() {
 }
 
 #[tokio::test]
-async fn what_is_left_at_a_closes_deadline_fails_and_says_whether_it_was_sent() {
+async fn close_deadline_fails_records_and_reports_if_sent() {
     let cluster = FakeCluster::start(1, 1).await;
     cluster.answer_produces(Reply::Silence);
     let one_in_flight = |usual| one_by_one(usual).max_in_flight_requests_per_partition(1);
@@ -38,7 +38,7 @@ async fn what_is_left_at_a_closes_deadline_fails_and_says_whether_it_was_sent() 
 }
 
 #[tokio::test]
-async fn dropping_the_last_handle_abandons_what_is_not_acknowledged() {
+async fn dropping_last_handle_abandons_unacknowledged_records() {
     let cluster = FakeCluster::start(1, 1).await;
     cluster.answer_produces(Reply::Silence);
     let producer = cluster.producer().await;
@@ -55,7 +55,7 @@ async fn dropping_the_last_handle_abandons_what_is_not_acknowledged() {
 }
 
 #[tokio::test]
-async fn a_dropped_future_takes_nothing_back() {
+async fn dropping_delivery_future_does_not_cancel_send() {
     let cluster = FakeCluster::start(1, 1).await;
     let producer = cluster.producer().await;
     drop(producer.enqueue(record("a")).await.unwrap());
@@ -64,7 +64,7 @@ async fn a_dropped_future_takes_nothing_back() {
 }
 
 #[tokio::test]
-async fn flush_tells_of_a_failure_that_nobody_looked_at() {
+async fn flush_reports_unobserved_failure() {
     let cluster = FakeCluster::start(1, 1).await;
     cluster.answer_next_produces([Reply::Refuse(ErrorCode::InvalidRecord)]);
     let producer = cluster.producer().await;
@@ -75,7 +75,7 @@ async fn flush_tells_of_a_failure_that_nobody_looked_at() {
 }
 
 #[tokio::test]
-async fn a_client_that_is_dropped_leaves_its_producers_alive() {
+async fn producer_outlives_dropped_client() {
     let cluster = FakeCluster::start(1, 1).await;
     let client = cluster.client().await;
     let producer = client.producer().build().await.unwrap();

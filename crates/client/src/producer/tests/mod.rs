@@ -1,10 +1,10 @@
 //! Tests of the producer over real streams, against scripted brokers.
 
 mod batching;
-mod divided;
 mod keyless;
 mod lifecycle;
 mod retrying;
+mod splitting;
 
 use std::time::Duration;
 

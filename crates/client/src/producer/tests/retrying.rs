@@ -1,14 +1,14 @@
 //! Tests of ordering, retries and the errors of failed records.
 
 use super::*;
-use crate::testing::Led;
+use crate::testing::Leadership;
 
 fn impatient(usual: ProducerBuilder) -> ProducerBuilder {
     usual.delivery_timeout(Duration::from_millis(300))
 }
 
 #[tokio::test]
-async fn records_stand_in_the_order_sent_each_told_its_offset() {
+async fn records_keep_send_order_and_get_offsets() {
     let cluster = FakeCluster::start(1, 1).await;
     let producer = cluster.producer().await;
     let mut deliveries = Vec::new();
@@ -26,21 +26,21 @@ async fn records_stand_in_the_order_sent_each_told_its_offset() {
 }
 
 #[tokio::test]
-async fn a_lost_stream_is_made_anew_and_what_was_stored_is_not_stored_again() {
+async fn broken_stream_is_reopened_without_duplicates() {
     let cluster = FakeCluster::start(1, 1).await;
     cluster.answer_next_produces([Reply::StoreThenBreak, Reply::Break]);
     let producer = cluster.producer().await;
     assert_eq!(producer.send(record("a")).await.unwrap().offset, 0);
     assert_eq!(producer.send(record("b")).await.unwrap().offset, 1);
     assert_eq!(cluster.values(0), ["a", "b"]);
-    let batches = cluster.asked().batches;
+    let batches = cluster.received().batches;
     let stamps: Vec<_> = batches.iter().map(|batch| batch.stamp).collect();
     assert!(stamps[0].is_some() && stamps[0] == stamps[1] && stamps[1] == stamps[2]);
 }
 
 /// Simulates a paused process: its kernel accepts connections, but nothing responds.
 #[tokio::test]
-async fn a_leader_that_lets_the_stream_wait_is_left_for_the_next_one() {
+async fn leader_not_accepting_stream_is_abandoned() {
     let cluster = FakeCluster::start(2, 1).await;
     let producer = cluster.producer().await;
     producer.send(record("a")).await.unwrap();
@@ -50,15 +50,15 @@ async fn a_leader_that_lets_the_stream_wait_is_left_for_the_next_one() {
     let delivery = producer.enqueue(record("b")).await.unwrap();
     let (_held, _) = mute.accept().await.unwrap();
     cluster.answer_produces(Reply::Store);
-    cluster.elect(0, Led { by: 2, epoch: 2 });
+    cluster.elect(0, Leadership { by: 2, epoch: 2 });
     // This is much shorter than the timeout for the silent leader's stream.
     let delivered = tokio::time::timeout(Duration::from_secs(5), delivery).await;
     assert_eq!(delivered.expect("the next leader is found").unwrap().offset, 1);
-    assert_eq!(cluster.asked().batches.last().unwrap().broker, 2);
+    assert_eq!(cluster.received().batches.last().unwrap().broker, 2);
 }
 
 #[tokio::test]
-async fn order_survives_a_refusal_of_the_first_of_several_in_flight() {
+async fn order_survives_refusal_of_first_in_flight_batch() {
     let cluster = FakeCluster::start(1, 1).await;
     let refuse = Reply::Refuse(ErrorCode::NotEnoughReplicas);
     cluster.answer_next_produces([refuse, Reply::Store, refuse]);
@@ -72,22 +72,22 @@ async fn order_survives_a_refusal_of_the_first_of_several_in_flight() {
 }
 
 #[tokio::test]
-async fn a_hint_in_a_refusal_leads_to_the_new_leader() {
+async fn leader_hint_redirects_to_new_leader() {
     let cluster = FakeCluster::start(2, 1).await;
     let producer = cluster.producer().await;
     producer.send(record("before")).await.unwrap();
     // Metadata stays stale, so only the refusal names the new leader.
-    cluster.metadata_tell(0, Led { by: 1, epoch: 1 });
-    cluster.elect(0, Led { by: 2, epoch: 2 });
+    cluster.report_leader(0, Leadership { by: 1, epoch: 1 });
+    cluster.elect(0, Leadership { by: 2, epoch: 2 });
     let stored = producer.send(record("after")).await.unwrap();
     assert_eq!(stored.offset, 1);
-    let batches = cluster.asked().batches;
+    let batches = cluster.received().batches;
     let brokers: Vec<_> = batches.iter().map(|batch| batch.broker).collect();
     assert_eq!(brokers, [1, 1, 2]);
 }
 
 #[tokio::test]
-async fn after_a_gap_the_next_record_is_stored_in_a_new_epoch() {
+async fn sequence_gap_starts_new_producer_epoch() {
     let cluster = FakeCluster::start(1, 1).await;
     cluster.answer_next_produces([Reply::Store, Reply::Refuse(ErrorCode::MessageTooLarge)]);
     let producer = cluster.producer().await;
@@ -97,12 +97,12 @@ async fn after_a_gap_the_next_record_is_stored_in_a_new_epoch() {
     assert!(!error.maybe_written() && error.message().contains("too large for the topic"));
     producer.send(record("c")).await.unwrap();
     assert_eq!(cluster.values(0), ["a", "c"]);
-    let last = cluster.asked().batches.last().unwrap().stamp.unwrap();
+    let last = cluster.received().batches.last().unwrap().stamp.unwrap();
     assert_eq!((last.epoch.0, last.base_sequence.to_wire()), (1, 0));
 }
 
 #[tokio::test]
-async fn a_timeout_says_whether_the_record_may_have_been_written() {
+async fn timeout_reports_whether_record_may_be_written() {
     let cases = [
         (Reply::Silence, true),
         (Reply::Break, true),
@@ -130,24 +130,24 @@ async fn a_timeout_says_whether_the_record_may_have_been_written() {
 }
 
 #[tokio::test]
-async fn a_broker_that_does_not_answer_is_asked_again_over_another_stream() {
+async fn request_timeout_retries_on_new_stream() {
     let cluster = FakeCluster::start(1, 1).await;
     cluster.answer_next_produces([Reply::Silence]);
     let producer = cluster
         .producer_with(|usual| usual.request_timeout(Duration::from_millis(200)))
         .await;
     assert_eq!(producer.send(record("a")).await.unwrap().offset, 0);
-    assert_eq!(cluster.asked().produces, 2);
+    assert_eq!(cluster.received().produces, 2);
 }
 
 #[tokio::test]
-async fn a_leader_that_cannot_be_reached_leaves_nobody_in_doubt() {
+async fn unreachable_leader_means_record_not_written() {
     let cluster = FakeCluster::start(2, 1).await;
     let producer = cluster.producer_with(impatient).await;
     producer.send(record("a")).await.unwrap();
     let nobody = tidelog_ports::reserve().unwrap();
     cluster.advertise(2, format!("127.0.0.1:{}", nobody.get()));
-    cluster.elect(0, Led { by: 2, epoch: 2 });
+    cluster.elect(0, Leadership { by: 2, epoch: 2 });
     let error = producer.send(record("b")).await.unwrap_err();
     assert_eq!(
         (error.kind(), error.maybe_written()),

@@ -15,7 +15,7 @@ fn alter(set: &[(&str, &str)], remove: &[&str]) -> Command {
 }
 
 #[test]
-fn configs_are_set_and_go_back_to_their_defaults() {
+fn configs_are_set_and_reset_to_defaults() {
     let mut log = Log::with_brokers(3);
     log.topic(&[("max.message.bytes", "2000")]);
     let before = log.partition().clone();
@@ -31,7 +31,7 @@ fn configs_are_set_and_go_back_to_their_defaults() {
 }
 
 #[test]
-fn r8_another_minimum_is_one_step_with_the_elr_and_a_new_partition_epoch() {
+fn r8_min_isr_change_updates_elr_and_epoch() {
     let mut log = Log::with_brokers(3);
     log.topic(&[("min.insync.replicas", "3")]);
     log.fence(3);
@@ -63,7 +63,7 @@ fn r8_another_minimum_is_one_step_with_the_elr_and_a_new_partition_epoch() {
 }
 
 #[test]
-fn a_new_topic_keeps_a_week_unless_it_says_otherwise() {
+fn new_topic_retention_defaults_to_one_week() {
     let kept = |configs: &[(&str, &str)]| {
         let mut log = Log::with_brokers(3);
         log.topic(configs);
@@ -83,7 +83,7 @@ fn a_new_topic_keeps_a_week_unless_it_says_otherwise() {
 }
 
 #[test]
-fn what_may_not_be_set_changes_nothing() {
+fn invalid_config_changes_nothing() {
     let mut log = Log::with_brokers(3);
     log.topic(&[]);
     let before = log.image.topic(topic_id(1)).cloned();
@@ -108,7 +108,7 @@ fn what_may_not_be_set_changes_nothing() {
 }
 
 #[test]
-fn a_minimum_above_the_number_of_replicas_is_refused_when_it_is_set() {
+fn min_isr_above_replication_factor_is_refused() {
     let mut log = Log::with_brokers(3);
     for (minimum, replicas) in [("4", 3), ("3", 2), ("2", 1)] {
         let mut create = topic("t", 1, replicas, &[("min.insync.replicas", minimum)]);
@@ -134,7 +134,7 @@ fn a_minimum_above_the_number_of_replicas_is_refused_when_it_is_set() {
 }
 
 #[test]
-fn a_name_that_is_no_config_is_not_removed_in_silence() {
+fn removing_unknown_config_is_refused() {
     let mut log = Log::with_brokers(3);
     log.topic(&[("max.message.bytes", "2000")]);
     let before = log.image.topic(topic_id(1)).cloned();
@@ -148,7 +148,7 @@ fn a_name_that_is_no_config_is_not_removed_in_silence() {
 }
 
 #[test]
-fn a_partition_that_waits_gets_an_unclean_leader_as_soon_as_it_is_allowed() {
+fn allowing_unclean_election_elects_leader_immediately() {
     let mut log = Log::with_brokers(3);
     log.topic(&[]);
     for broker in [3, 2, 1] {

@@ -36,11 +36,11 @@ fn kept(log: &Log) -> PartitionRegistration {
 }
 
 #[test]
-fn a_deleted_topic_is_led_by_nobody_and_comes_back_with_all_that_it_had() {
+fn deleted_topic_is_leaderless_and_restores_fully() {
     let mut log = Log::with_brokers(3);
     log.topic(&[("max.message.bytes", "2000")]);
     let before = Arc::clone(log.image.topic(topic_id(1)).unwrap());
-    let until = Accepted::TopicDeleted {
+    let until = CommandOutput::TopicDeleted {
         restorable_until_ms: Some(1000 + HOUR_MS),
     };
     assert_eq!(log.apply(delete(1)).unwrap(), until);
@@ -62,7 +62,7 @@ fn a_deleted_topic_is_led_by_nobody_and_comes_back_with_all_that_it_had() {
     );
 
     let name = before.name.clone();
-    let restored = Accepted::TopicRestored { name };
+    let restored = CommandOutput::TopicRestored { name };
     assert_eq!(log.apply(restore(1, None)).unwrap(), restored);
     assert_eq!(log.apply(restore(1, None)).unwrap(), restored, "sent again");
     let after = log.image.topic(topic_id(1)).unwrap();
@@ -74,7 +74,7 @@ fn a_deleted_topic_is_led_by_nobody_and_comes_back_with_all_that_it_had() {
 }
 
 #[test]
-fn a_name_that_is_taken_is_no_name_for_a_restored_topic() {
+fn restore_under_taken_name_is_refused() {
     let mut log = Log::with_brokers(3);
     log.topic(&[]);
     log.apply(delete(1)).unwrap();
@@ -95,7 +95,7 @@ fn a_name_that_is_taken_is_no_name_for_a_restored_topic() {
 
 /// A member that was in sync at the deletion holds all records, no matter how often it restarts.
 #[test]
-fn a_deleted_topic_keeps_its_isr_but_for_who_lost_the_disk() {
+fn deleted_topic_keeps_isr_except_lost_disks() {
     let mut log = Log::with_brokers(3);
     log.topic(&[]);
     log.apply(delete(1)).unwrap();
@@ -116,7 +116,7 @@ fn a_deleted_topic_keeps_its_isr_but_for_who_lost_the_disk() {
 }
 
 #[test]
-fn a_topic_that_is_restored_while_nobody_is_there_waits_for_its_replicas() {
+fn topic_restored_without_brokers_waits_for_replicas() {
     let mut log = Log::with_brokers(3);
     log.topic(&[]);
     log.apply(delete(1)).unwrap();
@@ -130,14 +130,14 @@ fn a_topic_that_is_restored_while_nobody_is_there_waits_for_its_replicas() {
 }
 
 #[test]
-fn a_topic_is_purged_when_its_time_is_over_and_not_before() {
+fn topic_is_purged_only_after_deadline() {
     let mut log = Log::with_brokers(3);
     log.topic(&[]);
     log.apply(delete(1)).unwrap();
-    let none = Accepted::TopicsPurged { count: 0 };
+    let none = CommandOutput::TopicsPurged { count: 0 };
     assert_eq!(log.apply(purge(1, 999 + HOUR_MS)).unwrap(), none);
     assert!(log.image.deleted_topic(topic_id(1)).is_some());
-    let one = Accepted::TopicsPurged { count: 1 };
+    let one = CommandOutput::TopicsPurged { count: 1 };
     assert_eq!(log.apply(purge(1, 1000 + HOUR_MS)).unwrap(), one);
     assert_eq!(log.code(restore(1, None)), ErrorCode::UnknownTopicId);
     assert_eq!(log.image.partition_count(), 0);
@@ -154,8 +154,8 @@ fn a_topic_is_purged_when_its_time_is_over_and_not_before() {
 }
 
 #[test]
-fn a_topic_is_purged_at_once_where_that_is_asked_for_or_configured() {
-    let purged = Accepted::TopicDeleted {
+fn topic_is_purged_immediately_if_requested_or_configured() {
+    let purged = CommandOutput::TopicDeleted {
         restorable_until_ms: None,
     };
     let mut log = Log::with_brokers(3);
@@ -174,7 +174,7 @@ fn a_topic_is_purged_at_once_where_that_is_asked_for_or_configured() {
 }
 
 #[test]
-fn the_list_of_purged_topics_has_an_end() {
+fn purged_list_is_bounded() {
     let mut log = Log::with_brokers(3);
     let listed = (0..MAX_PURGED as u32).map(|number| Change::TopicPurged {
         topic_id: topic_id(100 + number),

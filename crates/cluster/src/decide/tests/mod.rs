@@ -1,8 +1,8 @@
 //! Tests of individual rules. Random command sequences are in `random.rs`.
 
+mod add_partitions;
 mod configs;
 mod deletion;
-mod grown;
 mod random;
 
 use tidelog_types::{
@@ -38,7 +38,7 @@ impl Log {
         log
     }
 
-    fn apply(&mut self, command: Command) -> Result<Accepted, Refusal> {
+    fn apply(&mut self, command: Command) -> Result<CommandOutput, Refusal> {
         let index = MetadataIndex(self.image.index.0 + 1);
         let (changes, outcome) = decide(&self.image, index, &command);
         assert!(
@@ -134,7 +134,7 @@ fn registration(broker: u32, disk: u32) -> RegisterBroker {
             name: "client".to_owned(),
             address: format!("broker-{broker}:7171"),
         }],
-        speaks: FeatureLevel::NEWEST,
+        supported_level: FeatureLevel::NEWEST,
     }
 }
 
@@ -163,7 +163,7 @@ fn delete(number: u32) -> Command {
 }
 
 #[test]
-fn a_cluster_is_named_once() {
+fn cluster_id_is_assigned_once() {
     let mut log = Log {
         image: ClusterImage::default(),
     };
@@ -175,7 +175,7 @@ fn a_cluster_is_named_once() {
     let again = log.apply(Command::InitCluster(name(2))).unwrap();
     assert_eq!(
         again,
-        Accepted::Cluster {
+        CommandOutput::Cluster {
             cluster_id: name(1).cluster_id
         }
     );
@@ -196,7 +196,7 @@ fn old_cluster() -> Log {
 }
 
 #[test]
-fn what_was_made_at_the_first_level_keeps_everything_and_stays_so_l27() {
+fn l27_level_1_topic_keeps_records_after_upgrade() {
     let mut log = old_cluster();
     let kept = |log: &Log| log.image.topic(topic_id(1)).unwrap().configs.retention_ms();
     assert_eq!(kept(&log), None);
@@ -208,7 +208,7 @@ fn what_was_made_at_the_first_level_keeps_everything_and_stays_so_l27() {
 }
 
 #[test]
-fn at_the_first_level_a_topic_goes_without_a_trace_in_the_metadata() {
+fn level_1_deletion_leaves_no_purged_entry() {
     let mut log = old_cluster();
     let before = log.image.clone();
     log.apply(Command::DeleteTopic(DeleteTopic {
@@ -227,7 +227,7 @@ fn at_the_first_level_a_topic_goes_without_a_trace_in_the_metadata() {
 }
 
 #[test]
-fn broker_epochs_are_log_indexes_and_compare_and_set_m28() {
+fn m28_broker_epoch_is_log_index_and_compared() {
     let mut log = Log::default();
     let first = log.start(1, 1);
     let second = log.register(1, 1);
@@ -247,14 +247,14 @@ fn broker_epochs_are_log_indexes_and_compare_and_set_m28() {
 }
 
 #[test]
-fn producer_ids_are_given_once() {
+fn producer_ids_are_allocated_once() {
     let mut log = Log::with_brokers(1);
     for first in [0, 1000] {
         let broker = log.incarnation(1);
         let given = log.apply(Command::AllocateProducerIds(broker)).unwrap();
         assert_eq!(
             given,
-            Accepted::ProducerIdsAllocated {
+            CommandOutput::ProducerIdsAllocated {
                 first: ProducerId(first),
                 count: 1000
             }
@@ -263,10 +263,10 @@ fn producer_ids_are_given_once() {
 }
 
 #[test]
-fn a_broker_may_go_back_to_the_version_before_until_the_cluster_has_risen() {
+fn broker_may_downgrade_until_level_is_raised() {
     let mut log = old_cluster();
     let old = Command::RegisterBroker(RegisterBroker {
-        speaks: FeatureLevel::FIRST,
+        supported_level: FeatureLevel::FIRST,
         ..registration(1, 1)
     });
     log.apply(old.clone()).unwrap();
@@ -275,7 +275,7 @@ fn a_broker_may_go_back_to_the_version_before_until_the_cluster_has_risen() {
 }
 
 #[test]
-fn a_topic_needs_a_free_name_sane_counts_and_enough_live_brokers() {
+fn create_topic_validates_name_counts_and_brokers() {
     let mut log = Log::with_brokers(3);
     let create = |topic| Command::CreateTopic(topic);
     assert_eq!(
@@ -323,7 +323,7 @@ fn a_topic_needs_a_free_name_sane_counts_and_enough_live_brokers() {
     let again = log.apply(create(topic("t", 1, 2, &[]))).unwrap();
     assert_eq!(
         again,
-        Accepted::TopicCreated {
+        CommandOutput::TopicCreated {
             topic_id: topic_id(1),
             partitions: 1,
             replication_factor: 2
@@ -333,7 +333,7 @@ fn a_topic_needs_a_free_name_sane_counts_and_enough_live_brokers() {
 }
 
 #[test]
-fn defaults_of_a_topic_follow_the_brokers() {
+fn topic_defaults_depend_on_broker_count() {
     for (brokers, factor, min_insync) in [(1, 1, 1), (2, 2, 1), (3, 3, 2), (5, 3, 2)] {
         let mut log = Log::with_brokers(brokers);
         let defaults = CreateTopic {
@@ -344,7 +344,7 @@ fn defaults_of_a_topic_follow_the_brokers() {
         let made = log.apply(Command::CreateTopic(defaults)).unwrap();
         assert_eq!(
             made,
-            Accepted::TopicCreated {
+            CommandOutput::TopicCreated {
                 topic_id: topic_id(1),
                 partitions: 3,
                 replication_factor: factor
@@ -355,7 +355,7 @@ fn defaults_of_a_topic_follow_the_brokers() {
 }
 
 #[test]
-fn a_topic_is_deleted_by_id_and_its_name_is_free_again() {
+fn delete_by_id_frees_topic_name() {
     let mut log = Log::with_brokers(3);
     log.topic(&[]);
     log.apply(delete(1)).unwrap();
@@ -380,7 +380,7 @@ fn a_topic_is_deleted_by_id_and_its_name_is_free_again() {
 }
 
 #[test]
-fn r8_the_next_in_sync_replica_leads_when_the_leader_is_fenced() {
+fn r8_fenced_leader_is_replaced_from_isr() {
     let mut log = Log::with_brokers(3);
     log.topic(&[]);
     assert_eq!(log.partition().replicas, ids(&[1, 2, 3]));
@@ -391,7 +391,7 @@ fn r8_the_next_in_sync_replica_leads_when_the_leader_is_fenced() {
 }
 
 #[test]
-fn r8_below_the_minimum_who_leaves_the_isr_stays_eligible_and_leads_when_the_isr_is_empty() {
+fn r8_elr_member_leads_when_isr_is_empty() {
     let mut log = Log::with_brokers(3);
     log.topic(&[]);
     log.fence(3);
@@ -426,7 +426,7 @@ fn r8_below_the_minimum_who_leaves_the_isr_stays_eligible_and_leads_when_the_isr
 }
 
 #[test]
-fn r3_a_leader_that_registers_anew_leads_only_in_a_new_epoch() {
+fn r3_reregistered_leader_leads_only_in_new_epoch() {
     let mut log = Log::with_brokers(1);
     log.apply(Command::CreateTopic(topic("t", 1, 1, &[]))).unwrap();
     let before = log.partition().leader_epoch;
@@ -439,7 +439,7 @@ fn r3_a_leader_that_registers_anew_leads_only_in_a_new_epoch() {
 }
 
 #[test]
-fn m30_a_new_directory_is_in_no_isr_and_not_eligible() {
+fn m30_new_directory_leaves_isr_and_elr() {
     let mut log = Log::with_brokers(3);
     log.topic(&[]);
     log.fence(3);
@@ -454,10 +454,10 @@ fn m30_a_new_directory_is_in_no_isr_and_not_eligible() {
 }
 
 #[test]
-fn an_unclean_leader_is_elected_only_where_the_topic_asks_for_it() {
-    for (asked, leader) in [("false", None), ("true", Some(id(3)))] {
+fn unclean_leader_is_elected_only_if_enabled() {
+    for (enabled, leader) in [("false", None), ("true", Some(id(3)))] {
         let mut log = Log::with_brokers(3);
-        log.topic(&[("unclean.leader.election.enable", asked)]);
+        log.topic(&[("unclean.leader.election.enable", enabled)]);
         log.fence(3);
         log.fence(2);
         log.fence(1);
@@ -480,13 +480,13 @@ fn an_unclean_leader_is_elected_only_where_the_topic_asks_for_it() {
 }
 
 #[test]
-fn r11_draining_moves_leadership_and_leaves_the_isr_unless_nobody_else_is_there() {
+fn r11_drain_moves_leadership_and_isr_where_possible() {
     let mut log = Log::with_brokers(3);
     log.topic(&[]);
     let first = log.incarnation(1);
     assert_eq!(
         log.apply(Command::DrainBroker(first)).unwrap(),
-        Accepted::BrokerDrained { still_leading: 0 }
+        CommandOutput::BrokerDrained { still_leading: 0 }
     );
     assert_eq!(
         (log.partition().leader, &log.partition().isr),
@@ -502,7 +502,7 @@ fn r11_draining_moves_leadership_and_leaves_the_isr_unless_nobody_else_is_there(
     let second = log.incarnation(2);
     assert_eq!(
         log.apply(Command::DrainBroker(second)).unwrap(),
-        Accepted::BrokerDrained { still_leading: 1 }
+        CommandOutput::BrokerDrained { still_leading: 1 }
     );
     assert_eq!(
         log.partition().leader,
@@ -518,7 +518,7 @@ fn r11_draining_moves_leadership_and_leaves_the_isr_unless_nobody_else_is_there(
     );
     assert_eq!(
         log.apply(Command::DrainBroker(second)).unwrap(),
-        Accepted::BrokerDrained { still_leading: 0 }
+        CommandOutput::BrokerDrained { still_leading: 0 }
     );
     log.fence(2);
     assert_eq!(
@@ -528,7 +528,7 @@ fn r11_draining_moves_leadership_and_leaves_the_isr_unless_nobody_else_is_there(
 }
 
 #[test]
-fn r7_an_isr_change_is_a_compare_and_set_on_every_epoch() {
+fn r7_isr_change_compares_every_epoch() {
     let mut log = Log::with_brokers(4);
     log.topic(&[]);
     let good = log.alter(1, &[1, 2]);
@@ -604,17 +604,20 @@ fn preferred_leaders_lead_again_once_in_sync() {
     let elect = |log: &mut Log| log.apply(Command::ElectPreferredLeaders).unwrap();
     assert_eq!(
         elect(&mut log),
-        Accepted::PreferredLeadersElected { moved: 0 },
+        CommandOutput::PreferredLeadersElected { moved: 0 },
         "1 is not in sync yet"
     );
     let rejoin = log.alter(2, &[1, 2, 3]);
     log.apply(Command::AlterPartition(rejoin)).unwrap();
-    assert_eq!(elect(&mut log), Accepted::PreferredLeadersElected { moved: 1 });
+    assert_eq!(
+        elect(&mut log),
+        CommandOutput::PreferredLeadersElected { moved: 1 }
+    );
     assert_eq!(log.partition().leader, Some(id(1)));
 }
 
 #[test]
-fn a_delta_names_what_differs() {
+fn delta_lists_changed_brokers_and_topics() {
     let mut log = Log::with_brokers(3);
     let before = log.image.clone();
     log.topic(&[]);
@@ -630,13 +633,13 @@ fn a_delta_names_what_differs() {
 }
 
 #[test]
-fn a_broker_with_a_slow_disk_leads_only_what_nobody_else_can_and_gets_no_new_replica() {
+fn slow_broker_avoids_leadership_and_new_replicas() {
     let mut log = Log::with_brokers(4);
     log.topic(&[]);
     let mark = |log: &mut Log, broker, disk| {
         let broker = log.incarnation(broker);
         let marked = log.apply(Command::MarkBroker(MarkBroker { broker, disk }));
-        assert_eq!(marked, Ok(Accepted::BrokerMarked));
+        assert_eq!(marked, Ok(CommandOutput::BrokerMarked));
     };
     let leader = log.partition().leader.unwrap().get();
     mark(&mut log, leader, DiskPace::Slow);
@@ -670,7 +673,7 @@ fn a_broker_with_a_slow_disk_leads_only_what_nobody_else_can_and_gets_no_new_rep
 }
 
 #[test]
-fn a_slow_disk_leaves_an_isr_that_is_large_enough_and_returns_to_one_that_is_not() {
+fn slow_broker_leaves_isr_only_if_large_enough() {
     let mut log = Log::with_brokers(3);
     log.topic(&[("min.insync.replicas", "2")]);
     let broker = log.incarnation(1);

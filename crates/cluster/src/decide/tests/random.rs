@@ -236,13 +236,13 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 400, ..ProptestConfig::default() })]
 
     #[test]
-    fn random_histories_keep_m28_m29_r3_and_rebuild_from_their_snapshot(steps in steps()) {
+    fn m28_m29_r3_hold_and_snapshot_rebuilds_image(steps in steps()) {
         let mut log = Log::with_brokers(3);
         let mut epochs = BTreeSet::new();
         for step in &steps {
             let Some(command) = command(&log, step) else { continue };
             let before = log.image.clone();
-            if let Ok(Accepted::BrokerRegistered { epoch }) = log.apply(command) {
+            if let Ok(CommandOutput::BrokerRegistered { epoch }) = log.apply(command) {
                 prop_assert!(epochs.insert(epoch), "M28: a broker epoch is unique");
             }
             check(&before, &log.image);

@@ -10,7 +10,7 @@ use tidelog_types::{ErrorCode, GroupId, Refusal};
 use super::super::Context;
 use crate::classic::{ClassicGroup, FirstJoins, Member, Phase};
 use crate::command::{
-    ClassicAnswer, ClassicAssignment, ClassicGeneration, ClassicWish, Decision, Effect, Reply,
+    ClassicAssignment, ClassicGeneration, ClassicResponse, Decision, Effect, MemberMetadata, Reply,
 };
 use crate::errors;
 use crate::ids::{GroupEpoch, MemberId, RequestId};
@@ -50,7 +50,7 @@ impl<'a> Change<'a> {
         self.context.now.monotonic
     }
 
-    pub(super) fn answer(&mut self, request: RequestId, answer: Result<ClassicAnswer, Refusal>) {
+    pub(super) fn reply(&mut self, request: RequestId, answer: Result<ClassicResponse, Refusal>) {
         let reply = Reply::Classic(answer);
         self.effects.push(Effect::Reply { request, reply });
     }
@@ -61,7 +61,7 @@ impl<'a> Change<'a> {
     }
 
     /// Renews a member's session.
-    pub(super) fn heard(&mut self, id: &MemberId) {
+    pub(super) fn renew_session(&mut self, id: &MemberId) {
         let now = self.now();
         let member = self.group.members.get_mut(id);
         if let Some(member) = member.filter(|member| !member.is_new) {
@@ -72,7 +72,7 @@ impl<'a> Change<'a> {
     /// Starts a rebalance after a change of members or metadata. All members must rejoin.
     pub(super) fn rebalance(&mut self) {
         match self.group.phase {
-            Phase::Preparing { .. } => return self.complete_if_all_came(),
+            Phase::Preparing { .. } => return self.complete_if_all_joined(),
             Phase::Empty if self.group.members.is_empty() => return,
             _ => {}
         }
@@ -86,12 +86,12 @@ impl<'a> Change<'a> {
         }
         for request in waiting {
             let error = errors::rebalancing(self.id);
-            self.answer(request, Err(error));
+            self.reply(request, Err(error));
         }
         let timeout = self.group.rebalance_timeout();
         let was_empty = self.group.phase == Phase::Empty;
         let first = was_empty.then_some(FirstJoins {
-            more_came: false,
+            more_joined: false,
             latest: now + timeout,
         });
         let wait = if was_empty {
@@ -103,13 +103,13 @@ impl<'a> Change<'a> {
             until: now + wait,
             first,
         };
-        self.complete_if_all_came();
+        self.complete_if_all_joined();
     }
 
     /// Completes the join phase if all members have joined. Does nothing during the initial
     /// rebalance delay.
-    pub(super) fn complete_if_all_came(&mut self) {
-        let has_all = self.group.promised.is_empty()
+    pub(super) fn complete_if_all_joined(&mut self) {
+        let has_all = self.group.pending_ids.is_empty()
             && self.group.members.values().all(|member| member.joining.is_some());
         if matches!(self.group.phase, Phase::Preparing { first: None, .. }) && has_all {
             self.complete();
@@ -149,22 +149,22 @@ impl<'a> Change<'a> {
             self.group.protocol = None;
             return self.write();
         }
-        self.group.protocol = self.group.agreed();
+        self.group.protocol = self.group.select_protocol();
         self.group.phase = Phase::Completing;
-        self.group.syncs_until = now + self.group.rebalance_timeout();
-        let mut answers = Vec::new();
+        self.group.sync_deadline = now + self.group.rebalance_timeout();
+        let mut responses = Vec::new();
         for (id, member) in &mut self.group.members {
             // An absent static member need not sync.
             member.has_synced = member.joining.is_none();
             if let Some(request) = member.joining.take() {
                 member.is_new = false;
                 member.expires = now + member.value.session_timeout;
-                answers.push((request, id.clone()));
+                responses.push((request, id.clone()));
             }
         }
-        for (request, member) in answers {
-            let joined = ClassicAnswer::Joined(self.group.generation_for(&member));
-            self.answer(request, Ok(joined));
+        for (request, member) in responses {
+            let joined = ClassicResponse::Joined(self.group.generation_for(&member));
+            self.reply(request, Ok(joined));
         }
     }
 
@@ -174,16 +174,16 @@ impl<'a> Change<'a> {
             return;
         };
         if !mutant::is_on(Mutant::ForgetHeldRequests) {
-            self.refuse_held(&member, why);
+            self.refuse_parked(&member, why);
         }
         if self.group.leader.as_ref() == Some(id) {
             self.group.leader = None;
         }
     }
 
-    pub(super) fn refuse_held(&mut self, member: &Member, why: &Refusal) {
+    pub(super) fn refuse_parked(&mut self, member: &Member, why: &Refusal) {
         for request in member.joining.into_iter().chain(member.syncing) {
-            self.answer(request, Err(why.clone()));
+            self.reply(request, Err(why.clone()));
         }
     }
 
@@ -242,19 +242,23 @@ impl ClassicGroup {
             protocol: self.protocol.clone(),
             leader: self.leader.clone(),
             skips_assignment: false,
-            members: if is_leader { self.wishes() } else { Vec::new() },
+            members: if is_leader {
+                self.member_metadata()
+            } else {
+                Vec::new()
+            },
         }
     }
 
     /// Returns each member's metadata for the selected protocol.
-    pub(super) fn wishes(&self) -> Vec<ClassicWish> {
+    pub(super) fn member_metadata(&self) -> Vec<MemberMetadata> {
         let members = self.members.iter().map(|(id, member)| {
-            let said = member.value.protocols.iter();
-            let mut said = said.filter(|protocol| Some(&protocol.name) == self.protocol.as_ref());
-            ClassicWish {
+            let matching = member.value.protocols.iter();
+            let mut matching = matching.filter(|protocol| Some(&protocol.name) == self.protocol.as_ref());
+            MemberMetadata {
                 member: id.clone(),
                 instance_id: member.value.instance_id.clone(),
-                metadata: said
+                metadata: matching
                     .next()
                     .map(|protocol| Arc::clone(&protocol.metadata))
                     .unwrap_or_default(),
@@ -276,7 +280,7 @@ impl ClassicGroup {
     }
 
     /// Selects the protocol that most members prefer, among those that all members support.
-    pub(super) fn agreed(&self) -> Option<Arc<str>> {
+    pub(super) fn select_protocol(&self) -> Option<Arc<str>> {
         let members = || self.members.values().map(|member| &*member.value.protocols);
         let common = common_protocols(members());
         let favourite = |protocols: &'_ [ClassicProtocol]| {
@@ -290,8 +294,11 @@ impl ClassicGroup {
         // Break ties by name, so that the choice is stable.
         let mut votes = votes.into_iter().rev();
         let first = votes.next()?;
-        let most = votes.fold(first, |most, vote| if vote.1 >= most.1 { vote } else { most });
-        Some(most.0)
+        let winner = votes.fold(
+            first,
+            |winner, vote| if vote.1 >= winner.1 { vote } else { winner },
+        );
+        Some(winner.0)
     }
 }
 

@@ -11,10 +11,10 @@ use crate::ids::MemberId;
 pub(in crate::decide) fn decide(context: Context<'_>, id: &GroupId) -> Decision {
     let mut change = Change::of(context, id);
     let now = change.now();
-    change.group.promised.retain(|_, until| *until > now);
-    let is_late = change.group.is_late(now);
+    change.group.pending_ids.retain(|_, until| *until > now);
+    let is_late = change.group.is_sync_overdue(now);
     let members = change.group.members.iter();
-    let gone = members.filter(|(_, member)| member.is_gone(now) || (is_late && !member.has_synced));
+    let gone = members.filter(|(_, member)| member.is_expired(now) || (is_late && !member.has_synced));
     let gone: Vec<MemberId> = gone.map(|(member, _)| member.clone()).collect();
     for member in &gone {
         let message =
@@ -27,23 +27,23 @@ pub(in crate::decide) fn decide(context: Context<'_>, id: &GroupId) -> Decision 
     if let Phase::Preparing { until, first } = change.group.phase
         && until <= now
     {
-        prepared(&mut change, first);
+        on_join_deadline(&mut change, first);
     } else {
-        change.complete_if_all_came();
+        change.complete_if_all_joined();
     }
     change.finish()
 }
 
 /// Handles the join deadline. The initial rebalance delay is extended if a member joined during it.
-fn prepared(change: &mut Change<'_>, first: Option<FirstJoins>) {
+fn on_join_deadline(change: &mut Change<'_>, first: Option<FirstJoins>) {
     let now = change.now();
     match first {
-        Some(first) if first.more_came && now < first.latest => {
+        Some(first) if first.more_joined && now < first.latest => {
             let wait = change.context.config.initial_rebalance_delay;
             change.group.phase = Phase::Preparing {
                 until: (now + wait).min(first.latest),
                 first: Some(FirstJoins {
-                    more_came: false,
+                    more_joined: false,
                     ..first
                 }),
             };

@@ -9,13 +9,13 @@ use tidelog_types::{ErrorCode, Refusal};
 use super::super::Context;
 use super::change::{Change, check_member, common_protocols};
 use crate::classic::{ClassicGroup, Member, Phase};
-use crate::command::{ClassicAnswer, ClassicJoin};
+use crate::command::{ClassicJoin, ClassicResponse};
 use crate::config::GroupConfig;
 use crate::errors;
 use crate::ids::{InstanceId, MemberId, RequestId};
 use crate::limits::{
     MAX_CLASSIC_GROUP_BYTES, MAX_CLASSIC_METADATA_BYTES, MAX_CLASSIC_PROTOCOLS, MAX_CLIENT_NAME_BYTES,
-    MAX_GROUPS, MAX_POLL_INTERVAL_BOUNDS, NEW_MEMBER_WAITS,
+    MAX_GROUPS, MAX_POLL_INTERVAL_BOUNDS, NEW_MEMBER_JOIN_TIMEOUT,
 };
 use crate::record::{ClassicMember, ClassicProtocol, bytes_of};
 
@@ -30,10 +30,10 @@ pub(super) fn enter(change: &mut Change<'_>, request: RequestId, join: &ClassicJ
             }
             None => add(change, request, &join.fresh, join),
         },
-        (None, None) if join.asks_for_id => {
-            check_room(change)?;
-            promise(change, join);
-            change.answer(request, Ok(ClassicAnswer::Named(join.fresh.clone())));
+        (None, None) if join.requires_known_id => {
+            check_capacity(change)?;
+            issue_member_id(change, join);
+            change.reply(request, Ok(ClassicResponse::MemberIdRequired(join.fresh.clone())));
             Ok(())
         }
         (None, None) => add(change, request, &join.fresh, join),
@@ -50,20 +50,20 @@ fn check(change: &Change<'_>, join: &ClassicJoin) -> Result<(), Refusal> {
         return Err(Refusal::new(ErrorCode::InconsistentGroupProtocol, message));
     }
     check_session(change.context.config, join.session_timeout)?;
-    if join.protocols.len() > MAX_CLASSIC_PROTOCOLS || said_bytes(join) > MAX_CLASSIC_METADATA_BYTES {
+    if join.protocols.len() > MAX_CLASSIC_PROTOCOLS || metadata_bytes(join) > MAX_CLASSIC_METADATA_BYTES {
         let message = format!(
             "a member may name {MAX_CLASSIC_PROTOCOLS} protocols, and say {MAX_CLASSIC_METADATA_BYTES} bytes in them: subscribe to less"
         );
         return Err(errors::invalid_request(message));
     }
     let others = change.group.others(join).map(bytes_of);
-    if others.sum::<usize>() + said_bytes(join) > MAX_CLASSIC_GROUP_BYTES {
+    if others.sum::<usize>() + metadata_bytes(join) > MAX_CLASSIC_GROUP_BYTES {
         let message = format!(
             "the members of group {id} say more than {MAX_CLASSIC_GROUP_BYTES} bytes to each other: use fewer, or subscribe to less"
         );
         return Err(Refusal::new(ErrorCode::GroupMaxSizeReached, message));
     }
-    if change.group.takes(join) {
+    if change.group.is_compatible_with(join) {
         return Ok(());
     }
     let message = format!(
@@ -86,12 +86,12 @@ fn check_session(config: &GroupConfig, timeout: Duration) -> Result<(), Refusal>
     Err(Refusal::new(ErrorCode::InvalidSessionTimeout, message))
 }
 
-fn said_bytes(join: &ClassicJoin) -> usize {
+fn metadata_bytes(join: &ClassicJoin) -> usize {
     join.protocol_type.len() + bytes_of(&join.protocols)
 }
 
 /// Refuses a new member if the group is full, or if a new group would exceed the group limit.
-fn check_room(change: &Change<'_>) -> Result<(), Refusal> {
+fn check_capacity(change: &Change<'_>) -> Result<(), Refusal> {
     let Context {
         config,
         state,
@@ -115,10 +115,10 @@ fn check_room(change: &Change<'_>) -> Result<(), Refusal> {
 }
 
 /// Issues a member id. If too many issued ids are unused, the oldest is dropped.
-fn promise(change: &mut Change<'_>, join: &ClassicJoin) {
+fn issue_member_id(change: &mut Change<'_>, join: &ClassicJoin) {
     let max = change.context.config.max_members;
     let until = change.now() + join.session_timeout;
-    let promised = &mut change.group.promised;
+    let promised = &mut change.group.pending_ids;
     if promised.len() >= max {
         let oldest = promised.iter().min_by_key(|(_, until)| **until);
         let oldest = oldest.map(|(member, _)| member.clone());
@@ -134,8 +134,8 @@ fn add(
     id: &MemberId,
     join: &ClassicJoin,
 ) -> Result<(), Refusal> {
-    check_room(change)?;
-    change.group.promised.remove(id);
+    check_capacity(change)?;
+    change.group.pending_ids.remove(id);
     if change.group.members.is_empty() {
         change.group.protocol_type = Arc::clone(&join.protocol_type);
     }
@@ -146,14 +146,14 @@ fn add(
         syncing: None,
         has_synced: false,
         is_new: true,
-        expires: change.now() + NEW_MEMBER_WAITS,
+        expires: change.now() + NEW_MEMBER_JOIN_TIMEOUT,
     };
     change.group.members.insert(id.clone(), member);
     if let Phase::Preparing {
         first: Some(first), ..
     } = &mut change.group.phase
     {
-        first.more_came = true;
+        first.more_joined = true;
     }
     change.rebalance();
     Ok(())
@@ -166,45 +166,45 @@ fn rejoin(
     id: &MemberId,
     join: &ClassicJoin,
 ) -> Result<(), Refusal> {
-    if join.instance_id.is_none() && change.group.promised.contains_key(id) {
+    if join.instance_id.is_none() && change.group.pending_ids.contains_key(id) {
         return add(change, request, id, join);
     }
     check_member(change.id, &change.group, id, join.instance_id.as_ref())?;
     let is_leader = change.group.leader.as_ref() == Some(id);
     let member = &change.group.members[id];
-    let says_the_same = member.value.protocols == join.protocols;
-    let may_go_on = match change.group.phase {
+    let is_unchanged = member.value.protocols == join.protocols;
+    let skips_rebalance = match change.group.phase {
         // The response to its previous join was lost.
-        Phase::Completing => says_the_same,
+        Phase::Completing => is_unchanged,
         // A leader that rejoins wants to compute a new assignment.
-        Phase::Stable => says_the_same && !is_leader,
+        Phase::Stable => is_unchanged && !is_leader,
         Phase::Empty | Phase::Preparing { .. } => false,
     };
-    if may_go_on {
+    if skips_rebalance {
         let generation = change.group.generation_for(id);
-        change.heard(id);
-        change.answer(request, Ok(ClassicAnswer::Joined(generation)));
+        change.renew_session(id);
+        change.reply(request, Ok(ClassicResponse::Joined(generation)));
         return Ok(());
     }
-    hold(change, request, id, join);
+    park(change, request, id, join);
     change.rebalance();
     Ok(())
 }
 
 /// Parks a member's join. An older parked join, from a connection that the member abandoned, is
 /// failed.
-fn hold(change: &mut Change<'_>, request: RequestId, id: &MemberId, join: &ClassicJoin) {
+fn park(change: &mut Change<'_>, request: RequestId, id: &MemberId, join: &ClassicJoin) {
     let now = change.now();
     let Some(member) = change.group.members.get_mut(id) else {
         return;
     };
     member.value = Arc::new(value_of(join));
     if member.is_new {
-        member.expires = now + NEW_MEMBER_WAITS;
+        member.expires = now + NEW_MEMBER_JOIN_TIMEOUT;
     }
     if let Some(older) = member.joining.replace(request) {
         let error = errors::rebalancing(change.id);
-        change.answer(older, Err(error));
+        change.reply(older, Err(error));
     }
 }
 
@@ -214,7 +214,7 @@ fn replace(change: &mut Change<'_>, request: RequestId, holder: &MemberId, join:
         return;
     };
     if let Some(instance) = &join.instance_id {
-        change.refuse_held(&member, &errors::fenced_instance(instance));
+        change.refuse_parked(&member, &errors::fenced_instance(instance));
     }
     member.value = Arc::new(value_of(join));
     (member.joining, member.syncing) = (None, None);
@@ -225,7 +225,7 @@ fn replace(change: &mut Change<'_>, request: RequestId, holder: &MemberId, join:
         change.group.leader = Some(id.clone());
     }
     if change.group.phase == Phase::Stable
-        && change.group.agreed() == change.group.protocol
+        && change.group.select_protocol() == change.group.protocol
         && !mutant::is_on(Mutant::DisturbForStaticMember)
     {
         // No rebalance is needed. The new id must be persisted for the next coordinator.
@@ -238,13 +238,13 @@ fn replace(change: &mut Change<'_>, request: RequestId, holder: &MemberId, join:
             generation.leader = Some(holder.clone());
             generation.members.clear();
         }
-        change.heard(id);
+        change.renew_session(id);
         if !mutant::is_on(Mutant::ForgetWhoReplaced) {
             change.write();
         }
-        return change.answer(request, Ok(ClassicAnswer::Joined(generation)));
+        return change.reply(request, Ok(ClassicResponse::Joined(generation)));
     }
-    hold(change, request, id, join);
+    park(change, request, id, join);
     change.rebalance();
 }
 
@@ -273,7 +273,7 @@ impl ClassicGroup {
     }
 
     /// True if the joining member has a protocol in common with the group.
-    fn takes(&self, join: &ClassicJoin) -> bool {
+    fn is_compatible_with(&self, join: &ClassicJoin) -> bool {
         if join.protocol_type.is_empty() || join.protocols.is_empty() {
             return false;
         }

@@ -5,7 +5,7 @@ use tidelog_types::{ErrorCode, GroupId, Refusal};
 
 use super::change::{Change, check_generation, check_member};
 use crate::classic::{ClassicGroup, Phase};
-use crate::command::{ClassicAnswer, ClassicLeaver};
+use crate::command::{ClassicLeaver, ClassicResponse};
 use crate::errors;
 use crate::ids::{InstanceId, MemberId, RequestId};
 
@@ -17,12 +17,12 @@ pub(super) fn heartbeat(
 ) -> Result<(), Refusal> {
     check_member(change.id, &change.group, member, instance)?;
     check_generation(change.id, &change.group, generation)?;
-    change.heard(member);
-    let answer = match change.group.phase {
+    change.renew_session(member);
+    let response = match change.group.phase {
         Phase::Preparing { .. } => Err(errors::rebalancing(change.id)),
-        Phase::Empty | Phase::Completing | Phase::Stable => Ok(ClassicAnswer::Heard),
+        Phase::Empty | Phase::Completing | Phase::Stable => Ok(ClassicResponse::HeartbeatOk),
     };
-    change.answer(request, answer);
+    change.reply(request, response);
     Ok(())
 }
 
@@ -32,7 +32,7 @@ pub(super) fn leave(change: &mut Change<'_>, request: RequestId, leavers: &[Clas
     if left.iter().any(Result::is_ok) {
         change.rebalance();
     }
-    change.answer(request, Ok(ClassicAnswer::Left(left)));
+    change.reply(request, Ok(ClassicResponse::Left(left)));
 }
 
 fn leave_one(change: &mut Change<'_>, leaver: &ClassicLeaver) -> Result<(), Refusal> {
@@ -47,7 +47,7 @@ fn leave_one(change: &mut Change<'_>, leaver: &ClassicLeaver) -> Result<(), Refu
             return Err(Refusal::new(ErrorCode::UnknownMemberId, message));
         }
     };
-    if change.group.promised.remove(&member).is_some() {
+    if change.group.pending_ids.remove(&member).is_some() {
         return Ok(());
     }
     check_member(change.id, &change.group, &member, leaver.instance_id.as_ref())?;

@@ -18,7 +18,7 @@
 //!
 //! - `change`: the working copy used by all decisions
 //! - [`join`], [`sync`], [`member`]: request handlers
-//! - [`due`]: timeouts
+//! - `due`: timeouts
 
 mod change;
 pub(super) mod due;
@@ -30,21 +30,26 @@ use tidelog_types::GroupId;
 
 use self::change::Change;
 use super::Context;
-use crate::command::{ClassicAsk, Decision, Effect, Reply};
+use crate::command::{ClassicRequest, Decision, Effect, Reply};
 use crate::ids::RequestId;
 
 /// Decides a member's request. A refused request changes nothing.
-pub(super) fn decide(context: Context<'_>, request: RequestId, id: &GroupId, asks: &ClassicAsk) -> Decision {
+pub(super) fn decide(
+    context: Context<'_>,
+    request: RequestId,
+    id: &GroupId,
+    body: &ClassicRequest,
+) -> Decision {
     let mut change = Change::of(context, id);
-    let decided = match asks {
-        ClassicAsk::Join(join) => join::enter(&mut change, request, join),
-        ClassicAsk::Sync(sync) => sync::take(&mut change, request, sync),
-        ClassicAsk::Heartbeat {
+    let decided = match body {
+        ClassicRequest::Join(join) => join::enter(&mut change, request, join),
+        ClassicRequest::Sync(sync) => sync::take(&mut change, request, sync),
+        ClassicRequest::Heartbeat {
             member,
             generation,
             instance_id,
         } => member::heartbeat(&mut change, request, (member, *generation), instance_id.as_ref()),
-        ClassicAsk::Leave(leavers) => {
+        ClassicRequest::Leave(leavers) => {
             member::leave(&mut change, request, leavers);
             Ok(())
         }

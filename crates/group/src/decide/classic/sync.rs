@@ -8,7 +8,7 @@ use tidelog_types::{ErrorCode, Refusal};
 
 use super::change::{Change, check_generation, check_member};
 use crate::classic::Phase;
-use crate::command::{ClassicAnswer, ClassicSync};
+use crate::command::{ClassicResponse, ClassicSync};
 use crate::errors;
 use crate::ids::{MemberId, RequestId};
 use crate::limits::MAX_CLASSIC_ASSIGNMENT_BYTES;
@@ -19,8 +19,8 @@ pub(super) fn take(change: &mut Change<'_>, request: RequestId, sync: &ClassicSy
     if !mutant::is_on(Mutant::TakeLateAssignment) {
         check_generation(id, &change.group, sync.generation)?;
     }
-    let is_other = |said: &Option<Arc<str>>, held: Option<&Arc<str>>| {
-        said.as_ref().is_some_and(|said| Some(said) != held)
+    let is_other = |claimed: &Option<Arc<str>>, held: Option<&Arc<str>>| {
+        claimed.as_ref().is_some_and(|claimed| Some(claimed) != held)
     };
     if is_other(&sync.protocol_type, Some(&change.group.protocol_type))
         || is_other(&sync.protocol, change.group.protocol.as_ref())
@@ -35,13 +35,13 @@ pub(super) fn take(change: &mut Change<'_>, request: RequestId, sync: &ClassicSy
         }
         Phase::Stable => {
             let assignment = change.group.assignment_of(member);
-            change.heard(member);
+            change.renew_session(member);
             change
                 .group
                 .members
                 .entry(member.clone())
                 .and_modify(|member| member.has_synced = true);
-            change.answer(request, Ok(ClassicAnswer::Assigned(assignment)));
+            change.reply(request, Ok(ClassicResponse::Assigned(assignment)));
             return Ok(());
         }
         Phase::Completing => {}
@@ -51,7 +51,7 @@ pub(super) fn take(change: &mut Change<'_>, request: RequestId, sync: &ClassicSy
         waiting.syncing.replace(request)
     });
     if let Some(older) = older {
-        change.answer(older, Err(errors::rebalancing(id)));
+        change.reply(older, Err(errors::rebalancing(id)));
     }
     if change.group.leader.as_ref() == Some(member) {
         distribute(change, &sync.assignments)?;
@@ -82,7 +82,7 @@ fn distribute(change: &mut Change<'_>, assignments: &BTreeMap<MemberId, Arc<[u8]
     change.write();
     for (request, id) in waiting {
         let assignment = change.group.assignment_of(&id);
-        change.answer(request, Ok(ClassicAnswer::Assigned(assignment)));
+        change.reply(request, Ok(ClassicResponse::Assigned(assignment)));
     }
     Ok(())
 }

@@ -1,11 +1,11 @@
 //! Histories for C3.
 
 use super::Cases;
-use crate::event::{SendId, What};
+use crate::event::{EventKind, SendId};
 use crate::script::*;
 
 pub(super) fn cases() -> Cases {
-    let elsewhere = || What::SendBegan {
+    let elsewhere = || EventKind::SendBegan {
         sender: crate::event::Sender(1),
         send: SendId(1),
         partition: topic(1),
@@ -36,7 +36,7 @@ pub(super) fn cases() -> Cases {
                     send(2, 2, &[20]),
                     read(1, 0, 2, &[(0, 10), (1, 20)]),
                     acked(1, 0, 1),
-                    What::SendUnknown { send: SendId(2) },
+                    EventKind::SendUnknown { send: SendId(2) },
                     read(2, 0, 2, &[(0, 10), (1, 20)]),
                 ]),
             ),

@@ -1,12 +1,12 @@
 //! Histories for C7.
 
 use super::Cases;
-use crate::event::What;
+use crate::event::EventKind;
 use crate::script::*;
 
 pub(super) fn cases() -> Cases {
     let sent = || vec![send(1, 1, &[10, 11, 12, 13])];
-    let with = |events: Vec<What>| history(then(sent(), events));
+    let with = |events: Vec<EventKind>| history(then(sent(), events));
     Cases {
         bad: vec![
             (

@@ -1,11 +1,11 @@
 //! Histories for C9.
 
 use super::Cases;
-use crate::event::What;
+use crate::event::EventKind;
 use crate::script::*;
 
 pub(super) fn cases() -> Cases {
-    let healed = || What::Healed { owed: Vec::new() };
+    let healed = || EventKind::Healed { owed: Vec::new() };
     let seen = || vec![send(1, 1, &[10, 11]), read(1, 0, 2, &[(0, 10), (1, 11)])];
     Cases {
         bad: vec![

@@ -1,11 +1,11 @@
 //! Histories for C10.
 
 use super::Cases;
-use crate::event::What;
+use crate::event::EventKind;
 use crate::script::*;
 
 pub(super) fn cases() -> Cases {
-    let serves = |until| What::Serves {
+    let serves = |until| EventKind::Serves {
         broker: broker(1),
         partition: p0(),
         until: tidelog_types::Offset(until),

@@ -1,11 +1,11 @@
 //! Histories for C11.
 
 use super::Cases;
-use crate::event::What;
+use crate::event::EventKind;
 use crate::script::*;
 
 pub(super) fn cases() -> Cases {
-    let tells = |offset| What::TellsOffset {
+    let tells = |offset| EventKind::ReportsOffset {
         broker: broker(1),
         partition: p0(),
         offset: tidelog_types::Offset(offset),

@@ -13,7 +13,7 @@ pub(super) fn cases() -> Cases {
             committed(2, Acknowledged),
         ]
     };
-    let answers = |request, offset| [offset_asked(request), offset_answered(request, offset)];
+    let answers = |request, offset| [offset_requested(request), offset_returned(request, offset)];
     Cases {
         bad: vec![
             (
@@ -143,9 +143,9 @@ pub(super) fn cases() -> Cases {
                     commit(1, 5),
                     committed(1, Acknowledged),
                     commit(2, 9),
-                    offset_asked(3),
+                    offset_requested(3),
                     committed(2, Acknowledged),
-                    offset_answered(3, Some(5)),
+                    offset_returned(3, Some(5)),
                 ]),
             ),
             (

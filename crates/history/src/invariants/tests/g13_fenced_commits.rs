@@ -1,12 +1,12 @@
 //! Histories for G13.
 
 use super::Cases;
-use crate::event::What;
+use crate::event::EventKind;
 use crate::script::*;
 
 pub(super) fn cases() -> Cases {
     let taken = |member: Option<u32>, held| {
-        history([What::CommitTaken {
+        history([EventKind::CommitAccepted {
             group: name("g"),
             member: member.map(|epoch| (name("m"), epoch)),
             held,

@@ -1,36 +1,36 @@
 //! Histories for G14.
 
 use super::Cases;
-use crate::event::What;
+use crate::event::EventKind;
 use crate::script::*;
 
 pub(super) fn cases() -> Cases {
-    let assigned_in = |epoch, member, partition| What::Assigned {
+    let assigned_in = |epoch, member, partition| EventKind::Assigned {
         group: name("g"),
         member: name(member),
         epoch,
         partitions: vec![topic(partition)],
     };
     let assigned = |member, partition| assigned_in(None, member, partition);
-    let gave_up = |member, partition| What::GaveUp {
+    let gave_up = |member, partition| EventKind::GaveUp {
         group: name("g"),
         member: name(member),
         partitions: vec![topic(partition)],
     };
     let member = || (name("g"), name("a"));
-    let ended = || What::MemberEnded {
+    let ended = || EventKind::MemberEnded {
         group: member().0,
         member: member().1,
     };
-    let removed = || What::MemberRemoved {
+    let removed = || EventKind::MemberRemoved {
         group: member().0,
         member: member().1,
     };
-    let joined = || What::MemberJoined {
+    let joined = || EventKind::MemberJoined {
         group: member().0,
         member: member().1,
     };
-    let other_group = What::Assigned {
+    let other_group = EventKind::Assigned {
         group: name("h"),
         member: name("b"),
         epoch: None,

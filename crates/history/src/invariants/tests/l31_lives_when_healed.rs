@@ -1,18 +1,18 @@
 //! Histories for L31.
 
 use super::Cases;
-use crate::event::{Owed, What};
+use crate::event::{EventKind, Obligation};
 use crate::script::*;
 
 pub(super) fn cases() -> Cases {
-    let healed = |reads, writes| What::Healed {
-        owed: vec![Owed {
+    let healed = |reads, writes| EventKind::Healed {
+        owed: vec![Obligation {
             partition: p0(),
             reads,
             writes,
         }],
     };
-    let ended = || What::Ended { up: brokers(&[1]) };
+    let ended = || EventKind::Ended { up: brokers(&[1]) };
     Cases {
         bad: vec![
             (
@@ -66,8 +66,8 @@ pub(super) fn cases() -> Cases {
                 "to be told where it ends is not to read it",
                 timed([
                     (5, healed(true, false)),
-                    (6, end_asked(1, None)),
-                    (7, end_answered(1, 0, 1)),
+                    (6, end_requested(1, None)),
+                    (7, end_returned(1, 0, 1)),
                     (8, ended()),
                 ]),
             ),

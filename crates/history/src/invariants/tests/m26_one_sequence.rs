@@ -1,11 +1,11 @@
 //! Histories for M26.
 
 use super::Cases;
-use crate::event::What;
+use crate::event::EventKind;
 use crate::script::*;
 
 pub(super) fn cases() -> Cases {
-    let applied = |id, index, command, state| What::Applied {
+    let applied = |id, index, command, state| EventKind::Applied {
         broker: broker(id),
         index,
         command,

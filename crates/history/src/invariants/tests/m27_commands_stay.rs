@@ -1,18 +1,18 @@
 //! Histories for M27.
 
 use super::Cases;
-use crate::event::What;
+use crate::event::EventKind;
 use crate::script::*;
 
 pub(super) fn cases() -> Cases {
-    let applied = |id, index, command| What::Applied {
+    let applied = |id, index, command| EventKind::Applied {
         broker: broker(id),
         index,
         command,
         state: 0,
     };
-    let acknowledged = |index, command| What::CommandAcknowledged { index, command };
-    let ended = || What::Ended { up: brokers(&[1, 2]) };
+    let acknowledged = |index, command| EventKind::CommandAcknowledged { index, command };
+    let ended = || EventKind::Ended { up: brokers(&[1, 2]) };
     Cases {
         bad: vec![
             (

@@ -3,7 +3,7 @@
 use tidelog_types::BrokerEpoch;
 
 use super::Cases;
-use crate::event::What;
+use crate::event::EventKind;
 use crate::script::*;
 
 pub(super) fn cases() -> Cases {
@@ -16,7 +16,7 @@ pub(super) fn cases() -> Cases {
             &[],
         ))
     };
-    let broker_registered = |id, epoch| What::BrokerRegistered {
+    let broker_registered = |id, epoch| EventKind::BrokerRegistered {
         broker: broker(id),
         epoch: BrokerEpoch(epoch),
         directory: tidelog_types::DirectoryId::from_slice(&[1; 16]).unwrap(),

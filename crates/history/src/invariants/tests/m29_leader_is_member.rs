@@ -3,13 +3,13 @@
 use tidelog_types::LeaderEpoch;
 
 use super::Cases;
-use crate::event::What;
+use crate::event::EventKind;
 use crate::script::*;
 
 pub(super) fn cases() -> Cases {
     let state =
         |leader, epoch, isr: &[u32], elr: &[u32]| registered(registration(leader, epoch, epoch, isr, elr));
-    let counts = |epoch, members: &[u32]| What::Counts {
+    let counts = |epoch, members: &[u32]| EventKind::MaximalIsrChanged {
         broker: broker(1),
         partition: p0(),
         epoch: LeaderEpoch(epoch),
@@ -46,7 +46,7 @@ pub(super) fn cases() -> Cases {
             (
                 "another topic allows it",
                 history([
-                    What::UncleanElection {
+                    EventKind::UncleanElection {
                         topic: tidelog_types::TopicId::from_slice(&[8; 16]).unwrap(),
                         allowed: true,
                     },

@@ -1,11 +1,11 @@
 //! Histories for M30.
 
 use super::Cases;
-use crate::event::What;
+use crate::event::EventKind;
 use crate::script::*;
 
 pub(super) fn cases() -> Cases {
-    let voted = |node, term, candidate| What::Voted {
+    let voted = |node, term, candidate| EventKind::Voted {
         node,
         term,
         candidate,

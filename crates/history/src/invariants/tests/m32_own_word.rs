@@ -1,11 +1,11 @@
 //! Histories for M32.
 
 use super::Cases;
-use crate::event::What;
+use crate::event::EventKind;
 use crate::script::*;
 
 pub(super) fn cases() -> Cases {
-    let changed = |id, by| What::StandingChanged {
+    let changed = |id, by| EventKind::BrokerStateChanged {
         broker: broker(id),
         by: broker(by),
     };

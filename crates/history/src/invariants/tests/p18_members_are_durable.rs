@@ -3,12 +3,12 @@
 use tidelog_types::{BrokerEpoch, DirectoryId};
 
 use super::Cases;
-use crate::event::What;
+use crate::event::EventKind;
 use crate::script::*;
 
 pub(super) fn cases() -> Cases {
     let one = || replicated(&entry(0, 1, &[10]));
-    let on_directory = |epoch, byte: u8| What::BrokerRegistered {
+    let on_directory = |epoch, byte: u8| EventKind::BrokerRegistered {
         broker: broker(3),
         epoch: BrokerEpoch(epoch),
         directory: DirectoryId::from_slice(&[byte; 16]).unwrap(),

@@ -3,11 +3,11 @@
 use tidelog_types::LeaderEpoch;
 
 use super::Cases;
-use crate::event::What;
+use crate::event::EventKind;
 use crate::script::*;
 
 pub(super) fn cases() -> Cases {
-    let counts = |epoch, members: &[u32]| What::Counts {
+    let counts = |epoch, members: &[u32]| EventKind::MaximalIsrChanged {
         broker: broker(1),
         partition: p0(),
         epoch: LeaderEpoch(epoch),

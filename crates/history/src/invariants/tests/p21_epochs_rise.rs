@@ -3,11 +3,11 @@
 use tidelog_types::{EpochEntry, Offset};
 
 use super::Cases;
-use crate::event::What;
+use crate::event::EventKind;
 use crate::script::*;
 
 pub(super) fn cases() -> Cases {
-    let derived = |epochs: &[(u32, u64)]| What::Derived {
+    let derived = |epochs: &[(u32, u64)]| EventKind::Derived {
         broker: broker(1),
         partition: p0(),
         epochs: epochs

@@ -3,7 +3,7 @@
 use tidelog_types::{Offset, ProducerEpoch, ProducerId, ProducerState, RememberedBatch, Sequence};
 
 use super::Cases;
-use crate::event::What;
+use crate::event::EventKind;
 use crate::script::*;
 
 pub(super) fn cases() -> Cases {
@@ -21,7 +21,7 @@ pub(super) fn cases() -> Cases {
             .collect(),
         last_timestamp_ms: 0,
     };
-    let derived = |producers: Vec<ProducerState>| What::Derived {
+    let derived = |producers: Vec<ProducerState>| EventKind::Derived {
         broker: broker(1),
         partition: p0(),
         epochs: vec![tidelog_types::EpochEntry {
@@ -30,7 +30,7 @@ pub(super) fn cases() -> Cases {
         }],
         producers,
     };
-    let log = |count: u64| -> Vec<What> {
+    let log = |count: u64| -> Vec<EventKind> {
         (0..count)
             .map(|at| copies(1, produced(at, 1, &[at], at as i32)))
             .collect()

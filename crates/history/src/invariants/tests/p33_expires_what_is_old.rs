@@ -5,11 +5,11 @@ use std::time::Duration;
 use tidelog_types::Offset;
 
 use super::Cases;
-use crate::event::What;
+use crate::event::EventKind;
 use crate::script::*;
 
 pub(super) fn cases() -> Cases {
-    let expired = |id, log_start, kept_seconds: Option<u64>, leading| What::Expired {
+    let expired = |id, log_start, kept_seconds: Option<u64>, leading| EventKind::Expired {
         broker: broker(id),
         partition: p0(),
         log_start: Offset(log_start),
@@ -17,7 +17,7 @@ pub(super) fn cases() -> Cases {
         leading,
     };
     // Two batches at seconds 1 and 5, both committed, and a third that is not.
-    let log = |rest: Vec<(u64, What)>| {
+    let log = |rest: Vec<(u64, EventKind)>| {
         let begun = [
             (0, leads(1, 1, 1)),
             (1, appends(1, entry(0, 1, &[10]))),

@@ -3,18 +3,18 @@
 use tidelog_types::{LeaderEpoch, Offset};
 
 use super::Cases;
-use crate::event::What;
+use crate::event::EventKind;
 use crate::script::*;
 
 pub(super) fn cases() -> Cases {
-    let deleted = |log_start, epoch| What::RecordsDeleted {
+    let deleted = |log_start, epoch| EventKind::RecordsDeleted {
         partition: p0(),
         log_start: Offset(log_start),
         leader_epoch: LeaderEpoch(epoch),
     };
     // One batch of two records is on all three replicas, and the leader has deleted the first
     // record.
-    let log = |rest: Vec<What>| {
+    let log = |rest: Vec<EventKind>| {
         let trimmed_at_leader = then(replicated(&entry(0, 1, &[10, 11])), [trimmed(1, 1)]);
         history(then(trimmed_at_leader, rest))
     };

@@ -1,7 +1,7 @@
 //! Histories for P35.
 
 use super::Cases;
-use crate::event::{Value, What};
+use crate::event::{EventKind, Value};
 use crate::script::*;
 
 /// Marks a record removed by compaction.
@@ -9,7 +9,7 @@ const GONE: u64 = Value::GONE.0;
 
 pub(super) fn cases() -> Cases {
     // Values 10 and 22 share a key, and 11 has another. The last batch is not committed.
-    let log = |rest: Vec<What>| {
+    let log = |rest: Vec<EventKind>| {
         let mut begun = replicated(&entry(0, 1, &[10, 11, 22]));
         begun.push(appends(1, entry(3, 1, &[23])));
         history(then(begun, rest))

@@ -1,7 +1,7 @@
 //! Histories for P36.
 
 use super::Cases;
-use crate::event::{Value, What};
+use crate::event::{EventKind, Value};
 use crate::script::*;
 
 /// Marks a record removed by compaction.
@@ -11,7 +11,7 @@ pub(super) fn cases() -> Cases {
     // Values 10 and 46 share a key, and 46 is its tombstone. Broker 3 has not received the
     // tombstone.
     let later = || entry(1, 1, &[46, 11]);
-    let log = |rest: Vec<What>| {
+    let log = |rest: Vec<EventKind>| {
         let committed = [
             registered(registration(Some(1), 1, 2, &[1, 2], &[])),
             appends(1, later()),

@@ -10,7 +10,7 @@ use crate::conformance::{Draw, Reference, Step, compare, draws};
 
 /// One event of a history.
 #[derive(Debug, Clone)]
-enum Happening {
+enum Event {
     Call(Draw),
     /// Performs at most this many writes.
     Write(usize),
@@ -23,15 +23,15 @@ enum Happening {
     Restart,
 }
 
-fn happenings() -> impl Strategy<Value = Vec<Happening>> {
+fn events() -> impl Strategy<Value = Vec<Event>> {
     let one = prop_oneof![
-        12 => draws().prop_map(Happening::Call),
-        6 => (1usize..6).prop_map(Happening::Write),
-        3 => Just(Happening::BeginSync),
-        3 => Just(Happening::EndSync),
-        1 => any::<u8>().prop_map(Happening::Load),
-        2 => (0usize..8).prop_map(Happening::Crash),
-        1 => Just(Happening::Restart),
+        12 => draws().prop_map(Event::Call),
+        6 => (1usize..6).prop_map(Event::Write),
+        3 => Just(Event::BeginSync),
+        3 => Just(Event::EndSync),
+        1 => any::<u8>().prop_map(Event::Load),
+        2 => (0usize..8).prop_map(Event::Crash),
+        1 => Just(Event::Restart),
     ];
     prop::collection::vec(one, 1..80)
 }
@@ -47,8 +47,8 @@ struct Timeline {
     durable: usize,
     syncing: Option<usize>,
     /// The expected reports since the last crash.
-    told_written: Vec<Progress>,
-    told_durable: HashMap<LocalPartition, (Offset, Offset)>,
+    reported_written: Vec<Progress>,
+    reported_durable: HashMap<LocalPartition, (Offset, Offset)>,
 }
 
 impl Timeline {
@@ -59,8 +59,8 @@ impl Timeline {
             written: 0,
             durable: 0,
             syncing: None,
-            told_written: Vec::new(),
-            told_durable: HashMap::new(),
+            reported_written: Vec::new(),
+            reported_durable: HashMap::new(),
         }
     }
 
@@ -76,7 +76,7 @@ impl Timeline {
     /// True if a truncation is waiting to be synced.
     fn is_blocked(&self) -> bool {
         let unsynced = &self.writes[self.durable..self.written];
-        unsynced.iter().any(is_synced_alone)
+        unsynced.iter().any(is_barrier)
     }
 
     /// Returns the progress that a write reports, if any.
@@ -84,7 +84,7 @@ impl Timeline {
         let partition = match &self.writes[write] {
             Step::Append(append) => append.partition,
             Step::Truncate(truncate) => truncate.partition,
-            Step::BeginAnew(anew) => anew.partition,
+            Step::ResetLog(reset) => reset.partition,
             Step::Trim(local, _) => *local,
             _ => return None,
         };
@@ -101,9 +101,9 @@ impl Timeline {
         if self.written == self.writes.len() || self.is_blocked() {
             return false;
         }
-        let is_told_later = is_synced_alone(&self.writes[self.written]);
-        if !is_told_later {
-            self.told_written.extend(self.progress(self.written));
+        let is_reported_later = is_barrier(&self.writes[self.written]);
+        if !is_reported_later {
+            self.reported_written.extend(self.progress(self.written));
         }
         self.written += 1;
         true
@@ -125,11 +125,11 @@ impl Timeline {
         };
         for write in self.durable..end {
             let progress = self.progress(write);
-            if is_synced_alone(&self.writes[write]) {
-                self.told_written.extend(progress);
+            if is_barrier(&self.writes[write]) {
+                self.reported_written.extend(progress);
             }
-            self.told_durable
-                .extend(progress.map(|told| (told.partition, (told.log_start, told.end))));
+            self.reported_durable
+                .extend(progress.map(|report| (report.partition, (report.log_start, report.end))));
         }
         self.durable = end;
         true
@@ -151,37 +151,37 @@ impl Timeline {
 }
 
 /// A store and its expected state.
-struct Driven {
+struct Harness {
     store: Arc<MemoryStore>,
     recorder: Arc<Recorder>,
     expected: Timeline,
 }
 
-impl Driven {
+impl Harness {
     fn new() -> Self {
         let recorder = Arc::new(Recorder::default());
-        let mut driven = Self {
+        let mut harness = Self {
             store: MemoryStore::new(Arc::clone(&recorder) as Arc<dyn StoreListener>),
             recorder,
             expected: Timeline::beginning_with(Reference::default()),
         };
         for _ in 0..2 {
-            driven.call(&Draw::Create);
+            harness.call(&Draw::Create);
         }
-        driven
+        harness
     }
 
-    fn happen(&mut self, happening: &Happening) {
-        match happening {
-            Happening::Call(draw) => self.call(draw),
-            Happening::Write(most) => {
-                for _ in 0..*most {
+    fn apply(&mut self, event: &Event) {
+        match event {
+            Event::Call(draw) => self.call(draw),
+            Event::Write(max) => {
+                for _ in 0..*max {
                     assert_eq!(self.store.step_write(), self.expected.write());
                 }
             }
-            Happening::BeginSync => assert_eq!(self.store.begin_sync(), self.expected.begin_sync()),
-            Happening::EndSync => assert_eq!(self.store.end_sync(), self.expected.end_sync()),
-            Happening::Load(pick) => {
+            Event::BeginSync => assert_eq!(self.store.begin_sync(), self.expected.begin_sync()),
+            Event::EndSync => assert_eq!(self.store.end_sync(), self.expected.end_sync()),
+            Event::Load(pick) => {
                 let logs = &self.expected.latest().logs;
                 if let Some(at) = usize::from(*pick).checked_rem(logs.len()) {
                     let (&local, log) = logs.iter().nth(at).unwrap();
@@ -189,19 +189,19 @@ impl Driven {
                     self.expected.drain();
                 }
             }
-            Happening::Crash(kept) => {
+            Event::Crash(kept) => {
                 let unsynced = self.expected.written - self.expected.durable;
                 assert_eq!(self.store.unsynced_writes(), unsynced);
                 self.store.crash(*kept);
                 let left = self.expected.durable + unsynced.min(*kept);
                 self.begin_again(self.expected.states[left].clone());
             }
-            Happening::Restart => {
+            Event::Restart => {
                 self.store.restart().unwrap();
                 self.begin_again(self.expected.latest().clone());
             }
         }
-        self.compare_as_it_is();
+        self.compare_without_writing();
     }
 
     fn call(&mut self, draw: &Draw) {
@@ -228,7 +228,7 @@ impl Driven {
             Step::Append(append) => self.store.append(append.clone()),
             Step::Truncate(truncate) => self.store.truncate(truncate.clone()),
             Step::Trim(local, start) => self.store.trim(*local, *start),
-            Step::BeginAnew(anew) => self.store.begin_anew(anew.clone()),
+            Step::ResetLog(reset) => self.store.reset_log(reset.clone()),
             Step::Replace(replace) => self.store.replace(replace.clone()),
             Step::Checkpoint(local, offset) => self.store.checkpoint(*local, *offset),
             // Every step is followed by a full read anyway.
@@ -240,12 +240,12 @@ impl Driven {
     /// Restarts the timeline at `state`, when everything is durable and nothing is in progress.
     fn settle(&mut self, state: Reference) {
         let Timeline {
-            told_written,
-            told_durable,
+            reported_written,
+            reported_durable,
             ..
         } = std::mem::replace(&mut self.expected, Timeline::beginning_with(state));
-        self.expected.told_written = told_written;
-        self.expected.told_durable = told_durable;
+        self.expected.reported_written = reported_written;
+        self.expected.reported_durable = reported_durable;
     }
 
     fn begin_again(&mut self, state: Reference) {
@@ -255,7 +255,7 @@ impl Driven {
     }
 
     /// Compares readable data and reports with the timeline, using only calls that write nothing.
-    fn compare_as_it_is(&self) {
+    fn compare_without_writing(&self) {
         let (written, latest) = (
             &self.expected.states[self.expected.written],
             self.expected.latest(),
@@ -272,14 +272,14 @@ impl Driven {
             assert_eq!((read.batches, read.next), (expected, next), "{local}");
             log.check_size(self.store.size_bytes(local).unwrap());
         }
-        let heard = self.recorder.heard();
-        assert_eq!(heard.written, self.expected.told_written);
-        let durable = heard
+        let reports = self.recorder.reports();
+        assert_eq!(reports.written, self.expected.reported_written);
+        let durable = reports
             .durable
             .iter()
-            .map(|told| (told.partition, (told.log_start, told.end)));
-        assert_eq!(durable.collect::<HashMap<_, _>>(), self.expected.told_durable);
-        assert_eq!(heard.failures, []);
+            .map(|report| (report.partition, (report.log_start, report.end)));
+        assert_eq!(durable.collect::<HashMap<_, _>>(), self.expected.reported_durable);
+        assert_eq!(reports.failures, []);
     }
 }
 
@@ -291,14 +291,14 @@ proptest! {
     })]
 
     #[test]
-    fn a_crash_keeps_a_prefix_of_whole_writes(happenings in happenings()) {
-        let mut driven = Driven::new();
-        for happening in &happenings {
-            driven.happen(happening);
+    fn crash_keeps_prefix_of_whole_writes(events in events()) {
+        let mut harness = Harness::new();
+        for event in &events {
+            harness.apply(event);
         }
     }
 }
 
-fn is_synced_alone(write: &Step) -> bool {
-    matches!(write, Step::Truncate(_) | Step::BeginAnew(..))
+fn is_barrier(write: &Step) -> bool {
+    matches!(write, Step::Truncate(_) | Step::ResetLog(..))
 }

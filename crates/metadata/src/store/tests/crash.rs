@@ -17,11 +17,11 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use parking_lot::Mutex;
 
-use self::child::{CASE, Case, live, run_child, runtime};
-use self::left::{Loss, check, copy_folder, lose};
+use self::child::{CASE, Case, child_main, run_child, runtime};
+use self::verify::{Loss, check, copy_folder, lose};
 use super::*;
 
-type Checked<T = ()> = Result<T, String>;
+type CheckResult<T = ()> = Result<T, String>;
 
 macro_rules! ensure {
     ($holds:expr, $($why:tt)+) => {
@@ -34,9 +34,9 @@ macro_rules! ensure {
 
 // Declared after the macro that they use.
 mod child;
-mod left;
 mod node;
 mod script;
+mod verify;
 
 /// Every crash point that the script must hit. Add new points here.
 const POINTS: [&str; 18] = [
@@ -67,7 +67,7 @@ const WORKERS: usize = 3;
 
 /// Kills a child at one hit of a crash point, and checks every variant of data loss. Returns false
 /// if the script never reaches that hit.
-fn run_case(root: &Path, kill_at: &(String, u64), mutant: Option<&str>) -> Checked<bool> {
+fn run_case(root: &Path, kill_at: &(String, u64), mutant: Option<&str>) -> CheckResult<bool> {
     let died = Case {
         root: root.join(format!("{}-{}", kill_at.0.replace(['/', ':'], "-"), kill_at.1)),
     };
@@ -136,7 +136,7 @@ fn run_all(mutant: Option<&str>) -> (usize, Vec<String>) {
 #[test]
 fn nothing_answered_is_lost_at_any_crash_point() {
     if let Some(root) = std::env::var_os(CASE) {
-        live(root.into());
+        child_main(root.into());
         return;
     }
     let (cases, violations) = run_all(None);
@@ -159,14 +159,14 @@ fn caught(mutant: tidelog_types::Mutant) -> String {
 
 #[cfg(feature = "mutants")]
 #[test]
-fn m30_a_vote_that_is_answered_before_it_is_synced_is_caught() {
+fn m30_vote_acknowledged_before_sync_is_caught() {
     let violation = caught(tidelog_types::Mutant::AnswerVoteBeforeSync);
     assert!(violation.contains("M30"), "{violation}");
 }
 
 #[cfg(feature = "mutants")]
 #[test]
-fn m27_a_log_that_is_purged_before_its_snapshot_is_synced_is_caught() {
+fn m27_purge_before_snapshot_sync_is_caught() {
     let violation = caught(tidelog_types::Mutant::PurgeBeforeSnapshotSync);
     let damaged = violation.contains("metadata snapshot is damaged");
     assert!(damaged || violation.contains("M27"), "{violation}");

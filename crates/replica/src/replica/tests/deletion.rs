@@ -29,7 +29,7 @@ fn has_deleted(follower: u32, start: u64) -> FollowerDurable {
 }
 
 #[test]
-fn a_deletion_is_committed_once_it_is_durable_on_every_member() {
+fn deletion_commits_once_durable_on_all_members() {
     let mut leader = leader_of_ten(&[1, 2, 3]);
     let (is_committed, effects) = leader.delete_records(None, Offset(4)).unwrap();
     assert_eq!(
@@ -65,7 +65,7 @@ fn leader_from_four(isr: &[u32]) -> Replica {
 /// Another member may not yet have applied a deletion that this replica made before it became
 /// leader. The previous leader was still waiting for that.
 #[test]
-fn a_new_leader_hears_every_member_before_a_deletion_counts_as_committed() {
+fn new_leader_awaits_all_members_before_committing_deletion() {
     let mut leader = leader_from_four(&[1, 2]);
     let (_, effects) = leader.follower_fetch(&fetch(2, 6, Some(3), 6), T0).unwrap();
     assert_eq!(effects, []);
@@ -79,7 +79,7 @@ fn a_new_leader_hears_every_member_before_a_deletion_counts_as_committed() {
 }
 
 #[test]
-fn a_deletion_is_refused_and_changes_nothing_above_what_is_committed_or_with_too_few_replicas() {
+fn deletion_refused_above_high_watermark_or_under_min_isr() {
     let mut leader = leader_of_ten(&[1, 2]);
     assert_eq!(
         code(leader.delete_records(None, Offset(11))),
@@ -94,7 +94,7 @@ fn a_deletion_is_refused_and_changes_nothing_above_what_is_committed_or_with_too
 }
 
 #[test]
-fn r7_a_replica_joins_without_what_was_deleted() {
+fn r7_replica_joins_only_after_applying_deletion() {
     let mut leader = leader_of_ten(&[1, 2]);
     leader.delete_records(None, Offset(4)).unwrap();
     leader.durable_start(Offset(4), T0);
@@ -108,7 +108,7 @@ fn r7_a_replica_joins_without_what_was_deleted() {
 /// A trim's report also contains the log end. If it arrived after a truncation, it would be
 /// mistaken for the end of newly appended records.
 #[test]
-fn r5_a_truncation_waits_until_a_trim_is_durable() {
+fn r5_truncation_waits_for_durable_trim() {
     let log = PartitionLog {
         high_watermark: Offset(2),
         ..three_epochs()
@@ -117,7 +117,7 @@ fn r5_a_truncation_waits_until_a_trim_is_durable() {
     apply(&mut replica, &registration(1, 4, 1, &[1]));
     replica.trim(None, Offset(2)).unwrap();
     apply(&mut replica, &registration(2, 5, 2, &[2]));
-    let diverging = Fetched::Diverging(DivergingEpoch {
+    let diverging = FetchResult::Diverging(DivergingEpoch {
         epoch: LeaderEpoch(2),
         end_offset: Offset(4),
     });
@@ -136,7 +136,7 @@ fn r5_a_truncation_waits_until_a_trim_is_durable() {
 
 /// Brokers of the first feature level do not report their durable log start.
 #[test]
-fn an_older_follower_joins_a_log_whose_beginning_is_deleted() {
+fn older_follower_joins_trimmed_log() {
     let mut leader = leader_from_four(&[1]);
     let mut joins = |durable_start| {
         let fetch = FollowerFetch {

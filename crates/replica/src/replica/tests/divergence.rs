@@ -2,8 +2,8 @@
 
 use super::*;
 
-fn diverging(epoch: u32, end: u64) -> Fetched<&'static [BatchInfo]> {
-    Fetched::Diverging(DivergingEpoch {
+fn diverging(epoch: u32, end: u64) -> FetchResult<&'static [BatchInfo]> {
+    FetchResult::Diverging(DivergingEpoch {
         epoch: LeaderEpoch(epoch),
         end_offset: Offset(end),
     })
@@ -17,33 +17,33 @@ fn truncate(to: u64) -> Effect {
     }
 }
 
-fn begin_anew(start: u64) -> Effect {
+fn reset_log(start: u64) -> Effect {
     let start = Offset(start);
-    Effect::BeginAnew {
+    Effect::ResetLog {
         start,
-        producers: crate::ProducerTable::default().begin_anew(start),
+        producers: crate::ProducerTable::default().reset(start),
     }
 }
 
 #[test]
-fn r5_a_leader_tells_where_the_logs_part() {
+fn r5_leader_reports_divergence_point() {
     let mut leader = replica_on(1, three_epochs());
     apply(&mut leader, &registration(1, 5, 1, &[1, 2, 3]));
-    let mut answer = |offset, last| {
+    let mut response = |offset, last| {
         leader
             .follower_fetch(&fetch(2, offset, Some(last), 0), T0)
             .unwrap()
             .0
     };
     let parts = |epoch, end| {
-        Fetched::Diverging(DivergingEpoch {
+        FetchResult::Diverging(DivergingEpoch {
             epoch: LeaderEpoch(epoch),
             end_offset: Offset(end),
         })
     };
-    assert_eq!(answer(5, 2), parts(2, 4), "its epoch 2 went on for longer");
-    assert_eq!(answer(5, 4), parts(3, 6), "epoch 4 is unknown here");
-    assert!(matches!(answer(4, 2), Fetched::Batches { .. }));
+    assert_eq!(response(5, 2), parts(2, 4), "its epoch 2 went on for longer");
+    assert_eq!(response(5, 4), parts(3, 6), "epoch 4 is unknown here");
+    assert!(matches!(response(4, 2), FetchResult::Batches { .. }));
     assert_eq!(
         leader.log().high_watermark(),
         Offset(0),
@@ -52,7 +52,7 @@ fn r5_a_leader_tells_where_the_logs_part() {
 }
 
 #[test]
-fn r5_a_follower_truncates_to_the_smaller_end_of_the_epoch() {
+fn r5_follower_truncates_to_lower_epoch_end() {
     let mut follower = replica_on(2, three_epochs());
     apply(&mut follower, &registration(1, 5, 1, &[1, 2]));
     assert_eq!(
@@ -74,7 +74,7 @@ fn r5_a_follower_truncates_to_the_smaller_end_of_the_epoch() {
 /// The leader's end of epoch 2 may fall inside a batch of epoch 1 in this log, and a store
 /// truncates only whole batches.
 #[test]
-fn r5_a_follower_without_the_leaders_epoch_truncates_to_the_end_of_its_own_and_asks_again() {
+fn r5_unknown_epoch_truncates_to_own_and_refetches() {
     let entry = |epoch, start| EpochEntry {
         epoch: LeaderEpoch(epoch),
         start_offset: Offset(start),
@@ -98,12 +98,12 @@ fn r5_a_follower_without_the_leaders_epoch_truncates_to_the_end_of_its_own_and_a
 }
 
 #[test]
-fn r5_truncation_waits_for_what_is_under_way() {
+fn r5_truncation_waits_for_pending_writes() {
     let mut follower = replica_on(2, PartitionLog::default());
     apply(&mut follower, &registration(1, 5, 1, &[1, 2]));
     let batches = [batch(0, 2, 4), batch(2, 2, 5)];
-    let answer = prefix(&batches, 0, 0);
-    assert_eq!(fetched(&mut follower, answer).epochs.len(), 2);
+    let response = prefix(&batches, 0, 0);
+    assert_eq!(fetched(&mut follower, response).epochs.len(), 2);
     apply(&mut follower, &registration(3, 6, 2, &[2, 3]));
     assert_eq!(fetched(&mut follower, diverging(4, 2)).effects, []);
     assert_eq!(follower.next_fetch(), None);
@@ -115,7 +115,7 @@ fn r5_truncation_waits_for_what_is_under_way() {
 }
 
 #[test]
-fn r5_a_truncation_waits_until_the_one_before_it_is_durable() {
+fn r5_truncation_waits_for_previous_truncation() {
     let mut follower = replica_on(2, three_epochs());
     apply(&mut follower, &registration(1, 5, 1, &[1, 2]));
     fetched(&mut follower, diverging(2, 4));
@@ -128,8 +128,8 @@ fn r5_a_truncation_waits_until_the_one_before_it_is_durable() {
     // Otherwise the first truncation's report would arrive now, and mark unsynced records as
     // durable.
     let batches = [batch(1, 5, 5)];
-    let answer = prefix(&batches, 0, 0);
-    fetched(&mut follower, answer);
+    let response = prefix(&batches, 0, 0);
+    fetched(&mut follower, response);
     follower.durable(Offset(1), T0);
     assert_eq!(follower.log().durable_end(), Offset(1));
     follower.durable(Offset(6), T0);
@@ -137,21 +137,21 @@ fn r5_a_truncation_waits_until_the_one_before_it_is_durable() {
 }
 
 #[test]
-fn r5_what_moved_at_the_leader_counts_only_for_a_prefix_of_its_log() {
+fn r5_leader_progress_requires_confirmed_prefix() {
     let mut follower = replica_on(2, three_epochs());
     apply(&mut follower, &registration(1, 5, 1, &[1, 2]));
-    let progress = Fetched::Progress(Told {
+    let progress = FetchResult::Progress(LeaderProgress {
         high_watermark: Offset(6),
-        ..Told::default()
+        ..LeaderProgress::default()
     });
     assert_eq!(
         fetched(&mut follower, progress).effects,
         [],
         "its tail may be another than the leader's"
     );
-    let answer = prefix(&[], 2, 0);
+    let response = prefix(&[], 2, 0);
     assert_eq!(
-        fetched(&mut follower, answer).effects,
+        fetched(&mut follower, response).effects,
         [Effect::HighWatermark(Offset(2))]
     );
     assert_eq!(
@@ -160,7 +160,7 @@ fn r5_what_moved_at_the_leader_counts_only_for_a_prefix_of_its_log() {
     );
     let late = FetchedFromLeader {
         leader_epoch: LeaderEpoch(5),
-        answer: diverging(1, 1),
+        response: diverging(1, 1),
         now: T0,
     };
     assert_eq!(
@@ -172,7 +172,7 @@ fn r5_what_moved_at_the_leader_counts_only_for_a_prefix_of_its_log() {
 }
 
 #[test]
-fn r5_a_follower_below_the_leaders_log_start_begins_anew() {
+fn r5_follower_below_leader_log_start_resets() {
     let mut leader = replica_on(
         1,
         PartitionLog {
@@ -181,13 +181,16 @@ fn r5_a_follower_below_the_leaders_log_start_begins_anew() {
         },
     );
     apply(&mut leader, &registration(1, 5, 1, &[1, 2]));
-    let (answer, _) = leader.follower_fetch(&fetch(2, 2, Some(1), 2), T0).unwrap();
-    assert_eq!(answer, Fetched::BeforeLogStart { log_start: Offset(4) });
+    let (response, _) = leader.follower_fetch(&fetch(2, 2, Some(1), 2), T0).unwrap();
+    assert_eq!(response, FetchResult::BeforeLogStart { log_start: Offset(4) });
 
     let mut follower = replica_on(2, PartitionLog::default());
     apply(&mut follower, &registration(1, 5, 1, &[1, 2]));
-    let taken = fetched(&mut follower, Fetched::BeforeLogStart { log_start: Offset(4) });
-    let anew = begin_anew(4);
+    let taken = fetched(
+        &mut follower,
+        FetchResult::BeforeLogStart { log_start: Offset(4) },
+    );
+    let anew = reset_log(4);
     assert_eq!(taken.effects, [anew, Effect::FetchAgain]);
     let reached = |follower: &Replica| {
         let position = follower.next_fetch().unwrap();
@@ -205,7 +208,7 @@ fn r5_a_follower_below_the_leaders_log_start_begins_anew() {
 }
 
 #[test]
-fn r5_r16_a_follower_with_nothing_in_common_with_a_trimmed_leader_begins_anew() {
+fn r5_r16_follower_sharing_nothing_resets() {
     let trimmed = PartitionLog {
         log_start: Offset(6),
         log_end: Offset(8),
@@ -218,28 +221,28 @@ fn r5_r16_a_follower_with_nothing_in_common_with_a_trimmed_leader_begins_anew() 
     };
     let mut leader = replica_on(1, trimmed);
     apply(&mut leader, &registration(1, 5, 1, &[1]));
-    let anew = Fetched::BeforeLogStart { log_start: Offset(6) };
+    let anew = FetchResult::BeforeLogStart { log_start: Offset(6) };
     for offset in [6, 7] {
-        let (answer, _) = leader.follower_fetch(&fetch(2, offset, Some(2), 0), T0).unwrap();
-        assert_eq!(answer, anew, "up to 6 it may have what was never committed");
+        let (response, _) = leader.follower_fetch(&fetch(2, offset, Some(2), 0), T0).unwrap();
+        assert_eq!(response, anew, "up to 6 it may have what was never committed");
     }
-    let (answer, _) = leader.follower_fetch(&fetch(2, 7, Some(3), 0), T0).unwrap();
-    assert!(matches!(answer, Fetched::Batches { .. }));
+    let (response, _) = leader.follower_fetch(&fetch(2, 7, Some(3), 0), T0).unwrap();
+    assert!(matches!(response, FetchResult::Batches { .. }));
     let registered_anew = FollowerFetch {
         is_prefix: true,
         ..fetch(3, 6, Some(2), 0)
     };
-    let (answer, _) = leader.follower_fetch(&registered_anew, T0).unwrap();
+    let (response, _) = leader.follower_fetch(&registered_anew, T0).unwrap();
     assert!(
-        matches!(answer, Fetched::Batches { .. }),
+        matches!(response, FetchResult::Batches { .. }),
         "this leader has seen what it has"
     );
 
     let mut follower = replica_on(2, three_epochs());
     apply(&mut follower, &registration(1, 5, 1, &[1]));
-    let answer = Fetched::BeforeLogStart { log_start: Offset(6) };
-    let taken = fetched(&mut follower, answer);
-    assert_eq!(taken.effects[0], begin_anew(6));
+    let response = FetchResult::BeforeLogStart { log_start: Offset(6) };
+    let taken = fetched(&mut follower, response);
+    assert_eq!(taken.effects[0], reset_log(6));
     let position = follower.next_fetch().unwrap();
     assert_eq!(
         position.durable_end,
@@ -251,20 +254,20 @@ fn r5_r16_a_follower_with_nothing_in_common_with_a_trimmed_leader_begins_anew() 
         (Offset(6), None)
     );
     // A second, identical response to a repeated fetch changes nothing.
-    assert_eq!(fetched(&mut follower, answer).effects, []);
+    assert_eq!(fetched(&mut follower, response).effects, []);
     let batches = [batch(6, 2, 3)];
-    let answer_with = prefix(&batches, 8, 6);
-    fetched(&mut follower, answer_with);
+    let response_with_batches = prefix(&batches, 8, 6);
+    fetched(&mut follower, response_with_batches);
     let late = follower.fetched(FetchedFromLeader {
         leader_epoch: LeaderEpoch(5),
-        answer,
+        response,
         now: T0,
     });
     assert!(matches!(late, Err(InvalidFetch::Stale { .. })), "{late:?}");
 }
 
 #[test]
-fn r5_an_empty_log_that_remembers_an_epoch_forgets_it_when_told_to_begin_anew() {
+fn r5_reset_clears_epoch_of_empty_log() {
     let emptied = PartitionLog {
         log_start: Offset(6),
         log_end: Offset(6),
@@ -281,8 +284,8 @@ fn r5_an_empty_log_that_remembers_an_epoch_forgets_it_when_told_to_begin_anew() 
         follower.next_fetch().unwrap().last_fetched_epoch,
         Some(LeaderEpoch(2))
     );
-    let answer = Fetched::BeforeLogStart { log_start: Offset(6) };
-    fetched(&mut follower, answer);
+    let response = FetchResult::BeforeLogStart { log_start: Offset(6) };
+    fetched(&mut follower, response);
     let position = follower.next_fetch().unwrap();
     assert_eq!(
         (position.fetch_offset, position.last_fetched_epoch),
@@ -292,7 +295,7 @@ fn r5_an_empty_log_that_remembers_an_epoch_forgets_it_when_told_to_begin_anew() 
 }
 
 #[test]
-fn r5_a_log_that_is_known_to_be_a_prefix_is_not_begun_anew() {
+fn r5_confirmed_prefix_is_not_reset() {
     // The common prefix is confirmed while the leader still has those records.
     let before = PartitionLog {
         log_end: Offset(2),
@@ -309,24 +312,24 @@ fn r5_a_log_that_is_known_to_be_a_prefix_is_not_begun_anew() {
     leader.durable(Offset(4), T0);
     leader.follower_fetch(&fetch(2, 2, Some(4), 2), T0).unwrap();
     leader.trim(None, Offset(2)).unwrap();
-    let (answer, _) = leader.follower_fetch(&fetch(2, 2, Some(4), 2), T0).unwrap();
-    let goes_on = Fetched::Batches {
+    let (response, _) = leader.follower_fetch(&fetch(2, 2, Some(4), 2), T0).unwrap();
+    let goes_on = FetchResult::Batches {
         batches: LogRange {
             from: Offset(2),
             until: Offset(4),
         },
-        told: Told {
+        progress: LeaderProgress {
             high_watermark: Offset(2),
             log_start: Offset(2),
-            ..Told::default()
+            ..LeaderProgress::default()
         },
     };
-    assert_eq!(answer, goes_on);
+    assert_eq!(response, goes_on);
     assert_eq!(leader.status().followers[0], (id(2), Some(Offset(2))));
 }
 
 #[test]
-fn r5_a_follower_whose_log_begins_behind_its_leaders_end_begins_anew_lower() {
+fn r5_follower_starting_past_leader_end_resets_lower() {
     let trimmed = PartitionLog {
         log_start: Offset(50),
         log_end: Offset(60),
@@ -343,8 +346,8 @@ fn r5_a_follower_whose_log_begins_behind_its_leaders_end_begins_anew_lower() {
         epoch: LeaderEpoch(2),
         end_offset: Offset(40),
     };
-    let taken = fetched(&mut follower, Fetched::Diverging(diverging));
-    let anew = begin_anew(40);
+    let taken = fetched(&mut follower, FetchResult::Diverging(diverging));
+    let anew = reset_log(40);
     assert_eq!(taken.effects, [anew, Effect::FetchAgain]);
     assert_eq!(follower.next_fetch().unwrap().fetch_offset, Offset(40));
 }

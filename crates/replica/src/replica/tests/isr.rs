@@ -15,7 +15,7 @@ pub(super) fn proposal(partition_epoch: u32, isr: &[u32]) -> IsrProposal {
 }
 
 #[test]
-fn r7_a_replica_joins_when_it_has_all_that_is_committed() {
+fn r7_caught_up_replica_joins() {
     let mut replica = replica_on(1, three_epochs());
     apply(&mut replica, &registration(1, 5, 1, &[1, 2]));
     let (_, effects) = replica.follower_fetch(&fetch(3, 6, Some(3), 5), T0).unwrap();
@@ -27,7 +27,7 @@ fn r7_a_replica_joins_when_it_has_all_that_is_committed() {
 }
 
 #[test]
-fn r7_only_the_registered_life_of_a_broker_joins() {
+fn r7_only_current_broker_epoch_joins() {
     let mut leader = leader(&[1, 2]);
     let stale = FollowerFetch {
         broker_epoch: BrokerEpoch(29),
@@ -49,7 +49,7 @@ fn r7_only_the_registered_life_of_a_broker_joins() {
 }
 
 #[test]
-fn r7_a_replica_that_lags_leaves() {
+fn r7_lagging_replica_leaves() {
     let mut leader = leader(&[1, 2, 3]);
     append(&mut leader, 1);
     leader.written(Offset(1));
@@ -59,16 +59,16 @@ fn r7_a_replica_that_lags_leaves() {
     leader
         .follower_fetch(&fetch(3, 0, None, 0), Duration::from_secs(9))
         .unwrap();
-    let heard = |_| Duration::from_secs(9);
-    assert_eq!(leader.tick(Duration::from_secs(10), &heard), []);
-    let effects = leader.tick(Duration::from_millis(10_001), &heard);
+    let last_seen = |_| Duration::from_secs(9);
+    assert_eq!(leader.tick(Duration::from_secs(10), &last_seen), []);
+    let effects = leader.tick(Duration::from_millis(10_001), &last_seen);
     assert_eq!(effects, [Effect::ProposeIsr(proposal(1, &[1, 2]))]);
 }
 
 /// With too few in-sync replicas nothing new is committed, so having all committed records does not
 /// prove that a replica keeps up.
 #[test]
-fn r7_a_replica_that_left_for_its_lag_joins_once_it_gets_further() {
+fn r7_removed_replica_rejoins_after_progress() {
     let mut leader = leader(&[1, 2]);
     append(&mut leader, 1);
     append(&mut leader, 1);
@@ -77,12 +77,15 @@ fn r7_a_replica_that_left_for_its_lag_joins_once_it_gets_further() {
     let at = Duration::from_secs;
     leader.follower_fetch(&fetch(2, 1, Some(5), 1), at(1)).unwrap();
     let alone = proposal(1, &[1]);
-    let heard = |_| at(20);
-    assert_eq!(leader.tick(at(20), &heard), [Effect::ProposeIsr(alone.clone())]);
+    let last_seen = |_| at(20);
+    assert_eq!(
+        leader.tick(at(20), &last_seen),
+        [Effect::ProposeIsr(alone.clone())]
+    );
     let committed = IsrChangeOutcome::Committed(registration(1, 5, 2, &[1]));
     let effects = leader.isr_changed(&alone, &committed, at(20));
     assert_eq!(effects, [Effect::FailProduces(LostProduces::NotEnoughReplicas)]);
-    assert_eq!(leader.tick(at(21), &heard), [], "it stands still");
+    assert_eq!(leader.tick(at(21), &last_seen), [], "it stands still");
     let (_, effects) = leader.follower_fetch(&fetch(2, 1, Some(5), 1), at(22)).unwrap();
     assert_eq!(effects, [], "and says so");
     let (_, effects) = leader.follower_fetch(&fetch(2, 2, Some(5), 2), at(23)).unwrap();
@@ -90,7 +93,7 @@ fn r7_a_replica_that_left_for_its_lag_joins_once_it_gets_further() {
 }
 
 #[test]
-fn r7_nobody_lags_behind_a_leader_that_cannot_write() {
+fn r7_stalled_leader_does_not_shrink_isr() {
     let mut leader = leader(&[1, 2]);
     append(&mut leader, 1);
     leader.follower_fetch(&fetch(2, 0, None, 0), T0).unwrap();
@@ -99,7 +102,7 @@ fn r7_nobody_lags_behind_a_leader_that_cannot_write() {
 }
 
 #[test]
-fn r7_an_idle_replica_that_was_silent_joins_when_it_is_heard_of() {
+fn r7_silent_idle_replica_rejoins_on_heartbeat() {
     let mut leader = leader(&[1, 2]);
     leader.follower_fetch(&fetch(2, 0, None, 0), T0).unwrap();
     let at = Duration::from_secs;
@@ -113,7 +116,7 @@ fn r7_an_idle_replica_that_was_silent_joins_when_it_is_heard_of() {
 }
 
 #[test]
-fn r7_an_idle_replica_stays_while_its_broker_is_heard() {
+fn r7_idle_replica_stays_while_broker_heartbeats() {
     let mut leader = leader(&[1, 2]);
     leader.follower_fetch(&fetch(2, 0, None, 0), T0).unwrap();
     let late = Duration::from_mins(1);
@@ -123,7 +126,7 @@ fn r7_an_idle_replica_stays_while_its_broker_is_heard() {
 }
 
 #[test]
-fn r7_a_steady_small_lag_is_no_lag() {
+fn r7_small_steady_lag_is_tolerated() {
     let mut leader = leader(&[1, 2]);
     for second in 0..60 {
         let now = Duration::from_secs(second);
@@ -137,12 +140,12 @@ fn r7_a_steady_small_lag_is_no_lag() {
 }
 
 #[test]
-fn r7_a_committed_change_takes_effect_and_a_refused_one_does_not() {
+fn r7_only_committed_isr_change_takes_effect() {
     let mut leader = leader(&[1, 2]);
     leader.follower_fetch(&fetch(3, 0, None, 0), T0).unwrap();
-    let wished = proposal(1, &[1, 2, 3]);
+    let proposed = proposal(1, &[1, 2, 3]);
     leader.isr_changed(
-        &wished,
+        &proposed,
         &IsrChangeOutcome::Committed(registration(1, 5, 2, &[1, 2, 3])),
         T0,
     );
@@ -151,7 +154,7 @@ fn r7_a_committed_change_takes_effect_and_a_refused_one_does_not() {
     let mut refused = self::leader(&[1, 2]);
     refused.follower_fetch(&fetch(3, 0, None, 0), T0).unwrap();
     refused.isr_changed(
-        &wished,
+        &proposed,
         &IsrChangeOutcome::Rejected(ErrorCode::IneligibleReplica),
         T0,
     );
@@ -159,18 +162,18 @@ fn r7_a_committed_change_takes_effect_and_a_refused_one_does_not() {
 }
 
 #[test]
-fn p19_a_change_of_unknown_fate_counts_until_it_is_shut_out() {
+fn p19_unknown_outcome_counts_until_fenced() {
     let mut leader = leader(&[1, 2]);
     leader.follower_fetch(&fetch(3, 0, None, 0), T0).unwrap();
-    let wished = proposal(1, &[1, 2, 3]);
-    leader.isr_changed(&wished, &IsrChangeOutcome::Unknown, T0);
+    let proposed = proposal(1, &[1, 2, 3]);
+    leader.isr_changed(&proposed, &IsrChangeOutcome::Unknown, T0);
     let later = Duration::from_millis(500);
     assert_eq!(
         leader.tick(later, &|_| later),
-        [Effect::ProposeIsr(wished.clone())]
+        [Effect::ProposeIsr(proposed.clone())]
     );
     leader.isr_changed(
-        &wished,
+        &proposed,
         &IsrChangeOutcome::Rejected(ErrorCode::IneligibleReplica),
         later,
     );

@@ -15,7 +15,7 @@ use tidelog_types::crash::point;
 use super::super::waits::DiskWaits;
 use super::Position;
 use super::headers::{ALIGNMENT, FileHeader, FrameHeader, Section};
-use super::zeroing::Zeroing;
+use super::zeroing::ZeroAhead;
 
 /// Bounds on the preallocation step, which otherwise doubles the file. A sync is faster if the
 /// length is unchanged, but recovery reads all preallocated space.
@@ -30,7 +30,7 @@ pub(crate) struct Appender {
     file: Arc<File>,
     next: Position,
     allocated_bytes: u64,
-    zeroing: Zeroing,
+    zeroing: ZeroAhead,
     syncer: Arc<Syncer>,
 }
 
@@ -70,7 +70,7 @@ impl Appender {
             file,
             next,
             allocated_bytes: 0,
-            zeroing: Zeroing::default(),
+            zeroing: ZeroAhead::default(),
             syncer,
         })
     }
@@ -93,7 +93,7 @@ impl Appender {
         let _waiting = self.syncer.waits.write();
         let next = Position::first_in(self.next.file + 1, self.next.frame);
         (self.file, self.header) = create_file(&self.folder, self.header.directory, next)?;
-        (self.next, self.allocated_bytes, self.zeroing) = (next, 0, Zeroing::default());
+        (self.next, self.allocated_bytes, self.zeroing) = (next, 0, ZeroAhead::default());
         *self.syncer.written.lock() = (Arc::clone(&self.file), next);
         Ok(())
     }

@@ -49,7 +49,7 @@ struct LogFile {
 }
 
 /// Result of opening a log file.
-enum Found {
+enum OpenResult {
     File(LogFile),
     /// The file does not exist, or its creation was interrupted.
     Nothing,
@@ -67,9 +67,9 @@ impl Scan {
             damage: None,
         };
         scan.damage = match LogFile::open(folder, directory, from.file)? {
-            Found::File(file) => scan.walk(file)?,
-            Found::Nothing => Some(format!("{} is gone", file_name(from.file))),
-            Found::Damage(what) => Some(what),
+            OpenResult::File(file) => scan.walk(file)?,
+            OpenResult::Nothing => Some(format!("{} is gone", file_name(from.file))),
+            OpenResult::Damage(what) => Some(what),
         };
         Ok(scan)
     }
@@ -130,14 +130,16 @@ impl Scan {
                 self.end = next;
             }
             match LogFile::open(&self.folder, file.header.directory, self.end.file + 1)? {
-                Found::File(next) if next.header.first_frame == self.end.frame && !self.frames.is_empty() => {
+                OpenResult::File(next)
+                    if next.header.first_frame == self.end.frame && !self.frames.is_empty() =>
+                {
                     self.durable = self.durable.max(self.end.frame - 1);
                     self.end = Position::first_in(next.header.file, self.end.frame);
                     file = next;
                 }
-                Found::File(next) => return Ok(Some(self.stops_before(next.header.first_frame))),
-                Found::Damage(what) => return Ok(Some(what)),
-                Found::Nothing => return self.judge_end(&file),
+                OpenResult::File(next) => return Ok(Some(self.stops_before(next.header.first_frame))),
+                OpenResult::Damage(what) => return Ok(Some(what)),
+                OpenResult::Nothing => return self.judge_end(&file),
             }
         }
     }
@@ -147,7 +149,7 @@ impl Scan {
         if super::list(&self.folder)?.last() > Some(&missing) {
             return Ok(Some(format!("{} is gone", file_name(missing))));
         }
-        self.durable = self.durable.max(last.synced_behind(self.end.offset)?);
+        self.durable = self.durable.max(last.synced_after(self.end.offset)?);
         if self.end.frame <= self.durable {
             return Ok(Some(self.stops_before(self.durable + 1)));
         }
@@ -187,9 +189,9 @@ impl Frame {
 }
 
 impl LogFile {
-    fn open(folder: &Path, directory: DirectoryId, number: u32) -> io::Result<Found> {
+    fn open(folder: &Path, directory: DirectoryId, number: u32) -> io::Result<OpenResult> {
         let file = match File::open(super::path(folder, number)) {
-            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Found::Nothing),
+            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(OpenResult::Nothing),
             file => file?,
         };
         let length = file.metadata()?.len();
@@ -197,11 +199,11 @@ impl LogFile {
         let name = file_name(number);
         Ok(match header {
             Some(header) if (header.file, header.directory) == (number, directory) => {
-                Found::File(Self { file, length, header })
+                OpenResult::File(Self { file, length, header })
             }
-            Some(_) => Found::Damage(format!("{name} was copied here from elsewhere")),
-            None if length <= FILE_HEADER_BYTES as u64 => Found::Nothing,
-            None => Found::Damage(format!("the header of {name} is damaged")),
+            Some(_) => OpenResult::Damage(format!("{name} was copied here from elsewhere")),
+            None if length <= FILE_HEADER_BYTES as u64 => OpenResult::Nothing,
+            None => OpenResult::Damage(format!("the header of {name} is damaged")),
         })
     }
 
@@ -233,7 +235,7 @@ impl LogFile {
 
     /// Returns the newest frame that any header from `offset` on records as durable, or 0 if there
     /// is none.
-    fn synced_behind(&self, offset: u32) -> io::Result<u64> {
+    fn synced_after(&self, offset: u32) -> io::Result<u64> {
         let mut synced = 0;
         let stretch = u64::from(offset)..self.length.min(u32::MAX.into());
         for_chunks(&self.file, stretch, FRAME_HEADER_BYTES, |at, chunk| {

@@ -106,7 +106,7 @@ fn ends(frame: u64) -> (usize, usize) {
 }
 
 #[test]
-fn a_log_cut_at_any_byte_gives_a_prefix_or_a_refusal() {
+fn truncation_at_any_byte_gives_prefix_or_refusal() {
     let log = Log::write();
     for file in [1, 2] {
         let whole = log.bytes(file);
@@ -136,7 +136,7 @@ fn a_log_cut_at_any_byte_gives_a_prefix_or_a_refusal() {
 }
 
 #[test]
-fn any_flipped_bit_gives_a_prefix_or_a_refusal() {
+fn any_flipped_bit_gives_prefix_or_refusal() {
     let log = Log::write();
     for file in [1, 2] {
         let mut bytes = log.bytes(file);
@@ -164,7 +164,7 @@ fn any_flipped_bit_gives_a_prefix_or_a_refusal() {
 }
 
 #[test]
-fn a_repaired_log_goes_on_behind_its_last_whole_frame() {
+fn repaired_log_continues_after_last_intact_frame() {
     let log = Log::write();
     let mut bytes = log.bytes(2);
     // Frame 7 reached the disk, and the batch of frame 6 did not.
@@ -197,7 +197,7 @@ fn missing_and_foreign_files_are_named() {
 }
 
 #[test]
-fn a_record_that_looks_like_a_frame_proves_nothing() {
+fn record_resembling_frame_header_is_ignored() {
     let folder = tempfile::tempdir().unwrap();
     let mut appender = appender(folder.path(), FIRST, 4096);
     appender.append(&[], b"first").unwrap();
@@ -219,7 +219,7 @@ fn a_record_that_looks_like_a_frame_proves_nothing() {
 }
 
 #[test]
-fn extents_are_read_together_and_fail_alone() {
+fn extents_are_read_together_and_fail_independently() {
     let folder = tempfile::tempdir().unwrap();
     let bytes: Vec<u8> = (0..5000_u32).map(|number| number as u8).collect();
     std::fs::write(path(folder.path(), 1), &bytes).unwrap();

@@ -16,12 +16,12 @@ const ZERO_BYTES: u64 = 256 * 1024;
 
 /// Zeroing state of one log file.
 #[derive(Debug, Default)]
-pub(super) struct Zeroing {
+pub(super) struct ZeroAhead {
     small_frames: u32,
     zeroed_until: u64,
 }
 
-impl Zeroing {
+impl ZeroAhead {
     /// Returns the range to fill with zeros after a frame that ends at `end`. It lies between `end`
     /// and `allocated_bytes`.
     pub(super) fn after_frame(
@@ -49,7 +49,7 @@ mod tests {
 
     /// Returns the zeroed ranges, and checks that none overlaps a frame.
     fn zeroed(frames: impl Iterator<Item = u32>, allocated_bytes: u64) -> Vec<Range<u64>> {
-        let (mut zeroing, mut end) = (Zeroing::default(), 0);
+        let (mut zeroing, mut end) = (ZeroAhead::default(), 0);
         let ranges = frames.filter_map(|bytes| {
             end += u64::from(bytes);
             let range = zeroing.after_frame(bytes, end, allocated_bytes.max(end))?;

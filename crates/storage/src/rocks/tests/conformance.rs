@@ -59,6 +59,6 @@ fn format_2_conforms() {
 }
 
 #[test]
-fn a_directory_that_changes_its_format_conforms() {
+fn directory_conforms_across_format_change() {
     check::<OnRocks<1>>(16);
 }

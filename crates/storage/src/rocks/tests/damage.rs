@@ -172,8 +172,11 @@ impl Template {
         let store = match RocksStore::open(dir, options(), Arc::new(Recorder::default())) {
             Ok(store) => store,
             Err(error) => {
-                let said = error.to_string();
-                assert!(said.contains("move the directory aside"), "no remedy: {said}");
+                let message = error.to_string();
+                assert!(
+                    message.contains("move the directory aside"),
+                    "no remedy: {message}"
+                );
                 outcomes.refused += 1;
                 return;
             }
@@ -221,13 +224,13 @@ impl Template {
         };
         for stored in inside.partitions() {
             let expected = &self.contents[&stored.local].batches;
-            let most = 2 * expected.len();
+            let max = 2 * expected.len();
             let found: Vec<_> = inside
                 .batches(stored.local, Offset(0))
                 .unwrap()
-                .take(most)
+                .take(max)
                 .collect();
-            assert!(found.len() < most, "{}: it never ends", stored.local);
+            assert!(found.len() < max, "{}: it never ends", stored.local);
             for batch in found.into_iter().flatten() {
                 assert!(expected.contains(&batch), "{}: other bytes", stored.local);
             }
@@ -280,7 +283,7 @@ fn contents_of(store: &RocksStore) -> BTreeMap<LocalPartition, Result<Content, S
         while next < log.log_end {
             // Read from the disk, bypassing the cache.
             let bounds = store.shared.tails.get(local)?.bounds();
-            let reader::Found { read, .. } = reader::read(
+            let reader::ReadResult { read, .. } = reader::read(
                 &store.shared.engine.db,
                 local,
                 bounds,
@@ -323,7 +326,7 @@ fn files_of(dir: &Path, kind: Kind, format: Format) -> Vec<PathBuf> {
 }
 
 #[test]
-fn flipped_bits_in_format_1_are_noticed_and_never_served() {
+fn format_1_flipped_bits_are_never_served() {
     let template = Template::make(Format::Wal);
     assert!(files_of(template.dir.path(), Kind::KeyFile, Format::Wal).len() > 4);
     assert!(files_of(template.dir.path(), Kind::BlobFile, Format::Wal).len() > 1);
@@ -332,7 +335,7 @@ fn flipped_bits_in_format_1_are_noticed_and_never_served() {
 }
 
 #[test]
-fn flipped_bits_in_format_2_are_noticed_and_never_served() {
+fn format_2_flipped_bits_are_never_served() {
     let by_kind = flip_bits(&Template::make(Format::LogFiles));
     assert!(
         by_kind["Log"].failed_reads + by_kind["Log"].refused > 0,
@@ -373,7 +376,7 @@ fn flip_bits(template: &Template) -> BTreeMap<String, Outcomes> {
 }
 
 #[test]
-fn what_lies_behind_an_unreadable_batch_can_be_looked_at() {
+fn batches_after_unreadable_batch_stay_inspectable() {
     let dir = tempfile::tempdir().unwrap();
     let (store, recorder) = open_as(dir.path(), Format::Wal);
     let local = store.create(partition(0)).unwrap();
@@ -402,7 +405,7 @@ fn what_lies_behind_an_unreadable_batch_can_be_looked_at() {
 }
 
 #[test]
-fn an_undamaged_copy_is_whole() {
+fn undamaged_copy_is_intact() {
     for template in FORMATS.map(Template::make) {
         let mut outcomes = Outcomes::default();
         template.judge(template.dir.path(), Kind::Log, &mut outcomes);
@@ -411,7 +414,7 @@ fn an_undamaged_copy_is_whole() {
 }
 
 #[test]
-fn a_batch_that_is_missing_below_the_checkpoint_is_not_passed_over() {
+fn missing_batch_below_checkpoint_is_not_skipped() {
     let dir = tempfile::tempdir().unwrap();
     let (store, recorder) = open_as(dir.path(), Format::Wal);
     let local = store.create(partition(0)).unwrap();

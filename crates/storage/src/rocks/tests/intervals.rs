@@ -23,13 +23,13 @@ fn append_at(store: &RocksStore, local: LocalPartition, base: u64, append_ms: i6
     });
 }
 
-fn ends(told: &[LogInterval]) -> Vec<(u64, i64)> {
+fn ends(reported: &[LogInterval]) -> Vec<(u64, i64)> {
     let end = |interval: &LogInterval| (interval.last_batch.0, interval.append_ms - BEGAN_MS);
-    told.iter().map(end).collect()
+    reported.iter().map(end).collect()
 }
 
 #[test]
-fn a_slow_log_grows_old_by_parts() {
+fn slow_log_gets_intervals_by_time() {
     let dir = tempfile::tempdir().unwrap();
     let (store, _recorder) = open(dir.path());
     let local = store.create(partition(0)).unwrap();
@@ -38,20 +38,20 @@ fn a_slow_log_grows_old_by_parts() {
     for (base, after) in (0..).step_by(10).zip(appends) {
         append_at(&store, local, base, BEGAN_MS + after, 0);
     }
-    let told = store.intervals(local, usize::MAX).unwrap();
-    assert_eq!(ends(&told.intervals), [(20, late), (40, 3 * late)]);
-    assert_eq!(told.tail.unwrap().append_ms, BEGAN_MS + 3 * late + 2);
+    let reported = store.intervals(local, usize::MAX).unwrap();
+    assert_eq!(ends(&reported.intervals), [(20, late), (40, 3 * late)]);
+    assert_eq!(reported.tail.unwrap().append_ms, BEGAN_MS + 3 * late + 2);
     store.close().unwrap();
     drop(store);
 
     let (store, _recorder) = open(dir.path());
-    let told = store.intervals(local, usize::MAX).unwrap();
+    let reported = store.intervals(local, usize::MAX).unwrap();
     assert_eq!(
-        ends(&told.intervals),
+        ends(&reported.intervals),
         [(20, late), (40, 3 * late)],
         "what is in the index stays as old as it was"
     );
-    let tail = told.tail.unwrap();
+    let tail = reported.tail.unwrap();
     assert_eq!(
         tail.append_ms, UNKNOWN_APPEND_MS,
         "nobody knows how old the rest is"
@@ -60,7 +60,7 @@ fn a_slow_log_grows_old_by_parts() {
 
 /// Compaction merges many batches into one, next to a key that is no longer written.
 #[test]
-fn what_stands_before_batches_that_become_one_grows_no_younger() {
+fn merging_batches_keeps_age_of_earlier_records() {
     let dir = tempfile::tempdir().unwrap();
     let (store, _recorder) = open(dir.path());
     let local = store.create(partition(0)).unwrap();
@@ -74,14 +74,14 @@ fn what_stands_before_batches_that_become_one_grows_no_younger() {
         let partition = local;
         store.replace(Replace { partition, batches });
     }
-    let told = store.intervals(local, usize::MAX).unwrap();
+    let reported = store.intervals(local, usize::MAX).unwrap();
     // The first interval holds the batches at 0 and 10.
-    assert_eq!(ends(&told.intervals), [(10, late), (50, 5 * late)]);
+    assert_eq!(ends(&reported.intervals), [(10, late), (50, 5 * late)]);
 }
 
 /// A replica needs the append times, so that its copy has the same age as the original log.
 #[test]
-fn batches_from_the_disk_say_when_they_were_appended() {
+fn disk_reads_report_append_time() {
     let dir = tempfile::tempdir().unwrap();
     let (store, _recorder) = open(dir.path());
     let local = store.create(partition(0)).unwrap();
@@ -94,20 +94,20 @@ fn batches_from_the_disk_say_when_they_were_appended() {
     }
     store.load(local).unwrap();
     store.shared.cache.remove(local);
-    let told = |base: u64| {
+    let reported = |base: u64| {
         let read = store.read(local, Offset(base), Offset(base + 10), 1).unwrap();
         read.append_ms.unwrap() - BEGAN_MS
     };
     // The first batch creates no entry. It belongs to the interval that the second batch ends.
-    assert_eq!(told(0), late);
+    assert_eq!(reported(0), late);
     for at in 1..8 {
-        assert_eq!(told(at as u64 * 10), at * late, "batch {at}");
+        assert_eq!(reported(at as u64 * 10), at * late, "batch {at}");
     }
 }
 
 /// Earlier versions stored no append times.
 #[test]
-fn a_log_of_earlier_versions_has_no_known_age() {
+fn log_from_earlier_version_has_unknown_age() {
     let dir = tempfile::tempdir().unwrap();
     let (store, recorder) = open_as(dir.path(), Format::Wal);
     let local = store.create(partition(0)).unwrap();
@@ -115,10 +115,11 @@ fn a_log_of_earlier_versions_has_no_known_age() {
     sizes::empty_index(&store);
     drop(store);
     let (store, _) = open(dir.path());
-    let told = store.intervals(local, usize::MAX).unwrap();
-    assert_eq!(told.intervals.len(), 2);
+    let reported = store.intervals(local, usize::MAX).unwrap();
+    assert_eq!(reported.intervals.len(), 2);
     assert!(
-        told.intervals
+        reported
+            .intervals
             .iter()
             .all(|interval| interval.append_ms == UNKNOWN_APPEND_MS)
     );

@@ -97,9 +97,9 @@ impl History {
 }
 
 /// Prints durable progress to the parent, one line per report.
-struct Teller;
+struct ProgressPrinter;
 
-impl StoreListener for Teller {
+impl StoreListener for ProgressPrinter {
     fn written(&self, _: &[Progress]) {}
 
     fn durable(&self, progress: &[Progress]) {
@@ -120,14 +120,14 @@ impl StoreListener for Teller {
 }
 
 /// Continues the history from step `first` until the parent or a crash point kills the process.
-fn live(dir: &Path, first: usize, format: Format) -> ! {
+fn child_main(dir: &Path, first: usize, format: Format) -> ! {
     #[cfg(all(feature = "failpoints", feature = "mutants"))]
     points::break_rule();
     let options = RocksOptions {
         max_data_file_bytes: 1024 * KIB as u64,
         ..options()
     };
-    let store = RocksStore::open(dir, options, Arc::new(Teller)).unwrap();
+    let store = RocksStore::open(dir, options, Arc::new(ProgressPrinter)).unwrap();
     let mut history = History::new();
     if store.partitions().unwrap().is_empty() {
         for index in 0..PARTITIONS {
@@ -157,7 +157,7 @@ fn live(dir: &Path, first: usize, format: Format) -> ! {
         }
         if store.queued_bytes() > MAX_QUEUED_BYTES {
             // Wait for the queue to drain.
-            store.shared.ask(Command::Barrier).unwrap();
+            store.shared.call(Command::Barrier).unwrap();
         }
     }
     unreachable!("it is killed before")
@@ -176,55 +176,55 @@ fn child(dir: &Path, first: usize, format: Format) -> Process {
 }
 
 /// The last log start and end that a child reported as durable, per partition.
-type Told = BTreeMap<LocalPartition, (Offset, Offset)>;
+type DurableBounds = BTreeMap<LocalPartition, (Offset, Offset)>;
 
 /// Parses one line of the child's output. Returns true if it was a progress report.
-fn note(told: &mut Told, line: &str) -> bool {
-    let Some(said) = line.strip_prefix("@durable ") else {
+fn note(reported: &mut DurableBounds, line: &str) -> bool {
+    let Some(fields) = line.strip_prefix("@durable ") else {
         return false;
     };
-    let mut numbers = said.split(' ').map(|number| number.parse::<u64>().unwrap());
+    let mut numbers = fields.split(' ').map(|number| number.parse::<u64>().unwrap());
     let mut next = || numbers.next().unwrap();
     let local = LocalPartition(next() as u32);
-    told.insert(local, (Offset(next()), Offset(next())));
+    reported.insert(local, (Offset(next()), Offset(next())));
     true
 }
 
 /// Kills a child after it has printed `lines` reports. Returns its last report for each partition.
-fn kill_after(dir: &Path, first: usize, format: Format, lines: usize) -> Told {
+fn kill_after(dir: &Path, first: usize, format: Format, lines: usize) -> DurableBounds {
     let mut child = child(dir, first, format).spawn().unwrap();
-    let mut told = Told::new();
+    let mut reported = DurableBounds::new();
     let mut output = BufReader::new(child.stdout.take().unwrap()).lines();
-    let mut heard = 0;
-    while heard < lines {
+    let mut received = 0;
+    while received < lines {
         let line = output
             .next()
             .expect("the child lives until it is killed")
             .unwrap();
-        heard += usize::from(note(&mut told, &line));
+        received += usize::from(note(&mut reported, &line));
     }
     child.kill().unwrap();
     // Output written before the kill counts too. Skip the last line, which may be truncated.
     let rest: Vec<_> = output.map_while(Result::ok).collect();
     for line in rest.iter().rev().skip(1).rev() {
-        note(&mut told, line);
+        note(&mut reported, line);
     }
     child.wait().unwrap();
-    told
+    reported
 }
 
 #[test]
 fn what_was_reported_durable_survives_a_kill() {
     if let Some(dir) = std::env::var_os(DIR) {
         let number = |name| std::env::var(name).unwrap().parse::<usize>().unwrap();
-        live(Path::new(&dir), number(FIRST), FORMATS[number(FORMAT)]);
+        child_main(Path::new(&dir), number(FIRST), FORMATS[number(FORMAT)]);
     }
     for format in FORMATS {
         let dir = tempfile::tempdir().unwrap();
         let mut first = 0;
         for lines in [1, 40, 7, 300, 90, 150] {
-            let told = kill_after(dir.path(), first, format, lines);
-            first = recovered(dir.path(), first, &told);
+            let reported = kill_after(dir.path(), first, format, lines);
+            first = recovered(dir.path(), first, &reported);
         }
         assert!(first > 300, "the children got somewhere: {first}");
     }
@@ -232,10 +232,10 @@ fn what_was_reported_durable_survives_a_kill() {
 
 /// Opens the directory of a child that started at step `first`, and checks it against the child's
 /// reports. Returns the number of surviving steps.
-fn recovered(dir: &Path, first: usize, told: &Told) -> usize {
+fn recovered(dir: &Path, first: usize, reported: &DurableBounds) -> usize {
     let (store, _) = open_as(dir, Format::Wal);
     let (steps, history) = surviving_prefix(&store);
-    for (&local, &(start, end)) in told {
+    for (&local, &(start, end)) in reported {
         let at = reached_at(first, local, (start, end));
         assert!(
             steps >= at,

@@ -3,7 +3,7 @@
 use super::*;
 
 #[test]
-fn a_local_number_is_never_used_twice() {
+fn local_number_is_never_reused() {
     let dir = tempfile::tempdir().unwrap();
     let (store, _) = open(dir.path());
     let first = store.create(partition(0)).unwrap();
@@ -21,7 +21,7 @@ fn a_local_number_is_never_used_twice() {
 }
 
 #[test]
-fn a_failed_write_poisons_once_and_for_all() {
+fn failed_write_poisons_store_permanently() {
     for format in FORMATS {
         let dir = tempfile::tempdir().unwrap();
         let (store, recorder) = open_as(dir.path(), format);
@@ -29,7 +29,7 @@ fn a_failed_write_poisons_once_and_for_all() {
         fill(&store, &recorder, local, 0, 1, KIB);
         store.shared.engine.faults.fail_writes(true);
         store.append(append(local, vec![BatchSpec::at(Offset(10)).build()]));
-        recorder.wait_until("failure", |heard| !heard.failures.is_empty());
+        recorder.wait_until("failure", |events| !events.failures.is_empty());
         store.shared.engine.faults.fail_writes(false);
 
         store.append(append(local, vec![BatchSpec::at(Offset(10)).build()]));
@@ -37,9 +37,9 @@ fn a_failed_write_poisons_once_and_for_all() {
         assert!(matches!(store.load(local), Err(StoreError::Failed(_))));
         assert!(store.read_cached(local, Offset(0), Offset::MAX, 1).is_none());
         assert!(store.close().is_err());
-        let heard = recorder.heard();
-        assert_eq!(heard.failures.len(), 1);
-        assert_eq!(heard.written_ends()[&local], Offset(10));
+        let events = recorder.reports();
+        assert_eq!(events.failures.len(), 1);
+        assert_eq!(events.written_ends()[&local], Offset(10));
         drop(store);
         let (store, _) = open_as(dir.path(), format);
         assert!(!store.directory().was_clean);
@@ -48,7 +48,7 @@ fn a_failed_write_poisons_once_and_for_all() {
 }
 
 #[test]
-fn nothing_is_durable_after_a_failed_sync() {
+fn nothing_is_durable_after_failed_sync() {
     for format in FORMATS {
         let dir = tempfile::tempdir().unwrap();
         let (store, recorder) = open_as(dir.path(), format);
@@ -56,25 +56,25 @@ fn nothing_is_durable_after_a_failed_sync() {
         fill(&store, &recorder, local, 0, 1, KIB);
         store.shared.engine.faults.fail_syncs(true);
         store.append(append(local, vec![BatchSpec::at(Offset(10)).build()]));
-        recorder.wait_until("failure", |heard| !heard.failures.is_empty());
+        recorder.wait_until("failure", |events| !events.failures.is_empty());
         // Clear the fault, so that only the poisoning can prevent a durable report.
         store.shared.engine.faults.fail_syncs(false);
         store.append(append(local, vec![BatchSpec::at(Offset(11)).build()]));
         assert!(store.close().is_err());
-        let heard = recorder.heard();
-        assert_eq!(heard.durable_ends()[&local], Offset(10));
-        assert_eq!(heard.failures.len(), 1);
+        let events = recorder.reports();
+        assert_eq!(events.durable_ends()[&local], Offset(10));
+        assert_eq!(events.failures.len(), 1);
     }
 }
 
 #[test]
-fn an_append_that_leaves_a_hole_poisons() {
+fn append_with_gap_poisons_store() {
     let dir = tempfile::tempdir().unwrap();
     let (store, recorder) = open(dir.path());
     let local = store.create(partition(0)).unwrap();
     store.append(append(local, vec![BatchSpec::at(Offset(1)).build()]));
-    recorder.wait_until("failure", |heard| !heard.failures.is_empty());
-    let StoreError::Failed(why) = &recorder.heard().failures[0] else {
+    recorder.wait_until("failure", |events| !events.failures.is_empty());
+    let StoreError::Failed(why) = &recorder.reports().failures[0] else {
         panic!("wrong failure")
     };
     assert!(why.contains("begins at 1"), "{why}");
@@ -97,7 +97,7 @@ fn rocksdb_checksums_run_on_hardware() {
 }
 
 #[test]
-fn the_mark_is_kept_and_the_store_closes_while_a_compaction_runs() {
+fn compaction_blocks_neither_mark_nor_close() {
     let dir = tempfile::tempdir().unwrap();
     let (store, recorder) = open(dir.path());
     let (gone, local) = (
@@ -126,12 +126,12 @@ fn the_mark_is_kept_and_the_store_closes_while_a_compaction_runs() {
 }
 
 /// A listener that panics on a `written` or a `durable` report.
-struct Breaking {
+struct PanickingListener {
     recorder: Recorder,
     at_written: bool,
 }
 
-impl StoreListener for Breaking {
+impl StoreListener for PanickingListener {
     fn written(&self, progress: &[Progress]) {
         assert!(!self.at_written, "broken on purpose");
         self.recorder.written(progress);
@@ -147,10 +147,10 @@ impl StoreListener for Breaking {
 }
 
 #[test]
-fn a_thread_that_panics_poisons_the_store() {
+fn thread_panic_poisons_store() {
     for at_written in [true, false] {
         let dir = tempfile::tempdir().unwrap();
-        let listener = Arc::new(Breaking {
+        let listener = Arc::new(PanickingListener {
             recorder: Recorder::default(),
             at_written,
         });
@@ -164,8 +164,8 @@ fn a_thread_that_panics_poisons_the_store() {
         store.append(append(local, vec![BatchSpec::at(Offset(0)).build()]));
         listener
             .recorder
-            .wait_until("failure", |heard| !heard.failures.is_empty());
-        let failures = listener.recorder.heard().failures;
+            .wait_until("failure", |events| !events.failures.is_empty());
+        let failures = listener.recorder.reports().failures;
         assert_eq!(failures, [panicked()], "told once");
         assert_eq!(store.create(partition(1)), Err(panicked()));
         assert_eq!(store.close(), Err(panicked()));
@@ -173,7 +173,7 @@ fn a_thread_that_panics_poisons_the_store() {
 }
 
 #[test]
-fn free_space_is_told() {
+fn free_space_is_reported() {
     let dir = tempfile::tempdir().unwrap();
     let (store, _) = open(dir.path());
     let space = store.space().unwrap();

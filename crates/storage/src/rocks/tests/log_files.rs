@@ -79,7 +79,7 @@ fn large_batches_are_written_once() {
 }
 
 #[test]
-fn a_directory_changes_its_format_and_keeps_its_batches() {
+fn format_change_keeps_batches() {
     let dir = tempfile::tempdir().unwrap();
     let (store, recorder) = open_as(dir.path(), Format::Wal);
     let local = store.create(partition(0)).unwrap();
@@ -107,7 +107,7 @@ fn a_directory_changes_its_format_and_keeps_its_batches() {
 }
 
 #[test]
-fn a_flipped_bit_in_a_batch_costs_that_batch_alone() {
+fn flipped_bit_loses_only_its_batch() {
     // Damage the leader epoch, which the batch's own checksum omits, or a record.
     for (payload_bytes, within) in [(LARGE, 13), (LARGE, 100), (KIB, 13), (KIB, 100)] {
         let dir = tempfile::tempdir().unwrap();
@@ -135,7 +135,7 @@ fn a_flipped_bit_in_a_batch_costs_that_batch_alone() {
 }
 
 #[test]
-fn damaged_frames_are_refused_and_nothing_is_changed() {
+fn damaged_frames_are_refused_without_changes() {
     let dir = tempfile::tempdir().unwrap();
     let (store, recorder) = open(dir.path());
     let local = store.create(partition(0)).unwrap();
@@ -199,7 +199,7 @@ fn missing_files_are_refused_by_name() {
 }
 
 #[test]
-fn a_look_after_a_kill_replays_and_changes_nothing() {
+fn read_only_open_after_kill_replays_without_changes() {
     let dir = tempfile::tempdir().unwrap();
     let (store, recorder) = open_small(dir.path());
     let local = store.create(partition(0)).unwrap();
@@ -219,7 +219,7 @@ fn a_look_after_a_kill_replays_and_changes_nothing() {
 }
 
 #[test]
-fn dead_files_go_and_no_batch_is_moved_for_it() {
+fn dead_files_are_deleted_without_moving_batches() {
     let dir = tempfile::tempdir().unwrap();
     let (store, recorder) = open_small(dir.path());
     let local = store.create(partition(0)).unwrap();
@@ -233,7 +233,7 @@ fn dead_files_go_and_no_batch_is_moved_for_it() {
 }
 
 #[test]
-fn files_of_short_runs_go_once_the_index_has_them() {
+fn files_of_short_runs_are_deleted_after_flush() {
     let dir = tempfile::tempdir().unwrap();
     let (store, recorder) = open_small(dir.path());
     let local = store.create(partition(0)).unwrap();
@@ -258,7 +258,7 @@ fn mixed(store: &RocksStore, recorder: &Recorder) -> LocalPartition {
 }
 
 #[test]
-fn a_reader_keeps_its_files_while_its_batches_are_moved() {
+fn reader_pins_files_while_batches_move() {
     let dir = tempfile::tempdir().unwrap();
     let (store, recorder) = open_small(dir.path());
     // Pin the files from the start, whenever the cleaner runs.
@@ -276,7 +276,7 @@ fn a_reader_keeps_its_files_while_its_batches_are_moved() {
 }
 
 #[test]
-fn a_file_with_a_damaged_live_batch_stays() {
+fn file_with_damaged_live_batch_is_kept() {
     let dir = tempfile::tempdir().unwrap();
     let (store, recorder) = open_small(dir.path());
     let [damaged, gone] = [0, 1].map(|index| store.create(partition(index)).unwrap());
@@ -291,7 +291,7 @@ fn a_file_with_a_damaged_live_batch_stays() {
 }
 
 #[test]
-fn replaced_batches_count_as_garbage_after_a_kill() {
+fn replaced_batches_count_as_garbage_after_kill() {
     let dir = tempfile::tempdir().unwrap();
     let (store, recorder) = open_small(dir.path());
     let local = store.create(partition(0)).unwrap();
@@ -309,7 +309,7 @@ fn replaced_batches_count_as_garbage_after_a_kill() {
 }
 
 #[test]
-fn a_written_batch_is_read_though_the_cache_lost_it() {
+fn written_batch_is_readable_without_cache() {
     let dir = tempfile::tempdir().unwrap();
     let (store, recorder) = open(dir.path());
     let local = store.create(partition(0)).unwrap();
@@ -322,7 +322,7 @@ fn a_written_batch_is_read_though_the_cache_lost_it() {
 }
 
 #[test]
-fn a_look_beside_a_broker_tells_of_damaged_frames() {
+fn read_only_open_reports_damage_while_running() {
     let dir = tempfile::tempdir().unwrap();
     let (store, recorder) = open(dir.path());
     let local = store.create(partition(0)).unwrap();
@@ -334,7 +334,7 @@ fn a_look_beside_a_broker_tells_of_damaged_frames() {
 }
 
 #[test]
-fn an_unreadable_file_keeps_no_other_one() {
+fn unreadable_file_does_not_block_other_deletions() {
     let dir = tempfile::tempdir().unwrap();
     let (store, recorder) = open_small(dir.path());
     let local = store.create(partition(0)).unwrap();

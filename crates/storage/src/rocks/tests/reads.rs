@@ -3,7 +3,7 @@
 use super::*;
 
 #[test]
-fn what_is_appended_is_read_from_memory_and_from_disk() {
+fn appends_are_readable_from_memory_and_disk() {
     let dir = tempfile::tempdir().unwrap();
     let (store, recorder) = open(dir.path());
     let local = store.create(partition(0)).unwrap();
@@ -28,7 +28,7 @@ fn what_is_appended_is_read_from_memory_and_from_disk() {
     });
     recorder.wait_durable(local, Offset(3));
     assert_eq!(
-        recorder.heard().written,
+        recorder.reports().written,
         [Progress {
             partition: local,
             log_start: Offset::ZERO,
@@ -68,7 +68,7 @@ fn what_is_appended_is_read_from_memory_and_from_disk() {
 }
 
 #[test]
-fn reading_damage_below_the_checkpoint_is_an_error_never_bytes() {
+fn damage_below_checkpoint_fails_read() {
     let dir = tempfile::tempdir().unwrap();
     let (store, recorder) = open_as(dir.path(), Format::Wal);
     let local = store.create(partition(0)).unwrap();
@@ -107,7 +107,7 @@ fn reading_damage_below_the_checkpoint_is_an_error_never_bytes() {
 }
 
 #[test]
-fn looking_into_a_directory_changes_nothing_in_it() {
+fn read_only_open_changes_nothing() {
     for format in FORMATS {
         let dir = tempfile::tempdir().unwrap();
         let (store, recorder) = open_as(dir.path(), format);
@@ -154,7 +154,7 @@ fn looking_into_a_directory_changes_nothing_in_it() {
 }
 
 #[test]
-fn a_look_beside_a_broker_shows_one_moment_whatever_the_broker_deletes() {
+fn read_only_view_survives_broker_deletions() {
     for format in FORMATS {
         let dir = tempfile::tempdir().unwrap();
         let (store, recorder) = open_as(dir.path(), format);
@@ -181,7 +181,7 @@ fn a_look_beside_a_broker_shows_one_moment_whatever_the_broker_deletes() {
 }
 
 #[test]
-fn looks_beside_a_broker_that_writes_find_every_log_whole() {
+fn read_only_view_is_consistent_during_writes() {
     for format in FORMATS {
         let dir = tempfile::tempdir().unwrap();
         let (store, recorder) = open_as(dir.path(), format);
@@ -211,7 +211,7 @@ fn looks_beside_a_broker_that_writes_find_every_log_whole() {
 }
 
 #[test]
-fn what_a_killed_look_left_is_removed_at_the_next_start() {
+fn abandoned_link_folder_is_removed_at_start() {
     let dir = tempfile::tempdir().unwrap();
     let left = dir.path().join("look-1-0");
     std::fs::create_dir(&left).unwrap();
@@ -227,7 +227,7 @@ fn what_a_killed_look_left_is_removed_at_the_next_start() {
 }
 
 #[test]
-fn timestamps_are_found_through_the_sparse_index() {
+fn timestamps_are_found_through_sparse_index() {
     let dir = tempfile::tempdir().unwrap();
     let (store, recorder) = open(dir.path());
     let local = store.create(partition(0)).unwrap();

@@ -3,7 +3,7 @@
 use super::*;
 
 #[test]
-fn a_directory_is_for_one_process_one_broker_and_one_cluster() {
+fn directory_has_one_process_broker_and_cluster() {
     let dir = tempfile::tempdir().unwrap();
     let (store, _) = open(dir.path());
     let error = refusal(dir.path(), options());
@@ -55,7 +55,7 @@ fn a_directory_is_for_one_process_one_broker_and_one_cluster() {
 }
 
 #[test]
-fn lost_writes_and_lost_files_are_refused_and_nothing_is_changed() {
+fn lost_writes_and_files_are_refused_without_changes() {
     let dir = tempfile::tempdir().unwrap();
     let (store, recorder) = open_as(dir.path(), Format::Wal);
     let local = store.create(partition(0)).unwrap();
@@ -86,7 +86,7 @@ fn lost_writes_and_lost_files_are_refused_and_nothing_is_changed() {
 }
 
 #[test]
-fn a_cut_wal_is_noticed_by_the_mark() {
+fn truncated_wal_is_detected_by_mark() {
     let dir = tempfile::tempdir().unwrap();
     let (store, recorder) = open_as(dir.path(), Format::Wal);
     let local = store.create(partition(0)).unwrap();
@@ -111,7 +111,7 @@ fn a_cut_wal_is_noticed_by_the_mark() {
 }
 
 #[test]
-fn a_hole_or_damage_past_the_checkpoint_is_refused_by_name() {
+fn hole_or_damage_after_checkpoint_is_refused() {
     let dir = tempfile::tempdir().unwrap();
     let (store, recorder) = open_as(dir.path(), Format::Wal);
     let local = store.create(partition(3)).unwrap();
@@ -173,7 +173,7 @@ fn a_hole_or_damage_past_the_checkpoint_is_refused_by_name() {
 }
 
 #[test]
-fn a_refused_directory_keeps_every_byte() {
+fn refused_directory_is_unchanged() {
     let dir = tempfile::tempdir().unwrap();
     let (store, recorder) = open_as(dir.path(), Format::Wal);
     let local = store.create(partition(0)).unwrap();
@@ -214,7 +214,7 @@ fn a_refused_directory_keeps_every_byte() {
 }
 
 #[test]
-fn corruption_that_a_read_meets_at_the_start_is_lasting() {
+fn corruption_at_startup_is_lasting_error() {
     let failed = |what: &str| Layout::new(Path::new("data")).store_error(StoreError::Failed(what.to_owned()));
     let damaged = failed("reading the timestamp index failed: Corruption: block checksum mismatch");
     assert!(damaged.is_lasting() && damaged.to_string().contains("move the directory aside"));

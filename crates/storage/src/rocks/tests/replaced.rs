@@ -45,7 +45,7 @@ fn replace(partition: LocalPartition, batches: Vec<Replacement>) -> Replace {
 }
 
 #[test]
-fn a_batch_stands_for_those_that_went_and_their_space_is_freed() {
+fn replacement_covers_old_batches_and_frees_space() {
     for format in FORMATS {
         let dir = tempfile::tempdir().unwrap();
         let (store, recorder) = open_as(dir.path(), format);
@@ -89,9 +89,9 @@ fn a_batch_stands_for_those_that_went_and_their_space_is_freed() {
 }
 
 #[test]
-fn what_does_not_cover_what_it_replaces_fails_the_store_and_is_not_written() {
+fn invalid_replacement_fails_store_without_writing() {
     let dir = tempfile::tempdir().unwrap();
-    let fails = |spoil: fn(&mut Replacement), says: &str| {
+    let fails = |spoil: fn(&mut Replacement), expected: &str| {
         let (store, recorder) = open(dir.path());
         let stored = store.partitions().unwrap();
         let local = stored
@@ -104,10 +104,10 @@ fn what_does_not_cover_what_it_replaces_fails_the_store_and_is_not_written() {
         spoil(&mut batch);
         store.replace(replace(local, vec![batch]));
         recorder.wait_until("a failure", |heard| !heard.failures.is_empty());
-        let StoreError::Failed(why) = &recorder.heard().failures[0] else {
-            panic!("{:?}", recorder.heard().failures);
+        let StoreError::Failed(why) = &recorder.reports().failures[0] else {
+            panic!("{:?}", recorder.reports().failures);
         };
-        assert!(why.contains(says), "{why}");
+        assert!(why.contains(expected), "{why}");
         drop(store);
         let (store, _) = open(dir.path());
         assert_eq!(read_bases(&store, local, 20)[..3], [20, 30, 40]);

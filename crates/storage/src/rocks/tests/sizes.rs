@@ -43,7 +43,7 @@ pub(crate) fn empty_index(store: &RocksStore) -> u64 {
 }
 
 #[test]
-fn the_size_is_that_of_the_batches() {
+fn size_is_sum_of_batches() {
     let dir = tempfile::tempdir().unwrap();
     let (store, recorder) = open(dir.path());
     let (local, other) = (
@@ -84,16 +84,16 @@ fn the_size_is_that_of_the_batches() {
 }
 
 #[test]
-fn what_is_trimmed_counts_no_more() {
+fn trimmed_batches_are_not_counted() {
     let dir = tempfile::tempdir().unwrap();
     let (store, recorder) = open(dir.path());
     let local = store.create(partition(0)).unwrap();
     fill(&store, &recorder, local, 0, 100, 50 * KIB);
-    let near = |told: u64, batches: u64| {
+    let near = |reported: u64, batches: u64| {
         let exact = of(batches, 50 * KIB);
         assert!(
-            (exact..exact + INTERVAL_BYTES).contains(&told),
-            "{told} for {exact}"
+            (exact..exact + INTERVAL_BYTES).contains(&reported),
+            "{reported} for {exact}"
         );
     };
     // The batch at 500 spans the log start.
@@ -115,7 +115,7 @@ fn what_is_trimmed_counts_no_more() {
 
     let (store, recorder) = open(dir.path());
     near(store.size_bytes(local).unwrap(), 9);
-    store.begin_anew(empty_from(local, 2000));
+    store.reset_log(empty_from(local, 2000));
     assert_eq!(size(&store, local), 0, "the log begins anew");
     fill(&store, &recorder, local, 2000, 8, 50 * KIB);
     assert_eq!(size(&store, local), of(8, 50 * KIB));
@@ -127,7 +127,7 @@ fn what_is_trimmed_counts_no_more() {
 /// Batches as large as an interval each have an entry, including the batch that spans the log
 /// start.
 #[test]
-fn the_entry_of_a_batch_that_spans_the_log_start_counts() {
+fn batch_spanning_log_start_is_counted() {
     let dir = tempfile::tempdir().unwrap();
     let (store, recorder) = open(dir.path());
     let local = store.create(partition(0)).unwrap();
@@ -146,7 +146,7 @@ fn the_entry_of_a_batch_that_spans_the_log_start_counts() {
 }
 
 #[test]
-fn an_index_of_earlier_versions_counts_what_its_intervals_have_at_least() {
+fn old_index_entries_count_as_minimum_interval() {
     let dir = tempfile::tempdir().unwrap();
     let (store, recorder) = open_as(dir.path(), Format::Wal);
     let local = store.create(partition(0)).unwrap();
@@ -177,8 +177,8 @@ fn an_index_of_earlier_versions_counts_what_its_intervals_have_at_least() {
 }
 
 #[test]
-fn blocks_that_a_filesystem_reserves_are_neither_used_nor_free() {
-    let space = room::space_of(&rustix::fs::StatVfs {
+fn reserved_blocks_are_neither_used_nor_free() {
+    let space = disk_space::space_of(&rustix::fs::StatVfs {
         f_frsize: 10,
         f_blocks: 100,
         f_bfree: 80,

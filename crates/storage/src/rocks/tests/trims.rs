@@ -42,7 +42,7 @@ fn trimmed_space_is_really_freed() {
 
 /// The next regular round would come in an hour.
 #[test]
-fn much_that_is_trimmed_is_freed_soon() {
+fn large_trim_is_freed_early() {
     for format in FORMATS {
         let dir = tempfile::tempdir().unwrap();
         let options = RocksOptions {
@@ -64,7 +64,7 @@ fn much_that_is_trimmed_is_freed_soon() {
 
 /// Retention leaves an idle partition in this state.
 #[test]
-fn an_emptied_log_goes_on_where_it_ended() {
+fn emptied_log_continues_at_old_end() {
     let dir = tempfile::tempdir().unwrap();
     let (store, recorder) = open(dir.path());
     let local = store.create(partition(0)).unwrap();
@@ -86,14 +86,14 @@ fn an_emptied_log_goes_on_where_it_ended() {
 }
 
 #[test]
-fn a_trim_is_told_once_a_sync_covers_it_and_is_there_after_a_crash() {
+fn trim_is_reported_when_durable_and_survives_crash() {
     let dir = tempfile::tempdir().unwrap();
     let (store, recorder) = open(dir.path());
     let local = store.create(partition(0)).unwrap();
     fill(&store, &recorder, local, 0, 1, KIB);
     store.trim(local, Offset(5));
     recorder.wait_durable_start(local, Offset(5));
-    assert_eq!(recorder.heard().durable_ends()[&local], Offset(10));
+    assert_eq!(recorder.reports().durable_ends()[&local], Offset(10));
     // A trim below the log start is reported too, since a caller may be waiting for it.
     recorder.forget();
     store.trim(local, Offset(3));
@@ -104,19 +104,19 @@ fn a_trim_is_told_once_a_sync_covers_it_and_is_there_after_a_crash() {
 }
 
 #[test]
-fn a_log_begins_anew_before_or_behind_where_it_began() {
+fn log_resets_below_or_above_old_start() {
     let dir = tempfile::tempdir().unwrap();
     let (store, recorder) = open(dir.path());
     let local = store.create(partition(0)).unwrap();
     fill(&store, &recorder, local, 0, 10, KIB);
     // Schedule reclamation up to offset 60, then reset the log to a lower offset.
     store.trim(local, Offset(60));
-    store.begin_anew(empty_from(local, 40));
+    store.reset_log(empty_from(local, 40));
     recorder.wait_durable(local, Offset(40));
     fill(&store, &recorder, local, 40, 3, KIB);
     store.reclaim().unwrap();
     assert_eq!(read_bases(&store, local, 0), [40, 50, 60]);
-    store.begin_anew(empty_from(local, 500));
+    store.reset_log(empty_from(local, 500));
     recorder.wait_durable(local, Offset(500));
     drop(store);
     let (store, _) = open(dir.path());

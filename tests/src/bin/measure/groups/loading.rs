@@ -14,9 +14,9 @@ const GROUPS: usize = 500;
 const PARTITIONS: u32 = 20;
 const ROUNDS: u64 = 1_000;
 /// Number of groups that commit concurrently.
-const AT_ONCE: usize = 100;
+const CONCURRENCY: usize = 100;
 /// Timeout for fetching a group's offsets.
-const PATIENCE: Duration = Duration::from_mins(1);
+const TIMEOUT: Duration = Duration::from_mins(1);
 
 pub(crate) async fn measure() -> Result<()> {
     let mut cluster = Cluster::start(3).await?;
@@ -27,7 +27,7 @@ pub(crate) async fn measure() -> Result<()> {
     let began = Instant::now();
     iter(0..GROUPS)
         .map(|group| commit(&client, group, &partitions))
-        .buffer_unordered(AT_ONCE)
+        .buffer_unordered(CONCURRENCY)
         .try_collect::<()>()
         .await?;
     println!(
@@ -41,7 +41,7 @@ pub(crate) async fn measure() -> Result<()> {
     let began = Instant::now();
     let mut took: Vec<_> = iter(0..GROUPS)
         .map(async |group| {
-            answers(&client, group).await?;
+            wait_for_offsets(&client, group).await?;
             anyhow::Ok(began.elapsed().as_secs_f64())
         })
         .buffer_unordered(GROUPS)
@@ -72,9 +72,9 @@ async fn commit(client: &Client, group: usize, partitions: &[TopicPartition]) ->
     Ok(())
 }
 
-async fn answers(client: &Client, group: usize) -> Result<()> {
+async fn wait_for_offsets(client: &Client, group: usize) -> Result<()> {
     let admin = client.admin().timeout(Duration::from_secs(1));
-    let offsets = wait::until("the group's offsets", PATIENCE, async || {
+    let offsets = wait::until("the group's offsets", TIMEOUT, async || {
         Ok(admin.group_offsets(&name(group)).await?)
     })
     .await?;

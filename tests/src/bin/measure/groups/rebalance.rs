@@ -22,7 +22,7 @@ const PACE: Duration = Duration::from_millis(5);
 /// Interval between a member's commits.
 const COMMIT_INTERVAL: Duration = Duration::from_millis(200);
 /// Timeout for each step.
-const PATIENCE: Duration = Duration::from_mins(1);
+const TIMEOUT: Duration = Duration::from_mins(1);
 /// Time for which all members keep reading after the new member's first record, to catch later
 /// gaps.
 const AFTERWARDS: Duration = Duration::from_millis(300);
@@ -104,7 +104,7 @@ async fn read(mut consumer: Consumer, deliveries: Deliveries, stop: Cancellation
             }
         }
     }
-    consumer.close(PATIENCE).await.context("leaving")
+    consumer.close(TIMEOUT).await.context("leaving")
 }
 
 /// Sends a record to every partition at each tick, until `stop` is cancelled.
@@ -120,7 +120,7 @@ async fn produce(client: Client, stop: CancellationToken) -> Result<()> {
             );
         }
     }
-    Ok(producer.close(PATIENCE).await?)
+    Ok(producer.close(TIMEOUT).await?)
 }
 
 pub(crate) async fn measure(repetitions: usize) -> Result<()> {
@@ -169,7 +169,7 @@ fn print(what: &str, times: &mut [Duration]) {
 /// partitions that did not move.
 async fn join_once(cluster: &Cluster, settled: &[Member], number: usize) -> Result<(Duration, Duration)> {
     let quiet = Instant::now();
-    wait::until("two members to share all partitions", PATIENCE, async || {
+    wait::until("two members to share all partitions", TIMEOUT, async || {
         let shares = settled
             .iter()
             .map(|member| member.since(quiet).len())
@@ -180,12 +180,12 @@ async fn join_once(cluster: &Cluster, settled: &[Member], number: usize) -> Resu
     .await?;
     let began = Instant::now();
     let newcomer = Member::join(cluster, number).await?;
-    let first = wait::until("the newcomer's first record", PATIENCE, async || {
+    let first = wait::until("the newcomer's first record", TIMEOUT, async || {
         newcomer.first().context("none yet")
     })
     .await?;
     let arrived = Instant::now();
-    wait::until("records after the join", PATIENCE, async || {
+    wait::until("records after the join", TIMEOUT, async || {
         ensure!(arrived.elapsed() >= AFTERWARDS, "a moment still");
         Ok(())
     })

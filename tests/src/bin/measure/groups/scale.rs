@@ -133,7 +133,7 @@ async fn start(cluster: &Cluster, groups: u32, tally: &Arc<Tally>) -> Result<Joi
             let permit = Arc::clone(&joining).acquire_owned().await?;
             let mut member = Member::join(channel, format!("group-{group}"), Arc::clone(tally)).await?;
             members.spawn(async move {
-                let outcome = member.live(permit).await;
+                let outcome = member.run(permit).await;
                 if outcome.is_err() {
                     member.tally.lost.fetch_add(1, Ordering::Relaxed);
                 }
@@ -147,7 +147,7 @@ async fn start(cluster: &Cluster, groups: u32, tally: &Arc<Tally>) -> Result<Joi
 struct Member {
     group: String,
     groups: GroupsClient<Channel>,
-    say: mpsc::Sender<v1::SessionRequest>,
+    sender: mpsc::Sender<v1::SessionRequest>,
     events: Streaming<v1::SessionEvent>,
     tally: Arc<Tally>,
     id: String,
@@ -161,7 +161,7 @@ struct Member {
 impl Member {
     async fn join(channel: Channel, group: String, tally: Arc<Tally>) -> Result<Self> {
         let mut groups = GroupsClient::new(channel);
-        let (say, said) = mpsc::channel(16);
+        let (sender, receiver) = mpsc::channel(16);
         let join = v1::Join {
             group_id: group.clone(),
             subscription: Some(v1::Subscribe {
@@ -171,8 +171,8 @@ impl Member {
             client_id: "scale".to_owned(),
             ..v1::Join::default()
         };
-        say.send(request(Request::Join(join))).await?;
-        let mut events = groups.session(ReceiverStream::new(said)).await?.into_inner();
+        sender.send(request(Request::Join(join))).await?;
+        let mut events = groups.session(ReceiverStream::new(receiver)).await?.into_inner();
         let first = events.message().await?.and_then(|event| event.event);
         let Some(Event::Joined(joined)) = first else {
             bail!("not taken in: {first:?}");
@@ -180,7 +180,7 @@ impl Member {
         Ok(Self {
             group,
             groups,
-            say,
+            sender,
             events,
             tally,
             id: joined.member_id,
@@ -193,7 +193,7 @@ impl Member {
     }
 
     /// Runs the member until the measurement stops. An error means that the session ended.
-    async fn live(&mut self, permit: tokio::sync::OwnedSemaphorePermit) -> Result<()> {
+    async fn run(&mut self, permit: tokio::sync::OwnedSemaphorePermit) -> Result<()> {
         let mut permit = Some(permit);
         let mut heartbeats = spread(self.heartbeat);
         let mut commits = spread(COMMIT_INTERVAL);
@@ -203,19 +203,19 @@ impl Member {
                 () = stop.cancelled() => return Ok(()),
                 event = self.events.message() => {
                     let event = event?.and_then(|event| event.event).context("the stream ended")?;
-                    self.hear(event).await?;
+                    self.on_event(event).await?;
                     permit = None;
                 }
                 _ = heartbeats.tick() => {
                     let heartbeat = v1::Heartbeat { member_epoch: self.epoch };
-                    self.say.send(request(Request::Heartbeat(heartbeat))).await?;
+                    self.sender.send(request(Request::Heartbeat(heartbeat))).await?;
                 }
                 _ = commits.tick(), if permit.is_none() => self.commit().await?,
             }
         }
     }
 
-    async fn hear(&mut self, event: Event) -> Result<()> {
+    async fn on_event(&mut self, event: Event) -> Result<()> {
         match event {
             Event::Assignment(assignment) => {
                 self.epoch = assignment.member_epoch;
@@ -240,7 +240,7 @@ impl Member {
                         assignment_version: assignment.version,
                         owned: self.owned.clone(),
                     };
-                    self.say.send(request(Request::Revoked(revoked))).await?;
+                    self.sender.send(request(Request::Revoked(revoked))).await?;
                 }
                 // Ten members share ten partitions, so each ends up with one.
                 let is_settled = count(&self.owned) == 1;

@@ -23,15 +23,15 @@ const GROUPS: usize = 500;
 const LOAD_PACE: Duration = Duration::from_millis(10);
 /// Time between two measured commits.
 const PACE: Duration = Duration::from_millis(10);
-const LOOKS_EVERY: Duration = Duration::from_millis(100);
+const SAMPLE_INTERVAL: Duration = Duration::from_millis(100);
 /// Assumed duration of the snapshot before each trim. Slightly less than the real duration.
 const COPYING: Duration = Duration::from_millis(700);
 /// Assumed time after a trim during which the disks free the trimmed data.
 const FREEING: Duration = Duration::from_millis(300);
-const LASTS: Duration = Duration::from_mins(2);
+const DURATION: Duration = Duration::from_mins(2);
 
 /// The size of the coordinator's log at one moment.
-struct Look {
+struct SizeSample {
     at: Instant,
     bytes: u64,
 }
@@ -53,7 +53,7 @@ pub(crate) async fn measure() -> Result<()> {
         .buffer_unordered(10)
         .try_collect::<()>()
         .await?;
-    let end = Instant::now() + LASTS;
+    let end = Instant::now() + DURATION;
     // Commit on a separate task, because sampling the log size blocks its task.
     let commits = spawn(paced(
         client.clone(),
@@ -61,11 +61,11 @@ pub(crate) async fn measure() -> Result<()> {
         partitions[0].clone(),
         end,
     ));
-    let ((), looks) = tokio::try_join!(
+    let ((), samples) = tokio::try_join!(
         load(&client, &groups[1..], &partitions, end),
-        look(&cluster, &client, &groups[0], end),
+        sample_log_size(&cluster, &client, &groups[0], end),
     )?;
-    tell(&commits.await??, &looks)
+    report(&commits.await??, &samples)
 }
 
 /// Returns group names that map to the same partition of `__consumer_offsets`.
@@ -129,24 +129,29 @@ async fn load(client: &Client, groups: &[String], partitions: &[TopicPartition],
     Ok(())
 }
 
-async fn look(cluster: &Cluster, client: &Client, group: &str, end: Instant) -> Result<Vec<Look>> {
+async fn sample_log_size(
+    cluster: &Cluster,
+    client: &Client,
+    group: &str,
+    end: Instant,
+) -> Result<Vec<SizeSample>> {
     let coordinator = client.admin().group_coordinator(group).await?.broker_id;
     let broker = &cluster.brokers()[coordinator as usize - 1];
-    let mut ticks = interval(LOOKS_EVERY);
-    let mut looks = Vec::new();
+    let mut ticks = interval(SAMPLE_INTERVAL);
+    let mut samples = Vec::new();
     while Instant::now() < end {
         ticks.tick().await;
-        looks.push(Look {
+        samples.push(SizeSample {
             at: Instant::now(),
             bytes: topic_bytes_on(broker, "__consumer_offsets")?,
         });
     }
-    Ok(looks)
+    Ok(samples)
 }
 
-fn tell(commits: &[Commit], looks: &[Look]) -> Result<()> {
-    let last = looks.last().context("nobody looked")?;
-    let cuts: Vec<_> = looks
+fn report(commits: &[Commit], samples: &[SizeSample]) -> Result<()> {
+    let last = samples.last().context("nobody looked")?;
+    let cuts: Vec<_> = samples
         .windows(2)
         .filter(|pair| pair[1].bytes < pair[0].bytes)
         .collect();

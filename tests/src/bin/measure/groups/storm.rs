@@ -16,7 +16,7 @@ const TOPIC: &str = "storm";
 const GROUP: &str = "storm";
 const BROKERS: u32 = 3;
 /// Downtime of a killed coordinator, and also the time from its restart to the next kill.
-const AWAY: Duration = Duration::from_secs(5);
+const DOWNTIME: Duration = Duration::from_secs(5);
 /// Interval at which a member is replaced by a new one.
 const CHANGE: Duration = Duration::from_secs(1);
 /// Session timeout, which removes a member whose leave request was lost. This was Kafka's default
@@ -25,7 +25,7 @@ const SESSION: &str = "session.timeout.ms=10000";
 /// Interval between two records of a partition while waiting for the members.
 const PACE: Duration = Duration::from_secs(1);
 /// Time allowed for the members to settle.
-const PATIENCE: Duration = Duration::from_mins(3);
+const TIMEOUT: Duration = Duration::from_mins(3);
 
 struct Storm {
     client: Client,
@@ -72,14 +72,14 @@ pub(crate) async fn measure(members: u32, kills: u32) -> Result<()> {
     for _ in 0..kills {
         let coordinator = storm.client.admin().group_coordinator(GROUP).await?.broker_id;
         cluster.broker(coordinator).kill()?;
-        storm.blow(AWAY).await?;
+        storm.churn(DOWNTIME).await?;
         cluster.broker(coordinator).start()?;
-        storm.blow(AWAY).await?;
+        storm.churn(DOWNTIME).await?;
     }
     cluster.wait_ready(READY).await?;
     println!(
         "after {kills} kills of their coordinator, one every {} s, and {} changes: {:.1} s after the last",
-        2 * AWAY.as_secs(),
+        2 * DOWNTIME.as_secs(),
         storm.joined - members,
         storm.settled().await?.as_secs_f64()
     );
@@ -98,13 +98,13 @@ impl Storm {
     }
 
     /// Keeps replacing members for the given time.
-    async fn blow(&mut self, time: Duration) -> Result<()> {
+    async fn churn(&mut self, time: Duration) -> Result<()> {
         let mut changes = tokio::time::interval(CHANGE);
         let end = Instant::now() + time;
         while Instant::now() < end {
             changes.tick().await;
             if let Some((_, mut oldest)) = self.members.pop_front() {
-                oldest.tell_to_stop();
+                oldest.request_stop();
                 self.leaving.push(oldest);
             }
             self.join()?;
@@ -119,7 +119,7 @@ impl Storm {
         let members: BTreeSet<String> = self.members.iter().map(|(name, _)| name.clone()).collect();
         let mut readers: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
         let mut paced = None;
-        wait::until("members to settle", PATIENCE, async || {
+        wait::until("members to settle", TIMEOUT, async || {
             if paced.is_none_or(|since: Instant| since.elapsed() >= PACE) {
                 paced = Some(Instant::now());
                 self.rounds += 1;
@@ -132,8 +132,12 @@ impl Storm {
             for (name, round) in self.read.try_iter().filter(|(name, _)| members.contains(name)) {
                 readers.entry(round).or_default().insert(name);
             }
-            let most = readers.values().map(BTreeSet::len).max().unwrap_or_default();
-            ensure!(most == members.len(), "{most} of {} members read", members.len());
+            let max_readers = readers.values().map(BTreeSet::len).max().unwrap_or_default();
+            ensure!(
+                max_readers == members.len(),
+                "{max_readers} of {} members read",
+                members.len()
+            );
             let group = self.client.admin().describe_group(GROUP).await?;
             let known = group.members.len();
             ensure!(
@@ -150,7 +154,7 @@ impl Storm {
     fn end(mut self) -> Result<()> {
         let members = self.members.drain(..).map(|(_, member)| member);
         let mut all: Vec<_> = members.chain(self.leaving).collect();
-        all.iter_mut().for_each(Member::tell_to_stop);
+        all.iter_mut().for_each(Member::request_stop);
         all.iter_mut().try_for_each(Member::stop)
     }
 }

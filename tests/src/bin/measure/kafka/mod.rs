@@ -38,7 +38,7 @@ pub(crate) struct Options {
 }
 
 /// One measurement run of one system.
-struct Turn<'a> {
+struct SystemRun<'a> {
     system: System,
     librdkafka: Performance,
     jars: &'a ClassPath,
@@ -60,15 +60,15 @@ pub(crate) async fn measure(options: &Options) -> Result<()> {
                 System::tidelog().await?
             };
             eprintln!("round {round} of {}: {}", options.rounds, system.name());
-            let mut turn = Turn {
+            let mut system_run = SystemRun {
                 librdkafka: Performance::new(sources.clone(), system.bootstrap()?),
                 system,
                 jars: &jars,
                 records: options.records,
                 table: &mut table,
             };
-            turn.note("the disk alone, synced writes of 1 MiB, MB/s", disk);
-            turn.run().await?;
+            system_run.note("the disk alone, synced writes of 1 MiB, MB/s", disk);
+            system_run.run().await?;
         }
     }
     println!(
@@ -78,7 +78,7 @@ pub(crate) async fn measure(options: &Options) -> Result<()> {
     Ok(())
 }
 
-impl Turn<'_> {
+impl SystemRun<'_> {
     async fn run(&mut self) -> Result<()> {
         self.system.create_topic("quiet", 1).await?;
         self.system.create_topic("warm-up", 8).await?;
@@ -167,11 +167,11 @@ impl Turn<'_> {
             .output()
             .context("running ProducerPerformance")?;
         // The last line looks like `500000 records sent, 41234.5 records/sec (40.27 MB/sec), …`.
-        let told = String::from_utf8_lossy(&output.stdout);
-        let words: Vec<&str> = told.lines().last().unwrap_or_default().split(' ').collect();
+        let printed = String::from_utf8_lossy(&output.stdout);
+        let words: Vec<&str> = printed.lines().last().unwrap_or_default().split(' ').collect();
         ensure!(
             words.len() > 4 && words[0] == self.records.to_string(),
-            "not all records came through: {told}{}",
+            "not all records came through: {printed}{}",
             String::from_utf8_lossy(&output.stderr)
         );
         Ok(words[3].parse::<f64>()? * f64::from(RECORD_BYTES) / 1e6)

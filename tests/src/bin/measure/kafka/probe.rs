@@ -32,7 +32,7 @@ pub(super) async fn run(bootstrap: &str, topic: &str, time: Duration) -> Result<
         tokio::task::block_in_place(|| std::thread::sleep((PACE * sent).saturating_sub(began.elapsed())));
         let due = began.elapsed().div_duration_f64(PACE) as u32 + 1;
         let numbers = sent..due.clamp(sent + 1, sent + MAX_BATCH_RECORDS);
-        let answer = leader.ask(9, &request(topic, &value, numbers.len())?).await?;
+        let answer = leader.call(9, &request(topic, &value, numbers.len())?).await?;
         let mut outcomes = answer
             .responses
             .iter()
@@ -50,11 +50,11 @@ pub(super) async fn run(bootstrap: &str, topic: &str, time: Duration) -> Result<
 
 /// Returns the leader address of each partition of a topic, according to one broker.
 pub(super) async fn leaders(broker: &str, topic: &str) -> Result<Vec<String>> {
-    let asked = MetadataRequestTopic::default().with_name(Some(TopicName(topic.to_owned().into())));
+    let wanted = MetadataRequestTopic::default().with_name(Some(TopicName(topic.to_owned().into())));
     let request = MetadataRequest::default()
-        .with_topics(Some(vec![asked]))
+        .with_topics(Some(vec![wanted]))
         .with_allow_auto_topic_creation(false);
-    let mut answer = KafkaClient::connect(broker).await?.ask(12, &request).await?;
+    let mut answer = KafkaClient::connect(broker).await?.call(12, &request).await?;
     let mut partitions = answer.topics.pop().context("no topic")?.partitions;
     ensure!(!partitions.is_empty(), "{broker} does not know {topic}");
     partitions.sort_by_key(|partition| partition.partition_index);

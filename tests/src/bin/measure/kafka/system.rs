@@ -89,7 +89,7 @@ impl System {
             .with_timeout_ms(30_000);
         let bootstrap = self.bootstrap()?;
         let brokers: Vec<&str> = bootstrap.split(',').collect();
-        let answer = KafkaClient::connect(brokers[0]).await?.ask(5, &request).await?;
+        let answer = KafkaClient::connect(brokers[0]).await?.call(5, &request).await?;
         ensure!(
             answer.topics.iter().all(|topic| topic.error_code == 0),
             "{answer:?}"

@@ -9,7 +9,7 @@ use tidelog_tests::cluster::Cluster;
 use tidelog_tests::compose::{self, Compose, SERVICES};
 use tidelog_tests::kafka;
 
-use super::{BROKERS, PATIENCE};
+use super::{BROKERS, TIMEOUT};
 
 pub(super) enum Brokers {
     Processes(Cluster),
@@ -22,13 +22,13 @@ impl Brokers {
     pub(super) async fn start(image: Option<&OsStr>) -> Result<Self> {
         if let Some(image) = image {
             let compose = Compose::up(image)?;
-            compose.wait_healthy(&SERVICES, PATIENCE).await?;
+            compose.wait_healthy(&SERVICES, TIMEOUT).await?;
             return Ok(Self::Containers(compose));
         }
         let mut cluster = Cluster::prepare(BROKERS, false, &[])?;
         (1..=BROKERS).try_for_each(|id| cluster.broker(id).serve_kafka())?;
         cluster.start_all()?;
-        cluster.wait_ready(PATIENCE).await?;
+        cluster.wait_ready(TIMEOUT).await?;
         Ok(Self::Processes(cluster))
     }
 
@@ -64,7 +64,7 @@ impl Brokers {
         match self {
             Self::Processes(cluster) => {
                 cluster.start_all()?;
-                cluster.wait_ready(PATIENCE).await
+                cluster.wait_ready(TIMEOUT).await
             }
             Self::Containers(compose) => compose.start(SERVICES[id as usize - 1]),
         }

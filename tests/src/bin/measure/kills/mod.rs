@@ -26,7 +26,7 @@ const BROKERS: u32 = 3;
 /// Each broker leads one partition.
 const PARTITIONS: u32 = BROKERS;
 /// Timeout for each step.
-const PATIENCE: Duration = Duration::from_mins(2);
+const TIMEOUT: Duration = Duration::from_mins(2);
 /// Undisturbed time before each kill, so that the previous kill does not affect the result.
 /// franz-go refreshes its metadata 5 s after a failover, and then not again for 5 s.
 const CALM: Duration = Duration::from_secs(11);
@@ -110,7 +110,7 @@ async fn waits(probes: &[Probe], since: SystemTime) -> Result<Vec<Duration>> {
     let mut waits = Vec::new();
     for probe in probes {
         let written = async || probe.written_after(since).context("a partition is not written");
-        waits.push(wait::until(probe.name, PATIENCE, written).await?);
+        waits.push(wait::until(probe.name, TIMEOUT, written).await?);
     }
     Ok(waits)
 }
@@ -120,9 +120,9 @@ async fn waits(probes: &[Probe], since: SystemTime) -> Result<Vec<Duration>> {
 async fn balance(client: &Client, kafka_bootstrap: &str) -> Result<()> {
     let address = kafka_bootstrap.split(',').next().context("an address")?;
     let elect = ElectLeadersRequest::default().with_topic_partitions(None);
-    in_sync(client, TOPIC, BROKERS, PATIENCE).await?;
-    wait::until("every broker to lead", PATIENCE, async || {
-        KafkaClient::connect(address).await?.ask(2, &elect).await?;
+    in_sync(client, TOPIC, BROKERS, TIMEOUT).await?;
+    wait::until("every broker to lead", TIMEOUT, async || {
+        KafkaClient::connect(address).await?.call(2, &elect).await?;
         let topic = client.admin().describe_topic(TOPIC).await?;
         let leaders: BTreeSet<_> = topic.partitions.iter().filter_map(|one| one.leader).collect();
         ensure!(leaders.len() == BROKERS as usize, "only {leaders:?} lead");

@@ -20,9 +20,9 @@ const TOTAL_BYTES: u64 = 5 * 1024 * MIB;
 const SECONDS_BEFORE: u64 = 60;
 const SECONDS: u64 = 120;
 /// The space counts as freed once disk usage is below this multiple of the retained data.
-const TIMES: f64 = 1.5;
+const MAX_USAGE_RATIO: f64 = 1.5;
 /// Number of samples per point in the plot.
-const LOOKS_A_POINT: usize = 4;
+const SAMPLES_PER_POINT: usize = 4;
 
 pub(crate) async fn measure() -> Result<()> {
     let cluster = Cluster::start(3).await?;
@@ -43,15 +43,15 @@ pub(crate) async fn measure() -> Result<()> {
     for name in &names {
         client.admin().alter_topic_configs(name, shorter.clone()).await?;
     }
-    let looks = looks(&cluster).await?;
-    tell(&looks);
+    let samples = samples(&cluster).await?;
+    report(&samples);
     let took = during.await??;
     plot::print(
         "Retention cut to a tenth: 99th percentile of 1,000 records a second",
         ("seconds", SECONDS),
         "ms",
         &[took
-            .chunks(took.len() / looks.len() * LOOKS_A_POINT)
+            .chunks(took.len() / samples.len() * SAMPLES_PER_POINT)
             .map(pace::p99)
             .collect()],
     );
@@ -64,28 +64,36 @@ pub(crate) async fn measure() -> Result<()> {
 }
 
 /// Samples the used and the retained MiB once a second.
-async fn looks(cluster: &Cluster) -> Result<Vec<[f64; 2]>> {
+async fn samples(cluster: &Cluster) -> Result<Vec<[f64; 2]>> {
     let began = Instant::now();
     let mut ticks = interval(Duration::from_secs(1));
-    let mut looks = Vec::new();
+    let mut samples = Vec::new();
     while began.elapsed() < Duration::from_secs(SECONDS) {
         ticks.tick().await;
-        let look = || anyhow::Ok([used_bytes(cluster)?, live_bytes(cluster)?]);
-        looks.push(block_in_place(look)?.map(|bytes| bytes as f64 / MIB as f64));
+        let sample = || anyhow::Ok([used_bytes(cluster)?, live_bytes(cluster)?]);
+        samples.push(block_in_place(sample)?.map(|bytes| bytes as f64 / MIB as f64));
     }
-    Ok(looks)
+    Ok(samples)
 }
 
-fn tell(looks: &[[f64; 2]]) {
-    let too_much = looks.iter().rposition(|[used, live]| *used > TIMES * live);
+fn report(samples: &[[f64; 2]]) {
+    let too_much = samples
+        .iter()
+        .rposition(|[used, live]| *used > MAX_USAGE_RATIO * live);
     println!(
-        "5 GiB in {TOPICS} topics cut to a tenth: the disks take more than {TIMES} times what is retained until second {}",
+        "5 GiB in {TOPICS} topics cut to a tenth: the disks take more than {MAX_USAGE_RATIO} times what is retained until second {}",
         too_much.map_or(0, |second| second + 1)
     );
-    if let Some([used, live]) = looks.last() {
+    if let Some([used, live]) = samples.last() {
         println!("after {SECONDS} s: {used:.0} MiB used, {live:.0} MiB retained");
     }
-    let row = |at: usize| looks.iter().step_by(LOOKS_A_POINT).map(|look| look[at]).collect();
+    let row = |at: usize| {
+        samples
+            .iter()
+            .step_by(SAMPLES_PER_POINT)
+            .map(|sample| sample[at])
+            .collect()
+    };
     plot::print(
         "Retention cut to a tenth: used and retained",
         ("seconds", SECONDS),

@@ -15,9 +15,9 @@ const VALUE_BYTES: usize = 100;
 /// Approximate size of a record without its value, in bytes.
 const RECORD_BYTES: u64 = 20;
 /// Time for which producer latency is measured before compaction, and again from its start.
-const WATCHED: Duration = Duration::from_mins(1);
+const LATENCY_WINDOW: Duration = Duration::from_mins(1);
 /// Timeout for compaction.
-const PATIENCE: Duration = Duration::from_mins(15);
+const TIMEOUT: Duration = Duration::from_mins(15);
 
 pub(crate) async fn measure(keys: u32, rounds: u32) -> Result<()> {
     let cluster = Cluster::start(1).await?;
@@ -39,14 +39,14 @@ pub(crate) async fn measure(keys: u32, rounds: u32) -> Result<()> {
     flood.end().await?;
     let written = began.elapsed();
     at_rest(&cluster).await?;
-    let before = pace::run(client.clone(), WATCHED).await?;
+    let before = pace::run(client.clone(), LATENCY_WINDOW).await?;
 
-    let during = tokio::spawn(pace::run(client.clone(), WATCHED));
+    let during = tokio::spawn(pace::run(client.clone(), LATENCY_WINDOW));
     let began = Instant::now();
     let compacted = ConfigChange::default().set("cleanup.policy", "compact");
     client.admin().alter_topic_configs(TOPIC, compacted).await?;
     let one_of_each = u64::from(keys) * (VALUE_BYTES as u64 + RECORD_BYTES);
-    wait::until("the log to be compacted", PATIENCE, async || {
+    wait::until("the log to be compacted", TIMEOUT, async || {
         let size = topic_bytes(&cluster, TOPIC)?;
         ensure!(size <= one_of_each * 3 / 2, "it has {} MiB", size / MIB);
         Ok(())

@@ -26,7 +26,7 @@ use tidelog_tests::cluster::{Broker, Cluster, READY, http_get};
 use tidelog_tests::wait;
 
 /// Maximum number of unacknowledged records.
-const MOST_OPEN: usize = 20_000;
+const MAX_IN_FLIGHT: usize = 20_000;
 pub(crate) const MIB: u64 = 1024 * 1024;
 
 /// Sends records as fast as they are accepted, and fails on the first error.
@@ -44,7 +44,7 @@ impl<'a> Flood<'a> {
     }
 
     pub(crate) async fn send(&mut self, record: Record) -> Result<()> {
-        if self.open.len() == MOST_OPEN
+        if self.open.len() == MAX_IN_FLIGHT
             && let Some(oldest) = self.open.pop_front()
         {
             oldest.await?;
@@ -163,8 +163,8 @@ pub(crate) fn topic_bytes_on(broker: &Broker, topic: &str) -> Result<u64> {
 }
 
 fn live(broker: &Broker, is_counted: impl Fn(&str) -> bool) -> Result<u64> {
-    let (_, told) = http_get(&broker.http_address(), "/metrics")?;
-    let sizes = told
+    let (_, metrics) = http_get(&broker.http_address(), "/metrics")?;
+    let sizes = metrics
         .lines()
         .filter(|line| line.starts_with("tidelog_log_size_bytes{") && is_counted(line));
     sizes

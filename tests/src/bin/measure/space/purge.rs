@@ -13,9 +13,9 @@ use crate::pace;
 
 const TOPIC: &str = "large";
 /// Time for which producer latency is measured before the deletion, and again from its start.
-const WATCHED: Duration = Duration::from_mins(1);
+const LATENCY_WINDOW: Duration = Duration::from_mins(1);
 /// Timeout for freeing the space.
-const PATIENCE: Duration = Duration::from_mins(10);
+const TIMEOUT: Duration = Duration::from_mins(10);
 /// Percentage of the space that must be freed. It is below 100 because the light load uses some
 /// space meanwhile.
 const BACK_PERCENT: u64 = 90;
@@ -30,13 +30,13 @@ pub(crate) async fn measure(gib: u64) -> Result<()> {
     pace::prepare(&client, 3).await?;
     load(&client, &[TOPIC], total_bytes).await?;
     at_rest(&cluster).await?;
-    let before = pace::run(client.clone(), WATCHED).await?;
+    let before = pace::run(client.clone(), LATENCY_WINDOW).await?;
 
     let until_bytes = used_bytes(&cluster)?.saturating_sub(total_bytes / 100 * BACK_PERCENT);
-    let during = tokio::spawn(pace::run(client.clone(), WATCHED));
+    let during = tokio::spawn(pace::run(client.clone(), LATENCY_WINDOW));
     let began = Instant::now();
     client.admin().delete_topic_at_once(TOPIC).await?;
-    wait::until("the space to come back", PATIENCE, async || {
+    wait::until("the space to come back", TIMEOUT, async || {
         let used = used_bytes(&cluster)?;
         ensure!(used <= until_bytes, "{} MiB are used", used / MIB);
         Ok(())

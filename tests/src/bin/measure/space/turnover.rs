@@ -50,7 +50,7 @@ pub(crate) async fn measure(load: &Load) -> Result<()> {
         .await?;
     let is_done = AtomicBool::new(false);
     let ratios = std::thread::scope(|scope| {
-        let looks = scope.spawn(|| {
+        let sampler = scope.spawn(|| {
             let mut ratios = Vec::new();
             while !is_done.load(Ordering::Relaxed) {
                 let (used, live) = (used_bytes(&cluster)?, live_bytes(&cluster)?);
@@ -66,14 +66,14 @@ pub(crate) async fn measure(load: &Load) -> Result<()> {
             tokio::runtime::Handle::current().block_on(write)
         });
         is_done.store(true, Ordering::Relaxed);
-        let ratios = looks.join().expect("looking does not panic");
+        let ratios = sampler.join().expect("looking does not panic");
         written.and(ratios)
     })?;
     let mean = ratios.iter().sum::<f64>() / ratios.len() as f64;
-    let most = ratios.iter().copied().fold(0.0, f64::max);
+    let max = ratios.iter().copied().fold(0.0, f64::max);
     println!(
         "{} MiB kept, written {} times over in records of {} bytes, every {} s, one record of {} for ever: the disk takes \
-         {mean:.2} times what is kept in the mean, {most:.2} at most ({} looks; at the end {} of {} MiB), and is \
+         {mean:.2} times what is kept in the mean, {max:.2} at most ({} looks; at the end {} of {} MiB), and is \
          written {:.1} times what was produced",
         KEPT_BYTES / MIB,
         load.times,

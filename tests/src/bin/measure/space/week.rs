@@ -27,13 +27,13 @@ const PACE: Duration = Duration::from_millis(1);
 const TOPICS_EVERY: Duration = Duration::from_secs(5);
 /// Number of concurrent topic config changes.
 const CHANGES_AT_ONCE: usize = 4;
-const LOOKS_EVERY: Duration = Duration::from_secs(2);
+const SAMPLE_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Number of points per line in the plot.
 const POINTS: usize = 28;
 
 /// The sampled metrics, each summed over all brokers.
-const WHAT: [&str; 5] = [
+const METRICS: [&str; 5] = [
     "disk, MiB",
     "memory, MiB",
     "open files",
@@ -41,7 +41,7 @@ const WHAT: [&str; 5] = [
     "metadata, KiB",
 ];
 
-type Look = [f64; WHAT.len()];
+type Sample = [f64; METRICS.len()];
 
 /// Compares the last quarter of the run with the second one.
 pub(crate) async fn measure(minutes: u64) -> Result<()> {
@@ -64,21 +64,21 @@ pub(crate) async fn measure(minutes: u64) -> Result<()> {
             change_configs(&client, &stop)
         )
     };
-    let looks = async {
-        let looks = look(&cluster, Duration::from_secs(60 * minutes)).await;
+    let samples = async {
+        let samples = sample(&cluster, Duration::from_secs(60 * minutes)).await;
         stop.cancel();
-        looks
+        samples
     };
-    let (looks, worked) = tokio::join!(looks, work);
+    let (samples, worked) = tokio::join!(samples, work);
     worked?;
-    tell(&looks?, minutes);
+    report(&samples?, minutes);
     Ok(())
 }
 
-async fn look(cluster: &Cluster, time: Duration) -> Result<Vec<Look>> {
+async fn sample(cluster: &Cluster, time: Duration) -> Result<Vec<Sample>> {
     let began = Instant::now();
-    let mut ticks = interval(LOOKS_EVERY);
-    let mut looks = Vec::new();
+    let mut ticks = interval(SAMPLE_INTERVAL);
+    let mut samples = Vec::new();
     while began.elapsed() < time {
         ticks.tick().await;
         let (mut open, mut files, mut metadata_bytes) = (0, 0, 0);
@@ -89,7 +89,7 @@ async fn look(cluster: &Cluster, time: Duration) -> Result<Vec<Look>> {
             files += records.count + Files::under(&broker.data_dir().join("batches"))?.count + metadata.count;
             metadata_bytes += metadata.bytes;
         }
-        looks.push([
+        samples.push([
             used_bytes(cluster)? as f64 / 1024.0 / 1024.0,
             process::pss_bytes(cluster)? as f64 / 1024.0 / 1024.0,
             open as f64,
@@ -97,16 +97,16 @@ async fn look(cluster: &Cluster, time: Duration) -> Result<Vec<Look>> {
             metadata_bytes as f64 / 1024.0,
         ]);
     }
-    Ok(looks)
+    Ok(samples)
 }
 
 /// Prints each metric's median per quarter of the run, and a plot of all metrics.
-fn tell(looks: &[Look], minutes: u64) {
+fn report(samples: &[Sample], minutes: u64) {
     println!("medians of the four quarters, and the last one next to the second:");
     let mut rows = Vec::new();
-    for (at, what) in WHAT.iter().enumerate() {
+    for (at, what) in METRICS.iter().enumerate() {
         let medians = |parts: usize| -> Vec<f64> {
-            let parts = looks.chunks(looks.len().div_ceil(parts).max(1));
+            let parts = samples.chunks(samples.len().div_ceil(parts).max(1));
             parts.map(|part| median(part, at)).collect()
         };
         let quarters = medians(4);
@@ -117,12 +117,12 @@ fn tell(looks: &[Look], minutes: u64) {
                 .map(|median| 100.0 * median / whole)
                 .collect(),
         );
-        let told: Vec<_> = quarters.iter().map(|median| format!("{median:.0}")).collect();
+        let cells: Vec<_> = quarters.iter().map(|median| format!("{median:.0}")).collect();
         let ratio = quarters
             .last()
             .zip(quarters.get(1))
             .map(|(last, second)| last / second);
-        println!("{what}: {} ({:.2})", told.join(", "), ratio.unwrap_or(1.0));
+        println!("{what}: {} ({:.2})", cells.join(", "), ratio.unwrap_or(1.0));
     }
     plot::print(
         "Everything in the long run",
@@ -132,8 +132,8 @@ fn tell(looks: &[Look], minutes: u64) {
     );
 }
 
-fn median(looks: &[Look], at: usize) -> f64 {
-    let mut values: Vec<f64> = looks.iter().map(|look| look[at]).collect();
+fn median(samples: &[Sample], at: usize) -> f64 {
+    let mut values: Vec<f64> = samples.iter().map(|sample| sample[at]).collect();
     values.sort_by(f64::total_cmp);
     values[values.len() / 2]
 }
@@ -194,8 +194,8 @@ async fn change_topics(client: &Client, stop: &CancellationToken) -> Result<()> 
 /// trimmed many times.
 async fn change_configs(client: &Client, stop: &CancellationToken) -> Result<()> {
     let alter = async |number: usize| {
-        let most = (1_000_000 + number % 1000).to_string();
-        let change = ConfigChange::default().set("max.message.bytes", most);
+        let max_bytes = (1_000_000 + number % 1000).to_string();
+        let change = ConfigChange::default().set("max.message.bytes", max_bytes);
         client.admin().alter_topic_configs(EVENTS, change).await
     };
     iter(1..)

@@ -47,8 +47,10 @@ impl Storm {
             };
             let mut member = Member::open(client, join).await;
             let stays = leaves_after.unwrap_or(Duration::MAX);
-            let _ = tokio::time::timeout(stays, member.obey_for_ever()).await;
-            member.say(Said::Leave(v1::Leave { keep_instance: false })).await;
+            let _ = tokio::time::timeout(stays, member.ack_forever()).await;
+            member
+                .send(MemberRequest::Leave(v1::Leave { keep_instance: false }))
+                .await;
             while member.next().await.is_some() {}
         });
     }
@@ -116,7 +118,7 @@ impl Storm {
 }
 
 impl Member {
-    async fn obey_for_ever(&mut self) {
+    async fn ack_forever(&mut self) {
         loop {
             if let Some(Event::Assignment(assignment)) = self.events.message().await.unwrap().unwrap().event {
                 self.take(assignment).await;
@@ -135,7 +137,7 @@ fn assignments(records: &[Record]) -> usize {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_thousand_members_join_one_group_at_once() {
+async fn thousand_members_join_one_group_at_once() {
     const MEMBERS: usize = 1_000;
     let mut storm = Storm::begin().await;
     let began = std::time::Instant::now();
@@ -154,7 +156,7 @@ async fn a_thousand_members_join_one_group_at_once() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn members_that_come_and_go_cost_few_assignments_and_hold_up_nobodys_commits() {
+async fn member_churn_is_cheap_and_delays_no_commits() {
     const MEMBERS: u32 = 200;
     let mut storm = Storm::begin().await;
     let began = std::time::Instant::now();
@@ -165,10 +167,10 @@ async fn members_that_come_and_go_cost_few_assignments_and_hold_up_nobodys_commi
             number as usize,
             Some(Duration::from_millis(2_000 + u64::from(number) * 15)),
         );
-        let asked = std::time::Instant::now();
+        let sent_at = std::time::Instant::now();
         let committed = storm.commit_beside(number.into()).await;
         assert_eq!(committed, v1::CommitResponse::default());
-        slowest = slowest.max(asked.elapsed());
+        slowest = slowest.max(sent_at.elapsed());
         tokio::time::sleep(Duration::from_millis(25)).await;
     }
     let mut last = Member::open(
@@ -179,7 +181,7 @@ async fn members_that_come_and_go_cost_few_assignments_and_hold_up_nobodys_commi
         },
     )
     .await;
-    last.obey_until(PARTITIONS as usize).await;
+    last.ack_until_owning(PARTITIONS as usize).await;
     storm.settled(1).await;
     let assignments = assignments(&storm.records());
     assert!(assignments <= 50, "{assignments} assignments");

@@ -11,7 +11,7 @@ pub(crate) fn target(data: &[u8]) {
     if let Ok(message) = v1::PlainRecords::decode(data)
         && let Ok(records) = plain_records(message)
     {
-        fuzz::there_and_back(&records);
+        fuzz::round_trip(&records);
     }
     if let Ok(message) = v1::ProduceRequest::decode(data) {
         let _ = produce(message);

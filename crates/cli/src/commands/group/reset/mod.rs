@@ -11,7 +11,7 @@ use clap::Args;
 use serde::Serialize;
 use tidelog_client::{Admin, Client, ErrorCode, OffsetAt, TopicPartition};
 
-use plan::{Known, New, plan};
+use plan::{NewOffset, PartitionOffsets, plan};
 use scope::Scope;
 use target::{Target, TargetFlags};
 
@@ -42,7 +42,7 @@ pub(crate) struct Flags {
 
 /// The JSON output.
 #[derive(Debug, Serialize)]
-struct Shown {
+struct ResetOutput {
     group: String,
     /// False after a dry run.
     executed: bool,
@@ -79,13 +79,13 @@ pub(super) async fn run(flags: &Flags) -> Result<()> {
         admin.commit_group_offsets(&flags.group, offsets).await?;
     }
     for note in new.values().filter_map(|new| new.note.as_deref()) {
-        crate::tell!("{note}");
+        crate::report!("{note}");
     }
     show(flags, &known, &new)?;
     if !flags.execute {
-        crate::tell!("nothing was changed: add --execute to do it");
+        crate::report!("nothing was changed: add --execute to do it");
         if members > 0 {
-            crate::tell!("group {} has {members} member(s): stop them first", flags.group);
+            crate::report!("group {} has {members} member(s): stop them first", flags.group);
         }
     }
     Ok(())
@@ -146,16 +146,17 @@ async fn look_up(
     partitions: &[TopicPartition],
     committed: &BTreeMap<TopicPartition, u64>,
     target: Target,
-) -> Result<BTreeMap<TopicPartition, Known>> {
-    let ask = |at| admin.list_offsets(partitions.iter().map(move |partition| (partition.clone(), at)));
-    let starts = ask(OffsetAt::Earliest).await?;
+) -> Result<BTreeMap<TopicPartition, PartitionOffsets>> {
+    let list_offsets =
+        |at| admin.list_offsets(partitions.iter().map(move |partition| (partition.clone(), at)));
+    let starts = list_offsets(OffsetAt::Earliest).await?;
     let by_time = match target {
-        Target::Time(timestamp_ms) => ask(OffsetAt::Timestamp(timestamp_ms)).await?,
+        Target::Time(timestamp_ms) => list_offsets(OffsetAt::Timestamp(timestamp_ms)).await?,
         _ => BTreeMap::new(),
     };
-    let ends = ask(OffsetAt::Latest).await?;
+    let ends = list_offsets(OffsetAt::Latest).await?;
     let known = |(partition, end): (TopicPartition, tidelog_client::PartitionOffset)| {
-        let known = Known {
+        let known = PartitionOffsets {
             committed: committed.get(&partition).copied(),
             start: starts.get(&partition).map_or(0, |start| start.offset),
             end: end.offset,
@@ -168,10 +169,10 @@ async fn look_up(
 
 fn show(
     flags: &Flags,
-    known: &BTreeMap<TopicPartition, Known>,
-    new: &BTreeMap<TopicPartition, New>,
+    known: &BTreeMap<TopicPartition, PartitionOffsets>,
+    new: &BTreeMap<TopicPartition, NewOffset>,
 ) -> Result<()> {
-    let partition = |(partition, known): (&TopicPartition, &Known)| {
+    let partition = |(partition, known): (&TopicPartition, &PartitionOffsets)| {
         let committed = new.get(partition)?.offset;
         Some(ShownPartition {
             topic: partition.topic.to_string(),
@@ -182,7 +183,7 @@ fn show(
             lag: known.end.saturating_sub(committed),
         })
     };
-    let shown = Shown {
+    let shown = ResetOutput {
         group: flags.group.clone(),
         executed: flags.execute,
         partitions: known.iter().filter_map(partition).collect(),
@@ -190,7 +191,7 @@ fn show(
     output::show(flags.output.output, &shown, |_| columns(&shown))
 }
 
-fn columns(shown: &Shown) -> Columns {
+fn columns(shown: &ResetOutput) -> Columns {
     let new = if shown.executed {
         "COMMITTED"
     } else {

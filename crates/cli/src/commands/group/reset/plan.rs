@@ -8,7 +8,7 @@ use super::target::Target;
 
 /// The offsets of a partition from which its new offset is computed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Known {
+pub(super) struct PartitionOffsets {
     pub(super) committed: Option<u64>,
     /// The log start offset.
     pub(super) start: u64,
@@ -20,7 +20,7 @@ pub(super) struct Known {
 
 /// An offset to commit.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct New {
+pub(super) struct NewOffset {
     pub(super) offset: u64,
     /// An explanation, if the offset differs from the requested one.
     pub(super) note: Option<String>,
@@ -29,9 +29,9 @@ pub(super) struct New {
 /// Computes the offset to commit for each partition. Fails if that is impossible for any of them.
 pub(super) fn plan(
     target: Target,
-    partitions: &BTreeMap<TopicPartition, Known>,
-) -> Result<BTreeMap<TopicPartition, New>, String> {
-    let one = |(partition, known): (&TopicPartition, &Known)| {
+    partitions: &BTreeMap<TopicPartition, PartitionOffsets>,
+) -> Result<BTreeMap<TopicPartition, NewOffset>, String> {
+    let one = |(partition, known): (&TopicPartition, &PartitionOffsets)| {
         let wanted = wanted(target, partition, known)?;
         let bounds = i128::from(known.start)..=i128::from(known.end);
         let offset = wanted.clamp(*bounds.start(), *bounds.end());
@@ -42,12 +42,12 @@ pub(super) fn plan(
             )
         });
         let offset = u64::try_from(offset).unwrap_or(known.end);
-        Ok((partition.clone(), New { offset, note }))
+        Ok((partition.clone(), NewOffset { offset, note }))
     };
     partitions.iter().map(one).collect()
 }
 
-fn wanted(target: Target, partition: &TopicPartition, known: &Known) -> Result<i128, String> {
+fn wanted(target: Target, partition: &TopicPartition, known: &PartitionOffsets) -> Result<i128, String> {
     Ok(match target {
         Target::Earliest => known.start.into(),
         Target::Latest => known.end.into(),
@@ -69,7 +69,7 @@ mod tests {
 
     use super::*;
 
-    fn one(target: Target, known: Known) -> Result<New, String> {
+    fn one(target: Target, known: PartitionOffsets) -> Result<NewOffset, String> {
         let partition = TopicPartition {
             topic: "flights".parse().unwrap(),
             partition: PartitionIndex(3),
@@ -78,7 +78,7 @@ mod tests {
         Ok(new[&partition].clone())
     }
 
-    const KNOWN: Known = Known {
+    const KNOWN: PartitionOffsets = PartitionOffsets {
         committed: Some(50),
         start: 10,
         end: 90,
@@ -98,7 +98,7 @@ mod tests {
         ] {
             assert_eq!(
                 offset(target),
-                New {
+                NewOffset {
                     offset: expected,
                     note: None
                 },
@@ -108,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn what_lies_outside_of_the_log_is_moved_to_its_nearer_end_and_said() {
+    fn out_of_range_target_is_clamped_with_note() {
         for (target, expected) in [
             (Target::Offset(3), 10),
             (Target::Offset(u64::MAX), 90),
@@ -123,8 +123,8 @@ mod tests {
     }
 
     #[test]
-    fn what_never_was_committed_cannot_be_shifted() {
-        let known = Known {
+    fn shift_without_committed_offset_fails() {
+        let known = PartitionOffsets {
             committed: None,
             ..KNOWN
         };
@@ -137,7 +137,7 @@ mod tests {
         fn the_outcome_is_always_in_the_log(
             committed: u64, start in 0_u64..1000, length in 0_u64..1000, shift: i64, to: u64,
         ) {
-            let known = Known { committed: Some(committed), start, end: start + length, by_time: None };
+            let known = PartitionOffsets { committed: Some(committed), start, end: start + length, by_time: None };
             for target in [Target::Earliest, Target::Latest, Target::Offset(to), Target::Time(0), Target::Shift(shift)] {
                 let new = one(target, known).unwrap();
                 prop_assert!((start..=start + length).contains(&new.offset));

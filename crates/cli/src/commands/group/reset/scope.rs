@@ -55,8 +55,8 @@ impl Scope {
             );
             return Err(Failure::new(Exit::NotFound, message));
         }
-        let meant = |partition: &TopicPartition| self.partitions.contains(&partition.partition.0);
-        Ok(all.into_iter().filter(meant).collect())
+        let is_selected = |partition: &TopicPartition| self.partitions.contains(&partition.partition.0);
+        Ok(all.into_iter().filter(is_selected).collect())
     }
 }
 
@@ -75,7 +75,7 @@ mod tests {
     }
 
     #[test]
-    fn a_scope_is_a_topic_or_some_of_its_partitions() {
+    fn scope_selects_topic_or_listed_partitions() {
         let of = |text: &str| text.parse::<Scope>().unwrap().of(all());
         assert_eq!(of("flights").unwrap(), all());
         assert_eq!(of("flights:2,0").unwrap(), [all()[0].clone(), all()[2].clone()]);

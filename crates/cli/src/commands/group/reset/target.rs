@@ -70,7 +70,7 @@ mod tests {
     }
 
     #[test]
-    fn a_moment_may_be_a_date_or_so_long_ago() {
+    fn to_datetime_accepts_date_or_relative_time() {
         let target =
             |words: [&str; 2]| Line::try_parse_from(["x", words[0], words[1]]).map(|line| line.to.target());
         let date = target(["--to-datetime", "@2013-01-01T10:00Z"]).unwrap().unwrap();

@@ -7,7 +7,7 @@ use crate::OffsetAndMetadata;
 use crate::testing::partition;
 
 #[tokio::test]
-async fn marks_in_any_order_commit_only_the_unbroken_run() {
+async fn unordered_marks_commit_only_contiguous_run() {
     let mut cluster = cluster(1).await;
     let (mut consumer, session) = cluster.member(&[0]).await;
     session.keep_alive();
@@ -24,9 +24,9 @@ async fn marks_in_any_order_commit_only_the_unbroken_run() {
     marker.mark(&record(2));
     consumer.commit().await.unwrap();
     assert_eq!(cluster.committed(0), Some(4));
-    let commits = cluster.asked().commits.len();
+    let commits = cluster.received().commits.len();
     consumer.commit().await.unwrap();
-    assert_eq!(cluster.asked().commits.len(), commits, "nothing new");
+    assert_eq!(cluster.received().commits.len(), commits, "nothing new");
     assert_eq!(last_commit(&cluster).leader_epoch, Some(1));
     let partition = partition("t", 0);
     consumer.commit_offsets([(partition.clone(), 5)]).await.unwrap();
@@ -38,29 +38,29 @@ async fn marks_in_any_order_commit_only_the_unbroken_run() {
 }
 
 fn last_commit(cluster: &FakeCluster) -> OffsetToCommit {
-    cluster.asked().commits.last().unwrap().offsets[0].clone()
+    cluster.received().commits.last().unwrap().offsets[0].clone()
 }
 
 #[tokio::test]
-async fn a_commit_in_a_stale_epoch_is_tried_again_in_the_new_one() {
+async fn stale_epoch_commit_is_retried_in_new_epoch() {
     let mut cluster = cluster(1).await;
     let (mut consumer, session) = cluster.member(&[0]).await;
     mark_next(&mut consumer, 3).await;
     cluster.refuse_commits_before(5);
     let push = async {
-        cluster.until(|model| !model.asked.commits.is_empty()).await;
+        cluster.until(|model| !model.received.commits.is_empty()).await;
         session.assign(2, 5, &[0]);
     };
     let (committed, ()) = tokio::join!(within(consumer.commit()), push);
     committed.unwrap();
-    let commits = cluster.asked().commits;
+    let commits = cluster.received().commits;
     let epochs: Vec<u32> = commits.iter().map(|commit| commit.member_epoch).collect();
     assert_eq!((epochs[0], *epochs.last().unwrap()), (1, 5));
     assert_eq!(cluster.committed(0), Some(3));
 }
 
 #[tokio::test]
-async fn a_commit_follows_the_coordinator_and_says_when_it_is_fenced() {
+async fn commit_follows_coordinator_and_reports_fencing() {
     let mut cluster = cluster(1).await;
     let (mut consumer, session) = cluster.member(&[0]).await;
     session.keep_alive();
@@ -76,7 +76,7 @@ async fn a_commit_follows_the_coordinator_and_says_when_it_is_fenced() {
 }
 
 #[tokio::test]
-async fn auto_commit_commits_what_is_marked_and_nothing_else() {
+async fn auto_commit_commits_only_marked_records() {
     let mut cluster = cluster(1).await;
     let every_10_ms = |usual: GroupConsumerBuilder| usual.auto_commit_interval(Duration::from_millis(10));
     let (mut consumer, session) = cluster.member_with(&[0], every_10_ms).await;

@@ -98,7 +98,7 @@ fn note(notes: &mut std::fs::File, line: &str) {
 }
 
 /// Entry point of the child. Runs the script until it is killed.
-pub(super) fn live(root: PathBuf) {
+pub(super) fn child_main(root: PathBuf) {
     #[cfg(feature = "mutants")]
     if let Ok(name) = std::env::var(MUTANT) {
         tidelog_types::mutant::switch_everywhere(tidelog_types::Mutant::by_name(&name).unwrap());

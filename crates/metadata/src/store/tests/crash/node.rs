@@ -15,7 +15,7 @@ use crate::raft_types::{Raft, SnapshotMeta};
 const STEP_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Starts the node on a folder.
-async fn start(folder: &Path) -> Checked<Raft> {
+async fn start(folder: &Path) -> CheckResult<Raft> {
     let stores = open(folder).await.map_err(|error| format!("opening: {error}"))?;
     let config = Config {
         // A follower without timers: nothing happens that is not in the script.
@@ -36,7 +36,7 @@ async fn start(folder: &Path) -> Checked<Raft> {
 }
 
 /// Performs one step and waits for all its effects.
-async fn perform(raft: &Raft, step: Step) -> Checked {
+async fn perform(raft: &Raft, step: Step) -> CheckResult {
     let failed = |error: &dyn std::fmt::Display| format!("{step:?}: {error}");
     match step {
         Step::Vote((term, node), last) => {
@@ -107,7 +107,10 @@ async fn perform(raft: &Raft, step: Step) -> Checked {
     }
 }
 
-async fn settled(raft: &Raft, mut is: impl FnMut(&openraft::RaftMetrics<u64, BasicNode>) -> bool) -> Checked {
+async fn settled(
+    raft: &Raft,
+    mut is: impl FnMut(&openraft::RaftMetrics<u64, BasicNode>) -> bool,
+) -> CheckResult {
     let mut metrics = raft.metrics();
     let waited = metrics.wait_for(|metrics| metrics.running_state.is_err() || is(metrics));
     let metrics = waited.await.map_err(|error| error.to_string())?;
@@ -119,7 +122,7 @@ async fn settled(raft: &Raft, mut is: impl FnMut(&openraft::RaftMetrics<u64, Bas
 
 /// Runs the script from step `first`. After each step, calls `answered` with the number of
 /// completed steps.
-pub(super) async fn play(folder: &Path, first: usize, mut answered: impl FnMut(usize)) -> Checked {
+pub(super) async fn play(folder: &Path, first: usize, mut answered: impl FnMut(usize)) -> CheckResult {
     let raft = start(folder).await?;
     for (index, step) in SCRIPT.iter().enumerate().skip(first) {
         let done = tokio::time::timeout(STEP_TIMEOUT, perform(&raft, *step));

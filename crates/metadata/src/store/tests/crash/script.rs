@@ -41,7 +41,7 @@ pub(super) fn entry_of(leader: (u64, u64), index: u64) -> Entry {
             directory: DirectoryId::from_slice(&[index as u8; 16]).unwrap(),
             peer_address: "nowhere:1".to_owned(),
             listeners: Vec::new(),
-            speaks: FeatureLevel::NEWEST,
+            supported_level: FeatureLevel::NEWEST,
         };
         EntryPayload::Normal(EncodedCommand(command::to_bytes(&Command::RegisterBroker(
             register,

@@ -122,18 +122,18 @@ fn die_at(point: &str, passings: &[u64], format: Format, mutant: &str) -> Result
             "{point} was not passed {passing} times: {}",
             String::from_utf8_lossy(&dying.stderr)
         );
-        let mut told = Told::new();
-        let said = String::from_utf8_lossy(&dying.stdout).into_owned();
+        let mut reported = DurableBounds::new();
+        let stdout = String::from_utf8_lossy(&dying.stdout).into_owned();
         // The last line may be truncated.
-        let whole = said.rfind('\n').map_or("", |end| &said[..end]);
+        let whole = stdout.rfind('\n').map_or("", |end| &stdout[..end]);
         for line in whole.lines() {
-            note(&mut told, line);
+            note(&mut reported, line);
             if let Some((_, synced)) = line.split_once("@synced ") {
                 lose_power(dir.path(), synced, &mut noise);
             }
         }
         let copy = copy_of(dir.path());
-        first = std::panic::catch_unwind(|| recovered(copy.path(), first, &told))
+        first = std::panic::catch_unwind(|| recovered(copy.path(), first, &reported))
             .map_err(|_| format!("{format:?}: a death at passing {passing} of {point}"))?;
     }
     Ok(first)
@@ -148,23 +148,23 @@ fn survives(points: Points, format: Format) {
 }
 
 #[test]
-fn format_1_survives_a_death_at_every_crash_point() {
+fn format_1_survives_every_crash_point() {
     survives(POINTS, Format::Wal);
 }
 
 #[test]
-fn format_2_survives_a_power_loss_at_every_crash_point() {
+fn format_2_survives_power_loss_at_common_points() {
     survives(POINTS, Format::LogFiles);
 }
 
 #[test]
-fn format_2_survives_a_power_loss_at_its_own_crash_points() {
+fn format_2_survives_power_loss_at_own_points() {
     survives(POINTS_OF_LOG_FILES, Format::LogFiles);
 }
 
 #[cfg(feature = "mutants")]
 #[test]
-fn each_broken_rule_of_log_files_is_caught_at_a_crash_point() {
+fn log_file_mutants_are_caught_at_crash_points() {
     use tidelog_types::Mutant;
     // Thread timing decides which frames are unsynced at the kill, so try several times.
     const ATTEMPTS: usize = 10;

@@ -1,0 +1,118 @@
+//! Routes a group coordinator's effects to member streams and waiting requests.
+
+use std::collections::HashMap;
+
+use tidelog_group::{Command, Coordinator, Effect, Reply, RequestId, StreamId};
+use tidelog_types::Refusal;
+use tokio::sync::mpsc::error::TrySendError;
+use tokio::sync::{mpsc, oneshot};
+
+use crate::coordinator::Replies;
+
+type ReplySender = oneshot::Sender<Result<Reply, Refusal>>;
+
+/// A message to a group coordinator's task.
+pub enum Request {
+    /// A command, with the channel for its effects if it needs a new one.
+    Command(Command, Option<Receiver>),
+    /// Reads the committed state.
+    Read(Box<dyn FnOnce(&Coordinator) + Send>),
+}
+
+/// The destination of a command's effects.
+pub enum Receiver {
+    /// A member's stream. If the channel fills up, the member is disconnected and resumes.
+    Stream(StreamId, mpsc::Sender<Effect>),
+    Reply(RequestId, ReplySender),
+}
+
+/// The member streams and pending requests of one coordinator.
+#[derive(Default)]
+pub struct GroupReplies {
+    streams: HashMap<StreamId, mpsc::Sender<Effect>>,
+    waiters: HashMap<RequestId, ReplySender>,
+}
+
+impl Receiver {
+    fn fail(self, error: &Refusal) {
+        match self {
+            Self::Stream(stream, events) => {
+                let error = Some(error.clone());
+                let _ = events.try_send(Effect::End { stream, error });
+            }
+            Self::Reply(_, reply) => drop(reply.send(Err(error.clone()))),
+        }
+    }
+}
+
+impl Replies<Coordinator> for GroupReplies {
+    type Request = Request;
+
+    fn admit(&mut self, request: Request, coordinator: &Coordinator) -> Option<Command> {
+        let (command, receiver) = match request {
+            Request::Command(command, receiver) => (command, receiver),
+            Request::Read(read) => {
+                read(coordinator);
+                return None;
+            }
+        };
+        match receiver {
+            Some(Receiver::Stream(stream, events)) => drop(self.streams.insert(stream, events)),
+            Some(Receiver::Reply(request, reply)) => drop(self.waiters.insert(request, reply)),
+            None => {}
+        }
+        if let Command::Disconnected { stream } | Command::Broken { stream } = &command {
+            self.streams.remove(stream);
+        }
+        Some(command)
+    }
+
+    fn send(&mut self, effect: Effect) -> Result<(), Effect> {
+        let stream = match effect {
+            Effect::Reply { request, reply } => {
+                if let Some(waiter) = self.waiters.remove(&request) {
+                    // The caller may have timed out.
+                    let _ = waiter.send(Ok(reply));
+                }
+                return Ok(());
+            }
+            Effect::End { stream, .. } => {
+                if let Some(events) = self.streams.remove(&stream) {
+                    let _ = events.try_send(effect);
+                }
+                return Ok(());
+            }
+            Effect::Joined { stream, .. }
+            | Effect::Assign { stream, .. }
+            | Effect::HeartbeatResponse { stream, .. } => stream,
+        };
+        let Some(events) = self.streams.get(&stream) else {
+            return Ok(());
+        };
+        match events.try_send(effect) {
+            // The owner of a closed stream reports how it ended. That report decides how long the
+            // coordinator waits for the member, so the stream must stay attached until then.
+            Ok(()) | Err(TrySendError::Closed(_)) => Ok(()),
+            Err(TrySendError::Full(effect)) => {
+                tracing::warn!(%stream, "a member's stream does not read its events and is cut off");
+                self.streams.remove(&stream);
+                Err(effect)
+            }
+        }
+    }
+
+    fn refuse(&mut self, request: Request, error: &Refusal) {
+        if let Request::Command(_, Some(receiver)) = request {
+            receiver.fail(error);
+        }
+    }
+
+    fn end(self, error: &Refusal) {
+        for (stream, events) in self.streams {
+            Receiver::Stream(stream, events).fail(error);
+        }
+        for (request, reply) in self.waiters {
+            Receiver::Reply(request, reply).fail(error);
+        }
+    }
+}

@@ -1,0 +1,217 @@
+//! One client connection: reads requests and writes responses.
+//!
+//! Responses are sent in request order, as clients expect. To allow pipelining, produce requests
+//! are appended and commits are forwarded as they arrive; only their acknowledgements wait in the
+//! queue. Every other request starts when it reaches the front of the queue. So, as in Kafka, a
+//! fetch that waits for records delays the requests behind it. It also means that a commit can take
+//! effect before an earlier, still pending request of its client, such as DeleteGroups.
+
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Buf;
+use tidelog_kafka::messages::ApiKey;
+use tidelog_kafka::{ProtocolError, Request, versions};
+use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
+use tokio::sync::mpsc;
+use tokio::time::timeout;
+use tokio_util::sync::CancellationToken;
+use tonic::transport::server::Connected;
+
+use super::dispatch::begin;
+use super::frames::{Frame, Frames, MemoryGuard, ReadError};
+use super::response::{PendingResponse, Response, immediate};
+use super::rope::Rope;
+use super::{Call, Connection, KafkaApi};
+use crate::net::{ConnectionContext, InFlightGuard, Protocol};
+use crate::service::{Caller, Principal, client_id};
+
+/// Maximum number of requests in flight per connection. At the limit, the broker stops reading.
+const MAX_IN_FLIGHT: usize = 64;
+
+/// Time that a request waits for a starting broker before the client has to try another one.
+/// kafka-python 2.0 searches for 2 s in total.
+const STARTUP_WAIT: Duration = Duration::from_millis(1500);
+
+/// A request in the response queue.
+struct QueuedRequest {
+    pending: PendingResponse,
+    held: MemoryGuard,
+    _in_flight: InFlightGuard,
+}
+
+/// The Kafka protocol on one listener.
+pub(crate) struct Kafka {
+    api: Arc<KafkaApi>,
+}
+
+impl Kafka {
+    pub(crate) fn new(api: KafkaApi) -> Self {
+        Self { api: Arc::new(api) }
+    }
+
+    /// Waits briefly for the broker to catch up with the metadata, and returns whether it has.
+    /// Before that, a topic created while the broker was down would look missing, which clients
+    /// treat as final.
+    async fn has_started(&self, shutdown: &CancellationToken) -> bool {
+        if *self.api.is_caught_up.borrow() {
+            return true;
+        }
+        let mut is_caught_up = self.api.is_caught_up.clone();
+        let caught_up = timeout(STARTUP_WAIT, is_caught_up.wait_for(|is_caught_up| *is_caught_up));
+        matches!(shutdown.run_until_cancelled(caught_up).await, Some(Ok(Ok(_))))
+    }
+
+    /// Reads requests until the client disconnects or the connection is shut down. After `Ok`, the
+    /// queued responses still have to be written.
+    async fn read<R: AsyncRead + Unpin>(
+        &self,
+        mut frames: Frames<R>,
+        mut caller: Arc<Caller>,
+        connection: &Arc<Connection>,
+        queue: mpsc::Sender<QueuedRequest>,
+        shutdown: &CancellationToken,
+    ) -> Result<(), ReadError> {
+        loop {
+            let Ok(slot) = queue.reserve().await else {
+                return Ok(());
+            };
+            let Some(frame) = shutdown.run_until_cancelled(frames.next()).await else {
+                return Ok(());
+            };
+            let Some(frame) = frame? else {
+                return Err(io::Error::from(io::ErrorKind::ConnectionAborted).into());
+            };
+            slot.send(self.take(frame, &mut caller, connection, shutdown).await);
+        }
+    }
+
+    async fn take(
+        &self,
+        frame: Frame,
+        caller: &mut Arc<Caller>,
+        connection: &Arc<Connection>,
+        shutdown: &CancellationToken,
+    ) -> QueuedRequest {
+        let Frame {
+            bytes,
+            mut held,
+            in_flight,
+        } = frame;
+        let pending = match Request::read(bytes) {
+            // Answer ApiVersions immediately. Otherwise kafka-python 2.0 assumes an old broker.
+            Ok(request)
+                if request.info.api.key != ApiKey::ApiVersions && !self.has_started(shutdown).await =>
+            {
+                immediate(Response::Close)
+            }
+            Ok(request) => {
+                let named = request.client_id.as_deref().unwrap_or_default();
+                if *caller.client_id != *named {
+                    Arc::make_mut(caller).client_id = client_id(named);
+                }
+                let call = Call {
+                    api: Arc::clone(&self.api),
+                    caller: Arc::clone(caller),
+                    connection: Arc::clone(connection),
+                    info: request.info,
+                };
+                begin(call, request, &mut held).await
+            }
+            Err(refused) => {
+                let response = match versions::unsupported_version_response(&refused) {
+                    Some(answer) => Response::frame(answer),
+                    None => self.api.close_for(&refused, caller),
+                };
+                immediate(response)
+            }
+        };
+        QueuedRequest {
+            pending,
+            held,
+            _in_flight: in_flight,
+        }
+    }
+}
+
+impl Protocol for Kafka {
+    async fn serve(&self, context: ConnectionContext) {
+        let ConnectionContext {
+            io,
+            usage,
+            message_timeout,
+            shutdown,
+        } = context;
+        let remote = io.connect_info().remote_addr();
+        let caller = Arc::new(Caller {
+            listener: self.api.listener.clone(),
+            principal: Principal::Anonymous,
+            sees_internal_topics: false,
+            client_id: "".into(),
+            address: remote.map(|remote| remote.ip()),
+        });
+        let (reads, writes) = tokio::io::split(io);
+        let (queue, waiting) = mpsc::channel(MAX_IN_FLIGHT);
+        let frames = Frames::new(reads, usage, message_timeout);
+        let connection = Arc::<Connection>::default();
+        let read = self.read(frames, Arc::clone(&caller), &connection, queue, &shutdown);
+        let ended = {
+            let write = write(waiting, writes);
+            tokio::pin!(write);
+            tokio::select! {
+                read = read => match read {
+                    Ok(()) => write.await.map_err(ReadError::Io),
+                    Err(broken) => Err(broken),
+                },
+                written = &mut write => written.map_err(ReadError::Io),
+            }
+        };
+        // Pending requests have been dropped or detached at this point, and hold no member.
+        connection.members.disconnect_all(&self.api.groups).await;
+        match ended {
+            Ok(()) => {}
+            Err(ReadError::Refused(refused)) => {
+                self.api.close_for(&refused, &caller);
+            }
+            Err(broken) => tracing::debug!(%caller, "{broken}"),
+        }
+    }
+}
+
+/// Awaits the responses in request order and writes them.
+async fn write(mut queue: mpsc::Receiver<QueuedRequest>, mut io: impl AsyncWrite + Unpin) -> io::Result<()> {
+    while let Some(QueuedRequest {
+        pending,
+        mut held,
+        _in_flight,
+    }) = queue.recv().await
+    {
+        match pending.await {
+            Response::Frame { pieces, permit } => {
+                let mut answer = Rope::new(pieces);
+                // The response counts against the memory limit until the client has read it.
+                held.set(answer.remaining());
+                io.write_all_buf(&mut answer).await?;
+                drop(permit);
+            }
+            Response::Nothing => {}
+            Response::Close => break,
+        }
+    }
+    io.shutdown().await
+}
+
+impl KafkaApi {
+    /// Counts and logs the protocol error that closes a connection.
+    pub(super) fn close_for(&self, refused: &ProtocolError, caller: &Caller) -> Response {
+        if self.metrics.kafka_refusal(refused) {
+            tracing::warn!(
+                %caller,
+                "a connection is closed: {refused}; further ones of this kind are not logged, and \
+                 tidelog_kafka_requests_refused_total counts them"
+            );
+        }
+        Response::Close
+    }
+}

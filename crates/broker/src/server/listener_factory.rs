@@ -1,0 +1,175 @@
+//! Builds listeners with the connection limits and timeouts for their kind.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::Router;
+use tidelog_metadata::peer::KEEP_ALIVE;
+use tidelog_types::limits::MAX_GRPC_MESSAGE_BYTES;
+use tokio::net::TcpListener;
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+
+use super::bound::BoundListeners;
+use crate::config::{Config, ConnectionTimes};
+use crate::http::{self, Hosts, StartProgress};
+use crate::kafka::Kafka;
+use crate::metrics::Metrics;
+use crate::net::deadlines::Deadlines;
+use crate::net::grpc_fallback::OrGrpc;
+use crate::net::http::{Http, grpc, http};
+use crate::net::sniff::ListenerHint;
+use crate::net::{Gate, Listener};
+use crate::open_files::OpenFiles;
+
+/// Time that a client connection may be silent before it is pinged.
+const CLIENT_KEEP_ALIVE: Duration = Duration::from_secs(20);
+
+/// Lower bound of the memory limit for incomplete requests, in bytes. Enough for a few maximum-size
+/// requests.
+const MIN_UNFINISHED_BYTES: usize = 4 * MAX_GRPC_MESSAGE_BYTES;
+
+/// Turns bound sockets into listeners. Client listeners share their caps. The peer listener has its
+/// own, so that clients cannot lock out other brokers.
+pub(super) struct ListenerFactory {
+    clients: Arc<Gate>,
+    peers: Arc<Gate>,
+    http: Arc<Gate>,
+    times: ConnectionTimes,
+    metrics: Arc<Metrics>,
+    tasks: TaskTracker,
+}
+
+impl ListenerFactory {
+    pub(super) fn new(config: &Config, files: &OpenFiles, metrics: Arc<Metrics>, tasks: TaskTracker) -> Self {
+        let unfinished = (config.memory_budget_bytes as usize).max(MIN_UNFINISHED_BYTES);
+        Self {
+            clients: Gate::new(files.clients, unfinished),
+            peers: Gate::new(files.peers, unfinished),
+            http: Gate::new(files.http, unfinished),
+            times: config.connection_times,
+            metrics,
+            tasks,
+        }
+    }
+
+    fn listener<P>(
+        &self,
+        name: &str,
+        (socket, hint): (TcpListener, Arc<ListenerHint>),
+        gate: &Arc<Gate>,
+        deadlines: Deadlines,
+        protocol: P,
+    ) -> Listener<P> {
+        Listener {
+            socket,
+            hint,
+            gate: Arc::clone(gate),
+            counts: self.metrics.connections_of(name),
+            deadlines,
+            protocol,
+            tasks: self.tasks.clone(),
+        }
+    }
+
+    pub(super) fn for_clients(
+        &self,
+        name: &str,
+        socket: TcpListener,
+        hint: Arc<ListenerHint>,
+        routes: Router,
+    ) -> Listener<Http> {
+        let deadlines = Deadlines {
+            first_request: self.times.first_request,
+            idle: Some(self.times.idle),
+            response: None,
+            message: self.times.message,
+        };
+        self.listener(
+            name,
+            (socket, hint),
+            &self.clients,
+            deadlines,
+            grpc(CLIENT_KEEP_ALIVE, routes),
+        )
+    }
+
+    /// Builds a Kafka listener. Some clients connect long before their first request, and read
+    /// responses only when their application polls. So both timeouts equal the idle timeout.
+    /// `routes` handles gRPC clients that connect by mistake.
+    pub(super) fn for_kafka(
+        &self,
+        name: &str,
+        (socket, hint): (TcpListener, Arc<ListenerHint>),
+        protocol: Kafka,
+        routes: Router,
+    ) -> Listener<OrGrpc<Kafka>> {
+        let deadlines = Deadlines {
+            first_request: self.times.idle,
+            idle: Some(self.times.idle),
+            response: Some(self.times.idle),
+            message: self.times.message,
+        };
+        let protocol = OrGrpc {
+            protocol,
+            grpc: grpc(CLIENT_KEEP_ALIVE, routes),
+        };
+        self.listener(name, (socket, hint), &self.clients, deadlines, protocol)
+    }
+
+    pub(super) fn for_peers(
+        &self,
+        socket: TcpListener,
+        hint: Arc<ListenerHint>,
+        routes: Router,
+    ) -> Listener<Http> {
+        let deadlines = Deadlines {
+            first_request: self.times.first_request,
+            idle: None,
+            response: None,
+            message: self.times.message,
+        };
+        self.listener(
+            "peer",
+            (socket, hint),
+            &self.peers,
+            deadlines,
+            grpc(KEEP_ALIVE, routes),
+        )
+    }
+
+    /// Serves health and metrics, from before the store is opened until the token is cancelled.
+    pub(super) fn serve_http(
+        &self,
+        config: &Config,
+        bound: &BoundListeners,
+        socket: TcpListener,
+        progress: Arc<StartProgress>,
+        stop: CancellationToken,
+    ) {
+        let sentence = bound.hints.http.sentence().to_owned();
+        let routes = http::routes(progress, hosts(config), sentence);
+        let deadlines = Deadlines {
+            first_request: self.times.first_request,
+            idle: Some(self.times.http_idle),
+            response: Some(self.times.http_response),
+            message: self.times.message,
+        };
+        let at = (socket, Arc::clone(&bound.hints.http));
+        let protocol = http(self.times.http_idle, routes);
+        let listener = self.listener("http", at, &self.http, deadlines, protocol);
+        self.tasks.spawn(listener.serve(stop));
+    }
+}
+
+/// Returns the host names of this broker and of the other brokers in the configuration.
+fn hosts(config: &Config) -> Hosts {
+    let clients = config.client_listeners.iter().chain(&config.kafka_listeners);
+    let clients = clients.flat_map(|listener| listener.advertise.iter().chain([&listener.bind]));
+    let voters = config.voters.iter().map(|voter| &voter.address);
+    let own = [&config.peer_advertise, &config.peer_bind, &config.http_bind];
+    Hosts::new(
+        config.http_allowed_hosts.iter().map(String::as_str),
+        clients.chain(voters).chain(own).map(String::as_str),
+    )
+}

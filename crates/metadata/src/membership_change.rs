@@ -1,0 +1,228 @@
+//! Admits a node to the group: a learner, or the new directory of a broker that lost its old one.
+//!
+//! The leader does this on the node's request (`forming.rs`). The node retries until it is done, so
+//! if a leader dies halfway, the next leader finishes the change:
+//!
+//! 1. The leader checks that the old node is gone. It is not gone if it is the leader itself, if
+//!    its directory has a session, or if any node but the new one responds at the broker's address.
+//! 2. The new node becomes a learner and catches up to the log end as of the request. Otherwise a
+//!    commit could wait for it while it copies the log, or forever.
+//! 3. A membership change replaces the old node with the new one. This needs a majority of the old
+//!    voters *and* of the new voters (joint consensus). So entries committed with the old node's
+//!    help are known to a majority without it.
+//! 4. The broker's other non-voting nodes are removed.
+//!
+//! Step 1 keeps two processes with the same broker id from replacing each other: the live member
+//! keeps its place. The log's safety comes from step 3, together with a distinct node id for every
+//! directory (M30).
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use openraft::{BasicNode, ChangeMembers, RaftMetrics};
+use tidelog_proto::internal::v1 as pb;
+use tidelog_proto::internal::v1::raft_client::RaftClient;
+use tidelog_types::BrokerId;
+use tokio::sync::watch;
+use tonic::Status;
+
+use crate::handle::Metadata;
+use crate::membership::other_nodes;
+use crate::node_id::RaftNodeId;
+use crate::peer::Lane;
+use crate::raft_types::Membership;
+
+/// Timeout for a broker to report its node id.
+const HELLO_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Admits a node to the group. An error explains why that is not possible yet, and what to do.
+pub(crate) async fn admit(metadata: &Metadata, node: RaftNodeId, address: &str) -> Result<(), Status> {
+    let broker = node
+        .broker()
+        .ok_or_else(|| Status::invalid_argument(format!("{node} is no node of a broker")))?;
+    let before = membership(metadata);
+    let others = other_nodes(&before, node);
+    if others.is_empty() {
+        if before.get_node(&node.0).is_none() {
+            // Check reachability first. An unreachable learner would get no log, and its operator
+            // no explanation.
+            metadata.note_address(broker, address);
+            let reached = metadata.peers().reaches(broker).await;
+            reached.map_err(Status::failed_precondition)?;
+            add_learner(metadata, node, address).await?;
+        }
+        return Ok(());
+    }
+    others_are_gone(metadata, broker, node, &others).await?;
+    // If a change is unfinished, use its target voters.
+    let voters = before.get_joint_config().last().cloned().unwrap_or_default();
+    let voted = before.voter_ids().any(|voter| others.contains(&voter));
+    if voted || voters.contains(&node.0) {
+        add_learner(metadata, node, address).await?;
+        let raft = metadata.raft();
+        let last = raft.data_metrics().borrow().last_log.map(|id| id.index);
+        has_caught_up(raft.metrics(), node, last).await?;
+        let next: BTreeSet<u64> = voters
+            .iter()
+            .filter(|voter| !others.contains(voter))
+            .copied()
+            .chain([node.0])
+            .collect();
+        change(metadata, node, ChangeMembers::ReplaceAllVoters(next)).await?;
+        tracing::info!(%node, replaced = ?others, "a new directory votes in the place of one that is gone");
+    } else {
+        add_learner(metadata, node, address).await?;
+    }
+    let after = membership(metadata);
+    let forgotten: BTreeSet<u64> = other_nodes(&after, node)
+        .into_iter()
+        .filter(|other| !after.voter_ids().any(|voter| voter == *other))
+        .collect();
+    if !forgotten.is_empty() {
+        change(metadata, node, ChangeMembers::RemoveNodes(forgotten)).await?;
+        tracing::info!(%node, "a learner with a lost directory was replaced");
+    }
+    Ok(())
+}
+
+fn membership(metadata: &Metadata) -> Membership {
+    let metrics = metadata.raft().metrics();
+    let metrics = metrics.borrow();
+    metrics.membership_config.membership().clone()
+}
+
+fn not_taken(node: RaftNodeId, error: &dyn std::fmt::Display) -> Status {
+    Status::unavailable(format!("node {node} was not taken in: {error}"))
+}
+
+async fn add_learner(metadata: &Metadata, node: RaftNodeId, address: &str) -> Result<(), Status> {
+    let added = metadata
+        .raft()
+        .add_learner(node.0, BasicNode::new(address), false)
+        .await;
+    added.map(|_| ()).map_err(|error| not_taken(node, &error))
+}
+
+/// Waits until `node` has the log up to `last`. For openraft, caught up only means that the node
+/// needs no snapshot, so it may be thousands of entries behind.
+async fn has_caught_up(
+    mut metrics: watch::Receiver<RaftMetrics<u64, BasicNode>>,
+    node: RaftNodeId,
+    last: Option<u64>,
+) -> Result<(), Status> {
+    let has_it = |metrics: &RaftMetrics<u64, BasicNode>| {
+        // Only a leader has replication metrics.
+        let Some(known) = &metrics.replication else {
+            return true;
+        };
+        known.get(&node.0).copied().flatten().map(|id| id.index) >= last
+    };
+    let led = metrics.wait_for(has_it).await;
+    let led = led.map_err(|error| not_taken(node, &error))?;
+    match &led.replication {
+        Some(_) => Ok(()),
+        None => Err(not_taken(
+            node,
+            &"this broker does not lead the metadata any more",
+        )),
+    }
+}
+
+async fn change(
+    metadata: &Metadata,
+    node: RaftNodeId,
+    change: ChangeMembers<u64, BasicNode>,
+) -> Result<(), Status> {
+    // A replaced voter is not retained as a learner. When learners are removed, the other nodes are
+    // retained.
+    let retain = matches!(change, ChangeMembers::RemoveNodes(_));
+    let changed = metadata.raft().change_membership(change, retain).await;
+    changed.map(|_| ()).map_err(|error| not_taken(node, &error))
+}
+
+/// Fails unless the broker's other nodes are gone, as far as the cluster can know.
+async fn others_are_gone(
+    metadata: &Metadata,
+    broker: BrokerId,
+    node: RaftNodeId,
+    others: &BTreeSet<u64>,
+) -> Result<(), Status> {
+    let alive = |how: String| {
+        Status::failed_precondition(format!(
+            "broker {broker} is known on another data directory, which {how}. Two processes may not have one broker id: the one that was \
+             there first keeps it"
+        ))
+    };
+    if broker == metadata.broker() {
+        return Err(alive("leads the metadata".to_owned()));
+    }
+    let image = metadata.image();
+    let registered = image.broker(broker).filter(|broker| !broker.fenced);
+    if let Some(old) = registered.filter(|registered| RaftNodeId::new(broker, registered.directory) != node) {
+        return Err(alive(format!(
+            "still has a session (directory {}): a session ends within seconds of its broker",
+            old.directory
+        )));
+    }
+    let place = metadata.peers().address(broker).unwrap_or_default();
+    match node_at(metadata, broker).await {
+        Ok(found) if found == node => Ok(()),
+        Ok(found) if others.contains(&found.0) => Err(alive(format!("answers at {place}"))),
+        Ok(found) => Err(Status::failed_precondition(format!(
+            "node {found} answers at {place}, where broker {broker} is reached, and not node {node}"
+        ))),
+        Err(why) => Err(Status::failed_precondition(format!(
+            "broker {broker} is reached at {place}, and node {node} does not answer there: {why}; check the addresses in --cluster"
+        ))),
+    }
+}
+
+/// Returns the node that responds at the address of `broker`.
+async fn node_at(metadata: &Metadata, broker: BrokerId) -> Result<RaftNodeId, String> {
+    let channel = metadata
+        .peers()
+        .channel(broker, Lane::Control)
+        .map_err(|error| error.to_string())?;
+    let hello = pb::HelloRequest {
+        node_id: metadata.node_id().0,
+        directory_id: metadata.directory().as_bytes().to_vec().into(),
+    };
+    let mut client = RaftClient::new(channel);
+    match tokio::time::timeout(HELLO_TIMEOUT, client.hello(hello)).await {
+        Ok(Ok(answer)) => Ok(RaftNodeId(answer.into_inner().node_id)),
+        Ok(Err(status)) => Err(status.message().to_owned()),
+        Err(elapsed) => Err(elapsed.to_string()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use openraft::CommittedLeaderId;
+
+    use super::*;
+    use crate::raft_types::LogId;
+
+    #[tokio::test]
+    async fn node_is_caught_up_at_last_entry() {
+        let node = RaftNodeId(7);
+        let at = |index: Option<u64>| {
+            let mut metrics = RaftMetrics::new_initial(1);
+            let id = index.map(|index| LogId::new(CommittedLeaderId::new(1, 1), index));
+            metrics.replication = Some(BTreeMap::from([(node.0, id)]));
+            metrics
+        };
+        let (sender, receiver) = watch::channel(at(None));
+        let mut waiting = tokio::spawn(has_caught_up(receiver.clone(), node, Some(12_000)));
+        for behind in [Some(0), Some(11_999)] {
+            sender.send_replace(at(behind));
+            tokio::task::yield_now().await;
+            assert!(!waiting.is_finished(), "{behind:?}");
+        }
+        sender.send_replace(at(Some(12_000)));
+        (&mut waiting).await.unwrap().unwrap();
+        sender.send_replace(RaftMetrics::new_initial(1));
+        has_caught_up(receiver, node, Some(12_000)).await.unwrap_err();
+    }
+}

@@ -1,0 +1,49 @@
+//! Checks that a request targets the intended topic. A topic name may have been reused by a new
+//! topic.
+
+use std::fmt;
+
+use crate::mutant::{self, Mutant};
+use crate::{ErrorCode, Refusal, TopicId};
+
+/// Checks the topic id in a request against the id of the topic that currently has that name, if
+/// any. This keeps a request for one topic from taking effect in another. If the request has no id,
+/// only the name counts.
+///
+/// The error is UNKNOWN_TOPIC_ID. It does not show whether the topic was deleted or is not yet
+/// known to this broker. Comparing the broker's metadata index with the caller's does.
+pub fn check_topic_id(
+    name: impl fmt::Display,
+    requested: Option<TopicId>,
+    known: Option<TopicId>,
+) -> Result<(), Refusal> {
+    let Some(requested) = requested else {
+        return Ok(());
+    };
+    let cause = match known {
+        Some(known) if known == requested => return Ok(()),
+        Some(_) if mutant::is_on(Mutant::GoByTopicName) => return Ok(()),
+        Some(known) => format!("the topic of that name has id {known}"),
+        None => "there is no topic of that name".to_owned(),
+    };
+    let message = format!(
+        "topic {name} with id {requested} is not known here: {cause}. It was deleted, or this broker has not heard of it yet: refresh metadata"
+    );
+    Err(Refusal::new(ErrorCode::UnknownTopicId, message))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn id_must_match_current_topic_of_that_name() {
+        let id = |byte| TopicId::from_slice(&[byte; 16]);
+        let code = |requested, known| check_topic_id("t", requested, known).map_err(|error| error.code);
+        assert_eq!(code(None, id(1)), Ok(()));
+        assert_eq!(code(None, None), Ok(()));
+        assert_eq!(code(id(1), id(1)), Ok(()));
+        assert_eq!(code(id(1), id(2)), Err(ErrorCode::UnknownTopicId));
+        assert_eq!(code(id(1), None), Err(ErrorCode::UnknownTopicId));
+    }
+}
