@@ -223,6 +223,31 @@ async fn kafka_w18_producer_unknown_to_leader_continues() -> Result<()> {
     store(&mut at_other, numbered(id, 5)?).await
 }
 
+/// After OUT_OF_ORDER_SEQUENCE_NUMBER, librdkafka would resend stored batches in a new epoch.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn c4_batch_behind_retriable_error_is_not_out_of_order() -> Result<()> {
+    const UNKNOWN_TOPIC: i16 = 3;
+    let (cluster, address) = serve(&[]).await?;
+    let mut client = KafkaClient::connect(&address).await?;
+    let id = new_producer(&mut client).await?;
+    store(&mut client, numbered(id, 0)?).await?;
+    let program = Program::of(&cluster);
+    program.ok(&["topic", "delete", "t", "--yes"])?;
+    let first = produce(&mut client, numbered(id, 1)?).await?;
+    ensure!(first == Err(UNKNOWN_TOPIC), "{first:?}");
+    program.ok(&["topic", "restore", "t"])?;
+    // Waits on another connection until the partition is served again.
+    let mut other = KafkaClient::connect(&address).await?;
+    store(&mut other, numbered(id, 0)?).await?;
+    let second = produce(&mut client, numbered(id, 2)?).await?;
+    ensure!(second == Err(UNKNOWN_TOPIC), "{second:?}");
+    for sequence in 1..3 {
+        let base = produce(&mut client, numbered(id, sequence)?).await?;
+        ensure!(base == Ok(sequence.into()), "{sequence}: {base:?}");
+    }
+    Ok(())
+}
+
 /// Kafka's clients track sequences by topic name, and librdkafka treats a refusal here as fatal.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn kafka_w18_producer_continues_in_recreated_topic() -> Result<()> {

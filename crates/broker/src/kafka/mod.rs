@@ -83,7 +83,10 @@ pub(crate) struct KafkaApi {
 #[derive(Default)]
 struct Connection {
     members: ConnectionMembers,
-    refused: RefusedBatches,
+    /// Batches refused when they were appended.
+    refused: RefusedBatches<()>,
+    /// Batches whose response was a retriable error, which may come long after the append.
+    failed: RefusedBatches<ErrorCode>,
     /// True if the client, judging by its software name, displays the error of a failed
     /// FindCoordinator.
     shows_coordinator_error: AtomicBool,

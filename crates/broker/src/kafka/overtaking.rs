@@ -3,6 +3,10 @@
 //! Clients have several batches in flight, and resend a refused batch first. If the partition does
 //! not know the producer, a later batch must not be stored in its place: librdkafka treats a stored
 //! batch as proof that all earlier batches are stored.
+//!
+//! Nor may a later batch get OUT_OF_ORDER_SEQUENCE_NUMBER if the earlier one can be retried.
+//! librdkafka then raises its epoch and resends all unacknowledged batches, of every partition.
+//! Those that were already stored would be stored again (C4).
 
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
@@ -10,7 +14,7 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use tidelog_kafka::messages::TopicName;
 use tidelog_record::BatchHeader;
-use tidelog_types::{ProducerId, Sequence, TopicName as KnownName};
+use tidelog_types::{ErrorCode, ProducerId, Refusal, Sequence, TopicName as KnownName};
 
 /// Time after a refusal during which batches may still arrive that the client sent before it saw
 /// the error. Equal to the clients' request timeout.
@@ -46,32 +50,51 @@ impl SentBatch {
 }
 
 /// For each producer and partition with a refused batch on this connection: the next sequence
-/// number and the time of the refusal.
-#[derive(Default)]
-pub(super) struct RefusedBatches(Mutex<HashMap<ProducerKey, (Sequence, Instant)>>);
+/// number, the time of the refusal, and a `T` that describes it.
+pub(super) struct RefusedBatches<T>(Mutex<HashMap<ProducerKey, (Sequence, Instant, T)>>);
 
-impl RefusedBatches {
-    /// True if the batch directly follows a recently refused batch.
-    pub(super) fn follows_refused(&self, sent: &SentBatch) -> bool {
-        let refused = self.0.lock();
-        let found = refused.get(&sent.key);
-        found.is_some_and(|(next, at)| sent.first == *next && at.elapsed() < IN_FLIGHT_WINDOW)
+impl<T> Default for RefusedBatches<T> {
+    fn default() -> Self {
+        Self(Mutex::default())
+    }
+}
+
+impl RefusedBatches<ErrorCode> {
+    /// Records a batch's final result, in request order. If the batch is out of order only because
+    /// the one before it failed with a retriable error, it gets that error instead.
+    pub(super) fn finish<R>(&self, sent: SentBatch, result: &mut Result<R, Refusal>) {
+        if let Err(error) = result
+            && error.code == ErrorCode::OutOfOrderSequenceNumber
+            && let Some(code) = self.refusal_before(&sent)
+        {
+            *error = Refusal::new(code, "the batch before this one failed: send both again");
+        }
+        let code = result.as_ref().err().map(|error| error.code);
+        self.record(sent, code.filter(|code| code.is_retriable()));
+    }
+}
+
+impl<T: Copy> RefusedBatches<T> {
+    /// Returns the refusal of the batch directly before this one, if that was refused recently.
+    pub(super) fn refusal_before(&self, sent: &SentBatch) -> Option<T> {
+        let (next, at, refusal) = *self.0.lock().get(&sent.key)?;
+        (sent.first == next && at.elapsed() < IN_FLIGHT_WINDOW).then_some(refusal)
     }
 
-    /// Records that a batch was stored or refused.
-    pub(super) fn record(&self, sent: SentBatch, was_refused: bool) {
+    /// Records a batch's refusal, or with `None` forgets the last one.
+    pub(super) fn record(&self, sent: SentBatch, refusal: Option<T>) {
         let mut refused = self.0.lock();
-        if !was_refused {
+        let Some(refusal) = refusal else {
             refused.remove(&sent.key);
             return;
-        }
+        };
         if refused.len() >= MAX_REMEMBERED && !refused.contains_key(&sent.key) {
-            let oldest = refused.iter().min_by_key(|(_, (_, at))| *at);
+            let oldest = refused.iter().min_by_key(|(_, (_, at, _))| *at);
             if let Some(oldest) = oldest.map(|(key, _)| key.clone()) {
                 refused.remove(&oldest);
             }
         }
-        refused.insert(sent.key, (sent.next, Instant::now()));
+        refused.insert(sent.key, (sent.next, Instant::now(), refusal));
     }
 }
 
@@ -98,26 +121,45 @@ mod tests {
     #[test]
     fn batch_after_refused_batch_waits_for_it() {
         let refused = RefusedBatches::default();
-        let is_behind = |sequence| refused.follows_refused(&sent(0, sequence));
+        let is_behind = |sequence| refused.refusal_before(&sent(0, sequence)).is_some();
         assert!(!is_behind(5));
-        refused.record(sent(0, 5), true);
+        refused.record(sent(0, 5), Some(()));
         assert!(is_behind(6) && !is_behind(5));
-        refused.record(sent(0, 6), true);
+        refused.record(sent(0, 6), Some(()));
         assert!(is_behind(7) && !is_behind(5));
-        assert!(!refused.follows_refused(&sent(1, 7)), "elsewhere");
+        assert!(refused.refusal_before(&sent(1, 7)).is_none(), "elsewhere");
         assert!(!is_behind(40), "it was stored by another broker meanwhile");
-        refused.record(sent(0, 5), false);
+        refused.record(sent(0, 5), None);
         assert!(!is_behind(6));
+    }
+
+    #[test]
+    fn c4_gap_behind_retriable_error_gets_that_error() {
+        use ErrorCode::{MessageTooLarge, NotEnoughReplicas, OutOfOrderSequenceNumber as OutOfOrder};
+        let failed = RefusedBatches::default();
+        let finish = |sequence, code| {
+            let mut result = Err::<(), _>(Refusal::new(code, ""));
+            failed.finish(sent(0, sequence), &mut result);
+            result.unwrap_err().code
+        };
+        finish(5, NotEnoughReplicas);
+        assert_eq!(
+            [6, 7].map(|sequence| finish(sequence, OutOfOrder)),
+            [NotEnoughReplicas; 2]
+        );
+        assert_eq!(finish(7, OutOfOrder), OutOfOrder, "the client skipped 5 and 6");
+        finish(5, MessageTooLarge);
+        assert_eq!(finish(6, OutOfOrder), OutOfOrder, "5 will not come again");
     }
 
     #[test]
     fn oldest_refusal_is_evicted_at_limit() {
         let refused = RefusedBatches::default();
         for partition in 0..=MAX_REMEMBERED as i32 {
-            refused.record(sent(partition, 5), true);
+            refused.record(sent(partition, 5), Some(()));
         }
         assert_eq!(refused.0.lock().len(), MAX_REMEMBERED);
-        assert!(refused.follows_refused(&sent(MAX_REMEMBERED as i32, 6)));
-        assert!(!refused.follows_refused(&sent(0, 6)));
+        assert!(refused.refusal_before(&sent(MAX_REMEMBERED as i32, 6)).is_some());
+        assert!(refused.refusal_before(&sent(0, 6)).is_none());
     }
 }

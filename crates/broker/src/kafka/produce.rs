@@ -43,20 +43,25 @@ pub(super) async fn begin(call: Call, request: Request, held: &mut MemoryGuard) 
     let refused = &call.connection.refused;
     for (sent, produce) in sent.iter().zip(&mut produce.partitions) {
         if let (Some(sent), Ok(produce)) = (sent, produce)
-            && refused.follows_refused(sent)
+            && refused.refusal_before(sent).is_some()
         {
             produce.if_forgotten = IfForgotten::MustWait;
         }
     }
     let accepted = call.api.log.append(&call.caller, produce).await;
-    for (sent, was_refused) in sent.into_iter().zip(accepted.were_refused()) {
+    for (sent, was_refused) in sent.iter().zip(accepted.were_refused()) {
         if let Some(sent) = sent {
-            refused.record(sent, was_refused);
+            refused.record(sent.clone(), was_refused.then_some(()));
         }
     }
     held.set(accepted.refused_bytes());
     Box::pin(async move {
-        let results = accepted.acknowledged().await;
+        let mut results = accepted.acknowledged().await;
+        for (sent, result) in sent.into_iter().zip(&mut results) {
+            if let Some(sent) = sent {
+                call.connection.failed.finish(sent, result);
+            }
+        }
         if acks == Ok(Acks::None) {
             // With acks=0, closing the connection is the only way to report an error.
             let is_refused = results.iter().any(Result::is_err);
