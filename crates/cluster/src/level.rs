@@ -66,7 +66,7 @@ pub fn level_of(command: &Command) -> FeatureLevel {
     match command {
         Command::InitCluster(init) => init.feature_level,
         Command::RaiseFeatureLevel(to) => *to,
-        _ => beyond_first(command).map_or(FeatureLevel::FIRST, |(level, _)| level),
+        _ => required_level(command).map_or(FeatureLevel::FIRST, |(level, _)| level),
     }
 }
 
@@ -100,7 +100,7 @@ pub fn check_classic_groups(image: &ClusterImage) -> Result<(), Refusal> {
 
 /// Refuses a command that needs a higher level than the cluster's.
 pub(crate) fn check(image: &ClusterImage, command: &Command) -> Result<(), Refusal> {
-    match beyond_first(command) {
+    match required_level(command) {
         Some((level, what)) => require_level(image, level, &what),
         None => Ok(()),
     }
@@ -122,18 +122,29 @@ fn require_level(image: &ClusterImage, needed: FeatureLevel, what: &str) -> Resu
 
 /// If `command` needs more than the first level, returns that level and a description of the
 /// command.
-fn beyond_first(command: &Command) -> Option<(FeatureLevel, String)> {
+fn required_level(command: &Command) -> Option<(FeatureLevel, String)> {
     let what = match command {
         Command::DeleteTopic(delete) if !delete.at_once => "a deletion that can be undone",
         Command::RestoreTopic(_) => "restoring a topic",
         Command::PurgeTopics(_) | Command::ForgetPurged { .. } => "purging deleted topics",
         Command::AddPartitions(_) => "adding partitions",
-        Command::CreateTopic(create) if create.internal => return None,
-        Command::CreateTopic(create) => return newest_config(&create.configs, &[]),
+        Command::CreateTopic(create) if !create.internal => return newest_config(&create.configs, &[]),
         Command::AlterTopicConfigs(AlterTopicConfigs { set, remove, .. }) => {
             return newest_config(set, remove);
         }
-        _ => return None,
+        // Listed by name, so that a new command cannot pass as level 1 by accident.
+        Command::InitCluster(_)
+        | Command::RaiseFeatureLevel(_)
+        | Command::RegisterBroker(_)
+        | Command::FenceBroker(_)
+        | Command::UnfenceBroker(_)
+        | Command::DrainBroker(_)
+        | Command::MarkBroker(_)
+        | Command::CreateTopic(_)
+        | Command::DeleteTopic(_)
+        | Command::AlterPartition(_)
+        | Command::AllocateProducerIds(_)
+        | Command::ElectPreferredLeaders => return None,
     };
     Some((SECOND, what.to_owned()))
 }

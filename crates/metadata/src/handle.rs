@@ -22,7 +22,6 @@ use uuid::Uuid;
 use crate::codec;
 use crate::config::{MetadataConfig, RaftConfig};
 use crate::contact::LastContact;
-use crate::elect::Elections;
 use crate::forming::{Bootstrap, FormError, Formation};
 use crate::leader::LeaderTracker;
 use crate::network::Network;
@@ -31,6 +30,7 @@ use crate::peer::PeerPool;
 use crate::pre_vote::PreVoter;
 use crate::quorum::QuorumAck;
 use crate::quorum_check::{self, InboundCalls};
+use crate::raft_election::Elections;
 use crate::raft_types::{Raft, TypeConfig};
 use crate::step_down::{self, Leadership};
 use crate::store::agreement::Agreement;
@@ -493,7 +493,7 @@ fn raft_config(raft: &RaftConfig) -> Result<Config, StartError> {
         heartbeat_interval: ms(raft.heartbeat),
         election_timeout_min: ms(raft.election_min),
         election_timeout_max: ms(raft.election_max),
-        // Elections are triggered by `elect.rs`.
+        // Elections are triggered by `raft_election.rs`.
         enable_elect: false,
         install_snapshot_timeout: ms(raft.snapshot_timeout),
         send_snapshot_timeout: ms(raft.snapshot_timeout),

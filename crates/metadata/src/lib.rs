@@ -31,7 +31,7 @@
 //! - `codec`: protobuf, on disk and between brokers
 //! - `network`, `reach`, `contact`: Raft's calls, which brokers respond to them, and the leader's
 //!   last call
-//! - `elect`, `pre_vote`: when this node campaigns, and the pre-vote before it
+//! - `raft_election`, `pre_vote`: when this node campaigns, and the pre-vote before it
 //! - `leader`: the current leader, even on a node that receives no calls
 //! - `step_down`, `quorum_check`: stepping down, and detecting that the leader is cut off
 //! - `quorum`, `sleep`: time since the last quorum acknowledgement, including system suspend
@@ -39,7 +39,6 @@
 mod codec;
 mod config;
 mod contact;
-mod elect;
 mod failover;
 pub mod forming;
 #[cfg(any(test, feature = "fuzzing"))]
@@ -55,6 +54,7 @@ mod pre_vote;
 pub mod propose;
 mod quorum;
 mod quorum_check;
+mod raft_election;
 mod raft_types;
 mod reach;
 mod runtime;

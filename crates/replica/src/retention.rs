@@ -118,9 +118,11 @@ impl NextCheck {
 
 /// Decides which part of a log to delete at `moment`. `bounds` must have been read before `log`.
 pub fn plan(log: &LogIntervals, bounds: LeaderProgress, policy: Policy, moment: Moment) -> Plan {
-    let aged = policy.ms.map_or(Deletion::NOTHING, |ms| aged(log, ms, moment));
+    let aged = policy
+        .ms
+        .map_or(Deletion::NOTHING, |ms| expired_by_time(log, ms, moment));
     let surplus = policy.bytes.map_or(Deletion::NOTHING, |bytes| {
-        surplus(log, bytes, bounds.high_watermark)
+        expired_by_size(log, bytes, bounds.high_watermark)
     });
     let (deletion, reason) = if aged >= surplus {
         (aged, Reason::Time)
@@ -170,7 +172,7 @@ impl Deletion {
 /// An interval with an append time in the future was appended while the clock was ahead, so its
 /// real time is unknown. It is deleted together with the next interval that is known to be old. The
 /// same applies to an interval without an append time.
-fn aged(log: &LogIntervals, ms: i64, moment: Moment) -> Deletion {
+fn expired_by_time(log: &LogIntervals, ms: i64, moment: Moment) -> Deletion {
     let now_ms = moment.now_ms;
     let is_old = |append_ms: i64| append_ms.saturating_add(ms) < now_ms;
     let mut deletion = Deletion::NOTHING;
@@ -205,7 +207,7 @@ fn since(append_ms: i64, max_timestamp_ms: i64) -> i64 {
 
 /// Returns the oldest intervals that can be deleted while the log keeps at least `bytes`. The last
 /// committed batch is kept.
-fn surplus(log: &LogIntervals, bytes: u64, high_watermark: Offset) -> Deletion {
+fn expired_by_size(log: &LogIntervals, bytes: u64, high_watermark: Offset) -> Deletion {
     let mut rest = log.size_bytes;
     let without = |interval: &&LogInterval| {
         rest = rest.saturating_sub(interval.size_bytes);

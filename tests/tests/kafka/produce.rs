@@ -238,7 +238,10 @@ async fn c4_batch_behind_retriable_error_is_not_out_of_order() -> Result<()> {
     program.ok(&["topic", "restore", "t"])?;
     // Waits on another connection until the partition is served again.
     let mut other = KafkaClient::connect(&address).await?;
-    store(&mut other, numbered(id, 0)?).await?;
+    wait::until("the restored topic", TIMEOUT, async || {
+        store(&mut other, numbered(id, 0)?).await
+    })
+    .await?;
     let second = produce(&mut client, numbered(id, 2)?).await?;
     ensure!(second == Err(UNKNOWN_TOPIC), "{second:?}");
     for sequence in 1..3 {

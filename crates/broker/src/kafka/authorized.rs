@@ -34,7 +34,7 @@ const TOPIC: [(u8, Operation); 8] = [
 ];
 
 pub(super) fn topic(is_requested: bool, caller: &Caller, topic: &TopicName) -> i32 {
-    let may = |(_, operation): &(u8, Operation)| caller.check(*operation, topic).is_ok();
+    let may = |(_, operation): &(u8, Operation)| caller.authorize(*operation, topic).is_ok();
     bit_field(
         is_requested,
         TOPIC.iter().filter(|one| may(one)).map(|(number, _)| *number),

@@ -171,7 +171,7 @@ fn named_topic(
     include_operations: bool,
     requested: RequestedTopic,
 ) -> MetadataResponseTopic {
-    let find = |topic: TopicRef| topic.find(image, &call.caller, Operation::Describe);
+    let find = |topic: TopicRef| topic.find_authorized(image, &call.caller, Operation::Describe);
     let refused =
         |refused: Refusal| MetadataResponseTopic::default().with_error_code(call.code(refused.code));
     match requested {

@@ -102,7 +102,7 @@ fn find(call: &Call, image: &ClusterImage, name: &str) -> Result<Arc<TopicImage>
             invalid.to_string(),
         ));
     }
-    TopicRef::named(name).find(image, &call.caller, Operation::Describe)
+    TopicRef::named(name).find_authorized(image, &call.caller, Operation::Describe)
 }
 
 fn described(

@@ -33,7 +33,7 @@ pub enum Operation {
 impl Caller {
     /// Refuses an operation that the caller may not perform on `topic`. For an internal topic, the
     /// error is INVALID_TOPIC_EXCEPTION.
-    pub fn check(&self, operation: Operation, topic: &TopicName) -> Result<(), Refusal> {
+    pub fn authorize(&self, operation: Operation, topic: &TopicName) -> Result<(), Refusal> {
         let what = match operation {
             _ if !topic.is_internal() => return Ok(()),
             Operation::Read | Operation::Describe if self.sees_internal_topics => return Ok(()),
@@ -60,7 +60,7 @@ impl Caller {
         after: Option<&TopicName>,
     ) -> impl Iterator<Item = &'a Arc<TopicImage>> {
         let topics = image.topics_by_name(after);
-        topics.filter(|topic| self.check(Operation::Describe, &topic.name).is_ok())
+        topics.filter(|topic| self.authorize(Operation::Describe, &topic.name).is_ok())
     }
 }
 
@@ -81,17 +81,17 @@ mod tests {
         ];
         let (ours, theirs) = ("orders".parse().unwrap(), TopicName::consumer_offsets());
         let caller = Caller::test();
-        let may = |topic| all.map(|operation| caller.check(operation, topic).is_ok());
+        let may = |topic| all.map(|operation| caller.authorize(operation, topic).is_ok());
         assert_eq!(may(&ours), [true; 7]);
         assert_eq!(may(&theirs), [true, true, false, false, false, false, false]);
-        let refused = caller.check(Operation::Write, &theirs).unwrap_err();
+        let refused = caller.authorize(Operation::Write, &theirs).unwrap_err();
         assert_eq!(refused.code, ErrorCode::InvalidTopicException);
         let of_kafka = Caller {
             sees_internal_topics: false,
             ..caller
         };
-        let refused = of_kafka.check(Operation::Read, &theirs).unwrap_err();
+        let refused = of_kafka.authorize(Operation::Read, &theirs).unwrap_err();
         assert_eq!(refused.code, ErrorCode::UnknownTopicOrPartition);
-        assert_eq!(of_kafka.check(Operation::Read, &ours), Ok(()));
+        assert_eq!(of_kafka.authorize(Operation::Read, &ours), Ok(()));
     }
 }

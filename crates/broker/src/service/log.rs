@@ -61,7 +61,7 @@ impl LogService {
         let sizes = partitions.filter_map(|partition| {
             let id = partition.id();
             let topic = &image.topic(id.topic_id)?.name;
-            caller.check(Operation::Describe, topic).ok()?;
+            caller.authorize(Operation::Describe, topic).ok()?;
             let named = TopicPartition {
                 topic: topic.clone(),
                 partition: id.partition,
@@ -80,7 +80,7 @@ impl LogService {
         topic: &TopicRef,
         index: PartitionIndex,
     ) -> Result<Target, Refusal> {
-        let found = topic.find(&self.shared.metadata.image(), caller, operation)?;
+        let found = topic.find_authorized(&self.shared.metadata.image(), caller, operation)?;
         let Some(registration) = found.partition(index) else {
             let text = format!(
                 "topic {} has {} partitions, so none numbered {index}",

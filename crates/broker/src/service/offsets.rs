@@ -96,7 +96,7 @@ impl LogService {
             // Followers serve this request too.
             Err(refused) if refused.code == ErrorCode::NotLeaderOrFollower => {
                 let image = self.shared.metadata.image();
-                let topic_id = topic.find(&image, caller, Operation::Read)?.id;
+                let topic_id = topic.find_authorized(&image, caller, Operation::Read)?.id;
                 TopicIdPartition { topic_id, partition }
             }
             target => target?.id,

@@ -29,7 +29,7 @@ impl TopicRef {
     }
 
     /// Finds the topic in an image, and authorizes the operation on it.
-    pub fn find(
+    pub fn find_authorized(
         &self,
         image: &ClusterImage,
         caller: &Caller,
@@ -39,7 +39,7 @@ impl TopicRef {
             Self::Named { name, id } => {
                 let parsed = name.parse::<TopicName>().ok();
                 if let Some(parsed) = &parsed {
-                    caller.check(operation, parsed)?;
+                    caller.authorize(operation, parsed)?;
                 }
                 let found = parsed.and_then(|parsed| image.topic_by_name(&parsed));
                 check_topic_id(self, *id, found.map(|topic| topic.id))?;
@@ -52,7 +52,7 @@ impl TopicRef {
                     );
                     Refusal::new(ErrorCode::UnknownTopicId, text)
                 })?;
-                caller.check(operation, &found.name)?;
+                caller.authorize(operation, &found.name)?;
                 Ok(Arc::clone(found))
             }
         }
@@ -86,7 +86,7 @@ impl TopicRef {
             );
             return Err(Refusal::new(ErrorCode::UnknownTopicOrPartition, text));
         };
-        caller.check(operation, &topic.name)?;
+        caller.authorize(operation, &topic.name)?;
         Ok(Arc::clone(topic))
     }
 }

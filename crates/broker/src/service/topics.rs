@@ -212,7 +212,7 @@ impl TopicService {
 
     /// Returns a topic's metadata.
     pub fn describe(&self, caller: &Caller, topic: &TopicRef) -> Result<Arc<TopicImage>, Refusal> {
-        topic.find(&self.metadata.image(), caller, Operation::Describe)
+        topic.find_authorized(&self.metadata.image(), caller, Operation::Describe)
     }
 
     /// Returns the log bounds of a topic's partitions, by index. An entry is `None` if it is
@@ -293,7 +293,7 @@ impl TopicService {
 
     fn creation(&self, caller: &Caller, topic: NewTopic) -> Result<CreateTopic, Refusal> {
         let name = topic_name(&topic.name)?;
-        caller.check(Operation::Create, &name)?;
+        caller.authorize(Operation::Create, &name)?;
         let defaults = self.settings.defaults;
         let replication_factor = replication_factor(
             topic.replication_factor,
@@ -322,7 +322,7 @@ impl TopicService {
         if let TopicRef::Named { name, .. } = topic {
             topic_name(name)?;
         }
-        topic.find(&self.metadata.image(), caller, operation)
+        topic.find_authorized(&self.metadata.image(), caller, operation)
     }
 
     fn alteration(

@@ -33,7 +33,7 @@ type Decision = Result<(Vec<Change>, CommandOutput), Refusal>;
 /// Decides the command at `index` of the metadata log. Does not modify the image: pass the changes
 /// to [`ClusterImage::replay`]. A refusal produces no changes.
 pub fn decide(image: &ClusterImage, index: MetadataIndex, command: &Command) -> (Vec<Change>, Outcome) {
-    match level::check(image, command).and_then(|()| decided(image, index, command)) {
+    match level::check(image, command).and_then(|()| decide_command(image, index, command)) {
         Ok((changes, accepted)) => (
             changes,
             Outcome {
@@ -51,7 +51,7 @@ pub fn decide(image: &ClusterImage, index: MetadataIndex, command: &Command) -> 
     }
 }
 
-fn decided(image: &ClusterImage, index: MetadataIndex, command: &Command) -> Decision {
+fn decide_command(image: &ClusterImage, index: MetadataIndex, command: &Command) -> Decision {
     match command {
         Command::InitCluster(init) => Ok(init_cluster(image, *init)),
         Command::RaiseFeatureLevel(to) => Ok(raise_feature_level(image, *to)),

@@ -46,8 +46,8 @@ mod replay;
 mod shared;
 mod spans;
 mod sync_mark;
+mod sync_thread;
 mod sync_times;
-mod syncer;
 mod tails;
 #[cfg(test)]
 mod tests;
@@ -98,7 +98,7 @@ use self::queue::{Command, Queue};
 use self::reclaim::{ReclaimQueue, Reclaimer};
 use self::recovery::RecoveredLogs;
 use self::shared::SharedState;
-use self::syncer::Tickets;
+use self::sync_thread::Tickets;
 use self::tails::Bounds;
 use self::upkeep::Upkeep;
 use self::writer::Writer;
@@ -495,7 +495,7 @@ fn spawn(
     Ok(Threads {
         writer: guarded(shared, "store-write", move |_| writer.run())?,
         syncer: guarded(shared, "store-sync", |shared| {
-            syncer::run(&shared.tickets, &shared.engine, &shared.health);
+            sync_thread::run(&shared.tickets, &shared.engine, &shared.health);
         })?,
         upkeep: guarded(shared, "store-upkeep", move |shared| upkeep::run(shared, mark))?,
         reclaim: guarded(shared, "store-reclaim", move |shared| reclaimer.run(shared))?,

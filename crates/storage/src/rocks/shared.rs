@@ -14,7 +14,7 @@ use super::health::Health;
 use super::options::Budget;
 use super::queue::{Command, Queue, Reply};
 use super::reclaim::ReclaimQueue;
-use super::syncer::Tickets;
+use super::sync_thread::Tickets;
 use super::tails::Tails;
 use super::upkeep::Upkeep;
 use crate::cache::TailCache;

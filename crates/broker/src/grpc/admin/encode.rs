@@ -143,7 +143,7 @@ pub(super) fn topics_of(
 }
 
 fn named_topic(caller: &Caller, image: &ClusterImage, name: &str) -> v1::TopicMetadata {
-    match TopicRef::named(name).find(image, caller, Operation::Describe) {
+    match TopicRef::named(name).find_authorized(image, caller, Operation::Describe) {
         Ok(topic) => topic_metadata(&topic),
         Err(error) => v1::TopicMetadata {
             name: name.to_owned(),

@@ -89,7 +89,7 @@ impl TopicService {
         let began = Instant::now();
         let name = name.map(topic_name).transpose()?;
         if let Some(name) = &name {
-            caller.check(Operation::Create, name)?;
+            caller.authorize(Operation::Create, name)?;
         }
         let found = topic.find_deleted(&self.metadata.image(), caller, Operation::Create)?;
         let (topic_id, restore) = (
@@ -147,7 +147,7 @@ impl TopicService {
         let topics = image.deleted_topics();
         let mut shown = topics.filter(|topic| {
             after.is_none_or(|after| topic.id > after)
-                && caller.check(Operation::Describe, &topic.name).is_ok()
+                && caller.authorize(Operation::Describe, &topic.name).is_ok()
         });
         let topics = shown.by_ref().take(size).cloned().collect();
         (topics, shown.next().is_some())
