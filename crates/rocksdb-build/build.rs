@@ -1,14 +1,14 @@
 //! Compiles the RocksDB sources that `librocksdb-sys` ships.
 //!
-//! That crate's own build script parses the same headers for each of 340 files, repeats this for
-//! each profile, and computes checksums in software unless `RUSTFLAGS` enables CPU features.
-//! Setting `ROCKSDB_LIB_DIR` turns that script's compilation off. The variable also selects what
-//! this script does:
+//! That crate's own build script parses the same headers for each of 340 files, and repeats this
+//! for each profile. Its build also computes checksums in software, unless `RUSTFLAGS` enables CPU
+//! features. Setting `ROCKSDB_LIB_DIR` turns that script's compilation off. The variable's value
+//! also selects what this script does:
 //!
 //! - [`OURS`], as set by `.cargo/config.toml`: RocksDB is compiled in a few large parts, into a
 //!   folder shared by all profiles.
-//! - Unset, as with `cargo install --git`: only the checksum code is compiled, and the linker
-//!   prefers it to the slow version.
+//! - Unset, as with `cargo install --git`: only the hardware-accelerated checksum code is compiled.
+//!   The linker then prefers that code to the slow version from `librocksdb-sys`.
 //! - Any other value: the user's library is linked unchanged.
 
 use std::env;
@@ -21,8 +21,8 @@ use std::path::{Path, PathBuf};
 type Result<T> = std::result::Result<T, Box<dyn Error>>;
 
 const OURS: &str = "built-by-tidelog";
-/// Number of compilation units. More units use more cores and less memory each. Fewer units take
-/// less total CPU time.
+/// Number of compilation units. With more units, the build uses more cores and each unit needs less
+/// memory. With fewer units, the build takes less total CPU time.
 const PARTS: usize = 12;
 /// Preprocessor defines for the features that RocksDB can rely on under Linux.
 const DEFINES: [&str; 10] = [

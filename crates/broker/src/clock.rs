@@ -12,7 +12,8 @@ use tidelog_metadata::since_boot;
 #[derive(Debug, Clone, Default)]
 pub struct WallClock(Arc<ClockState>);
 
-/// The cluster time advances with the time since boot, which keeps running while the machine is
+/// State shared by the clones of a `WallClock`. Between updates from the metadata leader, the
+/// cluster time is advanced by the time since boot, which keeps running while the machine is
 /// suspended.
 #[derive(Debug, Default)]
 struct ClockState {

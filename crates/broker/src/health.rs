@@ -7,8 +7,8 @@ pub trait Health: Send + Sync + 'static {
     /// Returns the reasons why the broker is not ready. Empty if it is ready.
     fn unready_reasons(&self) -> Vec<String>;
 
-    /// Describes the requests that the broker refuses although it is ready, and why. Empty if there
-    /// are none.
+    /// Describes the kinds of request that the broker currently refuses even though it is ready,
+    /// with the reasons. Empty if there are none.
     fn troubles(&self) -> Vec<String> {
         Vec::new()
     }

@@ -1,5 +1,5 @@
-//! Divides the process's open file limit so that connections never take the files that the
-//! databases need.
+//! Divides the process's open file limit into shares, so that connections never use up the file
+//! descriptors that the databases need.
 //!
 //! If RocksDB cannot open a file, it reports a background error and the broker must stop. So the
 //! databases have their own share, and so does each kind of listener.
@@ -50,7 +50,7 @@ pub struct TooFewOpenFiles {
 /// One broker's shares of the open file limit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct OpenFiles {
-    /// Share of the record database.
+    /// Number of files that the record database may keep open.
     pub(crate) store: u32,
     pub(crate) clients: Caps,
     pub(crate) peers: Caps,
@@ -74,11 +74,11 @@ impl OpenFiles {
     fn divide(files: u64, limits: ConnectionLimits, memory_budget_bytes: u64) -> Self {
         let part = |of: u64, min: u64, max: u64| (files / of).clamp(min, max);
         let store = part(4, 64, MAX_OPEN_FILES.into());
-        // Two for each other broker of the largest cluster, plus a margin.
+        // Two connections for each other broker in the largest supported cluster, plus a margin.
         let peers = part(16, 16, 2_048);
         let http = part(16, 16, 512);
-        // For the metadata database, log files, listening sockets, outgoing peer connections, and
-        // brief overshoots of the databases.
+        // Reserved for the metadata database, log files, listening sockets and outgoing peer
+        // connections, and for moments when a database exceeds its share.
         let rest = part(5, 160, 1024);
         let left = files - store - peers - http - rest;
         let wanted = limits.all.map_or_else(

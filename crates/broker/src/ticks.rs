@@ -1,5 +1,5 @@
-//! Aligned timers, so that an idle broker wakes once for all its periodic checks instead of once
-//! for each.
+//! Timers that are aligned to the wall clock, so that an idle broker's periodic checks all run in
+//! one wake-up instead of one wake-up each.
 
 use std::time::Duration;
 
@@ -7,9 +7,9 @@ use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at};
 
 use crate::clock::since_1970;
 
-/// Returns an interval that ticks every `period`, starting within one period. Ticks coincide with
-/// those of any period that divides this one, so work done at a tick must be short. Missed ticks
-/// are skipped.
+/// Returns an interval that ticks at every multiple of `period` since the Unix epoch. Its ticks
+/// coincide with those of other such intervals whose period divides this one, so the work done at a
+/// tick must be short. Missed ticks are skipped.
 pub(crate) fn every(period: Duration) -> Interval {
     let mut ticks = interval_at(Instant::now() + until_whole(period, since_1970()), period);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);

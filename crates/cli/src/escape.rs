@@ -1,5 +1,5 @@
-//! Escape sequences in delimiters and formats, such as `\t`, `\n` and `\x1f`. Shells do not expand
-//! them.
+//! Expands escape sequences such as `\t`, `\n` and `\x1f` in delimiter and format arguments. Shells
+//! pass them through unexpanded.
 
 /// Expands the escape sequences in a string into bytes.
 pub(crate) fn unescape(text: &str) -> Result<Vec<u8>, String> {

@@ -41,7 +41,7 @@ impl From<Exit> for ExitCode {
 #[derive(Debug)]
 pub(crate) struct Failure {
     pub(crate) exit: Exit,
-    /// The cause and what to do about it. Empty if that was already printed.
+    /// A message with the cause and what to do about it. Empty if the error was already printed.
     pub(crate) message: String,
 }
 
@@ -99,7 +99,8 @@ fn chain(error: &anyhow::Error) -> String {
 
 fn classify(error: &anyhow::Error) -> Exit {
     if is_broken_pipe(error) {
-        // The reader has closed our output because it needs no more.
+        // The process reading our output closed the pipe because it has read enough. That is not an
+        // error.
         return Exit::Ok;
     }
     if let Some(failure) = error.downcast_ref::<Failure>() {

@@ -1,5 +1,5 @@
-//! Fail-stop behavior. Panics are reported even if standard error is blocked, and they abort a
-//! broker. A permanently hanging disk also ends it.
+//! Fail-stop behavior: a broker aborts after a panic, and exits if its disk hangs permanently.
+//! Panics are reported in a way that cannot hang on a blocked standard error.
 
 use std::backtrace::{Backtrace, BacktraceStatus};
 use std::panic::PanicHookInfo;
@@ -16,14 +16,16 @@ pub(crate) fn report_panics() {
     std::panic::set_hook(Box::new(report));
 }
 
-/// Reports a panic on any thread or task, and then aborts the process.
+/// Installs a hook that reports a panic on any thread or task, and then aborts the process.
 ///
 /// A panic means a broken invariant. Unwinding would end only one thread or task. The broker would
-/// keep its session and its leaderships, but be unable to serve them. An aborted broker is fenced
-/// quickly and others take over. Everything that it acknowledged is on stable storage.
+/// keep its session and remain leader of its partitions, but be unable to serve them. An aborted
+/// broker is fenced quickly, and other brokers take over. Every record that it acknowledged is on
+/// stable storage.
 ///
-/// This is a hook instead of `panic = "abort"` in a profile for two reasons. Tests always unwind,
-/// so every dependency would be compiled twice. And the client commands may unwind.
+/// There are two reasons to use a hook instead of `panic = "abort"` in a Cargo profile. First,
+/// tests always unwind, so every dependency would be compiled twice. Second, the client commands in
+/// this binary do not need to abort.
 pub(crate) fn on_panic() {
     std::panic::set_hook(Box::new(|panic| {
         report(panic);
@@ -31,10 +33,10 @@ pub(crate) fn on_panic() {
     }));
 }
 
-/// Reports the error and exits although the disk hangs.
+/// Reports the error and exits without closing the databases. Used when the disk hangs.
 ///
-/// Closing a database would wait for the disk, and so may RocksDB's exit handlers. If the exit
-/// takes too long, the process is aborted.
+/// Closing a database would block on the disk. RocksDB's exit handlers may block too, so the
+/// process is aborted if exiting takes too long.
 pub(crate) fn end_at_once(error: &anyhow::Error) -> ! {
     let exit = exit::report(error);
     stderr::flush(stderr::EXIT_FLUSH_TIMEOUT);

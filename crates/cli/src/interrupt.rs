@@ -1,6 +1,6 @@
 //! Signal handling. The first SIGINT, SIGTERM or SIGHUP (a closed terminal) starts a graceful
-//! shutdown, and a second signal ends the program at once. SIGHUP never counts as the second,
-//! because both the kernel and the shell send it when a terminal closes.
+//! shutdown, and a second signal ends the program at once. SIGHUP never counts as the second
+//! signal, because closing a terminal delivers it twice: from the kernel and from the shell.
 
 use std::sync::LazyLock;
 use std::time::Duration;
@@ -15,8 +15,8 @@ use crate::{report, stderr};
 
 /// Time that a command may take to end after the first signal.
 const GRACE: Duration = Duration::from_secs(5);
-/// The part of that grace period that a command may spend waiting for brokers. The rest is for its
-/// final messages.
+/// The part of `GRACE` that a command may spend waiting for brokers. The remaining time is for
+/// printing its final messages.
 pub(crate) const CLOSE: Duration = Duration::from_secs(4);
 /// Time allowed for flushing standard error when a second signal ends the program.
 const AT_ONCE: Duration = Duration::from_millis(200);
@@ -29,14 +29,14 @@ pub(crate) fn first() -> CancellationToken {
     FIRST.clone()
 }
 
-/// Listens for signals in a broker, whose graceful shutdown has no time limit. Must be called
-/// inside the runtime.
+/// Installs the signal handlers for a broker. Its graceful shutdown has no time limit. Must be
+/// called inside the runtime.
 pub(crate) fn listen() -> Result<CancellationToken> {
     listen_for(None)
 }
 
-/// Listens for signals in a command. The process exits a few seconds after the first signal, even
-/// if the command is blocked.
+/// Installs the signal handlers for a client command. The process exits a few seconds after the
+/// first signal, even if the command is blocked.
 pub(crate) fn listen_for_command() -> Result<CancellationToken> {
     listen_for(Some(GRACE))
 }

@@ -33,7 +33,8 @@ const VARIABLE: &str = "TIDELOG_LOG";
 /// times a second, and the broker already logs that once.
 const SILENCED_BY_DEFAULT: &str = "openraft=off";
 
-/// Bare words that are valid in a filter as targets. They enable all lines of that crate.
+/// Crate names that may appear in a log filter without a level. Such a name enables all log lines
+/// of that crate.
 const KNOWN_TARGETS: [&str; 5] = ["axum", "hyper", "openraft", "tonic", "tower"];
 
 /// Parses a broker's configured log filter.
@@ -44,7 +45,8 @@ pub(crate) fn filter(text: &str) -> Result<EnvFilter> {
         ))
     };
     let parts: Vec<&str> = text.split(',').map(str::trim).collect();
-    // The library would treat a misspelt level as a target, and then log nothing else.
+    // Reject misspelt levels. `EnvFilter` would treat one as a target name, and then log nothing
+    // for any other target.
     let misspelt = parts.iter().find(|part| {
         let is_word = part.bytes().all(|byte| byte.is_ascii_alphabetic());
         is_word && !part.is_empty() && !KNOWN_TARGETS.contains(part) && part.parse::<LevelFilter>().is_err()
@@ -127,7 +129,7 @@ fn json_notice(lost: u64) -> Vec<u8> {
     json_line(&lost_lines(lost), lost)
 }
 
-/// Formats a warning about the log itself.
+/// Formats a warning about logging itself, such as lost or suppressed lines.
 fn text_line(message: &str) -> Vec<u8> {
     format!("{}  WARN {message}\n", Timestamp::now()).into_bytes()
 }

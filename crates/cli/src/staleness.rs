@@ -1,4 +1,4 @@
-//! Detects broker responses that may be out of date.
+//! Detects responses from a broker whose metadata may be out of date.
 
 use std::time::Duration;
 
@@ -21,7 +21,8 @@ pub(crate) fn stale(answered_by: Option<&BrokerStanding>) -> Option<String> {
     Some(format!("broker {broker}, which answered, {since}{reasons}"))
 }
 
-/// Fails if the response that a command has shown may be out of date.
+/// Returns an error if the responding broker's metadata may be out of date. Commands call this
+/// after printing the response.
 pub(crate) fn refuse_stale(answered_by: Option<&BrokerStanding>) -> Result<(), Failure> {
     let Some(why) = stale(answered_by) else {
         return Ok(());

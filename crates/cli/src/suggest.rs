@@ -9,15 +9,15 @@ use crate::exit::{self, Exit, Failure};
 /// Timeout for the search for similar names. The error message is delayed meanwhile.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Returns the most similar name, if one is close enough: about one wrong letter in three at most,
-/// ignoring case.
+/// Returns the name most similar to `wanted`, ignoring case. A name qualifies only if at most about
+/// one letter in three differs.
 pub(crate) fn near<'a>(wanted: &str, names: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
     let wanted = wanted.to_lowercase();
     let length = wanted.chars().count();
     let max_distance = (length / 3).clamp(1, 3);
     names
         .into_iter()
-        // Skip names whose length alone rules them out.
+        // Skip names whose length differs too much from that of `wanted`.
         .filter(|name| name.chars().count().abs_diff(length) <= max_distance)
         .map(|name| (strsim::osa_distance(&wanted, &name.to_lowercase()), name))
         .filter(|(distance, _)| *distance <= max_distance && *distance < length)
@@ -25,7 +25,8 @@ pub(crate) fn near<'a>(wanted: &str, names: impl IntoIterator<Item = &'a str>) -
         .map(|(_, name)| name)
 }
 
-/// Returns a hint for an error about `wanted`: a similar name, or the command that lists the names.
+/// Returns a hint for an error about the unknown name `wanted`. The hint suggests a similar name,
+/// or else the command that lists all names.
 pub(crate) fn hint<'a>(wanted: &str, names: impl IntoIterator<Item = &'a str>, listed_by: &str) -> String {
     near(wanted, names).map_or_else(
         || format!("`{listed_by}` lists those that exist"),

@@ -71,7 +71,8 @@ pub(crate) async fn for_topic(
     let found = async {
         loop {
             match client.partitions(topic).await {
-                // The client may give up before the command line's timeout has expired.
+                // The client library's own timeout may be shorter than the command's, so retry
+                // until `deadline`.
                 Err(error) if is_unknown(&error) && tokio::time::Instant::now() < deadline => {
                     tokio::time::sleep(NOTICE_DELAY / 10).await;
                 }

@@ -66,7 +66,8 @@ async fn run(client: &Client) -> Result<()> {
         if let Err((tries, reason)) = with_retries(&record).await {
             send_to_dead_letters(&producer, &record, tries, &reason).await?;
         }
-        // Mark last: after a crash before this point the record is delivered again.
+        // Mark the record only after it has been handled. If the process crashes before this line,
+        // the record is delivered again.
         consumer.mark(&record);
     }
     consumer.close(Duration::from_secs(10)).await?;
@@ -91,7 +92,8 @@ async fn run(client: &Client) -> Result<()> {
     client.admin().delete_group("payments").await
 }
 
-/// Retries a record. If that does not help, returns the number of attempts and the reason.
+/// Processes a record, with retries for transient failures. If it still fails, returns the number
+/// of attempts and the reason.
 async fn with_retries(record: &ConsumedRecord) -> std::result::Result<(), (u32, String)> {
     let mut pause = PAUSE;
     for attempt in 1.. {

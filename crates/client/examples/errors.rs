@@ -28,8 +28,8 @@ enum Remedy {
 fn remedy(error: &Error) -> Remedy {
     match error.kind() {
         ErrorKind::Refused(ErrorCode::TopicAlreadyExists) => Remedy::Nothing,
-        // Another process uses this static member's instance id. Members that were only fenced
-        // rejoin automatically.
+        // Another process is using this static member's instance id. (Other kinds of fencing need
+        // no handling, because the member rejoins automatically.)
         ErrorKind::Refused(ErrorCode::FencedInstanceId | ErrorCode::UnreleasedInstanceId) => {
             Remedy::FixCaller
         }
@@ -39,7 +39,8 @@ fn remedy(error: &Error) -> Remedy {
         ErrorKind::Corrupt | ErrorKind::Denied | ErrorKind::Unsupported => Remedy::AlertOperator,
         // Other non-retriable errors are the caller's mistake: MESSAGE_TOO_LARGE, INVALID_CONFIG, …
         ErrorKind::InvalidArgument | ErrorKind::Refused(_) => Remedy::FixCaller,
-        // Later versions may add kinds. A non-retriable error needs an operator's attention.
+        // Later versions of the client may add error kinds. Any other non-retriable error needs an
+        // operator's attention.
         _ => Remedy::AlertOperator,
     }
 }

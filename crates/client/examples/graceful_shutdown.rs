@@ -37,7 +37,8 @@ async fn main() -> Result<()> {
         .await?;
 
     let outcome = work(&mut consumer, &producer, &to, &stop).await;
-    // The results must be stored before their input records are committed.
+    // Close the producer first. The output records must be stored before the offsets of their input
+    // records are committed.
     producer.close(SHUTDOWN_TIMEOUT).await?;
     consumer.close(SHUTDOWN_TIMEOUT).await?;
     println!("everything is acknowledged and committed");

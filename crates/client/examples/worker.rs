@@ -1,5 +1,5 @@
-//! The program of `docs/rust-client.md`: it publishes an event, and consumes the topic until
-//! Ctrl-C.
+//! The example program from `docs/rust-client.md`. It publishes an event, and then consumes the
+//! topic until Ctrl-C.
 //!
 //! ```text
 //! cargo run -p tidelog-client --example worker -- 127.0.0.1:7171
@@ -11,7 +11,7 @@ use tidelog_client::{Client, ErrorCode, NewTopic, OffsetReset, Record, Result};
 
 #[tokio::main]
 async fn main() -> Result<()> {
-    // Show the client's log, which explains any waiting.
+    // Print the client's log messages. They explain why a call is waiting.
     tracing_subscriber::fmt().with_writer(std::io::stderr).init();
     let bootstrap = std::env::args()
         .nth(1)

@@ -62,7 +62,8 @@ pub(crate) struct Inner {
     pub(crate) connections: Arc<Connections>,
     pub(crate) metadata: Arc<Metadata>,
     pub(crate) coordinators: Coordinators,
-    /// The task that keeps the metadata fresh. It ends with the last clone.
+    /// The task that keeps the metadata fresh. It is aborted when the last clone of the client is
+    /// dropped.
     refresher: AbortHandle,
 }
 
@@ -231,8 +232,9 @@ impl Inner {
         self.connections.to(&address)
     }
 
-    /// Applies the leader hint in a refusal. `id` is the topic id of the refused request. Returns
-    /// true if there is a new leader, so that the request can be retried at once.
+    /// Updates the metadata cache with the leader hint in a refusal. `id` is the topic id that the
+    /// refused request used. Returns true if the hint names a new leader, so that the request can
+    /// be retried at once.
     pub(crate) fn apply_leader_hint(
         &self,
         partition: &TopicPartition,

@@ -30,8 +30,9 @@ use crate::reachability::{Notice, Reachability};
 
 /// Timeout for opening a connection.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
-/// Interval between pings on an idle connection, and also the timeout of a ping. A paused broker is
-/// thus noticed within the six seconds after which the cluster fences it.
+/// Interval between pings on an idle connection, and also the timeout of a ping. The client
+/// therefore detects a frozen broker within six seconds, the same time after which the cluster
+/// fences it.
 const KEEP_ALIVE: Duration = Duration::from_secs(3);
 /// HTTP/2 window sizes in bytes. They allow several default-sized fetches in flight without a
 /// stall.
@@ -79,8 +80,8 @@ impl Connections {
         }
     }
 
-    /// Returns the cluster id that is sent with calls. It is set once, by the first response that
-    /// contains one.
+    /// Returns the cluster id that is sent with every call. It is set once, from the first response
+    /// that contains a cluster id.
     pub(crate) fn cluster(&self) -> &Arc<OnceLock<ClusterId>> {
         &self.cluster
     }
@@ -209,8 +210,9 @@ where
     }
 }
 
-/// Returns the reason if the response did not come from a client listener of this cluster's
-/// brokers. Returns `None` if it did, even if the broker refused the call.
+/// Checks that the response came from the client listener of a broker in this cluster. If not,
+/// returns a description of the problem. An ordinary error response from the right broker yields
+/// `None`.
 fn wrong_peer_reason<B>(response: &http::Response<B>) -> Option<String> {
     let headers = response.headers();
     let is_grpc = headers

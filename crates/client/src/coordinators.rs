@@ -41,7 +41,8 @@ impl Coordinators {
         let found = find_coordinator(client.any_channel()?, group, timeout).await;
         let hint = found.map_err(|refusal| refusal.error)?;
         let address = if hint.address.is_empty() {
-            // The responding broker does not know the coordinator's address for this listener.
+            // The responding broker does not know the coordinator's address for the listener that
+            // this client uses. Take the address from the metadata instead.
             client.address_of(hint.broker)?
         } else {
             hint.address.clone()
@@ -51,7 +52,9 @@ impl Coordinators {
         Ok(hint)
     }
 
-    /// Forgets a coordinator that did not respond, or that does not coordinate the group.
+    /// Updates the cache after a failed request to the coordinator at `address`. If that broker did
+    /// not respond or does not coordinate the group, its entry is dropped, or replaced by the
+    /// coordinator that the refusal names.
     pub(crate) fn refused(&self, client: &Inner, group: &str, address: &str, refusal: &RefusalWithHint) {
         if !refusal.error.needs_metadata() && !refusal.error.is_lost_connection() {
             return;

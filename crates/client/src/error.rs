@@ -34,9 +34,10 @@ pub enum ErrorKind {
     Denied,
     /// The broker is older than the client and does not support this call. Not retriable.
     Unsupported,
-    /// Only brokers of another cluster respond at this client's addresses: the addresses are wrong,
-    /// or the cluster was replaced. The message names both cluster ids. A client never switches
-    /// clusters, so check the addresses and create a new client. Not retriable.
+    /// The brokers that respond at this client's addresses all belong to a different cluster.
+    /// Either the addresses are wrong, or the cluster was replaced. The message names both cluster
+    /// ids. A client never switches clusters, so check the addresses and create a new client. Not
+    /// retriable.
     ForeignCluster,
 }
 
@@ -56,7 +57,7 @@ pub struct Error {
     kind: ErrorKind,
     message: Arc<str>,
     maybe_written: bool,
-    /// True if the error is not retriable although its code is.
+    /// True if this error must not be retried, even though its error code is normally retriable.
     is_final: bool,
     /// True if the request was never sent, because nothing listened at the address.
     is_unsent: bool,
@@ -97,8 +98,8 @@ impl Error {
         self
     }
 
-    /// Makes an unknown-topic or unknown-partition error non-retriable, because the client has
-    /// waited long enough.
+    /// If this is an unknown-topic or unknown-partition error, makes it non-retriable. Called once
+    /// the client has waited long enough for the topic to appear.
     #[must_use]
     pub(crate) fn final_if_unknown_topic(self) -> Self {
         if self.is_unknown_topic() {
@@ -155,8 +156,9 @@ impl Error {
     /// Returns true if the same call may succeed later. For a send, this does not mean that a retry
     /// is harmless: see [`Error::maybe_written`].
     ///
-    /// A loop that retries while this is true terminates. An unknown topic is retriable only while
-    /// brokers may not have learned of it yet. An error about a deleted topic is not retriable.
+    /// Retrying while this is true does not loop forever on a missing topic. An unknown-topic error
+    /// is retriable only for as long as the brokers' metadata might be lagging, and an error about
+    /// a deleted topic is never retriable.
     pub fn is_retriable(&self) -> bool {
         match self.kind {
             _ if self.is_final => false,
@@ -166,9 +168,9 @@ impl Error {
         }
     }
 
-    /// Returns true if the record may have been written although the call failed, as after a
-    /// timeout once it was sent or a refusal after the append. If false, the record is definitely
-    /// not in the log.
+    /// Returns true if the record may have been written although the call failed. This happens if
+    /// the request timed out after it was sent, or if the broker returned an error after appending
+    /// the record. If false, the record is definitely not in the log.
     pub fn maybe_written(&self) -> bool {
         self.maybe_written
     }

@@ -12,7 +12,8 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::metadata::{Snapshot, no_such_partition, topic_deleted};
 use crate::wire::RefusalWithHint;
 
-/// Minimum timeout of a request, so that each call is tried once.
+/// Minimum timeout of a request. It gives every call at least one real attempt, even if its
+/// deadline has already passed.
 const MIN_TIMEOUT: Duration = Duration::from_millis(50);
 
 /// An operation for a partition's leader: looking up an offset, or deleting records.
@@ -28,8 +29,8 @@ pub(crate) trait LeaderOperation: Copy + Send {
     ) -> impl Future<Output = Result<Vec<PartitionResult<Self::Output>>>> + Send;
 }
 
-/// An operation on one partition. `leader_epoch` is the newest epoch that the caller has seen (R6);
-/// a newer one in the client's metadata replaces it.
+/// An operation on one partition. `leader_epoch` is the newest epoch that the caller has seen (R6).
+/// If the client's metadata has a newer epoch, that epoch is sent instead.
 #[derive(Debug, Clone)]
 pub(crate) struct PartitionQuery<W> {
     pub(crate) partition: TopicPartition,
@@ -46,11 +47,11 @@ pub(crate) struct PartitionResult<A> {
     pub(crate) outcome: Result<A, RefusalWithHint>,
 }
 
-/// Sends one request to each leader, all concurrently. Leader hints in refusals are stored in the
-/// metadata.
+/// Sends one request to each leader, all concurrently. If a refusal names a new leader, the
+/// metadata cache is updated.
 ///
-/// Each query carries the newest leader epoch that the client has seen. A returned end offset
-/// therefore lies after every record that was acknowledged to this client (R6, C8).
+/// Each query carries the newest leader epoch that the client has seen. This guarantees that a
+/// returned end offset lies after every record that was acknowledged to this client (R6, C8).
 pub(crate) async fn request_once<W: LeaderOperation>(
     client: &Inner,
     queries: Vec<PartitionQuery<W>>,

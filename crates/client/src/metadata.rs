@@ -1,9 +1,9 @@
 //! The client's metadata cache: broker addresses, topics and leaders.
 //!
 //! Each client has one task that fetches metadata. All other code reads the newest snapshot,
-//! requests a refresh from that task, or waits for a change. A leader is only replaced by a leader
-//! with a newer epoch, whether it comes from an Admin.Metadata response or from the hint in a
-//! refusal.
+//! requests a refresh from that task, or waits for a change. Leaders are learned from
+//! Admin.Metadata responses and from the leader hints in refusals. In both cases a cached leader is
+//! replaced only by a leader with a newer epoch.
 
 mod home;
 mod snapshot;
@@ -31,14 +31,15 @@ pub(crate) use snapshot::{
 
 /// Maximum age of metadata before it is refreshed.
 pub(crate) const MAX_AGE: Duration = Duration::from_mins(1);
-/// Minimum interval between two requests. A failing partition requests refreshes constantly.
+/// Minimum interval between two metadata requests. Without it, a failing partition would trigger
+/// refreshes continuously.
 pub(crate) const MIN_INTERVAL: Duration = Duration::from_millis(50);
 /// Time to wait for one broker before the request is also sent to another.
 const HEDGE_DELAY: Duration = Duration::from_millis(300);
 /// Maximum number of brokers that are queried concurrently.
 const MAX_CONCURRENT_REQUESTS: usize = 3;
-/// Time for which `connect` waits for bootstrap addresses that no broker of the cluster advertises,
-/// to learn which cluster they belong to.
+/// Timeout for the check in `connect` that all bootstrap addresses belong to the same cluster. The
+/// check contacts only addresses that no known broker advertises.
 const BOOTSTRAP_CHECK_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Fetches metadata from one broker. The client implements it over gRPC.
@@ -67,9 +68,11 @@ pub(crate) struct Metadata {
 struct RefreshState {
     topics: BTreeSet<TopicName>,
     min_index: u64,
-    /// Number of requests so far, which is also the newest request's number.
+    /// Number of metadata requests sent so far. Requests are numbered from 1, so this is also the
+    /// number of the newest request.
     request_count: u64,
-    /// Advances with each request, so that an isolated broker is not queried every time.
+    /// Round-robin position in the list of addresses. It advances with each request, so that a
+    /// broker with stale metadata is not queried every time.
     turn: usize,
     last_error: Option<Error>,
 }
@@ -113,8 +116,8 @@ impl Metadata {
         }
     }
 
-    /// Requires metadata of at least this index from now on, so that this client sees its own
-    /// changes.
+    /// Makes future metadata requests require at least the metadata log index `index`, so that this
+    /// client sees its own changes.
     pub(crate) fn require_index(&self, index: u64) {
         let mut wanted = self.wanted.lock();
         wanted.min_index = wanted.min_index.max(index);
@@ -149,8 +152,8 @@ impl Metadata {
         });
     }
 
-    /// Changes the snapshot. The version is incremented before waiting tasks wake up, because they
-    /// compare it.
+    /// Applies `change` to the snapshot. The version is incremented before waiting tasks are woken,
+    /// because those tasks check the version for changes.
     fn change(&self, change: impl FnOnce(&mut Snapshot)) {
         self.snapshot.send_modify(|snapshot| {
             change(Arc::make_mut(snapshot));
@@ -158,7 +161,8 @@ impl Metadata {
         });
     }
 
-    /// Fails while the client's addresses belong to another cluster.
+    /// Returns an error if the client's addresses currently lead only to brokers of a different
+    /// cluster.
     pub(crate) fn check_cluster(&self) -> Result<()> {
         self.snapshot.borrow().foreign_error.clone().map_or(Ok(()), Err)
     }
@@ -181,8 +185,8 @@ impl Metadata {
                 }
                 match snapshot.topic(name) {
                     Some(Ok(entry)) => return Ok(entry.clone()),
-                    // A broker may not know yet of a topic that was just created through another
-                    // broker.
+                    // The topic may have just been created through another broker, and the
+                    // responding broker's metadata may still lag behind.
                     Some(Err(error)) if error.is_retriable() => refused = Some(error.clone()),
                     Some(Err(error)) => return Err(error.clone()),
                     None => {}
@@ -198,8 +202,8 @@ impl Metadata {
         }
     }
 
-    /// Waits for metadata of these topics from a request that is sent after this call. Cached
-    /// metadata may predate the topics' last change.
+    /// Fetches fresh metadata for these topics and waits for it. Only the response to a request
+    /// sent after this call counts, because older metadata may predate the topics' last change.
     pub(crate) async fn refresh_topics(
         &self,
         names: impl IntoIterator<Item = TopicName>,
@@ -254,14 +258,16 @@ impl Metadata {
         }
     }
 
-    /// Notes that this client deleted a topic with the metadata entry at `index`.
+    /// Records that this client deleted the topic `name`. `index` is the deletion's index in the
+    /// metadata log.
     pub(crate) fn deleted(&self, name: &str, index: u64) {
         let message = format!("topic {name} was deleted by this client");
         let unknown = Error::new(ErrorKind::Refused(ErrorCode::UnknownTopicOrPartition), message);
         self.wrote(name, index, None, unknown);
     }
 
-    /// Notes that this client created a topic with the metadata entry at `index`.
+    /// Records that this client created the topic `name`. `index` is the creation's index in the
+    /// metadata log.
     pub(crate) fn created(&self, name: &str, index: u64, id: TopicId) {
         let message =
             format!("topic {name} was made a moment ago, and no broker has told of its leaders yet");
@@ -276,7 +282,8 @@ impl Metadata {
         self.require_index(index);
     }
 
-    /// Returns a counter that changes whenever a topic, or the whole cluster, may have disappeared.
+    /// Returns a version counter for the metadata. It changes whenever a topic may have been
+    /// deleted or the client may have lost its cluster.
     pub(crate) fn version(&self) -> u64 {
         self.version.load(Ordering::Acquire)
     }
@@ -306,7 +313,8 @@ impl Metadata {
         )
     }
 
-    /// Returns the next address in the rotation. Skips silent addresses unless all are silent.
+    /// Returns the next address in round-robin order. Addresses that are not responding are
+    /// skipped, unless none is responding.
     fn next_address(&self, snapshot: &Snapshot) -> String {
         let mut wanted = self.wanted.lock();
         let known = snapshot.brokers.len();
@@ -326,8 +334,9 @@ impl Metadata {
         at(wanted.turn).clone()
     }
 
-    /// Queries one broker, and another every [`HEDGE_DELAY`] until one responds, so that a paused
-    /// broker does not delay the discovery of its successor. Returns true if one responded.
+    /// Fetches metadata from one broker, and from one more broker every [`HEDGE_DELAY`] until there
+    /// is a response. This way a frozen broker does not delay the discovery of the leaders that
+    /// replace it. Returns true if any broker responded.
     async fn refresh_once(&self, fetch: &impl MetadataSource) -> bool {
         let mut in_flight = FuturesUnordered::new();
         in_flight.push(self.fetch_from_next(fetch));
@@ -379,9 +388,10 @@ impl Metadata {
         self.wanted.lock().last_error = Some(error);
     }
 
-    /// Checks which cluster each bootstrap address belongs to, skipping the addresses of known
-    /// brokers. Fails if one belongs to another cluster, because the client cannot know which
-    /// cluster is intended. An address that does not respond is fine: its broker may be down.
+    /// Checks that all bootstrap addresses belong to the same cluster. Addresses of known brokers
+    /// are skipped. Fails if an address belongs to a different cluster, because the client cannot
+    /// know which cluster is intended. An address that does not respond is accepted, since its
+    /// broker may just be down.
     pub(crate) async fn check_bootstrap_addresses(&self, fetch: &impl MetadataSource) -> Result<()> {
         let known: BTreeSet<String> = self.snapshot.borrow().brokers.values().cloned().collect();
         let unknown = self.bootstrap.iter().filter(|address| !known.contains(*address));

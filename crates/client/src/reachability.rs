@@ -1,17 +1,18 @@
-//! Tracks which broker addresses respond, and decides when to log about them. No I/O and no clock.
+//! Tracks which broker addresses respond, and decides when to log about them. This module does no
+//! I/O and reads no clock.
 //!
-//! 1. Every call reports here whether a broker of the cluster responded. A refusal counts as a
-//!    response, unless it comes from another cluster's broker.
-//! 2. An address that stops responding is logged once, with its broker and the cause, and its
-//!    recovery is logged once. Both are logged immediately, but the same address is reported as
-//!    lost at most every [`LOST_AT_MOST_EVERY`].
+//! 1. Every call reports here whether a broker of the cluster responded. An error response counts
+//!    as a response, unless it comes from a broker of a different cluster.
+//! 2. When an address stops responding, one message is logged with its broker and the cause.
+//!    Another is logged when it recovers. Both are logged immediately, but the same address is
+//!    reported as lost at most every [`LOST_AT_MOST_EVERY`].
 //! 3. While no address responds, a message with all addresses is logged every [`SILENCE_EVERY`].
 //!
-//! An address that has not responded to calls for [`SILENT_AFTER`] is skipped for calls that any
-//! broker can serve, except for one attempt every [`SILENT_RETRY_INTERVAL`].
+//! If an address has not responded for [`SILENT_AFTER`], calls that any broker can serve skip it.
+//! It is tried again once every [`SILENT_RETRY_INTERVAL`].
 //!
-//! A timed-out call is ignored if the address responded to another call meanwhile: that broker is
-//! slow, not down.
+//! A timed-out call is ignored if the same address responded to another call meanwhile, because
+//! that broker is slow rather than down.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -29,8 +30,8 @@ pub(crate) const SILENCE_EVERY: Duration = Duration::from_mins(1);
 const SILENT_AFTER: Duration = Duration::from_secs(2);
 /// Time after the last attempt at which a silent address is tried again.
 const SILENT_RETRY_INTERVAL: Duration = Duration::from_secs(10);
-/// Maximum number of tracked addresses. Beyond it, the old addresses of moved brokers are
-/// forgotten.
+/// Maximum number of tracked addresses. At this limit the least recently seen address is dropped,
+/// which is typically the old address of a broker that has moved.
 const MAX_ADDRESSES: usize = 1_024;
 /// Maximum number of addresses in one log line.
 const MAX_NAMED: usize = 8;
@@ -39,7 +40,8 @@ const MAX_NAMED: usize = 8;
 #[derive(Debug, Default)]
 pub(crate) struct Reachability {
     by_address: BTreeMap<Arc<str>, AddressState>,
-    /// The brokers that advertise these addresses. Other addresses come from the application.
+    /// Maps each advertised address to its broker. Addresses that are not in this map were given by
+    /// the application.
     brokers: BTreeMap<String, BrokerId>,
     /// The current outage, while no address responds.
     silent: Option<Outage>,
@@ -52,7 +54,7 @@ struct AddressState {
     /// Times of the first and the last call since the last response.
     unanswered: Option<(Instant, Instant)>,
     down: Option<AddressFailure>,
-    /// True if the address was last logged as lost.
+    /// True if the last log message about this address reported it as unreachable.
     is_reported: bool,
     last_report: Option<Instant>,
 }
@@ -200,9 +202,9 @@ impl Reachability {
         notices
     }
 
-    /// Returns a notice if it is time to report that no address responds. A failure makes the
-    /// client query the other brokers for metadata, so if any is alive, its response arrives long
-    /// before that.
+    /// Returns a notice if it is time to report that no address responds. A single dead broker does
+    /// not trigger the notice: its failure makes the client request metadata from the other
+    /// brokers, and their responses end the outage long before a report is due.
     fn silence(&mut self, now: Instant) -> Option<Notice> {
         let since = self.silent.get_or_insert_with(|| Outage::new(now)).is_due(now)?;
         let recent = |down: &&AddressFailure| now - down.last_failure <= SILENCE_EVERY;

@@ -34,8 +34,8 @@ pub struct Record {
     pub value: Option<Bytes>,
     /// The headers, in order.
     pub headers: Vec<Header>,
-    /// The timestamp in milliseconds since 1970; must not be negative. `None` means the time of
-    /// enqueueing.
+    /// The timestamp in milliseconds since 1970; must not be negative. If `None`, the time at which
+    /// the record is enqueued is used.
     pub timestamp_ms: Option<i64>,
 }
 

@@ -8,11 +8,12 @@ use crate::ids::Listener;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct BrokerImage {
     pub id: BrokerId,
-    /// Log index of the registration.
+    /// Index of this registration in the metadata log.
     pub epoch: BrokerEpoch,
     /// Id of the broker's data directory.
     pub directory: DirectoryId,
-    /// True if the broker is out of service: registered but not caught up yet, dead, or silent.
+    /// True if the broker is out of service: it is dead, has stopped sending heartbeats, or has
+    /// registered but not yet caught up with the metadata.
     pub fenced: bool,
     /// True if the broker is about to stop. It gets no new leaderships and joins no ISR.
     pub draining: bool,
@@ -24,13 +25,13 @@ pub struct BrokerImage {
     pub listeners: Vec<Listener>,
 }
 
-/// The metadata leader's verdict on a broker's disk ([`crate::slow`]).
+/// The metadata leader's assessment of the speed of a broker's disk ([`crate::slow`]).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum DiskPace {
     /// The disk is as fast as the other brokers' disks, or has not been checked yet.
     #[default]
     Healthy,
-    /// The disk is slow. The broker leads no partition that another in-sync replica can lead.
+    /// The disk is slow. The broker leads a partition only if no other in-sync replica can.
     Slow,
     /// The disk is slow, and the broker also leaves every ISR that is large enough without it.
     SlowAndOut,

@@ -9,18 +9,18 @@ use crate::broker::BrokerImage;
 use crate::configs::TopicConfigs;
 use crate::ids::{Deletion, FeatureLevel, MetadataIndex};
 
-/// A change to the image. Each change carries the complete new value, so the changes that build an
-/// image from scratch also serve as its snapshot.
+/// A change to the cluster image. Each change carries the complete new value, so a snapshot is just
+/// the list of changes that rebuilds the image from scratch.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Change {
     /// The cluster id was assigned.
     ClusterNamed(ClusterId),
-    /// The feature level was raised above the first level.
+    /// The cluster's feature level was raised to this value, which is above level 1.
     FeatureLevel(FeatureLevel),
     /// A broker was registered, fenced, unfenced or drained.
     Broker(Arc<BrokerImage>),
-    /// A topic was created, and its partitions follow in order from 0. If the topic already exists,
-    /// it was altered, deleted or restored.
+    /// A topic was created or, if it already exists, altered, deleted or restored. A new topic is
+    /// followed by one `Partition` change for each of its partitions, in order from 0.
     Topic {
         topic_id: TopicId,
         /// The topic's name. A deleted topic keeps its last name here.
@@ -29,8 +29,8 @@ pub enum Change {
         /// Set if the topic is deleted. Holds the deadline for restoring it.
         deletion: Option<Deletion>,
     },
-    /// A topic was permanently deleted at the first feature level. It is not listed as purged, so a
-    /// broker that is down keeps its records.
+    /// A topic was permanently deleted while the cluster was at feature level 1. The topic is not
+    /// added to the purged list, so a broker that is down at that moment keeps the topic's records.
     TopicGone(TopicId),
     /// A topic was permanently deleted. It stays in the purged list until all brokers have removed
     /// its records.

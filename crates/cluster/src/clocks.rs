@@ -27,9 +27,10 @@ use crate::sessions::SESSION_TIMEOUT;
 
 /// Maximum difference between two clocks that still agree, in milliseconds.
 pub const MAX_SKEW_MS: i64 = 60_000;
-/// Time for which a clock reading is kept for comparison with later readings.
+/// Time for which a clock reading is kept, so that later readings can be compared with it.
 const WINDOW: Duration = Duration::from_secs(10);
-/// Time until a clock jump on a single broker is accepted. Until then the old time continues.
+/// Time until a clock jump is accepted in a single-broker cluster. Until then, the cluster time
+/// keeps advancing as if the clock had not jumped.
 const JUMP_ACCEPTED_AFTER: Duration = Duration::from_hours(1);
 
 /// The brokers' wall clocks, as reported to the metadata leader.
@@ -42,7 +43,8 @@ pub struct Clocks {
 struct BrokerClock {
     /// Readings reported within [`WINDOW`], oldest first. Never empty.
     readings: VecDeque<ClockSample>,
-    /// Latest accepted reading. Extrapolating it gives the time without any pending jump.
+    /// Latest accepted reading. Extrapolating from it gives the time that the clock would show
+    /// without a jump that is not accepted yet.
     steady: ClockSample,
     /// Time when the clock began to disagree with `steady`.
     jumped: Option<Duration>,
@@ -97,9 +99,9 @@ impl Clocks {
         }
     }
 
-    /// Returns the time that more than half of the brokers agree on, or `None` if they disagree.
-    /// `brokers` is the number of brokers. A single broker agrees with itself once its clock is
-    /// steady.
+    /// Returns the time that more than half of the `brokers` brokers agree on, or `None` if there
+    /// is no such majority. In a single-broker cluster, returns that broker's time, ignoring a
+    /// clock jump that is not accepted yet.
     pub fn time(&self, brokers: usize, now: Duration) -> Option<ClusterTime> {
         let is_live = |reported: &&BrokerClock| now.saturating_sub(reported.newest().at) <= SESSION_TIMEOUT;
         let brokers = brokers.max(self.reported.values().filter(is_live).count());
@@ -115,8 +117,9 @@ impl Clocks {
         times.sort_unstable();
         let middle = *times.get(times.len().checked_sub(1)? / 2)?;
         times.retain(|time| agree(*time, middle));
-        // Take the median of the agreeing clocks only. If one clock is an hour behind, the median
-        // of all clocks may belong to a broker whose heartbeats are late.
+        // Take the median of the agreeing clocks only. A clock that is an hour behind would shift
+        // the median of all clocks down, possibly to a broker whose reading lags because its
+        // heartbeats are late.
         let ms = times[times.len() / 2];
         (times.len() * 2 > brokers).then_some(ClusterTime { ms, is_alone })
     }
@@ -126,8 +129,8 @@ impl Clocks {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ClusterTime {
     pub ms: i64,
-    /// True if the time comes from the cluster's only broker. After a clock jump it is then unknown
-    /// which time is right.
+    /// True if the cluster has only one broker. If that broker's clock jumps, there is no other
+    /// clock to show whether the old or the new time is right.
     pub is_alone: bool,
 }
 
@@ -141,8 +144,8 @@ pub struct ClusterClock {
 #[derive(Debug, Clone, Copy)]
 struct ReceivedTime {
     time: ClusterTime,
-    /// Times when the heartbeat was sent and its response was received. The leader read `time`
-    /// between the two.
+    /// Time when the heartbeat was sent. The metadata leader determined `time` between `sent` and
+    /// `received`.
     sent: Duration,
     received: Duration,
 }
@@ -154,8 +157,9 @@ impl ClusterClock {
         self.reported = Some(ReceivedTime { time, sent, received });
     }
 
-    /// Returns the timestamp at which a retention period starts. It is never too early: if it is
-    /// unknown which clock is right, the later time is used.
+    /// Returns the timestamp at which a retention period starts. If it is unknown whether the
+    /// broker's clock or the cluster time is right, the later of the two is used, so the period
+    /// never starts too early.
     pub fn stamp_ms(&self, wall_ms: i64, now: Duration) -> i64 {
         let Some(reported) = self.reported else {
             return wall_ms;
@@ -179,8 +183,8 @@ impl ClusterClock {
         }
     }
 
-    /// Returns the time against which expiry is checked, or `None` until the cluster time is known.
-    /// It is never too late, so nothing expires early.
+    /// Returns the current time for expiry checks, or `None` until the cluster time is known. The
+    /// result errs towards an earlier time, so nothing expires early.
     pub fn expiry_ms(&self, wall_ms: i64, now: Duration) -> Option<i64> {
         if mutant::is_on(Mutant::ObeyClockJump) {
             return Some(wall_ms);
@@ -315,8 +319,8 @@ mod tests {
         let ahead = 3_650 * DAY_MS;
         assert_eq!(clock.expiry_ms(ahead, later), Some(8_000));
         assert_eq!(clock.stamp_ms(ahead, later), 9_000);
-        // A single broker cannot know which time is right. It expires by the earlier time and
-        // stamps appends with the later time.
+        // A single broker cannot know which time is right. It uses the earlier time for expiry
+        // checks, and the later time for append timestamps.
         time.is_alone = true;
         clock.reported(time, SECOND, 2 * SECOND);
         let both = |wall_ms| (clock.expiry_ms(wall_ms, later), clock.stamp_ms(wall_ms, later));

@@ -14,8 +14,8 @@ use crate::ids::{BrokerIncarnation, FeatureLevel, Listener, MetadataIndex};
 pub enum Command {
     /// Assigns a new cluster its id. If the cluster already has an id, returns that id.
     InitCluster(InitCluster),
-    /// Raises the cluster's feature level ([`crate::level`]). Does nothing if the level is already
-    /// reached.
+    /// Raises the cluster's feature level ([`crate::level`]). Does nothing if the cluster is
+    /// already at or above this level.
     RaiseFeatureLevel(FeatureLevel),
     /// Registers a broker that started or lost its session. It gets a new epoch and starts fenced.
     RegisterBroker(RegisterBroker),
@@ -23,8 +23,8 @@ pub enum Command {
     FenceBroker(BrokerIncarnation),
     /// Unfences a registered broker that has caught up with the metadata, so that it can serve.
     UnfenceBroker(BrokerIncarnation),
-    /// Drains a broker that is about to stop. Its leaderships and ISR memberships move wherever
-    /// another replica can take over (R11).
+    /// Drains a broker that is about to stop. For every partition where another replica can take
+    /// over, the broker gives up the leadership and leaves the ISR (R11).
     DrainBroker(BrokerIncarnation),
     /// Marks a broker's disk as slow, or as healthy again.
     MarkBroker(MarkBroker),
@@ -46,8 +46,8 @@ pub enum Command {
     AlterPartition(AlterPartition),
     /// Reserves a block of producer ids for a broker to hand out.
     AllocateProducerIds(BrokerIncarnation),
-    /// Moves leaderships back to the preferred leaders (the first of `replicas`) where those are in
-    /// sync and alive.
+    /// Moves each partition's leadership back to its preferred leader (the first of `replicas`), if
+    /// that replica is in sync and alive.
     ElectPreferredLeaders,
 }
 
@@ -64,8 +64,8 @@ pub struct InitCluster {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RegisterBroker {
     pub broker: BrokerId,
-    /// Id of the broker's data directory. If it differs from the previous registration, the data is
-    /// gone, and the broker leaves every ISR and ELR.
+    /// Id of the broker's data directory. If it differs from the id in the broker's previous
+    /// registration, the broker has lost its data and is removed from every ISR and ELR.
     pub directory: DirectoryId,
     /// Address for other brokers, as "host:port".
     pub peer_address: String,
@@ -97,15 +97,16 @@ pub struct CreateTopic {
     /// Start position of replica placement among the brokers. The proposer picks a random number,
     /// so that topics spread evenly.
     pub placement_start: u64,
-    /// True if the cluster itself creates the topic. The name must be internal if and only if this
-    /// is set.
+    /// True if the cluster creates the topic for its own use. Must be true for an internal topic
+    /// name, and false for any other name.
     pub internal: bool,
 }
 
 /// See [`Command::DeleteTopic`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct DeleteTopic {
-    /// The id is used so that a retried deletion cannot hit a newer topic with the same name.
+    /// The topic is identified by id, so that a retried deletion cannot hit a newer topic with the
+    /// same name.
     pub topic_id: TopicId,
     /// The proposer's clock, in milliseconds since 1970.
     pub now_ms: i64,
@@ -147,7 +148,8 @@ pub struct AddPartitions {
 /// See [`Command::AlterTopicConfigs`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AlterTopicConfigs {
-    /// The id is used so that a retried change cannot hit a newer topic with the same name.
+    /// The topic is identified by id, so that a retried change cannot hit a newer topic with the
+    /// same name.
     pub topic_id: TopicId,
     /// Configs to set, by Kafka's names.
     pub set: BTreeMap<String, String>,
@@ -165,7 +167,7 @@ pub struct AlterPartition {
     pub leader_epoch: LeaderEpoch,
     /// Partition epoch that the proposal is based on.
     pub partition_epoch: PartitionEpoch,
-    /// The complete new ISR, including the leader. Each member carries the broker epoch that it
-    /// fetched with.
+    /// The complete new ISR, including the leader. Each follower is listed with the broker epoch
+    /// from its fetch requests.
     pub isr: Vec<BrokerIncarnation>,
 }

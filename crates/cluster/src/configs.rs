@@ -54,7 +54,8 @@ const COMPACT: &str = "compact";
 const POLICIES: &[&str] = &[DELETE, COMPACT, "compact,delete", "delete,compact"];
 /// First feature level that accepts every config that Kafka's brokers accept.
 const ALL_CONFIGS_LEVEL: FeatureLevel = FeatureLevel(3);
-/// Configs that take effect only if `cleanup.policy` contains the given word.
+/// Pairs of a config and a cleanup policy. The config takes effect only if `cleanup.policy`
+/// includes that policy.
 const POLICY_CONFIGS: [(&str, &str); 6] = [
     (DELETE_RETENTION_MS, COMPACT),
     (RETENTION_BYTES, DELETE),
@@ -64,8 +65,8 @@ const POLICY_CONFIGS: [(&str, &str); 6] = [
     (MAX_COMPACTION_LAG_MS, COMPACT),
 ];
 
-/// Default `retention.ms` of a new topic: seven days. The value is stored in the topic's configs,
-/// so older topics without it keep all records.
+/// Default `retention.ms` of a new topic: seven days. The value is written into the topic's configs
+/// at creation. An older topic without this config keeps all records.
 pub const NEW_TOPIC_RETENTION_MS: i64 = 7 * 24 * 60 * 60 * 1000;
 /// Value of `retention.ms` and `retention.bytes` that means no limit.
 pub(crate) const UNLIMITED: &str = "-1";
@@ -147,7 +148,8 @@ impl TopicConfigs {
         }
     }
 
-    /// Refuses configs that belong to a different cleanup policy, as earlier versions do.
+    /// Refuses configs that have no effect under the topic's cleanup policy, as Tidelog versions
+    /// without feature level 3 do.
     fn check_policy(&self) -> Result<(), Refusal> {
         let Some((key, policy)) = self.without_effect().next() else {
             return Ok(());
@@ -160,8 +162,8 @@ impl TopicConfigs {
         )))
     }
 
-    /// Returns the overrides that have no effect under the topic's policy, each with the policy
-    /// that it belongs to.
+    /// Returns the overrides that have no effect under the topic's cleanup policy, each paired with
+    /// the policy under which it would take effect.
     fn without_effect(&self) -> impl Iterator<Item = (&'static str, &'static str)> {
         let is_idle = |(key, policy): &(&str, &str)| {
             let value = self.set.get(*key).map(String::as_str);
@@ -170,8 +172,8 @@ impl TopicConfigs {
         POLICY_CONFIGS.into_iter().filter(is_idle)
     }
 
-    /// Sets `retention.ms` to seven days if the topic's records expire and it is not set. Used for
-    /// new topics.
+    /// Sets `retention.ms` to seven days if that config is unset and the cleanup policy includes
+    /// `delete`. Used for new topics.
     #[must_use]
     pub fn with_default_retention(mut self) -> Self {
         if self.expires() {
@@ -183,10 +185,12 @@ impl TopicConfigs {
 
     /// Returns these configs with `set` applied and `remove` reset to the defaults.
     ///
-    /// Removing an unknown name is refused, unless the topic has it set: a newer version may have
-    /// accepted it. If the change makes the topic's records expire, the topic gets the default
-    /// retention of a new topic, unless it sets its own. Below feature level 3, changing
-    /// `cleanup.policy` drops the configs that belong to the old policy.
+    /// - Removing an unknown config is refused, unless the topic has that config set. A newer
+    ///   Tidelog version may have accepted it.
+    /// - If the change adds `delete` to the cleanup policy and `retention.ms` is unset, the topic
+    ///   gets the default retention of a new topic.
+    /// - Below feature level 3, changing `cleanup.policy` drops the configs that apply only to the
+    ///   old policy.
     pub fn altered(
         &self,
         set: &BTreeMap<String, String>,
@@ -229,8 +233,8 @@ impl TopicConfigs {
         }
     }
 
-    /// Wraps configs that were already validated: read from disk, or from the log of a broker that
-    /// knows more configs.
+    /// Wraps configs without validating them again. Used for configs that are read from disk, or
+    /// from a metadata log written by a broker that knows more configs than this one.
     pub const fn trusted(set: BTreeMap<String, String>) -> Self {
         Self { set }
     }
@@ -276,14 +280,14 @@ impl TopicConfigs {
         self.cleans_up_by(DELETE)
     }
 
-    /// Fraction of a log that must be new before it is compacted, from 0 to 1.
+    /// Fraction of a log that must be uncompacted before a compaction starts, from 0 to 1.
     pub fn min_cleanable_dirty_ratio(&self) -> f64 {
         let set = self.set.get(MIN_CLEANABLE_DIRTY_RATIO).map(String::as_str);
         let ratio = set.or(honoured_value(MIN_CLEANABLE_DIRTY_RATIO));
         ratio.and_then(|value| value.parse().ok()).unwrap_or_default()
     }
 
-    /// Minimum time after its append before a record may be compacted away, in milliseconds.
+    /// Minimum time between a record's append and its removal by compaction, in milliseconds.
     pub fn min_compaction_lag_ms(&self) -> i64 {
         self.limit(MIN_COMPACTION_LAG_MS).unwrap_or_default()
     }
@@ -355,7 +359,7 @@ impl TopicConfigs {
     }
 
     /// Returns the effective configs as a Kafka broker lists them, including every config that
-    /// could be set. Applications look a name up in this list before they set it.
+    /// could be set. Applications check that a config appears in this list before they set it.
     pub fn effective_for_kafka(&self, replication_factor: u32) -> Vec<EffectiveConfig> {
         let unset = WITHOUT_EFFECT
             .iter()

@@ -24,18 +24,21 @@ pub struct Election<'a> {
     pub registration: &'a PartitionRegistration,
     /// The target ISR. Contains only unfenced brokers.
     pub isr: Vec<BrokerId>,
-    /// A replica that lost its disk. It is not eligible, even if it was before.
+    /// A replica that lost its data directory. It is excluded from the ELR, even if it was a member
+    /// before.
     pub lost: Option<BrokerId>,
-    /// True if the topic prefers a leader that may lack acknowledged records to no leader.
+    /// True if the topic allows unclean election: electing a replica that may lack acknowledged
+    /// records, instead of staying leaderless.
     pub unclean_allowed: bool,
-    /// True if the preferred leader replaces a valid leader when it is in sync and active.
+    /// True if the preferred leader, when in sync and active, takes over even from a healthy
+    /// current leader.
     pub prefer_first: bool,
 }
 
 /// The result of an election.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ElectionResult {
-    /// The new registration.
+    /// The partition's new registration.
     pub registration: PartitionRegistration,
     /// True if the new leader may lack acknowledged records.
     pub unclean: bool,

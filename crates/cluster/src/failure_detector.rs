@@ -1,17 +1,18 @@
 //! The metadata leader's failure detector, which decides when to fence a broker.
 //!
-//! 1. *Silence* is detected by time: a broker that sends no heartbeat for a session timeout is
+//! 1. *Silence* is detected by timeout: a broker that sends no heartbeat for a session timeout is
 //!    fenced ([`SessionTable`]).
-//! 2. *Death* is detected by connection. A broker whose stream broke is a suspect. A suspect is
-//!    dialled repeatedly until it sends a heartbeat. It is fenced if its host refuses the
-//!    connections ([`RefusalCounter`]), or if it cannot be dialled at all for a second: a dying
-//!    container closes its connections and its address disappears. One successful dial proves
-//!    nothing, because a dying process may lose its connections just before its listener.
-//! 3. An unfenced broker that has sent no heartbeat to this leader is also a suspect. Its stream
-//!    may have broken under the previous leader, so this leader would never see it break. It counts
-//!    as gone only if it was the previous leader and this broker's stream to it broke
-//!    ([`FailureDetector::lost_before`]). Any other broker may just be silent.
-//! 4. A failed fencing is proposed again while its reason holds.
+//! 2. *Death* is detected by connection attempts. A broker whose heartbeat stream broke becomes a
+//!    suspect, and is dialled repeatedly until it sends a heartbeat. It is fenced if its host
+//!    refuses the connections ([`RefusalCounter`]). It is also fenced if it is unreachable for a
+//!    second, because a dying container closes its connections and then loses its address. One
+//!    successful dial proves nothing: a dying process may close its connections just before its
+//!    listener.
+//! 3. An unfenced broker that has sent no heartbeat to this leader is also a suspect, because its
+//!    stream may have broken under the previous leader. Such a broker may only be silent, so being
+//!    unreachable does not get it fenced. The exception is the previous leader itself, if the local
+//!    broker's stream to it broke ([`FailureDetector::lost_before`]).
+//! 4. A failed fencing proposal is retried as long as its reason still applies.
 //!
 //! Time is passed in as the duration since an arbitrary fixed instant.
 
@@ -29,9 +30,10 @@ pub const DIAL_TIMEOUT: Duration = Duration::from_millis(150);
 /// Delay before a suspect is dialled again, after a dial that was not refused or after a fencing
 /// attempt.
 const DIAL_AGAIN: Duration = Duration::from_millis(100);
-/// Time for which a broker with a broken stream may be unreachable before it is fenced.
+/// Time for which a broker may stay unreachable after its heartbeat stream broke, before it is
+/// fenced.
 const GONE_AFTER: Duration = Duration::from_secs(1);
-/// Delay before a failed fencing of a silent broker is retried.
+/// Delay before a failed proposal to fence a silent broker is retried.
 const RETRY: Duration = Duration::from_millis(200);
 
 /// An action for the driver to perform.
@@ -61,13 +63,14 @@ pub enum FenceReason {
     Gone,
 }
 
-/// Failure detection state of one metadata leadership.
+/// Failure detection state, kept for as long as this broker is the metadata leader.
 #[derive(Debug)]
 pub struct FailureDetector {
     me: BrokerId,
     table: SessionTable,
     suspects: BTreeMap<BrokerIncarnation, Suspect>,
-    /// Brokers that sent a heartbeat or were suspected during this leadership.
+    /// Brokers that have sent a heartbeat or become suspects since this broker became the metadata
+    /// leader.
     seen: BTreeSet<BrokerIncarnation>,
     /// Brokers being fenced for silence. The value is `None` while the proposal is in flight, else
     /// the time of the retry.
@@ -78,8 +81,8 @@ pub struct FailureDetector {
 struct Suspect {
     refusals: RefusalCounter,
     next: SuspectStep,
-    /// Time from which the broker counts as gone if it cannot be dialled. `None` if its stream did
-    /// not break.
+    /// After this time, the broker is fenced as gone if a dial cannot reach it. `None` if its
+    /// heartbeat stream did not break.
     gone_from: Option<Duration>,
 }
 
@@ -112,8 +115,8 @@ impl Suspect {
     }
 
     fn judge(&mut self, outcome: Dial, began: Duration, now: Duration) {
-        // Space the dials so that all of them fit into the window, with room for their own
-        // duration.
+        // Space the dials so that all `REFUSALS_TO_FENCE` of them fit into `REFUSAL_WINDOW`,
+        // allowing for the time that each dial takes.
         let redial = REFUSAL_WINDOW / (REFUSALS_TO_FENCE + 1);
         if outcome == Dial::Connected && self.gone_from.is_some() {
             self.gone_from = Some(now + GONE_AFTER);
@@ -211,7 +214,8 @@ impl FailureDetector {
         }
     }
 
-    /// Records that this broker's stream to the previous metadata leader `broker` broke `ago` ago.
+    /// Records that the local broker's heartbeat stream to `broker`, the previous metadata leader,
+    /// broke. `ago` is the time since the break.
     pub fn lost_before(&mut self, broker: BrokerId, ago: Duration, now: Duration) {
         let mut suspects = self.suspects.iter_mut();
         if let Some((_, suspect)) = suspects.find(|(suspect, _)| suspect.broker == broker) {

@@ -49,11 +49,12 @@ impl fmt::Display for FeatureLevel {
     }
 }
 
-/// One registration of a broker. Every decision about the broker is a compare-and-set on it.
+/// Identifies one registration of a broker. A command about the broker applies only if this is
+/// still its latest registration.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct BrokerIncarnation {
     pub broker: BrokerId,
-    /// Epoch of the registration.
+    /// Broker epoch assigned by this registration.
     pub epoch: BrokerEpoch,
 }
 

@@ -152,8 +152,8 @@ impl ClusterImage {
             .partition(partition.partition)
     }
 
-    /// Returns a partition's registration, even if its topic is deleted but restorable. This
-    /// decides whether a broker keeps its replica.
+    /// Returns a partition's registration, even if its topic is deleted but restorable. A broker
+    /// uses the result to decide whether to keep its replica.
     pub fn kept_partition(&self, partition: TopicIdPartition) -> Option<&PartitionRegistration> {
         let deleted = || {
             self.deleted
@@ -202,8 +202,8 @@ impl ClusterImage {
         self.brokers.get(&id).is_some_and(|broker| broker.should_lead())
     }
 
-    /// Returns the broker, if any, whose slow disk excludes it from every ISR that is large enough
-    /// without it.
+    /// Returns the active broker, if any, that is marked `SlowAndOut`. Because of its slow disk,
+    /// that broker is excluded from every ISR that stays large enough without it.
     pub fn excluded_slow_broker(&self) -> Option<BrokerId> {
         let mut brokers = self.brokers.values();
         let found = brokers.find(|broker| broker.disk == DiskPace::SlowAndOut && broker.is_active());
@@ -220,9 +220,9 @@ impl ClusterImage {
         self.partition_count
     }
 
-    /// Applies the changes decided at a log index. This is the only mutator. An index without
-    /// changes (a refusal, or an internal Raft entry) is replayed too, so that `index` tracks the
-    /// log position.
+    /// Applies the changes that were decided at a log index. This is the only method that modifies
+    /// the image. It is also called for log entries without changes (a refused command, or an
+    /// internal Raft entry), so that `index` tracks the log position.
     pub fn replay(&mut self, index: MetadataIndex, changes: &[Change]) {
         assert!(
             index >= self.index,
@@ -385,8 +385,9 @@ impl ClusterImage {
         }
     }
 
-    /// Returns the topics purged since `earlier`. The first feature level has no purged list, so at
-    /// that level it also returns topics that `earlier` has and this image lacks.
+    /// Returns the topics that were purged since the image `earlier`. Feature level 1 has no purged
+    /// list, so if `earlier` is at that level, the result also includes topics that exist in
+    /// `earlier` but not in this image.
     pub(crate) fn purged_since(&self, earlier: &Self) -> BTreeSet<TopicId> {
         let listed = self
             .purged

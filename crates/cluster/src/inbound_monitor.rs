@@ -1,10 +1,11 @@
-//! Detects a metadata leader that receives no calls from the other voters.
+//! Detects a metadata leader that receives no requests from the other voters.
 //!
-//! If a leader can dial out but cannot be dialled, all its own calls succeed, so Raft sees it as
-//! healthy. But no session, proposal or query reaches it, and the whole cluster stops. So if less
-//! than a majority of the voters has called the leader for [`SILENCE`], it asks them whether they
-//! can reach it ([`crate::voting::PreVoteRound`]). Silence alone proves nothing, because starting
-//! brokers have no session yet.
+//! If a leader can dial out but cannot be dialled, all its own requests succeed, so Raft sees it as
+//! healthy. But no heartbeat, proposal or query reaches it, and the whole cluster stops.
+//!
+//! So if the leader has not received requests from a majority of the voters for [`SILENCE`], it
+//! polls the voters to find out whether they can reach it ([`crate::voting::PreVoteRound`]).
+//! Silence alone proves nothing, because brokers that are still starting have no session yet.
 //!
 //! Time is passed in as the duration since an arbitrary fixed instant.
 
@@ -15,15 +16,16 @@ use tidelog_types::BrokerId;
 
 use crate::voting::is_majority;
 
-/// Time without calls from a majority after which the metadata leader polls the voters.
+/// If the metadata leader receives no requests from a majority of the voters for this long, it
+/// polls them to find out whether they can reach it.
 pub const SILENCE: Duration = Duration::from_secs(2);
 /// Interval between two checks.
 pub const CHECK_INTERVAL: Duration = Duration::from_millis(500);
-/// Maximum delay of a check. A longer delay means that this process was paused, so missing calls
-/// prove nothing about other brokers.
+/// Maximum time by which a check may be late. A later check means that this process was paused, so
+/// the lack of inbound requests proves nothing about other brokers.
 const LATE: Duration = Duration::from_millis(500);
 
-/// Tracks the last inbound call from each broker during one metadata leadership.
+/// Tracks when the metadata leader last received a request from each broker.
 #[derive(Debug, Clone, Default)]
 pub struct InboundMonitor {
     /// Start of the current observation period. `None` before the first check.
@@ -33,8 +35,8 @@ pub struct InboundMonitor {
 }
 
 impl InboundMonitor {
-    /// Records an inbound call from `broker`: a session, a proposal or a query. Responses to this
-    /// broker's own calls do not count.
+    /// Records an inbound request from `broker`: a session heartbeat, a proposal or a query.
+    /// Responses to this broker's own requests do not count.
     pub fn received(&mut self, broker: BrokerId, now: Duration) {
         if self.received.insert(broker, now).is_none() {
             // Callers can claim any broker id, so drop old entries to bound the map.
@@ -43,8 +45,9 @@ impl InboundMonitor {
         }
     }
 
-    /// Returns true if the voters should be asked whether they can reach this broker. Call it every
-    /// [`CHECK_INTERVAL`] while leading. A majority of each set in `voters` is needed.
+    /// Returns true if the voters should be polled to find out whether they can reach this broker.
+    /// That is the case unless a majority of each set in `voters` has sent a request recently. Call
+    /// this every [`CHECK_INTERVAL`] while leading.
     pub fn check(&mut self, me: BrokerId, voters: &[Vec<BrokerId>], now: Duration) -> bool {
         let is_late = now.saturating_sub(self.last_check) > CHECK_INTERVAL + LATE;
         self.last_check = now;

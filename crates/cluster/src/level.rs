@@ -24,7 +24,7 @@ use crate::configs::{
 pub use crate::ids::FeatureLevel;
 use crate::image::ClusterImage;
 
-/// Time for which all brokers must serve with a new version before the feature level is raised.
+/// Time for which all brokers must run a new Tidelog version before the feature level is raised.
 const TRIAL_PERIOD: Duration = Duration::from_hours(1);
 /// Interval between checks of whether all brokers support a higher level.
 const CHECK_INTERVAL: Duration = Duration::from_secs(10);
@@ -32,7 +32,7 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 const SECOND: FeatureLevel = FeatureLevel(2);
 const THIRD: FeatureLevel = FeatureLevel(3);
 
-/// The configs that brokers of the first level know.
+/// Names of the topic configs that exist at feature level 1.
 const FIRST_NAMES: [&str; 8] = [
     CLEANUP_POLICY,
     COMPRESSION_TYPE,
@@ -47,9 +47,9 @@ const FIRST_NAMES: [&str; 8] = [
 /// The feature level that each broker supports, according to its last heartbeat.
 pub type SupportedLevels = BTreeMap<BrokerId, FeatureLevel>;
 
-/// Checks that every broker that may have to apply `command` understands it. The metadata leader
-/// calls this before it appends a command, because a broker cannot get past a command that it does
-/// not know.
+/// Checks that `command` is understood by every broker that may have to apply it. The metadata
+/// leader calls this before it appends a command, because an unknown command would stop a broker
+/// from applying the rest of the metadata log.
 pub fn check_proposal(
     image: &ClusterImage,
     supported: &SupportedLevels,
@@ -61,7 +61,7 @@ pub fn check_proposal(
     }
 }
 
-/// Returns the lowest level whose brokers know `command`.
+/// Returns the lowest feature level that supports `command`.
 pub fn level_of(command: &Command) -> FeatureLevel {
     match command {
         Command::InitCluster(init) => init.feature_level,
@@ -70,30 +70,32 @@ pub fn level_of(command: &Command) -> FeatureLevel {
     }
 }
 
-/// True if a deletion is permanent by default. The first level has only permanent deletion.
+/// True if deleting a topic is permanent by default. That is the case at feature level 1, which
+/// cannot restore topics.
 pub fn deletes_for_good(image: &ClusterImage) -> bool {
     image.feature_level == FeatureLevel::FIRST
 }
 
-/// Refuses to delete a partition's oldest records while an older broker may hold a replica. Such a
-/// broker does not report whether the records are gone from its disk.
+/// Refuses to delete a partition's oldest records below feature level 2. A broker without that
+/// level does not report whether the records are gone from its disk.
 pub fn check_record_deletion(image: &ClusterImage) -> Result<(), Refusal> {
     require_level(image, SECOND, "deleting the oldest records of a topic")
 }
 
-/// True if records are deleted up to the exact offset rather than by whole batches. An older broker
-/// cannot replicate a log that starts inside a batch.
+/// True if records are deleted up to the exact offset rather than by whole batches. This needs
+/// feature level 3: older Tidelog versions cannot replicate a log that starts inside a batch.
 pub fn deletes_inside_batches(image: &ClusterImage) -> bool {
     image.feature_level >= THIRD
 }
 
-/// True if brokers store batches in log files. An older broker cannot open such a data directory.
+/// True if brokers store batches in log files. This needs feature level 3: older Tidelog versions
+/// cannot open a data directory with log files.
 pub fn uses_log_files(image: &ClusterImage) -> bool {
     image.feature_level >= THIRD
 }
 
-/// Refuses members of Kafka's classic protocol while an older broker, which does not know that
-/// protocol, may coordinate their group.
+/// Refuses group members that use Kafka's classic protocol below feature level 2. At level 1, the
+/// group's coordinator may run a Tidelog version that does not know that protocol.
 pub fn check_classic_groups(image: &ClusterImage) -> Result<(), Refusal> {
     require_level(image, SECOND, "a group of Kafka's classic protocol")
 }
@@ -120,8 +122,7 @@ fn require_level(image: &ClusterImage, needed: FeatureLevel, what: &str) -> Resu
     ))
 }
 
-/// If `command` needs more than the first level, returns that level and a description of the
-/// command.
+/// If `command` needs a feature level above 1, returns that level and a description of the command.
 fn required_level(command: &Command) -> Option<(FeatureLevel, String)> {
     let what = match command {
         Command::DeleteTopic(delete) if !delete.at_once => "a deletion that can be undone",
@@ -132,7 +133,7 @@ fn required_level(command: &Command) -> Option<(FeatureLevel, String)> {
         Command::AlterTopicConfigs(AlterTopicConfigs { set, remove, .. }) => {
             return newest_config(set, remove);
         }
-        // Listed by name, so that a new command cannot pass as level 1 by accident.
+        // No wildcard arm, so that a new command is not treated as level 1 by accident.
         Command::InitCluster(_)
         | Command::RaiseFeatureLevel(_)
         | Command::RegisterBroker(_)
@@ -149,7 +150,8 @@ fn required_level(command: &Command) -> Option<(FeatureLevel, String)> {
     Some((SECOND, what.to_owned()))
 }
 
-/// Returns the set or removed config that needs the highest level, if that is above the first.
+/// Among the configs in `set` and `remove`, returns the config that needs the highest feature
+/// level, together with that level. Returns `None` if level 1 is enough.
 fn newest_config(set: &BTreeMap<String, String>, remove: &[String]) -> Option<(FeatureLevel, String)> {
     let removed = remove.iter().map(|name| (level_of_name(name), name.clone()));
     let set = set
@@ -220,7 +222,7 @@ fn check_raise(image: &ClusterImage, supported: &SupportedLevels, to: FeatureLev
 /// Decides when a metadata leader raises the feature level.
 #[derive(Debug, Default)]
 pub(crate) struct LevelUpgrade {
-    /// Time since which all brokers have been serving with support for the newest level.
+    /// Time since which all brokers have been up and have supported the newest feature level.
     tried_since: Option<Duration>,
     check_at: Option<Duration>,
 }
@@ -248,7 +250,8 @@ impl LevelUpgrade {
         (!is_used || now >= since + TRIAL_PERIOD).then_some(to)
     }
 
-    /// Returns the time of the next check, unless the metadata changes first.
+    /// Returns the time at which the next check is due. A metadata change may trigger a check
+    /// sooner.
     pub(crate) fn next_wake(&self) -> Option<Duration> {
         self.check_at
     }
@@ -300,7 +303,7 @@ mod tests {
         assert!(!rises(&[3], 10));
         assert!(!rises(&[3, 3], 20) && !rises(&[3, 3], 79));
         assert!(rises(&[3, 3], 80));
-        // One broker briefly returns to the old version, which restarts the hour.
+        // One broker briefly returns to the old version, which restarts the one-hour trial period.
         assert!(!rises(&[3, 2], 81) && !rises(&[3, 3], 82));
     }
 

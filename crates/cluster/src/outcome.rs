@@ -5,10 +5,10 @@ use tidelog_types::{BrokerEpoch, ClusterId, PartitionRegistration, ProducerId, R
 use crate::image::MetadataIndex;
 
 /// The result of a committed and applied command. Every broker computes the same result, whether
-/// accepted or refused.
+/// the command was accepted or refused.
 ///
-/// A proposer that knows the kind of its command reads a typed `A` from it. See
-/// [`crate::proposal`].
+/// `A` is the result type of an accepted command. A proposer can convert the generic
+/// `CommandOutput` to the specific type for its command. See [`crate::proposal`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Outcome<A = CommandOutput> {
     /// The log index that the command was applied at.
@@ -17,7 +17,7 @@ pub struct Outcome<A = CommandOutput> {
     pub result: Result<A, Refusal>,
 }
 
-/// The result of an accepted command. Variants may only be appended.
+/// The result of an accepted command. New variants may only be added at the end.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum CommandOutput {
     /// The cluster's id: the proposed id, or the existing id if there was one.
@@ -33,12 +33,12 @@ pub enum CommandOutput {
     BrokerFenced,
     /// The broker is unfenced, or already was.
     BrokerUnfenced,
-    /// The broker leads nothing that another replica could lead.
+    /// The broker has given up every leadership that another replica could take over.
     BrokerDrained {
         /// Number of partitions that the broker still leads because no other replica can.
         still_leading: u32,
     },
-    /// The broker's disk has the requested mark, or already had it.
+    /// The broker's disk is now marked as requested (slow or healthy), or already was.
     BrokerMarked,
     /// The topic exists.
     TopicCreated {
@@ -63,8 +63,8 @@ pub enum CommandOutput {
     PartitionsAdded { partitions: u32 },
     /// The topic has the requested configs.
     TopicConfigsAltered,
-    /// The partition has the proposed ISR. If its leader is draining, another replica leads from
-    /// now on.
+    /// The partition has the proposed ISR. If the proposing leader is draining, another replica has
+    /// taken over the leadership.
     PartitionAltered {
         /// The partition's new state.
         registration: PartitionRegistration,
@@ -75,7 +75,7 @@ pub enum CommandOutput {
         first: ProducerId,
         count: u64,
     },
-    /// Preferred leaders lead again where they can.
+    /// Leaderships were moved back to the preferred leaders where possible.
     PreferredLeadersElected {
         /// Number of leaderships that moved.
         moved: u32,

@@ -1,14 +1,17 @@
 //! Plans the replica changes that an image requires on a broker, and tracks when the broker may
 //! serve (R3).
 //!
-//! 1. The broker is registered under an epoch ([`ServingState::registered`]).
-//! 2. Each image yields a [`Plan`] ([`AppliedImage::plan`]): replicas to delete, to create, and to
-//!    notify of the image. The driver executes it in that order, then calls [`AppliedImage::done`].
-//!    Replicas are deleted only if the metadata lists their topic as purged (R12). The broker
-//!    reports to the metadata leader up to which index it has done so, and the list is trimmed once
-//!    every broker is past an entry ([`crate::upkeep`]).
-//! 3. Once an image of the registration is applied, the broker serves ([`ServingState::applied`]),
-//!    until it loses contact with the cluster ([`ServingState::fence`]) or registers again.
+//! 1. The broker registers and gets a broker epoch ([`ServingState::registered`]).
+//! 2. Each image yields a [`Plan`] ([`AppliedImage::plan`]): replicas to delete, replicas to
+//!    create, and replicas to notify of the image. The driver executes these steps in that order,
+//!    then calls [`AppliedImage::done`].
+//! 3. Once the broker has applied an image that includes its registration, it serves
+//!    ([`ServingState::applied`]). It stops when it loses contact with the cluster
+//!    ([`ServingState::fence`]) or registers again.
+//!
+//! Replicas are deleted only if the metadata lists their topic as purged (R12). The broker reports
+//! to the metadata leader up to which log index it has deleted them. An entry is dropped from the
+//! purged list once every broker has reported that entry's index ([`crate::upkeep`]).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -46,8 +49,8 @@ pub struct Plan {
 /// The set of replicas to notify of an image.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum NotifyScope {
-    /// All replicas on this broker. A change in broker liveness affects every partition that it
-    /// leads.
+    /// All replicas on this broker. Used when any broker's liveness changed, because that affects
+    /// every partition that this broker leads.
     All,
     /// The listed partitions, if this broker has a replica of them.
     Only(Vec<TopicIdPartition>),
@@ -55,8 +58,9 @@ pub enum NotifyScope {
 
 impl AppliedImage {
     /// Returns the plan for broker `local`, which is registered under `broker_epoch`. Returns
-    /// `None` if the image predates the registration or is not newer than the last applied image.
-    /// Images may be skipped. `exists` returns true if the broker has a replica.
+    /// `None` if the image predates the broker's registration or is not newer than the last applied
+    /// image. The caller may skip intermediate images. `exists` returns true if the broker has a
+    /// replica of the given partition.
     pub fn plan(
         &self,
         image: &ClusterImage,
@@ -118,8 +122,8 @@ impl AppliedImage {
 }
 
 impl Plan {
-    /// Returns the replicas to delete. `replicas` lists all of the broker's replicas, and is called
-    /// only if something may need deleting.
+    /// Returns the replicas to delete. The closure `replicas` lists all of the broker's replicas,
+    /// and is called only if some topic was purged.
     pub fn gone<R>(&self, image: &ClusterImage, replicas: impl FnOnce() -> R) -> Vec<TopicIdPartition>
     where
         R: IntoIterator<Item = TopicIdPartition>,
@@ -134,9 +138,10 @@ impl Plan {
     }
 }
 
-/// Returns a delta in which everything is new, for the first image overall or of a new
-/// registration. `before` is the previous image. All topics in the purged list are included,
-/// because this broker may have been down during their purge.
+/// Returns a delta that treats everything in `image` as new. Used for the first image after the
+/// broker starts or registers again. `before` is the previously applied image, if any. The delta
+/// includes all topics in the purged list, because this broker may have been down when they were
+/// purged.
 fn everything(image: &ClusterImage, before: Option<&ClusterImage>) -> ImageDelta {
     let listed = image.purged().iter().map(|(_, topic)| *topic);
     let gone = before
@@ -170,8 +175,8 @@ impl ServingState {
         self.serves
     }
 
-    /// Records the broker's registration. Returns true if it is new, in which case all leaderships
-    /// of earlier registrations end.
+    /// Records the broker's registration. Returns true if the epoch is new, in which case the
+    /// broker loses all leaderships that it held under earlier epochs.
     pub fn registered(&mut self, epoch: BrokerEpoch) -> bool {
         if self.registered == Some(epoch) {
             return false;

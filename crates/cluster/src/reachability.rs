@@ -1,17 +1,18 @@
 //! Checks that a broker can be reached, because a session must work in both directions.
 //!
 //! A broker that can dial out but cannot be dialled would keep its session forever, and lead
-//! partitions that cannot be replicated. So its heartbeats count only while the metadata leader can
-//! also reach it ([`is_reached`]). Otherwise the leader reports that in its response, the session
-//! expires as if no heartbeat had arrived, and the broker is not unfenced.
+//! partitions that cannot be replicated. So a broker's heartbeats count only while the metadata
+//! leader can also reach that broker ([`is_reached`]). Otherwise the heartbeat response reports the
+//! broker as unreachable, its session expires as if no heartbeat had arrived, and it is not
+//! unfenced.
 //!
-//! 1. A response to any call from the leader proves that the broker is reachable. Replication of
-//!    the metadata log makes such calls constantly.
+//! 1. A response to any request from the leader proves that the broker is reachable. Replication of
+//!    the metadata log sends such requests constantly.
 //! 2. If there was no recent response, the leader dials the broker when its next heartbeat arrives.
-//!    It dials once per heartbeat, for at most [`DIAL_TIMEOUT`].
+//!    The leader dials once per heartbeat, with a timeout of [`DIAL_TIMEOUT`].
 //! 3. Every heartbeat lists the brokers that its sender fails to reach ([`FailedCalls`]). If a
-//!    majority of the unfenced brokers lists a broker, the leader treats it as unreachable too
-//!    ([`Reports`]).
+//!    majority of the unfenced brokers report the same broker, the leader treats that broker as
+//!    unreachable too ([`Reports`]).
 //!
 //! Time is passed in as the duration since an arbitrary fixed instant.
 
@@ -22,10 +23,11 @@ use tidelog_types::BrokerId;
 
 use crate::image::ClusterImage;
 
-/// A broker's heartbeats count only if it was reached within this time.
+/// A broker's heartbeats count only if the metadata leader has reached the broker within this time.
 pub const REACHED_WITHIN: Duration = Duration::from_secs(2);
 
-/// Timeout of the dial that a heartbeat waits for. Shorter than the heartbeat interval.
+/// Timeout for the metadata leader's dial of a broker, which delays the response to that broker's
+/// heartbeat. Shorter than the heartbeat interval.
 pub const DIAL_TIMEOUT: Duration = Duration::from_millis(400);
 
 /// Maximum number of unreachable brokers listed in a heartbeat.
@@ -40,8 +42,8 @@ pub fn is_reached(since_answer: Option<Duration>) -> bool {
 /// Interval between dials of a broker after a call to it failed.
 pub const PROBE_INTERVAL: Duration = Duration::from_millis(500);
 
-/// The brokers to which this broker's calls fail. A call can fail for many reasons, so a dial
-/// decides whether a broker is unreachable.
+/// Tracks the peers to which a call from this broker has failed. A call can fail for many reasons,
+/// so a peer counts as unreachable only if dialling it fails too.
 #[derive(Debug, Clone, Default)]
 pub struct FailedCalls {
     /// Brokers with a failed call. The value is true if a dial failed too.

@@ -3,11 +3,12 @@
 //! 1. *Register*. The broker epoch is the log index of the registration.
 //! 2. *Catch up*. Once the metadata is applied up to that index, the broker proposes to be
 //!    unfenced. It does not do so while the heartbeat responses report it as unreachable.
-//! 3. *Serve*. If the broker is reachable, each heartbeat response extends the time for which it
-//!    may serve. That time counts from when the heartbeat was sent, minus the time since a quorum
-//!    last acknowledged the metadata leader, because another leader may have been elected since.
-//! 4. The broker returns to step 1 if its registration is superseded or fenced. It also does so if
-//!    no heartbeat gets a response for a session timeout, and then it fences itself first.
+//! 3. *Serve*. If the broker is reachable, each heartbeat response lets it serve for another
+//!    session timeout. The timeout counts from when the heartbeat was sent. It is shortened by the
+//!    time since a quorum last acknowledged the metadata leader, because another leader may have
+//!    been elected since.
+//! 4. The broker returns to step 1 if its registration is superseded or fenced. If no heartbeat
+//!    gets a response for a session timeout, the broker fences itself and also returns to step 1.
 //!
 //! Time is passed in as the duration since an arbitrary fixed instant.
 
@@ -49,7 +50,8 @@ pub enum LossReason {
     Fenced,
     /// The request to unfence the broker was refused.
     NotUnfenced,
-    /// For a session timeout, no heartbeat got a response or the broker was unreachable.
+    /// For a whole session timeout, the broker got no heartbeat response, or only responses that
+    /// reported it as unreachable.
     Silence,
     /// The broker's own disk hangs.
     DiskHangs,
@@ -136,7 +138,7 @@ impl BrokerSession {
         self.epoch().map(|epoch| BrokerIncarnation { broker, epoch })
     }
 
-    /// True if the latest image passed in shows the registration as unfenced.
+    /// True if the latest image passed to `advance` shows the broker's registration as unfenced.
     pub fn is_unfenced(&self) -> bool {
         self.known().is_some_and(|registered| registered.is_unfenced)
     }
@@ -212,8 +214,8 @@ impl BrokerSession {
         }
     }
 
-    /// Records that `incarnation` was unfenced by the entry at `index`. Ignored for an earlier
-    /// registration, as in the methods below.
+    /// Records that `incarnation` was unfenced by the metadata log entry at `index`. Does nothing
+    /// if `incarnation` is not the broker's current registration.
     pub fn unfenced(&mut self, incarnation: BrokerIncarnation, index: MetadataIndex) {
         if let Some(registered) = self.registered_as(incarnation) {
             registered.unfencing = UnfenceState::At(index);
@@ -265,14 +267,16 @@ impl BrokerSession {
         }
         registered.is_reached = answer.is_reached;
         let confirmed = sent.saturating_sub(answer.since_quorum_ack);
-        // If the leader has fenced the broker and the local image lags, do not extend the session.
-        // If a new leader only lags behind the unfencing, it will catch up.
+        // Do not extend the session if the leader reports a previously unfenced broker as fenced.
+        // Either the broker really was fenced and its local image lags, or a new leader has not
+        // applied the unfencing yet and will catch up.
         let counts = answer.is_reached && !(answer.fenced && registered.was_unfenced);
         if counts {
             registered.serves_until = registered.serves_until.max(confirmed + self.timeout);
         }
-        // A serving broker that becomes unreachable registers again when its session expires, so
-        // that other brokers take over. It then keeps the new registration until it is reachable.
+        // If a serving broker becomes unreachable, its session expires and it registers again, so
+        // that other brokers take over. The new registration, which is still fenced, does not
+        // expire while the broker stays unreachable.
         if counts || !registered.was_unfenced {
             registered.last_confirmed = registered.last_confirmed.max(confirmed);
         }

@@ -31,12 +31,13 @@ pub const REFUSALS_TO_FENCE: u32 = 3;
 /// Maximum time between the first and the last refused dial.
 pub const REFUSAL_WINDOW: Duration = Duration::from_millis(200);
 
-/// Number of maximum election timeouts after the last quorum acknowledgement for which a metadata
-/// leader still responds to heartbeats.
+/// A metadata leader keeps responding to heartbeats for this many maximum election timeouts after a
+/// quorum last acknowledged it.
 ///
 /// A partitioned leader would believe forever that it leads. Its responses no longer extend
 /// sessions ([`HeartbeatReply::since_quorum_ack`]), but the brokers that still reach it would not
-/// look for another leader. The value is 2 so that a short delay breaks no stream.
+/// look for another leader. The value is 2 so that a short delay does not break any heartbeat
+/// stream.
 pub const ELECTIONS_WITHOUT_QUORUM: u32 = 2;
 
 /// True if a metadata leader responds to heartbeats. `since_quorum_ack` is the time since a quorum
@@ -45,12 +46,12 @@ pub fn answers_heartbeats(since_quorum_ack: Option<Duration>, election_max: Dura
     since_quorum_ack.is_some_and(|since| since <= ELECTIONS_WITHOUT_QUORUM * election_max)
 }
 
-/// Number of heartbeat intervals without contact with the metadata leader after which a broker's
-/// metadata counts as stale.
+/// A broker's metadata counts as stale after this many heartbeat intervals without contact with the
+/// metadata leader.
 ///
-/// This is shorter than a session. A client that asks such a broker for the live brokers gets old
-/// data, and must be warned of that. A metadata leader election may take longer than this, but
-/// broker liveness is unknown during an election anyway.
+/// This is shorter than the session timeout. A client that requests the list of live brokers from
+/// such a broker gets old data, and must be warned. A metadata leader election may take longer than
+/// this, but broker liveness is unknown during an election anyway.
 pub const HEARTBEATS_TO_STALE: u32 = 4;
 
 /// True if a broker's metadata is stale. `since_contact` is the time since its last contact with
@@ -69,10 +70,10 @@ pub struct HeartbeatReply {
     pub fenced: bool,
     /// True if the broker is reachable. Otherwise its session expires ([`crate::reachability`]).
     pub is_reached: bool,
-    /// Time since a quorum last acknowledged the metadata leader. A new leader may have been
-    /// elected since, and it expires sessions by its own timer. So the session extension is
-    /// shortened by this much. A broker has then stopped serving by the time the new leader fences
-    /// it, even across a network partition.
+    /// Time since a quorum last acknowledged the metadata leader. The broker shortens its session
+    /// extension by this much, because a new leader may have been elected since, with its own
+    /// session timers. This guarantees that the broker has stopped serving by the time the new
+    /// leader fences it, even across a network partition.
     pub since_quorum_ack: Duration,
 }
 
@@ -101,7 +102,7 @@ impl HeartbeatReply {
     }
 }
 
-/// The sessions of one metadata leadership. A new leader starts a new table.
+/// The brokers' sessions, as tracked by the metadata leader. Each new leader starts a new table.
 #[derive(Debug, Clone)]
 pub struct SessionTable {
     timeout: Duration,
@@ -164,8 +165,8 @@ pub enum Dial {
     Refused,
     /// The broker accepted the connection.
     Connected,
-    /// Any other failure, such as no route, a timeout or a failed name lookup. It is left to the
-    /// session timeout.
+    /// Any other failure, such as no route, a timeout or a failed name lookup. This does not count
+    /// as a refusal, and does not prove that the broker is dead.
     Unclear,
 }
 
@@ -175,8 +176,8 @@ pub enum Verdict {
     DialAgain,
     /// Nothing listens on the port, so fence the broker now.
     Fence,
-    /// The broker is alive or its state is unknown. The session timeout decides, unless later dials
-    /// are refused.
+    /// The broker is alive or its state is unknown. Leave its fencing to the session timeout,
+    /// unless later dials are refused.
     LeaveToSession,
 }
 

@@ -2,15 +2,15 @@
 //!
 //! A record is acknowledged when every in-sync replica has it on disk, so one slow disk slows down
 //! the whole cluster. Brokers report their median sync time with every heartbeat, and the metadata
-//! leader marks at most one broker:
+//! leader marks at most one broker as slow:
 //!
-//! 1. A broker is *slow* if its median is above [`SLOW`] and more than [`SLOWER`] times the median
-//!    of the other brokers, for [`MARK_AFTER`]. If all disks are slow, none is marked.
-//! 2. The mark stays until the median has been below [`HEALTHY`] times that of the other brokers,
-//!    or at most [`FAST`], for [`CLEAR_AFTER`].
+//! 1. A broker is marked if, for the duration [`MARK_AFTER`], its median is above [`SLOW`] and more
+//!    than [`SLOWER`] times the median of the other brokers. If all disks are slow, none is marked.
+//! 2. The mark is cleared if, for the duration [`CLEAR_AFTER`], the broker's median is below
+//!    [`HEALTHY`] times the median of the other brokers, or is at most [`FAST`].
 //!
-//! The mark is part of the metadata. A marked broker leads nothing that another in-sync replica can
-//! lead, and gets no new replica while there are enough other brokers.
+//! The mark is part of the metadata. A marked broker leads a partition only if no other in-sync
+//! replica can, and gets no new replicas while there are enough other brokers.
 //!
 //! Time is passed in as the duration since an arbitrary fixed instant.
 
@@ -31,18 +31,19 @@ pub const MARK_AFTER: Duration = Duration::from_mins(1);
 pub const HEALTHY: u32 = 3;
 /// A disk whose median is at most this is healthy, however fast the others are.
 pub const FAST: Duration = Duration::from_millis(10);
-/// Time for which a disk must be healthy before the mark is cleared.
+/// Time for which a slow disk must be healthy again before its broker is no longer marked as slow.
 pub const CLEAR_AFTER: Duration = Duration::from_mins(10);
 /// Interval between the metadata leader's checks.
 pub const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Time for which a broker's last report stays valid.
 const FRESH: Duration = Duration::from_secs(10);
 
-/// The sync times that brokers reported during one metadata leadership.
+/// The disk sync times that brokers have reported to the current metadata leader.
 #[derive(Debug, Clone, Default)]
 pub struct SyncTimes {
     reported: BTreeMap<BrokerId, SyncReport>,
-    /// The broker that is a candidate for marking or clearing, and the time when it became one.
+    /// The broker that is about to be marked as slow, or as healthy again, and the time since which
+    /// it has met the condition for that.
     since: Option<(BrokerId, Duration)>,
 }
 
@@ -58,11 +59,11 @@ pub enum Verdict {
     /// Mark this broker as slow.
     Slow {
         broker: BrokerId,
-        /// The broker's median sync time. `others` is that of the other brokers.
+        /// The broker's median sync time. `others` is the median of the other brokers.
         median: Duration,
         others: Duration,
     },
-    /// Clear this broker's mark.
+    /// Mark this broker as healthy again.
     Healthy(BrokerId),
 }
 
@@ -77,7 +78,8 @@ impl SyncTimes {
     pub fn check(&mut self, image: &ClusterImage, now: Duration) -> Option<Verdict> {
         self.reported
             .retain(|_, reported| now.saturating_sub(reported.at) < FRESH);
-        // Ignore fenced brokers. They may never return, and a new registration has no mark.
+        // Ignore fenced brokers. They may never return, and a broker that registers again starts as
+        // healthy.
         let marked = image.brokers.values();
         let marked = marked
             .filter(|broker| !broker.fenced)
@@ -109,8 +111,8 @@ impl SyncTimes {
         (now.saturating_sub(since) >= MARK_AFTER).then_some(verdict)
     }
 
-    /// Returns the time since which the condition has held for `broker`. Starts the timer if it
-    /// just became true.
+    /// Returns the time since which `holds` has been true for `broker`, or `None` if it is false.
+    /// Starts the timer if `holds` has just become true.
     fn since(&mut self, broker: BrokerId, holds: bool, now: Duration) -> Option<Duration> {
         if !holds {
             self.since = None;

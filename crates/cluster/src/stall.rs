@@ -2,11 +2,12 @@
 //!
 //! A hanging disk returns no error: a write or a sync just never finishes. Without this check, the
 //! broker would keep its session and its leaderships while acknowledging nothing. The broker checks
-//! how long its oldest write or sync has been in progress:
+//! how long its oldest write or sync has been in progress, and compares that with the limit
+//! `storage.stall_ms`:
 //!
-//! 1. If that exceeds the limit (`storage.stall_ms`), the disk hangs, and the broker stops serving.
-//! 2. If nothing takes longer than a fifth of the limit for the length of the limit, the disk has
-//!    recovered, and the broker rejoins.
+//! 1. If an operation exceeds the limit, the disk hangs, and the broker stops serving.
+//! 2. If, for a period as long as the limit, every operation takes at most a fifth of the limit,
+//!    the disk has recovered, and the broker rejoins.
 //! 3. If the disk still hangs after twelve times the limit, the hang is permanent, and the broker
 //!    exits.
 //!
@@ -16,12 +17,13 @@ use std::time::Duration;
 
 /// Interval between two checks.
 pub const CHECK_INTERVAL: Duration = Duration::from_millis(500);
-/// Maximum delay of a check. A longer delay means that this process was paused, along with its
-/// writes.
+/// Maximum time by which a check may be late. A later check means that this whole process was
+/// paused, including its disk writes.
 const LATE: Duration = Duration::from_millis(500);
-/// A disk is healthy if its writes take less than the limit divided by this value.
+/// A disk is healthy if its writes take less than the stall limit (`storage.stall_ms`) divided by
+/// this value.
 const HEALTHY_PART: u32 = 5;
-/// A hang is permanent once it has lasted this many times the limit.
+/// A hang is permanent once it has lasted this many times the stall limit (`storage.stall_ms`).
 const PERMANENT_FACTOR: u32 = 12;
 
 /// Detects hangs of one broker's disk.
@@ -29,7 +31,8 @@ const PERMANENT_FACTOR: u32 = 12;
 pub struct StallDetector {
     limit: Duration,
     last_check: Duration,
-    /// End of the last pause of this process. Waiting time before it is not blamed on the disk.
+    /// Time when this process last resumed after a pause. Time that an operation waited before then
+    /// is not blamed on the disk.
     awake_since: Duration,
     hanging: Option<Hang>,
 }
@@ -37,7 +40,7 @@ pub struct StallDetector {
 #[derive(Debug, Clone, Copy)]
 struct Hang {
     since: Duration,
-    /// Last time that an operation took longer than on a healthy disk.
+    /// Last time at which an operation was too slow for a healthy disk.
     slow: Duration,
     /// True once the hang has been reported as permanent.
     is_permanent: bool,

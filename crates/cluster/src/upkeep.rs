@@ -1,8 +1,9 @@
 //! The metadata leader's periodic tasks besides sessions: internal topics, purging, feature levels
 //! and leader balance.
 //!
-//! 1. A missing internal topic ([`internal_topics`]) is created once enough brokers are active: as
-//!    many as its replication factor, or as there are metadata voters if that is fewer.
+//! 1. A missing internal topic ([`internal_topics`]) is created once enough brokers are active. The
+//!    required number is the topic's replication factor or the number of metadata voters, whichever
+//!    is smaller.
 //! 2. A deleted topic is purged after its restore deadline. It stays in the purged list until every
 //!    registered broker has reported that it removed the records from its disk. This includes
 //!    fenced brokers, which may come back with the records.
@@ -11,8 +12,9 @@
 //! 4. Leaderships periodically move back to their preferred leaders.
 //! 5. Only one command is in flight at a time. After a failure there is a short pause.
 //!
-//! Time is passed in twice: as the duration since an arbitrary fixed instant, and as the wall
-//! clock, which expires deleted topics. Ids for new topics are passed in too.
+//! The caller passes in two times: the duration since an arbitrary fixed instant, and the wall
+//! clock, which is compared with restore deadlines. The caller also supplies the ids for new
+//! topics.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -36,7 +38,7 @@ const PURGE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// that broker.
 pub type PurgeProgress = BTreeMap<BrokerId, MetadataIndex>;
 
-/// The current inputs of the upkeep.
+/// Inputs for one call of `Upkeep::advance`.
 #[derive(Debug, Clone, Copy)]
 pub struct UpkeepInput<'a> {
     pub image: &'a ClusterImage,
@@ -75,7 +77,7 @@ pub fn internal_topics() -> Vec<InternalTopic> {
     }]
 }
 
-/// The upkeep of one metadata leadership.
+/// Schedules the metadata leader's periodic tasks. Each new leader starts a new instance.
 #[derive(Debug)]
 pub struct Upkeep {
     topics: Vec<InternalTopic>,
@@ -158,8 +160,9 @@ impl Upkeep {
         Some((topic, topic.replication_factor.min(active)))
     }
 
-    /// Trims the purged list of topics that all brokers have removed, and purges topics past their
-    /// restore deadline.
+    /// Returns the purge command that is due, if any. The command either drops topics that all
+    /// brokers have removed from the purged list, or purges topics whose restore deadline has
+    /// passed.
     fn purge(&mut self, input: &UpkeepInput<'_>) -> Option<Command> {
         let &UpkeepInput {
             image, now, wall_ms, ..
@@ -204,8 +207,8 @@ impl Upkeep {
     }
 }
 
-/// Returns the index up to which every registered broker has removed purged topics, if the list has
-/// entries up to it.
+/// Returns the log index up to which every registered broker has removed purged topics. Returns
+/// `None` if the purged list has no entry at or below that index.
 fn removed_everywhere(image: &ClusterImage, purge_progress: &PurgeProgress) -> Option<MetadataIndex> {
     let (first, _) = image.purged().first()?;
     let reported = |broker: &BrokerId| purge_progress.get(broker).copied();

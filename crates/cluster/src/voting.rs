@@ -4,32 +4,32 @@
 //! that can send but not receive would depose a healthy leader again and again, and then lead while
 //! unreachable. Four rules prevent that:
 //!
-//! 1. *A healthy leader stays.* While a majority of the voters responds to it, it grants no vote
-//!    ([`holds_lease`]).
+//! 1. *A healthy leader stays.* While a majority of the voters responds to the leader, the leader
+//!    grants no vote ([`holds_lease`]).
 //! 2. *Pre-vote before campaigning.* A voter first requests a [`PreVote`] from the others, and
 //!    raises the term only if a majority would vote for it ([`PreVoteRound::may_campaign`]). A
 //!    partitioned voter returns with its old term, so its return causes no election. Each voter
 //!    dials the candidate back, so a node that a majority cannot reach is never elected.
-//! 3. *An unreachable leader steps down.* A leader that receives no calls runs the same pre-vote,
-//!    and steps down if a majority reports that it cannot reach it
+//! 3. *An unreachable leader steps down.* A leader that receives no requests runs the same
+//!    pre-vote, and steps down if a majority reports the leader as unreachable
 //!    ([`PreVoteRound::is_unreachable`], [`crate::inbound_monitor`]).
-//! 4. *A leader without a majority steps down* ([`has_lost_majority`]). Otherwise its heartbeats
-//!    would keep the voters that it still reaches from electing a new leader with the rest.
+//! 4. *A leader without a majority steps down* ([`has_lost_majority`]). Otherwise the voters that
+//!    still receive its heartbeats would refuse to help elect a new leader.
 //!
 //! Raft also assumes that a disk never loses data. But a disk may be restored from a backup, or
-//! lose its last writes in a power failure. So a starting node never resumes leadership from its
-//! disk, and three more rules keep an election from undoing committed entries:
+//! lose its last writes in a power failure. So a starting node never resumes a leadership that is
+//! recorded on its disk, and three more rules keep an election from undoing committed entries:
 //!
-//! 5. *The longest log campaigns first.* A voter reports if its own log ends later, and the
-//!    candidate then defers to it ([`PreVoteRound::should_defer`]). After a start, a candidate also
-//!    waits for voters that have not responded. They may be starting too, and hold entries that a
-//!    majority lost.
-//! 6. *After a start, terms follow the wall clock* ([`term_after_start`]). Otherwise a node that
-//!    forgot an election could win the same term again, and two different entries would share a log
-//!    id. Also, if a majority continued without the entries that it lost, its newer entries outrank
-//!    those of a voter that returns later.
-//! 7. *A leader counts as active only while its calls arrive* ([`is_leader_active`]), not because
-//!    it was elected earlier.
+//! 5. *The longest log campaigns first.* If a voter's log ends later than the candidate's, the
+//!    voter reports that, and the candidate lets it campaign first
+//!    ([`PreVoteRound::should_defer`]). A candidate that has just started also waits for voters
+//!    that have not responded. They may be starting too, and hold entries that a majority lost.
+//! 6. *After a node starts, its term follows the wall clock* ([`term_after_start`]). Otherwise a
+//!    node that forgot an election could win the same term again, and two different entries would
+//!    share a log id. Also, if a majority continued without the entries that it lost, its newer
+//!    entries outrank those of a voter that returns later.
+//! 7. *A leader counts as active only while its messages keep arriving* ([`is_leader_active`]).
+//!    Having been elected earlier is not enough.
 //!
 //! Refusing a vote, running a pre-vote, waiting and stepping down are always safe, because none of
 //! them elects a leader. Nodes are identified by their Raft node ids.
@@ -47,19 +47,20 @@ pub const DIAL_BACK_TIMEOUT: Duration = Duration::from_millis(400);
 /// Timeout of a pre-vote request, including the dial back.
 pub const PRE_VOTE_TIMEOUT: Duration = Duration::from_millis(650);
 
-/// Time for which an electable voter defers to a voter with a longer log. After a start, it also
-/// defers this long to voters that have not responded.
+/// Time for which a candidate that has won the pre-vote delays its campaign in favour of a voter
+/// with a longer log. A candidate that has just started also waits this long for voters that have
+/// not responded.
 pub const DEFER_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Time for which an electable voter waits for the remaining responses. Live voters respond
-/// immediately.
+/// Time for which a candidate that already has a pre-vote majority waits for the remaining
+/// responses. Live voters respond immediately.
 pub const LATE_RESPONSE_TIMEOUT: Duration = Duration::from_millis(100);
 
-/// Maximum number of terms that the first election after a start skips if the clock is unusable.
-/// The actual number is random.
+/// Maximum number of Raft terms that a node skips in its first election after starting, if its wall
+/// clock cannot be used as the term. The actual number is random.
 pub const MAX_TERMS_SKIPPED: u64 = 1 << 16;
 
-/// Number of maximum election timeouts for which a leader that stepped down does not campaign.
+/// A leader that stepped down does not campaign for this many maximum election timeouts.
 pub const ELECTIONS_ASIDE: u32 = 10;
 
 /// The metadata leader and its Raft term. Every leadership has a different term.
@@ -69,8 +70,9 @@ pub struct MetadataLeader {
     pub broker: BrokerId,
 }
 
-/// Returns the leader that a node should assume: the one it `observed` itself, or a later elected
-/// one that other voters `reported`. `term` is the newest term that the node knows.
+/// Returns the metadata leader that a node should assume. That is the leader that the node
+/// `observed` itself, unless other voters `reported` a leader of a later term. `term` is the newest
+/// term that the node knows.
 pub fn believed_leader(
     observed: Option<MetadataLeader>,
     reported: Option<MetadataLeader>,
@@ -88,25 +90,28 @@ pub fn holds_lease(since_quorum_ack: Option<Duration>, lease: Duration) -> bool 
     !mutant::is_on(Mutant::GrantWhileLeading) && since_quorum_ack.is_some_and(|since| since <= lease)
 }
 
-/// Returns the base term for the first election after a start. It is later than all earlier terms,
-/// including those that this node forgot. `now_ms` is the wall clock, in milliseconds since any
-/// fixed epoch. If the clock is behind the last term, it is unusable, and up to
-/// [`MAX_TERMS_SKIPPED`] terms are skipped instead.
+/// Returns the base term for a node's first election after starting. The result is later than all
+/// earlier terms, including terms that the node forgot.
+///
+/// Normally the result is `now_ms`, the wall clock in milliseconds since any fixed epoch. If the
+/// clock is not ahead of `last`, the last known term, the result is `last` plus `skipped`, which is
+/// at most [`MAX_TERMS_SKIPPED`].
 pub fn term_after_start(last: u64, now_ms: u64, skipped: u64) -> u64 {
     if now_ms > last { now_ms } else { last + skipped }
 }
 
 /// True if a voter considers its leader active, and so votes for no other node. `since_contact` is
-/// the time since the leader's last call, or `None` if there was none since the start. `refuses` is
-/// true if the leader's host has refused a connection since.
+/// the time since the last message from the leader, or `None` if the voter has received none since
+/// it started. `refuses` is true if the leader's host has refused a connection since that message.
 ///
-/// The lease only keeps a healthy leader from being deposed. Sessions count from the leader's last
-/// quorum acknowledgement, so there is no need to wait out the lease of a dead leader.
+/// The only purpose of the lease is to keep a healthy leader from being deposed. Broker sessions
+/// count from the leader's last quorum acknowledgement, so there is no need to wait out the lease
+/// of a dead leader.
 pub fn is_leader_active(since_contact: Option<Duration>, refuses: bool, lease: Duration) -> bool {
     !refuses && since_contact.is_some_and(|since| since <= lease)
 }
 
-/// Number of maximum election timeouts for which a leader stays without acknowledgement from a
+/// A leader steps down after this many maximum election timeouts without an acknowledgement from a
 /// majority.
 pub const ELECTIONS_WITHOUT_MAJORITY: u32 = 3;
 
@@ -128,8 +133,9 @@ pub fn is_majority<Voter>(sets: &[Vec<Voter>], is_meant: impl Fn(&Voter) -> bool
 /// A voter's observations when it receives a pre-vote request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct VoterView {
-    /// True if the voter knows of an active leader: a leader called it within the lease, or it is
-    /// the leader and [`holds_lease`].
+    /// True if the voter knows of an active leader. Either the voter received a message from a
+    /// leader within the lease period, or the voter is itself the leader and [`holds_lease`] is
+    /// true.
     pub has_leader: bool,
     /// True if the candidate's log is at least as up to date as the voter's.
     pub is_log_current: bool,
@@ -139,8 +145,9 @@ pub struct VoterView {
     pub is_indispensable: bool,
 }
 
-/// True if the other voters form no majority without `voter`, as with two voters. No node could
-/// replace it, so it may lead even while unreachable, which is better than no leader.
+/// True if the other voters cannot form a majority without `voter`, as in a cluster of two voters.
+/// No node could replace such a voter as leader, so it may lead even while unreachable. That is
+/// better than having no leader.
 pub fn is_indispensable<Voter: PartialEq>(sets: &[Vec<Voter>], voter: &Voter) -> bool {
     !is_majority(sets, |other| other != voter)
 }
@@ -214,8 +221,9 @@ impl PreVoteRound {
         })
     }
 
-    /// True if the candidate should let another voter campaign first, although it has had a
-    /// majority for `majority_for`. `is_new` is true if no leader has called it since its start.
+    /// True if the candidate should let another voter campaign first, even though it has a pre-vote
+    /// majority. `majority_for` is how long it has had that majority. `is_new` is true if the
+    /// candidate has received no message from a leader since it started.
     pub fn should_defer(&self, voters: &[Vec<u64>], majority_for: Duration, is_new: bool) -> bool {
         if mutant::is_on(Mutant::StandBeforeWhoKnowsMore) {
             return false;
@@ -235,9 +243,10 @@ impl PreVoteRound {
         majority_for < delay
     }
 
-    /// True if so many voters cannot reach this node that no majority can, whatever the remaining
-    /// responses are. Missing responses prove nothing: a leader that is cut off in both directions
-    /// loses its majority anyway. Always false for an indispensable node.
+    /// True if so many voters reported this node as unreachable that the rest cannot form a
+    /// majority. Missing responses do not count against the node, because a leader that is cut off
+    /// in both directions loses its majority anyway. Always false for a node that every majority
+    /// needs.
     pub fn is_unreachable(&self, voters: &[Vec<u64>]) -> bool {
         let may_reach = |node: &u64| self.responses.get(node).is_none_or(|pre_vote| pre_vote.reaches);
         !mutant::is_on(Mutant::DeafLeaderStays)

@@ -1,14 +1,19 @@
-//! Processes commands: decides them, appends their records and releases their effects.
+//! Processes commands: turns each into records and effects, appends the records, and sends the
+//! effects.
 //!
-//! One command at a time is decided and appended. Its effects wait for the high watermark while the
-//! next commands are processed.
+//! A command goes through these steps:
 //!
 //! ```text
-//! take ─▶ decide ─▶ append, batch by batch ─▶ apply ─▶ (high watermark) ─▶ send
-//!                        │ refused
-//!                        ├─ a submitted command: its caller gets the error
-//!                        └─ a command that was due: it becomes due again later
+//! 1. The machine decides the command, which yields records and effects.
+//! 2. The records are appended, in one or more batches.
+//! 3. The decision is applied to the machine's state.
+//! 4. Once the high watermark has passed the records, the effects are sent.
 //! ```
+//!
+//! Only one command at a time is in steps 1 to 3. Later commands proceed while it waits in step 4.
+//!
+//! If the log refuses the append and a caller submitted the command, that caller gets the error. If
+//! the machine itself scheduled the command, it is retried later.
 //!
 //! When idle, the executor keeps the log short: see `snapshot.rs`.
 
@@ -21,11 +26,11 @@ use tidelog_types::{Offset, Refusal};
 use crate::machine::{Machine, NotServed, Now};
 use crate::snapshot::Snapshots;
 
-/// Runs a machine for the duration of one leadership.
+/// Runs a state machine for as long as the broker leads its partition.
 ///
 /// The driver submits commands with [`Self::take`] while no append is in progress, and reports a
 /// new high watermark with [`Self::advance`]. It performs the steps from [`Self::next`] until that
-/// returns `None`.
+/// method returns `None`.
 #[derive(Debug)]
 pub struct Executor<M: Machine> {
     machine: M,
@@ -51,7 +56,8 @@ pub enum Step<'a, R, E> {
     /// Send this effect. Call [`Executor::undelivered`] if its recipient is gone.
     Send(E),
     /// Move the log start to this offset, which is a batch boundary. The records below it are no
-    /// longer needed. If the log refuses, no data is lost and the driver need not report it.
+    /// longer needed. If the trim fails, no data is lost, and the driver need not report the
+    /// failure.
     Trim(Offset),
 }
 
@@ -70,9 +76,10 @@ struct PendingAppend<M: Machine> {
 enum Origin<M: Machine> {
     /// A caller submitted this command.
     Submitted(M::Command),
-    /// This command follows up on a refusal, or on a recipient that is gone.
+    /// The machine issued this command in response to a failed append or an undeliverable effect.
     FollowUp(M::Command),
-    /// Time or a changed view made this command due.
+    /// The machine scheduled this command itself, because a deadline passed or the cluster metadata
+    /// changed.
     Due(M::Command),
     /// A part of a snapshot. Holds the part's last key, or `None` if no key is left.
     Snapshot(Option<M::Key>),
@@ -88,11 +95,12 @@ impl<M: Machine> Origin<M> {
 }
 
 impl<M: Machine> Executor<M> {
-    /// Starts a machine that has replayed everything below `end`. All of it must be replicated.
+    /// Starts a machine that has replayed all records below `end`. Those records must already be
+    /// replicated.
     ///
     /// `replayed_bytes` is the size of the replayed records, measured by [`Machine::size_bytes`].
-    /// It is `None` if the replay skipped records that only newer versions understand. The log is
-    /// then never trimmed, because those records would be lost.
+    /// It is `None` if the replay skipped records that only newer Tidelog versions understand. The
+    /// log is then never trimmed, because those records would be lost.
     pub fn new(mut machine: M, end: Offset, replayed_bytes: Option<usize>, now: Now) -> Self {
         machine.start(end, now);
         let state_bytes = state_bytes(&machine);
@@ -113,7 +121,7 @@ impl<M: Machine> Executor<M> {
         &self.machine
     }
 
-    /// Returns the machine mutably, so that the driver can update its view of the world.
+    /// Returns the machine mutably, so that the driver can pass it updated cluster metadata.
     pub const fn machine_mut(&mut self) -> &mut M {
         &mut self.machine
     }
@@ -144,8 +152,8 @@ impl<M: Machine> Executor<M> {
         self.in_progress.as_ref()?.origin.command()
     }
 
-    /// True if the append in progress belongs to a due command or a snapshot, so that no caller
-    /// would receive its error.
+    /// True if the append in progress is for a command that the machine scheduled itself, or for a
+    /// snapshot. If such an append fails, no caller receives the error.
     pub fn is_due(&self) -> bool {
         let origin = self.in_progress.as_ref().map(|in_progress| &in_progress.origin);
         matches!(origin, Some(Origin::Due(_) | Origin::Snapshot(_)))
@@ -171,13 +179,14 @@ impl<M: Machine> Executor<M> {
         snapshot.map_or(machine, |snapshot| machine.min(snapshot))
     }
 
-    /// Accepts a command from a caller. The driver must just have checked with the log that the
-    /// broker still leads.
+    /// Accepts a command from a caller. Immediately before this call, the driver must check that
+    /// the broker still leads the partition.
     pub fn take(&mut self, command: M::Command, now: Now) {
         self.begin(Origin::Submitted(command), now);
     }
 
-    /// Advances the high watermark, and queues the effects that it now covers.
+    /// Advances the high watermark, and queues the effects of the decisions whose records are now
+    /// replicated.
     pub fn advance(&mut self, high_watermark: Offset) {
         self.high_watermark = self.high_watermark.max(high_watermark);
         let covered = if mutant::is_on(Mutant::TellBeforeReplicated) {
@@ -194,8 +203,9 @@ impl<M: Machine> Executor<M> {
         self.step(now, true)
     }
 
-    /// Returns the next step for submitted commands only. The driver calls this while more commands
-    /// are queued, so that the work they make due is done only once.
+    /// Like `next`, but does not start timer-driven commands or snapshots. The driver calls this
+    /// while more commands are queued, so that any follow-up work they cause is done once for all
+    /// of them.
     pub fn next_submitted(&mut self, now: Now) -> Option<Step<'_, M::Record, M::Effect>> {
         self.step(now, false)
     }
@@ -265,8 +275,8 @@ impl<M: Machine> Executor<M> {
         }
     }
 
-    /// Reports that the log refused the pending records. Records of the same decision that were
-    /// appended earlier stay in force. The decision's effects are dropped.
+    /// Reports that the log refused the pending records. Any records of the same decision that were
+    /// appended in earlier batches are still applied. The decision's effects are dropped.
     pub fn refused(&mut self, error: Refusal) {
         self.not_appended(M::refusal(NotServed::Log(error)));
     }
@@ -327,7 +337,8 @@ impl<M: Machine> Executor<M> {
 
     fn apply(&mut self, decision: M::Decision, end: Option<Offset>, now: Now) {
         self.machine.apply(decision, end, now);
-        // A decision without records waits only for the records that it builds on.
+        // Release effects right away if possible. A decision without records has to wait only for
+        // earlier records, which may be replicated already.
         self.advance(self.high_watermark);
     }
 
@@ -363,7 +374,7 @@ impl<M: Machine> Executor<M> {
     }
 }
 
-/// Returns the total size of one record per key, in bytes.
+/// Returns the size of the machine's state, measured as the newest record of every key, in bytes.
 fn state_bytes<M: Machine>(machine: &M) -> usize {
     /// Bytes to copy at a time, which bounds the memory used.
     const PART_BYTES: usize = 1024 * 1024;

@@ -1,5 +1,5 @@
-//! Tracks how far a coordinator must replay its partition, and whether a log error leads to a
-//! reload or ends the leadership.
+//! Tracks how far a coordinator must replay its partition, and decides whether the coordinator
+//! reloads or stops after a log error.
 
 use std::time::Duration;
 
@@ -14,8 +14,8 @@ pub const MAX_PAUSE: Duration = Duration::from_secs(1);
 /// before it is allowed to serve.
 const MIN_PAUSE: Duration = Duration::from_millis(20);
 
-/// State of one leadership of a coordinator's partition, kept across all attempts to load and
-/// serve.
+/// State that lasts for one leader epoch of a coordinator's partition, across all attempts to load
+/// and serve.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Leadership {
     replay_until: Offset,
@@ -54,11 +54,11 @@ impl Leadership {
         Some(pause)
     }
 
-    /// Handles an error from the log while the coordinator was serving. `log_end` is the end of its
-    /// last append. Returns true if it should reload, false if the leadership has ended.
+    /// Handles an error from the log while the coordinator was serving. `log_end` is the end offset
+    /// of the coordinator's last append. Returns true if the coordinator should reload, or false if
+    /// the broker no longer leads the partition.
     ///
-    /// The reload also replays the records appended during this leadership, once they are
-    /// replicated.
+    /// The reload also replays the records appended in this leader epoch, once they are replicated.
     pub fn interrupted(&mut self, error: &Refusal, log_end: Offset) -> bool {
         if !mutant::is_on(Mutant::ForgetOwnAppends) {
             self.replay_until = self.replay_until.max(log_end);

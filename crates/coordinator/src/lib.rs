@@ -2,18 +2,19 @@
 //! topic. They are independent of what is being coordinated.
 //!
 //! 1. The partition leader creates an empty [`Machine`] and replays the log into it ([`Loader`]).
-//! 2. The [`Executor`] then processes commands. It decides each command, appends its records, and
-//!    sends its effects once the high watermark covers them. From time to time it has the log
-//!    trimmed to a snapshot of the state plus the changes since.
+//! 2. The [`Executor`] then processes commands. Each command yields records and effects. The
+//!    executor appends the records, and sends the effects once the high watermark has passed them.
+//!    From time to time it appends a snapshot of the state, so that the log before the snapshot can
+//!    be trimmed.
 //! 3. When the log returns an error, [`Leadership`] decides whether the coordinator reloads or
 //!    stops.
 //!
-//! A driver supplies the log, the time and the streams, and performs the resulting steps. The
-//! broker and the simulation drive the same machines. Consumer groups (`tidelog_group`) are the
+//! A driver supplies the log, the time and the client streams, and performs the resulting steps.
+//! The broker and the simulation drive the same machines. Consumer groups (`tidelog_group`) are the
 //! first [`Machine`].
 //!
 //! - [`machine`]: the trait that each kind of coordinator implements
-//! - [`executor`]: processing of a command, up to its effects
+//! - [`executor`]: processes a command, from its submission to the sending of its effects
 //! - [`loading`]: progress and completion of a replay
 //! - `snapshot`: when and where the log is trimmed
 //! - [`leadership`]: the replay range, and handling of log errors

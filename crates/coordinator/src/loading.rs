@@ -1,8 +1,9 @@
 //! Determines how far a partition must be replayed before its coordinator serves (G12).
 //!
-//! All records below the leader-epoch start offset belong to the state, because nothing is appended
-//! in this epoch before the coordinator's own first append. These records must also be committed:
-//! clients are served from the state, and uncommitted records may still be lost.
+//! The replay must reach the start offset of the current leader epoch. Nothing beyond that offset
+//! exists yet, because only the coordinator appends in this epoch. The replayed records must also
+//! be committed, because clients are served from the resulting state and uncommitted records may
+//! still be lost.
 
 use tidelog_types::Offset;
 use tidelog_types::mutant::{self, Mutant};
@@ -24,8 +25,8 @@ pub enum LoadStep {
     Wait(Offset),
     /// The replay is complete. Continue with [`crate::Executor::new`].
     Ready,
-    /// Records are missing: the partition is fully committed but ends at this offset, below the
-    /// required end.
+    /// Records are missing. The high watermark has reached the required end, but the readable
+    /// records stop at this lower offset.
     Damaged(Offset),
 }
 

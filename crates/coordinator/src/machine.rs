@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use tidelog_types::{Offset, Refusal};
 
-/// A state machine on a replicated log. It decides commands, and its state is the replay of its
-/// records.
+/// A state machine on a replicated log. It turns each command into a *decision*, which consists of
+/// records and effects. Its state is the result of replaying its records.
 ///
-/// A decision builds on all appended records. Its effects (responses, events, reads) are held back
-/// until the high watermark covers those records, because an unreplicated record may be lost with
-/// its leader.
+/// A decision is based on all appended records, whether replicated or not. Its effects (responses,
+/// events, reads) are therefore held back until the high watermark has passed those records,
+/// because an unreplicated record may be lost if the leader fails.
 pub trait Machine {
     /// Input to the machine.
     type Command: Debug;
@@ -30,14 +30,14 @@ pub trait Machine {
     /// Starts serving. Everything below `end` has been replayed and is replicated.
     fn start(&mut self, end: Offset, now: Now);
 
-    /// Decides a command without changing the state.
+    /// Computes the records and effects of a command, without changing the state.
     fn decide(&self, command: &Self::Command, now: Now) -> Self::Decision;
 
     /// Returns the records of a decision, in log order.
     fn records(decision: &Self::Decision) -> &[Self::Record];
 
-    /// True if the decision may be split into several batches, so that a crash may lose the later
-    /// ones. Otherwise its records are appended as one batch.
+    /// True if the decision's records may be split over several batches, in which case a crash may
+    /// lose the later batches. Otherwise its records are appended as one batch.
     fn is_splittable(decision: &Self::Decision) -> bool;
 
     /// Reduces a splittable decision to its first `count` records and drops its effects. Used when
@@ -51,12 +51,13 @@ pub trait Machine {
     /// Advances the high watermark. Returns the effects that may now be sent, in order.
     fn advance(&mut self, high_watermark: Offset) -> Vec<Self::Effect>;
 
-    /// Copies the newest records of the keys that follow `after`: about `bytes` in total, and at
-    /// least one record if any is left. Returns them as a splittable decision without effects,
-    /// together with the last key copied, or `None` if no key is left.
+    /// Builds the next part of a snapshot: a copy of the newest record of each key after `after`.
+    /// The part holds about `bytes` in total, and at least one record if any key is left. Returns
+    /// the records as a splittable decision without effects, together with the last key copied, or
+    /// `None` if no key is left.
     ///
-    /// The newest record is the last one appended, whether replicated or not. Replaying the records
-    /// of all keys, in any order, restores the state.
+    /// A key's newest record is the last one appended, whether replicated or not. Replaying the
+    /// newest records of all keys, in any order, restores the state.
     fn copy(&self, after: Option<&Self::Key>, bytes: usize) -> (Self::Decision, Option<Self::Key>);
 
     /// Returns the approximate size of a record in the log, in bytes.
@@ -68,14 +69,17 @@ pub trait Machine {
     /// Returns the number of decisions that are waiting for the high watermark.
     fn pending_count(&self) -> usize;
 
-    /// Returns the next command that has become due through time or a changed view. Each command is
-    /// applied or postponed before the next call.
+    /// Returns the next command that the machine itself needs to run, because a deadline has passed
+    /// or the cluster metadata has changed. Each returned command is applied or postponed before
+    /// the next call.
     fn due(&mut self, now: Now) -> Option<Self::Command>;
 
-    /// Reports the duration of the step that last called [`Self::due`], as measured by the driver.
+    /// Reports how long the executor step that last called [`Self::due`] took, as measured by the
+    /// driver.
     fn took(&mut self, elapsed: Duration, now: Now);
 
-    /// Reschedules a due command that could not be appended. It becomes due again shortly.
+    /// Reschedules a command from `due` whose records could not be appended. `due` returns it again
+    /// after a short delay.
     fn postpone(&mut self, command: &Self::Command, now: Now);
 
     /// Returns the monotonic time by which [`Self::due`] must be called again.
@@ -86,7 +90,8 @@ pub trait Machine {
     where
         Self: Sized;
 
-    /// Handles an effect whose recipient is gone. Returns the command that records this, if any.
+    /// Handles an effect whose recipient is gone. Returns a command that records the loss of the
+    /// recipient, if one is needed.
     fn undelivered(effect: &Self::Effect) -> Option<Self::Command>;
 
     /// Converts `why` into the error that this kind of coordinator returns.
@@ -109,7 +114,7 @@ pub enum NotServed {
     NotHere,
     /// The broker leads the partition, and has not replayed it yet (G12).
     Loading,
-    /// The log refused an append, a read, or the leadership.
+    /// An append, a read or a leadership check failed with this error from the log.
     Log(Refusal),
     /// The records of one decision are too large for a batch.
     TooLarge(String),

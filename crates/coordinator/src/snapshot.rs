@@ -1,18 +1,20 @@
 //! Keeps a coordinator's log short, so that the next coordinator loads quickly.
 //!
 //! The state is a replay of the log, and the log grows with every change. Once the log is several
-//! times as large as the state, the newest record of every key is appended again, in chunks between
-//! other commands. When all copies are replicated, the log start may move to the first copy:
+//! times as large as the state, a snapshot is taken:
 //!
 //! ```text
-//!   log start               first copy                        last copy
-//!      │ what is cut off       │ copies, and changes meanwhile    │
+//! 1. The newest record of every key is copied to the end of the log.
+//!    This happens in parts, so other commands' records lie between the copies.
+//! 2. When all copies are replicated, the log start moves to the first copy.
 //! ```
 //!
-//! The newest record of every live key is at or after the first copy, because the key was either
-//! copied or changed since. A key removed before the first copy has no record there, so its
-//! tombstone need not be kept. Copies are taken from the appended state, not the replicated state:
-//! copying an older, replicated value would undo a later record.
+//! No state is lost. Every live key has been either copied or changed since the first copy, so its
+//! newest record is at or after that offset. A key removed before the first copy has no record
+//! there, so its tombstone need not be kept.
+//!
+//! The copies are taken from the state that includes all appended records, even unreplicated ones.
+//! Copying an older, replicated value would undo a later record.
 
 use std::time::Duration;
 
@@ -21,8 +23,8 @@ use tidelog_types::mutant::{self, Mutant};
 
 /// The log is trimmed once it is this many times as large as the state.
 const LOG_PER_STATE: usize = 4;
-/// Copies are appended in parts, between other commands. The size of a part is the minimum log size
-/// divided by this number. Each part waits until the previous one is replicated.
+/// A snapshot is appended in parts, between other commands. The size of a part is the minimum log
+/// size divided by this number. Each part waits until the previous part is replicated.
 const PARTS: usize = 16;
 /// Pause before a refused snapshot append is retried.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
@@ -39,13 +41,14 @@ pub(crate) struct Snapshots<Key> {
 
 #[derive(Debug)]
 struct Snapshot<Key> {
-    /// Offset of the first copy.
+    /// Offset of the snapshot's first record. It becomes the new log start.
     begins: Offset,
-    /// Size of the log before the first copy, in bytes.
+    /// Size of the log before the snapshot's first record, in bytes.
     cut_off_bytes: usize,
     copied_bytes: usize,
     next: Next<Key>,
-    /// End of the last part. The next step waits until this offset is replicated.
+    /// End offset of the last appended part. The next part, or the final trim, waits until this
+    /// offset is replicated.
     replicated: Offset,
 }
 
@@ -79,8 +82,9 @@ impl<Key> Snapshots<Key> {
         self.log_bytes += bytes;
     }
 
-    /// Returns the key after which to copy next, or `None` if no part is due. If the log is long
-    /// enough, starts a new snapshot at `log_end`.
+    /// If the next part of a snapshot is due, returns the key after which that part begins (an
+    /// inner `None` for the first part). If no snapshot is in progress and the log is long enough,
+    /// starts a new snapshot at `log_end`.
     pub(crate) fn next_part(
         &mut self,
         log_end: Offset,

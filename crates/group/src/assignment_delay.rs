@@ -1,11 +1,14 @@
-//! Schedules target computations: immediately as a rule, but throttled during a storm of joins.
+//! Schedules the computation of target assignments: normally at once, but throttled during a storm
+//! of joins.
 //!
-//! An assignment becomes due only after the queued commands, so changes that arrive together share
-//! one. Each assignment is followed by a pause in which further changes accumulate. The pause grows
-//! with the number of members to notify. After a slow computation it is ten times the computation
-//! time. A large group therefore takes at most a tenth of the coordinator's time, the partition's
-//! other groups are still served, and small groups are unaffected. Kafka spaces assignments in a
-//! similar way (KIP-1263).
+//! A computation runs only after the queued commands, so changes that arrive together share one
+//! computation. Each computation is followed by a pause in which further changes accumulate. The
+//! pause grows with the number of members to notify. After a slow computation, the pause is ten
+//! times the computation time.
+//!
+//! A large group therefore takes at most a tenth of the coordinator's time, the partition's other
+//! groups are still served, and small groups are unaffected. Kafka spaces assignments in a similar
+//! way (KIP-1263).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -14,15 +17,16 @@ use tidelog_types::GroupId;
 
 use crate::limits::{ASSIGNMENT_PAUSE_FACTOR, MAX_ASSIGNMENT_PAUSE, PAUSE_PER_MEMBER, QUICK_ASSIGNMENT};
 
-/// The groups that are waiting for new targets. This is soft state: a new coordinator rebuilds it
-/// from the log.
+/// The groups that are waiting for a new target assignment. This is soft state: a new coordinator
+/// rebuilds it from the log.
 #[derive(Debug, Default)]
 pub(crate) struct AssignmentDelay {
     /// Earliest time at which each waiting group's targets may be computed.
     waiting: BTreeMap<GroupId, Duration>,
     /// The entries of `waiting`, ordered by time.
     order: BTreeSet<(Duration, GroupId)>,
-    /// End of the pause for groups that are not waiting.
+    /// For groups that are not in `waiting`: the end of the pause that follows their last
+    /// assignment.
     pauses: BTreeMap<GroupId, Duration>,
     /// The group whose targets are being computed.
     computing: Option<GroupId>,
@@ -63,7 +67,8 @@ impl AssignmentDelay {
         self.pauses.insert(group, now + pause);
     }
 
-    /// Schedules a retry, no earlier than `until`, after the targets could not be written.
+    /// Schedules a retry, no earlier than `until`, after a target assignment could not be written
+    /// to the log.
     pub(crate) fn postpone(&mut self, group: &GroupId, until: Duration) {
         if let Some(from) = self.waiting.get(group).copied() {
             self.order.remove(&(from, group.clone()));

@@ -57,7 +57,8 @@ impl ClassicGroups {
         (*at <= now).then(|| group.clone())
     }
 
-    /// Defers a due group to `until`, because its records could not be written.
+    /// Delays the group's next deadline to `until`. Called when a timeout was due but its records
+    /// could not be written.
     pub(crate) fn postpone(&mut self, id: &GroupId, until: Duration) {
         if let Some(known) = self.groups.get(id) {
             let mut group = (**known).clone();
@@ -72,8 +73,8 @@ impl ClassicGroups {
 pub(crate) struct ClassicGroup {
     pub(crate) phase: Phase,
     pub(crate) generation: u32,
-    /// The highest generation that any coordinator has announced. Ensures that no generation number
-    /// is reused.
+    /// The highest generation that any coordinator has sent to this group's members. Ensures that
+    /// no generation number is reused.
     pub(crate) newest: u32,
     /// The members' protocol type, such as "consumer".
     pub(crate) protocol_type: Arc<str>,
@@ -83,9 +84,11 @@ pub(crate) struct ClassicGroup {
     pub(crate) members: BTreeMap<MemberId, Member>,
     /// Deadline for `SyncGroup`. Members that miss it are removed.
     pub(crate) sync_deadline: Duration,
-    /// Member ids that were issued but not used yet, with their expiry times.
+    /// Member ids that were issued to clients that have not joined with them yet, with the ids'
+    /// expiry times.
     pub(crate) pending_ids: BTreeMap<MemberId, Duration>,
-    /// Lower bound for the group's next deadline.
+    /// The group's timeouts are not handled before this time. Used to delay a retry after a failed
+    /// write.
     pub(crate) not_before: Duration,
 }
 
@@ -99,7 +102,8 @@ pub(crate) enum Phase {
     Preparing {
         /// Deadline after which the rebalance proceeds with the members that have joined.
         until: Duration,
-        /// Set if the group was empty before this rebalance.
+        /// State of the initial rebalance delay. Set only if the group was empty before this
+        /// rebalance.
         first: Option<FirstJoins>,
     },
     /// Waiting for the leader's assignment.
@@ -112,9 +116,9 @@ pub(crate) enum Phase {
 /// rebalance waits for them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct FirstJoins {
-    /// True if a member has joined since the last check.
+    /// True if another member has joined since the delay started or was last extended.
     pub(crate) more_joined: bool,
-    /// Upper limit of the delay, even if members keep joining.
+    /// Latest time at which the delay ends, even if members keep joining.
     pub(crate) latest: Duration,
 }
 
@@ -129,7 +133,8 @@ pub(crate) struct Member {
     pub(crate) syncing: Option<RequestId>,
     /// True if the member has sent `SyncGroup` in this generation.
     pub(crate) has_synced: bool,
-    /// True until the member is part of a generation. Its client may have abandoned the join.
+    /// True while the member's first join is pending. The client may have abandoned that join, so
+    /// the member can still expire.
     pub(crate) is_new: bool,
     /// Session deadline. It does not apply while a request of the member is parked.
     pub(crate) expires: Duration,
@@ -157,8 +162,8 @@ impl ClassicGroup {
         Some(topics?.into_iter().flatten().collect())
     }
 
-    /// Restores a group from the log. Its members keep their generation and get a fresh session
-    /// each.
+    /// Restores a group from the log. The members stay in their generation, and each gets a fresh
+    /// session.
     pub(crate) fn restored(value: GroupValue, classic: &ClassicValue, now: Duration) -> Self {
         let members = classic.members.iter().map(|(id, (value, assignment))| {
             let member = Member {

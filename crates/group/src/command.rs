@@ -28,7 +28,7 @@ pub enum Command {
     /// The member has released the partitions that an assignment revoked.
     Revoked {
         stream: StreamId,
-        /// The assignment that is being acknowledged.
+        /// Version of the assignment that is being acknowledged.
         version: AssignmentVersion,
         /// All partitions that the member still owns.
         owned: BTreeSet<TopicIdPartition>,
@@ -41,22 +41,24 @@ pub enum Command {
     /// The member leaves the group.
     Leave {
         stream: StreamId,
-        /// If true, a static member keeps its partitions until its session expires, because it will
-        /// return.
+        /// If true, a static member keeps its partitions until its session expires, because it is
+        /// expected to rejoin.
         keep_instance: bool,
     },
     /// A stream has closed. Its member stays in the group until its session expires.
     Disconnected { stream: StreamId },
     /// A stream's connection broke. A live member notices and reconnects at once. A member that
-    /// does not is presumed dead, and its partitions are reassigned early.
+    /// does not reconnect is presumed dead, and its partitions are reassigned before its full
+    /// session timeout.
     Broken { stream: StreamId },
-    /// A polling member joins or resumes. From now on `stream` identifies its connection.
+    /// A polling member joins the group or resumes its session. From now on `stream` identifies the
+    /// member's connection.
     PollJoin {
         request: RequestId,
         stream: StreamId,
         join: Box<Join>,
     },
-    /// A later heartbeat of a polling member.
+    /// A heartbeat from a polling member that has already joined.
     Poll {
         request: RequestId,
         stream: StreamId,
@@ -67,7 +69,7 @@ pub enum Command {
         request: RequestId,
         group: GroupId,
         member: MemberId,
-        /// The member's stream on the request's connection, if there is one.
+        /// The stream that the member opened on the connection that sent this request, if any.
         stream: Option<StreamId>,
         /// See [`Self::Leave`].
         keep_instance: bool,
@@ -113,8 +115,8 @@ pub enum Command {
     ExpireOffsets { group: GroupId },
 }
 
-/// Request to join (with epoch 0), or to resume after a broken stream (with the last epoch and all
-/// owned partitions).
+/// Request to join a group, or to resume a session after a broken stream. A join has epoch 0. A
+/// resume carries the member's last epoch and all partitions that it owns.
 #[derive(Debug, Clone)]
 pub struct Join {
     pub group: GroupId,
@@ -164,8 +166,8 @@ pub struct PollResponse {
 pub enum ClassicRequest {
     /// Joins or rejoins the group. The response is sent once the other members have joined too.
     Join(Box<ClassicJoin>),
-    /// Fetches the member's assignment. The response is sent once the leader's sync has delivered
-    /// all assignments.
+    /// Fetches the member's assignment. The response is sent once the group leader's `SyncGroup`
+    /// request has supplied all assignments.
     Sync(Box<ClassicSync>),
     /// Keeps the session alive and checks for a rebalance.
     Heartbeat {
@@ -184,12 +186,13 @@ pub enum ClassicRequest {
 pub struct ClassicJoin {
     /// The member's id. `None` for a new or restarted member.
     pub member: Option<MemberId>,
-    /// An unused id, for a member that has none.
+    /// A newly generated member id, to be used if `member` is `None`.
     pub fresh: MemberId,
-    /// If true, a dynamic member without an id only receives one, and must then join again
-    /// (KIP-394).
+    /// If true, a dynamic member that joins without an id is only sent a new id, and must join
+    /// again with that id (KIP-394).
     pub requires_known_id: bool,
-    /// True if a returning static leader can be instructed to skip the assignment (KIP-814).
+    /// True if the client supports KIP-814, so a static group leader that rejoins can be instructed
+    /// not to compute a new assignment.
     pub may_skip_assignment: bool,
     /// Instance id of a static member.
     pub instance_id: Option<InstanceId>,
@@ -314,10 +317,10 @@ pub struct Decision {
     pub records: Vec<Record>,
     /// Effects to perform once the high watermark covers the records.
     pub effects: Vec<Effect>,
-    /// True if the records may be appended in several batches, the later of which may be lost. This
-    /// applies to deletions of offsets and groups: their size is unbounded, and any prefix is a
-    /// valid state for clients to see. The group and cluster limits ensure that every other
-    /// decision fits in one batch.
+    /// True if the records may be split across several batches, in which case the later batches may
+    /// be lost. This applies to deletions of offsets and groups: their size is unbounded, and any
+    /// prefix is a valid state for clients to see. The group and cluster limits ensure that every
+    /// other decision fits in one batch.
     pub is_splittable: bool,
     pub(crate) sessions: Vec<SessionChange>,
     pub(crate) group: Option<GroupId>,
@@ -340,7 +343,7 @@ impl Decision {
 /// A message from the coordinator to a client.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Effect {
-    /// The first event of a stream.
+    /// Confirms a join. This is the first event on every stream.
     Joined {
         stream: StreamId,
         /// The member's id from now on.

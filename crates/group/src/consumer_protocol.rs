@@ -1,6 +1,6 @@
-//! Parses the metadata that Kafka consumers exchange in classic groups. It is not used for
-//! assigning. It serves to show which member owns which partitions, and to protect the offsets of
-//! subscribed topics.
+//! Parses the metadata that Kafka consumers exchange in classic groups. The coordinator does not
+//! use it to assign partitions, only to show which member owns which partitions, and to keep
+//! offsets of subscribed topics from being deleted.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,5 @@
-//! The group coordinator: two states replayed from one log, and the decisions pending between them.
+//! The group coordinator. It replays one log into two copies of its state, *committed* and
+//! *latest*, and holds the decisions that are pending between the two.
 //!
 //! ```text
 //!      committed                     latest
@@ -8,16 +9,16 @@
 //! ```
 //!
 //! The *latest* state includes every appended record. Decisions are based on it, so appends are
-//! pipelined and a slow one blocks nothing. The *committed* state includes only records below the
-//! high watermark, and all reads are served from it. Effects are queued in order until the high
-//! watermark covers the records that they depend on. This includes decisions without records,
-//! because a refusal may depend on a record that is not replicated yet.
+//! pipelined and a slow append blocks nothing. The *committed* state includes only records below
+//! the high watermark, and all reads are served from it. Effects are queued in order until the high
+//! watermark covers the records that they depend on. This also applies to the effects of decisions
+//! without records, because a refusal may depend on a record that is not replicated yet.
 //!
 //! State is never rolled back in place. A decision that could not be appended was never replayed,
-//! and is simply dropped. An appended record is either committed eventually or lost with this
-//! broker's leadership. In the latter case the whole coordinator is dropped, and the next one
-//! replays the log. The cost is that the state is held twice. The two copies share large values
-//! through `Arc`.
+//! and is simply dropped. An appended record is either committed eventually, or lost when this
+//! broker loses the leadership. In the latter case the whole coordinator is dropped, and the next
+//! coordinator replays the log. The cost is that the state is held twice. The two copies share
+//! large values through `Arc`.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -45,8 +46,8 @@ use crate::state::{Group, GroupPhase, State};
 use crate::subscription::Subscription;
 use crate::topics::Topics;
 
-/// The coordinator of one partition of `__consumer_offsets`. It lives as long as this broker's
-/// leadership.
+/// The coordinator of one partition of `__consumer_offsets`. It lives as long as this broker leads
+/// that partition.
 ///
 /// It is a [`Machine`], driven by [`tidelog_coordinator::Executor`].
 #[derive(Debug)]
@@ -81,8 +82,8 @@ struct Upkeep {
 }
 
 impl Coordinator {
-    /// Creates an empty coordinator. `topics` must be at least as recent as the partition's
-    /// leadership.
+    /// Creates an empty coordinator. `topics` must come from metadata that is at least as recent as
+    /// this broker's election as the partition's leader.
     pub fn new(config: GroupConfig, topics: Arc<Topics>) -> Self {
         Self {
             config,
@@ -142,8 +143,8 @@ impl Coordinator {
         &self.topics
     }
 
-    /// Returns a group's committed offsets for `partitions`, or for all partitions if that is
-    /// `None`. A member is fenced as it is for a commit.
+    /// Returns a group's committed offsets for `partitions`, or for all partitions if `partitions`
+    /// is `None`. If `member` is given, its epoch is checked in the same way as for a commit.
     ///
     /// A request for a partition of a deleted topic is refused. If the response showed no committed
     /// offset, the member could start at the wrong position once the topic is restored.
@@ -189,10 +190,11 @@ impl Coordinator {
         })
     }
 
-    /// Returns those of `partitions` that the group must read from the log start, regardless of its
-    /// reset policy. These have no committed offset, and were added to their topic after the group
-    /// was created, or shortly before. Otherwise a consumer that resets to the end would skip
-    /// records produced before it discovered the partition (KAFKA-12261).
+    /// Returns the subset of `partitions` that the group must read from the log start, regardless
+    /// of its reset policy. A partition qualifies if it has no committed offset, and was added to
+    /// its topic after (or shortly before) the group was created. Without this rule, a consumer
+    /// that resets to the end would skip records produced before it discovered the partition
+    /// (KAFKA-12261).
     pub fn newer_than(&self, group: &GroupId, partitions: &[TopicIdPartition]) -> BTreeSet<TopicIdPartition> {
         let Some(known) = self.committed.group(group) else {
             return BTreeSet::new();
@@ -242,7 +244,8 @@ impl Coordinator {
                 target: group.target(member),
             }
         };
-        // Joins and leaves since the last assignment are not in the log yet.
+        // Prefer the in-memory state, because joins and leaves since the last assignment are not in
+        // the log yet.
         let live = self.classic.with_members(id);
         let classic = live
             .map(|live| Arc::new(live.value()))
@@ -541,8 +544,8 @@ impl Machine for Coordinator {
                 };
             }
         };
-        // The member will resume with its owned partitions, which makes up for the message lost
-        // here.
+        // Close the stream. The member will resume and report its owned partitions, which replaces
+        // the message that is dropped here.
         let error = Some(error);
         RefusalOutcome {
             effects: vec![Effect::End { stream, error }],
@@ -555,7 +558,8 @@ impl Machine for Coordinator {
             Effect::Joined { stream, .. }
             | Effect::Assign { stream, .. }
             | Effect::HeartbeatResponse { stream, .. } => Some(Command::Disconnected { stream: *stream }),
-            // A closing stream is already detached. An undelivered reply needs no cleanup.
+            // The stream of an `End` effect is already detached, and an undelivered reply needs no
+            // cleanup.
             Effect::End { .. } | Effect::Reply { .. } => None,
         }
     }
@@ -595,7 +599,7 @@ pub struct GroupDescription {
     pub assignor: AssignorName,
     /// See [`GroupSummary::protocol_type`].
     pub protocol_type: Option<Arc<str>>,
-    /// Set for a classic group. Such a group has no members of the newer protocol.
+    /// Set for a classic group. Such a group has no members that use the KIP-848 protocol.
     pub classic: Option<Arc<ClassicValue>>,
     /// The members, sorted by id.
     pub members: Vec<MemberDescription>,

@@ -1,4 +1,5 @@
-//! Error messages. Each states what happened, to what, and what to do.
+//! Error messages. Each states what happened, which group or member is affected, and what the user
+//! should do.
 
 use tidelog_types::{ErrorCode, GroupId, Refusal, TopicIdPartition, TopicName};
 
@@ -46,7 +47,7 @@ pub(crate) fn replaced_stream(member: &MemberId) -> Refusal {
     Refusal::new(ErrorCode::FencedMemberEpoch, message)
 }
 
-/// After this code a client sends a full heartbeat.
+/// Returns an error whose code makes the client send a full heartbeat next.
 pub(crate) fn unknown_stream(member: &MemberId) -> Refusal {
     let message = format!("the coordinator has no session state of member {member}: send a full heartbeat");
     Refusal::new(ErrorCode::CoordinatorNotAvailable, message)

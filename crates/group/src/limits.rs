@@ -5,8 +5,8 @@ use std::time::Duration;
 /// Maximum number of members per group. Kafka's group.consumer.max.size is unlimited by default,
 /// but here the records of one decision must fit in a batch.
 pub const MAX_MEMBERS_PER_GROUP: usize = 1_000;
-/// Maximum total length of a subscription's topic names, in bytes. Their number is not limited,
-/// because a client cannot join with only part of its subscription.
+/// Maximum total length of a subscription's topic names, in bytes. The number of topics is not
+/// limited, because a client cannot join with only part of its subscription.
 pub const MAX_SUBSCRIBED_BYTES: usize = 512 * 1024;
 /// Maximum length of a subscription's regular expression, in bytes.
 pub const MAX_REGEX_BYTES: usize = 1_024;
@@ -25,32 +25,35 @@ pub const MAX_GROUPS: usize = 100_000;
 /// Maximum number of protocols that a member of a classic group may offer.
 pub const MAX_CLASSIC_PROTOCOLS: usize = 16;
 /// Maximum size of a classic member's metadata over all its protocols, in bytes. The Java consumer
-/// lists its topics in two protocols.
+/// offers two protocols, and lists its topics in both.
 pub const MAX_CLASSIC_METADATA_BYTES: usize = 1024 * 1024;
 /// Maximum size of the metadata of all members of a classic group, in bytes. It is written as one
 /// record, together with the assignment.
 pub const MAX_CLASSIC_GROUP_BYTES: usize = 3 * 1024 * 1024;
 /// Maximum total size of a classic group's assignment, in bytes.
 pub const MAX_CLASSIC_ASSIGNMENT_BYTES: usize = 3 * 1024 * 1024;
-/// Maximum time that a new member of a classic group waits for the others to join, as in Kafka. Its
-/// client may have given up without notice.
+/// Maximum time that a new member of a classic group waits for the others to join, as in Kafka. The
+/// limit is needed because the member's client may have given up without notice.
 pub const NEW_MEMBER_JOIN_TIMEOUT: Duration = Duration::from_mins(5);
 /// Delay before an internally generated decision is retried after its append failed.
 pub const RETRY_AFTER: Duration = Duration::from_secs(1);
 /// Interval at which empty groups are checked for expired offsets (Kafka's
 /// offsets.retention.check.interval.ms).
 pub const EXPIRY_CHECK_INTERVAL: Duration = Duration::from_mins(10);
-/// Upper bound on the propagation time of a new partition and on clock skew between brokers, in
-/// milliseconds. A group created at most this long after a partition was added still reads the
-/// partition from the start.
+/// Allowance for the time that metadata about a new partition takes to spread, plus clock skew
+/// between brokers, in milliseconds. A group that is created at most this long after a partition
+/// was added still reads that partition from the start.
 pub const NEW_PARTITION_MARGIN_MS: i64 = 60_000;
-/// Pause before a group's next assignment, per member.
+/// The pause between two target assignments of a group grows by this much for each member.
 pub const PAUSE_PER_MEMBER: Duration = Duration::from_millis(10);
-/// An assignment computed within this time counts as quick.
+/// A target assignment that takes longer than this to compute counts as slow, and delays the next
+/// computation (`ASSIGNMENT_PAUSE_FACTOR`).
 pub const QUICK_ASSIGNMENT: Duration = Duration::from_millis(10);
-/// After a slow assignment, the next one is delayed by this multiple of the time it took.
+/// After a slow target assignment, the next computation is delayed by the slow computation's
+/// duration times this factor.
 pub const ASSIGNMENT_PAUSE_FACTOR: u32 = 10;
 /// Maximum pause between two assignments of a group.
 pub const MAX_ASSIGNMENT_PAUSE: Duration = Duration::from_secs(1);
-/// A log smaller than this replays quickly and is not trimmed. In bytes.
+/// Minimum size of a coordinator's log before it is trimmed, in bytes. A smaller log replays
+/// quickly enough.
 pub const MIN_LOG_BYTES: usize = 1024 * 1024;

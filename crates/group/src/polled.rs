@@ -14,8 +14,9 @@ use crate::config::GroupConfig;
 use crate::ids::{MemberEpoch, Partitions};
 use crate::record::CurrentAssignment;
 
-/// Returns the time that a polling member has for a revocation. It may learn of the revocation one
-/// heartbeat interval late. Zero stands for the default.
+/// Returns the time that a polling member has to release revoked partitions: its rebalance timeout
+/// plus one heartbeat interval, because it may learn of the revocation that much later. A zero
+/// timeout is returned unchanged, and selects the default.
 pub fn max_poll_interval(rebalance_timeout: Duration, config: &GroupConfig) -> Duration {
     if rebalance_timeout.is_zero() {
         return Duration::ZERO;
@@ -23,7 +24,8 @@ pub fn max_poll_interval(rebalance_timeout: Duration, config: &GroupConfig) -> D
     rebalance_timeout + config.heartbeat_interval
 }
 
-/// The coordinator's record of what a polling member has reported and was sent.
+/// The coordinator's record of which partitions a polling member has reported, and which
+/// assignments it has been sent.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct PollState {
     /// The epoch with which the member opened its current stream.
@@ -32,7 +34,7 @@ pub struct PollState {
     owned: BTreeSet<TopicIdPartition>,
     /// The last assignment sent on the current stream.
     sent: Option<SentAssignment>,
-    /// The last assignment of the previous epoch sent on the current stream.
+    /// The last assignment that was sent on the current stream before the member's epoch changed.
     previous: Option<SentAssignment>,
     /// The epoch in which each partition of the member was first sent, on any stream.
     first_sent: BTreeMap<TopicIdPartition, MemberEpoch>,
@@ -45,12 +47,14 @@ struct SentAssignment {
 }
 
 impl PollState {
-    /// Starts a new stream. Returns its state, and the partitions that the member owns or may still
-    /// take from a response on an earlier stream.
+    /// Starts a new stream for a polling member. Returns the new state, and the partitions that may
+    /// be in use. These are the partitions that the member owns, or may still take because of a
+    /// response on an earlier stream.
     ///
-    /// It cannot take a partition that it was never sent, or that it has reported before. Without
-    /// this rule, a member that reconnects for every heartbeat could never release anything. If the
-    /// old state is unknown, the member may have been sent all its partitions.
+    /// The member cannot take a partition that was never sent to it, or that it has already
+    /// reported as owned. Without this rule, a member that reconnects for every heartbeat could
+    /// never release anything. If `old` is `None`, all of the member's partitions are assumed to
+    /// have been sent.
     pub(crate) fn resume(
         old: Option<&Self>,
         epoch: MemberEpoch,
@@ -83,8 +87,8 @@ impl PollState {
         (state, in_use)
     }
 
-    /// Records the partitions that a heartbeat reports, if it reports any. Returns the partitions
-    /// that the member owns or may still take, or `None` if that is unknown.
+    /// Records the owned partitions from a heartbeat, if the heartbeat includes them. Returns the
+    /// partitions that the member owns or may still take, or `None` if those are unknown.
     pub(crate) fn report(
         &mut self,
         owned: Option<&BTreeSet<TopicIdPartition>>,
@@ -93,13 +97,15 @@ impl PollState {
             self.owned.clone_from(owned);
         }
         let sent = &self.sent.as_ref()?.partitions;
-        // A partition may be assigned and revoked between two heartbeats. A member that has applied
-        // its last assignment never had it, and will not report it.
+        // A partition may be assigned and revoked between two heartbeats, so that the member never
+        // owns it and sends no new report. If the member already owns exactly the last assignment
+        // sent, treat its previous report as current.
         let is_reconciled = self.owned == **sent && !mutant::is_on(Mutant::ForgetMissedAssignment);
         (owned.is_some() || is_reconciled).then(|| self.owned.union(sent).copied().collect())
     }
 
-    /// Returns the epoch for a heartbeat response, and the assignment if it changed or `is_full`.
+    /// Returns the epoch for a heartbeat response. Also returns the assignment if it has changed or
+    /// `is_full` is set.
     pub(crate) fn respond(
         &mut self,
         current: &CurrentAssignment,
@@ -108,8 +114,9 @@ impl PollState {
         self.first_sent.retain(|partition, _| {
             current.assigned.contains(partition) || current.revoking.contains(partition)
         });
-        // A client does not acknowledge an assignment that equals what it owns. If it got one while
-        // it is still applying the last, the coordinator would never learn how that ended.
+        // Hold back a new assignment that equals what the member owns while the member is still
+        // applying the previous assignment. The client would not acknowledge the new assignment, so
+        // the coordinator would never learn which partitions the member ended up with.
         if let Some(sent) = &self.sent
             && !is_full
             && self.owned != *sent.partitions
@@ -134,10 +141,12 @@ impl PollState {
         )
     }
 
-    /// True if a request about `partitions` is valid although its `epoch` is old (G13).
+    /// True if a request about `partitions` is valid although its `epoch` is old (G13). There are
+    /// two such cases:
     ///
-    /// The member may not have been sent its new epoch yet. Or the request was in flight when it
-    /// was sent: then it is valid for the partitions that the member had before and still owns.
+    /// - The new epoch has not been sent to the member yet.
+    /// - The request was already in flight when the new epoch was sent, and covers only partitions
+    ///   that the member had before and still owns.
     pub(crate) fn accepts(&self, epoch: MemberEpoch, partitions: &[TopicIdPartition]) -> bool {
         let was_in_flight = self.previous.as_ref().is_some_and(|previous| {
             let is_kept =

@@ -128,8 +128,8 @@ pub struct MemberValue {
 pub struct CurrentAssignment {
     /// The group epoch at which the member's partitions last changed.
     pub epoch: MemberEpoch,
-    /// The member's previous epoch. Kept for coordinators of earlier versions, which refuse a
-    /// resuming member with an older epoch than this.
+    /// The member's previous epoch. Kept only for coordinators of earlier Tidelog versions, which
+    /// refuse to resume a member whose epoch is older than this.
     pub previous_epoch: MemberEpoch,
     /// Partitions that the member may own.
     pub assigned: Partitions,
@@ -141,8 +141,8 @@ pub struct CurrentAssignment {
 /// A classic group as of its last assignment.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct ClassicValue {
-    /// The generation of the last assignment. The highest generation announced so far is the group
-    /// epoch.
+    /// The generation of the last assignment. A higher generation may have started since; the
+    /// highest is stored as the group epoch.
     pub generation: u32,
     /// The members' protocol type, such as "consumer".
     pub protocol_type: Arc<str>,
@@ -202,8 +202,9 @@ impl ClassicValue {
 pub struct CommittedOffset {
     /// The next offset to read.
     pub offset: Offset,
-    /// True if the commit means "the log start at the time of reading" instead of an offset. Kafka
-    /// clients see this as -2, and some reset a group this way. `offset` is then 0.
+    /// True if the commit means "start from the beginning of the log" instead of a fixed offset.
+    /// `offset` is then 0. Kafka clients use the offset -2 for this, and some reset a group that
+    /// way.
     pub is_beginning: bool,
     /// Leader epoch of the last processed record, if the consumer sent it.
     pub leader_epoch: Option<LeaderEpoch>,

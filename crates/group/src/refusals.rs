@@ -3,8 +3,9 @@
 use tidelog_coordinator::NotServed;
 use tidelog_types::{ErrorCode, Refusal};
 
-/// Converts the reason into a client error. The code makes the client look up the coordinator again
-/// if it has moved, and is retriable if the condition is transient.
+/// Converts the reason why a request was not served into a client error. If the coordinator has
+/// moved, the error code makes the client look it up again. If the condition is transient, the code
+/// is retriable.
 pub(crate) fn refusal(why: NotServed) -> Refusal {
     let (code, message) = match why {
         NotServed::NotHere => (

@@ -14,9 +14,9 @@ use crate::polled::PollState;
 pub struct LastPush {
     /// Number of assignments sent on the stream.
     pub version: AssignmentVersion,
-    /// Version of the latest push that revoked a partition. Only an acknowledgement of this or a
-    /// later version proves that no *earlier* push, which assigned the same partition, is still in
-    /// flight.
+    /// Version of the latest push that revoked a partition. An acknowledgement releases partitions
+    /// only if it has at least this version. Otherwise an *earlier* push that assigned the same
+    /// partition may still be in flight.
     pub revoke_version: AssignmentVersion,
     /// The epoch that was pushed.
     pub epoch: MemberEpoch,
@@ -24,11 +24,11 @@ pub struct LastPush {
     pub assigned: Partitions,
     /// Partitions that were being revoked at the time.
     pub revoking: Partitions,
-    /// The unknown topics that were pushed.
+    /// The subscribed topics that the push reported as nonexistent.
     pub unknown_topics: Vec<TopicName>,
 }
 
-/// A change to soft state, as part of a decision.
+/// A change to the in-memory session state, made as part of a decision.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum SessionChange {
     /// Attaches a stream to a member.
@@ -58,7 +58,7 @@ pub struct Session {
     pub stream: Option<StreamId>,
     /// The last push on the stream.
     pub pushed: Option<LastPush>,
-    /// Set if the member polls for its assignment. Outlives its stream.
+    /// Set if the member polls for its assignment. Kept after the member's stream closes.
     pub poll: Option<PollState>,
     /// Time at which the member is removed unless it sends a heartbeat.
     pub expires: Duration,
@@ -107,7 +107,8 @@ impl Sessions {
         self.deadlines.first().map(|(at, ..)| *at)
     }
 
-    /// Returns the members of one group whose deadline has passed. They must be removed.
+    /// Returns the group with the earliest expired deadline, and all its members whose deadlines
+    /// have passed. The caller must remove those members.
     pub fn due(&self, now: Duration) -> Option<(GroupId, Vec<MemberId>)> {
         let (at, group, _) = self.deadlines.first()?;
         if *at > now {

@@ -150,7 +150,7 @@ pub struct Group {
     currents: BTreeMap<MemberId, Arc<CurrentAssignment>>,
     /// Owner of each partition that is assigned or still being revoked. Derived from `currents`.
     owners: BTreeMap<TopicIdPartition, MemberId>,
-    /// Set for a classic group. Such a group has no members of the newer protocol.
+    /// Set for a classic group. Such a group has no members that use the KIP-848 protocol.
     classic: Option<Arc<ClassicValue>>,
 }
 
@@ -238,7 +238,7 @@ impl Group {
         self.members.get(member)
     }
 
-    /// Number of members, of either protocol.
+    /// Number of members, whether they use the classic or the KIP-848 protocol.
     pub fn member_count(&self) -> usize {
         self.members.len() + self.classic.as_ref().map_or(0, |classic| classic.members.len())
     }
@@ -269,13 +269,15 @@ impl Group {
             .map_or(MemberEpoch::NONE, |current| current.epoch)
     }
 
-    /// Returns the member that is assigned a partition or has not released it yet.
+    /// Returns the member that owns a partition: the partition is either assigned to that member,
+    /// or revoked but not yet released.
     pub fn owner(&self, partition: TopicIdPartition) -> Option<&MemberId> {
         self.owners.get(&partition)
     }
 
-    /// Returns the protocol type of a classic group, such as "consumer". It is empty for a group
-    /// that has only ever committed offsets, which Kafka also counts as classic.
+    /// Returns the protocol type of a classic group, such as "consumer". Returns an empty string
+    /// for a group that has committed offsets but never had members, because Kafka counts such a
+    /// group as classic too.
     pub fn protocol_type(&self) -> Option<Arc<str>> {
         let has_only_offsets = self.member_count() == 0 && self.value().epoch.0 == 0;
         let classic = self.classic.as_ref();
@@ -322,8 +324,8 @@ impl Group {
     fn replay_current(&mut self, member: &MemberId, value: Option<Arc<CurrentAssignment>>) {
         if let Some(old) = self.currents.get(member) {
             for partition in old.assigned.iter().chain(old.revoking.iter()) {
-                // In a compacted log, another member's newer record may have been replayed first.
-                // Remove only this member's own entry.
+                // In a compacted log, the record of the partition's next owner may have been
+                // replayed first. So remove the entry only if it still names this member.
                 if self.owners.get(partition) == Some(member) {
                     self.owners.remove(partition);
                 }

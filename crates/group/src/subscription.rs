@@ -23,8 +23,8 @@ pub struct Subscription {
 #[derive(Debug, Clone)]
 struct Pattern {
     source: String,
-    /// `None` for an expression that an earlier version accepted but this version does not. It
-    /// matches nothing, so that replaying a log never fails.
+    /// `None` for an expression that an earlier Tidelog version accepted but this version does not.
+    /// Such an expression matches nothing, so that replaying a log never fails.
     compiled: Option<Regex>,
 }
 
@@ -158,8 +158,9 @@ fn compile(source: String) -> Result<Pattern, Refusal> {
     })
 }
 
-/// Compiles an expression that must match the whole name. The anchors are added to the parsed
-/// expression. Adding them as text would let `)|(` or a comment change the meaning.
+/// Compiles a regular expression that must match the whole topic name. The `^` and `$` anchors are
+/// added after parsing. If they were added to the source text, input such as `)|(` or a trailing
+/// comment could change their meaning.
 fn whole_name(source: &str) -> Result<Regex, String> {
     let parsed = syntax::parse(source).map_err(|error| error.to_string())?;
     let anchored = Hir::concat(vec![Hir::look(Look::Start), parsed, Hir::look(Look::End)]);
@@ -201,7 +202,7 @@ mod tests {
         assert!(covered("orders|orders-eu", "orders-eu"));
         assert!(!covered("orders|orders-eu", "orders-eu-1"));
         assert!(!covered("orders|eu", "orders-eu"));
-        // Flags and comments do not extend past the expression.
+        // Flags and comments inside the expression do not affect the added anchors.
         assert!(covered("(?x) orders # all of them", "orders"));
         assert!(!covered("(?x) orders # all of them", "orders-eu"));
         assert!(covered(

@@ -83,7 +83,7 @@ impl Topics {
     }
 
     /// Returns the time at which a partition was added to its topic, in milliseconds since 1970.
-    /// `None` for an original partition.
+    /// `None` for a partition that was created together with its topic.
     pub fn added_ms(&self, partition: TopicIdPartition) -> Option<i64> {
         self.added.get(&partition).copied()
     }

@@ -18,8 +18,8 @@ pub struct Violation {
     pub position: usize,
     /// Time of that event, measured from the start of the run.
     pub at: Duration,
-    /// Describes the violation, its location, and the earlier event that it conflicts with (as `#`
-    /// and index).
+    /// Describes the violation and where it happened. An earlier event that conflicts with it is
+    /// cited by its index, as in `#42`.
     pub message: String,
 }
 
@@ -101,9 +101,9 @@ impl Checker {
         Ok(())
     }
 
-    /// Marks the end of the history. A run that stops early is checked only for what was due by the
-    /// time of its last event. The requirements for a complete run are checked at
-    /// [`Ended`](crate::EventKind::Ended).
+    /// Runs the final checks at the end of the history. If the run stopped early, only requirements
+    /// whose deadline had passed by its last event are checked. The requirements for a complete run
+    /// are checked at the [`Ended`](crate::EventKind::Ended) event instead.
     pub fn finish(&mut self) -> Result<(), Violation> {
         for (invariant, check) in &mut self.checks {
             if let Err(message) = check.finish(self.last_at) {

@@ -1,9 +1,10 @@
-//! The events of a history: observations of clients and group members and, in a simulation, events
-//! inside brokers.
+//! The events of a history. They record what clients and group members observed and, in a
+//! simulation, what happened inside the brokers.
 //!
 //! A history is a list of [`Event`]s in the order in which they happened. Client events can also be
-//! recorded for real clusters. Replica and metadata events require access to broker internals. An
-//! invariant whose events are missing holds vacuously.
+//! recorded against a real cluster, but replica and metadata events require access to broker
+//! internals. If a history lacks the events that an invariant needs, that invariant is trivially
+//! satisfied.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -48,13 +49,13 @@ impl Value {
     }
 }
 
-/// Identifies a producer in the workload. This is not its producer id, which may change during its
-/// lifetime.
+/// Identifies a producer in the test workload. This is not the Kafka producer id, which may change
+/// during the producer's lifetime.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Sender(pub u32);
 
-/// Identifies one send: a batch for one partition, including all retries. Ids increase in the order
-/// of a sender's sends.
+/// Identifies one send, which is one batch for one partition including all its retries. Each
+/// sender's ids increase in send order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct SendId(pub u64);
 
@@ -62,15 +63,15 @@ pub struct SendId(pub u64);
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Reader(pub u32);
 
-/// Identifies a request whose response is a later event.
+/// Identifies a request, so that the later event for its response can refer to it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Request(pub u64);
 
 /// The name of a group or member.
 pub type Name = Arc<str>;
 
-/// Identifies one run of a broker process. It increases with every start, across all brokers of a
-/// run.
+/// Identifies one lifetime of a broker process. All brokers in a test run share one counter, which
+/// increases with every broker start.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Incarnation(pub u32);
 
@@ -104,7 +105,8 @@ impl Entry {
         records.filter(|record| record.value != Value::GONE)
     }
 
-    /// True if compaction left only a header, which may represent several batches.
+    /// True if compaction removed all records and left only a header. Such a header may cover the
+    /// offsets of several original batches.
     pub fn is_emptied(&self) -> bool {
         self.producer.is_none() && self.records().next().is_none()
     }
@@ -130,7 +132,8 @@ pub struct ReadRecord {
     pub value: Value,
 }
 
-/// The operations that a partition must serve once the cluster is healed.
+/// The operations that a partition must be able to serve once fault injection has stopped and the
+/// cluster has healed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Obligation {
     pub partition: TopicIdPartition,
@@ -204,11 +207,12 @@ pub enum EventKind {
         next: Offset,
         /// The records returned.
         records: Vec<ReadRecord>,
-        /// The log start offset from this response, or a higher one that the reader received
-        /// earlier. Records below it may legitimately be missing.
+        /// The log start offset from this response, or from an earlier response to this reader if
+        /// that was higher. Records below it may legitimately be missing.
         log_start: Offset,
     },
-    /// After healing, a reader read the whole partition from start to end.
+    /// After the cluster had healed from all faults, a reader read the whole partition from start
+    /// to end.
     ReadToEnd {
         partition: TopicIdPartition,
         /// The log start offset.
@@ -246,7 +250,8 @@ pub enum EventKind {
         /// The commit's outcome.
         result: CommitResult,
     },
-    /// A coordinator accepted a commit and appended its record, regardless of the final outcome.
+    /// A coordinator accepted a commit and appended its record. The commit may still fail
+    /// afterwards.
     CommitAccepted {
         group: Name,
         /// The committing member and its member epoch, or `None` for a consumer that is not a
@@ -276,22 +281,24 @@ pub enum EventKind {
         /// The newly owned partitions.
         partitions: Vec<TopicIdPartition>,
     },
-    /// A member has given up partitions, and is about to report that.
+    /// A member has stopped consuming these partitions, and is about to report that to its
+    /// coordinator.
     GaveUp {
         group: Name,
         member: Name,
         /// The partitions that the member no longer owns.
         partitions: Vec<TopicIdPartition>,
     },
-    /// A coordinator admitted a member, or let it start over without partitions, and the change is
-    /// replicated. Within one group, this event and [`EventKind::MemberRemoved`] appear in the
-    /// order of the coordinator log.
+    /// A coordinator admitted a member, or let an existing member rejoin without its partitions,
+    /// and that change is replicated. Within one group, this event and [`EventKind::MemberRemoved`]
+    /// appear in the same order as in the coordinator's log.
     MemberJoined {
         /// The member's group.
         group: Name,
         member: Name,
     },
-    /// A member has ended: it left, its process died, or it learned that it was removed.
+    /// A member stopped acting as a member: it left the group, its process died, or it learned that
+    /// it was removed.
     MemberEnded {
         /// The member's group.
         group: Name,
@@ -310,7 +317,8 @@ pub enum EventKind {
         partition: TopicIdPartition,
         offset: Offset,
     },
-    /// After healing, all members are idle. The group must have received all records.
+    /// The cluster has healed and all of the group's members are idle. By now the group must have
+    /// received all records.
     GroupSettled {
         group: Name,
         /// The subscribed partitions.
@@ -350,11 +358,12 @@ pub enum EventKind {
         /// True if the replica is the leader.
         leading: bool,
     },
-    /// A replica's log is on stable storage up to `end`. The disk reports this, not the replica.
+    /// A replica's log is on stable storage up to `end`. This event comes from the simulated disk,
+    /// so it does not depend on what the replica claims.
     Durable {
         broker: BrokerId,
         partition: TopicIdPartition,
-        /// The durable end.
+        /// The offset after the last durable record.
         end: Offset,
     },
     /// A replica removed its log's tail.
@@ -409,7 +418,8 @@ pub enum EventKind {
         /// True if the replica is the leader.
         leading: bool,
     },
-    /// The set of replicas that a leader waits for has changed.
+    /// A leader's maximal ISR has changed. That is the set of replicas whose acknowledgements the
+    /// leader waits for.
     MaximalIsrChanged {
         broker: BrokerId,
         partition: TopicIdPartition,
@@ -417,8 +427,8 @@ pub enum EventKind {
         /// The maximal ISR.
         members: Vec<BrokerId>,
     },
-    /// A leader acknowledges an `acks=all` produce, meaning that the whole batch is stored. This
-    /// includes duplicates.
+    /// A leader acknowledges an `acks=all` produce request, which means that the whole batch is
+    /// stored. Also recorded when the batch was a duplicate.
     Acknowledges {
         broker: BrokerId,
         partition: TopicIdPartition,
@@ -441,7 +451,8 @@ pub enum EventKind {
         partition: TopicIdPartition,
         offset: Offset,
     },
-    /// The state that a replica has currently derived from its log.
+    /// A snapshot of the state that a replica derives from its log: the leader-epoch cache and the
+    /// producer state.
     Derived {
         broker: BrokerId,
         partition: TopicIdPartition,
@@ -452,14 +463,15 @@ pub enum EventKind {
     },
 
     // ---- metadata
-    /// A command that creates or changes a partition was committed.
+    /// A metadata command that creates or changes a partition was committed.
     Registered {
         partition: TopicIdPartition,
-        /// The new registration.
+        /// The partition's new registration.
         registration: PartitionRegistration,
     },
-    /// An operator set whether a topic allows unclean elections, which prefer a leader that may
-    /// lack acknowledged records to having none. By default it does not.
+    /// An operator enabled or disabled unclean leader elections for a topic. An unclean election
+    /// may choose a leader that lacks acknowledged records, rather than leave the partition without
+    /// a leader. They are disabled by default.
     UncleanElection {
         topic: TopicId,
         /// True if unclean elections are allowed.
@@ -512,6 +524,6 @@ pub enum EventKind {
         /// The operations that each partition must serve.
         owed: Vec<Obligation>,
     },
-    /// The brokers that are up at the end, after everything settled.
+    /// The run has ended and the cluster has settled. `up` lists the brokers that are running.
     Ended { up: Vec<BrokerId> },
 }

@@ -1,4 +1,4 @@
-//! The invariants, by the numbers that documents, code and tests cite.
+//! The list of invariants, with the numbers by which documents, code and tests refer to them.
 
 use std::fmt;
 
@@ -66,7 +66,7 @@ invariants! {
     L31: "once a majority is healed, every partition with a live ISR or ELR member is read within 30 s, and written if enough replicas live",
     M32: "a broker is registered, fenced, unfenced and drained by its own word or by the metadata leader's, never by another broker's",
     P33: "retention deletes on leaders alone, nothing but what is committed and as old as its topic asks, and in a healed cluster all of that",
-    P34: "records of which somebody was told that they are deleted never come back",
+    P34: "records that were reported as deleted never come back",
     P35: "compaction takes a record only where a newer one of its key is committed, or it deletes its key, and changes nothing else",
     P36: "no replica is left with a record whose key was deleted since, once compaction has removed that deletion elsewhere",
 }

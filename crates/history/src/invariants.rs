@@ -45,14 +45,14 @@ mod p36_deleted_keys_stay_deleted;
 mod tests;
 
 /// Checks one invariant. It is called for every event, before and after the event is applied to the
-/// world, and may keep its own state.
+/// `World` (the checker's model of the cluster). It may keep its own state.
 pub(crate) trait Check: Send {
-    /// Checks an event against the world before the event is applied.
+    /// Checks an event against the cluster model as it was before the event.
     fn before(&mut self, _moment: &Moment<'_>, _world: &World) -> Verdict {
         Ok(())
     }
 
-    /// Checks an event against the world after the event is applied.
+    /// Checks an event against the cluster model after the event was applied to it.
     fn after(&mut self, _moment: &Moment<'_>, _world: &World) -> Verdict {
         Ok(())
     }

@@ -1,7 +1,7 @@
 //! Records a cluster run as a history of events, and checks all invariants against it.
 //!
 //! The same checker serves simulated and real clusters. It takes a run's [`Event`]s one by one, and
-//! stops at the first that no correct cluster can produce:
+//! stops at the first event that a correct cluster could not have produced:
 //!
 //! ```
 //! use tidelog_history::{Checker, Event, EventKind};
@@ -22,19 +22,20 @@
 //! # Assumptions
 //!
 //! - Events are in the order in which they happened. A client records a `…Began` or `…Requested`
-//!   event before it sends the request, and the response after it arrives. Histories of several
-//!   processes can therefore be merged by time. Nothing is inferred from the order of two
+//!   event before it sends the request, and records the response after it arrives. Histories of
+//!   several processes can therefore be merged by time. Nothing is inferred from the order of two
 //!   overlapping requests.
-//! - [`EventKind::ReadToEnd`] begins after every send has ended. It must contain everything
-//!   acknowledged before it is recorded. [`EventKind::GroupSettled`] follows once the group has
-//!   received all records of the last such read.
-//! - An invariant whose events are missing holds vacuously. Real clusters record no internal
-//!   events.
-//! - An unclean election in a topic that allows it ([`EventKind::UncleanElection`]) permanently
-//!   waives, for that partition, the invariants that depend on committed records being kept. These
-//!   are C1, C2, C9, P17 and P23 directly, and C4, C5, C8, G15, P16, P18 and P24 as a consequence.
-//!   The registration itself shows that an election was unclean. If the topic does not allow it,
-//!   the election violates M29.
+//! - The read reported by [`EventKind::ReadToEnd`] begins after every send has ended. It must
+//!   return every record that was acknowledged before the `ReadToEnd` event.
+//!   [`EventKind::GroupSettled`] is recorded once the group has received all records of the last
+//!   such read.
+//! - If a history lacks the events that an invariant needs, the invariant is trivially satisfied.
+//!   Real clusters record no broker-internal events.
+//! - If a topic allows unclean elections ([`EventKind::UncleanElection`]) and one happens, the
+//!   invariants that rely on committed records being kept are no longer checked for that partition.
+//!   These are C1, C2, C9, P17 and P23 directly, and C4, C5, C8, G15, P16, P18 and P24 as a
+//!   consequence. The checker recognizes an unclean election from the partition's registration. If
+//!   the topic does not allow unclean elections, such an election violates M29.
 //!
 //! # Modules
 //!
@@ -50,8 +51,8 @@
 //! To add an invariant, name it in [`invariant`]. Write its file in `invariants`, with a type that
 //! implements `Check` and a matching `cases()`. List it in `invariants.rs` and in
 //! `invariants/tests.rs`. State that only one invariant needs stays in its type, and shared state
-//! belongs in `world`. A check must never reject a correct cluster: if an event is ambiguous, it
-//! decides in the cluster's favour.
+//! belongs in `world`. A check must never reject a correct cluster, so it accepts any event that is
+//! ambiguous.
 
 pub mod checker;
 pub mod digest;

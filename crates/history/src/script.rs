@@ -221,7 +221,7 @@ pub(crate) fn entry(base: u64, epoch: u32, numbers: &[u64]) -> Arc<Entry> {
     })
 }
 
-/// A batch of producer 9 in its epoch 0.
+/// Returns a batch from producer id 9 with producer epoch 0. `epoch` is the leader epoch.
 pub(crate) fn produced(base: u64, epoch: u32, numbers: &[u64], sequence: i32) -> Arc<Entry> {
     let stamp = ProducerStamp {
         id: ProducerId(9),
@@ -264,7 +264,7 @@ pub(crate) fn leads(id: u32, incarnation: u32, epoch: u32) -> EventKind {
     }
 }
 
-/// A leader appends.
+/// Returns the event in which broker `id` appends `entry` as the leader.
 pub(crate) fn appends(id: u32, entry: Arc<Entry>) -> EventKind {
     EventKind::Appended {
         broker: broker(id),
@@ -274,7 +274,7 @@ pub(crate) fn appends(id: u32, entry: Arc<Entry>) -> EventKind {
     }
 }
 
-/// A follower appends.
+/// Returns the event in which broker `id` appends `entry` as a follower.
 pub(crate) fn copies(id: u32, entry: Arc<Entry>) -> EventKind {
     EventKind::Appended {
         broker: broker(id),
@@ -317,12 +317,12 @@ pub(crate) fn compacted(id: u32, entry: Arc<Entry>) -> EventKind {
     }
 }
 
-/// A leader's high watermark.
+/// Returns the event in which leader `id` moves its high watermark to `to`.
 pub(crate) fn commits(id: u32, epoch: u32, to: u64) -> EventKind {
     high_watermark(id, epoch, to, true)
 }
 
-/// A follower's high watermark.
+/// Returns the event in which follower `id` moves its high watermark to `to`.
 pub(crate) fn learns(id: u32, epoch: u32, to: u64) -> EventKind {
     high_watermark(id, epoch, to, false)
 }
@@ -385,8 +385,8 @@ pub(crate) fn unclean_election(allowed: bool) -> EventKind {
     }
 }
 
-/// An allowed unclean election. In epoch 1 the ISR is only broker 1, and in epoch 2 broker 3 is
-/// elected.
+/// Returns the events of an unclean election in a topic that allows it. In epoch 1 only broker 1 is
+/// in the ISR, and in epoch 2 broker 3 is elected.
 pub(crate) fn elected_uncleanly() -> Vec<EventKind> {
     vec![
         unclean_election(true),
@@ -395,8 +395,8 @@ pub(crate) fn elected_uncleanly() -> Vec<EventKind> {
     ]
 }
 
-/// Broker 1 leads brokers 2 and 3 in epoch 1. All three have `entry` on disk as the first batch,
-/// and it is committed.
+/// Returns events that commit `entry` as the first batch of the log. Broker 1 is the leader in
+/// epoch 1, brokers 2 and 3 follow, and all three have the batch on disk.
 pub(crate) fn replicated(entry: &Arc<Entry>) -> Vec<EventKind> {
     let end = entry.end_offset().0;
     let mut events = vec![

@@ -1,4 +1,5 @@
-//! The state built from a history's events, as far as several invariants share it.
+//! The checker's model of the cluster, built from a history's events. It holds the state that
+//! several invariants need.
 
 mod committed;
 mod comparison;
@@ -92,8 +93,9 @@ impl World {
         self.partitions.get(&partition)
     }
 
-    /// Returns a known partition, unless an unclean election has waived its guarantees about
-    /// committed records.
+    /// Returns the partition's state, for checks that rely on committed records being kept. Returns
+    /// `None` if the partition is unknown or has had an unclean election, after which those checks
+    /// do not apply.
     pub(crate) fn judged(&self, partition: TopicIdPartition) -> Option<&Partition> {
         self.partition(partition).filter(|known| !known.is_unclean)
     }
@@ -109,14 +111,15 @@ impl World {
         self.unclean_election.get(&topic).copied().unwrap_or_default()
     }
 
-    /// Returns the last event's comparison of its replica with the committed log.
+    /// Returns how the replica in the last event compared with the committed log. Only
+    /// `HighWatermark` and `Leads` events make such a comparison.
     pub(crate) fn compared(&self) -> &Comparison {
         &self.compared
     }
 
-    /// Calls `visit` with the offsets and values that an event establishes: those acknowledged,
-    /// read, or committed by a high watermark. Skips partitions that had an unclean election. The
-    /// event must already have been applied.
+    /// Calls `visit` with the (offset, value) pairs that an event shows to be in the log: the
+    /// records that it acknowledges, reads, or commits by moving a high watermark. Skips partitions
+    /// that had an unclean election. The event must already have been applied.
     pub(crate) fn visit_placed(
         &self,
         kind: &EventKind,
@@ -152,12 +155,13 @@ impl World {
         self.partition(partition)?.replicas.get(&broker)
     }
 
-    /// Whether the broker's disk is lost and metadata cannot know of it yet.
+    /// True if the broker's disk was lost and the broker has not registered its new disk yet, so
+    /// the cluster metadata cannot know of the loss.
     pub(crate) fn is_disk_lost(&self, broker: BrokerId) -> bool {
         self.disks.get(&broker).is_some_and(|disk| disk.is_lost)
     }
 
-    /// Applies an event to the state, after the checks have seen it.
+    /// Applies an event to the state. Called between the checks' `before` and `after` methods.
     pub(crate) fn apply(&mut self, moment: &Moment<'_>) {
         self.compared = Comparison::default();
         self.apply_to_clients(moment);
@@ -314,8 +318,8 @@ impl World {
                 broker, directory, ..
             } => {
                 let disk = self.disks.entry(*broker).or_default();
-                // If the broker had no earlier registration, this is the first one that can name
-                // the new directory.
+                // Once the broker registers a different data directory, the cluster metadata knows
+                // that the old disk is gone. A broker's first registration also clears the flag.
                 if disk.directory != Some(*directory) {
                     disk.is_lost = false;
                 }

@@ -1,6 +1,6 @@
-//! Tests G12 with random histories of one register. Every history of a correct register is
-//! accepted, even with overlapping requests. Most histories of a register that loses a commit are
-//! rejected.
+//! Tests invariant G12 with random histories of one committed offset, modelled as an atomic
+//! register. The checker must accept every history of a correct register, even with overlapping
+//! requests. It must reject most histories of a register that loses a commit.
 
 use std::time::Duration;
 
@@ -48,7 +48,8 @@ fn operations(random: &mut Random) -> Vec<Operation> {
             let began = random.draw(1000);
             let effect = began + 1 + random.draw(60);
             let ended = effect + 1 + random.draw(60);
-            // Few offsets, so that several commits of the same one are common.
+            // Use only a few distinct offsets, so that the same offset is often committed several
+            // times.
             let offset = random.draw(6);
             match random.draw(8) {
                 0 => Operation {
@@ -86,7 +87,7 @@ fn operations(random: &mut Random) -> Vec<Operation> {
         .collect()
 }
 
-/// Returns the register's value at time `at`, if only the commits that `counts` accepts take
+/// Returns the register's value at time `at`. Only commits whose index satisfies `counts` take
 /// effect.
 fn held(operations: &[Operation], at: u64, counts: impl Fn(usize) -> bool) -> Option<u64> {
     let effective = operations
@@ -102,7 +103,8 @@ fn held(operations: &[Operation], at: u64, counts: impl Fn(usize) -> bool) -> Op
         .map(|(_, _, offset)| offset)
 }
 
-/// Builds the history of these requests. The register loses the commit at index `forgotten`.
+/// Builds the history of these operations. If `forgotten` is set, the register loses the commit at
+/// that index.
 fn history(operations: &[Operation], forgotten: Option<usize>) -> Vec<Event> {
     let group = || Name::from("g");
     let partition = TopicIdPartition {
@@ -137,8 +139,8 @@ fn history(operations: &[Operation], forgotten: Option<usize>) -> Vec<Event> {
         events.push((operation.began, began));
         events.push((operation.ended, end));
     }
-    // Events with the same time keep their generated order, so an end may come before or after a
-    // start.
+    // The sort is stable, so at equal times one request's end may come either before or after
+    // another request's start.
     events.sort_by_key(|(at, _)| *at);
     let event = |(at, what)| Event {
         at: Duration::from_millis(at),
@@ -169,7 +171,8 @@ fn g12_lossy_register_is_mostly_rejected() {
         let Some(forgotten) = (0..operations.len()).find(is_commit) else {
             continue;
         };
-        // The loss is visible only to a read that must return the lost offset or a later one.
+        // The lost commit can be detected only by a query that must return either its offset or
+        // that of a later commit.
         let commit = operations[forgotten];
         let quiet = |other: &Operation| other.ended < commit.began || other.kind == Kind::Query;
         let others_are_over = operations.iter().enumerate().all(|(index, other)| {

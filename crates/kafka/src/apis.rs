@@ -49,13 +49,16 @@ macro_rules! apis {
     (@served $announced:literal $served:literal) => { $served };
 }
 
-// Each row: key, lowest announced version (with the lowest served version in parentheses, if
-// different), highest version.
+// Each row holds the API key, the lowest announced version, and the highest version. If the lowest
+// served version differs from the lowest announced one, it follows in parentheses.
 //
-// Higher versions are not served, for these reasons. Produce 13, OffsetCommit 10 and OffsetFetch 10
-// identify topics by id only. Fetch 17 and 18 are for followers. ListOffsets 9 queries remote
-// storage. FindCoordinator 5 and InitProducerId 5 belong to transactions. Metadata 13 adds one more
-// error.
+// Higher versions are not served, for these reasons:
+//
+// - Produce 13, OffsetCommit 10 and OffsetFetch 10 identify topics by id only.
+// - Fetch 17 and 18 are for followers.
+// - ListOffsets 9 queries remote storage.
+// - FindCoordinator 5 and InitProducerId 5 are for transactions.
+// - Metadata 13 only adds an error.
 apis! {
     Produce 0 (3) to 12, ProduceRequest => ProduceResponse, records::PRODUCE;
     Fetch 4 to 16, FetchRequest => FetchResponse, records::FETCH;

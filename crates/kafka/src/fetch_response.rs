@@ -1,7 +1,7 @@
 //! Encodes fetch responses without copying the batches, which are sent in their on-disk format.
 //!
-//! A generic encoder would copy them, so the surrounding fields are written by hand, following
-//! Kafka's schema `FetchResponse.json`.
+//! The generated encoder would copy the batches. So the fields around them are written by hand
+//! here, following Kafka's schema `FetchResponse.json`.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use kafka_protocol::messages::ApiKey;
@@ -20,7 +20,8 @@ pub struct FetchResponseData {
     /// All requested partitions, including those without new data. The Java client discards a
     /// response that omits one.
     pub topics: Vec<FetchedTopic>,
-    /// Endpoints of the leaders that the partitions refer to. Sent from version 16 on.
+    /// Endpoints of the brokers that are named as a partition's current leader in this response.
+    /// Sent from version 16 on.
     pub endpoints: Vec<NodeEndpoint>,
 }
 
@@ -64,7 +65,8 @@ pub fn encode(request_info: &RequestInfo, fetched: FetchResponseData) -> Vec<Byt
         version,
         is_compact: request_info.api.shape.is_compact(version),
         out: BytesMut::new(),
-        // Placeholder for the header, which needs the length of the rest.
+        // Placeholder for the header, which can be encoded only once the length of the body is
+        // known.
         done: vec![Bytes::new()],
     };
     pieces.body(fetched);

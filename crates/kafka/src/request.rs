@@ -18,8 +18,8 @@ use crate::shape::{ShapeError, Walk};
 /// Maximum size of a Produce frame in bytes, excluding the length prefix. Matches Kafka's
 /// `socket.request.max.bytes`.
 pub const MAX_FRAME_BYTES: usize = 100 * 1024 * 1024;
-/// Maximum size of any other frame, in bytes. Such a frame is decoded in full, which takes several
-/// times its size in memory.
+/// Maximum size of a frame of any API other than Produce, in bytes. The limit is lower because such
+/// a frame is decoded in full, which takes several times its size in memory.
 pub const MAX_PLAIN_FRAME_BYTES: usize = 8 * 1024 * 1024;
 /// Minimum frame size: API key, version and correlation id.
 const MIN_FRAME_BYTES: usize = 8;
@@ -146,9 +146,9 @@ impl Request {
         self.body.len()
     }
 
-    /// Decodes the message. Its strings and records point into the frame instead of being copied,
-    /// and are the only references to the frame afterwards. The message uses additional memory of
-    /// at most [`HELD_PER_BYTE`] times the frame size, plus 256 KiB.
+    /// Decodes the message. Its strings and records are slices of the frame instead of copies, and
+    /// afterwards nothing else refers to the frame. Besides the frame, the message uses at most
+    /// [`HELD_PER_BYTE`] times the frame size in memory, plus 256 KiB.
     ///
     /// # Panics
     /// If `M` belongs to another API.

@@ -200,7 +200,7 @@ fn kafka_w41_fuzzed_requests_use_bounded_memory() {
         let mut is_read = false;
         let used = allocation_counter::measure(|| is_read = fuzz::target(data));
         decoded += usize::from(is_read);
-        // The target copies the frame first.
+        // The extra 1 is for the copy of the frame that the fuzz target makes.
         let max = (1 + HELD_PER_BYTE) * data.len() + HELD_EXTRA_BYTES;
         assert!(
             used.bytes_max <= max as u64,
@@ -263,8 +263,8 @@ fn kafka_w41_tiny_request_with_huge_count_is_refused() {
 
 #[test]
 fn memory_estimate_covers_decoded_request() {
-    // Allowance for allocations outside the request: a name in an error, and the frame's first
-    // shared reference.
+    // Allowance for allocations that are not part of the decoded request: a name in an error
+    // message, and the reference count that `Bytes` allocates when the frame is first shared.
     const BESIDES: u64 = 512;
     for (api, version) in every_version() {
         for entries in [[300, 0, 0], [1, 300, 0], [1, 1, 300]] {

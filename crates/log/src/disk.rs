@@ -3,12 +3,12 @@
 //!
 //! 1. [`Disk::enqueue`] queues a write. It is not readable yet.
 //! 2. [`Disk::write_next`] performs the oldest queued write, which makes it readable.
-//! 3. A sync makes durable everything that was written when it began ([`Disk::begin_sync`],
+//! 3. A sync makes durable everything that was written when the sync began ([`Disk::begin_sync`],
 //!    [`Disk::end_sync`]). Writes continue during a sync.
-//! 4. A crash keeps the durable writes and the oldest of the unsynced ones ([`Disk::crash`]). The
-//!    result is one prefix across all partitions.
+//! 4. A crash keeps the durable writes and some of the oldest unsynced writes ([`Disk::crash`]). So
+//!    a prefix of the write sequence survives, across all partitions.
 //!
-//! A truncation acts as a barrier. Until it is synced, no later write is performed and its written
+//! A truncation acts as a barrier. Until it is synced, no later write is performed and the new log
 //! end is not reported.
 //!
 //! The driver decides when each step happens, and how many unsynced writes survive a crash.
@@ -24,7 +24,8 @@ use tidelog_types::{
 
 use crate::{Progress, StoreError};
 
-/// A driver's representation of a batch. Clones share their payload.
+/// A batch as stored in the disk model. The user of the model chooses the representation. Clones
+/// share their payload.
 pub trait StoredBatch: Clone {
     /// The batch's header.
     fn info(&self) -> &BatchInfo;
@@ -62,7 +63,8 @@ pub enum Write<B> {
         /// The complete new producer state.
         producers: Vec<ProducerState>,
     },
-    /// Each of these batches, given in offset order, replaces the batches whose offsets it covers.
+    /// Replaces stored batches. Each new batch replaces the batches whose offsets it covers. The
+    /// new batches are in offset order.
     Replace(Vec<B>),
     /// Checkpoints the high watermark.
     Checkpoint(Offset),
@@ -76,7 +78,7 @@ impl<B> Write<B> {
     }
 }
 
-/// The progress resulting from a sync. The fields are reported in this order.
+/// The progress to report after a sync. Report `written` before `durable`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SyncProgress<P> {
     /// The written end after a truncation. It is reported only once the truncation is durable.
@@ -100,9 +102,11 @@ pub struct Disk<P, B> {
     unsynced: VecDeque<(P, Write<B>)>,
     /// Number of unsynced writes that the sync in progress covers.
     syncing: Option<usize>,
-    /// True if the last unsynced write is a barrier.
+    /// True if the last unsynced write is a truncation or reset, which blocks later writes until it
+    /// is synced.
     is_blocked: bool,
-    /// Requested log starts. Offsets below them become unreadable immediately.
+    /// The log start that was last requested for each partition. Offsets below it become unreadable
+    /// immediately, even while the trim is still queued.
     requested_starts: BTreeMap<P, Offset>,
 }
 
@@ -133,7 +137,8 @@ impl<P: Copy + Ord + Display, B: StoredBatch> Disk<P, B> {
     }
 
     /// Creates an empty partition, immediately and durably. Queued and unsynced writes are not
-    /// affected: if the modelled store flushes them first, the driver must do that itself.
+    /// affected. To model a store that flushes those writes before a creation, the caller must
+    /// flush them itself.
     ///
     /// # Panics
     /// If the partition already exists.
@@ -164,9 +169,8 @@ impl<P: Copy + Ord + Display, B: StoredBatch> Disk<P, B> {
             .unwrap_or_default()
     }
 
-    /// Returns the written batches from the one that contains `from` (or the first after it),
-    /// stopping before the first that starts at `until`. Skips batches that end at or below
-    /// [`Disk::readable_start`].
+    /// Returns the written batches that overlap the offset range `from..until`. Skips batches that
+    /// end at or below [`Disk::readable_start`].
     pub fn read(&self, partition: P, from: Offset, until: Offset) -> impl Iterator<Item = &B> {
         self.read_dated(partition, from, until).map(|(batch, _)| batch)
     }
@@ -193,9 +197,9 @@ impl<P: Copy + Ord + Display, B: StoredBatch> Disk<P, B> {
         batches.map(|batch| u64::from(batch.info().size_bytes)).sum()
     }
 
-    /// Returns up to `max` of the oldest intervals of a partition. Each batch is one interval, and
-    /// the last batch is the tail. Batches below [`Disk::readable_start`] are excluded, so a trim
-    /// counts before it is written.
+    /// Returns up to `max` of the oldest intervals of a partition. In this model each batch is one
+    /// interval, and the last batch is the tail. Batches below [`Disk::readable_start`] are
+    /// excluded, so a trim takes effect here while it is still queued.
     pub fn intervals(&self, partition: P, max: usize) -> LogIntervals {
         let mut result = LogIntervals::default();
         let mut max_timestamp_ms = i64::MIN;
@@ -267,12 +271,12 @@ impl<P: Copy + Ord + Display, B: StoredBatch> Disk<P, B> {
         self.unsynced.len()
     }
 
-    /// True if a write is queued and no barrier blocks it.
+    /// True if a write is queued and is not blocked by an unsynced truncation or reset.
     pub fn may_write(&self) -> bool {
         !self.queued.is_empty() && !self.is_blocked
     }
 
-    /// True if a write is queued behind an unsynced barrier.
+    /// True if a queued write is blocked by an unsynced truncation or reset.
     pub fn is_held_up(&self) -> bool {
         !self.queued.is_empty() && self.is_blocked
     }
@@ -317,12 +321,12 @@ impl<P: Copy + Ord + Display, B: StoredBatch> Disk<P, B> {
         self.make_durable(count)
     }
 
-    /// Simulates a crash. Drops the queued writes and all but the oldest `kept` unsynced writes,
-    /// which become durable.
+    /// Simulates a crash. The oldest `kept` unsynced writes become durable. All other unsynced
+    /// writes and all queued writes are lost.
     ///
     /// # Panics
-    /// If a surviving log ends below its checkpointed high watermark. A store would refuse to open
-    /// it.
+    /// If a surviving log ends below its checkpointed high watermark. A real store would refuse to
+    /// open such a log.
     pub fn crash(&mut self, kept: usize) {
         self.make_durable(kept.min(self.unsynced.len()));
         self.check_opens();
@@ -384,7 +388,8 @@ impl<P: Copy + Ord + Display, B: StoredBatch> Disk<P, B> {
     }
 }
 
-/// Performs a write. If this kind of write is reported, returns the resulting log start and end.
+/// Performs a write. Returns the resulting log start and end, or `None` for a replacement or
+/// checkpoint, which are not reported.
 fn perform<P: Copy + Ord + Display, B: StoredBatch>(
     logs: &mut BTreeMap<P, Log<B>>,
     partition: P,

@@ -1,9 +1,9 @@
-//! The interface between a broker and its log store, with its guarantees. This crate does no disk
-//! I/O.
+//! The interface between a broker and its log store, and the guarantees that a store must give.
+//! This crate does no disk I/O.
 //!
 //! - [`LogStore`]: the contract. `tidelog-storage` implements it on RocksDB
 //! - [`disk`]: a model of a store's disk, used by the simulation
-//! - [`MemoryStore`]: an implementation on that model, for tests
+//! - [`MemoryStore`]: a store built on that model, for tests
 //! - `conformance`: the suite that every store must pass, behind the feature of the same name
 
 #[cfg(any(test, feature = "conformance"))]

@@ -55,11 +55,12 @@ pub trait LogStore: Send + Sync + 'static {
     /// reported as written or durable, and before any later write.
     fn truncate(&self, truncate: Truncate);
 
-    /// Enqueues an advance of the log start offset, at most to the log end. Records below it become
-    /// unreadable immediately, and their space is freed later.
+    /// Enqueues an advance of the log start offset, at most to the log end. Records below the new
+    /// start become unreadable immediately, and their space is freed later.
     ///
-    /// The trim is reported with the log end at that point. A caller that truncates must wait for
-    /// this report too, or it would mistake that log end for a later one.
+    /// The progress report for the trim carries the log end at the time of the trim. A caller that
+    /// then truncates must wait for the trim's report too. Otherwise it could mistake the log end
+    /// in that report for the log end after the truncation.
     fn trim(&self, partition: LocalPartition, log_start: Offset);
 
     /// Enqueues a reset that empties the log and moves its start and end to a new offset. A
@@ -72,12 +73,13 @@ pub trait LogStore: Send + Sync + 'static {
     /// reader gets either the old batches or the new ones. The space is freed later.
     ///
     /// Each replaced batch must end after the log start and at or before the log end. Otherwise the
-    /// store is poisoned and nothing is written. Each must also match the stored batch: the caller
-    /// must ensure that the log was not truncated, trimmed or reset since the batch was read.
+    /// store is poisoned and nothing is written. Each replaced batch must also still match what is
+    /// stored, so the caller must ensure that the log was not truncated, trimmed or reset since the
+    /// batch was read.
     fn replace(&self, replace: Replace);
 
-    /// Makes all previously enqueued operations durable, including those that are not reported.
-    /// Blocks for a sync.
+    /// Makes all previously enqueued operations durable, including replacements and checkpoints,
+    /// which produce no progress report. Blocks for a sync.
     fn sync(&self) -> Result<(), StoreError>;
 
     /// Enqueues a checkpoint of the high watermark, which must not exceed the log end. It does not
@@ -85,10 +87,9 @@ pub trait LogStore: Send + Sync + 'static {
     /// store refuses to open it.
     fn checkpoint(&self, partition: LocalPartition, high_watermark: Offset);
 
-    /// Reads whole batches, from the one that contains `from` (or the first after it), stopping
-    /// before the first that starts at `until`. Returns at most `max_bytes`, but always at least
-    /// one batch if there is any. Reads from memory only, and returns `None` if the disk would be
-    /// needed.
+    /// Reads the whole batches that overlap the offset range `from..until`. Returns at most
+    /// `max_bytes`, but always at least one batch if the range has any. Reads from memory only, and
+    /// returns `None` if the disk would be needed.
     fn read_cached(
         &self,
         partition: LocalPartition,
@@ -97,12 +98,12 @@ pub trait LogStore: Send + Sync + 'static {
         max_bytes: usize,
     ) -> Option<ReadBatches>;
 
-    /// Like `read_cached`, but falls back to the disk. It blocks, so never call it on a thread that
-    /// other tasks depend on. It sees everything reported as written.
+    /// Like `read_cached`, but falls back to the disk. This method blocks, so never call it on a
+    /// thread that other tasks depend on. It sees everything reported as written.
     ///
-    /// A disk read may stop as soon as another batch of the last batch's size would not fit. It
-    /// verifies each batch's checksum, and returns [`StoreError::Corrupt`] instead of a damaged
-    /// batch.
+    /// A disk read may stop early, once the rest of `max_bytes` is smaller than the last batch that
+    /// was read. It verifies each batch's checksum, and returns [`StoreError::Corrupt`] instead of
+    /// a damaged batch.
     fn read(
         &self,
         partition: LocalPartition,
@@ -120,24 +121,24 @@ pub trait LogStore: Send + Sync + 'static {
         timestamp_ms: i64,
     ) -> Result<Option<Offset>, StoreError>;
 
-    /// Returns the size of a partition's log in bytes: its written batches as they were appended,
-    /// starting with the one that contains the log start. After a trim, up to 256 KiB of trimmed
-    /// batches may be included. Never waits for the disk.
+    /// Returns the size of a partition's log in bytes. This is the sum of the written batches'
+    /// sizes as appended, starting with the batch that contains the log start. After a trim, up to
+    /// 256 KiB of trimmed batches may be included. Never waits for the disk.
     ///
-    /// Batches stored by versions that did not track the size may be undercounted. The error is
-    /// less than half if none of them exceeds 256 KiB.
+    /// Batches stored by Tidelog versions that did not track the size may be undercounted. If none
+    /// of those batches exceeds 256 KiB, the error is less than half of their size.
     fn size_bytes(&self, partition: LocalPartition) -> Result<u64, StoreError>;
 
-    /// Returns the age and size of the oldest `max` intervals of a log, after all previously
-    /// enqueued operations. Blocks.
+    /// Returns the append time and size of the oldest `max` intervals of a log, after all
+    /// previously enqueued operations. Blocks.
     ///
-    /// A batch closes an interval once the interval has 256 KiB, or if the batch was appended ten
-    /// minutes after the previous interval. The time limit lets low-traffic logs expire piece by
-    /// piece too.
+    /// An interval is a run of consecutive batches. A batch closes the current interval if the
+    /// interval has reached 256 KiB, or if the batch was appended at least ten minutes after the
+    /// previous interval closed. The time limit lets low-traffic logs expire piece by piece too.
     ///
-    /// An interval's append time is never too early. It is [`UNKNOWN_APPEND_MS`] for batches that
-    /// belonged to no interval when the store was opened, and for batches stored by versions that
-    /// did not record append times.
+    /// An interval's reported append time is never earlier than the real time. It is
+    /// [`UNKNOWN_APPEND_MS`] for batches that were not yet in a closed interval when the store was
+    /// opened, and for batches stored by Tidelog versions that did not record append times.
     ///
     /// [`UNKNOWN_APPEND_MS`]: tidelog_types::UNKNOWN_APPEND_MS
     fn intervals(&self, partition: LocalPartition, max: usize) -> Result<LogIntervals, StoreError>;
@@ -172,9 +173,9 @@ pub struct Progress<P = LocalPartition> {
 }
 
 impl<P: Copy + Ord> Progress<P> {
-    /// Merges several reports, given in order. For each partition, a run of rising ends collapses
-    /// to the last one, but a drop caused by a truncation stays visible. The result is sorted by
-    /// partition.
+    /// Merges several reports, which must be given in order. For each partition, consecutive
+    /// reports with rising log ends collapse into the last report. A report with a lower log end,
+    /// caused by a truncation, is kept separate. The result is sorted by partition.
     pub fn merged(steps: impl IntoIterator<Item = Self>) -> Vec<Self> {
         let mut merged: BTreeMap<P, Vec<Self>> = BTreeMap::new();
         for step in steps {
@@ -252,8 +253,8 @@ pub struct Replace {
     pub batches: Vec<Replacement>,
 }
 
-/// A batch that replaces one batch, or several adjacent batches that have no records left. It
-/// inherits the age of the first replaced batch.
+/// A new batch that replaces either one batch, or several adjacent batches that compaction has
+/// emptied. The new batch inherits the append time of the first replaced batch.
 #[derive(Debug, Clone)]
 pub struct Replacement {
     /// The new batch. It covers exactly the offsets of the replaced batches, and has their leader

@@ -15,8 +15,9 @@ pub struct MetadataConfig {
     pub broker: BrokerId,
     /// Id of the broker's data directory.
     pub directory: DirectoryId,
-    /// The cluster that the data directory belonged to before this start. If set, a metadata folder
-    /// without vote and log has lost them, and is refused.
+    /// The cluster that the data directory belonged to before this start. If this is set but the
+    /// metadata folder has neither a vote nor a log, the folder has lost its data, and the node
+    /// refuses to start.
     pub cluster: Option<ClusterId>,
     /// Folder for the metadata, inside the data directory. Created if absent.
     pub path: PathBuf,
@@ -56,14 +57,17 @@ pub struct RaftConfig {
     pub election_max: Duration,
     /// Number of log entries between two snapshots.
     pub snapshot_after: u64,
-    /// Number of entries covered by a snapshot that are kept for slightly lagging followers.
+    /// Number of log entries that are kept although a snapshot covers them, so that a slightly
+    /// lagging follower needs no snapshot.
     pub keep_after_snapshot: u64,
     /// Timeout for sending one snapshot segment.
     pub snapshot_timeout: Duration,
 }
 
-/// Time after a leader's call during which openraft refuses every vote, even if that leader is
-/// dead. It is the smallest maximum election timeout that openraft accepts with this heartbeat.
+/// Returns the length of openraft's own leader lease. After a message from a leader, openraft
+/// refuses every vote for this long, even if that leader is dead. The lease equals openraft's
+/// maximum election timeout, so this is the smallest such timeout that openraft accepts for the
+/// given heartbeat interval.
 pub(crate) fn openraft_lease(heartbeat: Duration) -> Duration {
     heartbeat + Duration::from_millis(2)
 }

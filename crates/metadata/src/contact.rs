@@ -6,15 +6,16 @@ use parking_lot::Mutex;
 use tidelog_types::BrokerId;
 use tokio::sync::Notify;
 
-/// The time of the last accepted call from a leader, and whether that leader still seems alive.
+/// Tracks when this node last accepted a message from a leader, and whether that leader still seems
+/// alive.
 #[derive(Debug)]
 pub(crate) struct LastContact {
     known: Mutex<ContactState>,
     /// Notified when the connection to the leader breaks.
     lost: Notify,
-    /// Held while this node votes, and while it decides to campaign. A vote is recorded only once
-    /// it is synced, and campaigning before that would depose the leader that the node has just
-    /// elected.
+    /// Held while this node votes, and while it decides whether to campaign. A vote takes effect
+    /// only once it is synced to disk. Without this lock, the node could campaign during that sync
+    /// and depose the leader that it has just voted for.
     pub(crate) ballot: tokio::sync::Mutex<()>,
     /// Time that this node took to sync its last vote.
     pub(crate) vote_took: Mutex<Duration>,
@@ -24,14 +25,15 @@ pub(crate) struct LastContact {
 struct ContactState {
     /// Time of the last contact with a leader or a candidate. Initially the start time.
     at: Instant,
-    /// Time of the last call from a leader.
+    /// Time of the last message from a leader.
     leader_at: Option<Instant>,
-    /// True if the leader's host has refused a connection since that call.
+    /// True if the leader's host has refused a connection since the leader's last message.
     refuses: bool,
-    /// The leader whose connection broke since its last call, and the time of the break.
+    /// Set if the connection to the leader has broken since the leader's last message. Holds the
+    /// leader and the time of the break.
     lost: Option<(BrokerId, Instant)>,
-    /// True if the node was a cluster member at its start, and has neither been called by a leader
-    /// nor campaigned since.
+    /// True if the node restarted as a cluster member, and since then has neither received a
+    /// message from a leader nor campaigned.
     is_new: bool,
 }
 
@@ -65,7 +67,7 @@ impl LastContact {
         known.is_new = false;
     }
 
-    /// Records a call from a leader.
+    /// Records that a message from a leader was received.
     pub(crate) fn note_leader(&self) {
         let now = Instant::now();
         *self.known.lock() = ContactState {
@@ -90,8 +92,8 @@ impl LastContact {
         self.at().elapsed()
     }
 
-    /// Returns the time since the last call from a leader, or `None` if there was none since the
-    /// start.
+    /// Returns the time since the last message from a leader, or `None` if this node has received
+    /// none since it started.
     pub(crate) fn since_leader(&self) -> Option<Duration> {
         self.known.lock().leader_at.map(|at| at.elapsed())
     }
@@ -117,8 +119,8 @@ impl LastContact {
         self.lost.notified().await;
     }
 
-    /// Returns the last leader and the time since its connection broke, unless a leader has called
-    /// since.
+    /// If the connection to the last leader broke, returns that leader and the time since the
+    /// break. Returns `None` once any leader has sent a message again.
     pub(crate) fn lost_leader(&self) -> Option<(BrokerId, Duration)> {
         let lost = self.known.lock().lost;
         lost.map(|(leader, at)| (leader, at.elapsed()))

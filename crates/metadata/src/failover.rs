@@ -7,8 +7,9 @@ use tokio::time::timeout_at;
 use crate::Metadata;
 
 impl Metadata {
-    /// Waits until every broker to which a connection was lost is fenced or responds again, but at
-    /// most until `limit` after the loss. Until then the image may name a dead leader.
+    /// Waits until each recently disconnected broker is either fenced or responds again. The wait
+    /// for a broker ends at the latest `limit` after its connection was lost. Before this returns,
+    /// the image may still name a dead broker as leader.
     pub async fn wait_for_failovers(&self, limit: Duration) {
         for (broker, since) in self.peers().missed_within(limit) {
             let mut images = self.subscribe();

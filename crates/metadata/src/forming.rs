@@ -1,43 +1,50 @@
 //! How a node finds its cluster or forms a new one.
 //!
-//! Every node sends a hello to the configured voters. A node that was already a member proceeds
-//! once one voter of the same cluster responds, since it could do nothing alone anyway. It refuses
-//! to start in two cases. Either most voters belong to another cluster, so its data directory or
-//! its configuration is from elsewhere. Or most voters know its broker on a newer directory, so it
-//! was replaced while it was down and must never vote again.
+//! Every node sends a hello request to the configured voters. A node that was already a member
+//! proceeds once one voter of the same cluster responds, since it could do nothing alone anyway.
+//! Such a node refuses to start in two cases:
 //!
-//! For a pristine node:
+//! - Most voters belong to another cluster. The node's data directory or its configuration is then
+//!   from elsewhere.
+//! - Most voters know this broker with a newer data directory. The node was then replaced while it
+//!   was down, and must never vote again.
 //!
-//! 1. A voter knows the group, and this node is a member: wait for the leader to send the log.
-//! 2. A voter knows the group, and no node of this broker votes in it: join as a learner. Other
-//!    joining nodes are not part of any cluster yet, so their responses are ignored.
-//! 3. A voter knows *another* node of this broker as a voter, so the disk was wiped. The node never
-//!    votes under its old id (M30). It asks the leader to replace the old node
-//!    (`membership_change.rs`). That needs a majority of the voters on the directories that the
-//!    cluster knows. Without it the node waits and logs the reason, because data that only the lost
-//!    directories held must not be dropped silently.
-//! 4. Every configured voter is pristine too: the voter with the lowest id forms the cluster, and
-//!    the others wait.
-//! 5. In any other case, such as a voter that does not respond: retry.
+//! A *pristine* node, which has no Raft state yet, acts on the responses as follows:
 //!
-//! If the cluster knows a member's broker on another directory as well, the member keeps sending
-//! join requests until the old node is removed. The leader that admitted it may have died halfway.
+//! 1. If a voter reports a membership that includes this node, wait for the leader to send the log.
+//! 2. If a voter reports a membership in which no node of this broker votes, join as a learner.
+//!    Other joining nodes are not part of any cluster yet, so their responses are ignored.
+//! 3. If a voter reports *another* node of this broker as a voter, this broker's disk was wiped.
+//!    The node never votes under its old id (M30). It asks the leader to replace the old node
+//!    (`membership_change.rs`). That needs a majority of the voters to be running with their
+//!    registered data directories. Otherwise the node waits and logs the reason, because data that
+//!    only the lost directories held must not be dropped silently.
+//! 4. If every configured voter is pristine too, the voter with the lowest id forms the cluster,
+//!    and the others wait.
+//! 5. In any other case, for example if a voter does not respond, retry.
+//!
+//! If the membership also contains an older data directory of a member's broker, the member keeps
+//! sending join requests until the old node is removed. This is needed because the leader that
+//! admitted the member may have died halfway through the replacement.
 //!
 //! # A member without a log
 //!
-//! Case 1 covers two kinds of node that look alike from here. The first is in a cluster that is
-//! just forming. The forming node lists every voter in the first log entry, and the others learn of
-//! it with the leader's first call. Such a node never voted, so it can safely wait. The second was
-//! a member and lost its metadata database. It could vote twice in a term, and it acknowledged
-//! entries that it no longer has. It is refused earlier, when the folder is opened
-//! (`store/identity.rs`): a blank database in a data directory that has adopted a cluster counts as
-//! lost.
+//! Case 1 covers two kinds of node that this module cannot distinguish:
 //!
-//! One window remains, between a node's first vote and the adoption. The broker adopts the cluster
-//! as soon as it applies the first command, which assigns the cluster id, so the window is about
-//! one second in the life of a directory. If only the metadata database is lost within it, the node
-//! comes back as the same voter. The window cannot be closed, because the votes are what agrees on
-//! the id. Even then, a surviving sync mark or snapshot reveals the loss.
+//! - A node in a cluster that is just forming. The forming node lists every voter in the first log
+//!   entry, and the others learn of that entry with the leader's first message. Such a node never
+//!   voted, so it can safely wait.
+//! - A former member that lost its metadata database. It could vote twice in a term, and it
+//!   acknowledged entries that it no longer has. Such a node is refused earlier, when the metadata
+//!   folder is opened (`store/identity.rs`): a blank database counts as lost if its data directory
+//!   has already recorded a cluster id.
+//!
+//! One window remains, between a node's first vote and the moment when its data directory records
+//! the cluster id. The first command assigns that id, and the broker records it as soon as it
+//! applies the command, so the window is about one second in the life of a directory. If only the
+//! metadata database is lost within that window, the node comes back as the same voter. The window
+//! cannot be closed, because the cluster id is agreed on by voting. Even in that window, a
+//! surviving sync mark or snapshot reveals the loss.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -64,7 +71,7 @@ const JOIN_TIMEOUT: Duration = Duration::from_secs(12);
 /// Reason why a node cannot join its cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum FormError {
-    /// Another data directory has replaced this one.
+    /// This broker's data directory has been replaced in the cluster by another data directory.
     #[error(
         "broker {broker} starts on a data directory (node {found}) whose place another one has taken (node {known}). Start it on that \
          one; or move this one aside and start on an empty one, which takes the place in turn"
@@ -72,7 +79,7 @@ pub enum FormError {
     Replaced {
         broker: BrokerId,
         found: RaftNodeId,
-        /// The broker's node according to the group's members.
+        /// The node id under which the Raft membership knows this broker.
         known: RaftNodeId,
     },
     /// Most voters are part of another cluster.
@@ -127,8 +134,8 @@ impl HelloResult {
 
 type HelloResults = BTreeMap<BrokerId, HelloResult>;
 
-/// Returns the responses of voters that know the group. A node that is not in a cluster yet knows
-/// no members, so its response must not be compared with the others.
+/// Returns the responses of voters that know the Raft membership. A node that is not in a cluster
+/// yet reports no members, so its response must not be compared with the others.
 fn members(answers: &HelloResults) -> impl Iterator<Item = &pb::HelloResponse> {
     let hellos = answers.values().filter_map(HelloResult::hello);
     hellos.filter(|answer| !answer.member_node_ids.is_empty())
@@ -226,15 +233,17 @@ impl Bootstrap {
         metrics.membership_config.log_id().map_or(0, |id| id.index)
     }
 
-    /// True if the group knows this broker on this directory only. If it also knows another
-    /// directory, asks the leader to finish the replacement.
+    /// True if this node is a Raft member, and the membership has no node for another data
+    /// directory of this broker. If there is such a node, also asks the leader to finish replacing
+    /// it.
     async fn is_alone(&self) -> bool {
         let (member, others, leader) = {
             let metrics = self.raft.metrics();
             let metrics = metrics.borrow();
             let membership = metrics.membership_config.membership();
             let node = self.config.node_id();
-            // A new directory that has received only the leader's vote knows no members yet.
+            // A node on a new data directory has an empty membership while it has received only the
+            // leader's vote.
             let member = membership.get_node(&node.0).is_some();
             (member, other_nodes(membership, node), metrics.current_leader)
         };
@@ -313,7 +322,8 @@ pub(crate) async fn find_leader(config: &MetadataConfig, peers: &PeerPool) -> Op
     others.max_by_key(|leader| leader.term)
 }
 
-/// Decides the step for an existing member, whose membership config is at `membership_index`.
+/// Decides the next step for a node that is already a member. `membership_index` is the log index
+/// of its membership config.
 fn decide_for_member(config: &MetadataConfig, membership_index: u64, answers: &HelloResults) -> Step {
     if let Some(step) = replaced(config, membership_index, answers) {
         return step;
@@ -329,7 +339,8 @@ fn decide_for_member(config: &MetadataConfig, membership_index: u64, answers: &H
         return Step::Proceed;
     }
     match strangers.first() {
-        // A single voter of another cluster may itself be the misconfigured one.
+        // Refuse only if most voters belong to another cluster. A single such voter may itself be
+        // misconfigured.
         Some(refusal) if strangers.len() * 2 > config.voters.len() => Step::Refuse(FormError::OtherCluster {
             broker: config.broker,
             refusal: (*refusal).clone(),
@@ -339,11 +350,13 @@ fn decide_for_member(config: &MetadataConfig, membership_index: u64, answers: &H
     }
 }
 
-/// Checks whether another directory has replaced this one, using memberships newer than this
-/// node's. One voter is not proof, because its membership change may never have committed.
+/// Checks whether this broker's data directory has been replaced by another. Only memberships newer
+/// than this node's own count as evidence. A single voter's report is not enough, because the
+/// membership change that it knows may never have committed.
 fn replaced(config: &MetadataConfig, membership_index: u64, answers: &HelloResults) -> Option<Step> {
     let me = config.node_id();
-    // A lagging voter may not know yet that this node was admitted.
+    // Check the newest membership first, because a lagging voter may not know yet that this node
+    // was admitted.
     let newest = members(answers).max_by_key(|answer| answer.membership_index)?;
     if newest.member_node_ids.contains(&me.0) {
         return None;
@@ -375,8 +388,8 @@ fn replaced(config: &MetadataConfig, membership_index: u64, answers: &HelloResul
     })
 }
 
-/// Describes what the cluster is waiting for if it lacks a majority. Returns `None` if a majority
-/// of the voters is up on the data directories that the cluster knows.
+/// Returns `None` if a majority of the voters are running with their registered data directories.
+/// Otherwise returns a message that describes which voters are missing.
 fn lost_majority(config: &MetadataConfig, voters: &[u64], answers: &HelloResults) -> Option<String> {
     let broker_of = |node: &u64| RaftNodeId(*node).broker();
     let brokers: BTreeSet<BrokerId> = voters.iter().filter_map(broker_of).collect();
@@ -407,7 +420,7 @@ fn lost_majority(config: &MetadataConfig, voters: &[u64], answers: &HelloResults
     ))
 }
 
-/// Decides the step for a pristine node.
+/// Decides the next step for a node that has no Raft state yet.
 fn decide(config: &MetadataConfig, answers: &HelloResults) -> Step {
     let me = config.node_id();
     let known: Vec<u64> = members(answers)
@@ -466,7 +479,7 @@ fn decide(config: &MetadataConfig, answers: &HelloResults) -> Step {
     )
 }
 
-/// True if the responding node is pristine and belongs to broker `id`.
+/// True if the responding node has no Raft state yet and belongs to broker `id`.
 fn fits(id: BrokerId, answer: &pb::HelloResponse) -> bool {
     answer.pristine && RaftNodeId(answer.node_id).broker() == Some(id)
 }

@@ -49,7 +49,7 @@ fn snapshot(data: &[u8]) {
     let _ = SnapshotState::from_bytes(data);
     let mut sealed = SnapshotState::MAGIC.to_vec();
     sealed.extend_from_slice(data.strip_prefix(SnapshotState::MAGIC).unwrap_or(data));
-    // The last four bytes of a complete snapshot are its old checksum.
+    // Treat the last four bytes as the old checksum, and replace them with the correct checksum.
     if let Some((body, _)) = sealed.split_last_chunk::<4>() {
         let bytes = [body, &crc32c::crc32c(body).to_le_bytes()].concat();
         if let Ok((_, state)) = SnapshotState::from_bytes(&bytes) {

@@ -42,7 +42,9 @@ const RAFT_THREADS: usize = 2;
 const NAMING_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum size of a snapshot segment on the wire, in bytes.
 const SNAPSHOT_SEGMENT_BYTES: u64 = 1024 * 1024;
-/// Maximum number of log entries per call. Even the largest commands then fit into one message.
+/// Maximum number of log entries per `AppendEntries` request. Together with the log store's limit
+/// on bytes per read, this keeps a request within the gRPC message size limit, even with the
+/// largest commands.
 const MAX_ENTRIES_PER_CALL: u64 = 256;
 /// Time for which a shutdown waits for the last users of the database.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -83,7 +85,8 @@ struct Inner {
     inbound: Arc<InboundCalls>,
     leadership: Arc<Leadership>,
     agreement: Agreement,
-    /// Describes the conflict if the leader's log contradicts an entry that this node applied.
+    /// Set if the leader's log contradicts an entry that this node has applied. Describes the
+    /// conflict.
     contradiction: OnceLock<String>,
     supported_levels: Mutex<SupportedLevels>,
     waits: Arc<DiskWaits>,
@@ -106,9 +109,9 @@ impl Drop for Inner {
 }
 
 impl Metadata {
-    /// Opens the metadata folder and starts Raft on its own runtime. The node then finds its
-    /// cluster in the background, so the peer listener must serve [`Metadata::raft_service`] soon.
-    /// [`Metadata::formed`] returns the result.
+    /// Opens the metadata folder and starts Raft on its own runtime. The node then looks for its
+    /// cluster in the background, so the caller must soon serve [`Metadata::raft_service`] on the
+    /// peer listener. Use [`Metadata::formed`] to wait until the node has found its cluster.
     pub async fn start(config: MetadataConfig, peers: PeerPool) -> Result<Self, StartError> {
         let runtime = tokio::runtime::Builder::new_multi_thread()
             .worker_threads(RAFT_THREADS)
@@ -192,21 +195,21 @@ impl Metadata {
         self.inner.config.raft.heartbeat
     }
 
-    /// Reports that the connection to the metadata leader broke. Its liveness is then checked
-    /// immediately, instead of after a period of silence.
+    /// Reports that the connection to the metadata leader broke. This triggers an immediate check
+    /// of whether the leader is alive, without waiting for missed heartbeats.
     pub fn lose_leader(&self, leader: BrokerId) {
         self.inner.contact.lose_leader(leader);
     }
 
-    /// Returns the last metadata leader and the time since its connection broke, unless a leader
-    /// has called since.
+    /// If the connection to the last metadata leader broke, returns that leader and the time since
+    /// the break. Returns `None` once any leader has sent a message again.
     pub fn lost_leader(&self) -> Option<(BrokerId, Duration)> {
         self.inner.contact.lost_leader()
     }
 
     /// Steps down if this broker is the metadata leader, and does not campaign for ten maximum
-    /// election timeouts. Another voter takes over after two to three seconds. `why` completes
-    /// "this broker gives up leading the metadata: …".
+    /// election timeouts. Another voter takes over after two to three seconds. `why` is the reason,
+    /// which is logged after "this broker gives up leading the metadata: ".
     ///
     /// Returns immediately, works on any thread and needs no disk. From then on this broker appends
     /// no proposals locally, sends no leader heartbeats, and does not report itself as leader. A
@@ -221,14 +224,15 @@ impl Metadata {
         }
     }
 
-    /// Records an inbound call of any kind from `broker`. If too few voters call a metadata leader,
-    /// it asks whether they can reach it, and steps down if they cannot.
+    /// Records an inbound request of any kind from `broker`. A metadata leader that receives
+    /// requests from too few voters polls them, and steps down if they cannot reach it.
     pub fn note_call(&self, broker: BrokerId) {
         self.inner.inbound.record(broker);
     }
 
-    /// Records the feature level that a broker reports to support. 0 means the first level. The
-    /// leader refuses to raise the cluster's level until every registered broker has reported.
+    /// Records the feature level that a broker supports, as reported by that broker. 0 means
+    /// level 1. The leader refuses to raise the cluster's level until every registered broker has
+    /// reported.
     pub fn note_supported_level(&self, broker: BrokerId, level: u32) {
         self.inner
             .supported_levels
@@ -236,8 +240,8 @@ impl Metadata {
             .insert(broker, codec::command::level_from(level));
     }
 
-    /// Forgets the reported feature levels. Called when a leadership begins, because brokers may
-    /// have restarted with other versions since they reported.
+    /// Forgets the reported feature levels. Called when this broker becomes the metadata leader,
+    /// because brokers may have restarted with other Tidelog versions since they reported.
     pub fn clear_supported_levels(&self) {
         self.inner.supported_levels.lock().clear();
     }
@@ -309,11 +313,12 @@ impl Metadata {
         self.inner.contradiction.get().cloned().or(stopped)
     }
 
-    /// Checks that a leader's entries match those that this node applied. If they differ, stops
-    /// Raft and with it the broker, which would otherwise serve different metadata than the rest of
-    /// the cluster.
+    /// Checks that the entries in a leader's request match the entries that this node has applied.
+    /// If they differ, stops Raft, which stops the broker. Otherwise the broker would serve
+    /// different metadata than the rest of the cluster.
     pub(crate) fn check_agreement(&self, request: &AppendEntriesRequest<TypeConfig>) -> Result<(), Status> {
-        // A deposed leader may hold uncommitted entries. Raft rejects its request anyway.
+        // Skip the check for a deposed leader, which may hold uncommitted entries. Raft rejects its
+        // request anyway.
         if request.vote < self.inner.raft.metrics().borrow().vote {
             return Ok(());
         }
@@ -333,15 +338,15 @@ impl Metadata {
 
     /// Waits until Raft fails or is shut down; the broker must stop then.
     pub async fn failed(&self) -> String {
-        // Server metrics seldom change, so there are few wakeups, and their channel closes when
-        // Raft stops.
+        // Watch the server metrics: their channel closes when Raft stops, and they seldom change,
+        // so there are few wakeups.
         let mut server = self.inner.raft.server_metrics();
         while server.changed().await.is_ok() {}
         self.failure().unwrap_or_else(|| "raft is gone".to_owned())
     }
 
-    /// Stops sending leader heartbeats. When all voters shut down together, the last one would
-    /// otherwise log that the others do not respond.
+    /// Stops sending leader heartbeats. Without this, a leader that shuts down together with all
+    /// other voters would log that they do not respond.
     pub fn stop_heartbeats(&self) {
         self.inner.raft.runtime_config().heartbeat(false);
     }
@@ -360,8 +365,8 @@ impl Metadata {
         }
     }
 
-    /// Records the address that a broker reports. For voters, the configured address takes
-    /// precedence.
+    /// Records the peer address that a broker reports. Ignored for voters, whose configured address
+    /// takes precedence.
     pub(crate) fn note_address(&self, broker: BrokerId, address: &str) {
         if !self.inner.config.voters.contains_key(&broker) {
             self.peers().set_address(broker, address);
@@ -500,16 +505,17 @@ fn raft_config(raft: &RaftConfig) -> Result<Config, StartError> {
         snapshot_max_chunk_size: SNAPSHOT_SEGMENT_BYTES,
         max_payload_entries: MAX_ENTRIES_PER_CALL,
         snapshot_policy: SnapshotPolicy::LogsSinceLast(raft.snapshot_after),
-        // A follower further behind than this is sent a snapshot, which only helps if there is a
-        // newer one.
+        // A follower that lags by more entries than this is sent a snapshot. With this threshold, a
+        // snapshot that is ahead of that follower exists.
         replication_lag_threshold: raft.snapshot_after + raft.keep_after_snapshot,
         max_in_snapshot_log_to_keep: raft.keep_after_snapshot,
         ..Config::default()
     };
     let timings = |error: openraft::ConfigError| StartError::Timings(error.to_string());
     config = config.validate().map_err(timings)?;
-    // openraft's lease equals its maximum election timeout, even if the leader is known to be dead.
-    // `service.rs` implements our own lease, so make openraft's as short as allowed.
+    // openraft's leader lease equals its maximum election timeout, and applies even if the leader
+    // is known to be dead. `service.rs` implements its own lease, so make openraft's lease as short
+    // as allowed.
     config.election_timeout_min = config.heartbeat_interval + 1;
     config.election_timeout_max = ms(crate::config::openraft_lease(raft.heartbeat));
     config.validate().map_err(timings)
@@ -541,7 +547,8 @@ async fn follow_image(
     }
 }
 
-/// Assigns the cluster its id, if this node leads while the cluster has none.
+/// Assigns a new cluster its id. Proposes the id only while this node is the leader and the cluster
+/// has no id yet.
 async fn name_cluster(raft: Raft, mut images: watch::Receiver<Arc<ClusterImage>>, stop: CancellationToken) {
     let mut metrics = raft.metrics();
     loop {

@@ -1,9 +1,10 @@
 //! Tracks which broker is the metadata leader.
 //!
-//! A follower learns the leader from the leader's own calls. An unreachable node learns of no
-//! election, because others cannot connect to it or use its old address. It could neither send its
-//! new address to the new leader, nor learn from it what is wrong. So a node that has had no call
-//! from a leader for a whole lease asks the voters for the leader, and contacts that broker.
+//! A follower normally learns who leads from the leader's own messages. An unreachable node never
+//! learns of an election that way, because the others cannot connect to it, or still use its old
+//! address. The node could then neither send its new address to the new leader, nor find out what
+//! is wrong. So a node that has received no message from a leader for a whole lease period asks the
+//! voters who the leader is, and contacts that broker.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -50,8 +51,9 @@ impl LeaderTracker {
                 let is_given_up = resigns && server.current_leader == Some(server.id);
                 let broker = server.current_leader.and_then(|node| RaftNodeId(node).broker());
                 let term = server.vote.leader_id().term;
-                // A node that was elected but is not confirmed as leader yet has an uncommitted
-                // vote. While a snapshot arrives, the vote may also be older than the leader.
+                // Report a leader only if the stored vote is committed and is a vote for that
+                // leader. The vote is uncommitted while an elected node is not yet confirmed as
+                // leader. While a snapshot arrives, the vote may still be for an earlier leader.
                 let is_of_leader = server.vote.leader_id().voted_for() == server.current_leader;
                 let observed = broker
                     .filter(|_| server.vote.is_committed() && is_of_leader && !is_given_up)
@@ -72,7 +74,8 @@ impl LeaderTracker {
         }
     }
 
-    /// Queries the voters for the leader while no leader calls this node. Runs until stopped.
+    /// Asks the voters who the leader is, whenever this node receives no messages from a leader.
+    /// Runs until stopped.
     async fn poll_voters(self, reported: watch::Sender<Option<MetadataLeader>>, stop: CancellationToken) {
         let polling = async {
             loop {

@@ -1,7 +1,8 @@
 //! Cluster metadata, replicated by Raft.
 //!
 //! openraft replicates the commands of [`tidelog_cluster`]. This crate provides everything around
-//! it: the log and the state in a separate RocksDB, the calls between nodes, and cluster formation.
+//! openraft: the log and the state in a separate RocksDB, the RPCs between nodes, and cluster
+//! formation.
 //!
 //! ```no_run
 //! # async fn start(config: tidelog_metadata::MetadataConfig) -> Result<(), Box<dyn std::error::Error>> {
@@ -23,16 +24,16 @@
 //!
 //! - [`handle`]: [`Metadata`], the handle that the rest of the broker holds
 //! - [`mod@propose`]: proposing commands to the local or remote leader
-//! - [`peer`]: channels between brokers, with an identity on every call
-//! - [`forming`]: a cluster's first start, wiped disks and learners; `membership_change`: the
-//!   leader's side of joining
+//! - [`peer`]: channels between brokers, with an identity on every request
+//! - [`forming`]: a cluster's first start, wiped disks and learners
+//! - `membership_change`: how the leader admits a joining node
 //! - [`service`]: the services of the peer listener
 //! - `store`: log, vote, state and snapshots on disk
 //! - `codec`: protobuf, on disk and between brokers
-//! - `network`, `reach`, `contact`: Raft's calls, which brokers respond to them, and the leader's
-//!   last call
-//! - `raft_election`, `pre_vote`: when this node campaigns, and the pre-vote before it
-//! - `leader`: the current leader, even on a node that receives no calls
+//! - `network`, `reach`: Raft's outgoing requests, and which brokers respond to them
+//! - `contact`: when this node last received a message from the leader
+//! - `raft_election`, `pre_vote`: when this node campaigns, and the pre-vote that comes first
+//! - `leader`: the current leader, even on a node that no other node can reach
 //! - `step_down`, `quorum_check`: stepping down, and detecting that the leader is cut off
 //! - `quorum`, `sleep`: time since the last quorum acknowledgement, including system suspend
 

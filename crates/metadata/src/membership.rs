@@ -5,7 +5,8 @@ use std::collections::BTreeSet;
 use crate::node_id::RaftNodeId;
 use crate::raft_types::Membership;
 
-/// Returns the members that belong to the same broker as `node`, but to other directories.
+/// Returns the Raft members that belong to the same broker as `node`, but to a different data
+/// directory.
 pub(crate) fn other_nodes(membership: &Membership, node: RaftNodeId) -> BTreeSet<u64> {
     membership
         .nodes()

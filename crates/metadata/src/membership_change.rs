@@ -1,20 +1,23 @@
-//! Admits a node to the group: a learner, or the new directory of a broker that lost its old one.
+//! Admits a node to the Raft group: either a new learner, or a broker whose old data directory was
+//! lost and that now has a new one.
 //!
-//! The leader does this on the node's request (`forming.rs`). The node retries until it is done, so
-//! if a leader dies halfway, the next leader finishes the change:
+//! The leader does this on the node's request (`forming.rs`). The node retries until the change is
+//! complete, so if a leader dies halfway, the next leader finishes it:
 //!
-//! 1. The leader checks that the old node is gone. It is not gone if it is the leader itself, if
-//!    its directory has a session, or if any node but the new one responds at the broker's address.
-//! 2. The new node becomes a learner and catches up to the log end as of the request. Otherwise a
-//!    commit could wait for it while it copies the log, or forever.
-//! 3. A membership change replaces the old node with the new one. This needs a majority of the old
-//!    voters *and* of the new voters (joint consensus). So entries committed with the old node's
-//!    help are known to a majority without it.
+//! 1. The leader checks that the old node is gone. The old node counts as alive if it is the leader
+//!    itself, if its data directory still has a session, or if any node other than the new node
+//!    responds at the broker's address.
+//! 2. The new node becomes a learner, and catches up to where the log ended when it sent the
+//!    request. Otherwise a commit could have to wait while the node copies the log, possibly
+//!    forever.
+//! 3. A membership change replaces the old node with the new node. This needs a majority of the old
+//!    voters *and* of the new voters (joint consensus). So every entry that was committed with the
+//!    old node's help is held by a majority that does not include the old node.
 //! 4. The broker's other non-voting nodes are removed.
 //!
 //! Step 1 keeps two processes with the same broker id from replacing each other: the live member
 //! keeps its place. The log's safety comes from step 3, together with a distinct node id for every
-//! directory (M30).
+//! data directory (M30).
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -44,8 +47,8 @@ pub(crate) async fn admit(metadata: &Metadata, node: RaftNodeId, address: &str) 
     let others = other_nodes(&before, node);
     if others.is_empty() {
         if before.get_node(&node.0).is_none() {
-            // Check reachability first. An unreachable learner would get no log, and its operator
-            // no explanation.
+            // Check reachability first. An unreachable learner would never receive the log, and its
+            // operator would get no explanation.
             metadata.note_address(broker, address);
             let reached = metadata.peers().reaches(broker).await;
             reached.map_err(Status::failed_precondition)?;
@@ -54,7 +57,7 @@ pub(crate) async fn admit(metadata: &Metadata, node: RaftNodeId, address: &str) 
         return Ok(());
     }
     others_are_gone(metadata, broker, node, &others).await?;
-    // If a change is unfinished, use its target voters.
+    // If a membership change is unfinished, start from the voter set that it is moving to.
     let voters = before.get_joint_config().last().cloned().unwrap_or_default();
     let voted = before.voter_ids().any(|voter| others.contains(&voter));
     if voted || voters.contains(&node.0) {
@@ -103,8 +106,9 @@ async fn add_learner(metadata: &Metadata, node: RaftNodeId, address: &str) -> Re
     added.map(|_| ()).map_err(|error| not_taken(node, &error))
 }
 
-/// Waits until `node` has the log up to `last`. For openraft, caught up only means that the node
-/// needs no snapshot, so it may be thousands of entries behind.
+/// Waits until `node` has the log up to index `last`. openraft's own notion of "caught up" is too
+/// weak: it only means that the node needs no snapshot, so the node may be thousands of entries
+/// behind.
 async fn has_caught_up(
     mut metrics: watch::Receiver<RaftMetrics<u64, BasicNode>>,
     node: RaftNodeId,
@@ -133,14 +137,15 @@ async fn change(
     node: RaftNodeId,
     change: ChangeMembers<u64, BasicNode>,
 ) -> Result<(), Status> {
-    // A replaced voter is not retained as a learner. When learners are removed, the other nodes are
-    // retained.
+    // `retain` is false when a voter is replaced, so that the old voter does not stay on as a
+    // learner. It is true when learners are removed, so that all other nodes stay.
     let retain = matches!(change, ChangeMembers::RemoveNodes(_));
     let changed = metadata.raft().change_membership(change, retain).await;
     changed.map(|_| ()).map_err(|error| not_taken(node, &error))
 }
 
-/// Fails unless the broker's other nodes are gone, as far as the cluster can know.
+/// Fails unless the nodes of this broker's other data directories are gone, as far as the cluster
+/// can know.
 async fn others_are_gone(
     metadata: &Metadata,
     broker: BrokerId,

@@ -1,5 +1,6 @@
-//! The client side of pre-vote. It runs before an election, and on a leader that receives no calls.
-//! The rules are in [`tidelog_cluster::voting`], and `service.rs` serves the requests.
+//! The client side of pre-vote. A pre-vote runs before an election, and on a leader that receives
+//! no requests from the other voters. The rules are in [`tidelog_cluster::voting`], and
+//! `service.rs` serves the requests.
 
 use std::time::Duration;
 
@@ -14,7 +15,7 @@ use crate::node_id::RaftNodeId;
 use crate::peer::{Lane, PeerPool};
 use crate::raft_types::{LogId, Raft};
 
-/// Interval at which the condition is checked again while responses are pending.
+/// Interval at which `poll_until` rechecks its condition while responses are pending.
 const CHECK_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Sends pre-vote requests to the other voters.

@@ -31,8 +31,8 @@ const RETRY_PAUSE: Duration = Duration::from_millis(50);
 /// Timeout of each attempt when several possible leaders are tried in turn.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Error for a proposal without an outcome. Retrying is always safe, because commands compare and
-/// set.
+/// Error for a proposal without an outcome. Retrying is always safe, because every command is a
+/// compare-and-set.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum ProposeError {
     /// No leader accepted the command in time. It is not in the log.
@@ -79,8 +79,9 @@ impl Metadata {
         })
     }
 
-    /// Forwards a command to each other voter in turn, until the leader decides it. Needs no local
-    /// disk, so it works on a broker that cannot learn the leader because its disk hangs.
+    /// Forwards a command to each of the other voters in turn, until it reaches the leader and gets
+    /// an outcome. This needs no local disk, so it works on a broker whose disk hangs and that
+    /// therefore cannot learn who the leader is.
     pub async fn propose_elsewhere(
         &self,
         command: &Command,
@@ -142,8 +143,8 @@ impl Metadata {
         })
     }
 
-    /// Returns a refusal if this broker leads and `command` registers a data directory that has
-    /// been replaced.
+    /// Returns a refusal if this broker is the metadata leader, and `command` registers a broker
+    /// with a data directory that has been replaced.
     fn refuse_replaced(&self, command: &Command) -> Option<Outcome> {
         let Command::RegisterBroker(register) = command else {
             return None;
@@ -193,7 +194,8 @@ impl Metadata {
     /// Proposes to the local Raft, if this broker leads.
     pub(crate) async fn propose_here(&self, command: &Command, timeout: Duration) -> LocalProposal {
         let bytes = EncodedCommand(command::to_bytes(command));
-        // Check forwarded commands too, whatever their sender checked.
+        // Check the size here too, because a forwarded command may not have been checked by its
+        // sender.
         if let Some(refused) = self.refuse_too_large(bytes.0.len()) {
             return LocalProposal::Applied(refused);
         }

@@ -8,10 +8,12 @@ use tokio::sync::watch;
 
 use crate::sleep::{Sleep, since_boot};
 
-/// Reads the time since the last quorum acknowledgement from openraft's metrics. openraft updates
-/// them several times a second, but not while its log waits for a sync, so the time since the last
-/// update is added. Time spent in system suspend is added too, because the others have elected a
-/// new leader meanwhile.
+/// Reads the time since the last quorum acknowledgement from openraft's metrics, with two
+/// corrections:
+///
+/// - The time since the last metrics update is added. openraft updates the metrics several times a
+///   second, but not while its log waits for a sync.
+/// - Time spent in system suspend is added, because the other voters elect a new leader meanwhile.
 pub(crate) struct QuorumAck(Mutex<AckState>);
 
 struct AckState {
@@ -30,8 +32,9 @@ impl QuorumAck {
         }))
     }
 
-    /// Returns `None` if this node does not lead or has no acknowledgement yet. The error is at
-    /// most the time since the previous call, and broker heartbeats call this twice a second.
+    /// Returns the time since the last quorum acknowledgement, or `None` if this node does not lead
+    /// or has no acknowledgement yet. The result is off by at most the time since this method was
+    /// last called. Broker heartbeats call it twice a second.
     pub(crate) fn since(&self) -> Option<Duration> {
         let mut reported = self.0.lock();
         if reported.metrics.has_changed().unwrap_or(false) {

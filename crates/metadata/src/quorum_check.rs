@@ -69,8 +69,8 @@ pub(crate) async fn run(
     stop.run_until_cancelled(checking).await;
 }
 
-/// True if this node has led without a majority for too long. `leader_since` holds the term and
-/// start time of its leadership.
+/// True if this node has been leader for too long without acknowledgements from a majority.
+/// `leader_since` holds the term and the time at which this node became leader.
 fn lacks_quorum(pre_voter: &PreVoter, lease: Duration, leader_since: &mut Option<(u64, Instant)>) -> bool {
     let metrics = pre_voter.raft.metrics();
     let metrics = metrics.borrow();

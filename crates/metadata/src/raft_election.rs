@@ -1,21 +1,24 @@
 //! Decides when this node campaigns, always with a pre-vote first.
 //!
-//! openraft's own elections are disabled. On a node that receives no calls, openraft would raise
+//! openraft's own elections are disabled. On a node that receives no messages, openraft would raise
 //! the term again and again, and depose a healthy leader once the node is reconnected. Here a node
-//! runs a pre-vote ([`tidelog_cluster::voting`]) and calls an election only if a majority supports
-//! it. A pre-vote is harmless, so the node repeats it until a leader calls:
+//! runs a pre-vote ([`tidelog_cluster::voting`]) and starts an election only if a majority supports
+//! it. A pre-vote is harmless, so the node repeats it until a message from a leader arrives. A
+//! pre-vote starts in three cases:
 //!
-//! 1. A follower dials its leader after one and a half heartbeats of silence, or when its
-//!    connection to the leader breaks. If the dial is refused, the leader is dead, and other voters
-//!    that find the same will support a candidate. The follower starts the pre-vote after a short
-//!    random delay, so that two followers seldom collide. Any other failure counts as silence: the
-//!    follower waits for the leader's lease to expire, plus an election timeout unless the leader
-//!    closed its connection.
-//! 2. A restarted voter starts a pre-vote immediately. If there is a leader, the pre-vote fails.
-//! 3. A node that knows no leader because an election failed waits for an election timeout, and
+//! 1. The leader may have failed. A follower dials its leader after one and a half heartbeat
+//!    intervals of silence, or when its connection to the leader breaks. If the dial is refused,
+//!    the leader is dead, and other voters whose dials are refused will support a candidate. The
+//!    follower then starts the pre-vote after a short random delay, so that two followers seldom
+//!    collide. After any other dial result, the follower waits for the leader's lease to expire.
+//!    Unless the leader closed its connection, the follower also waits for an election timeout.
+//! 2. A voter has restarted. It starts a pre-vote immediately. If there is a leader, the pre-vote
+//!    fails.
+//! 3. An election has failed, so the node knows no leader. It waits for an election timeout, and
 //!    longer on a slow disk.
 //!
-//! A cluster's first election is part of forming it (`forming.rs`). If it fails, case 3 applies.
+//! A cluster's first election is part of forming the cluster (`forming.rs`). If that election
+//! fails, case 3 applies.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
@@ -36,9 +39,10 @@ use crate::runtime::SYNC_TIMEOUT;
 use crate::step_down::{self, Leadership};
 
 const DIAL_TIMEOUT: Duration = Duration::from_millis(200);
-/// Maximum random delay before a pre-vote round, and initially between rounds.
+/// Maximum random delay before a pre-vote round. Also the initial maximum pause between two rounds.
 const SPREAD: Duration = Duration::from_millis(140);
-/// Maximum number of sequential syncs between a vote and the winner's first call.
+/// Maximum number of sequential disk syncs between casting a vote and receiving the first message
+/// from the elected leader.
 const SYNCS_TO_LEAD: u32 = 4;
 
 pub(crate) struct Elections {
@@ -60,8 +64,8 @@ impl Elections {
         while stop.run_until_cancelled(self.watch()).await.is_some() {}
     }
 
-    /// Waits until the leader is suspected to have failed, and handles that once. Only waits while
-    /// this node leads.
+    /// Waits until the leader is suspected to have failed, then checks the leader and campaigns if
+    /// necessary. While this node is the leader, it only waits.
     async fn watch(&self) {
         let mut server = self.pre_voter.raft.server_metrics();
         if server.borrow_and_update().state == ServerState::Leader {
@@ -102,8 +106,9 @@ impl Elections {
         self.campaign(follows, last, delay.since).await;
     }
 
-    /// Dials the leader. If its connection has just broken and the dial is inconclusive, dials
-    /// again, because a dying process may lose its connections just before its listener.
+    /// Dials the leader. If the connection to the leader has just broken and the dial is
+    /// inconclusive, dials a second time. A dying process may close its connections just before its
+    /// listener, so the second dial may be refused.
     async fn dial(&self, leader: BrokerId, is_lost: bool) -> Dial {
         let dial = self.pre_voter.peers.dial(leader, DIAL_TIMEOUT).await;
         if !is_lost || dial != Dial::Unclear {
@@ -130,7 +135,8 @@ impl Elections {
         lost.is_ok()
     }
 
-    /// Repeats the pre-vote until a leader calls, or calls an election once this node may campaign.
+    /// Repeats the pre-vote until it succeeds, then starts an election. Gives up if a leader or
+    /// another candidate contacts this node first.
     async fn campaign(&self, follows: KnownLeader, last: Instant, since: &str) {
         let is_unchanged = || self.contact.at() == last && self.may_campaign() == Some(follows);
         let majority_since = Mutex::new(None::<Instant>);
@@ -156,7 +162,8 @@ impl Elections {
                 return;
             }
             tokio::time::sleep(within(pause)).await;
-            // Starting voters come up either soon or much later, so back off.
+            // Voters that are still starting come up either soon or much later, so back off after
+            // `DEFER_TIMEOUT`.
             if last.elapsed() > DEFER_TIMEOUT {
                 pause = (2 * pause).min(self.timings.election_max);
             }
@@ -173,15 +180,15 @@ impl Elections {
         if let Err(error) = self.pre_voter.raft.trigger().elect().await {
             tracing::warn!(%error, "raft stopped");
         }
-        // This call queues behind the sync of the node's own vote. Vote requests are sent only
-        // after that sync.
+        // Measure how long the node takes to sync its own vote: this no-op call queues behind that
+        // sync. Vote requests are sent only after the sync.
         let begun = Instant::now();
         let _ = self.pre_voter.raft.with_raft_state(|_| ()).await;
         *self.contact.vote_took.lock() = begun.elapsed();
     }
 
-    /// Returns the followed leader if this node may campaign: it is a voter, does not lead, and has
-    /// not stepped down recently.
+    /// Returns `Some` if this node may campaign: it is a voter, is not the leader, and has not
+    /// stepped down recently. The value is the leader that the node currently follows, if any.
     fn may_campaign(&self) -> Option<KnownLeader> {
         let metrics = self.pre_voter.raft.metrics();
         let metrics = metrics.borrow();
@@ -202,7 +209,8 @@ impl Elections {
 #[derive(Debug, PartialEq, Eq)]
 struct ElectionDelay {
     at_least: Duration,
-    /// Maximum additional random delay. It counts from now if `at_least` has already passed.
+    /// Maximum random delay that is added to `at_least`. If `at_least` has already passed, the
+    /// random delay starts now.
     jitter: Duration,
     /// Reason for the election, used as the start of a log message.
     since: &'static str,
@@ -215,8 +223,9 @@ impl ElectionDelay {
         since: "this broker was started, and nobody leads the metadata",
     };
 
-    /// Chooses the delay from the outcome of dialling the leader, and from whether its connection
-    /// broke. If the leader may be alive, no voter grants a vote before its lease expires.
+    /// Chooses the delay from the outcome of dialling the leader, and from whether the connection
+    /// to the leader broke (`is_lost`). If the leader may be alive, the delay covers the leader's
+    /// lease, because no voter grants a vote before that lease expires.
     fn with(dial: Dial, is_lost: bool, timings: &RaftConfig) -> Self {
         let lease = timings.election_max;
         match dial {

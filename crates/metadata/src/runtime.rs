@@ -1,14 +1,16 @@
-//! openraft's runtime: Tokio, except that `network.rs` decides the timeouts of calls.
+//! openraft's runtime: Tokio, except that openraft's RPC timeouts are raised, so that `network.rs`
+//! decides the real timeouts.
 //!
-//! openraft waits one heartbeat for an append, and as long for a vote
-//! ([`crate::config::openraft_lease`]). Voters that need longer to sync could never keep a leader.
+//! By default openraft waits only one heartbeat interval for the response to an append or a vote
+//! request ([`crate::config::openraft_lease`]). Voters that need longer to sync their disk could
+//! then never keep a leader.
 
 use std::time::Duration;
 
 use openraft::{AsyncRuntime, OptionalSend as Sendable, TokioRuntime as Tokio};
 
-/// Time that a voter may take to sync and respond. openraft's own timeouts are raised to at least
-/// this.
+/// Time that a voter may take to sync its disk and respond. openraft's own timeouts are raised to
+/// at least this value.
 pub(crate) const SYNC_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Debug, Default, PartialEq, Eq)]

@@ -85,7 +85,7 @@ fn stopped(error: &impl std::fmt::Display) -> Status {
     Status::unavailable(format!("the metadata of this broker stopped: {error}"))
 }
 
-/// Refuses a vote for a node that does not belong to the sending broker.
+/// Refuses a request whose Raft vote names a node of a different broker than the sender.
 fn check_caller(from: BrokerId, vote: &Vote) -> Result<(), Status> {
     let node = RaftNodeId(vote.leader_id.node_id);
     if node.broker() == Some(from) {
@@ -97,7 +97,8 @@ fn check_caller(from: BrokerId, vote: &Vote) -> Result<(), Status> {
 }
 
 impl RaftCalls {
-    /// Refuses a call addressed to a node on a former data directory (M30).
+    /// Refuses a request that is addressed to another node id, such as the id that this broker had
+    /// with a previous data directory (M30).
     fn check_target(&self, to_node: u64) -> Result<(), Status> {
         if to_node == self.node.0 {
             return Ok(());
@@ -132,16 +133,17 @@ impl RaftCalls {
         metrics.membership_config.log_id().map_or(0, |id| id.index)
     }
 
-    /// True if this node leads and refuses every vote.
+    /// True if this node is the leader and still holds its lease, in which case it refuses every
+    /// vote request.
     fn holds_lease(&self) -> bool {
         let metadata = &self.metadata;
         !metadata.leadership().is_resigning()
             && holds_lease(metadata.since_quorum_ack(), metadata.election_max())
     }
 
-    /// Returns a vote rejection if a leader other than `candidate` is active. openraft would grant
-    /// the vote, because its lease is minimal here (`handle.rs`) and a leader receives no leader
-    /// calls.
+    /// Returns a vote rejection if a leader other than `candidate` is active. openraft alone would
+    /// grant the vote: its own lease is configured to be minimal (`handle.rs`), and on the leader
+    /// itself no incoming leader messages renew that lease.
     fn refuse_while_led(&self, candidate: BrokerId) -> Option<VoteResponse<u64>> {
         if !self.has_leader(candidate) {
             return None;
@@ -151,23 +153,24 @@ impl RaftCalls {
         Some(VoteResponse::new(vote, last, false))
     }
 
-    /// The broker that this node follows.
+    /// Returns the broker that this node's Raft state names as the current leader.
     fn followed(&self) -> Option<BrokerId> {
         let metrics = self.raft.metrics();
         let leader = metrics.borrow().current_leader;
         RaftNodeId(leader?).broker()
     }
 
-    /// True if this node knows of an active leader. `candidate` does not count, because an active
-    /// leader would not campaign.
+    /// True if this node knows of an active leader other than `candidate`. If `candidate` is the
+    /// known leader, it no longer leads, or it would not be campaigning.
     fn has_leader(&self, candidate: BrokerId) -> bool {
         if self.raft.metrics().borrow().state == ServerState::Leader {
             return self.holds_lease();
         }
         let (contact, lease) = (&self.contact, self.metadata.election_max());
         let since = contact.since_leader();
-        // Wait out openraft's lease too. Promising a vote and then rejecting it costs a whole
-        // election timeout.
+        // Treat a dead leader as gone only after openraft's own lease has expired too. Otherwise
+        // this node would grant the pre-vote and openraft would then reject the real vote, which
+        // costs a whole election timeout.
         let is_gone = contact.leader_refuses() && since > Some(openraft_lease(self.metadata.heartbeat()));
         self.followed().is_some_and(|leader| leader != candidate) && is_leader_active(since, is_gone, lease)
     }
@@ -207,8 +210,8 @@ impl RaftCalls {
         })
     }
 
-    /// Explains why `node` receives no log, if this node leads and cannot reach it. Otherwise
-    /// returns an empty string.
+    /// If this node is the leader and cannot reach `node` to send it the log, returns a message
+    /// that explains why. Otherwise returns an empty string.
     async fn unreached(&self, node: u64, broker: BrokerId) -> String {
         let waits = {
             let metrics = self.raft.metrics();

@@ -7,7 +7,8 @@ use std::time::{Duration, Instant};
 
 use rustix::time::{ClockId, clock_gettime};
 
-/// Maximum difference between the two clocks that is attributed to reading them at different times.
+/// If the time since boot gains no more than this on `Instant`, the difference is attributed to
+/// reading the two clocks at slightly different moments, and not to a suspend.
 const JITTER: Duration = Duration::from_millis(10);
 
 /// Returns the time since boot, including time spent suspended.
@@ -20,7 +21,8 @@ pub fn since_boot() -> Duration {
 #[derive(Debug)]
 pub(crate) struct Sleep {
     origin: Instant,
-    /// Lead of the time since boot over the time since `origin`, at the last check.
+    /// Time since boot minus the `Instant` time elapsed since `origin`, as of the last check. A
+    /// system suspend increases this difference.
     ahead: Duration,
     /// Time when the last suspend was detected, and its length.
     last: Option<(Instant, Duration)>,
@@ -35,8 +37,9 @@ impl Sleep {
         }
     }
 
-    /// Returns the true age of an event whose age by `Instant` is `awake`. An event from before a
-    /// suspend was detected may predate the suspend, so the suspend's length is added.
+    /// Returns the real age of an event, including time spent suspended. `awake` is the event's age
+    /// as measured by `Instant`. If the event happened before the last suspend was detected, it may
+    /// predate that suspend, so the suspend's length is added.
     pub(crate) fn since(&mut self, awake: Duration, now: Instant, since_boot: Duration) -> Duration {
         let ahead = since_boot.saturating_sub(now.saturating_duration_since(self.origin));
         if ahead > self.ahead + JITTER {

@@ -2,8 +2,9 @@
 //!
 //! openraft cannot transfer leadership, and an isolated openraft leader leads forever. But a leader
 //! that votes in a later term stops leading, and voting is always safe. So the leader votes for a
-//! nonexistent node in the next term. Every real candidate of that term has a greater id, so this
-//! vote blocks no election. The other voters call an election once the leader's lease has expired.
+//! nonexistent node in the next term. Every real candidate of that term has a greater node id,
+//! which openraft ranks higher, so this vote blocks no election. The other voters start an election
+//! once the leader's lease has expired.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,7 +21,8 @@ use crate::raft_types::{LogId, Raft, Vote};
 
 /// A node id that belongs to no broker, since broker ids begin at 1.
 const NO_NODE: u64 = 0;
-/// Delay before the vote is retried. A leader grants no vote within the lease of its own election.
+/// Delay before the vote that makes the leader step down is retried. A newly elected leader rejects
+/// vote requests until its lease expires.
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Tracks whether this node is stepping down, and whether it may campaign.
@@ -99,7 +101,8 @@ async fn step_down(raft: &Raft) {
 /// stopped.
 pub(crate) async fn vote_for_no_node(raft: &Raft, later: impl FnOnce(u64) -> u64) -> bool {
     let next = later(raft.metrics().borrow().current_term);
-    // The vote is granted only if the candidate's log is at least as up to date as this node's.
+    // Claim the highest possible log id, because the vote is granted only if the candidate's log is
+    // at least as up to date as this node's.
     let last = LogId::new(CommittedLeaderId::new(next, NO_NODE), u64::MAX);
     let request = VoteRequest::new(Vote::new(next, NO_NODE), Some(last));
     let voted = raft.vote(request).await;

@@ -36,7 +36,7 @@ impl Drop for Node {
     }
 }
 
-/// Binds an address that the node's predecessor may be about to release.
+/// Binds an address, retrying while a previous node on that address has not released it yet.
 async fn bind(address: String) -> TcpListener {
     let bound = async {
         loop {
@@ -349,7 +349,8 @@ async fn m30_directory_that_lost_metadata_never_votes() {
         ..group.config(victim)
     };
 
-    // The record database is lost instead: it is new and has another directory id.
+    // Simulate losing the record database instead of the metadata: the new record database has a
+    // different directory id.
     let other_half = MetadataConfig {
         directory: DirectoryId(Uuid::new_v4()),
         cluster: None,
@@ -359,7 +360,7 @@ async fn m30_directory_that_lost_metadata_never_votes() {
     assert!(matches!(error, DbError::Foreign { .. }), "{error}");
     assert!(error.to_string().contains("on an empty one"), "{error}");
 
-    // First lose only the database, then the whole folder.
+    // First delete only the metadata database, then the whole metadata folder.
     std::fs::remove_dir_all(part_of_it.path.join("db")).unwrap();
     for _ in 0..2 {
         let error = refusal(part_of_it.clone()).await;
@@ -436,8 +437,8 @@ async fn oversized_command_is_refused_before_append() {
     };
     let last = |broker| group.node(broker).raft().metrics().borrow().last_log_index;
     let before = last(1);
-    // The command is refused by the leader, by a forwarding broker, and by the leader after
-    // forwarding.
+    // Check three cases: proposed on the leader, refused by the forwarding broker itself, and
+    // refused by the leader after forwarding.
     for broker in 1..=2 {
         let outcome = group
             .node(broker)

@@ -1,9 +1,9 @@
 //! Reserves ports for tests. The ports are locked against other test processes. They lie below the
-//! ephemeral range, so that no outgoing connection takes one while a broker is down.
+//! ephemeral range, so that no outgoing connection takes a broker's port while that broker is down.
 //!
-//! The lock is a Unix socket in Linux's abstract namespace. The kernel grants the name to one
-//! process at a time and releases it however that process ends, and no file is left behind. Like
-//! ports, these names belong to one network namespace.
+//! The lock is a Unix socket in Linux's abstract namespace. The kernel grants a socket name to one
+//! process at a time, and releases it when the process ends for any reason. No file is left behind.
+//! Like ports, these names belong to one network namespace.
 
 use std::io;
 use std::net::TcpListener;
@@ -16,9 +16,10 @@ use anyhow::{Context, Result, bail};
 /// The range of test ports. It is below Linux's ephemeral range, which begins at 32768 by default.
 const RANGE: std::ops::Range<u16> = 21_000..32_000;
 
-/// The first port of `tidelog dev`.
+/// The first port that `tidelog dev` and the documentation's examples use.
 const DOCUMENTED: u16 = 7171;
-/// Maximum wait for the documented port, and the interval between attempts.
+/// Maximum time to wait for another test to release the `DOCUMENTED` port. `POLL_INTERVAL` is the
+/// pause between attempts.
 const TIMEOUT: Duration = Duration::from_mins(5);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -42,8 +43,8 @@ pub fn reserve() -> Result<ReservedPort> {
     ports.pop().context("no port where one was reserved")
 }
 
-/// Reserves one free port per offset, all relative to the same base port. `offsets` must be
-/// ascending.
+/// Reserves the port `base + offset` for each of `offsets`, choosing a `base` for which all those
+/// ports are free. `offsets` must be ascending.
 pub fn reserve_together(offsets: &[u16]) -> Result<Vec<ReservedPort>> {
     // A random starting point makes collisions between processes rare.
     let span = RANGE.end - RANGE.start - offsets.last().copied().unwrap_or_default();
@@ -69,8 +70,9 @@ fn take(port: u16) -> Option<ReservedPort> {
     is_free.then_some(ReservedPort { port, _hold: hold })
 }
 
-/// Reserves the first port used by `tidelog dev` and the documentation. A test that uses any of
-/// those ports must hold this one. Waits while another test holds it.
+/// Reserves the first of the ports that `tidelog dev` and the documentation use. This reservation
+/// acts as the lock for all of those ports, so a test that uses any of them must hold it. Waits
+/// while another test holds it.
 pub fn documented() -> Result<ReservedPort> {
     let deadline = Instant::now() + TIMEOUT;
     loop {

@@ -1,9 +1,9 @@
-//! A pure state machine for a producer's batches to one partition. It decides which batches are
-//! sent, retried or failed.
+//! A state machine without I/O that tracks a producer's batches for one partition. It decides which
+//! batches are sent, retried or failed.
 //!
-//! This crate never reads a clock, waits or sends. Responses and the time are passed to the methods
-//! of [`SendQueue`], which return [`Effect`]s for a driver to perform in order. The client and the
-//! simulation drive the same state machine.
+//! This crate never reads a clock, waits or sends. The caller passes responses and the current time
+//! to the methods of [`SendQueue`], and performs the returned [`Effect`]s in order. The client and
+//! the simulation both use this state machine.
 //!
 //! - [`mod@send_queue`]: the state machine
 //! - [`backoff`]: pauses between retries

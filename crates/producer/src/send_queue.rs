@@ -3,30 +3,30 @@
 //!
 //! Batches are queued in sequence order. The head is the oldest batch whose outcome is unknown.
 //!
-//! 1. The queue spans at most `max_in_flight` batches. A broker remembers a producer's last five
-//!    batches (R9), so it recognises any retry of a queued batch that it has already stored. The
-//!    limit is a distance, not a count: a head that awaits its response blocks the queue even if
-//!    later batches have completed.
-//! 2. A batch gets its sequence when it is first sent. Retries keep that sequence and go out in
-//!    queue order. An out-of-order error is ignored while an earlier batch is outstanding, and the
-//!    batch is retried after that one. At the head of the queue the error is final.
-//! 3. A batch is *unresolved* once an attempt ends without showing whether it was appended, for
-//!    example after a lost stream or a replication timeout. The broker may even read that attempt
-//!    later. A later error does not resolve the batch. Only success does.
-//! 4. A batch that leaves the queue without success leaves a sequence gap, and a broker accepts
-//!    nothing after a gap in that epoch. If the batch was never appended, no later batch was or
-//!    will be, and the later batches are *void*. If it may have been appended, later unresolved
-//!    batches are retried unchanged to learn their outcome.
-//! 5. Once nothing is in flight or unresolved, the epoch is raised (KIP-360). The remaining batches
-//!    were certainly never written, and are renumbered from 0. A batch that may have been written
-//!    is never renumbered, because it could be stored twice. It either succeeds with its old
-//!    sequence or fails as possibly written.
+//! 1. The newest batch is at most `max_in_flight` positions from the head, counting both. A broker
+//!    remembers a producer's last five batches (R9), so it recognizes a retry of any queued batch
+//!    that it has already stored. Completed batches after the head still count, so a head that
+//!    awaits its response can block the queue.
+//! 2. A batch gets its sequence number when it is first sent. Retries keep that number and go out
+//!    in queue order. If a batch gets an out-of-order error while an earlier batch is outstanding,
+//!    it is retried after the earlier batch. For the head of the queue that error is final.
+//! 3. A batch is *unresolved* once an attempt ends without showing whether the batch was appended,
+//!    for example after a lost stream or a replication timeout. The broker may even process that
+//!    attempt later. Only a successful retry resolves the batch; a later error does not.
+//! 4. A batch that fails leaves a gap in the sequence numbers, and a broker accepts nothing after a
+//!    gap within the same producer epoch. If the failed batch was certainly not appended, then no
+//!    later batch was or will be, and the later batches are *void*. If it may have been appended,
+//!    later unresolved batches are retried unchanged to learn their outcome.
+//! 5. After a gap, the producer epoch is raised (KIP-360) as soon as nothing is in flight or
+//!    unresolved. The remaining batches were certainly never written, and are renumbered from 0. A
+//!    batch that may have been written is never renumbered, because it could then be stored twice.
+//!    It either succeeds with its old sequence number or fails as possibly written.
 //! 6. A batch that was refused for its size or for some of its records is *split*: new batches with
-//!    its valid records take its place in the queue. It was not stored, so 4 and 5 apply to the
-//!    batches after it.
+//!    its valid records take its place in the queue. The refused batch was not stored, so rules 4
+//!    and 5 apply to the batches after it.
 //!
-//! Each partition's queue has its own epoch, so a gap in one partition does not block another. This
-//! works because brokers track a producer's epoch and sequences per partition.
+//! Each partition's queue has its own producer epoch, so a gap in one partition does not block
+//! another. This works because brokers track a producer's epoch and sequence numbers per partition.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -53,11 +53,13 @@ pub struct Identity {
 pub struct SendQueueSettings {
     /// Whether batches carry sequences.
     pub idempotent: bool,
-    /// Maximum number of batches that the queue may span.
+    /// Maximum distance from the oldest outstanding batch to the newest, counted in batches and
+    /// including both.
     pub max_in_flight: u64,
 }
 
-/// The cause of a failed attempt, as far as the queue needs to know it.
+/// The error of a failed send attempt. The trait exposes only what the queue needs to know about
+/// it.
 pub trait Cause: Clone {
     /// Returns the broker's error code, or `None` if the attempt failed without a response.
     fn code(&self) -> Option<ErrorCode>;
@@ -86,7 +88,7 @@ pub struct NewBatch {
     pub deadline: Duration,
 }
 
-/// A batch with some of the records of a refused batch.
+/// One part of a split batch. It holds some of the records of a refused batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Part {
     /// The batch id.
@@ -109,8 +111,8 @@ pub enum AttemptOutcome<E> {
         /// True to retry without a pause, because the error named another leader.
         at_once: bool,
     },
-    /// Permanently refused in its current form. The valid records can be sent in the batches
-    /// `into`, in that order.
+    /// The broker will never accept the batch as it is. Its valid records can be resent in the
+    /// smaller batches listed in `into`, in that order.
     Split { error: E, into: Vec<Part> },
     /// No response will arrive.
     Lost { error: E },
@@ -121,7 +123,7 @@ pub enum AttemptOutcome<E> {
 pub enum FailureReason<E> {
     /// The deadline passed.
     TimedOut {
-        /// The last recorded error, unless a batch has been stored since.
+        /// The most recent error, or `None` if a batch was stored after that error.
         last: Option<E>,
     },
     /// A broker returned a final error.
@@ -165,9 +167,10 @@ pub struct SendQueue<E> {
     next_sequence: Sequence,
     entries: VecDeque<Entry>,
     next_ordinal: u64,
-    /// Counts attempts. An entry's `attempt` is the value at its last attempt.
+    /// The number that the next send attempt will get. Each entry stores the number of its last
+    /// attempt in `attempt`.
     next_attempt: u64,
-    /// True if a batch left the queue without success, which leaves a sequence gap. The epoch must
+    /// True if a batch has failed and left a gap in the sequence numbers. The producer epoch must
     /// be raised before a new batch is sent.
     broken: bool,
     /// True if the next epoch has been requested.
@@ -187,11 +190,12 @@ struct Entry {
     deadline: Duration,
     ordinal: u64,
     stamp: Option<ProducerStamp>,
-    /// The value of `next_attempt` at the last attempt, or 0 before the first.
+    /// The number of this batch's last send attempt (see `next_attempt`), or 0 before the first
+    /// attempt.
     attempt: u64,
     flight: Option<Flight>,
-    /// True if the last attempt was refused because of an earlier batch. This batch is retried
-    /// after that one.
+    /// True if the last attempt was refused as out of order while an earlier batch was outstanding.
+    /// This batch is retried only after the earlier batch has been resent.
     held: bool,
     unresolved: bool,
     void: bool,
@@ -255,14 +259,15 @@ impl<E: Cause> SendQueue<E> {
         self.entries.is_empty() || self.returned
     }
 
-    /// Records an error that keeps batches from reaching the leader. A batch that times out reports
-    /// the last such error.
+    /// Records an error that keeps batches from reaching the leader. If a batch later times out,
+    /// its failure includes the most recent such error.
     pub fn note_error(&mut self, error: &E) {
         self.last_error = Some(error.clone());
     }
 
-    /// Returns the next deadline, or the end of a backoff after `now`, if any. A batch whose
-    /// backoff has already ended waits for a broker, not for a timer.
+    /// Returns the time at which the queue next needs attention: the earliest batch deadline or the
+    /// end of the current backoff. A backoff that has already ended is ignored, because the batch
+    /// is then waiting for a broker rather than for a timer.
     pub fn next_wake(&self, now: Duration) -> Option<Duration> {
         let open = self.entries.iter().filter(|entry| !entry.given_up);
         let deadline = open.map(|entry| entry.deadline).min();
@@ -272,8 +277,8 @@ impl<E: Cause> SendQueue<E> {
         [deadline, retry].into_iter().flatten().min()
     }
 
-    /// Adds a new batch and returns the effect that sends it. Allowed only while the queue [takes
-    /// more](Self::takes_more).
+    /// Adds a new batch and returns the effect that sends it. May be called only while
+    /// [`takes_more`](Self::takes_more) returns true.
     pub fn send(&mut self, batch: NewBatch) -> Effect<E> {
         let stamp = self
             .identity
@@ -303,8 +308,8 @@ impl<E: Cause> SendQueue<E> {
             return effects;
         }
         let end = if self.broken {
-            // Unresolved batches are retried only to learn whether they were stored. The others
-            // wait for the next epoch.
+            // After a sequence gap, resend only up to the last unresolved batch, to learn whether
+            // those batches were stored. Later batches wait for the next producer epoch.
             self.entries
                 .iter()
                 .rposition(|entry| entry.unresolved)
@@ -397,8 +402,8 @@ impl<E: Cause> SendQueue<E> {
         effects
     }
 
-    /// Sets the producer id and epoch for all further sequences. Queued batches get new sequences.
-    /// None of them may have been written.
+    /// Sets the producer id and epoch, and renumbers the queued batches from sequence 0. Panics if
+    /// any queued batch may already have been written.
     pub fn set_identity(&mut self, identity: Identity) {
         assert!(
             self.entries
@@ -430,7 +435,7 @@ impl<E: Cause> SendQueue<E> {
         open.map(|entry| (entry.id, entry.may_be_written())).collect()
     }
 
-    /// Returns the last recorded error, unless a batch has been stored since.
+    /// Returns the most recent error, or `None` if a batch was stored after that error.
     pub fn last_error(&self) -> Option<&E> {
         self.last_error.as_ref()
     }
@@ -449,8 +454,8 @@ impl<E: Cause> SendQueue<E> {
                 self.sequence_refused(index, flight, error, effects);
             }
             Some(ErrorCode::DuplicateSequenceNumber) => {
-                // The batch is in the log, so there is no gap. The broker just no longer knows its
-                // offset.
+                // The batch is already in the log, so there is no sequence gap. It fails only
+                // because the broker no longer knows its offset.
                 if let Some(entry) = self.entries.remove(index)
                     && !entry.given_up
                 {
@@ -498,8 +503,8 @@ impl<E: Cause> SendQueue<E> {
         }
     }
 
-    /// Replaces a refused batch with its parts. If an earlier attempt may have been written, fails
-    /// the batch instead, because its records could be stored twice.
+    /// Replaces a refused batch with its parts. If an earlier attempt may have written the batch,
+    /// fails it instead, because resending its records could store them twice.
     fn split(&mut self, index: usize, error: &E, into: &[Part], effects: &mut Vec<Effect<E>>) {
         let whole = &self.entries[index];
         if whole.given_up || whole.unresolved || into.is_empty() {
@@ -546,7 +551,7 @@ impl<E: Cause> SendQueue<E> {
         }
     }
 
-    /// Removes a batch that was not stored. `failure` holds the reason and whether the batch may
+    /// Removes a failed batch from the queue. `failure` holds the reason and whether the batch may
     /// have been written. It is `None` if the failure was already reported.
     fn remove_failed(
         &mut self,
@@ -630,7 +635,8 @@ impl Entry {
     }
 }
 
-/// True for errors from the sequence check. Nothing was appended in these cases.
+/// True for errors from the broker's sequence number check. The broker appended nothing in these
+/// cases.
 fn is_about_sequences(code: ErrorCode) -> bool {
     matches!(
         code,
@@ -638,7 +644,7 @@ fn is_about_sequences(code: ErrorCode) -> bool {
     )
 }
 
-/// True for errors after which the batch may still be in the log (R2).
+/// True for errors that leave open whether the batch was appended to the log (R2).
 fn is_indeterminate(code: ErrorCode) -> bool {
     matches!(
         code,

@@ -29,8 +29,8 @@ impl MessageScanner {
         self.complete
     }
 
-    /// Consumes the next bytes. Returns the number of bytes received so far of the last, incomplete
-    /// message.
+    /// Consumes the next bytes of the body. Returns how many bytes of the current, still incomplete
+    /// message have been received.
     pub fn take(&mut self, mut bytes: &[u8]) -> usize {
         while let Some((&first, rest)) = bytes.split_first() {
             if self.received < HEAD_BYTES {
@@ -55,12 +55,12 @@ impl MessageScanner {
     }
 }
 
-/// A body wrapper that yields the prefix of a large message as a separate frame.
+/// A body wrapper that yields the five-byte gRPC prefix of a large message as a separate frame.
 ///
 /// tonic copies a frame into its buffer, reads the prefix, and then reserves the message length in
-/// addition to the buffered data. That copies the frame again, into a buffer of twice its size,
-/// which a cached batch would keep alive. Given only the prefix, tonic reserves the right size
-/// first.
+/// addition to the buffered data. With a whole message in one frame, that copies the frame again,
+/// into a buffer of twice its size. A cached batch would keep that oversized buffer alive. If the
+/// first frame holds only the prefix, tonic reserves the right size before it copies the message.
 pub struct SplitPrefixBody<B> {
     body: B,
     messages: MessageScanner,

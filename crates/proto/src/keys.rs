@@ -4,9 +4,10 @@
 /// refuses the call with FAILED_PRECONDITION. If the key is absent, nothing is checked.
 pub const CLUSTER_ID: &str = "tidelog-cluster-id";
 
-/// Error metadata: the broker does not belong to the call's target cluster.
+/// Metadata key on an error response: the broker belongs to a different cluster than the request
+/// names.
 pub const OTHER_CLUSTER: &str = "tidelog-other-cluster";
 
-/// Error metadata: this listener is not for clients. The error message names the listeners that
-/// are.
+/// Metadata key on an error response: this listener does not serve clients. The error message names
+/// the client listeners.
 pub const NOT_FOR_CLIENTS: &str = "tidelog-not-for-clients";

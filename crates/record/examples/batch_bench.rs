@@ -1,6 +1,6 @@
 //! Measures a broker's cost of validating a produced batch: the checksum and the record check. Also
-//! measures compacting a batch that loses half of its records, which hashes the keys twice, like a
-//! real pass, and rewrites the rest.
+//! measures compacting a batch that loses half of its records. Like a real compaction, that
+//! benchmark hashes each key twice and rewrites the remaining records.
 //!
 //! ```text
 //! cargo run --release -p tidelog-record --example batch_bench

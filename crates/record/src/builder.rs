@@ -174,8 +174,8 @@ impl BatchBuilder {
     }
 
     /// True if the uncompressed batch would stay within `limit_bytes` with this record. As in
-    /// Kafka, an empty batch accepts any record. An oversized record is then refused by the record
-    /// size limit, instead of never finding a batch.
+    /// Kafka, this is always true for an empty batch. An oversized record thus gets a batch of its
+    /// own and fails the size check later, instead of waiting forever for a batch that fits.
     pub fn would_fit<'a, H>(&self, record: &NewRecord<'a, H>, limit_bytes: usize) -> bool
     where
         H: IntoIterator<Item = HeaderRef<'a>> + Clone,
@@ -254,7 +254,8 @@ impl BatchBuilder {
         1 + len_i64(timestamp_delta) + len_i64(i64::from(self.record_count)) + fields.bytes
     }
 
-    /// Timestamps lie in -1..i64::MAX, so the difference cannot overflow.
+    /// Returns the timestamp relative to the first record's timestamp. Timestamps lie in
+    /// `-1..i64::MAX`, so the difference cannot overflow.
     fn timestamp_delta(&self, timestamp_ms: i64) -> i64 {
         if self.is_empty() {
             0

@@ -12,7 +12,8 @@ pub enum RetainOutcome {
     All,
     /// A new batch with the remaining records.
     Some(Batch),
-    /// No record remains. A [`Batch::header_only`] batch can cover the offsets.
+    /// No record remains. The caller can use a [`Batch::header_only`] batch to keep the offset
+    /// range covered.
     None,
 }
 

@@ -8,9 +8,9 @@ use thiserror::Error;
 /// Hard limit on the size of a decompressed payload and of a batch being built, in bytes. It is
 /// four times the highest allowed max.message.bytes.
 pub const MAX_OPENED_BYTES: usize = 4 * tidelog_types::limits::MAX_MAX_MESSAGE_BYTES as usize;
-/// Maximum decompressed size that readers accept, in bytes, and therefore also the maximum that a
-/// broker accepts from a producer. It is twice the highest max.message.bytes and 32 times the
-/// default, which exceeds the compression ratio of text.
+/// Maximum decompressed size of a batch that readers accept, in bytes. A broker therefore accepts
+/// no more than this from a producer. It is twice the highest `max.message.bytes`, and 32 times the
+/// default. Text does not compress by a factor of 32.
 pub const DEFAULT_OPENED_BYTES: usize = 32 * 1024 * 1024;
 
 const _: () = assert!(DEFAULT_OPENED_BYTES <= MAX_OPENED_BYTES);

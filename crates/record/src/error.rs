@@ -21,7 +21,7 @@ pub enum BatchError {
         "record batch of magic {magic}: only RecordBatch v2 (magic 2) is taken; use a client of Kafka 0.11 or later"
     )]
     Magic {
-        /// The number found.
+        /// The magic byte found in the batch.
         magic: u8,
     },
     /// The length field is invalid.
@@ -116,7 +116,7 @@ pub enum BatchError {
     /// Undefined attribute bits are set.
     #[error("record batch with unknown attribute bits {bits:#06x}: its producer is too new, or broken")]
     Attributes { bits: u16 },
-    /// The batch uses a feature that producers may not use, or not yet.
+    /// The batch uses a feature that is reserved for brokers, or that Tidelog does not support yet.
     #[error("record batch with {what}: this is not taken from a producer")]
     NotForProducers { what: &'static str },
     /// The first timestamp is before 1970.
@@ -260,7 +260,8 @@ impl RecordError {
         }
     }
 
-    /// Returns the indices of the invalid records, if the batch could be stored without them.
+    /// Returns the indices of the invalid records, if removing those records would make the batch
+    /// acceptable.
     fn records(&self) -> &[u32] {
         match self {
             Self::NoKey { indices } => indices,
@@ -302,8 +303,8 @@ impl OpenError {
     }
 }
 
-/// The reason why the records of a produced batch are refused. The checksum is valid, so the
-/// producer itself created them this way.
+/// The reason why the records of a produced batch are refused. The batch's checksum is valid, so
+/// the defect comes from the producer and not from damage in transit.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum ProducedError {
     /// The batch header is invalid.
@@ -364,7 +365,8 @@ pub enum BuildError {
 }
 
 impl BuildError {
-    /// Returns the error code to send to a client for which the broker builds the batch.
+    /// Returns the error code to send to a client when the broker builds the batch on that client's
+    /// behalf.
     pub const fn code(&self) -> ErrorCode {
         match self {
             Self::TooLarge { .. } | Self::TooManyRecords { .. } => ErrorCode::MessageTooLarge,

@@ -12,8 +12,9 @@ const OPENED_BYTES: usize = 1 << 20;
 /// The topic's max.message.bytes.
 const MAX_BATCH_BYTES: u32 = 1 << 20;
 
-/// Validates, checks, opens and iterates the input. It runs once as is and once with the checksum
-/// and length fixed, so that a checksum error cannot mask other bugs.
+/// Validates the input as a batch, checks its records, opens it and iterates over it. The input is
+/// run twice: unchanged, and with its checksum and length corrected, so that a checksum error
+/// cannot mask other bugs.
 pub fn target(data: &[u8]) {
     read(&Bytes::copy_from_slice(data));
     if data.len() > HEADER_BYTES {

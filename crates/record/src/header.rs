@@ -199,8 +199,8 @@ impl BatchHeader {
         ProducerStamp::from_wire(self.producer_id, self.producer_epoch, self.base_sequence)
     }
 
-    /// Converts the header to the type that other crates use. A batch without a leader epoch gets
-    /// epoch 0.
+    /// Converts the header to `BatchInfo`, the summary that other crates use. A batch without a
+    /// leader epoch gets epoch 0.
     pub fn info(&self) -> BatchInfo {
         BatchInfo {
             base_offset: self.base_offset,
@@ -237,8 +237,8 @@ impl BatchHeader {
     /// Returns the header with the producer fields replaced or cleared.
     ///
     /// # Panics
-    /// If the id or epoch does not fit in a header. It would be decoded as no producer or as
-    /// another epoch.
+    /// If the producer id or epoch does not fit into its header field. Such a value would be read
+    /// back as "no producer" or as a different epoch.
     pub(crate) fn with_producer(mut self, producer: Option<ProducerStamp>) -> Self {
         (self.producer_id, self.producer_epoch, self.base_sequence) = match producer {
             Some(stamp) => stamp

@@ -138,7 +138,7 @@ impl Headers {
             .map(|header| header.value)
     }
 
-    /// The bytes of a header's value, sharing the batch's buffer.
+    /// Returns a header's value as `Bytes` that share the batch's buffer.
     pub fn share(&self, header: HeaderView<'_>) -> Option<Bytes> {
         header.value.map(|value| self.raw.slice_ref(value))
     }
@@ -256,8 +256,7 @@ impl Iterator for IntoRecords {
 
 impl FusedIterator for IntoRecords {}
 
-/// A reader's position in a batch. This is the only record parser, whatever the source of the
-/// bytes.
+/// A reader's position in a batch. Every code path that parses records uses this parser.
 #[derive(Debug, Clone)]
 pub(crate) struct Cursor {
     base_offset: Offset,

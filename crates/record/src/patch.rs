@@ -14,9 +14,9 @@ impl Batch {
     ///
     /// If the batch is the only owner of its buffer and fills at least half of it, twelve bytes are
     /// written in place. Otherwise the batch is copied, because others may be reading the bytes, or
-    /// because a small cached batch would keep a large buffer alive. A batch sliced from a gRPC
-    /// frame that is still being read shares that frame's buffer, so it is copied. This releases
-    /// the frame: a 256 KiB batch then takes 256 KiB in the tail cache, not the whole frame.
+    /// because a small cached batch would keep a large buffer alive. For example, a batch sliced
+    /// from a gRPC frame that is still being read is copied. The frame can then be freed, so a 256
+    /// KiB batch occupies 256 KiB in the tail cache instead of keeping the whole frame alive.
     ///
     /// # Panics
     /// If the last offset would exceed [`Offset::MAX`]. No log is that long.
@@ -105,8 +105,8 @@ pub struct EmptiedRange {
     pub leader_epoch: LeaderEpoch,
     /// The largest timestamp of the removed records, in milliseconds since 1970, or -1 for none.
     pub max_timestamp_ms: i64,
-    /// The producer of the removed records. A producer's newest batch is kept so that its sequence
-    /// is not lost.
+    /// The producer of the removed records. Compaction keeps the header of each producer's newest
+    /// batch, so that the producer's sequence number is not lost.
     pub producer: Option<ProducerStamp>,
 }
 

@@ -5,9 +5,10 @@
 //! block every reader of the partition permanently, so the broker checks the records first, like
 //! Kafka's `LogValidator`.
 //!
-//! Like Kafka, it corrects a header whose max timestamp does not match the records, because some
-//! producers do not set it (IBM/sarama #3108). Kafka also rewrites wrong offsets. Tidelog stores
-//! everything else byte for byte, and refuses invalid batches.
+//! Like Kafka, the broker corrects a header whose max timestamp does not match the records, because
+//! some producers do not set that field (IBM/sarama #3108). Kafka also rewrites wrong offsets.
+//! Tidelog instead refuses invalid batches, and stores everything except the max timestamp byte for
+//! byte.
 //!
 //! 1. Uncompressed records are checked in place, without copying or allocation.
 //! 2. Compressed records are decompressed chunk by chunk, into a window that holds the current
@@ -246,8 +247,8 @@ impl Window {
     }
 }
 
-/// True if `rest` starts with a complete record, or with one that stays malformed whatever bytes
-/// follow.
+/// True if the next record in `rest` can be parsed without more input: either the record is
+/// complete, or its length prefix is invalid regardless of the bytes that follow.
 fn is_whole(rest: &[u8]) -> bool {
     let mut fields = rest;
     match take_i32(&mut fields) {

@@ -28,7 +28,7 @@ impl<'a> BatchView<'a> {
         &self.header
     }
 
-    /// Converts the header to the type that other crates use.
+    /// Converts the header to `BatchInfo`, the summary that other crates use.
     pub fn info(&self) -> BatchInfo {
         self.header.info()
     }
@@ -56,8 +56,8 @@ impl<'a> BatchView<'a> {
         }
     }
 
-    /// The records of an uncompressed batch, borrowed from it; `None` if it is compressed and must
-    /// be [opened](Batch::open).
+    /// Returns the records of an uncompressed batch, borrowed from the batch. Returns `None` for a
+    /// compressed batch, which must be [opened](Batch::open) instead.
     pub fn records(&self) -> Option<RecordIter<'a>> {
         (self.header.attributes.compression() == Some(Compression::None))
             .then(|| RecordIter::new(&self.header, self.payload()))
@@ -81,7 +81,7 @@ impl Batch {
         Ok(Self { header, bytes })
     }
 
-    /// Creates a batch from a header and the bytes that it was just written to.
+    /// Creates a batch from `bytes` and from the header that was just encoded into those bytes.
     pub(crate) fn sealed(header: BatchHeader, bytes: Bytes) -> Self {
         debug_assert_eq!(BatchHeader::read(&bytes), Ok(header));
         Self { header, bytes }
@@ -92,7 +92,7 @@ impl Batch {
         &self.header
     }
 
-    /// Converts the header to the type that other crates use.
+    /// Converts the header to `BatchInfo`, the summary that other crates use.
     pub fn info(&self) -> BatchInfo {
         self.header.info()
     }
@@ -115,10 +115,10 @@ impl Batch {
         }
     }
 
-    /// Makes the records readable. An uncompressed payload is not copied. A compressed one is
+    /// Makes the records readable. An uncompressed payload is not copied. A compressed payload is
     /// decompressed to at most `limit_bytes`, capped at
-    /// [`MAX_OPENED_BYTES`](crate::MAX_OPENED_BYTES). Decompression fails as soon as it exceeds the
-    /// limit.
+    /// [`MAX_OPENED_BYTES`](crate::MAX_OPENED_BYTES). Decompression fails as soon as the output
+    /// exceeds that limit.
     pub fn open(&self, limit_bytes: usize) -> Result<Records, OpenError> {
         let compression = self
             .header
@@ -130,7 +130,7 @@ impl Batch {
         let payload = self.bytes.slice(HEADER_BYTES..);
         let payload = match compression {
             Compression::None => payload,
-            // An emptied batch has no payload, whatever its codec.
+            // A batch that compaction has emptied has no payload to decompress, whatever its codec.
             _ if self.header.record_count == 0 && payload.is_empty() => payload,
             _ => decompress(compression, &payload, limit_bytes)?.into(),
         };

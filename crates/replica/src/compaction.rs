@@ -1,14 +1,16 @@
 //! Log compaction: keeps only the newest record of each key (Kafka's `cleanup.policy=compact`).
 //!
-//! Each replica compacts its own log, whatever its role, and only records that are committed and on
-//! its disk. A follower that replicates a compacted log receives the compacted batches.
+//! Each replica compacts its own log, whether it is a leader or a follower. It compacts only
+//! records that are committed and on its own disk. A follower that replicates a compacted log
+//! receives the compacted batches.
 //!
-//! 1. A log [is due](CleanerState::is_due) when enough has been appended since the last pass.
+//! 1. A log [is due](CleanerState::is_due) for a compaction pass when enough has been appended
+//!    since the last pass.
 //! 2. The driver gets the [cleanable range](crate::Replica::cleanable_range). It reads the new
-//!    records and [notes](OffsetMap::note) the newest offset of each key, until the map is full or
-//!    all are noted.
-//! 3. If a pass is [worthwhile](Policy::is_worth), the driver reads the log from its start up to
-//!    that point. [`OffsetMap::keeps`] decides which records stay.
+//!    records and [adds](OffsetMap::note) the newest offset of each key to a map, until the map is
+//!    full or all new records are read.
+//! 3. If the pass is [worthwhile](Policy::is_worth), the driver reads the log from its start up to
+//!    the last record in the map. [`OffsetMap::keeps`] decides which records stay.
 //! 4. Each compacted batch replaces the original and keeps its offsets, provided that the original
 //!    is [still in the log](CleanableRange::still_has). Adjacent batches without records are
 //!    [merged into one header](emptied).
@@ -16,17 +18,17 @@
 //! A pass may stop at any point, because every batch that it writes is valid on its own.
 //!
 //! A tombstone (a record without a value) deletes its key, and is eventually removed itself. Before
-//! that, it must reach every replica and every reader that has an older value:
+//! that, it must reach every replica and every reader that has an older value of the key:
 //!
-//! 1. A replica [tracks the age](CleanerState::clean_end) of its compacted range. Once a range has
-//!    held no superseded record for `delete.retention.ms`, the replica [reports its
-//!    end](crate::Replica::cleaned_to).
-//! 2. No tombstone is needed below the lowest end reported by all replicas, including dead ones.
-//!    The leader sends this delete horizon to the followers, and each replica's next pass removes
-//!    the tombstones below it.
+//! 1. Each replica [tracks](CleanerState::clean_end) how long each part of its log has been
+//!    compacted. It [reports](crate::Replica::cleaned_to) its *clean end*: the offset below which
+//!    the log has held no superseded record for `delete.retention.ms`.
+//! 2. The *delete horizon* is the lowest clean end of all replicas, including dead ones. The leader
+//!    sends it to the followers, and each replica's next pass removes the tombstones below it.
 //!
-//! The last record of a log is always kept until others follow it. Some Kafka clients advance only
-//! by records, and would otherwise fetch the rest of the log endlessly.
+//! The last record of a log is always kept until more records follow it. Some Kafka clients advance
+//! their position only when they receive a record, and would otherwise fetch the end of the log
+//! endlessly.
 
 pub mod emptied;
 
@@ -56,13 +58,14 @@ pub struct Policy {
     pub delete_retention_ms: i64,
 }
 
-/// Number of steps into which `delete.retention.ms` is divided when tracking the age of the
-/// compacted range.
+/// Granularity of tracking how long the log has been compacted: the end of the compacted range is
+/// sampled at most this many times per `delete.retention.ms`.
 const STEPS: i64 = 16;
 
 impl Policy {
-    /// True if a batch appended at `append_ms` is old enough to compact. Without a trusted time
-    /// (`moment`), that holds only if there is no minimum lag.
+    /// True if a batch appended at `append_ms` is old enough to compact. If the append time or the
+    /// current time (`moment`) is unknown, this is true only if the topic has no minimum compaction
+    /// lag.
     pub fn is_old(self, append_ms: Option<i64>, moment: Option<Moment>) -> bool {
         let known = append_ms.zip(moment);
         self.lag_ms == 0
@@ -71,8 +74,9 @@ impl Policy {
             })
     }
 
-    /// True if it is worth compacting a log of `size_bytes` with the keys in `newest`, which came
-    /// from `noted_bytes` of batches. The remaining new records may not be compacted yet.
+    /// True if a pass over a log of `size_bytes` is worthwhile. `newest` holds the keys collected
+    /// from `noted_bytes` of new batches. Only those batches count, because any later batches may
+    /// not be compacted yet.
     pub fn is_worth(self, newest: &OffsetMap, noted_bytes: u64, size_bytes: u64) -> bool {
         newest.is_full || self.is_enough(noted_bytes, size_bytes)
     }
@@ -97,13 +101,14 @@ pub struct CleanableRange {
 }
 
 impl CleanableRange {
-    /// True if a batch that was in the log at `before` is still there.
+    /// True if a batch that was in the log when the range `before` was taken is still in the log.
     pub fn still_has(&self, before: &Self, batch: &BatchInfo) -> bool {
         self.cuts == before.cuts && !self.has_trimmed(before, batch)
     }
 
-    /// True if the log start has moved into a range that was to be merged into one batch. The rest
-    /// of that range still has its records, so the pass was wasted.
+    /// True if, since `before` was taken, the log start has moved to the middle of `batch`, which
+    /// was to replace several batches. The replacement is then skipped, so the batches after the
+    /// log start keep their records and the pass is wasted.
     pub fn starts_within(&self, before: &Self, batch: &BatchInfo) -> bool {
         self.has_trimmed(before, batch) && self.log_start < batch.end_offset()
     }
@@ -123,13 +128,14 @@ pub struct CleanerState {
     /// Statistics of the compacted log below `until`.
     left: RetainedStats,
     cuts: u64,
-    /// True if the last pass ran out of room for keys.
+    /// True if the last pass stopped early because its key map was full.
     is_cut_short: bool,
     /// Time at which uncompacted records were first seen.
     new_since_ms: Option<i64>,
-    /// Records that are too young for a pass starting now were appended after this time.
+    /// Append time after which records were too young to compact at the last check.
     young_since_ms: Option<i64>,
-    /// Ends of the compacted range, each with the time when it was first seen, in ascending order.
+    /// Successive end offsets of the compacted range, in ascending order, each with the time at
+    /// which it was first seen.
     since: VecDeque<(Offset, i64)>,
 }
 
@@ -142,12 +148,13 @@ pub struct RetainedStats {
     pub deletions_bytes: u64,
     /// Offset after the last tombstone.
     pub deletions_end: Offset,
-    /// Size of the batches that could not be opened, in bytes. They may contain any record.
+    /// Size of the batches that could not be decoded, in bytes. They may still contain superseded
+    /// records or tombstones.
     pub unread_bytes: u64,
 }
 
 impl RetainedStats {
-    /// Adds the statistics of the following batches.
+    /// Adds the statistics of the next range of batches.
     pub fn add(&mut self, next: &Self) {
         self.size_bytes += next.size_bytes;
         self.deletions_bytes += next.deletions_bytes;
@@ -155,7 +162,8 @@ impl RetainedStats {
         self.unread_bytes += next.unread_bytes;
     }
 
-    /// Counts a kept record whose size is about `bytes`.
+    /// Counts a record that the pass keeps. Only tombstones affect the statistics. `bytes` is the
+    /// record's approximate size.
     pub fn note(&mut self, newest: &OffsetMap, record: Record, bytes: usize) {
         if record.is_deletion && record.key.is_some() && !newest.is_last(record) {
             self.deletions_bytes += bytes as u64;
@@ -165,17 +173,19 @@ impl RetainedStats {
 }
 
 impl CleanerState {
-    /// Returns the policy that applies now. The dirty ratio drops to 0 if records have been
-    /// uncompacted for too long, or if the last pass ran out of room for keys. Call this on every
-    /// check, before [`CleanerState::is_due`].
+    /// Returns the policy to use for this check. It is `policy` with the dirty ratio set to 0 if
+    /// records have been uncompacted for longer than `max.compaction.lag.ms`, or if the last pass
+    /// stopped because its key map was full. Call this on every check, before
+    /// [`CleanerState::is_due`].
     pub fn effective_policy(
         &mut self,
         policy: Policy,
         cleanable: &CleanableRange,
         now_ms: Option<i64>,
     ) -> Policy {
-        // Use only 90% of max.compaction.lag.ms. Otherwise passes would run back to back when the
-        // minimum lag equals the maximum.
+        // Cap the minimum lag at 90 % of `max.compaction.lag.ms` here. Otherwise, if the two lags
+        // are equal, the records that one pass skips as too young would be overdue at once, and
+        // passes would run back to back.
         let max_ms = policy.max_lag_ms.unwrap_or(i64::MAX) / 10 * 9;
         self.young_since_ms = now_ms.map(|now_ms| now_ms.saturating_sub(policy.lag_ms.min(max_ms)));
         let at_once = Policy {
@@ -202,7 +212,8 @@ impl CleanerState {
     pub fn is_due(&self, size_bytes: u64, cleanable: &CleanableRange, policy: Policy) -> bool {
         let is_any_settled = cleanable.until > self.from(cleanable);
         let new_bytes = if is_any_settled {
-            // The compacted size is only an estimate, and at least one byte is known to be new.
+            // Count at least one byte: there are new records, even if the estimated size of the
+            // compacted part suggests otherwise.
             size_bytes
                 .saturating_sub(self.left_bytes(cleanable))
                 .max(1)
@@ -213,8 +224,8 @@ impl CleanerState {
         policy.is_enough(new_bytes + self.outdated_bytes(cleanable), size_bytes)
     }
 
-    /// Estimates how many bytes from the last pass are still in the log, given that retention
-    /// removes the oldest part.
+    /// Estimates how many of the bytes that the last pass kept are still in the log. Retention may
+    /// have removed the oldest of them since.
     fn left_bytes(&self, cleanable: &CleanableRange) -> u64 {
         if self.cuts != cleanable.cuts {
             return 0;
@@ -234,14 +245,15 @@ impl CleanerState {
     }
 
     /// Returns the offset below which the log has held no superseded record for
-    /// `delete.retention.ms`. Call this periodically: a compacted range ages from the first call
-    /// that sees it.
+    /// `delete.retention.ms`. Call this periodically, because the age of a newly compacted range is
+    /// counted only from the first call after its pass.
     pub fn clean_end(&mut self, cleanable: &CleanableRange, now_ms: i64, policy: Policy) -> Offset {
         if self.cuts != cleanable.cuts || self.left.unread_bytes > 0 {
             self.since.clear();
             return Offset::ZERO;
         }
-        // Drop entries recorded while the clock was ahead, instead of waiting for that time.
+        // If the clock has jumped back, drop the entries with future timestamps instead of waiting
+        // for the clock to catch up.
         while self.since.pop_back_if(|(_, at_ms)| *at_ms > now_ms).is_some() {}
         let newest = self.since.back().copied();
         let step_ms = policy.delete_retention_ms / STEPS;
@@ -596,8 +608,8 @@ mod tests {
         assert_eq!(clean_end(&mut log, &now, 1_000), 0);
         newest.passed(Offset(20));
         log.done(&now, &newest, RetainedStats::default());
-        // The second pass is recorded only a full step after the first. A pass in between counts
-        // towards the next step.
+        // The second pass is recorded only once a sampling interval (100 ms) has elapsed since the
+        // first, so its age is counted from 1,100.
         assert_eq!(clean_end(&mut log, &now, 1_099), 0);
         assert_eq!(clean_end(&mut log, &now, 1_100), 0);
         assert_eq!(clean_end(&mut log, &now, 2_599), 0);

@@ -29,17 +29,18 @@ pub enum Effect {
     Durable(Offset),
     /// The high watermark advanced. Acknowledge `acks=all` produces and let consumers read on.
     HighWatermark(Offset),
-    /// The log start is on this broker's stable storage. A follower reports it to its leader.
+    /// The new log start offset is durable on this broker. A follower reports it to its leader.
     DurableStart(Offset),
     /// This replica no longer needs tombstones below this offset. A follower reports it to its
     /// leader.
     CleanEnd(Offset),
     /// No replica needs tombstones below this offset. A leader sends it to its followers.
     DeleteHorizon(Offset),
-    /// Records below this offset stay deleted, whichever in-sync replica leads next. Acknowledge
-    /// the pending delete-records requests.
+    /// The deletion of the records below this offset is now permanent, even if another in-sync
+    /// replica becomes leader. Acknowledge the pending DeleteRecords requests.
     CommittedStart(Offset),
-    /// Fail all pending produces with an indeterminate error.
+    /// Fail all pending produce requests with an error that leaves open whether their records were
+    /// stored.
     FailProduces(LostProduces),
     /// Propose this ISR change to the metadata log, and report the outcome to
     /// [`crate::Replica::isr_changed`].
@@ -48,7 +49,7 @@ pub enum Effect {
     Truncate {
         /// The new log end.
         to: Offset,
-        /// State of the changed producers after the truncation.
+        /// The state after the truncation of each producer that it affects.
         producers: Vec<ProducerState>,
         /// Producers whose state is removed entirely.
         forgotten: Vec<ProducerId>,
@@ -66,8 +67,8 @@ pub enum Effect {
         /// The complete new producer state.
         producers: Vec<ProducerState>,
     },
-    /// A truncation needs the producer state as of an offset. Replay the log's batches in this
-    /// range into a [`crate::ProducerTable`], and pass its states to
+    /// A truncation needs the producer state as of the new log end. Replay the batches from `from`
+    /// to `until` into a [`crate::ProducerTable`], and pass the table's states to
     /// [`crate::Replica::producers_rebuilt`] (R9, P25).
     RebuildProducers {
         /// The log start.
@@ -91,7 +92,7 @@ pub enum Effect {
 /// The reason why appended produces cannot be acknowledged.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum LostProduces {
-    /// Another replica leads now, or none.
+    /// This replica is no longer the leader.
     LeadershipLost,
     /// The committed ISR is smaller than min.insync.replicas (R2).
     NotEnoughReplicas,

@@ -50,12 +50,13 @@ impl EpochCache {
         Some(entry)
     }
 
-    /// Returns the largest epoch in this log that is at most `epoch`, and the offset after its last
-    /// record (R5).
+    /// Returns the largest epoch in this log that is at most `epoch`, and the offset after that
+    /// epoch's last record (R5).
     ///
-    /// If the log has no epoch that old, the result is `epoch` itself, ending where the log's first
-    /// epoch begins. As in Kafka, a log that lost its oldest epochs to retention then does not
-    /// conflict with a log that ends there.
+    /// If all epochs in the log are newer, returns `epoch` itself and the start offset of the log's
+    /// first epoch. Kafka does the same. That way, if retention has removed the oldest epochs from
+    /// this log, a follower whose log ends exactly where this log begins is not treated as
+    /// diverging.
     pub fn end_of(&self, epoch: LeaderEpoch, log_end: Offset) -> (LeaderEpoch, Offset) {
         let later = self.entries.partition_point(|entry| entry.epoch <= epoch);
         let end = self.entries.get(later).map_or(log_end, |next| next.start_offset);
@@ -68,8 +69,8 @@ impl EpochCache {
         self.entries.retain(|entry| entry.start_offset < to);
     }
 
-    /// Advances the log start. The epoch that contains it now begins there, and older epochs are
-    /// dropped.
+    /// Advances the log start. The epoch that contains the new log start now begins at that offset,
+    /// and older epochs are dropped.
     pub fn trim(&mut self, log_start: Offset) {
         let later = self
             .entries

@@ -1,19 +1,19 @@
 //! The leader's side of one follower's replication stream.
 //!
-//! 1. The feed stores one fetch per partition ([`Feed::fetch`]) and hands it out
-//!    ([`Feed::next_fetch`]). The driver runs it against the partition and reports the result
+//! 1. The feed stores one pending fetch per partition ([`Feed::fetch`]). The driver takes a fetch
+//!    ([`Feed::next_fetch`]), runs it against the partition, and reports the result
 //!    ([`Feed::tried`]).
 //! 2. If there is nothing to send, the fetch waits until the partition signals new data
 //!    ([`Feed::ready`]).
 //! 3. Batches that are no longer in memory are read in the background, so that a partition that is
-//!    catching up does not delay the others. Disk reads have a byte budget. A fetch that exceeds it
-//!    is deferred until responses have been sent.
-//! 4. Responses are sent together ([`Feed::message`]), up to a size limit. High watermark updates
-//!    are piggybacked on them, or sent on their own shortly after.
+//!    catching up does not delay the others. Disk reads have a byte budget. A fetch that would
+//!    exceed the budget is deferred until earlier responses have been sent.
+//! 4. Responses are combined into one message ([`Feed::message`]), up to a size limit. High
+//!    watermark updates are piggybacked on that message, or sent on their own after a short delay.
 //!
-//! A multi-threaded driver keeps the feed behind a mutex, and must not call a partition while
-//! holding it, because partitions call [`Feed::ready`] and [`Feed::progressed`] under their own
-//! locks. Time is passed in as the duration since an arbitrary fixed moment.
+//! A multi-threaded driver keeps the feed behind a mutex. It must not call a partition while
+//! holding that mutex, because partitions call [`Feed::ready`] and [`Feed::progressed`] under their
+//! own locks. Time is passed in as the duration since an arbitrary fixed moment.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -32,7 +32,8 @@ pub struct Limits {
     pub partition_bytes: usize,
     /// Maximum size of a message, in bytes. The last partition's response may exceed it.
     pub message_bytes: usize,
-    /// Maximum bytes held by disk reads, finished or in progress. Further fetches are deferred.
+    /// Maximum memory for disk reads that are in progress or whose responses are not sent yet, in
+    /// bytes. At this limit, further fetches that need the disk are deferred.
     pub read_bytes: usize,
     /// Maximum time that a high watermark update waits for a response to piggyback on.
     pub progress_delay: Duration,
@@ -94,8 +95,9 @@ pub struct PartitionResponse<B> {
 pub struct Message<B> {
     /// Responses to fetches.
     pub responses: Vec<PartitionResponse<B>>,
-    /// Partitions whose current high watermark the follower does not know. The driver looks up each
-    /// one's progress, and skips the message if it has neither responses nor progress.
+    /// Partitions whose current high watermark the follower does not know yet. The driver looks up
+    /// the current offsets of each. If that yields nothing and there are no responses either, it
+    /// does not send the message.
     pub progressed: Vec<TopicIdPartition>,
 }
 
@@ -113,7 +115,8 @@ pub struct Feed<B> {
     deferred: Queue,
     /// Responses whose disk read has finished.
     finished: VecDeque<PartitionResponse<B>>,
-    /// Size of `finished`, plus the maximum size of the reads in progress.
+    /// Total size of the responses in `finished`, plus the maximum size of the disk reads in
+    /// progress.
     reading_bytes: usize,
     /// Responses for the next message.
     responses: Vec<PartitionResponse<B>>,
@@ -122,9 +125,9 @@ pub struct Feed<B> {
     progressed: BTreeSet<TopicIdPartition>,
     /// Time at which `progressed` is sent even without a response to piggyback on.
     flush_at: Option<Duration>,
-    /// True if the partition that the driver is currently querying was in `progressed`. It is put
-    /// back unless the response has batches, because only such a response carries the high
-    /// watermark.
+    /// True if the partition returned by the last `next_fetch` call was removed from `progressed`.
+    /// The partition is put back unless its fetch yields a response with batches, because only such
+    /// a response carries the high watermark.
     was_progressed: bool,
 }
 
@@ -175,9 +178,9 @@ impl<B> Feed<B> {
         is_first
     }
 
-    /// Returns a fetch that may be able to complete, as long as the next message has room. The
-    /// driver runs it against the partition without holding the feed's lock, and calls
-    /// [`Self::tried`]. Once this returns `None`, the driver takes the message.
+    /// Returns the next fetch to try, or `None` if no fetch is ready or the next message is full.
+    /// The driver runs the fetch against its partition without holding the feed's lock, and then
+    /// calls [`Self::tried`]. Once this returns `None`, the driver takes the message.
     pub fn next_fetch(&mut self) -> Option<(TopicIdPartition, FollowerFetch)> {
         while self.has_room()
             && let Some(response) = self.finished.pop_front()
@@ -269,7 +272,8 @@ impl<B> Feed<B> {
         })
     }
 
-    /// Returns the time of the next work, or zero if there is work now.
+    /// Returns the time at which the driver must next call the feed. Zero means now, and `None`
+    /// means that nothing is scheduled.
     pub fn next_wake(&self) -> Option<Duration> {
         let has_work = !self.responses.is_empty()
             || !self.finished.is_empty()

@@ -1,9 +1,10 @@
-//! A leader's response to a follower's fetch, at every stage from one log to the other.
+//! A leader's response to a follower's fetch. The same type is used from the leader's read to the
+//! follower's append.
 
 use tidelog_types::{LeaderEpoch, Offset};
 
-/// A leader's response to a fetch. `B` represents the batches at the current stage: as a range of
-/// the leader's log ([`LogRange`]), as bytes, or as headers.
+/// A leader's response to a fetch. `B` is the representation of the batches, which changes along
+/// the way: first a range of the leader's log ([`LogRange`]), then bytes, then batch headers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum FetchResult<B> {
     /// The follower's log is a prefix of the leader's. The list of batches may be empty.
@@ -13,13 +14,13 @@ pub enum FetchResult<B> {
         /// The leader's current offsets.
         progress: LeaderProgress,
     },
-    /// An update of the leader's offsets that does not respond to any fetch. It applies only after
-    /// a fetch has shown that the follower's log is a prefix of the leader's.
+    /// An update of the leader's offsets that is not a response to any fetch. The follower applies
+    /// it only after a fetch has shown that its log is a prefix of the leader's.
     Progress(LeaderProgress),
     /// The follower's log is not a prefix of the leader's (R5), so the follower must truncate.
     Diverging(DivergingEpoch),
     /// The follower's log ends before the leader's log start, or has nothing in common with the
-    /// leader's log. The follower must reset its log to that offset.
+    /// leader's log. The follower must empty its log and restart it at `log_start`.
     BeforeLogStart {
         /// The leader's log start.
         log_start: Offset,
@@ -33,16 +34,19 @@ pub struct LeaderProgress {
     pub high_watermark: Offset,
     /// The leader's log start.
     pub log_start: Offset,
-    /// No replica needs the tombstones of a [compacted](crate::compaction) log below this offset.
+    /// Offset below which no replica needs the tombstones of a [compacted](crate::compaction) log,
+    /// so that they can be removed.
     pub delete_horizon: Offset,
 }
 
-/// The point at which the epoch of a follower's last batch ends in the leader's log (R5).
+/// The point at which a follower's log diverges from the leader's: the end, in the leader's log, of
+/// the follower's last leader epoch (R5).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct DivergingEpoch {
-    /// The leader's largest epoch that is at most the follower's last one.
+    /// The largest epoch in the leader's log that is at most the epoch of the follower's last
+    /// batch.
     pub epoch: LeaderEpoch,
-    /// End offset of that epoch in the leader's log.
+    /// End offset of `epoch` in the leader's log.
     pub end_offset: Offset,
 }
 

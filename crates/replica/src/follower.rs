@@ -17,8 +17,8 @@ pub struct Follower {
     pub(crate) epoch: LeaderEpoch,
     pub(crate) partition_epoch: PartitionEpoch,
     pending: Option<PendingCut>,
-    /// True once the leader has responded to a fetch with batches. This log is then a prefix of the
-    /// leader's, and stays one for the rest of the epoch.
+    /// True once the leader has answered a fetch with `FetchResult::Batches`. That confirms that
+    /// this log is a prefix of the leader's log, which stays true for the rest of the leader epoch.
     is_prefix: bool,
 }
 
@@ -31,8 +31,8 @@ enum PendingCut {
     Reset { start: Offset },
 }
 
-/// Progress of the log scan that rebuilds producer state, for a truncation that cannot be undone
-/// from memory.
+/// Progress of the log scan that rebuilds producer state. A truncation needs this scan if the
+/// earlier producer state cannot be restored from memory.
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum ProducerScan {
     NotRequested,
@@ -100,7 +100,8 @@ impl Follower {
                 }
                 Ok(accepted)
             }
-            // This responds to an earlier fetch. The log has been truncated since.
+            // Ignore this late response to an earlier fetch. The log has since been truncated and
+            // confirmed as a prefix of the leader's.
             FetchResult::Diverging(_) if self.is_prefix => Err(InvalidFetch::Stale {
                 answered: fetched.leader_epoch,
             }),
@@ -108,16 +109,16 @@ impl Follower {
                 self.pending = Some(cut(log, diverging));
                 Ok(self.settled(log, fetched.now))
             }
-            // This responds to an earlier fetch. The log has since been confirmed as a prefix of
-            // the leader's.
+            // Ignore this late response to an earlier fetch. The log has since been confirmed as a
+            // prefix of the leader's.
             FetchResult::BeforeLogStart { log_start } if self.is_prefix && log_start <= log.log_end => {
                 Err(InvalidFetch::Stale {
                     answered: fetched.leader_epoch,
                 })
             }
             FetchResult::BeforeLogStart { log_start } => {
-                // A log that still has a cached epoch must be reset, because the leader does not
-                // know that epoch.
+                // Skip the reset only if the log is already empty at `log_start` and has no cached
+                // epoch. A cached epoch must be cleared, because the leader does not know it.
                 let has_no_epoch = log.epochs.latest().is_none();
                 let is_there = has_no_epoch && log.log_start == log_start && log.log_end == log_start;
                 if !is_there {
@@ -173,10 +174,10 @@ impl Follower {
         effects.push(Effect::FetchAgain);
     }
 
-    /// Requests a new fetch once everything is durable. Until the leader has confirmed this log as
-    /// a prefix, only a fetch can report the durable end. The leader may never send batches on its
-    /// own: with too few in-sync replicas it appends nothing, and waits for exactly this report
-    /// (R7).
+    /// Requests a new fetch once the whole log is durable, in order to report the new durable end.
+    /// Until the leader has confirmed this log as a prefix of its own, a fetch is the only way to
+    /// report it. Waiting for the current fetch to return could take forever: a leader with too few
+    /// in-sync replicas appends nothing until this report lets the follower join the ISR (R7).
     pub(crate) fn refetch_to_report(&self, log: &ReplicaLog, effects: &mut Vec<Effect>) {
         if !self.is_prefix
             && self.pending.is_none()
@@ -244,12 +245,12 @@ fn append(log: &mut ReplicaLog, batches: &[BatchInfo], now: Duration) -> Accepte
     accepted
 }
 
-/// Determines where to truncate a log that is not a prefix of its leader's. That is the end of the
-/// diverging epoch in this log or in the leader's, whichever is lower (R5).
+/// Determines where to truncate a log that is not a prefix of its leader's log. That is the end of
+/// the diverging epoch in this log or in the leader's log, whichever is lower (R5).
 ///
-/// A log without that epoch is truncated to the end of its own previous epoch, and then fetches
-/// again. The leader's end offset cannot be used in that case, because it may fall inside a batch
-/// of this log.
+/// If this log does not contain the diverging epoch, it is truncated to the end of its own latest
+/// earlier epoch, and the follower then fetches again. The leader's end offset cannot be used in
+/// that case, because it may fall inside a batch of this log.
 fn cut(log: &ReplicaLog, diverging: DivergingEpoch) -> PendingCut {
     if diverging.end_offset < log.log_start {
         return PendingCut::Reset {

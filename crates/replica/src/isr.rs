@@ -4,23 +4,23 @@ use std::time::Duration;
 
 use tidelog_types::{BrokerEpoch, BrokerId, ErrorCode, LeaderEpoch, PartitionEpoch, PartitionRegistration};
 
-/// An ISR change to propose to the metadata log. It is a compare-and-set on all the epochs that it
-/// contains.
+/// An ISR change to propose to the metadata log. It is committed only if all the epochs that it
+/// contains are still current.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct IsrProposal {
     /// The proposing leader's epoch.
     pub leader_epoch: LeaderEpoch,
-    /// Epoch of the registration to change.
+    /// The partition epoch on which the change is based.
     pub partition_epoch: PartitionEpoch,
-    /// The proposed ISR. Each member has the broker epoch that the leader knows for it.
+    /// The proposed ISR, with each member's broker epoch as known to the leader.
     pub isr: Vec<(BrokerId, BrokerEpoch)>,
 }
 
 /// The outcome of an [`IsrProposal`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum IsrChangeOutcome {
-    /// The change is committed, with this resulting registration. It matches the proposal unless a
-    /// member is being drained.
+    /// The change is committed. Holds the partition's new registration, whose ISR equals the
+    /// proposed one unless a member is being drained for shutdown.
     Committed(PartitionRegistration),
     /// The metadata log refused the change.
     Rejected(ErrorCode),
@@ -28,12 +28,12 @@ pub enum IsrChangeOutcome {
     Unknown,
 }
 
-/// The one proposal that may be in flight.
+/// The ISR proposal in flight. A leader has at most one at a time.
 #[derive(Debug, Clone)]
 pub(crate) struct InFlight {
     pub(crate) proposal: IsrProposal,
-    /// True if an earlier attempt's outcome is unknown, so that a refusal of a later attempt proves
-    /// nothing.
+    /// True if the outcome of an earlier attempt is unknown. That attempt may still be committed,
+    /// even if a later attempt is refused.
     pub(crate) uncertain: bool,
     /// Time of the next retry. `None` while a request is outstanding.
     pub(crate) retry_at: Option<Duration>,

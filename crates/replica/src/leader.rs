@@ -21,11 +21,12 @@ pub struct Leader {
     pub(crate) broker_epoch: BrokerEpoch,
     /// The log end when this leadership began (R4).
     pub(crate) start_offset: Offset,
-    /// All in-sync replicas have durably deleted the records below this offset, according to their
-    /// reports in this leadership.
+    /// Offset below which all in-sync replicas have durably deleted the records, according to their
+    /// reports in this leader epoch.
     pub(crate) committed_start: Offset,
-    /// The durable log start when this leadership began. No earlier committed deletion goes
-    /// further. A replica must have deleted up to here to join the ISR.
+    /// This replica's durable log start when it became leader. It is at least as high as any
+    /// deletion committed under earlier leaders. A replica must have deleted its records up to this
+    /// offset before it can join the ISR.
     initial_durable_start: Offset,
     pub(crate) partition_epoch: PartitionEpoch,
     /// The committed ISR.
@@ -36,7 +37,8 @@ pub struct Leader {
     pub(crate) min_isr: usize,
     pub(crate) followers: BTreeMap<BrokerId, Progress>,
     alive: BTreeMap<BrokerId, BrokerEpoch>,
-    /// A broker with a slow disk. It may join only an ISR that is too small.
+    /// The broker that is marked as having a slow disk, if any. It may join the ISR only while the
+    /// ISR is smaller than `min.insync.replicas`.
     slow: Option<BrokerId>,
     in_flight: Option<InFlight>,
     /// After a refused proposal, no new one is made before this time.
@@ -47,8 +49,8 @@ pub struct Leader {
 #[derive(Debug, Clone)]
 pub(crate) struct Progress {
     broker_epoch: Option<BrokerEpoch>,
-    /// End of the follower's log that is durable *and* known to be a prefix of the leader's. `None`
-    /// until the follower has fetched in this epoch.
+    /// Offset up to which the follower's log is durable *and* known to match the leader's log.
+    /// `None` until the follower has fetched in this leader epoch.
     pub(crate) durable_end: Option<Offset>,
     /// The follower's durable log start, reported together with the durable end.
     durable_start: Offset,
@@ -56,8 +58,8 @@ pub(crate) struct Progress {
     clean_end: Offset,
     /// The last time at which the follower was fully caught up.
     caught_up_at: Duration,
-    /// The leader's log end at some earlier time. A follower that reaches this offset counts as
-    /// caught up at that time.
+    /// An earlier log end of the leader, and the time at which the log ended there. Once the
+    /// follower reaches that offset, it counts as having been caught up at that time.
     mark: (Offset, Duration),
     /// True if the follower lagged enough to be removed from the ISR, and has made no progress
     /// since.
@@ -131,7 +133,7 @@ impl Leader {
         leader
     }
 
-    /// Applies a newer registration of the same leader epoch.
+    /// Applies a newer version of the partition's registration that has the same leader epoch.
     pub(crate) fn update(
         &mut self,
         assignment: &Assignment<'_>,
@@ -148,8 +150,8 @@ impl Leader {
             if !mutant::is_on(Mutant::StaleMinInsyncReplicas) {
                 self.min_isr = registration.effective_min_insync_replicas();
             }
-            // Any proposal was a compare-and-set on the previous partition epoch. It is either
-            // included in this one or can never succeed.
+            // Drop any proposal in flight. It was conditional on the previous partition epoch, so
+            // it has either been committed already or can never succeed.
             self.in_flight = None;
             self.commit_isr(registration.isr.clone(), effects);
         }
@@ -188,8 +190,9 @@ impl Leader {
                 leader_epoch: self.epoch,
             });
         }
-        // Check the ISR before the sequence. With several batches in flight, the later ones follow
-        // a gap only because the first was refused.
+        // Check the ISR size before the sequence. If a producer has several batches in flight and
+        // the first is refused for a small ISR, the later ones should get the same error rather
+        // than a sequence error.
         if isr_too_small {
             return Err(ErrorCode::NotEnoughReplicas);
         }
@@ -209,7 +212,7 @@ impl Leader {
             .values_mut()
             .filter(|progress| progress.has(info.base_offset))
         {
-            // The follower was caught up until now.
+            // The follower had the whole log before this append, so it was caught up until now.
             progress.caught_up_at = progress.caught_up_at.max(now);
             progress.mark = (info.end_offset(), now);
         }
@@ -242,10 +245,11 @@ impl Leader {
         if let Some(diverging) = diverging(log, fetch, self.epoch) {
             return Ok(FetchResult::Diverging(diverging));
         }
-        // Only at this point is the follower's durable data known to be part of this log.
+        // The checks above have shown that the follower's log is a prefix of this log, so its
+        // durable offsets can now be counted.
         let durable = Durable {
-            // Older brokers do not report a durable start. Deletions are not guaranteed while they
-            // take part.
+            // Older Tidelog versions do not report a durable log start, so assume the leader's.
+            // While such a follower is a replica, deleted records may therefore reappear.
             start: fetch.durable_start.unwrap_or(log.durable_start),
             end: fetch.durable_end.min(fetch.fetch_offset),
             clean_end: fetch.clean_end,
@@ -260,9 +264,9 @@ impl Leader {
         })
     }
 
-    /// Records a follower's durable offsets. They count only after a fetch in this epoch has shown
-    /// that its log is a prefix of this one. From then on the follower appends only this leader's
-    /// batches.
+    /// Records a follower's durable offsets. They are ignored until a fetch in this leader epoch
+    /// has shown that the follower's log is a prefix of this log. From then on, the follower
+    /// appends only this leader's batches, so its reports can be trusted.
     pub(crate) fn follower_durable(
         &mut self,
         log: &mut ReplicaLog,
@@ -314,12 +318,12 @@ impl Leader {
         }
     }
 
-    /// Raises the delete horizon, below which no replica needs tombstones. All replicas count, even
-    /// dead ones: a replica that has an old value and misses its tombstone would bring the key
-    /// back.
+    /// Raises the delete horizon, the offset below which no replica needs tombstones. All replicas
+    /// count, even dead ones, because a replica that has an old value and never receives its
+    /// tombstone would bring the key back.
     ///
-    /// The horizon is sent to the followers even if it did not rise, because one of them may have
-    /// restarted.
+    /// The horizon is sent to the followers even if it did not rise, because a follower that has
+    /// restarted no longer knows it.
     pub(crate) fn raise_delete_horizon(&self, log: &mut ReplicaLog, effects: &mut Vec<Effect>) {
         let counts =
             |broker: &BrokerId| !mutant::is_on(Mutant::ForgetDeadReplicas) || self.isr.contains(broker);
@@ -334,8 +338,8 @@ impl Leader {
     /// Removes followers that have lagged for too long from the ISR (R7), and retries a proposal
     /// whose outcome is unknown.
     ///
-    /// `last_seen` returns the time of a broker's last sign of life. It keeps followers that have
-    /// nothing to fetch counted as caught up.
+    /// `last_seen` returns the time of the last message from a broker. A follower that has nothing
+    /// to fetch counts as caught up at that time.
     pub(crate) fn tick(
         &mut self,
         log: &ReplicaLog,
@@ -405,7 +409,8 @@ impl Leader {
             return;
         };
         match outcome {
-            // The change also moved the leadership. The next metadata image will show that.
+            // The committed change also started a new leader epoch. Do nothing until a metadata
+            // image brings that epoch.
             IsrChangeOutcome::Committed(registration) if registration.leader_epoch != self.epoch => {}
             IsrChangeOutcome::Committed(registration) => {
                 self.partition_epoch = registration.partition_epoch;
@@ -421,12 +426,14 @@ impl Leader {
                 in_flight.uncertain = true;
                 in_flight.retry_at = Some(now + retry_after);
             }
-            // Metadata has changed, possibly through an earlier attempt of this proposal. The next
-            // image decides.
+            // The partition's metadata has changed, possibly through an earlier attempt of this
+            // proposal. Keep the proposal in flight until the next metadata image shows the current
+            // ISR.
             IsrChangeOutcome::Rejected(ErrorCode::InvalidUpdateVersion | ErrorCode::FencedLeaderEpoch) => {}
             IsrChangeOutcome::Rejected(_) if in_flight.uncertain => {
-                // An earlier attempt may still be in flight. Committing the unchanged ISR fences
-                // it.
+                // An earlier attempt may still be committed. Propose the current ISR unchanged:
+                // once that is committed, the partition epoch rises and the earlier attempt can no
+                // longer succeed.
                 in_flight.proposal.isr = with_epochs(&self.isr, self.local, self.broker_epoch, &self.alive);
                 in_flight.retry_at = Some(now + retry_after);
             }
@@ -439,13 +446,15 @@ impl Leader {
         }
     }
 
-    /// Whether a follower's fetch in this epoch showed that its log is a prefix of this one.
+    /// True if a fetch from `broker` in this leader epoch has shown that its log is a prefix of
+    /// this log.
     fn has_validated(&self, broker: BrokerId) -> bool {
         let progress = self.followers.get(&broker);
         progress.is_some_and(|progress| progress.durable_end.is_some())
     }
 
-    /// True if a broker is registered and unfenced, with the broker epoch that it fetched in (R7).
+    /// True if `broker` is unfenced and currently registered with `epoch`, the broker epoch from
+    /// its fetch (R7).
     fn is_registered_as(&self, broker: BrokerId, epoch: Option<BrokerEpoch>) -> bool {
         let alive = self.alive.get(&broker).copied();
         if mutant::is_on(Mutant::IgnoreBrokerEpoch) {
@@ -469,7 +478,8 @@ impl Leader {
             return Err(ErrorCode::StaleBrokerEpoch);
         }
         if progress.broker_epoch != Some(broker_epoch) {
-            // The broker has a new epoch, so the progress of its previous incarnation is void.
+            // The follower's broker has registered again, so discard the progress that it reported
+            // under its previous broker epoch.
             let caught_up_at = progress.caught_up_at;
             *progress = Progress {
                 caught_up_at,
@@ -501,9 +511,9 @@ impl Leader {
         }
     }
 
-    /// Proposes adding every replica that may join the ISR (R7). Skips a replica that was removed
-    /// for lag and has made no progress since, perhaps because its disk is full. It would only be
-    /// removed again.
+    /// Proposes adding every eligible replica to the ISR (R7). Skips a replica that was removed for
+    /// lagging and has made no progress since, for example because its disk is full. Such a replica
+    /// would only be removed again.
     fn propose_joins(&mut self, log: &ReplicaLog, now: Duration, effects: &mut Vec<Effect>) {
         if self.in_flight.is_some() || now < self.hold_until {
             return;
@@ -534,7 +544,8 @@ impl Leader {
     fn propose(&mut self, isr: Vec<BrokerId>, now: Duration, effects: &mut Vec<Effect>) {
         let members = with_epochs(&isr, self.local, self.broker_epoch, &self.alive);
         if members.len() < isr.len() || now < self.hold_until {
-            // Metadata is about to remove a fenced member. Wait for that image.
+            // Do not propose yet. Either a member is fenced, and the next metadata image will
+            // remove it from the ISR, or the delay after a refused proposal has not passed.
             return;
         }
         self.joining = isr
@@ -593,10 +604,10 @@ fn with_epochs(
         .collect()
 }
 
-/// True if this log has been trimmed and all of the follower's epochs are older than its first
-/// epoch. The follower's records may then differ from the trimmed ones, and there is no way to
-/// check. The follower must reset its log, or it could keep uncommitted records below the log start
-/// (P16).
+/// True if this log has been trimmed and the follower's last epoch is older than this log's first
+/// epoch. The two logs then cannot be compared, because the records that the follower should match
+/// have been trimmed away. The follower must reset its log, or it could keep uncommitted records
+/// below the leader's log start (P16).
 fn shares_nothing(log: &ReplicaLog, fetch: &FollowerFetch) -> bool {
     let first = log.epochs.entries().first();
     log.log_start > Offset::ZERO
@@ -605,8 +616,8 @@ fn shares_nothing(log: &ReplicaLog, fetch: &FollowerFetch) -> bool {
             .is_some_and(|last| first.is_none_or(|first| last < first.epoch))
 }
 
-/// Returns the diverging epoch if the follower's log is not a prefix of this one, judged by the
-/// epoch of its last batch (R5).
+/// Returns the point of divergence if the follower's log is not a prefix of this log. The check
+/// uses the epoch of the follower's last batch (R5).
 fn diverging(log: &ReplicaLog, fetch: &FollowerFetch, leader_epoch: LeaderEpoch) -> Option<DivergingEpoch> {
     match fetch.last_fetched_epoch {
         None if fetch.fetch_offset <= log.log_end => None,

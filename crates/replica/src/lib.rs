@@ -5,7 +5,8 @@
 //! methods of [`Replica`]. They return responses and [`Effect`]s, which the driver performs in
 //! order. The same state machine runs in a broker and in the simulation.
 //!
-//! The path of a produced batch, with the rules of each step (docs/replication.md lists all rules):
+//! A produced batch takes the following path. The numbers in parentheses refer to the rules in
+//! docs/replication.md.
 //!
 //! 1. [`Replica::append`] checks the epoch (R6), the ISR (R2) and the producer's sequence (R9), and
 //!    assigns the batch its offsets.
@@ -13,25 +14,27 @@
 //! 3. Followers fetch it ([`Replica::follower_fetch`]), append it ([`Replica::fetched`]) and report
 //!    their durable end ([`Replica::follower_durable`]). The leader's own durable end arrives
 //!    through [`Replica::durable`].
-//! 4. The high watermark advances to the lowest durable end in the maximal ISR (R1). The produce is
-//!    acknowledged, and consumers can read the batch.
+//! 4. The high watermark advances to the lowest durable end among the ISR members and the replicas
+//!    being added to the ISR (R1). The produce request is acknowledged, and consumers can read the
+//!    batch.
 //!
-//! Cluster metadata moves a replica between roles ([`Replica::apply`]: the replica's side of R3, R4
-//! and R8), and the leader proposes ISR changes to it (R7). A follower with records that its new
-//! leader lacks truncates by epoch (R5).
+//! Cluster metadata changes a replica's role through [`Replica::apply`], which implements the
+//! replica's side of R3, R4 and R8. The leader proposes ISR changes to the metadata log (R7). A
+//! follower that has records which its new leader lacks truncates its log, using leader epochs to
+//! find the offset (R5).
 //!
 //! - [`replica`]: the state machine and its inputs
 //! - [`leader`], [`follower`], [`offline`]: one type per role
 //! - [`log`]: state shared by all roles: the log's offsets, epochs and producers
-//! - [`epochs`], [`producers`]: state derived from batches, with one implementation for appending,
-//!   replicating and rebuilding
+//! - [`epochs`], [`producers`]: state derived from batches, by the same code whether they are
+//!   appended, replicated or replayed
 //! - [`effect`]: actions for the driver
 //! - [`messages`], [`fetch_result`]: input and output types
 //! - [`retention`]: deletion of old records by age or log size
 //! - [`compaction`]: selection of the newest record of each key
 //!
-//! A follower broker has one stream to each leader broker, for all partitions that it follows
-//! there. Each end has a state machine:
+//! A follower broker has one stream to each leader broker, shared by all partitions that it
+//! replicates from that leader. These modules handle the streams:
 //!
 //! - [`link`]: the follower's side, which connects and sends requests
 //! - [`feed`]: the leader's side, which schedules responses

@@ -10,11 +10,12 @@
 //!    ([`Link::fetch_outcome`]). The partition then fetches again at once, pauses, or retries after
 //!    a delay.
 //!
-//! A partition that no longer follows the leader is dropped the next time it is queried.
+//! A partition that no longer follows the leader is removed from the link the next time it is
+//! queried.
 //!
-//! A multi-threaded driver keeps the link behind a mutex, and must not call a partition while
-//! holding it, because partitions queue themselves under their own locks. Time is passed in as the
-//! duration since an arbitrary fixed moment.
+//! A multi-threaded driver keeps the link behind a mutex. It must not call a partition while
+//! holding that mutex, because partitions queue themselves under their own locks. Time is passed in
+//! as the duration since an arbitrary fixed moment.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
@@ -28,8 +29,8 @@ use crate::messages::{FetchPosition, InvalidFetch};
 
 /// Interval between heartbeats.
 const HEARTBEAT: Duration = Duration::from_millis(500);
-/// Delay from the first refusal until refused partitions are fetched again. The usual cause is that
-/// the leader has not yet learned of its leadership.
+/// Delay before refused fetches are retried, counted from the first refusal. The usual cause of a
+/// refusal is that the leader has not yet learned that it was elected.
 const RETRY: Duration = Duration::from_millis(50);
 /// Minimum and maximum pause before reopening a stream.
 const RECONNECT: (Duration, Duration) = (Duration::from_millis(20), Duration::from_secs(1));
@@ -42,7 +43,7 @@ const _: () = assert!(
     "a fetch or a durable end takes less than 64 bytes of a message"
 );
 
-/// Work that a partition has for its leader.
+/// The reason why a follower partition needs to send a message to its leader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum LinkWork {
     /// The partition is ready to fetch.
@@ -54,7 +55,8 @@ pub enum LinkWork {
 /// The next action for the driver.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Step {
-    /// Check which of these partitions still follow the leader. Pass the others to [`Link::gone`].
+    /// Check which of these partitions still follow the leader, and pass those that do not to
+    /// [`Link::gone`].
     CheckMembers(Vec<TopicIdPartition>),
     /// Open a stream with this broker epoch, then call [`Link::opened`] or [`Link::closed`].
     Open(BrokerEpoch),
@@ -83,7 +85,8 @@ impl fmt::Display for CloseReason {
     }
 }
 
-/// A query to a partition. It always requests the partition's leader, plus the items flagged here.
+/// The link's query to a partition. The reply always names the partition's leader, and also
+/// contains the items that are flagged here.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LinkQuery {
     pub partition: TopicIdPartition,
@@ -92,7 +95,7 @@ pub struct LinkQuery {
     /// True to request the durable offsets ([`crate::Replica::durable_report`]).
     pub durable: bool,
     /// True for the partition's first query on this stream. The leader sends nothing for a
-    /// partition on a stream until it has fetched there.
+    /// partition on a new stream until it has received a fetch for that partition.
     pub is_new: bool,
 }
 
@@ -156,7 +159,7 @@ pub struct Link {
     registration: Option<BrokerEpoch>,
     /// Partitions that follow the leader, as far as known.
     members: BTreeMap<TopicIdPartition, Member>,
-    /// Members waiting to be queried, without duplicates.
+    /// Partitions waiting to be queried, without duplicates.
     queue: VecDeque<TopicIdPartition>,
     refused: Vec<TopicIdPartition>,
     /// Time at which the refused partitions are fetched again.
@@ -181,7 +184,7 @@ enum Phase {
     Closed {
         /// Earliest time at which to open a stream.
         open_at: Duration,
-        /// True if the members have been checked since the last stream closed.
+        /// True if `Step::CheckMembers` has been issued since the last stream closed.
         has_checked: bool,
     },
     Opening {
@@ -298,8 +301,8 @@ impl Link {
     }
 
     /// Reports that the stream closed or failed to open. The pause before the next attempt doubles
-    /// with each short-lived stream. It is extended by `jitter_per_mille` thousandths, which the
-    /// driver picks at random.
+    /// with each short-lived stream. The driver passes a random `jitter_per_mille`, which lengthens
+    /// the pause by that many thousandths.
     pub fn closed(&mut self, now: Duration, jitter_per_mille: u32) {
         let has_lasted = match &self.phase {
             Phase::Closed { .. } => return,
@@ -318,8 +321,8 @@ impl Link {
         };
     }
 
-    /// Removes partitions that no longer follow the leader. A partition that was queued again since
-    /// the query is following again, and is kept.
+    /// Removes partitions that no longer follow the leader. A partition that has been queued since
+    /// it was queried is kept, because it has started following the leader again.
     pub fn gone(&mut self, partitions: &[TopicIdPartition]) {
         for partition in partitions {
             let member = self.members.get(partition);
@@ -346,8 +349,8 @@ impl Link {
         self.queue.drain(..count).filter_map(take_queries).collect()
     }
 
-    /// Builds the message from the partitions' replies. It is empty if none has anything for this
-    /// leader. Partitions that follow another leader, or none, are dropped.
+    /// Builds the message from the partitions' replies. The message is empty if no partition has
+    /// anything to send. Partitions that no longer follow this leader are removed from the link.
     pub fn request(&mut self, replies: Vec<(TopicIdPartition, LinkReply)>) -> Request {
         let leader = self.leader;
         let mut request = Request::default();
@@ -363,7 +366,8 @@ impl Link {
         request
     }
 
-    /// True if the partition is a member of this link, so that responses for it apply.
+    /// True if the partition is replicated over this link. Responses for other partitions are
+    /// ignored.
     pub fn has(&self, partition: TopicIdPartition) -> bool {
         self.members.contains_key(&partition)
     }
@@ -372,8 +376,8 @@ impl Link {
     pub fn fetch_outcome(&mut self, partition: TopicIdPartition, fetch_outcome: FetchOutcome, now: Duration) {
         match fetch_outcome {
             FetchOutcome::FetchOn => self.queue(partition, LinkWork::Fetch),
-            // Query the partition again. It may have stopped following, and would otherwise never
-            // be dropped.
+            // Queue the partition for one more query, which removes it from the link if it has
+            // stopped following. Nothing else would remove it.
             FetchOutcome::Silent => {
                 if let Some(member) = self.members.get_mut(&partition) {
                     member.enqueue(partition, &mut self.queue);
@@ -387,7 +391,8 @@ impl Link {
         }
     }
 
-    /// Empties the queue and returns all members. Their pending queries are kept.
+    /// Empties the queue and returns all partitions of this link. Each partition's pending work
+    /// flags are kept.
     fn dequeue_all(&mut self) -> Vec<TopicIdPartition> {
         self.queue.clear();
         for member in self.members.values_mut() {

@@ -10,18 +10,19 @@ use crate::effect::Effect;
 use crate::fetch_result::LeaderProgress;
 use crate::{EpochCache, ProducerTable};
 
-/// The in-memory state of a replica's log.
+/// The in-memory state of a replica's log. On a leader, the offsets are ordered as follows:
 ///
 /// ```text
-///   log start ≤ high watermark ≤ durable end ≤ written end ≤ log end      (on a leader)
+/// log start ≤ high watermark ≤ durable end ≤ written end ≤ log end
 /// ```
 ///
-/// A follower adopts the leader's high watermark up to its own log end, so it may be past the
-/// follower's durable end.
+/// A follower adopts the leader's high watermark, capped at its own log end. Its high watermark may
+/// therefore be past its durable end.
 #[derive(Debug, Clone)]
 pub struct ReplicaLog {
     pub(crate) log_start: Offset,
-    /// The log start that is on stable storage. A crash brings back nothing below it.
+    /// The log start offset that is on stable storage. Records below it stay deleted even after a
+    /// crash.
     pub(crate) durable_start: Offset,
     pub(crate) high_watermark: Offset,
     pub(crate) durable_end: Offset,
@@ -29,11 +30,12 @@ pub struct ReplicaLog {
     pub(crate) log_end: Offset,
     pub(crate) epochs: EpochCache,
     pub(crate) producers: ProducerTable,
-    /// This replica needs no tombstones below this offset.
+    /// Offset below which this replica no longer needs tombstones.
     pub(crate) clean_end: Offset,
-    /// No replica needs tombstones below this offset.
+    /// Offset below which no replica needs tombstones, so that compaction can remove them.
     pub(crate) delete_horizon: Offset,
-    /// The log end after a truncation that has not yet been reported as durable.
+    /// Target offset of the last truncation, until the store has reported that truncation as
+    /// durable.
     cut: Option<Offset>,
     /// Number of times that committed records were truncated or the log was reset.
     cuts: u64,
@@ -122,13 +124,14 @@ impl ReplicaLog {
         }
     }
 
-    /// True if everything enqueued is durable, so that no progress report is outstanding.
+    /// True if all enqueued appends, trims and truncations are durable, so that no report from the
+    /// store is outstanding.
     pub(crate) fn is_quiet(&self) -> bool {
         self.durable_end == self.log_end && self.durable_start == self.log_start && self.cut.is_none()
     }
 
-    /// Handles a durability report up to `end`. Returns true if it is the first since a truncation,
-    /// which is then durable.
+    /// Handles the store's report that the log is durable up to `end`. Returns true if this report
+    /// shows that a pending truncation has become durable.
     pub(crate) fn end_cut(&mut self, end: Offset) -> bool {
         self.cut.take_if(|to| *to <= end).is_some()
     }
@@ -141,7 +144,8 @@ impl ReplicaLog {
         );
         self.producers.replay(batch, now);
         if batch.base_offset < self.log_start {
-            // Some of the batch's records were deleted, so it must be committed.
+            // The batch starts below the log start, so some of its records were deleted. Only
+            // committed records are deleted, so the batch must be committed.
             self.producers.committed(batch.end_offset());
         }
         let readable = BatchInfo {
@@ -178,8 +182,9 @@ impl ReplicaLog {
         moved
     }
 
-    /// Raises the delete horizon, but not past this replica's own clean end. A higher value refers
-    /// to a different state of the log.
+    /// Raises the delete horizon, but not past this replica's own clean end. A higher value from
+    /// the leader would be based on a clean end that this replica reported for an earlier state of
+    /// its log.
     pub(crate) fn raise_delete_horizon(&mut self, to: Offset) {
         self.delete_horizon = self.delete_horizon.max(to.min(self.clean_end));
     }
@@ -194,8 +199,9 @@ impl ReplicaLog {
         }
     }
 
-    /// Truncates the log. Allowed only while no write is in progress, so that a late report for
-    /// removed records cannot be mistaken for one of their replacements.
+    /// Truncates the log. This is allowed only while no write is in progress. Otherwise a late
+    /// durability report for the removed records could be mistaken for a report on the records that
+    /// replace them.
     pub(crate) fn truncate(
         &mut self,
         to: Offset,

@@ -11,7 +11,8 @@ use tidelog_types::{
 use crate::fetch_result::{FetchResult, LeaderProgress, LogRange};
 use crate::producers::IfForgotten;
 
-/// A partition's registration, with the parts of the metadata image that a replica needs.
+/// A partition's registration (replicas, leader and ISR), together with the other cluster metadata
+/// that a replica needs.
 #[derive(Debug, Clone, Copy)]
 pub struct Assignment<'a> {
     /// The partition's metadata: replicas, leader, ISR and epochs.
@@ -22,7 +23,8 @@ pub struct Assignment<'a> {
     pub metadata_index: u64,
     /// The brokers that are registered and unfenced, with their epochs.
     pub alive: &'a BTreeMap<BrokerId, BrokerEpoch>,
-    /// A broker with a slow disk. It may join only an ISR that is too small.
+    /// The broker that is marked as having a slow disk, if any. It may join an ISR only while that
+    /// ISR is smaller than `min.insync.replicas`.
     pub slow: Option<BrokerId>,
 }
 
@@ -35,7 +37,7 @@ pub struct NewBatch {
     pub max_timestamp_ms: i64,
     /// Size of the batch, in bytes.
     pub size_bytes: u32,
-    /// The producer stamp, if the producer is idempotent.
+    /// The producer's id, epoch and sequence number, if the producer is idempotent.
     pub producer: Option<ProducerStamp>,
 }
 
@@ -59,15 +61,15 @@ pub struct AppendRequest {
     pub batch: NewBatch,
     /// True for `acks=all`, which requires a large enough ISR (R2).
     pub acks_all: bool,
-    /// The producer's behaviour if the log has no state for it (R9).
+    /// Determines how the batch is treated if the log has no sequence state for its producer (R9).
     pub if_forgotten: IfForgotten,
 }
 
 /// The outcome of an append.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum AppendOutcome {
-    /// The batch got its offsets. Fill in its base offset and leader epoch, and write it together
-    /// with the epoch and producer changes.
+    /// The batch was assigned its offsets. The driver must set its base offset and leader epoch,
+    /// and write it together with the epoch and producer changes.
     New {
         /// The batch's header as stored in the log.
         info: BatchInfo,
@@ -79,9 +81,9 @@ pub enum AppendOutcome {
     /// The batch is already in the log. It is acknowledged like the original, when the high
     /// watermark (or the durable end for `acks=1`) reaches `end` (R9).
     Duplicate {
-        /// The original's first offset.
+        /// The base offset of the original batch.
         base_offset: Offset,
-        /// The offset after the original.
+        /// The offset after the original batch's last record.
         end: Offset,
         /// This leader's current epoch.
         leader_epoch: LeaderEpoch,
@@ -105,7 +107,7 @@ pub struct ConsumerRead {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct FollowerFetch {
     pub broker: BrokerId,
-    /// The follower's broker epoch. A stale one is refused (R7).
+    /// The follower's broker epoch. A fetch with a stale broker epoch is refused (R7).
     pub broker_epoch: BrokerEpoch,
     /// The leader epoch that the follower is in.
     pub leader_epoch: LeaderEpoch,
@@ -121,17 +123,21 @@ pub struct FollowerFetch {
     pub durable_start: Option<Offset>,
     /// The follower needs no tombstones below this offset: see [`crate::Replica::cleaned_to`].
     pub clean_end: Offset,
-    /// True if this epoch's leader has already responded with batches, confirming the follower's
-    /// log as a prefix of its own. That may have been under an earlier registration of the
-    /// follower's broker.
+    /// True if the leader has already confirmed in this leader epoch that the follower's log is a
+    /// prefix of its own. The confirmation stays valid even if the follower's broker has registered
+    /// again since.
     pub is_prefix: bool,
 }
 
 impl FollowerFetch {
-    /// True if the response should be held back because it has nothing new. That is the case if it
-    /// has no batches, and the follower already knows both the leader's log start and that its log
-    /// is a prefix. A follower that does not know this would keep deleted records and ignore
-    /// progress updates.
+    /// True if the response should be held back because it has nothing new for the follower. That
+    /// requires all of the following:
+    ///
+    /// - The response has no batches.
+    /// - The follower already knows the leader's log start. Otherwise it would keep deleted
+    ///   records.
+    /// - The follower already knows that its log is a prefix of the leader's. Otherwise it would
+    ///   ignore progress updates.
     pub fn must_wait(&self, response: &FetchResult<LogRange>) -> bool {
         let FetchResult::Batches {
             batches,
@@ -149,11 +155,11 @@ impl FollowerFetch {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct FollowerDurable {
     pub broker: BrokerId,
-    /// The follower's broker epoch. A stale one is refused (R7).
+    /// The follower's broker epoch. A report with a stale broker epoch is refused (R7).
     pub broker_epoch: BrokerEpoch,
     /// The leader epoch that the follower is in.
     pub leader_epoch: LeaderEpoch,
-    /// The follower's durable log start. A crash brings back nothing below it.
+    /// The follower's durable log start. Records below it stay deleted even after a crash.
     pub durable_start: Offset,
     /// The follower's durable end.
     pub durable_end: Offset,
@@ -179,9 +185,9 @@ pub struct FetchPosition {
     pub durable_start: Offset,
     /// The follower needs no tombstones below this offset: see [`crate::Replica::cleaned_to`].
     pub clean_end: Offset,
-    /// True if this epoch's leader has already responded with batches, confirming the follower's
-    /// log as a prefix of its own. That may have been under an earlier registration of the
-    /// follower's broker.
+    /// True if the leader has already confirmed in this leader epoch that the follower's log is a
+    /// prefix of its own. The confirmation stays valid even if the follower's broker has registered
+    /// again since.
     pub is_prefix: bool,
 }
 

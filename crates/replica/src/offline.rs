@@ -5,14 +5,14 @@ use tidelog_types::{BrokerId, LeaderEpoch};
 /// The reason why a replica is offline.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Idle {
-    /// No registration was applied yet.
+    /// No partition metadata has been applied yet.
     New,
     /// The partition has no leader: no eligible replica is alive (R8).
     NoLeader,
     /// This broker is not among the replicas.
     NotReplica,
-    /// The image is older than this broker's registration, or names a leader epoch that was given
-    /// to an earlier incarnation of this broker (R3).
+    /// The metadata image predates this broker's current registration, or its leader epoch was
+    /// assigned to this broker under an earlier registration (R3).
     NotRegistered,
 }
 

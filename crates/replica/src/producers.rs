@@ -1,12 +1,12 @@
 //! The state that a log keeps for idempotent producers (R9).
 //!
-//! The table is a replay of the log's batches (P25). It is identical on a leader, on a follower and
-//! in a scan after a crash.
+//! The producer table is derived by replaying the log's batches (P25). The result is the same on a
+//! leader, on a follower, and in a scan after a crash.
 //!
-//! The table also keeps undo records for uncommitted batches, since only those can be truncated
-//! (P23). A truncation thus restores exactly the state that a replay of the remaining log would
-//! give, without reading the log. Only a tail recovered from disk has no undo records and needs a
-//! scan.
+//! The table also keeps an undo record for each uncommitted batch, since only those can be
+//! truncated (P23). A truncation can thus restore the exact producer state of the remaining log
+//! without reading the log. The exception is batches that were recovered from disk: they have no
+//! undo records, so truncating them needs a scan.
 
 use std::collections::{HashMap, HashSet, VecDeque};
 use std::time::Duration;
@@ -19,19 +19,21 @@ use self::forgotten::ForgottenIds;
 
 mod forgotten;
 
-/// A producer's behaviour when the log has, or may have, dropped its state.
+/// Determines how to treat a batch if the log has no state for its producer, possibly because that
+/// state was dropped.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum IfForgotten {
-    /// The producer gets an error and starts a new epoch, so its batches are never stored out of
-    /// order.
+    /// Refuse a batch that continues a sequence. The producer then starts a new epoch, so its
+    /// batches are never stored out of order.
     BumpsEpoch,
-    /// The producer continues its sequence, as Kafka's clients do.
+    /// Accept any sequence number if the producer's state may have been dropped. Kafka's clients
+    /// need this, because they continue their sequence.
     Continues,
-    /// The producer continues its sequence even if it is new to this log. The sequence may come
-    /// from a deleted topic of the same name.
+    /// Accept any sequence number, even if the producer has never written to this log. Its sequence
+    /// may come from a deleted topic of the same name.
     AlwaysContinues,
-    /// The producer must first resend an earlier batch that was refused. This batch must not take
-    /// its place.
+    /// Refuse a batch that continues a sequence, because an earlier batch of the producer was
+    /// refused and must be stored first.
     MustWait,
 }
 
@@ -57,12 +59,12 @@ pub struct ProducerTable {
     forgotten: ForgottenIds,
 }
 
-/// The batches whose producer stamps must be kept, so that a replay of the log restores the full
-/// producer state.
+/// The batches that must keep their producer stamp (id, epoch and sequence number) through
+/// compaction, so that a replay of the log restores the full producer state.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct NeededStamps {
     batches: HashSet<Offset>,
-    /// Producers for which any batch may be needed.
+    /// Producers whose batches must all keep their stamps.
     producers: HashSet<ProducerId>,
 }
 
@@ -199,8 +201,9 @@ impl ProducerTable {
         self.undo_from = self.undo_from.max(high_watermark);
     }
 
-    /// Returns the stamps below `until` that a replay needs, even if the log is later truncated to
-    /// any offset from `until` on.
+    /// Returns the batches below `until` whose producer stamps are needed to rebuild producer
+    /// state. The result stays sufficient if the log is later truncated to any offset at or above
+    /// `until`.
     pub fn needed_stamps(&self, until: Offset) -> NeededStamps {
         let mut as_of_until: HashMap<_, _> = self
             .producers
@@ -223,8 +226,8 @@ impl ProducerTable {
         needed
     }
 
-    /// Whether a truncation to `to` can be undone from memory. If not, the log up to there must be
-    /// scanned and handed to [`ProducerTable::rebuilt`].
+    /// True if the producer state as of offset `to` can be restored from memory. If not, the log
+    /// must be scanned up to `to`, and the result passed to [`ProducerTable::rebuilt`].
     pub fn can_truncate(&self, to: Offset) -> bool {
         self.undo_from <= to
             || !self
@@ -258,8 +261,9 @@ impl ProducerTable {
         self.changes(touched)
     }
 
-    /// Replaces the state of producers that wrote past `log_end` with the result of a scan up to
-    /// that offset. Returns the changes.
+    /// Restores the producer state for a truncation to `log_end`. Each producer with batches at or
+    /// past that offset gets its state from `found`, the result of scanning the log up to
+    /// `log_end`. Returns the changes.
     pub fn rebuilt(&mut self, found: Vec<ProducerState>, log_end: Offset, now: Duration) -> ProducerChanges {
         let mut found: HashMap<_, _> = found.into_iter().map(|state| (state.id, state)).collect();
         let is_cut = |_: &ProducerId, remembered: &mut ProducerEntry| reaches(&remembered.state, log_end);
@@ -267,8 +271,8 @@ impl ProducerTable {
         let mut changes = ProducerChanges::default();
         let mut highest_trimmed = None;
         for (id, ProducerEntry { state: before, .. }) in cut {
-            // If the scan did not find the producer, its batches below the new end have been
-            // deleted.
+            // If the scan did not find the producer, any batches that it had below the new log end
+            // have been deleted from the log. Fall back to the batches remembered in memory.
             let left = || without_tail(&before, log_end);
             let Some(state) = found.remove(&id).or_else(left) else {
                 changes.forgotten.push(id);
@@ -290,8 +294,8 @@ impl ProducerTable {
         changes.sorted()
     }
 
-    /// Drops all producers, for a log that is reset to `start`. Returns the state to persist
-    /// instead: a marker that any producer may have written below `start`.
+    /// Drops all producer state, for a log that is reset to `start`. Returns the entries to persist
+    /// in its place: a marker which records that any producer's state may have been dropped.
     pub fn reset(&mut self, start: Offset) -> Vec<ProducerState> {
         *self = Self {
             undo_from: start,
@@ -371,8 +375,9 @@ fn check_in_epoch(
     // behind.
     let behind = i64::from(newest.last_sequence().to_wire()) - i64::from(last_sequence.to_wire());
     let is_behind = behind.rem_euclid(1 << 31) < 1 << 30;
-    // A producer that continued after its state was dropped may still send batches that precede the
-    // first accepted one. They must not be reported as stored.
+    // DUPLICATE_SEQUENCE_NUMBER claims that the batch is stored, so use it only if no earlier batch
+    // can be missing. If a producer was allowed to continue after its state was dropped, the
+    // batches before the first accepted one may never have been stored.
     let has_all_before = if_forgotten == IfForgotten::BumpsEpoch || begins_its_epoch(state);
     if is_behind && has_all_before {
         SequenceCheck::Refused(ErrorCode::DuplicateSequenceNumber)
@@ -381,7 +386,8 @@ fn check_in_epoch(
     }
 }
 
-/// True if the oldest remembered batch is the first of its epoch.
+/// True if the oldest remembered batch is the first batch of the producer's epoch, that is, has
+/// sequence number 0.
 fn begins_its_epoch(state: &ProducerState) -> bool {
     let oldest = state.batches.front();
     oldest.is_some_and(|batch| batch.base_sequence == Sequence::ZERO)

@@ -1,4 +1,5 @@
-//! One partition replica: its role, its log, its inputs.
+//! One partition replica: its role, its log state, and the methods through which the driver passes
+//! events to it.
 
 use std::cmp::Ordering;
 use std::time::Duration;
@@ -128,8 +129,8 @@ impl Replica {
         }
     }
 
-    /// Applies a registration: the replica becomes leader, follower or offline, or adopts a new
-    /// ISR. An outdated registration is ignored.
+    /// Applies the partition's registration from a metadata image. The replica becomes leader,
+    /// follower or offline, or adopts a new ISR. An outdated registration is ignored.
     pub fn apply(&mut self, assignment: &Assignment<'_>, now: Duration) -> Vec<Effect> {
         let mut effects = Vec::new();
         let registration = assignment.registration;
@@ -163,8 +164,9 @@ impl Replica {
         result.map_err(refusal)
     }
 
-    /// True if this leader already has the batch (R9). A driver must check this before refusing an
-    /// append for its own reasons, because a refusal claims that nothing was appended.
+    /// True if this leader already has the batch (R9). A driver must check this before it refuses
+    /// an append for a reason of its own, such as a full disk, because a refusal tells the client
+    /// that the batch is not stored.
     pub fn is_duplicate(&self, batch: &NewBatch) -> bool {
         let producers = &self.log.producers;
         let check = |stamp| producers.check(stamp, batch.offset_count, IfForgotten::BumpsEpoch);
@@ -201,8 +203,8 @@ impl Replica {
         effects
     }
 
-    /// Reports that the log start is on this broker's stable storage. If one store report covers
-    /// both, call this after [`Replica::durable`].
+    /// Reports that the new log start offset is on this broker's stable storage. If one report from
+    /// the store covers both the log start and the log end, call [`Replica::durable`] first.
     pub fn durable_start(&mut self, log_start: Offset, now: Duration) -> Vec<Effect> {
         let mut effects = Vec::new();
         if !self.log.start_durable(log_start) {
@@ -265,9 +267,10 @@ impl Replica {
         }
     }
 
-    /// Returns the durable offsets to report to the leader outside a fetch. Returns `None` until
-    /// the leader has confirmed in this epoch that this log is a prefix of its own. After that
-    /// nothing is truncated, so a report stays true however late it arrives.
+    /// Returns the durable offsets to report to the leader in a separate message from a fetch.
+    /// Returns `None` until the leader has confirmed in this epoch that this log is a prefix of its
+    /// own. After that confirmation the log is not truncated in this epoch, so a report stays true
+    /// however late it arrives.
     pub fn durable_report(&self) -> Option<FetchPosition> {
         match &self.role {
             Role::Follower(follower) if follower.is_prefix() => follower.next_fetch(&self.log),
@@ -275,12 +278,13 @@ impl Replica {
         }
     }
 
-    /// Returns the leader, unless it is this replica.
+    /// Returns the partition's leader, or `None` if there is none or this replica is the leader.
     pub fn follows(&self) -> Option<BrokerId> {
         self.leader().0.filter(|_| !self.is_leader())
     }
 
-    /// Replies to a query from the link to this replica's leader.
+    /// Answers a query from the replication link, which asks what this follower needs to send to
+    /// its leader.
     pub fn link_reply(&self, query: LinkQuery) -> LinkReply {
         LinkReply {
             follows: self.follows(),
@@ -289,7 +293,8 @@ impl Replica {
         }
     }
 
-    /// On a leader, returns the progress update for followers that get no batches.
+    /// On a leader, returns the offsets to send to followers when there is no fetch response to
+    /// carry them.
     pub fn progress(&self) -> Option<Progress> {
         self.is_leader().then(|| self.current_progress())
     }
@@ -304,8 +309,9 @@ impl Replica {
     }
 
     /// Reports that the log has held no superseded record below `end` for `delete.retention.ms`,
-    /// the time that readers have to see a tombstone. This replica therefore needs no tombstones
-    /// below `end`. A tombstone is removed once all replicas have reported this.
+    /// the time that readers are given to see a tombstone. This replica therefore no longer needs
+    /// tombstones below `end`. A tombstone is removed once all replicas have reported an `end`
+    /// above it.
     pub fn cleaned_to(&mut self, end: Offset) -> Vec<Effect> {
         let mut effects = Vec::new();
         let end = end.min(self.log.cleanable_range().until);
@@ -329,8 +335,8 @@ impl Replica {
         self.log.cleanable_range()
     }
 
-    /// Returns the batches below `until` that must keep their producer stamps when compaction
-    /// empties them.
+    /// Returns the batches below `until` that must keep their producer id and sequence numbers even
+    /// if compaction removes all their records.
     pub fn needed_stamps(&self, until: Offset) -> NeededStamps {
         self.log.producers.needed_stamps(until)
     }
@@ -388,8 +394,8 @@ impl Replica {
         effects
     }
 
-    /// Performs periodic ISR maintenance. `last_seen` returns the time of a broker's last sign of
-    /// life.
+    /// Performs periodic ISR maintenance. `last_seen` returns the time of the last message from a
+    /// broker.
     pub fn tick(&mut self, now: Duration, last_seen: &dyn Fn(BrokerId) -> Duration) -> Vec<Effect> {
         let mut effects = Vec::new();
         if let Role::Leader(leader) = &mut self.role {
@@ -485,11 +491,10 @@ impl Replica {
         Ok((epoch <= leader.epoch).then(|| log.epochs.end_of(epoch, log.log_end)))
     }
 
-    /// Advances a leader's log start, at most to the high watermark, for a trim or for retention.
-    /// Followers learn of it when they fetch. If `leader_epoch` is given, it must be the current
-    /// epoch.
+    /// Advances a leader's log start, at most to the high watermark. Followers learn the new log
+    /// start when they fetch. If `leader_epoch` is given, it must be the current epoch.
     ///
-    /// The new log start may lie inside a batch, which then stays whole in every replica's store.
+    /// The new log start may lie inside a batch. Every replica then keeps that whole batch on disk.
     pub fn trim(
         &mut self,
         leader_epoch: Option<LeaderEpoch>,
@@ -509,9 +514,10 @@ impl Replica {
         Ok(effects)
     }
 
-    /// Deletes the records below an offset for a client, like [`Replica::trim`]. The client gets
-    /// its response once [`Effect::CommittedStart`] reaches that offset. The returned flag is true
-    /// if it already has. With too few in-sync replicas, nothing is deleted.
+    /// Deletes the records below `log_start` for a DeleteRecords request, like [`Replica::trim`].
+    /// The client must get its response only once [`Effect::CommittedStart`] reaches `log_start`.
+    /// The returned flag is true if that has happened already. With too few in-sync replicas, the
+    /// call fails and nothing is deleted.
     pub fn delete_records(
         &mut self,
         leader_epoch: Option<LeaderEpoch>,
@@ -527,8 +533,8 @@ impl Replica {
         Ok((is_committed, effects))
     }
 
-    /// On a leader, returns the offset below which records stay deleted, whichever in-sync replica
-    /// leads next.
+    /// On a leader, returns the offset below which the deletion of records is permanent, even if
+    /// another in-sync replica becomes leader.
     pub fn committed_start(&self) -> Option<Offset> {
         match &self.role {
             Role::Leader(leader) => Some(leader.committed_start),
@@ -584,8 +590,9 @@ impl Replica {
             {
                 leader.update(assignment, &mut self.log, now, effects);
             }
-            // R3: this epoch was given to an earlier incarnation of this broker. Metadata raises it
-            // as part of the new registration.
+            // R3: this leader epoch was assigned under an earlier registration of this broker, so
+            // the replica must not lead in it. The broker's new registration raises the leader
+            // epoch.
             Role::Leader(leader) if leader.epoch == epoch => {
                 self.idle(Idle::NotRegistered, None, epoch, effects);
             }
@@ -643,8 +650,9 @@ impl Replica {
         };
         match &self.role {
             Role::Offline(before) => {
-                // Keep the record of an epoch that this replica declined to lead. Otherwise the
-                // newer state wins.
+                // If this replica has refused to lead in this leader epoch (`NotRegistered`), keep
+                // that state so that the refusal is not forgotten. In all other cases, store the
+                // new state.
                 if before.reason != Idle::NotRegistered
                     || before.leader_epoch < epoch
                     || reason == Idle::NotRegistered
@@ -676,8 +684,8 @@ impl Replica {
         self.check_epoch(Some(requested))
     }
 
-    /// R6: checks a request's leader epoch. Older and newer epochs each get their own error,
-    /// distinct from the one for a wrong broker.
+    /// R6: checks a request's leader epoch. An older epoch gets FENCED_LEADER_EPOCH and a newer one
+    /// UNKNOWN_LEADER_EPOCH, so that clients can distinguish both from NOT_LEADER_OR_FOLLOWER.
     fn check_epoch(&self, requested: Option<LeaderEpoch>) -> Result<(), Refusal> {
         let (leader, epoch) = self.leader();
         let Some(requested) = requested else { return Ok(()) };

@@ -1,18 +1,23 @@
 //! Retention: decides which part of a leader's log exceeds its topic's time or size limit (Kafka's
 //! `retention.ms` and `retention.bytes`).
 //!
-//! 1. The driver gets the leader's offsets ([`Replica::expires`](crate::Replica::expires)), and
-//!    only then the log's intervals. This order ensures that the intervals cover everything
-//!    committed.
+//! The store divides a log into *intervals*, which are runs of adjacent batches with a known size
+//! and append time. The newest batches, which belong to no interval yet, are the *tail*.
+//!
+//! 1. The driver first gets the leader's offsets ([`Replica::expires`](crate::Replica::expires)),
+//!    and then the log's intervals. This order ensures that the intervals cover all committed
+//!    records.
 //! 2. [`plan`] returns the new log start, and when to check the log again.
-//! 3. The driver advances the log start in that leader epoch
-//!    ([`Replica::trim`](crate::Replica::trim)). Followers adopt it, and never delete on their own.
+//! 3. The driver advances the log start, provided that the leader epoch is unchanged
+//!    ([`Replica::trim`](crate::Replica::trim)). Followers adopt the new log start, and never apply
+//!    retention on their own.
 //!
-//! A record's age counts from its append, not from its timestamp. Imported history is thus kept as
-//! long as new records, and a timestamp in the year 2262 does not keep a record longer.
+//! A record's age counts from its append, not from its timestamp. Imported historical records are
+//! thus kept as long as new records, and a timestamp in the year 2262 does not keep a record
+//! longer.
 //!
-//! Whole index intervals are deleted, except for the last batch of the newest one. Retention never
-//! deletes too much, and at most one interval too little.
+//! Retention deletes whole intervals, but keeps the last batch of the newest deleted interval. It
+//! never deletes records too early, and keeps at most one interval more than the limits require.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -25,11 +30,11 @@ use crate::fetch_result::LeaderProgress;
 pub const INTERVALS_PER_CHECK: usize = 512;
 /// Maximum bytes deleted in one check, unless a single interval is larger.
 const MAX_STEP_BYTES: u64 = 1024 * 1024 * 1024;
-/// The minimum pause between two time-based checks of a log is its retention time divided by this
-/// number.
+/// Limits how often a log is checked for expired records: the minimum pause between two checks is
+/// the retention time divided by this number.
 const CHECKS_PER_RETENTION: i64 = 100;
-/// A time change larger than this between two calls, in either direction, is treated as a clock
-/// jump. In milliseconds.
+/// If the wall clock differs by more than this many milliseconds between two calls of `is_due`, in
+/// either direction, it is assumed to have jumped.
 const JUMP_MS: u64 = 60_000;
 /// Lower and upper bound on the minimum pause between two time-based checks, in milliseconds.
 const PAUSE_MS: (i64, i64) = (500, 60_000);
@@ -39,8 +44,8 @@ const PAUSE_MS: (i64, i64) = (500, 60_000);
 pub struct Policy {
     /// Time that records are kept after their append, in milliseconds. `None` means forever.
     pub ms: Option<i64>,
-    /// Size in bytes that a log keeps at least when old records are deleted for size. `None` means
-    /// no size limit.
+    /// Size limit of the log, in bytes. Old records are deleted only as long as at least this much
+    /// remains. `None` means no size limit.
     pub bytes: Option<u64>,
 }
 
@@ -78,9 +83,9 @@ pub enum Reason {
 pub struct Moment {
     /// Time at which the check begins.
     pub now_ms: i64,
-    /// Time of this broker's first check. Batches appended before the broker knew the time, or
-    /// found on disk without one, count as appended then. That is never earlier than their real
-    /// append.
+    /// Time of this broker's first retention check. It stands for the append time of batches that
+    /// have none, because they were appended before the broker knew the cluster time or were stored
+    /// without a time. It is never earlier than their real append time.
     pub since_ms: i64,
 }
 
@@ -95,7 +100,8 @@ impl Moment {
     }
 }
 
-/// Triggers for the next check of a log. The first one reached applies.
+/// The time and the log size that trigger the next retention check of a log, whichever is reached
+/// first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct NextCheck {
     /// Wall-clock time in milliseconds since 1970, or [`i64::MAX`] for never.
@@ -153,7 +159,8 @@ pub fn copied_ms(leader_ms: Option<i64>, now_ms: i64) -> i64 {
     leader_ms.map_or(now_ms, |reported| reported.min(now_ms))
 }
 
-/// The extent of a deletion: a number of oldest intervals, and possibly the tail.
+/// The extent of a deletion: how many of the log's oldest intervals it covers, and whether it also
+/// covers the batches after the last interval (the tail).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct Deletion {
     intervals: usize,
@@ -169,9 +176,9 @@ impl Deletion {
 
 /// Returns the part of the log that was appended more than `ms` ago.
 ///
-/// An interval with an append time in the future was appended while the clock was ahead, so its
-/// real time is unknown. It is deleted together with the next interval that is known to be old. The
-/// same applies to an interval without an append time.
+/// If an interval's append time lies in the future, it was appended while the clock was ahead, so
+/// its real age is unknown. Such an interval is deleted together with the next interval that is
+/// known to be old. The same applies to an interval without an append time.
 fn expired_by_time(log: &LogIntervals, ms: i64, moment: Moment) -> Deletion {
     let now_ms = moment.now_ms;
     let is_old = |append_ms: i64| append_ms.saturating_add(ms) < now_ms;
@@ -219,8 +226,8 @@ fn expired_by_size(log: &LogIntervals, bytes: u64, high_watermark: Offset) -> De
     }
 }
 
-/// Returns the new log start, the number of bytes deleted, and whether the deletion is complete. A
-/// deletion larger than one step is spread over several checks.
+/// Returns the new log start, the number of bytes deleted, and whether that completes `deletion`. A
+/// deletion larger than `MAX_STEP_BYTES` is spread over several checks.
 fn cut(log: &LogIntervals, bounds: LeaderProgress, deletion: Deletion) -> (Offset, u64, bool) {
     let committed = |offset: Offset| {
         if mutant::is_on(Mutant::DeleteUncommitted) {
@@ -230,7 +237,8 @@ fn cut(log: &LogIntervals, bounds: LeaderProgress, deletion: Deletion) -> (Offse
         }
     };
     let (mut log_start, mut size_bytes) = (bounds.log_start, 0_u64);
-    // Skip the interval whose last batch is the log start. It was counted when it was deleted.
+    // Skip an interval of which only the last batch remains, at the log start. An earlier check
+    // deleted the rest of it and already counted its size.
     let going = log.intervals.iter().take(deletion.intervals);
     for interval in going.filter(|interval| interval.last_batch > bounds.log_start) {
         let more = size_bytes.saturating_add(interval.size_bytes);
@@ -248,7 +256,8 @@ fn cut(log: &LogIntervals, bounds: LeaderProgress, deletion: Deletion) -> (Offse
     (log_start, size_bytes, is_all)
 }
 
-/// Returns the triggers for checking the oldest remaining data, or `None` if nothing remains.
+/// Returns the time and the log size at which the oldest data left by `deletion` may become
+/// deletable. Returns `None` if no data is left.
 fn next_check(log: &LogIntervals, deletion: Deletion, policy: Policy, moment: Moment) -> Option<NextCheck> {
     let at_ms = match policy.ms {
         Some(ms) => {
@@ -260,8 +269,8 @@ fn next_check(log: &LogIntervals, deletion: Deletion, policy: Policy, moment: Mo
         }
         None => i64::MAX,
     };
-    // The last deleted interval leaves its last batch behind, and still counts until that batch is
-    // deleted too.
+    // Also count the last deleted interval. Its last batch stays in the log, so its size is still
+    // included in the log size until that batch is deleted too.
     let first = deletion.intervals.saturating_sub(1);
     let counted = log.intervals.iter().take(deletion.intervals + 1).skip(first);
     let first_bytes: u64 = counted.map(|interval| interval.size_bytes).sum();
@@ -271,8 +280,8 @@ fn next_check(log: &LogIntervals, deletion: Deletion, policy: Policy, moment: Mo
     Some(NextCheck { at_ms, at_bytes })
 }
 
-/// Returns the append time of the oldest remaining data. Intervals with a time in the future are
-/// skipped, because they are deleted with the data after them.
+/// Returns the append time of the oldest data left by `deletion`. Intervals whose append time lies
+/// in the future are skipped, because they are deleted together with the data after them.
 fn oldest_ms(log: &LogIntervals, deletion: Deletion, moment: Moment) -> Option<i64> {
     let intervals = log.intervals[deletion.intervals..].iter();
     let tail = log.tail.filter(|tail| tail.size_bytes > 0 && !deletion.tail);
@@ -285,8 +294,8 @@ fn oldest_ms(log: &LogIntervals, deletion: Deletion, moment: Moment) -> Option<i
         .or_else(|| ages.min())
 }
 
-/// Schedules retention checks for the partitions that a broker leads. Between checks a partition
-/// costs only its entry here, and an empty log has no entry.
+/// Schedules retention checks for the partitions that a broker leads. Between checks, a partition's
+/// only cost is its entry in this schedule. A partition with an empty log has no entry.
 #[derive(Debug, Default)]
 pub struct RetentionSchedule {
     waiting: BTreeMap<TopicIdPartition, NextCheck>,

@@ -5,17 +5,18 @@ use std::time::Duration;
 
 use tidelog_types::BrokerId;
 
-/// Detects when a broker goes silent. Idle partitions do not request ticks, so their leaders would
-/// keep that broker in the ISR. When this fires, every partition needs one tick.
+/// Detects when a broker stops sending messages. Idle partitions get no timer ticks, so without
+/// this detector their leaders would keep the silent broker in the ISR. When a broker goes silent,
+/// the driver must tick every partition once.
 #[derive(Debug, Default)]
 pub struct SilenceDetector {
     silent: BTreeSet<BrokerId>,
 }
 
 impl SilenceDetector {
-    /// True if a broker has gone silent since the last call, meaning that its last sign of life is
-    /// older than `lag_time_max`. `last_seen` lists every broker with the time of its last sign of
-    /// life.
+    /// True if any broker has gone silent since the last call. A broker is silent if its last
+    /// message is older than `lag_time_max`. `last_seen` lists every broker with the time of its
+    /// last message.
     pub fn begins(
         &mut self,
         last_seen: impl IntoIterator<Item = (BrokerId, Duration)>,

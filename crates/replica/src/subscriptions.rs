@@ -1,10 +1,11 @@
-//! The streams on which followers fetch from a partition. They are notified of its progress.
+//! The streams on which followers fetch from a partition. The partition notifies these streams of
+//! its progress.
 //!
 //! A follower may briefly have several streams, of which all but the newest are about to end. A
-//! leader that resumes after a pause reads them in any order, so no stream replaces another. Each
-//! is tracked separately until it ends.
+//! leader process that resumes after a pause may read these streams in any order, so it cannot tell
+//! which is the newest. Each stream is therefore tracked separately until it ends.
 
-/// The streams of one partition's followers; `S` names a stream.
+/// The streams of one partition's followers. `S` identifies a stream.
 #[derive(Debug)]
 pub struct Subscriptions<S> {
     streams: Vec<Subscription<S>>,
@@ -24,8 +25,8 @@ impl<S> Default for Subscriptions<S> {
 }
 
 impl<S: PartialEq> Subscriptions<S> {
-    /// Records a fetch on a stream. `is_waiting` is true if there was no data for it yet. Streams
-    /// for which `lasts` returns false are dropped.
+    /// Records a fetch on a stream. `is_waiting` is true if the fetch has to wait for data. Also
+    /// removes the streams that have ended, which are those for which `lasts` returns false.
     pub fn fetched(&mut self, stream: S, is_waiting: bool, lasts: impl Fn(&S) -> bool) {
         self.streams.retain(|known| lasts(&known.stream));
         match self.streams.iter_mut().find(|known| known.stream == stream) {

@@ -27,21 +27,23 @@ pub(crate) struct TopicSpec {
     pub(crate) delete_retention_ms: u64,
 }
 
-/// The run's settings for the offsets topic. All others have their defaults.
+/// The id and partition count of the offsets topic in this run. Its other settings have their
+/// defaults.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct OffsetsTopic {
     pub(crate) id: TopicId,
     pub(crate) partitions: u32,
 }
 
-/// Per-mille probabilities of coordinator errors that machine faults do not cause.
+/// Probabilities, in thousandths, of coordinator errors that are injected directly rather than
+/// caused by machine faults.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct CoordinatorFaults {
-    /// The broker's session lapses briefly before a command.
+    /// The broker's session expires briefly, just before the coordinator runs a command.
     pub(crate) lapse: u64,
-    /// The log refuses the first records of a decision.
+    /// The log refuses the first records that a coordinator command produces.
     pub(crate) full_log: u64,
-    /// The log refuses the rest of a partly appended decision.
+    /// The log refuses the remaining records of a coordinator command after some were appended.
     pub(crate) partial_decision: u64,
     /// A member stops reading its stream.
     pub(crate) slow_member: u64,
@@ -51,16 +53,18 @@ pub(crate) struct CoordinatorFaults {
 #[derive(Debug, Clone)]
 pub(crate) struct Config {
     pub(crate) brokers: u32,
-    /// Initial feature level of the cluster and of its binaries.
+    /// The feature level that the cluster starts at. The brokers' software initially supports only
+    /// this level.
     pub(crate) feature_level: FeatureLevel,
     pub(crate) topics: Vec<TopicSpec>,
     pub(crate) offsets_topic: OffsetsTopic,
     pub(crate) replica: Settings,
-    /// Kept small, so that the limits are reached.
+    /// Size limits for a leader's responses to followers. They are kept small, so that runs
+    /// actually reach them.
     pub(crate) feed: Limits,
-    /// Per-mille share of follower fetches that need a disk read.
+    /// Probability, in thousandths, that a follower's fetch needs a disk read.
     pub(crate) cold_per_mille: u64,
-    /// Maximum number of partitions in one message to a leader.
+    /// Maximum number of partitions in one message from a follower to a leader.
     pub(crate) link_message_partitions: usize,
     pub(crate) session: Duration,
     pub(crate) heartbeat: Duration,
@@ -75,13 +79,14 @@ pub(crate) struct Config {
     pub(crate) send_interval: Duration,
     /// Time for which a producer retries a batch.
     pub(crate) delivery_timeout: Duration,
-    /// Duration of the fault phase.
+    /// Duration of the phase in which faults are injected.
     pub(crate) faulty: Duration,
     /// Minimum number of faults.
     pub(crate) faults: u32,
     /// Time between a topic's deletion and its restoration.
     pub(crate) restored_after: Duration,
-    /// True if acknowledged records are on at least two disks, so that one disk may be lost.
+    /// True if every topic keeps acknowledged records on at least two disks, so that the run may
+    /// destroy one disk.
     pub(crate) survives_disk_loss: bool,
     pub(crate) coordinator_faults: CoordinatorFaults,
     /// True if clients act only on a scenario's instructions until the scenario ends.

@@ -24,21 +24,21 @@ pub(crate) enum SimEvent {
         side: usize,
         item: Item,
     },
-    /// A connectionless message arrives, for a specific incarnation of a process or for whichever
-    /// is running.
+    /// A connectionless message arrives. It is addressed to a specific run of a process or, if
+    /// `incarnation` is `None`, to whichever process is running at the site.
     Datagram {
         from: Address,
         to: Site,
         incarnation: Option<Incarnation>,
         message: Message,
     },
-    /// A dial arrives.
+    /// A connection probe ("dial") arrives at a broker's address.
     Dial {
         from: Address,
         to: BrokerId,
         id: u64,
     },
-    /// The result of a dial arrives.
+    /// The result of a connection probe ("dial") arrives back at its sender.
     Dialled {
         from: Site,
         to: Address,
@@ -57,7 +57,8 @@ pub(crate) enum SimEvent {
     },
     /// A client's periodic tick.
     Client(u32),
-    /// A resumed process handles part of the backlog from its pause.
+    /// A process that was paused has resumed, and handles some of the events that queued up during
+    /// the pause.
     CatchUp(BrokerId),
     Fault,
     /// A fault is repaired, or takes its next step.
@@ -74,12 +75,13 @@ pub(crate) struct Context {
     pub(crate) config: Config,
     next_id: u64,
     next_value: u64,
-    /// Highest leader epoch of any acknowledgement, per partition. A client that saw all
-    /// acknowledgements would send this epoch.
+    /// For each partition, the highest leader epoch in which any producer got an acknowledgement. A
+    /// client that had seen all acknowledgements would send this epoch.
     acknowledged: BTreeMap<TopicIdPartition, LeaderEpoch>,
-    /// Partitions with no acknowledgement since the faults ended.
+    /// Partitions for which no produce has been acknowledged since fault injection ended.
     pub(crate) awaiting: BTreeSet<TopicIdPartition>,
-    /// Sends that began after the faults ended have ids above this.
+    /// The last id allocated before fault injection ended. A send with a higher id began
+    /// afterwards.
     pub(crate) healed: u64,
 }
 

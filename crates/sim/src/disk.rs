@@ -1,5 +1,5 @@
-//! The disk of a broker's record store. Wraps the model that every store is tested against, and
-//! adds random crashes.
+//! The simulated disk that holds a broker's partition logs. It wraps the in-memory reference model
+//! against which all storage implementations are tested, and adds random crashes.
 
 use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
@@ -16,7 +16,7 @@ use crate::random::Random;
 #[derive(Debug, Clone)]
 pub(crate) struct Batch {
     pub(crate) info: BatchInfo,
-    /// The batch in the form that histories use.
+    /// The batch as it appears in history events.
     pub(crate) entry: Arc<Entry>,
     /// The group records, if a coordinator wrote the batch.
     pub(crate) records: Option<Arc<Vec<Record>>>,
@@ -30,7 +30,8 @@ impl Batch {
         self.entry.records().next().is_none()
     }
 
-    /// Returns an empty batch with this header, which replaces this batch and possibly others.
+    /// Returns an empty batch with the given header. It replaces this batch, and possibly the
+    /// following batches too, after compaction removed all their records.
     pub(crate) fn emptied(&self, header: BatchInfo) -> Self {
         let offsets = header.end_offset().distance_from(header.base_offset);
         let entry = Entry {
@@ -92,7 +93,7 @@ impl Disk {
         batches.take(max).cloned().collect()
     }
 
-    /// Writes at most `max` steps, and returns the resulting progress reports.
+    /// Performs at most `max` queued writes, and returns the resulting progress reports.
     pub(crate) fn write(&mut self, max: usize) -> Vec<Progress<TopicIdPartition>> {
         let mut written = Vec::new();
         for _ in 0..max {
@@ -102,7 +103,7 @@ impl Disk {
         written
     }
 
-    /// Loses the unsynced writes, except for a random prefix that reached the disk.
+    /// Simulates a crash. A random prefix of the unsynced writes survives, and the rest are lost.
     pub(crate) fn crash(&mut self, random: &mut Random) {
         let kept = random.below(self.model.unsynced_writes() as u64 + 1) as usize;
         self.model.crash(kept);

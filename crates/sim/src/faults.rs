@@ -1,15 +1,16 @@
-//! Fault injection: which faults occur, how often and for how long. Concurrent faults never exceed
-//! what the guarantees cover.
+//! Fault injection: which faults occur, how often and for how long. The faults that are active at
+//! the same time never exceed what the cluster is guaranteed to tolerate.
 //!
-//! Every run has its own weights and omits some kinds of fault entirely, because one kind can mask
-//! a bug that another exposes. Only one disk is lost at a time. No other is lost until its broker
-//! is back in every ISR and, if it was a voter, votes again.
+//! Every run draws its own weights for the kinds of fault and omits some kinds entirely, because
+//! one kind can mask a bug that another exposes. Only one disk is lost at a time. No other disk is
+//! lost until the first disk's broker is back in every ISR and, if it was a voter, is a voter
+//! again.
 //!
 //! With every fault, one broker also sends a forged command to the metadata leader ([`forgery`]).
 //!
-//! An action that would break nothing, such as crashing a broker that is down, is not counted as a
-//! fault. Healing cancels all scheduled faults and waits for those in progress before it declares
-//! the cluster healthy.
+//! An action that would break nothing, such as crashing a broker that is already down, is not
+//! counted as a fault. Healing cancels all scheduled faults, and waits for the faults in progress
+//! to end before it declares the cluster healthy.
 
 use std::time::Duration;
 
@@ -89,12 +90,12 @@ const KINDS: [(Kind, u64); 27] = [
     (Kind::Upgrade, 30),
 ];
 
-/// Time allowed for operations in progress to finish once everything is repaired. Much longer than
-/// a graceful stop.
+/// Time allowed for operations in progress to finish once all faults are repaired. It is much
+/// longer than a graceful stop takes.
 const HEAL_TIMEOUT: Duration = Duration::from_secs(30);
 /// Interval between checks of whether the cluster is healthy.
 const CHECK_INTERVAL: Duration = Duration::from_millis(20);
-/// Interval between checks of whether a broker is still marked for its disk.
+/// Interval between checks of whether the metadata still marks a broker's disk as slow.
 const DISK_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 /// A scheduled follow-up to a fault, usually its repair.
@@ -106,17 +107,19 @@ pub(crate) enum FaultStep {
     FastDisk(BrokerId),
     /// Resets a wall clock to the true time.
     ResetClock(BrokerId),
-    /// Clears a broker's disk mark. Repeats periodically.
+    /// Marks a broker's disk as healthy again once its slow period has ended. This step reschedules
+    /// itself.
     Unmark(BrokerId),
     Crash(BrokerId),
-    /// Not a repair, but the next step of a multi-step fault.
+    /// Pauses a broker for the given time. This is the next step of a multi-step fault, not a
+    /// repair.
     Pause(BrokerId, Duration),
     /// Moves leaderships back to the preferred leaders.
     Balance,
 }
 
 impl FaultStep {
-    /// True if this continues a fault instead of ending it.
+    /// True if this step injects more of a fault instead of repairing one.
     fn breaks(&self) -> bool {
         matches!(self, Self::Crash(_) | Self::Pause(..) | Self::Balance)
     }
@@ -133,7 +136,8 @@ pub(crate) struct Nemesis {
     is_healed: bool,
     /// The broker whose disk was lost, until the new disk has caught up.
     lost: Option<BrokerId>,
-    /// Until this time the metadata leader may still distrust a clock that has been corrected.
+    /// Until this time, the metadata leader may still remember the wrong time of a wall clock that
+    /// has since been corrected.
     clock_in_doubt_until: Duration,
 }
 
@@ -169,7 +173,7 @@ impl Nemesis {
         self.is_stopped
     }
 
-    /// True once every broker is up and none will go down again.
+    /// True once all faults are repaired: every broker is up and none will go down again.
     pub(crate) fn is_healed(&self) -> bool {
         self.is_healed
     }
@@ -229,7 +233,9 @@ impl World {
 
     /// Runs a scheduled repair or fault step.
     pub(crate) fn run_fault_step(&mut self, step: FaultStep) {
-        // Healing has removed all cuts. Any cut that exists now was made deliberately afterwards.
+        // Once fault injection has stopped, skip steps that continue a fault. Skip `Heal` steps
+        // too: all earlier network cuts are already healed, and any cut that exists now was made on
+        // purpose afterwards.
         let is_late = step.breaks() || matches!(step, FaultStep::Heal(_));
         if self.nemesis.is_stopped && is_late {
             return;
@@ -270,8 +276,8 @@ impl World {
         }
     }
 
-    /// Repairs everything for good. Cancels scheduled faults and waits for those in progress to
-    /// end.
+    /// Permanently repairs all faults. Cancels the scheduled faults and waits for those in progress
+    /// to end.
     pub(crate) fn heal_everything(&mut self) {
         self.nemesis.is_stopped = true;
         self.nemesis.left = 0;
@@ -455,7 +461,8 @@ impl World {
         brokers.filter(move |other| *other != broker)
     }
 
-    /// Permanently cuts all dials to one broker. It can still dial the others.
+    /// Permanently prevents all other brokers from connecting to one broker. That broker can still
+    /// connect to them.
     pub(crate) fn make_one_unreachable(&mut self) -> Option<BrokerId> {
         let broker = self.some_important_broker()?;
         for other in self.others(broker) {
@@ -465,8 +472,8 @@ impl World {
         Some(broker)
     }
 
-    /// Temporarily cuts the dials to one broker, from one or all of the others. It can still dial
-    /// them.
+    /// Temporarily prevents one or all of the other brokers from connecting to one broker. That
+    /// broker can still connect to them.
     fn cut_dials(&mut self) -> bool {
         let Some(broker) = self.some_important_broker() else {
             return false;
@@ -572,7 +579,7 @@ impl World {
             .is_some_and(|image| image.topics().len() == count)
     }
 
-    /// True if no lost disk is still recovering.
+    /// True if every broker that lost its disk has caught up again.
     pub(crate) fn has_recovered_disks(&mut self) -> bool {
         self.note_recovered_disk();
         self.nemesis.lost.is_none()
@@ -621,9 +628,9 @@ impl World {
         true
     }
 
-    /// Makes one wall clock jump, by an hour or by years. All other clocks must be correct and have
-    /// been so for a while. Two clocks with the same error within one session would be a majority
-    /// of three, and would be trusted.
+    /// Makes one broker's wall clock jump, by an hour or by up to years. This happens only if all
+    /// clocks have been correct for a while. Otherwise two of three clocks could show the same
+    /// wrong time within one session timeout, and the cluster would trust that majority.
     fn jump_clock(&mut self) -> bool {
         const HOUR_MS: i64 = 60 * 60 * 1000;
         const JUMPS_MS: [i64; 4] = [-24 * HOUR_MS, -HOUR_MS, HOUR_MS, 87_600 * HOUR_MS];
@@ -683,9 +690,9 @@ impl World {
         is_marked
     }
 
-    /// Marks a broker as healthy once its slow period has ended. Like the real broker, this keeps
-    /// checking for the rest of the run. The proposal can be lost with the metadata leader, and the
-    /// slow mark itself can commit late.
+    /// Marks a broker's disk as healthy once its slow period has ended. Like the real broker, this
+    /// keeps checking for the rest of the run, for two reasons: the proposal can be lost when the
+    /// metadata leader fails, and the command that marked the disk as slow can be committed late.
     fn unmark(&mut self, broker: BrokerId) {
         let image = self.newest_image();
         let known = image.as_ref().and_then(|image| image.broker(broker));
@@ -700,7 +707,8 @@ impl World {
         );
     }
 
-    /// Has the metadata leader, if there is one, mark a broker's disk.
+    /// Makes the metadata leader, if there is one, propose that a broker's disk be marked with the
+    /// speed `disk`.
     fn mark(&mut self, broker: BrokerId, disk: DiskPace) -> bool {
         let leader = self.metadata_leader();
         let process = leader.and_then(|leader| self.hosts[Self::index_of(leader)].process.as_mut());
@@ -737,9 +745,15 @@ impl World {
         true
     }
 
-    /// Moves a leadership away from a paused leader to a replica that lacks its latest records, and
-    /// back when that replica crashes. Only then does the old leader receive a third replica's
-    /// earlier messages.
+    /// Injects a multi-step fault that moves a partition's leadership away and back:
+    ///
+    /// 1. The path from the leader to the preferred replica is cut, so that replica misses the
+    ///    latest records.
+    /// 2. The leader is paused, and the preferred replica is elected.
+    /// 3. The preferred replica crashes, and the leadership returns to the old leader.
+    ///
+    /// Only then does the old leader receive the messages that the third replica sent to it
+    /// earlier.
     fn hop(&mut self) -> bool {
         let Some(image) = self.newest_image() else {
             return false;

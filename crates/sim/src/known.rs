@@ -1,5 +1,6 @@
-//! The seed or test that catches each mutant. `tidelog-sim --all-mutants` searches for the seeds
-//! again and prints these lines. `--known-mutants` runs them.
+//! Lists the seed or test that catches each mutant (a deliberately injected bug). `tidelog-sim
+//! --all-mutants` searches for the seeds again and prints the lines of this list. `--known-mutants`
+//! runs the listed seeds.
 
 use std::fmt::Display;
 
@@ -65,12 +66,15 @@ pub const KNOWN: [(Mutant, u64, FailureKind); 51] = [
     (Mutant::LeadOnAfterRestart, 8, By(Invariant::M26)),
 ];
 
-/// Mutants that random runs do not cover, with the kind of test and the invariant that catch them.
+/// Mutants that random simulation runs do not catch. Each is listed with the kind of test that
+/// catches it and the invariant that it breaks.
 ///
-/// - The storage of the real Raft, and the log files: crash tests of their crates.
-/// - Recreated topics and classic groups: random schedules of the group crate.
-/// - Purged topics, and a disk that loses entries which only one other voter has: directed
-///   scenarios.
+/// - Bugs in the real Raft storage and in the log files are caught by the crash tests of those
+///   crates.
+/// - Bugs with recreated topics and classic groups are caught by the group crate's random
+///   schedules.
+/// - Bugs with purged topics, or with a disk that loses entries which only one other voter has, are
+///   caught by scripted scenarios.
 pub const ELSEWHERE: [(Mutant, &str, &str); 15] = [
     (Mutant::AnswerVoteBeforeSync, "crash test", Invariant::M30.name()),
     (
@@ -109,8 +113,9 @@ pub const ELSEWHERE: [(Mutant, &str, &str); 15] = [
     (Mutant::KeepTornFrames, "crash test", Invariant::C2.name()),
 ];
 
-/// Returns the invariant that must catch a mutant. Set for mutants that several invariants catch,
-/// to select the one that checks the broken rule directly.
+/// Returns the invariant that is required to catch a mutant, if there is one. This is set for
+/// mutants that violate several invariants, and names the invariant that checks the broken rule
+/// most directly.
 pub const fn own(mutant: Mutant) -> Option<Invariant> {
     match mutant {
         Mutant::AnswerDuplicateEarly => Some(Invariant::P24),

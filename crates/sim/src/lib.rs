@@ -8,7 +8,7 @@
 //! - `schedule`, `random`, `context`: virtual time, randomness and shared state
 //! - `disk`, `network`: data loss, delays and broken connections
 //! - `raft`: the metadata log
-//! - `broker`: a broker process, that is, the drivers around the pure crates
+//! - `broker`: a broker process, which connects the production state machines to the simulated I/O
 //! - `clients`: producers, readers and group members
 //! - `config`, `faults`, `world`: a run's configuration, its faults, and the event loop
 //! - [`mod@run`], `recorder`, `panics`: one run, from seed to verdict
@@ -19,30 +19,31 @@
 //! # What is modelled, and what is missing
 //!
 //! All decision logic is production code: the crates `replica`, `cluster`, `coordinator`, `group`
-//! and `producer`, and the checker in `history`. The drivers are not. `broker`, `clients`, `raft`
-//! and `disk` replace them. Bugs in the real drivers are left to their own tests, the torture tests
-//! and the crash tests.
+//! and `producer`, and the checker in `history`. The code that performs I/O for them is not. The
+//! modules `broker`, `clients`, `raft` and `disk` replace it. Bugs in the real I/O code are left to
+//! its own tests, the torture tests and the crash tests.
 //!
 //! - **openraft** and its storage: `raft` is a small, separate Raft with the same guarantees. Every
 //!   node has the whole log. Nothing is purged, and no snapshot is sent. A starting node builds its
-//!   image from its own snapshot and the entries after it. The real implementation is tested in the
-//!   crate `metadata`.
-//! - **RocksDB**: `disk` is [`tidelog_log::disk`], the model that passes the same test suite as
-//!   every store. It has one log for all partitions, and a crash leaves a prefix of it. It never
-//!   returns corrupt bytes, frees no space and never fills up. Coordinators occasionally get an
-//!   injected disk-full error.
+//!   metadata image from its own snapshot and the entries after it. The real implementation is
+//!   tested in the crate `metadata`.
+//! - **RocksDB**: `disk` uses [`tidelog_log::disk`], an in-memory model that passes the same test
+//!   suite as every real store. It keeps the writes of all partitions in one sequence, and a crash
+//!   preserves a prefix of that sequence. It never returns corrupt bytes, frees no space and never
+//!   fills up. Coordinators occasionally get an injected disk-full error.
 //! - **gRPC**, protobuf and record encoding: messages are plain values, and batches are headers
 //!   with uniquely numbered records. Streams have no flow control, so there is no back-pressure.
-//!   The only byte limits are those of a follower's stream, and they are drawn small.
+//!   The only byte limits are those of a follower's stream, and they are set to small random
+//!   values.
 //! - **Time**: each process has a clock with an arbitrary origin and up to 1 % drift. Raft timers
-//!   use the true time. Wall clocks agree unless one jumps. Some topics retain records for only
-//!   seconds. Expiry of offsets and producers is not simulated.
+//!   use the true time. Wall clocks agree unless a fault makes one jump. Some topics retain records
+//!   for only seconds. Expiry of offsets and producers is not simulated.
 //! - **Administration**: random runs delete and restore topics, add partitions and upgrade brokers.
 //!   Only scenarios ([`scenario`]) purge a topic, recreate it under the same name, or downgrade a
 //!   broker. Members without a committed offset start at the log start. There are no unclean
 //!   elections, and no produces with `acks=1` or `acks=0`.
-//! - **Threads**: a driver's step is never interrupted. A broker's background reads and writes run
-//!   as separate steps at random later times.
+//! - **Threads**: the handling of one event is never interrupted. A broker's background reads and
+//!   writes run as separate events at random later times.
 
 mod broker;
 mod clients;

@@ -259,8 +259,8 @@ mod mutants {
         Ok(all_noticed)
     }
 
-    /// Returns the first seed that catches a mutant, and the failure. If the mutant has a required
-    /// invariant, only that one counts.
+    /// Returns the first seed that catches a mutant, and the resulting failure. If `own` requires a
+    /// particular invariant for the mutant, only a violation of that invariant counts.
     fn hunt(mutant: Mutant, mut seeds: Range<u64>, jobs: usize) -> Option<(u64, FailureKind)> {
         while !seeds.is_empty() {
             let report = run_seeds(seeds.clone(), jobs, || switch_here(Some(mutant)), |_| ());

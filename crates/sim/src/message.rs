@@ -26,7 +26,8 @@ pub(crate) enum Site {
     Client(u32),
 }
 
-/// A process on a machine. A message for one incarnation never reaches another.
+/// Identifies one run of a process on a machine. A message addressed to it is never delivered to
+/// the process that replaces it after a restart.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Address {
     pub(crate) site: Site,
@@ -48,7 +49,7 @@ impl Address {
 pub(crate) enum Lane {
     /// A broker's session with the metadata leader.
     Session,
-    /// A follower's stream to a leader, opened by a broker of this epoch.
+    /// A follower's stream to a leader. Holds the follower's broker epoch.
     Replication(BrokerEpoch),
     /// A producer's stream.
     Produce,
@@ -72,7 +73,7 @@ pub(crate) enum Message {
     HeartbeatResponse {
         sequence: u64,
         response: HeartbeatReply,
-        /// The cluster time, if enough brokers agree on it.
+        /// The wall clock time that the cluster agrees on, if enough brokers' clocks agree.
         time: Option<ClusterTime>,
     },
     /// A follower's request. An empty one is a keepalive.
@@ -106,8 +107,8 @@ pub(crate) enum Message {
 }
 
 impl Message {
-    /// True for a response to a connectionless request. It returns over the path that the request
-    /// took.
+    /// True for a response to a connectionless request. Such a response travels back over the
+    /// request's path, so it is delivered only if the requester can connect to the responder.
     pub(crate) fn is_response(&self) -> bool {
         match self {
             Self::Raft(message) => message.is_response(),

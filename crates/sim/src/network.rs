@@ -1,8 +1,9 @@
-//! The simulated network: ordered connections, unordered datagrams, and cuts.
+//! The simulated network: ordered connections, unordered datagrams, and network partitions
+//! ("cuts").
 //!
-//! Data sent over a cut path is held back, as with a retransmitting transport. It arrives when the
-//! path heals, unless the connection times out first. When a process dies, its connections close
-//! after the data that it has already sent.
+//! Data sent over a cut path is held back, as with TCP retransmission. It arrives when the path
+//! heals, unless the connection times out first. When a process dies, the data that it has already
+//! sent is still delivered, and then its connections close.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -45,7 +46,7 @@ pub(crate) enum NetworkEvent {
     Closed(Handle),
     /// A message without a connection.
     Datagram(Address, Message),
-    /// The result of a dial. `refused` is true if nothing was listening.
+    /// The result of a connection probe ("dial"). `refused` is true if nothing was listening.
     Dialled { id: u64, refused: bool },
 }
 
@@ -83,7 +84,8 @@ struct End {
 pub(crate) struct Network {
     connections: BTreeMap<u64, Connection>,
     cut: BTreeSet<(Site, Site)>,
-    /// Pairs of brokers in which the first cannot dial the second, with the time of the cut.
+    /// Pairs of brokers in which the first cannot connect to the second, each with the time at
+    /// which that began.
     cut_dials: BTreeMap<(BrokerId, BrokerId), Duration>,
     next: u64,
 }
@@ -93,9 +95,9 @@ pub(crate) struct Network {
 pub(crate) enum NetworkCut {
     /// Nothing gets from one site to the other.
     Path(Site, Site),
-    /// The first broker cannot dial the second. This affects both directions of the connections
-    /// that it opened, and its datagrams and their responses. The second broker can still dial the
-    /// first.
+    /// The first broker cannot connect to the second. This blocks traffic in both directions on
+    /// connections that the first broker opened, as well as its datagrams and their responses. The
+    /// second broker can still connect to the first.
     Dials(BrokerId, BrokerId),
 }
 
@@ -118,7 +120,7 @@ impl Network {
         }
     }
 
-    /// True if `from` has been unable to dial `to` for the whole time since `since`.
+    /// True if `from` has been unable to connect to `to` for the whole time since `since`.
     pub(crate) fn has_cut_dials(&self, from: BrokerId, to: BrokerId, since: Duration) -> bool {
         self.cut_dials.get(&(from, to)).is_some_and(|cut| *cut <= since)
     }

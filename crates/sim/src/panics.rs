@@ -1,7 +1,7 @@
-//! Catches panics in runs, with their message and location.
+//! Catches a panic in a simulation run, and captures its message and source location.
 //!
-//! Only the panic hook receives the location, and the hook is process-wide. Our hook captures
-//! panics of runs and passes all others to the previous hook.
+//! The location is available only to the panic hook, which is process-wide. So this module installs
+//! a hook that captures panics of simulation runs and passes all other panics to the previous hook.
 
 use std::backtrace::{Backtrace, BacktraceStatus};
 use std::cell::{Cell, RefCell};

@@ -12,7 +12,8 @@ use tidelog_types::{LeaderEpoch, Offset, PartitionIndex};
 /// Number of events kept for display with a violation.
 const KEPT: usize = 400;
 
-/// Coverage counters of a run. A run proves nothing about situations that it never reached.
+/// Coverage counters of a run. They show which situations the run reached, and so which ones it
+/// tested.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct RunStats {
     /// Events in the history.
@@ -31,11 +32,11 @@ pub struct RunStats {
     pub truncations: u64,
     /// Producer states that were rebuilt from a log.
     pub rebuilds: u64,
-    /// Follower fetches that had to wait for their turn to read the disk.
+    /// Number of follower fetches whose disk read had to wait for other reads.
     pub deferred_fetches: u64,
-    /// Partition leaderships that began.
+    /// Number of times that a replica became a partition's leader.
     pub leaderships: u64,
-    /// Leaders that came from the eligible leader replicas.
+    /// Number of leaders that were elected from the eligible leader replicas (ELR).
     pub elected_from_elr: u64,
     /// Replicas that joined an ISR.
     pub joins: u64,
@@ -43,17 +44,17 @@ pub struct RunStats {
     pub fencings: u64,
     /// Brokers that fenced themselves.
     pub self_fencings: u64,
-    /// Coordinator logs that were trimmed after a snapshot.
+    /// Number of times that a group coordinator's log was trimmed after a snapshot.
     pub cut_logs: u64,
     /// Forged proposals that the metadata leader refused.
     pub forgeries: u64,
-    /// Leaderships of the metadata log.
+    /// Number of times that a broker became the metadata leader.
     pub metadata_leaders: u64,
     /// Metadata leaders that stepped down because they were unreachable.
     pub resignations: u64,
     /// Runs in which one broker became unreachable and the others carried on.
     pub unreachable_runs: u64,
-    /// Voters that lost their disk and were replaced by a new directory.
+    /// Number of voters that lost their disk and rejoined the quorum with a new data directory.
     pub voters_replaced: u64,
     /// Coordinators that began to serve.
     pub coordinators: u64,
@@ -63,9 +64,9 @@ pub struct RunStats {
     pub commits: u64,
     /// Commits from zombie members that were refused.
     pub zombie_commits: u64,
-    /// Coordinators that reloaded within the same leadership.
+    /// Number of times that a group coordinator reloaded its state without a leader change.
     pub interrupted_coordinators: u64,
-    /// Coordinator decisions that were only partly appended.
+    /// Number of coordinator commands whose records were only partly appended.
     pub cut_decisions: u64,
     /// Members that were disconnected for not reading their stream.
     pub slow_members: u64,
@@ -73,7 +74,7 @@ pub struct RunStats {
     pub deleted_groups: u64,
     /// Produces refused because the ISR was too small.
     pub under_min_isr: u64,
-    /// Log starts that were moved.
+    /// Number of times that a replica's log start offset advanced.
     pub trims: u64,
     /// Record deletions that were committed and acknowledged.
     pub deletions: u64,
@@ -81,11 +82,13 @@ pub struct RunStats {
     pub expiries: u64,
     /// Batches that lost records to compaction.
     pub compacted_batches: u64,
-    /// Empty headers that replaced several batches.
+    /// Number of times that compaction merged several emptied batches into one header.
     pub merged_batches: u64,
-    /// Merged headers that were sent in part, because the follower's log ended inside them.
+    /// Number of times that only the tail of a merged empty batch was sent to a follower, because
+    /// the follower's log ended inside that batch.
     pub cut_batches: u64,
-    /// Batches with records that were sent to a follower whose log starts inside them.
+    /// Number of partly deleted batches that were sent to a follower, whose log starts in the
+    /// middle of the batch.
     pub trimmed_batches: u64,
     /// Changes of min.insync.replicas.
     pub alterations: u64,
@@ -97,7 +100,8 @@ pub struct RunStats {
     pub upgrades: u64,
     /// Metadata disks that lost synced entries.
     pub forgetful_disks: u64,
-    /// Longest time from healing until every partition had an acknowledgement, in milliseconds.
+    /// The longest time from healing until every partition had acknowledged a produce, in
+    /// milliseconds.
     pub recovery_ms: u64,
 }
 
@@ -178,7 +182,7 @@ impl RunStats {
 pub struct Options {
     /// Print every event.
     pub trace: bool,
-    /// Keep a digest of every event's text.
+    /// Compute a digest over the text of all events.
     pub digest: bool,
     /// Keep all events, not only the latest.
     pub keep: bool,
@@ -219,10 +223,10 @@ pub(crate) struct Recorder {
     pub(crate) violation: Option<Failure>,
     /// The highest metadata index whose changes are in the history.
     pub(crate) metadata_index: u64,
-    /// For each partition of the offsets topic, the offset up to which membership events are in the
-    /// history.
+    /// For each partition of the offsets topic, the offset up to which member joins and removals
+    /// have been recorded in the history.
     members: BTreeMap<PartitionIndex, Offset>,
-    /// Records that coordinators appended because of member timeouts.
+    /// Positions of the records that coordinators appended because a member timed out.
     silent: BTreeSet<RecordPosition>,
 }
 
@@ -285,7 +289,8 @@ impl Recorder {
         }
     }
 
-    /// Reports an invariant violation that no event shows.
+    /// Reports an invariant violation that the simulation found directly, rather than through a
+    /// history event.
     pub(crate) fn fail(&mut self, invariant: Invariant, why: &str) {
         let what = format!("{invariant}: {why}");
         self.break_off(FailureKind::Invariant(invariant), what);
@@ -316,13 +321,14 @@ impl Recorder {
         self.kept.iter().map(ToString::to_string).collect()
     }
 
-    /// Marks a coordinator's record as caused by a member timeout.
+    /// Notes that the coordinator appended the record at `place` because a member timed out.
     pub(crate) fn note_timeout(&mut self, place: RecordPosition) {
         self.silent.insert(place);
     }
 
-    /// Records the membership event of a replicated record, unless it is already in the history.
-    /// The removal of a member that left is skipped, because the member records that itself.
+    /// Records a member's join or removal once the coordinator's record at `place` is replicated,
+    /// unless the event is already in the history. A removal is skipped if the member left
+    /// voluntarily, because the member records that itself.
     pub(crate) fn record_membership(&mut self, at: Duration, place: RecordPosition, what: EventKind) {
         let known = self.members.entry(place.partition).or_default();
         if place.end <= *known {
@@ -338,7 +344,7 @@ impl Recorder {
     }
 }
 
-/// Converts a member or group id to a history name.
+/// Converts a member id or group id to the `Name` type that history events use.
 pub(crate) fn name(text: &str) -> Name {
     text.into()
 }

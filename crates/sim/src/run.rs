@@ -12,15 +12,18 @@ use crate::panics;
 use crate::recorder::{Failure, FailureKind, Options, Recorder, RunStats};
 use crate::world::World;
 
-/// Time within which a healed cluster must accept writes and reads on every partition (L31).
+/// Time within which every partition must accept writes and reads again after the cluster has
+/// healed (L31).
 const ALIVE_WITHIN: Duration = Duration::from_secs(30);
 /// Time within which other brokers must take over the partitions of an unreachable leader (L31).
 const FAILOVER_WITHIN: Duration = Duration::from_secs(12);
 /// Time allowed for clients to find the new leaders.
 const FOUND_WITHIN: Duration = Duration::from_secs(5);
-/// Per-mille share of runs in which a broker of the healed cluster is made unreachable.
+/// Probability, in thousandths, that a run makes one broker unreachable after the cluster has
+/// healed.
 const UNREACHABLE_PER_MILLE: u64 = 150;
-/// Time allowed for the cluster and the clients to settle afterwards.
+/// Timeout for each step of a run's final phase, in which the clients finish their work and the
+/// brokers converge.
 const SETTLED_WITHIN: Duration = Duration::from_secs(90);
 /// Interval between checks of a wait condition.
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
@@ -48,7 +51,7 @@ pub struct Violation {
     pub tail: Vec<String>,
 }
 
-/// A missed deadline: the invariant that promises it, and a description.
+/// A missed deadline: the invariant that sets the deadline, and a description.
 pub(crate) type MissedDeadline = (Invariant, String);
 
 /// Runs a seed.
@@ -56,7 +59,8 @@ pub fn run(seed: u64, options: Options) -> Verdict {
     run_with(seed, options, World::live)
 }
 
-/// Runs `live` on the world of a seed. A panic becomes the run's failure.
+/// Builds the simulated world for a seed and calls `live` on it. A panic is reported as the run's
+/// failure.
 fn run_with(
     seed: u64,
     options: Options,
@@ -112,8 +116,9 @@ impl World {
         self.end_well()
     }
 
-    /// Heals the cluster, then makes one broker unreachable while it can still dial the others. The
-    /// others must serve every partition that they can without it.
+    /// Heals the cluster, then makes one broker unreachable while that broker can still connect to
+    /// the others. The other brokers must serve every partition that has enough replicas without
+    /// it.
     fn run_with_unreachable_broker(&mut self) -> Result<(), MissedDeadline> {
         self.heal_everything();
         self.wait(ALIVE_WITHIN, |world| {
@@ -130,7 +135,8 @@ impl World {
         let can_do_without = |id: &TopicIdPartition| {
             let known = image.as_ref().and_then(|image| image.partition(*id));
             known.is_some_and(|known| {
-                // With short sessions, the unreachable broker may have fenced the others before it
+                // The partition needs another ISR or ELR member. It may have none: with short
+                // sessions, the unreachable broker may have fenced the other brokers before it
                 // stepped down as metadata leader.
                 let has_member = known
                     .isr
@@ -155,8 +161,8 @@ impl World {
         Ok(())
     }
 
-    /// Heals everything. From then on every partition must be served, and clients and brokers must
-    /// converge.
+    /// Heals all faults and finishes the run. From then on every partition must be served, and
+    /// clients and brokers must converge.
     pub(crate) fn end_well(&mut self) -> Result<(), MissedDeadline> {
         self.heal_everything();
         let owed = self.partitions().into_iter().map(|partition| Obligation {
@@ -214,14 +220,15 @@ impl World {
                 process.note_everything_derived(&mut self.context);
             }
         }
-        // All brokers are up, because going down after healing is a violation.
+        // All brokers are up here. If one had gone down after healing, the run would already have
+        // failed.
         let up = self.hosts.iter().map(|host| host.broker).collect();
         self.context.record(EventKind::Ended { up });
         Ok(())
     }
 
-    /// True if all replicas of topics with time-based retention are empty. Writes must have
-    /// stopped.
+    /// True if every replica of every topic with time-based retention is empty. Meaningful only
+    /// after the producers have stopped.
     fn has_expired(&self) -> bool {
         let topics = self.context.config.topics.iter();
         let expiring = topics.filter(|topic| topic.retention_ms.is_some());

@@ -63,9 +63,9 @@ pub struct Scenario {
 }
 
 impl Scenario {
-    /// Starts with `count` brokers, of which the first three are metadata voters. With three
-    /// brokers, the partition's leader is not the metadata leader. With six, none of its three
-    /// replicas is a voter.
+    /// Starts a scenario with `count` brokers, of which the first three are metadata voters. With
+    /// three brokers, the first partition's leader is not the metadata leader. With six brokers,
+    /// none of that partition's three replicas is on a voter.
     pub fn of_brokers(count: u32) -> Self {
         Self {
             config: Config::directed(count),
@@ -100,7 +100,7 @@ impl Scenario {
         self
     }
 
-    /// Starts the cluster and its binaries at the first feature level.
+    /// Starts the cluster at the first feature level, with brokers that support only that level.
     pub fn of_the_first_level(mut self) -> Self {
         self.config.feature_level = FeatureLevel::FIRST;
         self
@@ -112,8 +112,8 @@ impl Scenario {
         self
     }
 
-    /// Moves leaderships back to the preferred leaders at this interval. By default they stay where
-    /// they are.
+    /// Runs a preferred leader election at this interval. By default, leaderships are not moved
+    /// back to the preferred leaders.
     pub fn balanced_every(mut self, time: Duration) -> Self {
         self.config.balance_interval = time;
         self
@@ -146,7 +146,7 @@ impl Scenario {
 /// the first topic.
 pub struct Cluster {
     world: World,
-    /// The scenario's names for the records that it sent.
+    /// The name that the scenario gave to each record that it sent.
     values: BTreeMap<Value, String>,
     sends: BTreeMap<String, SendId>,
     has_ended: bool,
@@ -165,7 +165,7 @@ impl Cluster {
         }
     }
 
-    /// Advances time until the condition holds. Returns the time that took.
+    /// Advances time until the condition holds. Returns the elapsed time.
     ///
     /// # Panics
     /// If the condition does not hold within 30 seconds, or an invariant is violated.

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 /// Future events in time order. Events with the same time keep their insertion order.
 ///
-/// Events are large and a heap moves its entries often, so the heap holds only indices into
-/// `places`.
+/// The events are stored in `places`, and the heap holds only their indices, because events are
+/// large and a heap moves its entries often.
 #[derive(Debug)]
 pub(crate) struct Schedule<T> {
     heap: BinaryHeap<Reverse<HeapEntry>>,

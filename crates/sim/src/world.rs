@@ -38,7 +38,8 @@ pub(crate) struct Host {
     pub(crate) ahead_ms: i64,
     /// The feature level that the installed binary supports.
     pub(crate) supported_level: FeatureLevel,
-    /// End of the period for which the broker's disk is marked as slow, if it ever was.
+    /// The time until which the broker's disk is to stay marked as slow. `None` if it was never
+    /// marked.
     pub(crate) marked_until: Option<Duration>,
 }
 
@@ -72,7 +73,8 @@ pub(crate) struct World {
 }
 
 impl World {
-    /// Creates the world of a seed: a formed cluster that has not done anything yet.
+    /// Creates the simulated world for a seed. Its brokers already form a cluster, but have not
+    /// done anything yet.
     pub(crate) fn new(seed: u64, options: Options) -> Self {
         let mut random = Random::new(seed);
         let config = Config::draw(&mut random);
@@ -116,7 +118,7 @@ impl World {
         broker.get() as usize - 1
     }
 
-    /// Returns the newest image of any process.
+    /// Returns the newest metadata image that any running broker has applied.
     pub(crate) fn newest_image(&self) -> Option<Arc<ClusterImage>> {
         let processes = self.hosts.iter().filter_map(|host| host.process.as_ref());
         let newest = processes.max_by_key(|process| process.applied().index)?;

@@ -143,7 +143,7 @@ fn appends(dir: &Path, store: &RocksStore, watch: &Watch, total_bytes: u64) -> a
 fn read_cold(dir: &Path, store: &RocksStore, locals: &[LocalPartition]) -> anyhow::Result<()> {
     let files = ["db", "batches"].map(|folder| std::fs::read_dir(dir.join(folder)));
     for file in files.into_iter().flatten().flatten() {
-        // A compaction may have deleted the file meanwhile.
+        // A RocksDB compaction may have deleted the file since it was listed.
         if let Ok(file) = File::open(file?.path()) {
             rustix::fs::fadvise(file, 0, None, rustix::fs::Advice::DontNeed)?;
         }
@@ -304,7 +304,7 @@ fn trim(store: &RocksStore, partition: LocalPartition) -> anyhow::Result<()> {
     for offset in 1..=TRIMS {
         store.trim(partition, Offset(offset));
     }
-    // Returns once the trims are written.
+    // This call is used only as a barrier: it returns once the trims are written.
     store.intervals(partition, 0)?;
     println!(
         "{TRIMS} trims in {:.2} s; {}",

@@ -10,10 +10,11 @@ use tidelog_types::{LocalPartition, Offset};
 /// Approximate memory overhead of an entry, in bytes.
 const ENTRY_OVERHEAD_BYTES: usize = 96;
 
-/// The newest batches of all partitions, within one shared budget. The oldest batch overall is
-/// evicted first.
+/// The newest batches of all partitions, within one shared memory budget. The oldest batch overall
+/// is evicted first.
 ///
-/// For each partition, the cache holds a contiguous run that ends at the last inserted batch.
+/// For each partition, the cache holds a *run*: a sequence of batches without gaps that ends at the
+/// last inserted batch.
 pub(crate) struct TailCache {
     budget_bytes: usize,
     inner: Mutex<Inner>,
@@ -22,7 +23,8 @@ pub(crate) struct TailCache {
 #[derive(Default)]
 struct Inner {
     partitions: HashMap<LocalPartition, VecDeque<Entry>>,
-    /// Insertion marks, oldest first. A mark is skipped if its entry was truncated.
+    /// The eviction order: a (partition, entry number) pair for each inserted batch, oldest first.
+    /// Eviction skips pairs whose entry has already been removed.
     order: VecDeque<(LocalPartition, u64)>,
     next_number: u64,
     entries: usize,
@@ -51,8 +53,8 @@ impl TailCache {
         }
     }
 
-    /// Adds a written batch to the end of its partition's run. A batch that does not continue the
-    /// run starts a new run. `append_ms` is the time of its append.
+    /// Adds a written batch after the cached batches of its partition. If the batch does not
+    /// directly follow them, they are dropped first. `append_ms` is the batch's append time.
     pub(crate) fn insert(&self, local: LocalPartition, batch: BatchToAppend, append_ms: i64) {
         let mut inner = self.inner.lock();
         let continues = inner
@@ -86,7 +88,7 @@ impl TailCache {
         inner.shed_marks();
     }
 
-    /// Removes the batches that begin below `until`, after they were replaced.
+    /// Removes the batches that begin below `until`. Called after log compaction has replaced them.
     pub(crate) fn forget_below(&self, local: LocalPartition, until: Offset) {
         let mut guard = self.inner.lock();
         let inner = &mut *guard;
@@ -191,7 +193,7 @@ impl Inner {
         }
     }
 
-    /// Drops the marks of removed entries, once they are the majority.
+    /// Removes stale pairs from `order` once they outnumber the live entries.
     fn shed_marks(&mut self) {
         const SLACK: usize = 1024;
         if self.order.len() <= 2 * self.entries + SLACK {

@@ -11,5 +11,5 @@ pub use rocks::{
     DirectoryMeta, OpenError, ReadOnlyStore, RocksOptions, RocksStore, Space, create_dir_durably,
 };
 
-// Links the library that this dependency's build script compiled.
+// This import makes the linker include the RocksDB library that the crate's build script compiled.
 use tidelog_rocksdb_build as _;

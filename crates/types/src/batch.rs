@@ -26,9 +26,10 @@ impl BatchInfo {
         self.last_offset.next()
     }
 
-    /// True if the batch can be appended to a log with these bounds. Either it starts at the log
-    /// end, or the log is empty and starts inside the batch. The latter happens on a follower when
-    /// records were deleted up to that offset.
+    /// True if the batch can be appended to a log with these bounds. Either the batch starts at the
+    /// log end, or the log is empty and its start offset lies inside the batch. The second case
+    /// happens on a follower when the leader deleted records up to an offset in the middle of a
+    /// batch.
     pub fn continues(&self, log_start: Offset, log_end: Offset) -> bool {
         let holds_the_end = self.base_offset <= log_end && log_end <= self.last_offset;
         holds_the_end && (self.base_offset == log_end || log_start == log_end)

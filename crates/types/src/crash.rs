@@ -2,18 +2,18 @@
 //! process.
 //!
 //! Code that writes to disk calls [`point`] between its steps. Without the feature `failpoints` the
-//! call compiles to nothing. With it, a test *arms* the process with a hook. The hook is called
-//! with the name of every point reached, and may end the process. One run counts the hits to
-//! enumerate all places where the process can be killed. One further run per hit then tests every
-//! gap between two writes:
+//! call compiles to nothing. With that feature, a test *arms* the process with a hook. The hook is
+//! called with the name of every point reached, and may end the process. A first run counts how
+//! often each point is hit. The test then makes one further run for each hit, so that every gap
+//! between two writes is covered:
 //!
 //! 1. A child process (the test's own executable) arms a hook, runs a script, and records the
 //!    responses that it gets.
 //! 2. The hook records what has reached the disk: the file length after a sync, and whether the
-//!    directory was synced after a rename. At the n-th hit of the chosen point it aborts the
+//!    directory was synced after a rename. At the n-th hit of the chosen point, the hook aborts the
 //!    process. The hook runs under a lock, so no other thread passes a point in the meantime.
 //! 3. The parent discards unsynced data (the page cache survives a process crash, but not a power
-//!    cut). It opens what remains and checks it against the recorded responses.
+//!    cut). It opens what remains and checks that against the recorded responses.
 //!
 //! A point's name gives the component, the object and the completed action, as in
 //! `crash:metadata/vote/saved`. See `metadata/src/store/tests/crash.rs` for an example.
@@ -37,8 +37,9 @@ mod armed {
     /// Marks a place where a test may kill the process.
     pub fn point(name: &'static str) {
         if let Some(hook) = HOOK.get() {
-            // `tests/tests/cluster/shipped.rs` searches for this message, which appears only in
-            // programs built with the feature. Point names can appear in any unoptimised build.
+            // `tests/tests/cluster/shipped.rs` searches binaries for the `expect` message below, to
+            // detect the `failpoints` feature. It cannot search for point names, because those can
+            // appear in any unoptimised build.
             hook.lock().expect("a hook of failpoints does not panic")(name);
         }
     }

@@ -1,4 +1,4 @@
-//! Kafka's error codes by name and number, plus one that is specific to Tidelog.
+//! Kafka's error codes by name and number, plus one code that is specific to Tidelog.
 
 use std::fmt;
 
@@ -116,7 +116,7 @@ error_codes! {
     /// A newer instance of the producer exists.
     InvalidProducerEpoch = 47, "INVALID_PRODUCER_EPOCH", false;
     /// Transactions are not supported. This code is used because some clients retry forever after
-    /// any other.
+    /// any other error code.
     TransactionalIdAuthorizationFailed = 53, "TRANSACTIONAL_ID_AUTHORIZATION_FAILED", false;
     /// The broker's storage failed. Kafka calls it KAFKA_STORAGE_ERROR.
     StorageError = 56, "STORAGE_ERROR", true;
@@ -164,11 +164,12 @@ error_codes! {
     UnreleasedInstanceId = 111, "UNRELEASED_INSTANCE_ID", false;
     /// No such assignor.
     UnsupportedAssignor = 112, "UNSUPPORTED_ASSIGNOR", false;
-    /// The member epoch is outdated. Retry with the new one.
+    /// The member epoch is outdated. Retry with the new epoch.
     StaleMemberEpoch = 113, "STALE_MEMBER_EPOCH", true;
     /// A subscription's regular expression does not compile.
     InvalidRegularExpression = 128, "INVALID_REGULAR_EXPRESSION", false;
-    /// The broker's disk is full except for its reserve. This code is specific to Tidelog.
+    /// The broker's free disk space has fallen to its configured reserve. This code is specific to
+    /// Tidelog.
     DiskFull = 1001, "DISK_FULL", true;
 }
 
@@ -211,7 +212,8 @@ pub struct Refusal {
     pub message: String,
     /// The leader or coordinator and its epoch, as far as the responding broker knows.
     pub leader: Option<(BrokerId, LeaderEpoch)>,
-    /// Indices of a batch's invalid records, if the other records could be stored without them.
+    /// Indices of a batch's invalid records, if removing those records would make the batch
+    /// acceptable.
     pub records: Vec<u32>,
 }
 

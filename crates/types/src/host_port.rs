@@ -10,8 +10,8 @@ use thiserror::Error;
 const MAX_HOST_LEN: usize = 253;
 /// Maximum length of one dot-separated label of a host name, in bytes.
 const MAX_LABEL_LEN: usize = 63;
-/// Maximum number of input characters quoted in an error. The input may be arbitrarily long, but
-/// the error must not be.
+/// Maximum number of input characters quoted in an error. This keeps the error short even if the
+/// input is very long.
 const MAX_SHOWN: usize = 300;
 
 /// A network address. When parsed from `host:port`, the port is never 0, so the address can be
@@ -97,7 +97,7 @@ impl HostPort {
                 (Host::Plain(host.to_owned()), port)
             }
         };
-        // "+80" would parse as a number.
+        // Require digits only, because `parse` would also accept "+80".
         let is_number = !port.is_empty() && port.bytes().all(|c| c.is_ascii_digit());
         let port = port.parse().ok().filter(|_| is_number);
         let port = port.ok_or_else(|| InvalidHostPort::BadPort(shown()))?;
@@ -111,7 +111,7 @@ impl HostPort {
         }
     }
 
-    /// The port, from 1 to 65535.
+    /// The port, from 1 to 65535. An address from `parse_bind` may also have port 0.
     pub fn port(&self) -> u16 {
         self.port
     }

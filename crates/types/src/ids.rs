@@ -41,8 +41,8 @@ impl fmt::Display for PartitionIndex {
     }
 }
 
-/// Identifies a partition replica within one data directory. It is never reused there, so that the
-/// keys of a deleted partition cannot reappear under another one.
+/// Identifies a partition replica within one data directory. An id is never reused in that
+/// directory, so that the stored keys of a deleted partition cannot reappear under a new partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct LocalPartition(pub u32);

@@ -21,9 +21,10 @@ pub struct PartitionLog {
 }
 
 impl PartitionLog {
-    /// Makes values that were stored at different times consistent with the log's bounds. Clamps
-    /// the high watermark to the bounds, and drops the epochs that end below the log start. The
-    /// epoch that contains the log start then begins there.
+    /// Makes the high watermark and the epoch cache consistent with the log's bounds, since they
+    /// may have been stored at different times. Clamps the high watermark to the bounds, and drops
+    /// the epochs that end below the log start. The epoch that contains the log start is changed to
+    /// begin at the log start.
     pub fn normalize(&mut self) {
         self.high_watermark = self.high_watermark.max(self.log_start).min(self.log_end);
         let later = self
@@ -36,7 +37,8 @@ impl PartitionLog {
     }
 }
 
-/// The age and size of a log, by interval. Retention decisions are based on it.
+/// A log divided into intervals of adjacent batches, with the size and append time of each
+/// interval. Retention decisions are based on these intervals.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct LogIntervals {
     /// Size of the whole log in bytes, including the tail and any intervals that were not

@@ -1,32 +1,35 @@
 //! Named faults that deliberately break a protocol rule. The simulation must detect each of them.
 //!
 //! The code that implements a rule checks [`is_on`], and a test with that mutant enabled must fail.
-//! Without the feature `mutants`, the result is the constant `false` and neither the names nor the
-//! switches are compiled, so such a program cannot break a rule. `cargo xtask sim` builds the
-//! simulation with the feature, separately from everything else.
+//! Without the feature `mutants`, `is_on` is the constant `false`, and neither the mutants' names
+//! nor the functions that enable them are compiled. Such a build cannot break a rule. `cargo xtask
+//! sim` builds the simulation with the feature, separately from everything else.
 
 /// A deliberate violation of one protocol rule.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[repr(u8)]
 pub enum Mutant {
-    /// R1, P24: a replica reports data as durable that it has only written.
+    /// R1, P24: a replica reports data as durable when the data is written but not yet synced.
     AcknowledgeBeforeSync = 1,
-    /// R1: the leader counts its own written end and not its durable one.
+    /// R1: for the high watermark, the leader uses its own written log end instead of its durable
+    /// log end.
     CountUnsyncedLeader,
     /// R3: a restarted broker continues in the leader epoch that it held before the restart.
     ResumeOldEpoch,
     /// R4: a replica may join the ISR before it reaches the start offset of the leader epoch.
     ForgetLeaderEpochStart,
-    /// R6, R7: a fetch of an older leader epoch counts, and lets its sender join the ISR.
+    /// R6, R7: the leader accepts a fetch from an older leader epoch, and lets its sender join the
+    /// ISR.
     JoinFromOlderEpoch,
     /// R1, P19: the high watermark considers only the committed ISR, and ignores replicas being
     /// added.
     CountCommittedIsr,
-    /// R7: the leader does not check that a joining replica fetched in its current broker epoch.
+    /// R7: the leader adds a replica to the ISR without checking that the replica's fetch carried
+    /// its current broker epoch.
     IgnoreBrokerEpoch,
     /// R5: a follower truncates to its high watermark and not by epoch.
     TruncateToHighWatermark,
-    /// R5, P21: the epoch cache keeps what a truncation removed.
+    /// R5, P21: the leader epoch cache keeps entries for offsets that a truncation removed.
     StaleEpochCache,
     /// R9: a duplicate is acknowledged before the high watermark covers the original.
     AnswerDuplicateEarly,
@@ -39,7 +42,7 @@ pub enum Mutant {
     ServeLatestEarly,
     /// R10: consumers read past the high watermark.
     ReadAboveHighWatermark,
-    /// R8: a leader uses the min.insync.replicas of an older registration.
+    /// R8: a leader uses `min.insync.replicas` from an outdated partition registration.
     StaleMinInsyncReplicas,
     /// M30: a Raft vote response is sent before the vote is on stable storage.
     AnswerVoteBeforeSync,
@@ -47,7 +50,7 @@ pub enum Mutant {
     PurgeBeforeSnapshotSync,
     /// G13: a commit with an older member epoch is accepted.
     AcceptOldMemberEpoch,
-    /// G14: a partition goes to its new owner before the old one gave it up.
+    /// G14: a partition goes to its new owner before the old owner has released it.
     AssignBeforeRevoked,
     /// G12: a coordinator serves before it has replayed its partition to the end.
     ServeBeforeReplayed,
@@ -57,8 +60,8 @@ pub enum Mutant {
     ElectOutsideIsr,
     /// G12: a request for one topic takes effect in another topic that now has the same name.
     GoByTopicName,
-    /// R9: a producer treats a batch whose attempt was lost as certainly not written, and renumbers
-    /// it.
+    /// R9: when a produce attempt gets no response, the producer assumes that the batch was not
+    /// written, and gives it a new sequence number.
     ForgetDoubt,
     /// R9: a producer sends a batch again under another sequence.
     ResendUnderNewSequence,
@@ -67,14 +70,16 @@ pub enum Mutant {
     /// G12: a coordinator sends a decision's effects once its records are appended, before they are
     /// replicated.
     TellBeforeReplicated,
-    /// G12: a coordinator that reloads within one leadership skips its own earlier appends.
+    /// G12: a coordinator that reloads its state without a leader change skips the records that it
+    /// appended earlier.
     ForgetOwnAppends,
     /// G12: a coordinator applies records that its log refused.
     ApplyWhatWasRefused,
-    /// G12: a snapshot copies the replicated value of a key, although a later record has changed
-    /// it.
+    /// G12: a coordinator's snapshot copies a key's replicated value, although a later,
+    /// unreplicated record has changed that value.
     CopyWhatIsReplicated,
-    /// G12: a log is trimmed before all its contents are copied and the copies are replicated.
+    /// G12: a coordinator trims its log before all live records have been copied to the log's end
+    /// and replicated.
     CutBeforeCopied,
     /// M32: the metadata leader accepts a command about a broker from any other broker.
     TrustClaimedPeer,
@@ -82,10 +87,11 @@ pub enum Mutant {
     ForgetRefusedFetch,
     /// A fetch that must wait for the disk is dropped.
     DropDeferredFetch,
-    /// On a new stream, a follower does not repeat the fetches that it sent on the previous one.
+    /// On a new replication stream, a follower does not repeat the fetches that it sent on the
+    /// previous stream.
     ResumeStreamSilently,
     /// G14: a member keeps its epoch after gaining or losing partitions, so its commits from an
-    /// earlier ownership are accepted.
+    /// earlier period of ownership are accepted.
     KeepEpochThoughTargetMoved,
     /// L31: a metadata leader grants votes although a majority still acknowledges it.
     GrantWhileLeading,
@@ -99,7 +105,8 @@ pub enum Mutant {
     DeleteUncommitted,
     /// P33: followers delete by their own clocks instead of following the leader.
     ExpireOnFollowers,
-    /// P33: a record's age is taken from its timestamp.
+    /// P33: retention computes a record's age from the record's timestamp instead of its append
+    /// time.
     ExpireByTimestamp,
     /// P33: a broker deletes records based on a clock that has jumped.
     ObeyClockJump,
@@ -118,12 +125,14 @@ pub enum Mutant {
     MergeAcrossEpochs,
     /// P25: compaction merges emptied batches that are needed to recognise duplicates.
     MergeNeededStamps,
-    /// L31: a follower whose log ends inside a merged empty batch is sent the whole batch.
+    /// L31: a follower's log ends inside an empty batch that compaction merged, and the leader
+    /// sends that whole batch instead of only the missing part.
     SendWholeRuns,
     /// R12: a broker deletes the replicas of topics that are absent from the metadata, instead of
     /// those listed as purged.
     DeleteByAbsence,
-    /// R12: purged topics are forgotten once one broker has removed them.
+    /// R12: a topic is dropped from the purged list as soon as one broker, instead of all brokers,
+    /// has removed its records.
     ForgetPurgedEarly,
     /// K37: an assignment from the group leader of an older generation is accepted.
     TakeLateAssignment,
@@ -147,7 +156,8 @@ pub enum Mutant {
     IndexBeforeSync,
     /// C1: a log file is deleted before the index that no longer refers to it is flushed.
     DeleteLogFileEarly,
-    /// C2: the log continues after frames that recovery discarded.
+    /// C2: recovery does not truncate the torn frames that it discarded, so they stay in the log
+    /// file.
     KeepTornFrames,
 }
 
@@ -264,8 +274,8 @@ mod switched {
             Self::KeepTornFrames,
         ];
 
-        /// Returns the mutant's command-line name. A program built without mutants is checked by
-        /// searching it for the prefix.
+        /// Returns the mutant's command-line name. Every name has the prefix `mutant:`, so
+        /// searching a binary for that prefix shows whether it was built with mutants.
         pub const fn name(self) -> &'static str {
             match self {
                 Self::AcknowledgeBeforeSync => "mutant:acknowledge-before-sync",

@@ -79,7 +79,7 @@ impl GroupId {
     /// The longest id, in bytes.
     pub const MAX_LEN: usize = 255;
 
-    /// The name as text.
+    /// The group id as text.
     pub fn as_str(&self) -> &str {
         &self.0
     }

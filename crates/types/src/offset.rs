@@ -5,8 +5,8 @@ use std::ops::{Add, Sub};
 
 use serde::{Deserialize, Serialize};
 
-/// A record's position in its partition's log, from 0. As an *end*, the offset that the next record
-/// will get.
+/// A record's position in its partition's log, counted from 0. When used as a log end, it is the
+/// offset that the next record will get.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Offset(pub u64);
@@ -90,7 +90,7 @@ number! {
     BrokerEpoch(u64)
 }
 number! {
-    /// A producer id's epoch; the newer one fences the older.
+    /// A producer id's epoch. A producer with a newer epoch fences producers with older epochs.
     ProducerEpoch(u16)
 }
 

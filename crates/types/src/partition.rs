@@ -15,24 +15,25 @@ pub struct PartitionRegistration {
     pub elr: Vec<BrokerId>,
     /// The leader; `None` while no eligible replica is alive.
     pub leader: Option<BrokerId>,
-    /// The previous leader, kept for operators while the partition has none.
+    /// The last leader, while the partition has no leader. Kept only to inform operators.
     pub last_known_leader: Option<BrokerId>,
     /// Counts the leaderships of this partition.
     pub leader_epoch: LeaderEpoch,
     /// Counts changes of this registration.
     pub partition_epoch: PartitionEpoch,
     /// Minimum size of the committed ISR for the high watermark to advance (the topic's
-    /// min.insync.replicas). It is part of the registration, so that a change and its consequences
-    /// are applied atomically (R8).
+    /// `min.insync.replicas`). The value is copied into the partition's registration, so that a
+    /// config change and its effects on the partition are applied atomically (R8).
     pub min_insync_replicas: u32,
     /// Time at which the partition was added to its topic, in milliseconds since 1970, or 0 if it
-    /// was created with the topic. A group older than the partition reads it from the beginning.
+    /// was created with the topic. A consumer group that is older than the partition starts reading
+    /// it from the beginning.
     pub created_ms: i64,
 }
 
 impl PartitionRegistration {
-    /// The ISR size that writes need: min.insync.replicas, but never more than there are replicas
-    /// (R1).
+    /// Returns the ISR size that writes need: `min.insync.replicas`, capped at the number of
+    /// replicas (R1).
     pub fn effective_min_insync_replicas(&self) -> usize {
         (self.min_insync_replicas as usize).min(self.replicas.len())
     }

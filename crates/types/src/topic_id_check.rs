@@ -7,11 +7,11 @@ use crate::mutant::{self, Mutant};
 use crate::{ErrorCode, Refusal, TopicId};
 
 /// Checks the topic id in a request against the id of the topic that currently has that name, if
-/// any. This keeps a request for one topic from taking effect in another. If the request has no id,
-/// only the name counts.
+/// any. This keeps a request for one topic from taking effect in a newer topic with the same name.
+/// A request without an id always passes.
 ///
-/// The error is UNKNOWN_TOPIC_ID. It does not show whether the topic was deleted or is not yet
-/// known to this broker. Comparing the broker's metadata index with the caller's does.
+/// The error is UNKNOWN_TOPIC_ID, both if the topic was deleted and if this broker does not know it
+/// yet. To distinguish the two cases, compare the broker's metadata index with the caller's.
 pub fn check_topic_id(
     name: impl fmt::Display,
     requested: Option<TopicId>,

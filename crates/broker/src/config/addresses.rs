@@ -28,8 +28,8 @@ pub struct Voter {
 /// A named listener for native or Kafka clients.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct ClientListener {
-    /// Listener name. A client is given the addresses of the listeners that have the same name as
-    /// the one it connected to.
+    /// Listener name. A client that connects to this listener is given the addresses of the other
+    /// brokers' listeners of the same name.
     pub name: String,
     /// Bind address, "host:port". Port 0 picks any free port.
     pub bind: String,

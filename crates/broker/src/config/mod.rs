@@ -84,10 +84,11 @@ pub struct Config {
     pub peer_advertise: String,
     /// Bind address of the HTTP listener for metrics and health, "host:port".
     pub http_bind: String,
-    /// Host names that the HTTP listener accepts, in addition to those elsewhere in the
-    /// configuration.
+    /// Host names that the HTTP listener accepts in the `Host` header, in addition to the host
+    /// names that appear elsewhere in the configuration.
     pub http_allowed_hosts: Vec<String>,
-    /// True if a listener is reachable from other hosts, although callers are not authenticated.
+    /// True if a listener is reachable from other hosts. Callers are not authenticated, so any such
+    /// host has full access.
     pub open_network: bool,
     /// Limits on the number of client connections.
     pub connection_limits: ConnectionLimits,
@@ -131,9 +132,11 @@ pub struct ConnectionTimes {
     pub idle: Duration,
     /// Idle timeout at the HTTP listener. It runs until the next request's headers are complete.
     pub http_idle: Duration,
-    /// Time allowed between an HTTP request and the client having read its response.
+    /// Time limit for serving an HTTP request, from its arrival until the client has read the
+    /// response.
     pub http_response: Duration,
-    /// Time allowed for the rest of a partially received message, at any listener.
+    /// Once part of a message has arrived, the time allowed for the rest to arrive. Applies to
+    /// every listener.
     pub message: Duration,
 }
 
@@ -156,7 +159,7 @@ pub struct KafkaSettings {
     pub auto_create_topics: bool,
 }
 
-/// Defaults for the settings that a request to create a topic leaves out.
+/// Default settings for a new topic, used when the create request does not specify them.
 #[derive(Debug, Clone, Copy)]
 pub struct TopicDefaults {
     /// Kafka's `num.partitions`.
@@ -176,8 +179,8 @@ pub struct ReplicationTimes {
     pub session: Duration,
     /// Interval between a broker's heartbeats to the metadata leader.
     pub heartbeat: Duration,
-    /// Mark given to a broker whose slow disk delays the others. It decides whether the broker
-    /// leaves ISRs.
+    /// Status that the metadata leader gives to a broker with a slow disk. With `SlowAndOut` the
+    /// broker also leaves ISRs; with `Slow` it stays in them.
     pub slow_disk: DiskPace,
 }
 
@@ -278,8 +281,8 @@ impl Config {
                 "listeners.http.bind".to_owned(),
                 text(format!("127.0.0.1:{}", port(2, index))),
             ),
-            // For trying things out: groups do not wait for more members, and topics are created on
-            // demand.
+            // A dev cluster is for experiments, so groups do not wait for more members to join, and
+            // topics are created on demand.
             (
                 "groups.initial_rebalance_delay_ms".to_owned(),
                 toml::Value::Integer(0),
@@ -292,7 +295,8 @@ impl Config {
         })?;
         Ok(Self {
             brokers_in_process: brokers,
-            // The data directory is short-lived and often in memory.
+            // A dev data directory is short-lived and often in memory, so no disk space is set
+            // aside.
             keeps_ballast: false,
             ..loaded.config
         })
@@ -317,8 +321,8 @@ fn figment(sources: &Sources) -> Result<Figment, ConfigError> {
     Ok(figment)
 }
 
-/// Provider for environment variables. If a key takes a string, a numeric value stays a string: a
-/// directory may be named 2026.
+/// Configuration provider that reads environment variables. If a key expects a string, a value that
+/// looks like a number is kept as a string, so that a directory can be named 2026, for example.
 struct Environment(Env);
 
 impl Provider for Environment {

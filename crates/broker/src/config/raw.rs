@@ -63,7 +63,8 @@ impl Default for Broker {
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Cluster {
-    /// Either a list such as `["1=host:7172", …]` or one comma-separated string.
+    /// The metadata voters, either as a list such as `["1=host:7172", …]` or as one comma-separated
+    /// string.
     #[serde(deserialize_with = "text_or_list")]
     pub voters: Vec<String>,
     /// True if the cluster moves to a new feature level automatically.
@@ -83,8 +84,8 @@ impl Default for Cluster {
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Listeners {
-    /// Either `[[listeners.client]]` tables or a comma-separated string of
-    /// `[NAME=]BIND[@ADVERTISED]`.
+    /// Listeners for native clients: either `[[listeners.client]]` tables or a comma-separated
+    /// string of `[NAME=]BIND[@ADVERTISED]`.
     #[serde(deserialize_with = "client_listeners")]
     pub client: Vec<ClientListener>,
     /// Listeners for Kafka clients: `[[listeners.kafka]]` tables, or a string in the format of
@@ -150,8 +151,8 @@ impl Default for Peer {
 pub struct Http {
     /// Bind address, "host:port".
     pub bind: String,
-    /// Accepted names in the `Host` header, in addition to IP addresses, `localhost` and the hosts
-    /// in other keys.
+    /// Names accepted in the `Host` header. IP addresses, `localhost` and the host names in other
+    /// configuration keys are always accepted.
     #[serde(deserialize_with = "text_or_list")]
     pub allowed_hosts: Vec<String>,
 }
@@ -207,8 +208,9 @@ pub struct Replication {
     pub session_ms: u64,
     /// Interval between a broker's heartbeats.
     pub heartbeat_ms: u64,
-    /// "stay" or "leave": whether a replica on a disk much slower than the others leaves the ISRs
-    /// that are large enough without it.
+    /// Policy for a replica whose disk is much slower than the other brokers' disks. With "stay" it
+    /// remains in the ISR. With "leave" it leaves the ISR, provided that enough in-sync replicas
+    /// remain.
     pub slow_replica: String,
 }
 
@@ -273,7 +275,8 @@ impl Default for Raft {
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Security {
-    /// True if other hosts may connect, although callers are not authenticated.
+    /// True if other hosts may connect. Callers are not authenticated, so any such host has full
+    /// access.
     pub allow_open_network: bool,
 }
 

@@ -15,7 +15,8 @@ use super::{
 
 /// Minimum memory budget, in bytes.
 const MIN_MEMORY_BUDGET_BYTES: u64 = 32 * 1024 * 1024;
-/// Minimum stall limit. Even a healthy disk occasionally takes this long.
+/// Lowest allowed value of `storage.stall_ms`. Even a healthy disk occasionally takes this long for
+/// a write or sync.
 const MIN_STALL_LIMIT: Duration = Duration::from_secs(1);
 /// Maximum number of client listeners per broker.
 const MAX_CLIENT_LISTENERS: usize = 16;
@@ -216,8 +217,9 @@ fn check_port_conflicts(raw: &RawConfig) -> Result<(), ConfigError> {
     Ok(())
 }
 
-/// Returns true if a listener is reachable from other hosts. This is an error unless explicitly
-/// allowed, because callers are not authenticated and every caller has full access.
+/// Returns true if a listener is reachable from other hosts. Fails in that case unless
+/// `security.allow_open_network` is set, because callers are not authenticated and every caller has
+/// full access.
 fn check_open_network(raw: &RawConfig) -> Result<bool, ConfigError> {
     let open = binds(raw).find(|(_, address)| !is_loopback(address));
     match open {

@@ -1,6 +1,6 @@
 //! Drives the metadata leader's slow disk detection ([`tidelog_cluster::slow`]). Brokers report
-//! their sync latency. A broker whose disk delays the others is marked slow and does not lead the
-//! metadata.
+//! their sync latency. A broker whose disk delays the other brokers is marked as slow, and steps
+//! down if it is the metadata leader.
 
 use std::time::{Duration, Instant};
 
@@ -39,7 +39,7 @@ impl Disks {
     }
 
     /// Checks for slow disks whenever this broker is the metadata leader, until the future is
-    /// dropped. A broker with a slow disk is marked as `slow`.
+    /// dropped. `slow` is the status given to a broker whose disk is found to be slow.
     pub(super) async fn monitor(&self, metadata: Metadata, slow: DiskPace) {
         let mut checks = ticks::every(CHECK_INTERVAL);
         let mut leadership: Option<MetadataLeader> = None;
@@ -57,7 +57,8 @@ impl Disks {
             let is_slow = image
                 .broker(metadata.broker())
                 .is_some_and(|me| me.disk.is_slow());
-            // A sole voter stays leader even if its disk is slow, and keeps checking the others.
+            // A metadata leader with a slow disk steps down, unless it is the only voter. In that
+            // case it stays leader and keeps checking the other brokers.
             if is_slow && metadata.voters().len() > 1 {
                 metadata.abdicate("its disk is slower than the others'");
                 continue;

@@ -168,7 +168,7 @@ async fn propose_fencing(metadata: &Metadata, broker: BrokerIncarnation, reason:
         .propose(Command::FenceBroker(broker), PROPOSE_TIMEOUT)
         .await
     {
-        // A refusal means that the broker has registered again in the meantime and is alive.
+        // If the command is refused, the broker has registered again in the meantime and is alive.
         Ok(outcome) => tracing::debug!(?outcome, "fenced"),
         Err(error) => tracing::warn!(%error, broker = %broker.broker, "fencing failed"),
     }

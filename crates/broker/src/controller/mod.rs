@@ -2,38 +2,40 @@
 //!
 //! Every broker runs both services of this module:
 //!
-//! - [`Registration`]: this broker's own session. It registers with the metadata leader, sends
-//!   heartbeats, and serves once it has caught up with the metadata. It registers again after
-//!   losing its session, and fences *itself* if no heartbeat is answered within the session
-//!   timeout.
-//! - [`Controller`]: the work of the metadata leader, idle on every other broker. It keeps the
-//!   session table, fences brokers that time out or refuse connections, creates the internal topic,
-//!   and rebalances partition leadership.
+//! - [`Registration`] manages this broker's own session. It registers with the metadata leader,
+//!   sends heartbeats, and lets the broker serve once it has caught up with the metadata. It
+//!   registers again after losing the session. If no heartbeat is answered within the session
+//!   timeout, the broker fences *itself*.
+//! - [`Controller`] does the work of the metadata leader, and is idle on every other broker. It
+//!   tracks sessions, fences brokers that time out or refuse connections, creates the internal
+//!   topic, and rebalances partition leadership.
 //!
-//! Start-up and shutdown, in order:
+//! The order of start-up and shutdown:
 //!
 //! ```text
-//! peers        = PeerPool::new(me, voters)
-//! metadata     = Metadata::start(config, peers)
-//! controller   = Controller::start(metadata, ControllerConfig::default(), clock)
-//! peer listener: metadata.raft_service(), metadata.propose_service(), controller.service(), replication …
-//! metadata.formed()                                  an emptied disk is refused here
-//! replicas     loaded from the store
-//! registration = Registration::start(metadata, RegistrationConfig { … })
-//! ReplicaManager follows registration.status() and metadata.subscribe(); client listeners open
+//! Start-up:
+//! 1. Create the PeerPool, then start Metadata, then start the Controller.
+//! 2. Open the peer listener. It serves Raft, proposals, sessions and replication.
+//! 3. Wait for Metadata::formed, which fails if the data directory was wiped.
+//! 4. Load the replicas from the store.
+//! 5. Start the Registration.
+//! 6. Subscribe the ReplicaManager to the broker's status and to the metadata.
+//! 7. Open the client listeners.
 //!
-//! registration.drain(timeout)                        leaderships move away (R11)
-//! client listeners close, replicas flush
-//! registration.leave(timeout)                        fences the broker and ends its session
-//! controller.shutdown(); metadata.shutdown(); the peer listener closes last
+//! Shutdown:
+//! 1. Call Registration::drain to move partition leaderships away (R11).
+//! 2. Close the client listeners and flush the replicas.
+//! 3. Call Registration::leave to fence the broker and end its session.
+//! 4. Shut down the Controller, then Metadata.
+//! 5. Close the peer listener.
 //! ```
 //!
-//! - `leadership`: one term as metadata leader
+//! - `leadership`: the controller's work during one term as metadata leader
 //! - `upkeep`: the internal topic, purged topics, the feature level, leader balancing
-//! - `purge_reports`: each broker's progress in removing purged data
+//! - `purge_reports`: each broker's progress in removing purged topics from its disk
 //! - `disks`: slow disk detection
-//! - `service`: the metadata leader's end of the session streams
-//! - `registration`, `session`, `status`: the broker's end
+//! - `service`: the metadata leader's side of the session streams
+//! - `registration`, `session`, `status`: the broker's side of its session
 
 mod disks;
 mod leadership;
@@ -69,11 +71,11 @@ use service::SessionEvent;
 
 /// Maximum number of session events queued for the metadata leader's task.
 const EVENT_QUEUE: usize = 1024;
-/// Timeout of a controller proposal. After it, the controller decides again whether the change is
-/// needed.
+/// Timeout for a command that the controller proposes. After a timeout, the controller checks again
+/// whether the command is still needed.
 const PROPOSE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Timings of sessions and upkeep.
+/// Timings of broker sessions and of the metadata leader's periodic tasks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ControllerConfig {
     /// Maximum time without a heartbeat from a broker. Must be equal on all brokers.
@@ -82,7 +84,7 @@ pub struct ControllerConfig {
     pub heartbeat_interval: Duration,
     /// Interval at which partition leadership is rebalanced.
     pub balance_interval: Duration,
-    /// Mark that the metadata leader gives to a broker whose slow disk delays the others.
+    /// Status that the metadata leader gives to a broker whose slow disk delays the other brokers.
     pub slow_disk: DiskPace,
     /// True if the metadata leader raises the feature level once all brokers support a newer one.
     pub auto_finalize: bool,

@@ -1,19 +1,20 @@
-//! Each broker's progress in removing purged data, as reported in its heartbeats.
+//! Each broker's progress in removing purged (permanently deleted) topics from its disk, as
+//! reported in its heartbeats.
 
 use parking_lot::Mutex;
 use tidelog_cluster::MetadataIndex;
 use tidelog_cluster::upkeep::PurgeProgress;
 use tidelog_types::BrokerId;
 
-/// Purge progress that brokers reported during this broker's current and earlier terms as metadata
-/// leader. A report stays valid while the broker keeps its data directory. A broker that returns
-/// with a new directory holds no data.
+/// The metadata index up to which each broker has removed purged topics from its disk. Reports are
+/// kept across this broker's terms as metadata leader, because they cannot become false: removed
+/// data stays removed, and a broker that returns with a new data directory holds no data.
 #[derive(Debug, Default)]
 pub(super) struct PurgeReports(Mutex<PurgeProgress>);
 
 impl PurgeReports {
-    /// Records the index from a heartbeat. The index is 0 until the broker has applied any
-    /// metadata.
+    /// Records the metadata index up to which `broker` has removed purged topics, as sent in its
+    /// heartbeat. The index is 0 until the broker has applied any metadata.
     pub(super) fn record(&self, broker: BrokerId, index: u64) {
         self.0.lock().insert(broker, MetadataIndex(index));
     }

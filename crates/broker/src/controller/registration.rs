@@ -1,6 +1,7 @@
 //! Drives this broker's own session with the metadata leader. [`tidelog_cluster::session`] makes
 //! the decisions. This module submits the proposals, keeps a heartbeat stream open to the current
-//! metadata leader, and publishes the broker's status. *Drain* and *leave* end the session (R11).
+//! metadata leader, and publishes the broker's status. At shutdown, `drain` moves partition
+//! leaderships away and `leave` ends the session (R11).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -35,7 +36,8 @@ pub struct RegistrationConfig {
     pub timings: ControllerConfig,
     /// Latency statistics of the record database's disk. Heartbeats report its sync latency.
     pub disk: Arc<DiskWaits>,
-    /// Progress in removing purged data, reported in heartbeats.
+    /// Metadata index up to which this broker has removed purged topics from its disk. Heartbeats
+    /// report it.
     pub purged: PurgedIndex,
     /// The broker's clock, which heartbeats compare with the other brokers' clocks.
     pub clock: WallClock,
@@ -51,7 +53,8 @@ pub enum LeaveError {
     /// The metadata leader could not be reached in time.
     #[error(transparent)]
     Propose(#[from] ProposeError),
-    /// The registration is no longer valid.
+    /// The metadata leader refused the command, because the broker's registration is no longer
+    /// valid.
     #[error(transparent)]
     Refused(#[from] Refusal),
 }
@@ -93,26 +96,27 @@ impl Registration {
         registration
     }
 
-    /// Subscribes to this broker's status, which drives the partitions and readiness.
+    /// Subscribes to this broker's status. The status determines whether its partitions are served
+    /// and whether it reports itself as ready.
     pub fn status(&self) -> watch::Receiver<BrokerStatus> {
         self.status.subscribe()
     }
 
-    /// Returns the reason why other brokers cannot reach this one, if the metadata leader reported
-    /// any. Such a broker does not serve, or soon stops serving.
+    /// Returns the reason why other brokers cannot reach this broker, if the metadata leader
+    /// reported one. An unreachable broker does not serve, or soon stops serving.
     pub fn unreached(&self) -> Option<String> {
         self.unreached.why()
     }
 
-    /// Returns the deadline until which this broker may serve, for callers that must notice its
-    /// expiry immediately.
+    /// Returns a handle to the deadline until which this broker may serve. Use it instead of
+    /// `status` where the expiry must be noticed immediately.
     pub fn self_fence(&self) -> SelfFence {
         self.fence.clone()
     }
 
-    /// Suspends the session because the disk is stalled. Until [`resume`](Self::resume), the broker
-    /// serves nothing, sends no heartbeats and does not register. Returns the registration to
-    /// fence.
+    /// Suspends the session because the disk is stalled. Until [`resume`](Self::resume) is called,
+    /// the broker serves nothing, sends no heartbeats and does not register. Returns the broker's
+    /// id and current epoch, if it is registered, so that the caller can have it fenced.
     pub fn suspend(&self) -> Option<BrokerIncarnation> {
         let incarnation = self.incarnation().ok();
         self.suspended.send_replace(true);
@@ -125,9 +129,9 @@ impl Registration {
         self.suspended.send_replace(false);
     }
 
-    /// Moves away every leadership that another broker can take, and waits until this broker's
-    /// image shows the change (R11). Returns the number of partitions that it still leads because
-    /// no other broker can.
+    /// Hands over every partition that this broker leads and that another broker can lead, and
+    /// waits until this broker's metadata image shows the change (R11). Returns the number of
+    /// partitions that it still leads because no other broker can take them.
     pub async fn drain(&self, timeout: Duration) -> Result<u32, LeaveError> {
         self.status.send_modify(|status| status.draining = true);
         let drain = proposal::drain_broker(self.incarnation()?);
@@ -172,8 +176,8 @@ struct SessionTask {
     fence: SelfFence,
     suspended: watch::Receiver<bool>,
     config: RegistrationConfig,
-    /// Start of the task, as time since boot, so that session time keeps running while the machine
-    /// is suspended.
+    /// Start time of the task, as time since boot. That clock keeps running while the machine is
+    /// suspended, so a suspension counts towards the session timeout.
     started: Duration,
     session: BrokerSession,
     /// The proposal in flight. There is at most one.
@@ -360,7 +364,8 @@ impl SessionTask {
                 lost
             }
             StreamEvent::Broken(leader) => {
-                // A metadata leader without a quorum ends every stream at once.
+                // Pause before reopening the stream, because a metadata leader without a quorum
+                // ends every new stream immediately.
                 self.stream = None;
                 self.open_at = Some(Instant::now() + RETRY);
                 self.metadata.lose_leader(leader);
@@ -369,8 +374,8 @@ impl SessionTask {
         }
     }
 
-    /// Publishes the broker's status. The broker serves only after a heartbeat of the current
-    /// registration has been answered.
+    /// Publishes the broker's status. The broker stays fenced until the metadata leader has
+    /// answered a heartbeat with the current broker epoch.
     fn publish_status(&self) {
         let epoch = self.session.epoch();
         let fenced = !(self.session.is_unfenced() && self.fence.serves());
@@ -421,8 +426,8 @@ async fn sleep(time: Option<Duration>) {
     }
 }
 
-/// Opens a stream to the metadata leader, no earlier than `at`. Returns `None` after a pause if the
-/// leader is unknown or does not respond.
+/// Opens a stream to the metadata leader, no earlier than `at`. If the leader is unknown or does
+/// not respond, sleeps for `RETRY` and returns `None`.
 async fn open(
     metadata: &Metadata,
     config: &RegistrationConfig,

@@ -1,4 +1,5 @@
-//! The metadata leader's end of the session streams.
+//! The metadata leader's side of the brokers' session streams: receives heartbeats and answers
+//! them.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -131,8 +132,8 @@ impl Session {
                 break;
             }
         }
-        // The broker may be dead, or may just have closed the stream. The metadata leader's task
-        // finds out which.
+        // The stream has ended. Either the broker is dead or it merely closed the stream; the
+        // failure detector determines which.
         if let Some(incarnation) = self.last {
             let _ = self.events.send(SessionEvent::Broken(incarnation)).await;
         }
@@ -185,8 +186,9 @@ impl Session {
         })
     }
 
-    /// Records the sending broker's clock and returns the time on which a majority agrees. The
-    /// majority is counted over the unfenced brokers or the voters, whichever are more.
+    /// Records the sending broker's wall clock and returns the time on which a majority of the
+    /// brokers agrees. The majority is based on the number of unfenced brokers or the number of
+    /// voters, whichever is greater.
     fn time(&self, wall_ms: Option<i64>, unfenced: usize) -> Option<ClusterTime> {
         let now = self.reported.origin.elapsed();
         let mut clocks = self.reported.clocks.lock();
@@ -196,8 +198,8 @@ impl Session {
         clocks.time(unfenced.max(self.metadata.voters().len()), now)
     }
 
-    /// Records the peers that the sending broker cannot reach. If that broker is itself
-    /// unreachable, returns the reason.
+    /// Records the peers that the heartbeat's sender cannot reach. If the sender itself cannot be
+    /// reached by other brokers, returns the reason.
     async fn unreached(&self, unreachable: &[u32]) -> Option<String> {
         let others = {
             let (image, now) = (self.metadata.image(), self.reported.origin.elapsed());

@@ -42,7 +42,7 @@ pub(super) struct SessionStream {
 pub(super) struct HeartbeatSources {
     /// Latency statistics of the broker's disk.
     pub(super) disk: Arc<DiskWaits>,
-    /// Progress in removing purged data.
+    /// Metadata index up to which the broker has removed purged topics from its disk.
     pub(super) purged: PurgedIndex,
     pub(super) clock: WallClock,
 }
@@ -54,7 +54,7 @@ pub(super) enum StreamEvent {
     Answered {
         /// Send time of the heartbeat, as time since boot.
         sent: Duration,
-        /// The leader's view of the registration.
+        /// The metadata leader's view of this broker's registration.
         answer: HeartbeatReply,
         /// Reason why this broker is unreachable, if it is.
         unreached: Option<String>,

@@ -29,7 +29,7 @@ impl BrokerStatus {
     };
 }
 
-/// Reason why other brokers cannot reach this one, as last reported by the metadata leader.
+/// Reason why other brokers cannot reach this broker, as last reported by the metadata leader.
 #[derive(Debug, Default)]
 pub(super) struct UnreachableReason(Mutex<Reason>);
 
@@ -45,9 +45,10 @@ impl UnreachableReason {
         self.0.lock().why.clone()
     }
 
-    /// Records the reason and logs changes. A single report is not logged, because it may date from
-    /// before this broker started. The other brokers dial it again when it registers, and report
-    /// the result in their next heartbeats.
+    /// Records why this broker is unreachable, or `None` if it is reachable, and logs changes. The
+    /// warning is logged only on the second consecutive report, because the first may date from
+    /// before this broker started. The other brokers dial this broker again when it registers, and
+    /// report the result in their next heartbeats.
     pub(super) fn note(&self, why: Option<String>) {
         let mut known = self.0.lock();
         match &why {
@@ -76,8 +77,8 @@ impl UnreachableReason {
 pub struct SelfFence {
     /// The deadline, in milliseconds since boot. 0 means fenced.
     until_ms: Arc<AtomicU64>,
-    /// Send time of the last answered heartbeat, in milliseconds since boot, plus one. 0 before the
-    /// first response.
+    /// Send time of the last answered heartbeat, in milliseconds since boot. It is stored plus one,
+    /// so that 0 can mean that no response has arrived yet.
     last_ack_ms: Arc<AtomicU64>,
 }
 

@@ -264,7 +264,8 @@ async fn silent_listening_broker_is_fenced_by_timeout() {
     let cluster = Cluster::start(3, session).await;
     let leader = cluster.leader().await;
     let silent = cluster.others(leader)[0];
-    // The leader's image lags slightly behind the broker's own status.
+    // Wait for the metadata leader's image, which may show the broker as unfenced slightly later
+    // than the broker's own status does.
     cluster
         .image(leader, "the broker serves", |image| image.is_unfenced(id(silent)))
         .await;
@@ -290,7 +291,8 @@ async fn unreachable_broker_loses_session_and_learns_why() {
     cluster
         .image(leader, "the broker serves", |image| image.is_unfenced(id(deaf)))
         .await;
-    // The broker still calls the others and sends heartbeats.
+    // Stop only the broker's peer listener. The broker can still connect to the others and send
+    // heartbeats.
     let server = cluster.brokers.get_mut(&id(deaf)).unwrap().server.take();
     server.unwrap().shutdown_background();
     cluster

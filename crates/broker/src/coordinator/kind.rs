@@ -14,38 +14,38 @@ pub trait Kind: Send + Sync + 'static {
     type Machine: Machine<Command: Send, Record: Send + Sync, Decision: Send + Sync, Effect: Send, Key: Send + Sync>
         + Send
         + Sync;
-    /// The part of the cluster metadata that the machines depend on.
+    /// The part of the cluster metadata that the state machines depend on.
     type View: Send + Sync + 'static;
-    /// Tracks a machine's pending requests and delivers its effects.
+    /// Tracks the pending requests of a state machine and delivers its effects.
     type Replies: Replies<Self::Machine>;
 
     /// Returns the name of the topic that stores the state.
     fn state_topic() -> TopicName;
 
-    /// Creates an empty machine. `view` is at least as new as the leadership that the machine
-    /// serves.
+    /// Creates an empty state machine. `view` comes from metadata at least as new as the metadata
+    /// that made this broker the partition's leader.
     fn machine(&self, view: Arc<Self::View>) -> Self::Machine;
 
-    /// Passes an updated view to a machine.
+    /// Passes updated cluster metadata to a state machine.
     fn follow(machine: &mut Self::Machine, view: Arc<Self::View>);
 
-    /// Returns the number of entities, such as groups, in a loaded machine. The broker logs it once
-    /// the machine serves.
+    /// Returns the number of entities, such as groups, in a loaded state machine. The broker logs
+    /// this number when the coordinator starts serving.
     fn coordinated_count(machine: &Self::Machine) -> usize;
 
     /// Encodes a record as key and value.
     fn encode(record: &<Self::Machine as Machine>::Record) -> (Bytes, Option<Bytes>);
 
     /// Decodes a record from its key and value. Returns `None` for a record type that only newer
-    /// brokers know.
+    /// Tidelog versions know.
     fn decode(
         key: &[u8],
         value: Option<&[u8]>,
     ) -> Result<Option<<Self::Machine as Machine>::Record>, impl Display>;
 }
 
-/// Tracks the pending requests of one machine and delivers its effects. Dropping it sends no
-/// replies.
+/// Tracks the pending requests of one state machine and delivers its effects. If this value is
+/// dropped, the pending requests get no reply.
 pub trait Replies<M: Machine>: Default + Send + 'static {
     /// Type of the incoming requests.
     type Request: Send + 'static;
@@ -58,7 +58,8 @@ pub trait Replies<M: Machine>: Default + Send + 'static {
     /// returns the effect.
     fn send(&mut self, effect: M::Effect) -> Result<(), M::Effect>;
 
-    /// Refuses a request that can no longer be admitted.
+    /// Responds with the error `why` to a request that was still queued when the state machine
+    /// stopped serving.
     fn refuse(&mut self, request: Self::Request, why: &Refusal);
 
     /// Notifies all waiting callers that the machine has stopped serving. Their requests may or may

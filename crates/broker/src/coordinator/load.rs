@@ -10,9 +10,9 @@ use super::log::StateLog;
 /// Maximum size of one read, in bytes.
 const READ_BYTES: usize = 1024 * 1024;
 
-/// Replays the records that make up the state, and waits until the high watermark covers them.
-/// Returns their total size by [`Machine::size_bytes`], or `None` if a record that only newer
-/// brokers know was skipped.
+/// Replays a state topic partition into `machine`, and waits until the high watermark has passed
+/// the replayed records. Returns their total size according to [`Machine::size_bytes`]. Returns
+/// `None` instead if a record was skipped because only newer Tidelog versions know its type.
 pub(super) async fn load<K: Kind, L: StateLog>(
     log: &L,
     partition: PartitionIndex,

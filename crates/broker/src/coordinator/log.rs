@@ -6,11 +6,11 @@ use bytes::Bytes;
 use tidelog_record::Batch;
 use tidelog_types::{LeaderEpoch, Offset, PartitionIndex, Refusal};
 
-/// The partitions of a state topic that this broker leads.
+/// The partitions that this broker leads in a state topic, such as `__consumer_offsets`.
 ///
-/// Every call passes a leader epoch. Once that leadership has ended, the call fails with
-/// NOT_LEADER_OR_FOLLOWER or FENCED_LEADER_EPOCH. So a shard that does not yet know that it was
-/// deposed can neither append nor read.
+/// Every call passes a leader epoch. Once this broker no longer leads in that epoch, the call fails
+/// with NOT_LEADER_OR_FOLLOWER or FENCED_LEADER_EPOCH. A deposed coordinator can therefore neither
+/// append nor read, even before it is notified of the leader change.
 pub trait StateLog: Send + Sync + 'static {
     /// Checks that this broker, as far as it knows, is still the leader in `epoch`. The check is
     /// cheap. It runs for every request, so that a deposed or isolated broker does not serve stale
@@ -50,8 +50,8 @@ pub trait StateLog: Send + Sync + 'static {
         seen: Offset,
     ) -> impl Future<Output = Result<Offset, Refusal>> + Send;
 
-    /// Moves the log start to `log_start`, which must be a batch boundary. No coordinator reads
-    /// below it again, and the space is freed.
+    /// Moves the log start offset to `log_start`, which must be a batch boundary. The records below
+    /// it are never read again, and their disk space is freed.
     fn trim(&self, partition: PartitionIndex, epoch: LeaderEpoch, log_start: Offset) -> Result<(), Refusal>;
 }
 

@@ -29,7 +29,8 @@ struct Log {
     fenced: bool,
     /// True if the next append fences the broker and fails.
     fenced_by_append: bool,
-    /// Errors for the next reads, popped from the end. Once it is empty, reads succeed.
+    /// Errors that the next reads return, last element first. Once the list is empty, reads
+    /// succeed.
     failing_reads: Vec<ErrorCode>,
 }
 

@@ -16,8 +16,9 @@ use crate::partition::{
 /// Returns the latest cluster image.
 pub(crate) type Images = Arc<dyn Fn() -> Arc<ClusterImage> + Send + Sync>;
 
-/// The replicas of a state topic on this broker. Holds the replica manager weakly, because the
-/// manager reports role changes to the coordinators, which own this log.
+/// The replicas of a state topic on this broker. The reference to the replica manager is weak to
+/// avoid a cycle: the manager reports role changes to the coordinators, and the coordinators own
+/// this log.
 pub struct ReplicaLog {
     replicas: Weak<ReplicaManager>,
     images: Images,
@@ -60,7 +61,8 @@ impl StateLog for ReplicaLog {
     }
 
     fn stamp_ms(&self) -> i64 {
-        // Once the replicas are gone nothing is appended, so the value is unused.
+        // If the replica manager has been dropped, nothing can be appended, so the fallback 0 is
+        // never stored.
         self.replicas().map_or(0, |replicas| replicas.clock().stamp_ms())
     }
 
@@ -80,7 +82,8 @@ impl StateLog for ReplicaLog {
             purpose: DiskUse::Groups,
             permit,
         };
-        // The shard waits for the high watermark instead of for the acknowledgement.
+        // Do not wait for the acknowledgement here. The coordinator task waits for the high
+        // watermark instead.
         let appended = self.partition(partition)?.append(produce)?.produced();
         Ok(appended.base_offset + info.offset_count())
     }

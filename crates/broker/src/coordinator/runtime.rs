@@ -1,4 +1,5 @@
-//! The shards of the partitions that this broker leads, and the handles to them.
+//! Starts and stops the coordinator tasks (*shards*), one for each state topic partition that this
+//! broker leads, and provides handles to them.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -51,7 +52,7 @@ pub struct ShardHandle<K: Kind> {
     epoch: LeaderEpoch,
     phase: Arc<SharedPhase>,
     requests: mpsc::Sender<Request<K>>,
-    /// Cancelled when this leadership ends.
+    /// Cancelled when this broker stops leading the partition in `epoch`.
     cancel: CancellationToken,
 }
 
@@ -67,8 +68,8 @@ impl<K: Kind> Clone for ShardHandle<K> {
 }
 
 impl<K: Kind, L: StateLog> Runtime<K, L> {
-    /// Creates a runtime without shards. Must be called within a tokio runtime. The view must be at
-    /// least as new as every leadership passed to [`Self::lead`].
+    /// Creates a runtime without shards. Must be called within a tokio runtime. Before a leadership
+    /// is passed to [`Self::lead`], `view` must already reflect the metadata that granted it.
     pub fn new(
         kind: K,
         log: Arc<L>,
@@ -95,7 +96,7 @@ impl<K: Kind, L: StateLog> Runtime<K, L> {
         &self.inner.kind
     }
 
-    /// Returns the current view for the machines.
+    /// Returns the cluster metadata that the state machines currently use.
     pub fn view(&self) -> Arc<K::View> {
         Arc::clone(&self.inner.view.borrow())
     }
@@ -115,8 +116,8 @@ impl<K: Kind, L: StateLog> Runtime<K, L> {
     }
 
     /// Starts a shard for a partition that this broker now leads. `start_offset` is the log end
-    /// offset at the start of the leadership. Ignores an epoch older than the known one. Fast and
-    /// non-blocking.
+    /// offset at the time it became leader. Does nothing if the partition already has a shard with
+    /// this epoch or a newer one. Fast and non-blocking.
     pub fn lead(&self, partition: PartitionIndex, epoch: LeaderEpoch, start_offset: Offset) {
         let mut shards = self.inner.shards.write();
         if shards.get(&partition).is_some_and(|shard| shard.epoch >= epoch) {
@@ -154,7 +155,8 @@ impl<K: Kind, L: StateLog> Runtime<K, L> {
         }
     }
 
-    /// Returns the shard of a partition, or an error unless it is serving.
+    /// Returns the shard of a partition. Fails if this broker has no such shard, or if the shard is
+    /// not serving.
     pub fn shard(&self, partition: PartitionIndex) -> Result<ShardHandle<K>, Refusal> {
         let shard = self.inner.shards.read().get(&partition).cloned();
         let shard = shard.ok_or_else(|| K::Machine::refusal(NotServed::NotHere))?;
@@ -169,7 +171,7 @@ impl<K: Kind, L: StateLog> Runtime<K, L> {
 }
 
 impl<K: Kind> ShardHandle<K> {
-    /// Returns an error unless the shard is serving.
+    /// Fails if the shard is still loading or has shut down.
     pub fn check(&self) -> Result<(), Refusal> {
         match self.phase.get() {
             Phase::Serving => Ok(()),

@@ -66,10 +66,11 @@ pub(super) struct Shard<K: Kind, L> {
 }
 
 impl<K: Kind, L: StateLog> Shard<K, L> {
-    /// Loads the state and serves until the leadership ends.
+    /// Loads the state and serves until this broker stops leading the partition.
     ///
-    /// After a transient failure the shard loads again instead of ending. A newly elected broker
-    /// may briefly be unable to serve, and it is not notified of the same epoch twice.
+    /// After a transient failure, the shard reloads the state instead of exiting. A newly elected
+    /// broker may briefly be unable to serve, and nothing would restart the shard, because each
+    /// leader epoch is announced only once.
     pub(super) async fn run(mut self) {
         let cancel = self.cancel.clone();
         loop {
@@ -241,8 +242,8 @@ impl<K: Kind, L: StateLog> Worker<'_, K, L> {
                     }
                     for _ in 0..MAX_REQUESTS_PER_ROUND {
                         let Some(request) = next.take().or_else(|| requests.try_recv().ok()) else { break };
-                        // Check before every request: the previous one may have waited a long time
-                        // for space in the log.
+                        // Check the leadership before every request, because the previous request
+                        // may have waited a long time for space in the log.
                         if let Err(error) = self.log.check(partition, epoch) {
                             self.replies.refuse(request, &K::Machine::refusal(NotServed::Log(error.clone())));
                             return Shutdown::Refused(error);
@@ -322,8 +323,9 @@ impl<K: Kind, L: StateLog> Worker<'_, K, L> {
         }
     }
 
-    /// Logs a failed append. A client's command gets an error response, but the failure of a
-    /// timer-driven command is only visible in the log, so it is a warning.
+    /// Logs a failed append. If the command came from a client, the client gets an error response,
+    /// so debug level is enough. If a timer triggered it, nothing else reports the failure, so it
+    /// is logged as a warning.
     fn log_refusal(&self, why: &dyn Display) {
         let (partition, epoch, topic) = (self.partition, self.epoch, K::state_topic());
         if self.executor.is_due() {
@@ -340,8 +342,8 @@ impl<K: Kind, L: StateLog> Worker<'_, K, L> {
     }
 }
 
-/// Builds a batch from as many leading records as fit. If `single_batch` is set, fails unless all
-/// of them fit.
+/// Builds a batch from the first of `records`, taking as many as fit. If `as_one` is set, fails
+/// unless all records fit.
 fn batch<K: Kind>(
     records: &[<K::Machine as Machine>::Record],
     as_one: bool,

@@ -32,7 +32,8 @@ pub(super) enum CodecError {
     /// The bytes do not match the schema.
     #[error("a record of __consumer_offsets is damaged: {0}")]
     Damaged(String),
-    /// The value was written by a newer broker, in a version that must not be skipped.
+    /// The value has a newer format version than this broker can read. Such a record must not be
+    /// skipped.
     #[error("a record of __consumer_offsets has version {0}, this broker reads up to {VERSION}: upgrade it")]
     Newer(u32),
 }
@@ -86,7 +87,7 @@ pub(super) fn encode(record: &Record) -> (Bytes, Option<Bytes>) {
 }
 
 /// Decodes a record from its key and value. Returns `None` for a record type that only newer
-/// brokers know.
+/// Tidelog versions know.
 pub(super) fn decode(key: &[u8], value: Option<&[u8]>) -> Result<Option<Record>, CodecError> {
     let key = stored::OffsetsKey::decode(key).map_err(damaged)?;
     let group: GroupId = key.group_id.parse().map_err(damaged)?;

@@ -38,8 +38,9 @@ impl<L> Clone for Groups<L> {
 }
 
 impl<L: StateLog> Groups<L> {
-    /// Creates a handle without any groups. Must be called within a tokio runtime. `topics` must be
-    /// at least as new as every leadership passed to [`Self::runtime`].
+    /// Creates a handle without any groups. Must be called within a tokio runtime. Before a
+    /// leadership is passed to [`Self::runtime`], `topics` must already reflect the metadata that
+    /// granted it.
     pub fn new(
         log: Arc<L>,
         config: GroupConfig,
@@ -107,7 +108,8 @@ impl<L: StateLog> Groups<L> {
         })
     }
 
-    /// Reports that a polling member's stream has ended. Its session goes on.
+    /// Reports that the stream of a member that polls its coordinator has ended. The member's
+    /// session stays alive.
     pub async fn disconnect(&self, group: &GroupId, stream: StreamId) {
         if let Ok(shard) = self.shard(group) {
             let _ = shard
@@ -168,8 +170,8 @@ impl<L: StateLog> Groups<L> {
     }
 }
 
-/// Adds a coordinator's groups to `stats`. The coordinator is blocked meanwhile, so only the groups
-/// that still fit are read.
+/// Adds a coordinator's groups to `stats`. The coordinator handles no commands while this runs, so
+/// a group's offsets are read only if `stats` still has room for them.
 fn progress(mut stats: GroupStats, coordinator: &Coordinator) -> GroupStats {
     let state = coordinator.committed();
     for (id, group) in state.groups() {
@@ -219,7 +221,8 @@ async fn read<T: Send + 'static>(
     answer.await.map_err(|_| not_here())
 }
 
-/// The reply to a queued command. It comes once the command's records are replicated.
+/// The pending reply to a queued command. The reply arrives once the command's records are
+/// replicated.
 pub struct PendingReply {
     reply: oneshot::Receiver<Result<Reply, Refusal>>,
     since: Instant,
@@ -244,7 +247,8 @@ impl PendingReply {
     }
 }
 
-/// One member's stream. Its owner must send `Broken` or `Disconnected` when it ends.
+/// One member's stream to its coordinator. When the stream ends, the holder of this value must send
+/// the command `Broken` or `Disconnected`.
 pub struct MemberStream {
     stream: StreamId,
     shard: ShardHandle<GroupKind>,
@@ -258,7 +262,8 @@ impl MemberStream {
         self.events.take()
     }
 
-    /// Queues a command of this stream. Returns false if the coordinator is gone.
+    /// Queues a command on behalf of this stream's member. Returns false if the coordinator is
+    /// gone.
     pub async fn send(&self, command: impl FnOnce(StreamId) -> Command) -> bool {
         let request = Request::Command(command(self.stream), None);
         self.shard.send(request).await.is_ok()

@@ -13,7 +13,8 @@ type ReplySender = oneshot::Sender<Result<Reply, Refusal>>;
 
 /// A message to a group coordinator's task.
 pub enum Request {
-    /// A command, with the channel for its effects if it needs a new one.
+    /// A command. If its effects do not go to an existing member stream, it comes with a new
+    /// destination for them.
     Command(Command, Option<Receiver>),
     /// Reads the committed state.
     Read(Box<dyn FnOnce(&Coordinator) + Send>),
@@ -21,7 +22,8 @@ pub enum Request {
 
 /// The destination of a command's effects.
 pub enum Receiver {
-    /// A member's stream. If the channel fills up, the member is disconnected and resumes.
+    /// A member's stream. If the channel fills up, the member is disconnected, and has to resume
+    /// its session on a new stream.
     Stream(StreamId, mpsc::Sender<Effect>),
     Reply(RequestId, ReplySender),
 }
@@ -90,8 +92,9 @@ impl Replies<Coordinator> for GroupReplies {
             return Ok(());
         };
         match events.try_send(effect) {
-            // The owner of a closed stream reports how it ended. That report decides how long the
-            // coordinator waits for the member, so the stream must stay attached until then.
+            // If the channel is closed, the task that served the stream will report how the stream
+            // ended. That report determines how long the coordinator waits for the member to
+            // return, so the stream stays registered until then.
             Ok(()) | Err(TrySendError::Closed(_)) => Ok(()),
             Err(TrySendError::Full(effect)) => {
                 tracing::warn!(%stream, "a member's stream does not read its events and is cut off");

@@ -1,5 +1,5 @@
-//! Tests of shards over an in-memory log whose replication, errors and leadership the test
-//! controls.
+//! Tests of group coordinators on an in-memory log. Each test controls the log's replication,
+//! errors and leadership.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -187,8 +187,8 @@ async fn non_leader_is_not_coordinator() {
     assert_eq!(rig.committed().await, Err(ErrorCode::NotCoordinator));
 }
 
-/// A coordinator serves once it has replayed up to its leader epoch start offset (LESO) and the
-/// high watermark has reached it.
+/// A new coordinator serves only after it has replayed the log up to the start offset of its leader
+/// epoch (LESO), and the high watermark has reached that offset.
 #[tokio::test]
 async fn new_leader_serves_after_earlier_records_replicate() {
     let rig = Rig::serving().await;
@@ -367,7 +367,8 @@ async fn member_dying_during_push_is_removed_soon() {
     let (session, mut events) = rig.join("a").await;
     next(&mut events).await;
     drop(events);
-    // The heartbeat response hits the closed stream before its owner reports the broken connection.
+    // The coordinator sends the heartbeat response to the closed stream before it learns that the
+    // connection is broken.
     let epoch = MemberEpoch(1);
     assert!(session.send(|stream| Command::Heartbeat { stream, epoch }).await);
     rig.commit("inventory", 5).await.unwrap().unwrap_err();
@@ -404,8 +405,8 @@ async fn next_coordinator_fences_by_member_epoch() {
     assert_eq!(rig.committed().await, Ok(Some(5)));
 }
 
-/// An elected broker learns of its leadership before it may serve. The shard must survive that
-/// interval.
+/// A newly elected broker learns that it is the leader before it is allowed to serve. The
+/// coordinator must keep retrying in between.
 #[tokio::test]
 async fn transient_load_failure_is_retried() {
     let rig = Rig::serving().await;
@@ -439,14 +440,15 @@ async fn temporary_fence_only_interrupts_coordinator() {
     rig.log.fence(rig.partition, false);
     rig.log.release(rig.partition);
     rig.served().await;
-    // Records appended before the fence are part of the state, although they lie above the
-    // leadership's start offset.
+    // Records appended before the broker was fenced are part of the reloaded state, even though
+    // they come after the offset at which it became leader.
     assert_eq!(rig.committed().await, Ok(Some(2)));
     assert_eq!(rig.commit("inventory", 3).await.unwrap(), Ok(vec![]));
     assert_eq!(rig.committed().await, Ok(Some(3)));
 }
 
-/// G12: each request of a batch checks again that the broker still serves.
+/// G12: when several requests are queued together, the coordinator checks before each one that the
+/// broker may still serve.
 #[tokio::test]
 async fn g12_read_after_fenced_commit_is_refused() {
     let rig = Rig::serving().await;

@@ -19,7 +19,8 @@ pub fn topics_of(image: &ClusterImage) -> Topics {
     let deleted = image
         .deleted_topics()
         .map(|topic| (topic.id, topic.partitions.len() as u32));
-    // Most topics never grow. Added partitions come last, so checking the last one is enough.
+    // Most topics never get additional partitions. Added partitions come last and have a creation
+    // time, so it is enough to check the last partition.
     let has_grown = |topic: &&Arc<tidelog_cluster::image::TopicImage>| {
         let last = topic.partitions.last();
         last.is_some_and(|partition| partition.created_ms > 0)

@@ -12,7 +12,7 @@ pub struct Callers {
 }
 
 impl Callers {
-    /// Returns the callers of a client listener.
+    /// Returns the attributes of callers on the client listener with this name.
     pub fn clients(listener: &str) -> Self {
         Self {
             listener: Listener::new(listener),
@@ -20,7 +20,7 @@ impl Callers {
         }
     }
 
-    /// Returns the callers of the peer listener: other brokers.
+    /// Returns the attributes of callers on the peer listener, which are other brokers.
     pub fn brokers() -> Self {
         Self {
             listener: Listener::new("peer"),

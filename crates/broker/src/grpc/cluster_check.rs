@@ -1,8 +1,8 @@
 //! Checks that a call is meant for this cluster and this listener.
 //!
-//! Addresses outlive clusters: a client whose cluster is gone may reach another cluster at the same
-//! address. So once a client knows its cluster id, it sends the id with every call, and a broker of
-//! another cluster refuses the call (Kafka's KIP-1242).
+//! An address can be reused: a client whose cluster no longer exists may reach a different cluster
+//! at the same address. So once a client knows its cluster id, it sends the id with every call, and
+//! a broker of another cluster refuses the call (Kafka's KIP-1242).
 
 use std::sync::Arc;
 
@@ -14,8 +14,9 @@ use tonic::service::Interceptor;
 use tonic::{Request, Status};
 use uuid::Uuid;
 
-/// Refuses calls that are meant for another cluster. A call without a cluster id passes. So does
-/// every call until this broker has joined a cluster, because it has nothing to serve until then.
+/// Refuses calls that are meant for another cluster. A call without a cluster id is accepted. All
+/// calls are also accepted until this broker has joined a cluster, because it has no data to serve
+/// until then.
 #[derive(Clone)]
 pub struct ClusterIdCheck {
     ours: Arc<dyn Fn() -> Option<ClusterId> + Send + Sync>,
@@ -51,7 +52,7 @@ impl Interceptor for ClusterIdCheck {
     }
 }
 
-/// Builds the status for a client's call to a listener that serves no clients.
+/// Builds the error status for a client that calls a listener not meant for clients.
 pub fn not_for_clients(sentence: impl Into<String>) -> Status {
     let mut refusal = Status::unimplemented(sentence);
     refusal

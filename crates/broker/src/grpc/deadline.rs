@@ -11,8 +11,8 @@ use tonic::metadata::MetadataMap;
 /// The gRPC header that carries a call's timeout.
 const TIMEOUT: &str = "grpc-timeout";
 
-/// Returns the time available for a call: nine tenths of the caller's timeout, so that the response
-/// still arrives in time, and at most `longest`.
+/// Returns the time that the broker may spend on a call, at most `longest`. It is 90 % of the
+/// caller's timeout, so that the response still reaches the caller in time.
 pub(super) fn within(metadata: &MetadataMap, longest: Duration) -> Duration {
     let given = metadata
         .get(TIMEOUT)

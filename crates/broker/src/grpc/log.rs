@@ -35,9 +35,9 @@ const MAX_PRODUCES_IN_FLIGHT: usize = 1_000;
 /// Maximum number of pending fetch requests per stream. At the limit, the broker stops reading the
 /// stream.
 const MAX_FETCHES_IN_FLIGHT: usize = 100;
-/// Maximum number of unsent acknowledgements per stream. Queued acknowledgements are sent together
-/// in one frame. This matters because a client that reads late closes a connection that has too
-/// many small frames (h2 since 0.4.16).
+/// Maximum number of acknowledgements queued for sending on one stream. Queued acknowledgements are
+/// sent together in one HTTP/2 frame. That matters for slow readers, because since version 0.4.16
+/// the h2 crate closes a connection that has too many unread small frames.
 const MAX_UNSENT_ACKNOWLEDGEMENTS: usize = 256;
 /// Maximum number of unsent fetch responses per stream.
 const MAX_UNSENT_FETCHES: usize = 4;
@@ -47,7 +47,8 @@ const MAX_UNSENT_FETCHES: usize = 4;
 pub struct LogApi {
     service: LogService,
     callers: Callers,
-    /// Ends streams when the broker stops. This is the broker's own token or a child of it.
+    /// Ends the streams when the broker stops. It is the broker's shutdown token or a child of that
+    /// token.
     stop: CancellationToken,
 }
 

@@ -1,15 +1,18 @@
 //! The gRPC protocol layer. Protobuf types do not leave this module.
 //!
 //! A handler decodes its request, makes one call to [`crate::service`], and encodes the response.
-//! `refusals` explains which errors are a gRPC status and which are part of the response.
+//! The `refusals` module documents which errors become a gRPC status and which are part of the
+//! response.
 //!
 //! - [`log`], [`admin`], [`groups`]: the three services
 //! - [`callers`]: identifies the caller
 //! - `refusals`: encodes errors
-//! - [`other_brokers`]: requests to other brokers on behalf of clients; [`for_brokers`]: requests
-//!   that other brokers may send to this one
+//! - [`other_brokers`]: requests that this broker sends to other brokers on behalf of clients
+//! - [`for_brokers`]: requests that other brokers may send to this broker
 //! - [`cluster_check`]: checks that a call is meant for this cluster
-//! - `deadline`: call timeouts; `page`: pagination; `serve`: request streams
+//! - `deadline`: call timeouts
+//! - `page`: pagination
+//! - `serve`: request streams
 
 pub mod admin;
 pub mod callers;

@@ -8,10 +8,10 @@ use tidelog_proto::v1;
 
 /// Size limit of a unary response, in bytes. This is gRPC's default limit for a received message.
 pub(super) const MAX_UNARY_RESPONSE_BYTES: usize = 4 * 1024 * 1024;
-/// Space reserved for the fields other than the list, in bytes. Enough for any response, with a
-/// margin.
+/// Space reserved in a response for all fields other than the paged list, in bytes. It is enough
+/// for any response type, with a margin.
 const RESERVED_BYTES: usize = 512 * 1024;
-/// Size of an entry's tag and length, in bytes.
+/// Size of the protobuf tag and length prefix of a list entry, in bytes.
 const FRAME_BYTES: usize = 6;
 
 /// A page that is being filled.
@@ -64,9 +64,9 @@ impl Page {
     }
 }
 
-/// Shortens errors, starting from the last, until a unary response that cannot be paged fits its
-/// limit. Removes the message, the list of offending records and the leader's address, which is
-/// also available from metadata. Error codes are kept.
+/// Makes a unary response that cannot be paged fit the size limit, by removing details from its
+/// errors, last error first. The details removed are the message, the list of offending records and
+/// the leader's address (which clients can also get from the metadata). Error codes are kept.
 pub(super) fn shorten<'a>(response_bytes: usize, errors: impl DoubleEndedIterator<Item = &'a mut v1::Error>) {
     let mut excess = response_bytes.saturating_sub(MAX_UNARY_RESPONSE_BYTES);
     for error in errors.rev() {

@@ -1,11 +1,12 @@
-//! Encoding of refusals for gRPC.
+//! Encoding of errors for gRPC. There are two kinds:
 //!
-//! 1. A refusal under one of Tidelog's rules is part of the response, as a [`v1::Error`] with
-//!    Kafka's code. It is attached to the affected partition, topic or group, or else to the whole
-//!    request.
-//! 2. A gRPC status concerns the call itself: it is meant for another cluster or listener, the
-//!    method does not exist, the broker is stopping, or the response has no field for the error
-//!    ([`malformed`]). Earlier requests on the same stream may have taken effect.
+//! 1. If Tidelog refuses an operation, the error is part of the response, as a [`v1::Error`] with
+//!    Kafka's error code. It is attached to the affected partition, topic or group, or else to the
+//!    whole request.
+//! 2. If the call itself fails, the error is a gRPC status. This happens when the call is meant for
+//!    another cluster or listener, the method does not exist, the broker is stopping, or the
+//!    response has no field for the error ([`malformed`]). Earlier requests on the same stream may
+//!    still have taken effect.
 
 use tidelog_cluster::image::ClusterImage;
 use tidelog_proto::v1;
@@ -15,8 +16,8 @@ use tonic::{Response, Status};
 
 use crate::service::{Caller, TopicRef};
 
-/// Converts a refusal for the caller. Adds the address of the broker to retry at, for the listener
-/// that received the call.
+/// Converts a refusal to its protobuf message. If the refusal redirects the caller to another
+/// broker, adds that broker's address for the listener that received the call.
 pub(super) fn refusal(caller: &Caller, image: &ClusterImage, error: Refusal) -> v1::Error {
     let mut error = v1::Error::from(error);
     if let Some(leader) = &mut error.leader

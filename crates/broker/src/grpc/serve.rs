@@ -7,11 +7,12 @@ use tonic::{Status, Streaming};
 
 use super::refusals::stopping;
 
-/// Serves a stream until it ends, with at most `max` requests in flight. Each response is sent when
-/// its future completes, in no fixed order.
+/// Serves a request stream until it ends, with at most `max` requests in flight. Each response is
+/// sent as soon as it is ready, so responses may be out of order.
 ///
-/// `begin` is awaited before the next request is read, so its work happens in request order. It
-/// returns a future for the rest of the work, or a status that ends the stream.
+/// Each request is handled in two phases. `begin` runs the first phase, and is awaited before the
+/// next request is read, so first phases run in request order. It returns either a future for the
+/// second phase, or a status that ends the stream.
 pub(super) async fn serve<Q, A, B, F>(
     mut requests: Streaming<Q>,
     responses: mpsc::Sender<Result<A, Status>>,
@@ -26,7 +27,8 @@ pub(super) async fn serve<Q, A, B, F>(
 {
     let mut running = FuturesUnordered::new();
     let mut open = true;
-    // After the client has closed its half, respond to all its requests before ending the stream.
+    // After the client has closed its sending side, respond to all its pending requests before
+    // ending the stream.
     while open || !running.is_empty() {
         tokio::select! {
             biased;

@@ -87,7 +87,8 @@ fn check(request: &Request, hosts: &Hosts) -> Result<(), (StatusCode, String)> {
     Ok(())
 }
 
-/// True for a gRPC request. Such a client gets its wrong-listener error as a gRPC status.
+/// True for a gRPC request. A gRPC client that connects here by mistake must get its error as a
+/// gRPC status.
 pub(super) fn is_grpc(request: &Request) -> bool {
     let kind = request.headers().get(header::CONTENT_TYPE);
     kind.is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc"))

@@ -1,7 +1,8 @@
-//! Host names that the HTTP listener accepts.
+//! Host names that the HTTP listener accepts, as a defence against DNS rebinding.
 //!
-//! A web page can point its own DNS name at a broker's address and then read the broker's responses
-//! through the browser (DNS rebinding). But the `Host` header still carries the page's own name.
+//! A malicious web page can point its own DNS name at a broker's address, and then read the
+//! broker's responses through the browser. Such a request can be detected, because its `Host`
+//! header still carries the page's name.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;

@@ -28,7 +28,8 @@ pub trait MetricsSource: Send + Sync + 'static {
     fn expose(&self, detail: Detail) -> BoxFuture<'_, String>;
 }
 
-/// Progress of a broker's startup, which may take long: either the current step, or running.
+/// Progress of a broker's startup, which may take a long time. Holds the current startup step until
+/// the broker is running, and then the sources of its health and metrics.
 pub struct StartProgress {
     step: Mutex<&'static str>,
     running: OnceLock<RunningBroker>,
@@ -112,8 +113,8 @@ struct Report {
     status: &'static str,
     /// Reasons why the broker is not ready.
     reasons: Vec<String>,
-    /// Requests that the broker refuses although it is ready. It stays in service for its other
-    /// work.
+    /// Kinds of request that the broker currently refuses. The broker still counts as ready, so
+    /// that it stays in service for all other requests.
     troubles: Vec<String>,
 }
 

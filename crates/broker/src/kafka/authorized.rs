@@ -1,5 +1,5 @@
-//! Authorized operations, which a client can request along with other data: one bit per Kafka
-//! operation (KIP-430).
+//! The authorized-operations field that a client can request in metadata and describe responses
+//! (KIP-430). It has one bit per Kafka ACL operation.
 
 use tidelog_types::TopicName;
 
@@ -18,7 +18,7 @@ const DESCRIBE_CONFIGS: u8 = 10;
 const ALTER_CONFIGS: u8 = 11;
 const IDEMPOTENT_WRITE: u8 = 12;
 
-/// Value of the field when the client did not request it.
+/// Value of the authorized-operations field when the client did not request it.
 const OMITTED: i32 = i32::MIN;
 
 /// Kafka's operations on a topic, and the corresponding Tidelog operations.

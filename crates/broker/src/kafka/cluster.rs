@@ -68,9 +68,9 @@ fn node(call: &Call, image: &ClusterImage, id: BrokerId) -> Option<Node> {
     })
 }
 
-/// Returns the unfenced brokers. If this broker is itself fenced, its metadata may be stale, so it
-/// returns all brokers. librdkafka forgets the brokers that are not listed, and would have none
-/// left to query.
+/// Returns the brokers to list for clients, normally the unfenced ones. If this broker is itself
+/// fenced, its metadata may be stale, so all brokers are returned. Otherwise librdkafka, which
+/// forgets every broker that is not listed, could be left with no broker to query.
 fn serving(
     brokers: &BTreeMap<BrokerId, Arc<BrokerImage>>,
     local: BrokerId,
@@ -84,8 +84,8 @@ pub(super) fn node_id(id: BrokerId) -> NodeId {
     NodeId(id.get().cast_signed())
 }
 
-/// Returns the broker that admin clients should use. Every broker forwards admin requests, so this
-/// broker names itself.
+/// Returns the controller id to report, which is the broker that admin clients send their requests
+/// to. Every broker can forward admin requests, so this broker reports its own id.
 fn controller(call: &Call, nodes: &BTreeMap<BrokerId, Node>) -> NodeId {
     let local = nodes.get(&call.api.topics.about().broker);
     let node = local.or_else(|| nodes.values().next());
@@ -100,8 +100,9 @@ pub(super) async fn metadata(call: Call, request: MetadataRequest) -> MetadataRe
     if call.api.settings.auto_create_topics && (call.version() < 4 || request.allow_auto_topic_creation) {
         create_missing(&call, named.as_deref().unwrap_or_default()).await;
     }
-    // A broker that is fenced during the wait is listed once more. librdkafka forgets a partition's
-    // new leader for up to a second if the same response drops the old leader.
+    // Take the broker list before waiting for failovers, so that a broker fenced during the wait is
+    // still listed in this response. If one response both names a partition's new leader and omits
+    // the old leader from the broker list, librdkafka forgets the new leader for up to a second.
     let mut listed = nodes(&call, &call.api.topics.image());
     let image = call.api.topics.image_after_failovers().await;
     let nodes = nodes(&call, &image);
@@ -114,7 +115,8 @@ pub(super) async fn metadata(call: Call, request: MetadataRequest) -> MetadataRe
             .map(|found| topic(&call, &nodes, include_operations, found))
             .collect(),
         Some(named) => {
-            // Skip duplicates: the response can be many times larger than the request.
+            // Skip duplicate topics, because a topic's entry in the response can be many times
+            // larger than its name in the request.
             let mut seen = HashSet::new();
             let named = named
                 .into_iter()
@@ -141,7 +143,8 @@ pub(super) async fn metadata(call: Call, request: MetadataRequest) -> MetadataRe
         ))
 }
 
-/// Creates the requested topics that do not exist. A failure shows up in the later topic lookup.
+/// Creates the requested topics that do not exist. Errors are not returned: if a creation fails,
+/// the caller's subsequent lookup reports the topic as missing.
 async fn create_missing(call: &Call, named: &[MetadataRequestTopic]) {
     let image = call.api.topics.image();
     let names = named.iter().filter_map(|topic| topic.name.as_ref());
@@ -336,16 +339,16 @@ fn coordinator(
             let group = group_id(key)?;
             call.api.groups.coordinator(&call.caller, &group)?.0
         }
-        // This response has room for the error message, unlike the InitProducerId response. The
-        // Java client shows the message with this code.
+        // Refuse transactions here rather than in InitProducerId, whose response has no field for
+        // an error message. The Java client displays the message if the code is INVALID_REQUEST.
         TRANSACTION if call.version() >= 4 => {
             return Err(Refusal::new(ErrorCode::InvalidRequest, no_transactions().message));
         }
         TRANSACTION if call.connection.shows_coordinator_error.load(Ordering::Relaxed) => {
             return Err(no_transactions());
         }
-        // Other clients show no error without a coordinator. Name this broker, which refuses the
-        // producer when it starts.
+        // The remaining clients do not display an error from FindCoordinator. Return this broker as
+        // the coordinator, so that they get the error from InitProducerId instead.
         TRANSACTION => call.api.topics.about().broker,
         _ => {
             let text = "only groups have coordinators here: share groups and others are not offered";
@@ -362,8 +365,8 @@ fn coordinator(
         .with_port(node.port))
 }
 
-/// Builds the error for transactional requests. Clients treat this code as fatal. After any other
-/// code, some retry until their transaction times out.
+/// Builds the error for transactional requests. The code is one that clients treat as fatal. With
+/// any other code, some clients would retry until their transaction times out.
 pub(super) fn no_transactions() -> Refusal {
     let text = "transactions are not offered: leave transactional.id out (an idempotent producer needs none)";
     Refusal::new(ErrorCode::TransactionalIdAuthorizationFailed, text)

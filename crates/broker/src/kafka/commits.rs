@@ -1,5 +1,6 @@
-//! OffsetCommit. Commits go to the coordinator as they arrive and are acknowledged in request
-//! order. Clients pipeline their commits, and send heartbeats behind them.
+//! OffsetCommit. Commits are passed to the coordinator as soon as they arrive, and are acknowledged
+//! in request order. Clients pipeline their commits, and their heartbeats queue up behind those
+//! commits.
 
 use tidelog_group::limits::MAX_OFFSETS_PER_COMMIT;
 use tidelog_group::{CommitFailure, OffsetToCommit};
@@ -23,7 +24,8 @@ use crate::service::groups::MAX_REPLICATION_WAIT;
 
 /// Queues a commit at its coordinator. The returned future waits for the response.
 pub(super) async fn begin(call: Call, request: Request, held: &mut MemoryGuard) -> PendingResponse {
-    // The offsets are held twice: in the request, and by the coordinator.
+    // Account for twice the memory, because both the request and the coordinator hold a copy of the
+    // offsets.
     held.set(2 * HELD_PER_BYTE * request.size_bytes());
     let message = match call.read::<OffsetCommitRequest>(request) {
         Ok(message) => message,
@@ -70,8 +72,8 @@ async fn queue(call: &Call, request: &OffsetCommitRequest) -> Result<(GroupId, V
     Ok((group, parts))
 }
 
-/// Splits offsets into parts that a coordinator accepts. The records of one commit must fit in a
-/// batch, and a Kafka client cannot be made to commit less at a time.
+/// Splits a commit into parts that are small enough for the coordinator. The records of one commit
+/// must fit in one batch, and the Kafka protocol has no way to make a client send smaller commits.
 fn split(offsets: Vec<OffsetToCommit>) -> Vec<Vec<OffsetToCommit>> {
     let mut parts = vec![Vec::new()];
     let mut metadata_bytes = 0;
@@ -127,9 +129,9 @@ fn to_commit(topic: &TopicName, partition: &OffsetCommitRequestPartition) -> Dec
             .map_err(|invalid| Refusal::new(ErrorCode::InvalidTopicException, format!("{invalid}")))?,
         topic_id: None,
         partition: partition_index(partition.partition_index)?,
-        // Kafka stores any negative offset. The coordinator must keep `EARLIEST`, which kafkajs
-        // commits to reread everything. Other negative values mean "no offset" and are returned to
-        // clients as -1.
+        // Kafka stores any negative offset. Here only `EARLIEST` (-2) is preserved, because kafkajs
+        // commits it in order to read from the beginning again. Any other negative value means "no
+        // offset", and is returned to clients as -1.
         offset: match partition.committed_offset {
             EARLIEST => Some(Offset::ZERO),
             number => u64::try_from(number).ok().map(Offset),

@@ -33,14 +33,16 @@ const LOGGERS: i8 = 8;
 const GROUP: i8 = 32;
 /// Kafka's code for the operation that deletes a config.
 const DELETE: i8 = 1;
-/// Config source of a logger's level. Tools show loggers only with this source.
+/// Kafka's config source code for a logger's level. Kafka's tools list a logger only if it has this
+/// source.
 const FROM_LOGGER: i8 = 6;
 const ROOT_LOGGER: &str = "root";
 /// Maximum number of concurrent changes per request.
 const MAX_CONCURRENT: usize = 32;
 
-/// Returns Kafka's config source: topic override or default. Tidelog stores the default retention
-/// in each new topic, but reports it to Kafka clients as a default.
+/// Returns Kafka's config source code: 1 for a topic override, 5 for a default. Tidelog stores the
+/// default retention as an override in each new topic, but reports it to Kafka clients as a
+/// default.
 pub(super) fn source(config: &EffectiveConfig) -> i8 {
     if config.name == ROOT_LOGGER {
         return FROM_LOGGER;
@@ -54,7 +56,8 @@ fn new_retention() -> String {
 }
 
 pub(super) async fn describe(call: Call, request: DescribeConfigsRequest) -> DescribeConfigsResponse {
-    // Skip duplicates: a resource's configs are many times larger than its name.
+    // Skip duplicate resources, because a resource's configs in the response are many times larger
+    // than its name in the request.
     let mut seen = HashSet::new();
     let resources = request.resources.into_iter();
     let resources =
@@ -95,7 +98,7 @@ fn describe_one(call: &Call, resource: &DescribeConfigsResource) -> Result<Vec<E
         BROKER if resource.resource_name.is_empty() => Ok(Vec::new()),
         BROKER => check_broker(call, &resource.resource_name).map(|()| broker_configs(call)),
         LOGGERS => check_broker(call, &resource.resource_name).map(|()| vec![root_logger()]),
-        // A group cannot override anything.
+        // Groups have no configs of their own.
         GROUP => Ok(Vec::new()),
         _ => Err(no_configs(resource.resource_type)),
     }
@@ -251,8 +254,8 @@ pub(super) async fn alter(
         let named = (resource.resource_type, &resource.resource_name);
         let changes = |topic: &TopicImage| altered(topic, &resource.configs);
         let only_deletes = resource.configs.iter().all(|one| one.config_operation == DELETE);
-        // A broker has no dynamic configs, so deleting them succeeds. Tools clear throttles this
-        // way.
+        // A broker has no dynamic configs, so deleting them succeeds as a no-op. Kafka's tools send
+        // such deletions to clear throttles.
         let altered = if resource.resource_type == BROKER && only_deletes {
             Ok(())
         } else {
@@ -281,7 +284,8 @@ fn altered(topic: &TopicImage, configs: &[AlterableConfig]) -> Result<ConfigChan
             (SET, Some(value)) => {
                 changes.set.insert(name, value);
             }
-            // Ignore the deletion of an unknown config. Tools name every config that they know.
+            // Ignore a request to delete an unknown config, because tools request the deletion of
+            // every config that they know.
             (SET, None) | (DELETE, _)
                 if !is_known(&name) && !topic.configs.overrides().contains_key(&name) => {}
             (SET, None) | (DELETE, _) => changes.remove.push(name),

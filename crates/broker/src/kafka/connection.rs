@@ -1,10 +1,13 @@
 //! One client connection: reads requests and writes responses.
 //!
-//! Responses are sent in request order, as clients expect. To allow pipelining, produce requests
-//! are appended and commits are forwarded as they arrive; only their acknowledgements wait in the
-//! queue. Every other request starts when it reaches the front of the queue. So, as in Kafka, a
-//! fetch that waits for records delays the requests behind it. It also means that a commit can take
-//! effect before an earlier, still pending request of its client, such as DeleteGroups.
+//! Responses are sent in request order, as clients expect, so each request takes a place in a
+//! queue. To allow pipelining, produce requests and offset commits start as soon as they arrive,
+//! and only their responses wait in the queue. Every other request starts when it reaches the front
+//! of the queue. This has two consequences:
+//!
+//! - As in Kafka, a fetch that waits for records delays the requests behind it.
+//! - A commit can take effect before an earlier request of the same client, such as DeleteGroups,
+//!   that is still queued.
 
 use std::io;
 use std::sync::Arc;
@@ -30,8 +33,9 @@ use crate::service::{Caller, Principal, client_id};
 /// Maximum number of requests in flight per connection. At the limit, the broker stops reading.
 const MAX_IN_FLIGHT: usize = 64;
 
-/// Time that a request waits for a starting broker before the client has to try another one.
-/// kafka-python 2.0 searches for 2 s in total.
+/// Maximum time that a request waits for this broker to finish starting. After that, the connection
+/// is closed so that the client tries another broker. It is below the 2 s in total that
+/// kafka-python 2.0 spends on finding a broker.
 const STARTUP_WAIT: Duration = Duration::from_millis(1500);
 
 /// A request in the response queue.
@@ -51,9 +55,9 @@ impl Kafka {
         Self { api: Arc::new(api) }
     }
 
-    /// Waits briefly for the broker to catch up with the metadata, and returns whether it has.
-    /// Before that, a topic created while the broker was down would look missing, which clients
-    /// treat as final.
+    /// Waits briefly for the broker to catch up with the metadata, and returns true if it has.
+    /// Until then, a topic created while the broker was down would be reported as missing, and
+    /// clients do not retry that error.
     async fn has_started(&self, shutdown: &CancellationToken) -> bool {
         if *self.api.is_caught_up.borrow() {
             return true;
@@ -63,8 +67,8 @@ impl Kafka {
         matches!(shutdown.run_until_cancelled(caught_up).await, Some(Ok(Ok(_))))
     }
 
-    /// Reads requests until the client disconnects or the connection is shut down. After `Ok`, the
-    /// queued responses still have to be written.
+    /// Reads requests until the client disconnects or the connection is shut down. If this returns
+    /// `Ok`, the caller must still write the queued responses.
     async fn read<R: AsyncRead + Unpin>(
         &self,
         mut frames: Frames<R>,
@@ -100,7 +104,8 @@ impl Kafka {
             in_flight,
         } = frame;
         let pending = match Request::read(bytes) {
-            // Answer ApiVersions immediately. Otherwise kafka-python 2.0 assumes an old broker.
+            // ApiVersions does not wait for the broker to finish starting, because kafka-python 2.0
+            // takes a delayed response as a sign of an old broker.
             Ok(request)
                 if request.info.api.key != ApiKey::ApiVersions && !self.has_started(shutdown).await =>
             {
@@ -167,7 +172,8 @@ impl Protocol for Kafka {
                 written = &mut write => written.map_err(ReadError::Io),
             }
         };
-        // Pending requests have been dropped or detached at this point, and hold no member.
+        // By now the pending requests have been dropped or moved to their own tasks, so none of
+        // them still uses the connection's group members.
         connection.members.disconnect_all(&self.api.groups).await;
         match ended {
             Ok(()) => {}

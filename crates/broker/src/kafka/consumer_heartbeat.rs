@@ -1,8 +1,8 @@
 //! The ConsumerGroupHeartbeat API of KIP-848.
 //!
-//! Each heartbeat becomes a command of the coordinator, whose reply carries the assignment. A
-//! member gets a new stream id on each connection, so that a late heartbeat on an old one changes
-//! nothing.
+//! Each heartbeat is sent to the coordinator as a command, and the reply carries the assignment. A
+//! member gets a new stream id on each connection, so that a late heartbeat from an earlier
+//! connection has no effect.
 
 use std::collections::{BTreeSet, HashMap};
 use std::time::Duration;
@@ -20,20 +20,21 @@ use super::{Call, millis, text};
 use crate::service::TopicRef;
 use crate::service::groups::{GroupService, JoinRequest, NamedPartitions, new_member_id};
 
-/// Backoff for polling the coordinator again when an assignment is imminent, half a second in
-/// total. The client's own next heartbeat is seconds away.
+/// Pauses between polls of the coordinator when an assignment is expected soon, in milliseconds.
+/// They add up to half a second. Without polling, the client would get its assignment only with its
+/// next heartbeat, seconds later.
 const PAUSES_MS: [u64; 8] = [0, 5, 10, 20, 40, 75, 150, 200];
-/// Maximum number of members on one connection. A client has one.
+/// Maximum number of group members on one connection. A normal client has only one.
 const MAX_MEMBERS: usize = 64;
 /// The epoch sent by a member that leaves.
 const LEAVE_EPOCH: i32 = -1;
-/// The epoch sent by a static member that will be back.
+/// The epoch sent by a static member that leaves temporarily.
 const STATIC_LEAVE_EPOCH: i32 = -2;
 
 type MemberKey = (GroupId, MemberId);
 
-/// The members of one connection, each with its stream id and its subscription. A heartbeat may
-/// name only the changed parts of a subscription.
+/// The group members on one connection, each with its stream id and its subscription. The
+/// subscription is kept because a heartbeat may contain only the parts that changed.
 #[derive(Default)]
 pub(super) struct ConnectionMembers(Mutex<HashMap<MemberKey, (StreamId, Subscription)>>);
 
@@ -82,7 +83,8 @@ async fn heartbeat(call: Call, request: ConsumerGroupHeartbeatRequest) -> Consum
     };
     answer.unwrap_or_else(|mut error| {
         tracing::debug!(caller = %call.caller, group = %*request.group_id, %error, "a member is refused");
-        // KIP-848 has no timeout error. After this code, clients retry with a full heartbeat.
+        // KIP-848 has no timeout error. Use COORDINATOR_NOT_AVAILABLE, which makes clients retry
+        // with a full heartbeat.
         if error.code == ErrorCode::RequestTimedOut {
             error.code = ErrorCode::CoordinatorNotAvailable;
         }
@@ -149,7 +151,7 @@ async fn poll(
             (stream, response, false)
         }
         None => {
-            // After this code a client sends a full heartbeat.
+            // COORDINATOR_NOT_AVAILABLE makes the client retry with a full heartbeat.
             let message = "this connection does not know the member: send a full heartbeat";
             return Err(Refusal::new(ErrorCode::CoordinatorNotAvailable, message));
         }
@@ -170,7 +172,8 @@ async fn poll(
     Ok(response)
 }
 
-/// Gives a member a stream on this connection, and sends its first heartbeat there.
+/// Creates a stream for a member on this connection, and sends the member's first heartbeat to the
+/// coordinator on that stream.
 async fn open(
     call: &Call,
     key: &MemberKey,
@@ -198,7 +201,8 @@ async fn open(
         max_poll_interval: polled::max_poll_interval(millis(request.rebalance_timeout_ms), groups.config()),
     };
     let stream = groups.new_stream_id();
-    // Recorded first: the connection may end while the coordinator handles the join.
+    // Record the member before the join, so that it is disconnected if the connection ends while
+    // the coordinator is handling the join.
     members
         .0
         .lock()
@@ -253,7 +257,8 @@ fn subscription(
         None => before.map(Subscription::assignor).unwrap_or_default(),
     };
     if request.subscribed_topic_names.is_some() && topics.is_empty() && regex.iter().all(String::is_empty) {
-        // The client evaluates its own pattern, and no topic matches it yet.
+        // Allow an empty subscription: the client matches topics against its regex locally, and no
+        // topic matches yet.
         return Ok(Subscription::restored(topics, None, assignor));
     }
     Subscription::new(topics, regex, assignor)

@@ -14,11 +14,12 @@ use super::{
     partitions, produce, producers, tools, topics, unsupported,
 };
 
-/// Without a transaction coordinator, this client retries FindCoordinator 50 times.
+/// Software name of the Sarama client. If FindCoordinator returns no transaction coordinator,
+/// Sarama retries 50 times.
 const SARAMA: &str = "sarama";
 
-/// Starts the work that must happen on arrival, and returns a future for the rest. `held` accounts
-/// for the memory of that future.
+/// Starts the work that must happen as soon as a request arrives, and returns a future for the
+/// remaining work. Sets `held` to the amount of memory that the future uses.
 pub(super) async fn begin(call: Call, request: Request, held: &mut MemoryGuard) -> PendingResponse {
     match call.info.api.key {
         ApiKey::Produce => return produce::begin(call, request, held).await,

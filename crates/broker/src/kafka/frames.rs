@@ -1,8 +1,8 @@
 //! Reads a connection's request frames.
 //!
-//! The received part of a request counts against the memory limit for all clients' incomplete
-//! requests, and grows as data arrives. A client that announces a large request and sends nothing
-//! holds no memory.
+//! All clients share one memory limit for incomplete requests. A request counts against that limit
+//! only with the bytes received so far. So a client that announces a large request and then sends
+//! nothing holds no memory.
 
 use std::io;
 use std::sync::Arc;
@@ -52,7 +52,7 @@ pub(super) struct MemoryGuard {
 }
 
 impl MemoryGuard {
-    /// Updates the amount of memory that the request uses.
+    /// Sets the amount of memory that the request uses, in bytes.
     pub(super) fn set(&mut self, bytes: usize) {
         self.usage.unfinished(self.bytes, bytes);
         self.bytes = bytes;

@@ -27,7 +27,8 @@ const MAX_CONCURRENT: usize = 32;
 /// Kafka's names for the two group types.
 const CLASSIC: &str = "classic";
 const CONSUMER: &str = "consumer";
-/// Member types: a KIP-848 consumer, or unknown in versions without the field.
+/// Kafka's member type codes: a KIP-848 consumer, and "unknown" for response versions that lack the
+/// field.
 const CONSUMER_MEMBER: i8 = 1;
 const UNKNOWN_MEMBER_TYPE: i8 = -1;
 
@@ -38,7 +39,8 @@ pub(super) async fn list(call: Call, request: ListGroupsRequest) -> ListGroupsRe
     let groups = match all(&call).await {
         Ok(groups) => groups,
         Err(error) => {
-            // The Java client retries only on this code.
+            // Replace NOT_COORDINATOR, because the Java client retries ListGroups only on
+            // COORDINATOR_NOT_AVAILABLE.
             let code = match error.code {
                 ErrorCode::NotCoordinator => ErrorCode::CoordinatorNotAvailable,
                 code => code,
@@ -192,7 +194,8 @@ fn assigned(partitions: &BTreeSet<TopicIdPartition>, topics: &Topics) -> consume
     consumers::Assignment::default().with_topic_partitions(named.collect())
 }
 
-/// A missing group is reported as "Dead", without an error before version 6.
+/// Builds the entry for a group that cannot be described, with the state "Dead". Before version 6,
+/// a missing group gets no error code.
 fn missing(call: &Call, error: &Refusal) -> DescribedGroup {
     let group = DescribedGroup::default().with_group_state(StrBytes::from_static_str("Dead"));
     if error.code == ErrorCode::GroupIdNotFound && call.version() < 6 {

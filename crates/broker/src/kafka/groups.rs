@@ -27,7 +27,8 @@ use crate::service::groups::{AsMember, MAX_REPLICATION_WAIT, NamedPartitions};
 /// Topics with their partition indexes.
 type RequestedPartitions = Vec<(TopicName, Vec<i32>)>;
 
-/// One partition's entry in the response. Without a commit, the offset is -1 and there is no error.
+/// One partition's entry in an OffsetFetch response. If the group has no committed offset for the
+/// partition, the offset is -1 and there is no error.
 struct OffsetEntry {
     index: i32,
     offset: i64,
@@ -60,8 +61,8 @@ pub(super) fn known_member(id: &str) -> Result<MemberId, Refusal> {
         .ok_or_else(|| Refusal::new(ErrorCode::UnknownMemberId, "a member without an id: join first"))
 }
 
-/// Parses the member on whose behalf a client acts. A client that assigns its own partitions is not
-/// a member.
+/// Parses the member id and epoch of a request. Returns `None` for a negative epoch, which is sent
+/// by a client that assigns its own partitions and is not a group member.
 pub(super) fn member(id: &str, epoch: i32) -> Result<AsMember, Refusal> {
     let Ok(epoch) = u32::try_from(epoch) else {
         return Ok(None);
@@ -281,8 +282,8 @@ async fn committed(
         };
         (place, found)
     });
-    // Return the log start for newly added partitions. Without an offset, a client might start at
-    // their end.
+    // For newly added partitions without a committed offset, return the log start offset. Otherwise
+    // a client might start at the end of such a partition and skip records.
     let topics = groups.topics();
     let name = |id: TopicId| topics.name(id).map(ToString::to_string);
     let log_starts = log_starts(call, &offsets.from_log_start).await;
@@ -300,7 +301,8 @@ async fn committed(
     Ok(added.chain(committed).collect())
 }
 
-/// Returns the log start offsets of `partitions`, or 0 if the leader does not respond.
+/// Returns the log start offset of each of `partitions`. It is 0 for a partition whose leader does
+/// not respond.
 async fn log_starts(call: &Call, partitions: &BTreeSet<TopicIdPartition>) -> Vec<(TopicIdPartition, Offset)> {
     let image = call.api.topics.image();
     let by_topic = by_topic(partitions).into_iter();

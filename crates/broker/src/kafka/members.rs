@@ -26,8 +26,8 @@ const LOAD_WAIT: Duration = Duration::from_secs(1);
 /// Maximum length of the client name within a member id, in bytes.
 const MAX_NAME_BYTES: usize = 200;
 
-/// First JoinGroup versions that assign a member id before the join, and that let the leader skip
-/// the assignment.
+/// First JoinGroup version in which a new member is given its id before it joins, and first version
+/// in which the group leader can be instructed to skip the assignment.
 const MEMBER_ID_REQUIRED_FROM: i16 = 4;
 const SKIP_ASSIGNMENT_FROM: i16 = 9;
 
@@ -130,7 +130,8 @@ fn joined(generation: &ClassicGeneration) -> JoinGroupResponse {
 pub(super) async fn sync(call: Call, request: SyncGroupRequest) -> SyncGroupResponse {
     match sync_one(&call, &request).await {
         Ok(answer) => answer,
-        // Clients treat this error as fatal in SyncGroup, but rejoin after REBALANCE_IN_PROGRESS.
+        // Clients treat COORDINATOR_LOAD_IN_PROGRESS as fatal in SyncGroup. Return
+        // REBALANCE_IN_PROGRESS instead, which makes them rejoin.
         Err(error) if error.code == ErrorCode::CoordinatorLoadInProgress => {
             SyncGroupResponse::default().with_error_code(call.code(ErrorCode::RebalanceInProgress))
         }
@@ -168,7 +169,8 @@ async fn sync_one(call: &Call, request: &SyncGroupRequest) -> Result<SyncGroupRe
 pub(super) async fn heartbeat(call: Call, request: HeartbeatRequest) -> HeartbeatResponse {
     let code = match heartbeat_one(&call, &request).await {
         Ok(()) => 0,
-        // The member is alive, and gets a fresh session once its coordinator has loaded.
+        // Report success: the member is alive, and its session timeout restarts once the
+        // coordinator has loaded.
         Err(error) if error.code == ErrorCode::CoordinatorLoadInProgress => 0,
         Err(error) => call.code(error.code),
     };
@@ -188,7 +190,7 @@ async fn heartbeat_one(call: &Call, request: &HeartbeatRequest) -> Result<(), Re
     }
 }
 
-/// Up to version 2, a request removes only one member.
+/// Handles LeaveGroup. Up to version 2 a request names one member; later versions carry a list.
 pub(super) async fn leave(call: Call, request: LeaveGroupRequest) -> LeaveGroupResponse {
     let is_one = call.version() < 3;
     let named: Vec<_> = if is_one {

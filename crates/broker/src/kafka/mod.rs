@@ -1,21 +1,25 @@
 //! The Kafka protocol layer. Kafka clients are served by the same services as native clients.
 //!
-//! The wire format is in the crate `tidelog-kafka`; the logic of topics, records and groups is in
+//! The wire format is in the crate `tidelog-kafka`. The logic of topics, records and groups is in
 //! [`crate::service`]. This module turns a request into a service call, and the result into a
 //! response.
 //!
 //! - [`connection`]: reads a connection's requests and writes the responses in the same order
-//! - [`frames`]: reads requests within size and time limits; [`rope`]: writes responses without
-//!   copying
-//! - [`dispatch`]: routes each API to its handler; [`response`]: the outcome of a request
+//! - [`frames`]: reads requests within size and time limits
+//! - [`rope`]: writes responses without copying
+//! - [`dispatch`]: routes each API to its handler
+//! - [`response`]: the outcome of a request
 //! - [`cluster`]: discovery of brokers, topics and coordinators
-//! - [`produce`], [`fetch`], [`offsets`]: records; [`overtaking`]: batches sent after a refused
-//!   batch
-//! - [`members`]: classic groups; [`consumer_heartbeat`]: KIP-848; [`commits`], [`groups`]:
-//!   committed offsets
-//! - [`topics`], [`partitions`], [`configs`], [`group_admin`]: administration; [`tools`]: other
-//!   APIs that Kafka's tools use; [`authorized`]: authorized operations
-//! - [`producers`]: idempotent producers, for tools; [`unsupported`]: features that Tidelog lacks
+//! - [`produce`], [`fetch`], [`offsets`]: writing and reading records
+//! - [`overtaking`]: keeps a producer's batches in order after one is refused
+//! - [`members`]: classic groups
+//! - [`consumer_heartbeat`]: KIP-848 groups
+//! - [`commits`], [`groups`]: committed offsets
+//! - [`topics`], [`partitions`], [`configs`], [`group_admin`]: administration
+//! - [`tools`]: other APIs that Kafka's tools use
+//! - [`authorized`]: authorized operations
+//! - [`producers`]: describes idempotent producers for tools
+//! - [`unsupported`]: features that Tidelog lacks
 
 mod authorized;
 mod cluster;
@@ -62,7 +66,7 @@ use crate::service::log::LogService;
 use crate::service::topics::TopicService;
 use crate::service::{Caller, DecodeResult, Listener, TopicRef};
 
-/// Pause before an operation that is not ready yet is retried.
+/// Pause between attempts of an operation that failed with a "not ready yet" error.
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The services and settings of one Kafka listener.
@@ -83,12 +87,13 @@ pub(crate) struct KafkaApi {
 #[derive(Default)]
 struct Connection {
     members: ConnectionMembers,
-    /// Batches refused when they were appended.
+    /// Batches that were refused immediately, when the broker tried to append them.
     refused: RefusedBatches<()>,
-    /// Batches whose response was a retriable error, which may come long after the append.
+    /// Batches whose final result was a retriable error. That result may be known only long after
+    /// the append.
     failed: RefusedBatches<ErrorCode>,
-    /// True if the client, judging by its software name, displays the error of a failed
-    /// FindCoordinator.
+    /// True if the client is known to display the error of a failed FindCoordinator request. This
+    /// is inferred from the software name in its ApiVersions request.
     shows_coordinator_error: AtomicBool,
 }
 
@@ -162,8 +167,8 @@ fn millis(ms: i32) -> Duration {
     Duration::from_millis(ms.max(0).unsigned_abs().into())
 }
 
-/// Retries `attempt` while it fails with `not_yet`, for at most `within`, because not all Kafka
-/// clients retry when they should. Each attempt is passed the remaining time.
+/// Retries `attempt` for at most `within` while it fails with the code `not_yet`. The broker
+/// retries because some Kafka clients do not. Each attempt is passed the remaining time.
 async fn retry_until_ready<A, F>(
     within: Duration,
     not_yet: ErrorCode,

@@ -25,9 +25,11 @@ use crate::service::{DecodeResult, TopicRef};
 const LATEST: i64 = -1;
 pub(super) const EARLIEST: i64 = -2;
 const NEWEST: i64 = -3;
-/// The first offset on the broker's local disk, when older records are in tiered storage.
+/// Special timestamp that requests the first offset on the broker's local disk, as opposed to
+/// tiered storage.
 const EARLIEST_LOCAL: i64 = -4;
-/// Time to wait for a new leader. Clients look up offsets as soon as a topic is created.
+/// Maximum time that ListOffsets waits for a partition to get a leader. Clients look up offsets as
+/// soon as a topic is created.
 const LEADER_WAIT: Duration = Duration::from_secs(1);
 /// DeleteRecords offset that means "up to the high watermark".
 const ALL: i64 = -1;

@@ -1,12 +1,13 @@
 //! Keeps a batch from overtaking a refused batch of the same producer.
 //!
-//! Clients have several batches in flight, and resend a refused batch first. If the partition does
-//! not know the producer, a later batch must not be stored in its place: librdkafka treats a stored
-//! batch as proof that all earlier batches are stored.
+//! A client has several batches in flight. Suppose that batch 1 is refused while batch 2 is already
+//! on its way. The client will resend batch 1 first, and until then two things must not happen:
 //!
-//! Nor may a later batch get OUT_OF_ORDER_SEQUENCE_NUMBER if the earlier one can be retried.
-//! librdkafka then raises its epoch and resends all unacknowledged batches, of every partition.
-//! Those that were already stored would be stored again (C4).
+//! - Batch 2 must not be stored, even if the partition has no sequence state for the producer.
+//!   librdkafka treats a stored batch as proof that all earlier batches are stored.
+//! - If batch 1 can be retried, batch 2 must not fail with OUT_OF_ORDER_SEQUENCE_NUMBER. On that
+//!   error librdkafka bumps its epoch and resends all unacknowledged batches of every partition,
+//!   which duplicates the ones that were already stored (C4).
 
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
@@ -16,8 +17,8 @@ use tidelog_kafka::messages::TopicName;
 use tidelog_record::BatchHeader;
 use tidelog_types::{ErrorCode, ProducerId, Refusal, Sequence, TopicName as KnownName};
 
-/// Time after a refusal during which batches may still arrive that the client sent before it saw
-/// the error. Equal to the clients' request timeout.
+/// Time for which a refused batch is remembered. Within this time, later batches may still arrive
+/// that were sent before the client saw the error. It equals the clients' request timeout.
 const IN_FLIGHT_WINDOW: Duration = Duration::from_secs(30);
 /// Maximum number of refused batches remembered per connection. Beyond it, the oldest is evicted.
 const MAX_REMEMBERED: usize = 1000;
@@ -49,8 +50,9 @@ impl SentBatch {
     }
 }
 
-/// For each producer and partition with a refused batch on this connection: the next sequence
-/// number, the time of the refusal, and a `T` that describes it.
+/// The most recently refused batch of each producer and partition on this connection. Each entry
+/// holds the sequence number that follows the batch, the time of the refusal, and details of type
+/// `T`.
 pub(super) struct RefusedBatches<T>(Mutex<HashMap<ProducerKey, (Sequence, Instant, T)>>);
 
 impl<T> Default for RefusedBatches<T> {
@@ -60,8 +62,9 @@ impl<T> Default for RefusedBatches<T> {
 }
 
 impl RefusedBatches<ErrorCode> {
-    /// Records a batch's final result, in request order. If the batch is out of order only because
-    /// the one before it failed with a retriable error, it gets that error instead.
+    /// Records a batch's final result. Must be called in request order. If the batch is out of
+    /// order only because the previous batch failed with a retriable error, replaces its error with
+    /// that retriable error.
     pub(super) fn finish<R>(&self, sent: SentBatch, result: &mut Result<R, Refusal>) {
         if let Err(error) = result
             && error.code == ErrorCode::OutOfOrderSequenceNumber
@@ -75,13 +78,15 @@ impl RefusedBatches<ErrorCode> {
 }
 
 impl<T: Copy> RefusedBatches<T> {
-    /// Returns the refusal of the batch directly before this one, if that was refused recently.
+    /// If the producer's batch directly before `sent` was refused recently, returns the details of
+    /// that refusal.
     pub(super) fn refusal_before(&self, sent: &SentBatch) -> Option<T> {
         let (next, at, refusal) = *self.0.lock().get(&sent.key)?;
         (sent.first == next && at.elapsed() < IN_FLIGHT_WINDOW).then_some(refusal)
     }
 
-    /// Records a batch's refusal, or with `None` forgets the last one.
+    /// Records that `sent` was refused. If `refusal` is `None`, clears the entry for its producer
+    /// and partition instead.
     pub(super) fn record(&self, sent: SentBatch, refusal: Option<T>) {
         let mut refused = self.0.lock();
         let Some(refusal) = refusal else {

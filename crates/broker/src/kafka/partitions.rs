@@ -131,9 +131,9 @@ fn described(
     partitions.collect()
 }
 
-/// Moves leadership back to the preferred replicas where possible. Other elections cannot be
-/// triggered by hand: a replica with every acknowledged record becomes leader as soon as it is
-/// alive.
+/// Handles ElectLeaders by moving leadership back to the preferred replicas where possible. No
+/// other election type can be triggered manually: a leaderless partition elects a replica that has
+/// every acknowledged record as soon as one is alive.
 pub(super) async fn elect_leaders(call: Call, request: ElectLeadersRequest) -> ElectLeadersResponse {
     let before = call.api.topics.image();
     let is_preferred = request.election_type == PREFERRED;

@@ -29,8 +29,8 @@ const ZSTD_FROM: i16 = 7;
 /// The topics and partitions of a request, in the order of their results.
 type TopicKeys = Vec<(TopicName, Vec<i32>)>;
 
-/// Appends a request's batches. The returned future waits for their acknowledgement. `held`
-/// accounts for the memory of that future, which excludes the appended records.
+/// Appends a request's batches, and returns a future that waits for their acknowledgement. Sets
+/// `held` to the amount of memory that the future uses, not counting the appended records.
 pub(super) async fn begin(call: Call, request: Request, held: &mut MemoryGuard) -> PendingResponse {
     let frame_bytes = request.size_bytes();
     let message = match call.read::<ProduceRequest>(request) {
@@ -111,8 +111,8 @@ fn decode(
                 None => decode_one(version, frame_bytes, &named, data.index, data.records),
             });
         }
-        // Copy the name so that it does not keep the frame shared. The frame's records are modified
-        // in place.
+        // Copy the topic name, because the original is a reference into the request frame. The
+        // frame must not stay shared, so that its records can be modified in place.
         let name = TopicName(super::text(topic.name.as_str()));
         keys.push((name, numbers));
     }
@@ -124,7 +124,8 @@ fn decode(
     (keys, produce)
 }
 
-/// Returns one entry per partition: its batch, if that is from an idempotent producer.
+/// Returns one entry per partition of the request: a `SentBatch` if the batch is from an idempotent
+/// producer, otherwise `None`.
 fn sent(keys: &TopicKeys, partitions: &[DecodeResult<PartitionProduce>]) -> Vec<Option<SentBatch>> {
     let keys = keys
         .iter()
@@ -147,7 +148,8 @@ fn decode_one(
 ) -> DecodeResult<PartitionProduce> {
     let mut records = records.unwrap_or_default();
     if records.len() < frame_bytes / 2 {
-        // Copy a small batch. Otherwise it would pin the whole frame while it is cached.
+        // Copy a batch that is small relative to its request frame. Otherwise the batch would keep
+        // the whole frame in memory for as long as it is cached.
         records = Bytes::copy_from_slice(&records);
     }
     if let Ok(header) = BatchHeader::read(&records)
@@ -241,8 +243,9 @@ fn encode_one(
     }
 }
 
-/// Returns the log start offset for an out-of-order error, otherwise -1. Clients use it to see
-/// whether their earlier records were deleted, and then continue with a new epoch.
+/// Returns the log start offset if the error is OUT_OF_ORDER_SEQUENCE_NUMBER, otherwise -1. A
+/// client uses the offset to check whether its earlier records were deleted. If they were, it
+/// continues with a new producer epoch.
 fn log_start(call: &Call, topic: &TopicRef, index: i32, refused: &Refusal) -> i64 {
     if refused.code != ErrorCode::OutOfOrderSequenceNumber {
         return -1;
@@ -255,7 +258,8 @@ pub(super) async fn init_producer(call: Call, request: InitProducerIdRequest) ->
     let given = match check_idempotent(&request) {
         Ok(()) => new_identity(&call).await,
         Err(refused) => {
-            // The response has no field for the error message.
+            // Log the reason, because the InitProducerId response has no field for an error
+            // message.
             tracing::warn!(caller = %call.caller, error = %refused, "a producer is refused");
             Err(refused)
         }
@@ -271,8 +275,8 @@ pub(super) async fn init_producer(call: Call, request: InitProducerIdRequest) ->
     }
 }
 
-/// Allocates a new producer id. Transient errors are retried, and finally reported with the only
-/// code that no client treats as fatal here.
+/// Allocates a new producer id. Transient errors are retried. If they persist, they are reported as
+/// COORDINATOR_LOAD_IN_PROGRESS, the only InitProducerId error that no client treats as fatal.
 async fn new_identity(call: &Call) -> Result<ProducerIdentity, Refusal> {
     const NOT_YET: ErrorCode = ErrorCode::CoordinatorLoadInProgress;
     let attempt = async |within| {
@@ -289,9 +293,9 @@ async fn new_identity(call: &Call) -> Result<ProducerIdentity, Refusal> {
     retry_until_ready(init_producer::TIMEOUT, NOT_YET, attempt).await
 }
 
-/// Checks that the request is for a new id without transactions. Like Kafka's broker, this ignores
-/// the client's id and epoch unless there is a transactional id. Some clients always send id 0 and
-/// epoch 0, and would otherwise get another producer's id.
+/// Checks that the request is for a new producer id, without transactions. Like Kafka's broker,
+/// Tidelog does not reuse the id and epoch in a request without a transactional id. Some clients
+/// always send id 0 and epoch 0, and would otherwise be given another producer's id.
 fn check_idempotent(request: &InitProducerIdRequest) -> Result<(), Refusal> {
     match &request.transactional_id {
         Some(id) if id.is_empty() => {

@@ -12,7 +12,8 @@ use super::{Call, partition_index};
 use crate::service::TopicRef;
 
 pub(super) async fn describe(call: Call, request: DescribeProducersRequest) -> DescribeProducersResponse {
-    // Skip duplicate partitions: their producers take far more bytes than their index.
+    // Skip duplicate partitions, because a partition's list of producers in the response is far
+    // larger than its index in the request.
     let mut seen = HashSet::new();
     let topics = request.topics.into_iter().map(|topic| {
         let name = TopicRef::named(topic.name.as_str());

@@ -15,7 +15,7 @@ pub(super) enum Response {
     Frame {
         /// The response frame, in chunks.
         pieces: Vec<Bytes>,
-        /// Held until the last chunk is written.
+        /// Share of the memory budget for fetch responses, held until the last chunk is written.
         permit: Option<FetchPermit>,
     },
     /// No response, for a produce with acks=0.
@@ -24,8 +24,8 @@ pub(super) enum Response {
     Close,
 }
 
-/// Future of a response. The request may be in progress already, or start when the future is first
-/// polled.
+/// A future that yields the response to a request. Work on the request has either started already,
+/// or starts when the future is first polled.
 pub(super) type PendingResponse = BoxFuture<'static, Response>;
 
 /// Wraps a response that is ready immediately.

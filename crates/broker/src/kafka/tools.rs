@@ -33,7 +33,8 @@ const NO_ACLS: &str = "there are no ACLs: nobody has to say who they are, and ev
 /// Kafka's topic name for the metadata log.
 const METADATA: &str = "__cluster_metadata";
 
-/// Some clients send this request to find out whether they must authenticate.
+/// Always refuses, because there is no SASL. Some clients send this request to find out whether
+/// they must authenticate.
 pub(super) async fn sasl_handshake(_: Call, _: SaslHandshakeRequest) -> SaslHandshakeResponse {
     SaslHandshakeResponse::default().with_error_code(ILLEGAL_SASL_STATE)
 }
@@ -132,8 +133,9 @@ pub(super) async fn list_with_configs(
     ListConfigResourcesResponse::default().with_config_resources(found)
 }
 
-/// Describes the metadata quorum. Only the leader knows each voter's real position. An unfenced
-/// broker is reported as caught up, because otherwise it would have lost its session.
+/// Describes the metadata quorum. Only the metadata leader knows each voter's real log end offset,
+/// so the offsets are approximated. An unfenced broker is reported as caught up, because a lagging
+/// broker would have lost its session.
 pub(super) async fn describe_quorum(call: Call, _: DescribeQuorumRequest) -> DescribeQuorumResponse {
     let topics = &call.api.topics;
     let image = topics.image();

@@ -25,8 +25,8 @@ use crate::service::topics::{NewPartitions, NewTopic};
 
 /// Maximum number of concurrent changes per request.
 const MAX_CONCURRENT: usize = 32;
-/// Error on which a change is retried: too few brokers are alive for the replicas. A restarting
-/// broker is soon back.
+/// Error code meaning that too few brokers are alive to host the replicas. A change that fails with
+/// it is retried, because a restarting broker is soon back.
 const BROKERS_ARE_MISSING: ErrorCode = ErrorCode::LeaderNotAvailable;
 /// Value with which a client requests the broker's default.
 const DEFAULT: i32 = -1;
@@ -207,8 +207,9 @@ async fn add_to_one(
         let text = format!("{} partitions are none", topic.count);
         Refusal::new(ErrorCode::InvalidPartitions, text)
     })?;
-    // Kafka clients have no way to confirm that keys will move to other partitions, and Kafka's
-    // broker requires no confirmation.
+    // Force the change. Adding partitions moves keys to other partitions, which Tidelog normally
+    // requires the caller to confirm. Kafka clients have no way to confirm it, and Kafka's broker
+    // does not require it.
     let new = NewPartitions { total, force: true };
     let topic = TopicRef::named(topic.name.as_str());
     let topics = &call.api.topics;

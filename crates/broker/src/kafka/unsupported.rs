@@ -1,5 +1,6 @@
-//! Features of Kafka that Tidelog lacks. A listing is empty, and a change is refused with a reason.
-//! Without these APIs a tool would only print that the node does not support them.
+//! Handlers for Kafka features that Tidelog lacks. Requests to list something return an empty list,
+//! and requests to change something are refused with a reason. Without these handlers, a tool would
+//! only print that the node does not support the API.
 
 use std::collections::BTreeSet;
 
@@ -90,7 +91,8 @@ pub(super) async fn alter_users(
     AlterUserScramCredentialsResponse::default().with_results(results.collect())
 }
 
-/// Requesting the current level succeeds, as in Kafka. Scripts enable KIP-848 this way.
+/// Handles UpdateFeatures. Features cannot change, but a request for the current level succeeds, as
+/// in Kafka. Scripts send such a request to enable KIP-848.
 pub(super) async fn update_features(call: Call, request: UpdateFeaturesRequest) -> UpdateFeaturesResponse {
     let mut answer = UpdateFeaturesResponse::default().with_error_message(None);
     for update in request.feature_updates {

@@ -15,8 +15,9 @@ use tidelog_types::{GroupId, Offset, TopicName, TopicPartition};
 
 use super::Detail;
 
-/// Maximum number of group partitions per scrape. A group without partitions counts as one. The
-/// remainder is counted in `tidelog_consumergroup_partitions_left_out`.
+/// Maximum number of (group, partition) pairs reported per scrape. A group without partitions
+/// counts as one pair. Pairs beyond the limit are counted in
+/// `tidelog_consumergroup_partitions_left_out`.
 const MAX_PARTITIONS: usize = 10_000;
 
 type Labels = Vec<(&'static str, String)>;
@@ -28,17 +29,18 @@ pub struct GroupProgress {
     pub group: GroupId,
     /// Number of members.
     pub members: usize,
-    /// The committed offsets. `None` means the current log start.
+    /// The committed offset of each partition. `None` means that the group committed "the
+    /// beginning", that is, the current log start offset.
     pub offsets: Vec<(TopicPartition, Option<Offset>)>,
 }
 
 /// Statistics of the groups that a broker coordinates.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct GroupStats {
-    /// The groups that fit within the limit.
+    /// The groups whose partitions fit within `MAX_PARTITIONS`.
     groups: Vec<GroupProgress>,
     room: usize,
-    /// Number of group partitions that exceeded the limit.
+    /// Number of (group, partition) pairs omitted because `MAX_PARTITIONS` was reached.
     left_out: usize,
     /// Readable offset range of each partition whose leader responded.
     pub readable: BTreeMap<TopicPartition, Range<Offset>>,
@@ -56,8 +58,8 @@ impl Default for GroupStats {
 }
 
 impl GroupStats {
-    /// Adds a group with offsets for `partitions` partitions, if they fit within the limit. Calls
-    /// `progress` only in that case.
+    /// Adds a group that has offsets for `partitions` partitions, unless that would exceed the
+    /// limit per scrape. `progress` is called only if the group is added.
     pub fn take(&mut self, partitions: usize, progress: impl FnOnce() -> GroupProgress) {
         match self.room.checked_sub(partitions.max(1)) {
             Some(room) => {
@@ -68,7 +70,7 @@ impl GroupStats {
         }
     }
 
-    /// Returns empty statistics with the remaining capacity of these.
+    /// Returns an empty `GroupStats` whose capacity is the capacity that remains in `self`.
     #[must_use]
     pub fn rest(&self) -> Self {
         Self {
@@ -77,7 +79,7 @@ impl GroupStats {
         }
     }
 
-    /// Merges statistics that were collected into the result of [`Self::rest`].
+    /// Merges `more` into `self`. `more` must have been created by [`Self::rest`].
     pub fn add(&mut self, more: Self) {
         self.groups.extend(more.groups);
         self.room = more.room;

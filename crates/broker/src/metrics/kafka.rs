@@ -1,4 +1,5 @@
-//! Counts the Kafka requests that close their connection, by API and version.
+//! Counts the invalid or unsupported Kafka requests that cause the broker to close a connection, by
+//! API and version.
 
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
@@ -6,7 +7,8 @@ use prometheus_client::registry::Registry;
 use tidelog_kafka::ProtocolError;
 use tidelog_kafka::messages::ApiKey;
 
-/// Higher versions share one label, because a request can name any version.
+/// Highest API version that gets its own metric label. All higher versions share one label, because
+/// a client can send any version number and would otherwise create unlimited series.
 const MAX_VERSION: i16 = 40;
 
 type Labels = [(&'static str, String); 3];
@@ -25,7 +27,7 @@ impl RefusedRequests {
         );
     }
 
-    /// Counts a request, and returns true if it is the first with its labels.
+    /// Counts a refused request. Returns true if it is the first with this API, version and reason.
     pub(super) fn count(&self, refused: &ProtocolError) -> bool {
         self.refused.get_or_create(&labels(refused)).inc() == 0
     }

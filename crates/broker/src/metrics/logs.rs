@@ -32,7 +32,7 @@ pub struct LogStat {
 pub struct LogStats {
     /// The logs whose topics exist in the metadata.
     pub logs: BTreeMap<TopicPartition, LogStat>,
-    /// Bytes deleted by this broker's retention decisions.
+    /// Bytes that retention deleted from the logs that this broker leads.
     pub deleted: DeletedBytes,
     /// Bytes removed from the logs by compaction.
     pub compacted_bytes: u64,

@@ -153,8 +153,8 @@ impl Metrics {
         self.connections.of(listener)
     }
 
-    /// Counts a Kafka request that closes its connection. Returns true if it is the first of its
-    /// kind.
+    /// Counts a Kafka request that caused its connection to be closed. Returns true if it is the
+    /// first with this API, version and reason.
     pub(crate) fn kafka_refusal(&self, refused: &tidelog_kafka::ProtocolError) -> bool {
         self.kafka_refusal.count(refused)
     }

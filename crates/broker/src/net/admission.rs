@@ -1,16 +1,17 @@
 //! Rules for admitting and evicting connections, independent of sockets.
 //!
-//! A connection is *waiting* until its first request. Anyone can open any number of waiting
-//! connections, so they are evicted first:
+//! A connection is *waiting* until it sends its first request. Anyone can open any number of
+//! waiting connections, so they are evicted first:
 //!
-//! 1. A new connection is admitted if all three caps allow it: total, per address, and waiting.
-//! 2. At a cap, a waiting connection is evicted: the oldest one from the address with the most
-//!    waiting connections. So a flood closes its own connections, and not one that a legitimate
-//!    client has just opened.
-//! 3. If no connection is waiting, an idle one is evicted: it has made requests, but has none in
-//!    flight. For the same reason, this is the oldest one from the address with the most
-//!    connections.
-//! 4. If all connections are busy, the new one is refused.
+//! 1. A new connection is admitted if it stays within all three caps: on all connections, on
+//!    connections per address, and on waiting connections.
+//! 2. If a cap is reached, the oldest waiting connection of the address with the most waiting
+//!    connections is evicted. A connection flood therefore evicts its own connections, rather than
+//!    one that a legitimate client has just opened.
+//! 3. If no connection is waiting, an *idle* connection is evicted, that is, one that has made
+//!    requests but has none in flight. For the same reason as in rule 2, the choice is the oldest
+//!    idle connection of the address with the most connections.
+//! 4. If all connections are busy, the new connection is refused.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeSet, HashMap};
@@ -23,8 +24,8 @@ const MAX_ADDRESSES_SCANNED: usize = 16;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Caps {
     pub(crate) all: usize,
-    /// Limit per address. An IPv6 /64 network counts as one address, because one host may own all
-    /// of it.
+    /// Limit per address. An IPv6 /64 network counts as one address, because a single host may own
+    /// the whole network.
     pub(crate) per_address: usize,
     /// Limit on connections that have not made a request yet.
     pub(crate) waiting: usize,
@@ -57,8 +58,8 @@ pub(crate) struct Admission {
     /// Source network of each connection.
     open: HashMap<ConnectionId, Network>,
     networks: HashMap<Network, AddressConnections>,
-    /// Networks with waiting connections, ordered by their number and then by the oldest one. The
-    /// last entry is evicted first.
+    /// The networks that have waiting connections, sorted by how many they have, and then by the
+    /// age of the oldest. The last entry identifies the next connection to evict.
     by_waiting: BTreeSet<(usize, Reverse<ConnectionId>, Network)>,
     /// All networks, ordered by number of connections.
     by_open: BTreeSet<(usize, Network)>,
@@ -110,9 +111,9 @@ impl Admission {
         }
     }
 
-    /// Admits a new connection as waiting, or refuses it. An evicted connection stops counting
-    /// immediately. `is_idle` returns true if a connection that has made a request has none in
-    /// flight.
+    /// Admits a new connection in the waiting state, or refuses it. If another connection is
+    /// evicted to make room, that connection stops counting against the caps immediately. `is_idle`
+    /// must return true if the given connection has no request in flight.
     pub(crate) fn arrive(
         &mut self,
         address: IpAddr,

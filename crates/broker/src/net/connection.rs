@@ -23,7 +23,7 @@ pub(crate) trait Protocol: Send + Sync + 'static {
 /// A connection, as passed to its protocol.
 pub(crate) struct ConnectionContext {
     pub(crate) io: SniffedStream,
-    /// The protocol reports each request here.
+    /// Usage tracker to which the protocol must report each request.
     pub(crate) usage: Arc<Usage>,
     /// Time allowed for the rest of a partially received request.
     pub(crate) message_timeout: Duration,
@@ -35,7 +35,7 @@ pub(crate) struct ConnectionContext {
 /// An admitted connection.
 pub(super) struct Connection {
     pub(super) slot: Slot,
-    /// Signals that this connection is evicted in favour of another.
+    /// Signals that this connection has been evicted to make room for another connection.
     pub(super) evict: oneshot::Receiver<CloseGuard>,
     pub(super) counts: ConnectionCounts,
     pub(super) deadlines: Deadlines,
@@ -61,8 +61,8 @@ impl Connection {
             message_timeout: self.deadlines.message,
             shutdown: watchdog.shutdown.clone(),
         };
-        // The guard is dropped when this function returns, which notifies the connection waiting
-        // for the slot that the socket is closed.
+        // If this connection was evicted, a new connection is waiting for its slot. Dropping the
+        // guard at the end of this function notifies that connection that the socket is closed.
         let _gone = watchdog.run(protocol.serve(context), self.evict).await;
         usage.slot().release();
     }
@@ -78,7 +78,8 @@ struct Watchdog<'a> {
 
 impl Watchdog<'_> {
     /// Runs the protocol and enforces the deadlines until the socket is closed. If the connection
-    /// was evicted, returns the guard that notifies its successor.
+    /// was evicted, returns a guard. Dropping the guard lets the new connection that caused the
+    /// eviction proceed.
     async fn run(
         &self,
         serving: impl Future<Output = ()>,
@@ -119,8 +120,9 @@ impl Watchdog<'_> {
         let reason = match late {
             TimeoutKind::Request => "no_request",
             TimeoutKind::Response => "answer_not_taken",
-            // Closing an idle connection is no refusal. A connection that ignores the shutdown was
-            // already counted when the shutdown began.
+            // Neither case counts as a refused connection. Closing an idle connection is normal,
+            // and a connection that ignores a graceful shutdown was already counted when the
+            // shutdown began.
             TimeoutKind::Idle | TimeoutKind::Shutdown => return,
         };
         self.counts.refused(reason);

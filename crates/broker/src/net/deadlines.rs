@@ -1,12 +1,12 @@
 //! Timeout rules for connections, independent of a clock.
 //!
-//! - A connection must make its first request soon. Sending little or nothing does not keep it
-//!   open.
-//! - After that it may be idle for a while. Then it is shut down gracefully (GOAWAY in HTTP/2,
-//!   which loses no request in flight) and closed.
-//! - A partially received message must be completed soon, or its request fails
+//! - A connection must make its first request within a timeout. Sending only part of a request does
+//!   not extend that timeout.
+//! - After its first request, a connection may be idle up to the idle timeout. Then it is shut down
+//!   gracefully and closed. In HTTP/2 this uses GOAWAY, which loses no request in flight.
+//! - A partially received message must be completed within a timeout, or its request fails
 //!   ([`super::received`]).
-//! - While a request is in flight the connection stays open, which for a stream may be forever. A
+//! - A connection stays open while a request is in flight, which for a stream may be forever. A
 //!   listener can limit this with a response timeout.
 
 use std::time::Duration;
@@ -18,19 +18,20 @@ pub(crate) struct Deadlines {
     pub(crate) first_request: Duration,
     /// Time allowed with no request in flight. `None` means no limit.
     pub(crate) idle: Option<Duration>,
-    /// Time allowed with requests in flight while none of them starts or ends. `None` means no
-    /// limit.
+    /// While requests are in flight, the maximum time that may pass without a request starting or
+    /// finishing. `None` means no limit.
     pub(crate) response: Option<Duration>,
     /// Time allowed for the rest of a partially received message.
     pub(crate) message: Duration,
 }
 
-/// Time that a connection gets to close after a graceful shutdown, once no request is in flight.
+/// Grace period for a connection to close itself during a graceful shutdown. It starts once no
+/// request is in flight.
 const GRACE: Duration = Duration::from_secs(1);
 /// Interval for checking a connection that has no deadline.
 const RECHECK_INTERVAL: Duration = Duration::from_mins(1);
 
-/// A connection's activity so far. Times are measured from when it was accepted.
+/// A connection's activity so far. Times are measured from the moment the connection was accepted.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct Activity {
     /// True if the connection has made a request.
@@ -57,13 +58,13 @@ pub(super) enum Verdict {
 /// The timeout that a connection exceeded.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum TimeoutKind {
-    /// It sent no first request.
+    /// The client did not send its first request in time.
     Request,
-    /// It sent no further request.
+    /// The client sent no further request within the idle timeout.
     Idle,
-    /// It did not read its response.
+    /// The client did not read its response in time.
     Response,
-    /// It did not close after a graceful shutdown.
+    /// The client did not close the connection after a graceful shutdown.
     Shutdown,
 }
 

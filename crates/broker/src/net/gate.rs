@@ -44,20 +44,20 @@ struct OpenConnection {
 /// Counters of a connection's work in progress.
 #[derive(Default)]
 pub(super) struct ConnectionLoad {
-    /// Size of its incomplete messages, in bytes.
+    /// Total size of the connection's partially received messages, in bytes.
     unfinished: AtomicUsize,
-    /// Number of its requests in flight.
+    /// Number of requests in flight on the connection.
     pub(super) in_flight: AtomicUsize,
 }
 
-/// Rate limiter for log lines, which counts the suppressed ones.
+/// Rate limiter for log lines. It counts the lines that it suppresses.
 #[derive(Default)]
 struct LogLimiter {
     logged: Option<Instant>,
     since: u64,
 }
 
-/// A connection's slot, released on drop.
+/// A connection's share of the connection limits, released on drop.
 pub(super) struct Slot {
     gate: Arc<Gate>,
     id: ConnectionId,
@@ -69,7 +69,7 @@ pub(super) struct Slot {
 enum Reason {
     /// A connection cap was reached.
     Full(Full),
-    /// It had no request in flight and was evicted for a new connection.
+    /// The connection had no request in flight, and was evicted to make room for a new connection.
     Evicted,
 }
 
@@ -98,8 +98,8 @@ impl Gate {
         })
     }
 
-    /// Admits or refuses a connection. If another connection is evicted for it, waits until that
-    /// socket is closed, so the caps are never exceeded.
+    /// Admits or refuses a connection. If another connection is evicted to make room, waits until
+    /// the evicted socket is closed, so that the caps are never exceeded.
     pub(super) async fn admit(
         self: &Arc<Self>,
         remote: SocketAddr,

@@ -14,7 +14,8 @@ impl<P: Protocol> Protocol for OrGrpc<P> {
     async fn serve(&self, mut context: ConnectionContext) {
         let shutdown = context.shutdown.clone();
         match shutdown.run_until_cancelled(context.io.is_http2()).await {
-            // Boxed, because every connection would otherwise reserve space for the largest future.
+            // Box the large gRPC future. Otherwise it would increase the size of every connection's
+            // future.
             Some(Ok(true)) => Box::pin(self.grpc.serve(context)).await,
             Some(Ok(false)) => self.protocol.serve(context).await,
             Some(Err(error)) => tracing::debug!(%error, "a connection failed"),

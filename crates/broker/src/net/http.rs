@@ -30,20 +30,22 @@ const MAX_STREAMS: u32 = 4096;
 /// Maximum number of concurrent requests per connection at the HTTP listener, where responses are
 /// short.
 const MAX_HTTP_STREAMS: u32 = 16;
-/// Maximum size in bytes and maximum number of a request's headers.
+/// Limits on a request's headers: their total size in bytes, and their number.
 const MAX_HEADER_BYTES: usize = 16 * 1024;
 const MAX_HEADERS: usize = 64;
-/// Maximum number of streams that a client may reset before they are accepted. More close the
-/// connection (CVE-2023-44487).
+/// Maximum number of streams that a client may reset before the server has accepted them. Beyond
+/// this limit the connection is closed (CVE-2023-44487).
 const MAX_PENDING_RESETS: usize = 20;
 /// Maximum number of streams reset because of a client error (CVE-2025-8671).
 const MAX_ERROR_RESETS: usize = 256;
 
-/// Limit on the memory overhead of unread small frames per connection, in bytes. This is several
-/// times the amount that arrives between two polls of the reading tasks.
+/// Limit on the memory overhead of small unread DATA frames on one connection, in bytes. It is
+/// several times the overhead that can build up between two polls of the tasks that read those
+/// frames.
 const FRAME_BUDGET_BYTES: usize = 64 * 1024 * 1024;
-/// Flow control windows of a listener that reads no request bodies, in bytes. The data that fits in
-/// the stream window stays far below the frame overhead that the connection window allows.
+/// HTTP/2 flow control windows of a listener that never reads request bodies, in bytes. The stream
+/// window is tiny, so that the unread frames of a stream stay far below the frame overhead limit,
+/// which follows from the connection window.
 const HTTP_STREAM_WINDOW_BYTES: u32 = 1024;
 const HTTP_CONNECTION_WINDOW_BYTES: u32 = 16 * 1024 * 1024;
 
@@ -61,7 +63,7 @@ enum Server {
 
 impl Http {
     fn new(server: Server, routes: Router) -> Self {
-        // Without a state, the router would be rebuilt for each request.
+        // Unless `with_state` is called, axum rebuilds the router for each request.
         let routes = routes.with_state(());
         Self { server, routes }
     }

@@ -1,7 +1,8 @@
 //! Serves gRPC over HTTP/2 on one connection.
 //!
-//! This uses the h2 crate directly instead of hyper. hyper reopens the sender's window as soon as a
-//! frame is read, and cannot limit the number of queued small frames: see [`super::inbound`].
+//! This uses the h2 crate directly instead of hyper, because hyper releases flow control capacity
+//! as soon as a frame is read, and cannot limit the number of queued small frames. See
+//! [`super::inbound`].
 
 use std::convert::Infallible;
 use std::fmt::Display;
@@ -21,9 +22,11 @@ use tokio_util::sync::CancellationToken;
 /// Timeout for the response to a keep-alive ping.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Serves a connection until it ends. Once `shutdown` is cancelled, it accepts no more requests and
-/// ends after the accepted ones. `handle` is called for each request in order. It returns the
-/// response future, and a second future that is polled until the response is sent.
+/// Serves a connection until it ends. Once `shutdown` is cancelled, no more requests are accepted,
+/// and the connection ends when the accepted requests have finished.
+///
+/// `handle` is called for each request, in order. It returns two futures: one yields the response,
+/// and the other is background work that is polled until the response has been sent.
 pub(super) async fn serve<A, B, C>(
     server: &Builder,
     io: impl AsyncRead + AsyncWrite + Unpin,
@@ -63,7 +66,8 @@ where
     }
 }
 
-/// Returns the output of `main`, polling `beside` concurrently until either completes.
+/// Runs `main` to completion and returns its output. `beside` is polled concurrently, and is
+/// dropped if `main` finishes first.
 async fn while_polling<T>(beside: impl Future<Output = ()>, main: impl Future<Output = T>) -> T {
     let mut main = pin!(main);
     tokio::select! {
@@ -151,8 +155,9 @@ where
     }
 }
 
-/// Waits until the stream has capacity for at least one byte. h2 sends the rest of a frame as
-/// capacity becomes available, and the next frame waits for that.
+/// Waits until the stream has send capacity for at least one byte. The caller may then queue a
+/// whole frame: h2 sends the remainder as capacity becomes available, and until then the next call
+/// waits.
 async fn wait_for_capacity(stream: &mut SendStream<Bytes>) -> Result<(), h2::Error> {
     stream.reserve_capacity(1);
     while stream.capacity() == 0 {
@@ -178,7 +183,7 @@ mod tests {
     use super::*;
 
     const TIMEOUT: Duration = Duration::from_mins(1);
-    /// A small record in a message of its own.
+    /// Stand-in for a gRPC message that holds one small record.
     const FRAME: [u8; 28] = [7; 28];
 
     /// Serves one connection. `/slow` reads its body only after a notification, and responds with

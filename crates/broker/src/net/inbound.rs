@@ -1,13 +1,13 @@
 //! The body of an HTTP/2 request, read ahead of its handler.
 //!
-//! HTTP/2 flow control counts bytes, not frames. h2 limits the overhead of thousands of tiny frames
-//! by closing the connection with all its streams. To make a busy broker apply backpressure to a
-//! sender of small messages instead:
+//! HTTP/2 flow control counts bytes, not frames. If thousands of tiny frames are left unread, h2
+//! limits their memory overhead by closing the connection with all its streams. A busy broker
+//! should instead slow down a sender of small messages, which works as follows:
 //!
 //! 1. Frames are taken from h2 as they arrive ([`read_ahead`]), whether or not the handler is
 //!    ready. Small frames are coalesced, so that buffered data has almost no overhead.
-//! 2. The window is released when the handler consumes the data ([`Inbound`]). So the buffered data
-//!    never exceeds the stream and connection windows.
+//! 2. Flow control capacity is released only when the handler consumes the data ([`Inbound`]). The
+//!    buffered data therefore never exceeds the stream and connection windows.
 
 use std::collections::VecDeque;
 use std::future::poll_fn;
@@ -20,8 +20,8 @@ use h2::{FlowControl, Reason, RecvStream};
 use hyper::body::{Body, Frame};
 use parking_lot::Mutex;
 
-/// Frames up to this size are coalesced, in bytes. A frame that is not copied keeps its whole read
-/// buffer alive.
+/// Size up to which frames are copied into a shared chunk, in bytes. An uncopied frame would keep
+/// its whole read buffer alive.
 const SMALL_BYTES: usize = 4 * 1024;
 /// Size of one coalesced chunk, in bytes.
 const PIECE_BYTES: usize = 64 * 1024;
@@ -30,9 +30,9 @@ const PIECE_BYTES: usize = 64 * 1024;
 #[derive(Default)]
 struct BodyBuffer {
     pieces: VecDeque<Bytes>,
-    /// Coalesced small frames that follow the last chunk.
+    /// Small frames coalesced so far. Their data comes after the last chunk in `pieces`.
     small: BytesMut,
-    /// Set after the last frame.
+    /// The body's final result, set once the last frame has been received.
     end: Option<Result<(), h2::Error>>,
     handler: Option<Waker>,
     /// True if the handler has dropped the body.
@@ -97,7 +97,8 @@ async fn read_ahead(mut stream: RecvStream, reader: Reader) {
                     reader.update(|buffer| buffer.put(data));
                     continue;
                 }
-                // The client has its response and stops sending (RFC 9113, 8.1).
+                // A reset with NO_ERROR is a normal end: the client has its response and stops
+                // sending (RFC 9113, 8.1).
                 Some(Err(error)) if error.reason() == Some(Reason::NO_ERROR) => Ok(()),
                 Some(Err(error)) => Err(error),
                 None => Ok(()),
@@ -109,7 +110,8 @@ async fn read_ahead(mut stream: RecvStream, reader: Reader) {
     .await;
 }
 
-/// The read-ahead side of the buffer. Dropping it ends the body, so the handler always sees an end.
+/// The read-ahead task's handle to the buffer. Dropping it marks the body as ended, so that the
+/// handler never waits forever.
 struct Reader(Arc<Mutex<BodyBuffer>>);
 
 impl Reader {
@@ -168,7 +170,8 @@ impl Body for Inbound {
         let mut buffer = self.buffer.lock();
         if let Some(data) = buffer.take() {
             drop(buffer);
-            // This fails only if the stream, and with it the window, is gone.
+            // This fails only if the stream is already closed, in which case there is no capacity
+            // to release.
             let _ = self.window.release_capacity(data.len());
             return Poll::Ready(Some(Ok(Frame::data(data))));
         }

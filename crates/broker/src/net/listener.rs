@@ -30,8 +30,8 @@ pub(crate) struct Listener<P> {
 }
 
 impl<P: Protocol> Listener<P> {
-    /// Serves until the token is cancelled, then closes the socket. Each connection is shut down
-    /// gracefully and ends after its requests in flight.
+    /// Accepts connections until `stop` is cancelled, then closes the listening socket. Each open
+    /// connection is shut down gracefully, and ends once its requests in flight have finished.
     pub(crate) async fn serve(self, stop: CancellationToken) {
         let protocol = Arc::new(self.protocol);
         while let Some(accepted) = stop.run_until_cancelled(self.socket.accept()).await {

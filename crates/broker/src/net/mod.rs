@@ -3,16 +3,17 @@
 //! Anyone who can reach a port can open connections and send nothing. So every listener has its own
 //! accept loop ([`Listener::serve`]), runs one task per connection, and enforces limits:
 //!
-//! - [`admission`] decides which connections are admitted or evicted, and [`deadlines`] which are
-//!   closed for inactivity. Neither uses sockets or clocks. [`gate`] applies the admission rules to
-//!   the sockets.
-//! - [`sniff`] inspects the first bytes and responds to clients that are at the wrong listener.
+//! - [`admission`] decides which connections are admitted or evicted, and [`deadlines`] decides
+//!   which are closed for inactivity. Neither module uses sockets or clocks. [`gate`] applies the
+//!   admission rules to the sockets.
+//! - [`sniff`] inspects a connection's first bytes, and responds to clients that connected to the
+//!   wrong listener.
 //! - [`received`] counts the bytes of incomplete messages. [`usage`] records a connection's
 //!   activity for the deadlines.
 //! - A [`Protocol`] serves requests. [`http`] implements HTTP/1 and HTTP/2, with limits on windows,
-//!   frames, headers and resets. [`http2`] and [`inbound`] are its gRPC part, which applies
-//!   backpressure to senders that outpace the broker. [`grpc_fallback`] handles gRPC clients at
-//!   listeners for other protocols.
+//!   frames, headers and resets. [`http2`] and [`inbound`] serve gRPC, and apply backpressure to
+//!   senders that outpace the broker. [`grpc_fallback`] handles gRPC clients that connect to a
+//!   listener for another protocol.
 
 pub(crate) mod admission;
 mod connection;

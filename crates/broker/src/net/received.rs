@@ -1,11 +1,12 @@
 //! Accounting for partially received messages.
 //!
 //! A gRPC message is buffered until its last byte arrives, and may be as large as a produce
-//! request. A client that starts thousands of messages on one connection and finishes none would
-//! exhaust memory. So the bytes of all incomplete messages are counted, and if the total is too
-//! high, the connection with the most bytes is closed ([`super::Gate`]). The wait for the rest of a
-//! message is limited too. Otherwise a client could hold that memory forever and get legitimate
-//! senders of large messages disconnected.
+//! request. A client could exhaust memory by starting thousands of messages on one connection and
+//! finishing none. So the bytes of all incomplete messages are counted. If the total is too high,
+//! the connection with the most such bytes is closed ([`super::Gate`]).
+//!
+//! An incomplete message also times out. Otherwise a client could keep the total near its limit
+//! forever, so that legitimate senders of large messages would be disconnected.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -21,16 +22,17 @@ use tonic::Status;
 
 use super::usage::Usage;
 
-/// A request body that counts the bytes of its incomplete message.
+/// A request body that tracks how many bytes of a partially received gRPC message are buffered.
 pub(super) struct MeteredBody<B> {
     body: B,
     messages: MessageScanner,
-    /// Size of the incomplete message at the last count, in bytes.
+    /// Bytes of the incomplete message that were last reported to `usage`.
     unfinished: usize,
     usage: Arc<Usage>,
     /// Time allowed for the rest of a message.
     timeout: Duration,
-    /// Number of the incomplete message, and the deadline for its rest.
+    /// Position of the incomplete message in the stream, and the deadline by which the message must
+    /// be complete.
     deadline: Option<(u64, Pin<Box<Sleep>>)>,
 }
 

@@ -2,17 +2,17 @@
 //! possible.
 //!
 //! Examples are a browser or a Kafka client at a gRPC listener, TLS at a plaintext listener, or a
-//! client at the peer listener. Each would only see a closed connection or unreadable bytes, and
-//! look for the fault elsewhere. So the first bytes of a connection are inspected before anything
-//! is written:
+//! client at the peer listener. Without this module, the user would see only a closed connection or
+//! unreadable bytes, which does not point to the real mistake. So the first bytes of a connection
+//! are inspected before anything is written:
 //!
-//! 1. The bytes are peeked once, as soon as they arrive, so the expected protocol still reads all
-//!    of them. A silent connection costs nothing extra and blocks nothing.
-//! 2. HTTP/1 at a gRPC listener gets a one-line explanation. So does gRPC at a Kafka listener, from
-//!    a separate server. The Kafka protocol and TLS cannot carry an explanation, so these
-//!    connections are closed.
-//! 3. Each protocol is logged once per listener, with the remote address, so a flood of connections
-//!    does not flood the log.
+//! 1. The bytes are peeked once, as soon as they arrive. They are not consumed, so the listener's
+//!    own protocol still reads them. A silent connection costs nothing extra and blocks nothing.
+//! 2. An HTTP/1 client at a gRPC listener gets a one-line explanation. A gRPC client at a Kafka
+//!    listener gets the explanation from a separate gRPC server. The Kafka protocol and TLS cannot
+//!    carry an explanation, so such connections are simply closed.
+//! 3. Each wrong protocol is logged once per listener, with the remote address, so a flood of
+//!    connections does not flood the log.
 
 use std::fmt;
 use std::future::poll_fn;
@@ -40,8 +40,8 @@ const HTTP1_METHODS: [&[u8]; 9] = [
     b"CONNECT ",
     b"TRACE ",
 ];
-/// Limits for recognizing a Kafka request: maximum length in bytes, API key and version, with
-/// headroom.
+/// Upper bounds for recognizing the first bytes as a Kafka request: its length in bytes, its API
+/// key and its version. Each leaves room for future Kafka releases.
 const MAX_KAFKA_BYTES: u32 = 100 * 1024 * 1024;
 const MAX_KAFKA_API: u16 = 100;
 const MAX_KAFKA_VERSION: u16 = 40;
@@ -66,8 +66,8 @@ enum Kind {
 }
 
 impl Kind {
-    /// Detects the protocol from the first bytes. A short prefix counts as the protocol that it
-    /// could become.
+    /// Detects the protocol from a connection's first bytes. If only a few bytes have arrived,
+    /// returns the first protocol that can begin with them.
     fn of(first: &[u8]) -> Self {
         let begins = |with: &&[u8]| first.starts_with(with) || with.starts_with(first);
         match first {
@@ -124,14 +124,16 @@ impl ListenerHint {
             (ListenerKind::Grpc | ListenerKind::Http, Kind::Http2) | (ListenerKind::Http, Kind::Http1) => {
                 true
             }
-            // Some clients send a request's length separately. Invalid requests are detected later.
+            // Accept `Unknown` too, because some Kafka clients send the length prefix on its own,
+            // which is too short to recognize. Invalid requests are detected later.
             (ListenerKind::Kafka, kind) => matches!(kind, Kind::Kafka | Kind::Unknown),
             _ => false,
         }
     }
 
-    /// Handles an unexpected protocol and logs its first occurrence. Unless a server here can
-    /// respond in that protocol, the connection is refused, with an explanation if possible.
+    /// Handles a connection that uses the wrong protocol, and logs the first such connection per
+    /// protocol. An HTTP/2 connection is admitted, so that the gRPC fallback can respond. Any other
+    /// connection is refused, with an explanation if it uses HTTP/1.
     fn on_unexpected(&self, kind: Kind, remote: Option<SocketAddr>) -> State {
         if !self.logged[kind as usize].swap(true, Ordering::Relaxed) {
             let remote = remote.map_or_else(|| "an unknown address".to_owned(), |remote| remote.to_string());
@@ -205,7 +207,8 @@ impl SniffedStream {
             let mut first = ReadBuf::new(&mut room);
             ready!(self.io.poll_peek(context, &mut first))?;
             let kind = Kind::of(first.filled());
-            // A client that closed without sending anything did nothing wrong.
+            // A connection that was closed without sending anything is not treated as a wrong
+            // protocol.
             self.state = if first.filled().is_empty() {
                 State::Admitted(Kind::Unknown)
             } else if hint.expects(kind) {
@@ -246,7 +249,8 @@ impl AsyncRead for SniffedStream {
 }
 
 impl AsyncWrite for SniffedStream {
-    /// An HTTP/2 server writes before it reads. Writes wait until the client's protocol is known.
+    /// Delays writes until the client's protocol is known. This is needed because an HTTP/2 server
+    /// writes before it reads.
     fn poll_write(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -304,7 +308,7 @@ mod tests {
         for (first, kind) in [
             (HTTP2_PREFACE, Kind::Http2),
             (b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\x12", Kind::Http2),
-            // Too few bytes to refuse the connection, or none at all.
+            // With too few bytes to tell, or none at all, the connection is not refused.
             (b"P", Kind::Http2),
             (b"", Kind::Http2),
             (b"GET / HTTP/1.1\r\n", Kind::Http1),

@@ -1,4 +1,5 @@
-//! Tracks a connection's activity for its deadlines, at two atomic updates per request.
+//! Tracks a connection's activity, which its timeouts depend on. This costs two atomic updates per
+//! request.
 
 use std::pin::Pin;
 use std::sync::Arc;

@@ -2,15 +2,17 @@
 //! record with the same key.
 //!
 //! 1. Every [`CHECK_INTERVAL`], [`ReplicaManager::compact`] checks whether each replica of a
-//!    compacted topic has enough new data. The topic's policy is read from the latest image each
-//!    time.
-//! 2. The logs that are due get a pass, one at a time. A pass reads the log twice: first the new
-//!    part, to collect its keys, then everything up to there.
+//!    compacted topic has enough new data. The topic's policy is read from the latest metadata
+//!    image each time.
+//! 2. The logs that are due are compacted one at a time. Such a *pass* reads the log twice. It
+//!    first reads the new records to collect their keys, and then reads from the log start up to
+//!    the last of those records to filter them.
 //! 3. Compacted batches replace the originals, one [`Step`] at a time.
 //! 4. A pass reads and writes at most [`BYTES_PER_S`], and stops if produce requests are being
 //!    refused for lack of disk space.
-//! 5. Each check also passes the replica the offset up to which its log has been compacted for long
-//!    enough. Tombstones are removed once all replicas have reached that point.
+//! 5. Each check also updates the replica's *clean end*: the offset below which the log has held no
+//!    superseded record for `delete.retention.ms`. A tombstone is removed once it is below the
+//!    clean end of all replicas.
 
 mod step;
 
@@ -42,21 +44,22 @@ use crate::ticks;
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// Delay before a failed pass is retried.
 const RETRY: Duration = Duration::from_mins(10);
-/// Bounds of the delay after a pass that was not worthwhile. The delay is a tenth of
-/// `min.compaction.lag.ms`.
+/// Minimum and maximum delay after a pass that found too little to compact. Within these bounds,
+/// the delay is a tenth of `min.compaction.lag.ms`.
 const PAUSE: (Duration, Duration) = (Duration::from_mins(1), Duration::from_hours(1));
 /// Combined read and write rate limit of compaction, in bytes per second.
 const BYTES_PER_S: f64 = 32.0 * 1024.0 * 1024.0;
 /// Amount of a log processed in one step, in bytes.
 const STEP_BYTES: usize = 1024 * 1024;
-/// Maximum number of keys per pass. Their table takes up to 26 MiB.
+/// Maximum number of keys collected in one pass. A map with this many keys takes up to 26 MiB.
 const MAX_KEYS: usize = 900_000;
 
 /// In-memory compaction state of all compacted logs since the broker started.
 #[derive(Default)]
 struct Logs {
     by_id: HashMap<TopicIdPartition, Log>,
-    /// Time of the first check. Data of unknown age counts as appended at that time.
+    /// Time of the first compaction check after the broker started. Batches without a known append
+    /// time are treated as appended at this time.
     since_ms: Option<i64>,
 }
 
@@ -64,8 +67,8 @@ struct Logs {
 #[derive(Default)]
 struct Log {
     cleaned: CleanerState,
-    /// Set if the last pass did not complete. The next pass waits until this time, or until the
-    /// topic's policy changes.
+    /// Set if the last pass did not complete. Holds the topic's policy at that time and the
+    /// earliest time for the next pass. If the policy changes, the next pass does not wait.
     backoff: Option<(Policy, Instant)>,
     /// True if a pass found corruption and no pass has completed since.
     is_damaged: bool,
@@ -155,7 +158,8 @@ impl ReplicaManager {
                 .cleaned
                 .effective_policy(policy, &settled, moment.map(|moment| moment.now_ms));
             let is_due = log.cleaned.is_due(size_bytes, &settled, policy);
-            // The corrupt part may have been trimmed away.
+            // Clear the flag if the log is no longer due for compaction, because the corrupt part
+            // may have been trimmed away.
             log.is_damaged &= is_due;
             let backoff = |(requested, until)| requested == policy && until > Instant::now();
             if !is_due || log.backoff.is_some_and(backoff) {
@@ -213,8 +217,9 @@ impl Partition {
         self.state.lock().replica().cleanable_range()
     }
 
-    /// Runs one pass over the log. The log is valid wherever the pass stops. Returns false if the
-    /// pass was not worthwhile, or if the log was truncated or reset in the meantime.
+    /// Runs one compaction pass over the log. The log stays valid even if the pass stops partway.
+    /// Returns false if there was too little to compact, or if the log was truncated or reset in
+    /// the meantime.
     async fn compact(
         &self,
         cleaned: &mut CleanerState,
@@ -234,7 +239,8 @@ impl Partition {
                 if read.batches.len() <= 1 {
                     break;
                 }
-                // The last batch is too young, but the first may not be. Read less.
+                // The last batch read is too recent to compact, but earlier ones may be old enough.
+                // Retry with a smaller read.
                 step_bytes /= 2;
                 continue;
             }
@@ -282,8 +288,8 @@ impl Partition {
         self.context.readers.run(noted).await
     }
 
-    /// Removes superseded records from the log and returns statistics of the rest. Returns `None`
-    /// if the log was truncated or reset in the meantime.
+    /// Removes superseded records from the log and returns statistics of the remaining records.
+    /// Returns `None` if the log was truncated or reset in the meantime.
     async fn rewrite(
         &self,
         settled: &CleanableRange,
@@ -319,8 +325,9 @@ impl Partition {
         Ok(Some(all))
     }
 
-    /// Replaces batches by their compacted versions if they are still in the log. Returns true if
-    /// the log is still the one that was read.
+    /// Replaces batches with their compacted versions, skipping any that are no longer in the log.
+    /// Returns false if the log was truncated or reset since `settled` was taken, or if the log
+    /// start has moved into one of the batches.
     fn replace(&self, settled: &CleanableRange, mut batches: Vec<Replacement>) -> bool {
         let state = self.state.lock();
         let now = state.replica().cleanable_range();
@@ -332,8 +339,8 @@ impl Partition {
             let context = &self.context;
             let gone_bytes = batches.iter().map(removed_bytes).sum();
             context.compacted_bytes.fetch_add(gone_bytes, Ordering::Relaxed);
-            // Checkpoint first, so that recovery after a crash knows that this part of the log was
-            // committed.
+            // Checkpoint the high watermark first, so that recovery after a crash knows that the
+            // replaced part of the log was committed.
             let high_watermark = state.replica().log().high_watermark();
             context.store.checkpoint(self.local, high_watermark);
             context.store.replace(Replace {
@@ -344,8 +351,9 @@ impl Partition {
         now.cuts == settled.cuts && !is_in_vain
     }
 
-    /// Waits until the replacements are written. This keeps at most one step in memory. It also
-    /// keeps the next pass from reading replaced batches and writing them back.
+    /// Waits until the store has written the replacement batches. This limits memory use to one
+    /// step's batches. It also prevents the next pass from reading the old batches and writing them
+    /// back.
     async fn wait_written(&self) -> Result<(), StoreError> {
         let (store, local) = (Arc::clone(&self.context.store), self.local);
         let requested = self.context.readers.run(move || store.intervals(local, 0));
@@ -402,7 +410,8 @@ mod tests {
         builder.build(None).unwrap()
     }
 
-    /// Creates a led partition of a compacted topic, with these batches on disk.
+    /// Creates a compacted topic with one partition that this broker leads, and with these batches
+    /// on disk.
     async fn compacted(batches: &[&[&str]]) -> (Rig, TopicIdPartition) {
         let mut rig = Rig::new();
         let id = rig.topic("t", 1, 1);

@@ -1,16 +1,19 @@
 //! State shared by all partitions of a broker.
 //!
-//! Partitions serve nothing while the broker is *fenced*. Four values track this, each for a
+//! Partitions serve nothing while the broker is *fenced*. Four values track fencing, each for a
 //! different purpose:
 //!
-//! | value | set by | decides |
-//! | --- | --- | --- |
-//! | `BrokerImage::fenced` | metadata: `FenceBroker` and `UnfenceBroker` | whether other brokers elect this one and count it as alive |
-//! | `BrokerStatus::fenced` | this broker's session, from heartbeat responses | the result of `/readyz` |
-//! | [`Context::fenced`] | the replicas, from registrations and applied images | whether partitions serve, by the last notification |
-//! | `SelfFence` | the clock, one session after the last answered heartbeat was sent | whether partitions serve right now ([`Hooks::serves`]) |
+//! - `BrokerImage::fenced` is set by the metadata commands `FenceBroker` and `UnfenceBroker`. It
+//!   decides whether this broker counts as alive and can be elected.
+//! - `BrokerStatus::fenced` is set by this broker's session, from heartbeat responses. It decides
+//!   the result of `/readyz`.
+//! - [`Context::fenced`] is set by the replica manager, when the broker's registration changes or a
+//!   metadata image is applied. It shows whether partitions may serve as of the last such event.
+//! - `SelfFence` expires one session timeout after the last answered heartbeat was sent. It shows
+//!   whether partitions may serve at this instant ([`Hooks::serves`]).
 //!
-//! A partition serves if both of the last two allow it ([`Context::is_fenced`]).
+//! A partition serves only if both `Context::fenced` and `SelfFence` allow it
+//! ([`Context::is_fenced`]).
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -38,8 +41,8 @@ use crate::clock::WallClock;
 /// The methods run on threads that must not wait, mostly under a partition's lock. They must be
 /// fast, never block, and never call back into a replica.
 ///
-/// The replicas own their hooks. An implementation must therefore not hold the replicas, or neither
-/// is ever dropped.
+/// The replicas own their hooks. An implementation must therefore not hold a strong reference to
+/// the replicas, because the cycle would keep both from being dropped.
 pub trait Hooks: Send + Sync + 'static {
     /// Proposes an ISR change to the metadata log. The future completes within a bounded time. The
     /// outcome `Unknown` means that the change may or may not have been made.
@@ -49,17 +52,17 @@ pub trait Hooks: Send + Sync + 'static {
         proposal: IsrProposal,
     ) -> BoxFuture<'static, IsrChangeOutcome>;
 
-    /// Called when a local partition changes role. Calls for one partition are in order, and
-    /// precede any response in the new role.
+    /// Called when a local partition changes role. Calls for one partition are made in order, and
+    /// before the partition answers any request in its new role.
     fn role_changed(&self, change: RoleChange);
 
     /// Called at most once, when the store has failed and accepts no more writes. The process must
     /// stop serving and exit.
     fn store_failed(&self, error: &StoreError);
 
-    /// True if this broker's session is still valid by its own clock. A process that was paused
-    /// must check this before it responds. Called for every produce and read, so it must be as
-    /// cheap as an atomic load.
+    /// True if this broker's session has not expired according to the local clock. This check keeps
+    /// a process that was paused from responding after its session has ended. Called for every
+    /// produce and read, so it must be as cheap as an atomic load.
     fn serves(&self) -> bool;
 
     /// Returns the disk space accounting. Called for every append.
@@ -74,21 +77,23 @@ pub trait Hooks: Send + Sync + 'static {
 pub trait DiskRoom: Send + Sync + 'static {
     /// True if `bytes` may be written for `purpose`.
     fn admits(&self, purpose: DiskUse, bytes: usize) -> bool;
-    /// Subtracts `bytes` that are about to be written from the free space, until the disk is
-    /// measured again.
+    /// Subtracts `bytes`, which are about to be written, from the estimated free space. The next
+    /// disk measurement replaces the estimate.
     fn consume(&self, bytes: usize);
 }
 
-/// The purpose of a disk write. Each purpose has its own free space threshold, in this order, so
-/// that data a leader accepted still fits on its followers' disks.
+/// The purpose of a disk write. Each purpose has its own free space threshold, and as the disk
+/// fills up, they are refused in the order listed. This leaves followers room for the data that
+/// their leaders have accepted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum DiskUse {
     /// Client records, which are refused first.
     Produce,
-    /// Client records copied by a follower. With equally sized disks, followers can store all that
-    /// their leaders accepted.
+    /// Client records that a follower replicates. They are refused later than `Produce`, so that
+    /// with equally sized disks a follower can store everything that its leader accepted.
     Replication,
-    /// Group members and offsets, so that consuming continues while producing is refused.
+    /// Records of group members and committed offsets. They are refused later than client records,
+    /// so that consumers can continue while producers are refused.
     Groups,
     /// Group records copied by a follower.
     GroupReplication,
@@ -129,9 +134,9 @@ pub enum Role {
 /// Memory limits and timer intervals for all partitions of a broker.
 #[derive(Debug, Clone, Copy)]
 pub struct Limits {
-    /// Limit on produced bytes not yet written, over all partitions. Producers wait at the limit.
-    /// One write's worth keeps the disk busy; more would only make quiet partitions wait behind a
-    /// flood.
+    /// Limit on the bytes that have been produced but not yet written, over all partitions.
+    /// Producers wait at the limit. The size of one store write is enough to keep the disk busy. A
+    /// higher limit would only make low-traffic partitions wait longer behind busy ones.
     pub unwritten_produce_bytes: u32,
     /// Limit on replicated bytes queued but not yet written. Followers stop fetching at the limit.
     pub unwritten_fetched_bytes: usize,
@@ -160,9 +165,9 @@ impl Default for Limits {
 
 /// The replication streams on which follower partitions contact their leaders.
 pub trait FollowerLinks: Send + Sync + 'static {
-    /// Signals that a follower partition has work for `leader`. Runs under the partition's lock, so
-    /// it only enqueues. The message is built when the stream has capacity, which coalesces
-    /// repeated signals.
+    /// Signals that a follower partition has something to send to `leader`. This runs under the
+    /// partition's lock, so it must only enqueue. The message is built later, when the stream has
+    /// capacity, so repeated signals result in one message.
     fn queue(&self, leader: BrokerId, partition: TopicIdPartition, work: LinkWork);
 }
 

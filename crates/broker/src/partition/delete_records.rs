@@ -13,15 +13,16 @@ use super::state::Acknowledgement;
 /// Result of deleting records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct DeletedRecords {
-    /// The new log start offset. Everything below it stays deleted, whichever replica leads next.
+    /// The new log start offset. The records below it stay deleted, even if another replica becomes
+    /// leader.
     pub log_start: Offset,
     /// Epoch of the responding leader.
     pub leader_epoch: LeaderEpoch,
 }
 
 impl Partition {
-    /// Deletes the records below `before`, or all committed records. Unless `is_exact` is set, the
-    /// batch that contains the offset is kept whole.
+    /// Deletes the records below `before`, or all committed records if it is `None`. Unless
+    /// `is_exact` is set, `before` is rounded down to the start of its batch.
     ///
     /// Returns once every in-sync replica has made the deletion durable. Fails with
     /// REQUEST_TIMED_OUT if that takes too long. The records are then unreadable on this leader,
@@ -50,7 +51,8 @@ impl Partition {
                 }
             }
         }
-        // An earlier request may have deleted more. Deletions still in progress do not count.
+        // Report the committed log start if it is higher, because an earlier request may have
+        // deleted more. Deletions that are still in progress are not included.
         let committed = self.state.lock().replica().committed_start();
         Ok(DeletedRecords {
             log_start: committed.map_or(log_start, |committed| committed.max(log_start)),
@@ -90,8 +92,8 @@ impl Partition {
         Ok(view.info().base_offset.min(offset))
     }
 
-    /// Starts the deletion and returns a receiver that completes when it is irreversible. Returns
-    /// `None` if it already is.
+    /// Starts deleting the records below `log_start`. Returns a receiver that completes when the
+    /// deletion is irreversible, or `None` if it is irreversible already.
     fn delete_below(
         self: &Arc<Self>,
         leader_epoch: LeaderEpoch,

@@ -138,8 +138,8 @@ impl Partition {
         });
     }
 
-    /// Notifies the link to the leader that this follower has work for it. Does nothing on a
-    /// leader.
+    /// Signals to the replication link that this follower has something to send to its leader. Does
+    /// nothing if this replica is not a follower.
     pub(super) fn notify_leader(&self, state: &State, work: LinkWork) {
         if let Some(leader) = state.follows()
             && let Some(links) = self.context.links.get()
@@ -175,8 +175,8 @@ impl Partition {
                 Ok(producers) => {
                     partition.drive(|replica, now| replica.producers_rebuilt(until, producers, now));
                 }
-                // The follower makes no progress. Its log is unreadable, and every read of it
-                // reports that.
+                // The follower stays stuck. Its log is unreadable, so every other read of the log
+                // also returns an error.
                 Err(error) => {
                     tracing::error!(partition = %partition.name(), %error, "cannot rebuild producers");
                 }

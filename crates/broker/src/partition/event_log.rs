@@ -1,7 +1,7 @@
-//! Logs an event that affects many partitions as a single line.
+//! Summarizes an event that affects many partitions in a single log line.
 //!
-//! A broker that takes over thousands of partitions logs that once, with the first few names. Each
-//! partition's event is also logged at debug level.
+//! For example, a broker that becomes the leader of thousands of partitions logs one line with the
+//! first few partition names. Each partition's event is also logged at debug level.
 
 use std::fmt::{self, Write as _};
 use std::time::Duration;

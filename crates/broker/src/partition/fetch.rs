@@ -14,16 +14,17 @@ use super::fetch_budget::{FetchBudget, FetchPermit};
 use super::high_watermark::ChangeWaiter;
 use super::partition::Partition;
 
-/// A consumer's fetch. `P` identifies a partition: by the client's name for it, by id, or as the
-/// replica itself.
+/// A consumer's fetch. `P` identifies a partition. Depending on how far the request has been
+/// resolved, it is the topic and index that the client sent, the partition's id, or the replica
+/// itself.
 #[derive(Debug, Clone)]
 pub struct FetchRequest<P> {
-    /// In the order in which `max_bytes` is spent. An error becomes that partition's result, and
-    /// the fetch then does not wait.
+    /// The partitions to read. They use up `max_bytes` in this order. An `Err` entry is returned as
+    /// that partition's result, and makes the fetch return without waiting.
     pub partitions: Vec<Result<PartitionFetch<P>, Refusal>>,
     /// Longest wait for `min_bytes`.
     pub max_wait: Duration,
-    /// The fetch returns once it has this many bytes, or once no more fit.
+    /// The fetch returns once it has read this many bytes, or once the size limits allow no more.
     pub min_bytes: usize,
     /// Size limit of the response. The first batch is returned even if it is larger.
     pub max_bytes: usize,
@@ -42,7 +43,7 @@ pub struct PartitionFetch<P> {
 }
 
 impl<P> FetchRequest<P> {
-    /// Replaces each partition's name by the result of `resolve`.
+    /// Maps each partition identifier with `resolve`.
     pub fn resolve<Q>(self, resolve: impl Fn(P) -> Result<Q, Refusal>) -> FetchRequest<Q> {
         let resolve = |fetch: Result<PartitionFetch<P>, Refusal>| {
             let fetch = fetch?;
@@ -80,9 +81,9 @@ impl PartitionData {
         self.batches.iter().map(Bytes::len).sum()
     }
 
-    /// Drops the batches if they do not fit in `room`. A read always returns at least one batch,
-    /// but only the first partition of a response may exceed the limit. So a response is never
-    /// larger than the limit or its first batch, whichever is larger.
+    /// Drops the batches if they exceed `room`. A read always returns at least one batch, however
+    /// large, but only the first partition with data may exceed the response's size limit. A
+    /// response therefore exceeds the limit only if its very first batch does.
     fn within(mut self, room: usize, from: Offset) -> Self {
         if self.size_bytes() > room {
             self.batches.clear();
@@ -99,7 +100,7 @@ type Target = Arc<Partition>;
 pub struct FetchResponse {
     /// One result per partition, in request order.
     pub partitions: Vec<Result<PartitionData, Refusal>>,
-    /// Must be held until the batches are handed to the transport.
+    /// Memory reservation for the batches. It must be held until they are handed to the transport.
     pub permit: FetchPermit,
 }
 
@@ -117,14 +118,15 @@ pub(crate) async fn fetch(request: FetchRequest<Target>, budget: &FetchBudget) -
     }
     let waiting = ChangeWaiter::at(served(&request));
     loop {
-        // Register before reading, so that no append in between is missed.
+        // The waiter is registered before this read, so an append between the read and the wait is
+        // not missed.
         if let Some(fetched) = read_all(&request, budget, false).await {
             return fetched;
         }
         let woken = async {
             if request.min_bytes > 1 {
-                // Each attempt rereads the data that was not enough. So back off, which delays the
-                // response by at most a tenth.
+                // Each attempt reads the same data again, so pause between attempts. The pause is a
+                // tenth of the time waited so far, which adds at most 10 % to the latency.
                 sleep(began.elapsed() / 10).await;
             }
             waiting.woken().await;
@@ -139,7 +141,8 @@ fn served(request: &FetchRequest<Target>) -> impl Iterator<Item = &Partition> + 
     request.partitions.iter().flatten().map(|fetch| &*fetch.partition)
 }
 
-/// Returns the available data if it is enough, or if `force` is set.
+/// Reads all partitions. Returns `None` if the fetch should keep waiting for more data, which never
+/// happens if `force` is set.
 async fn read_all(
     request: &FetchRequest<Target>,
     budget: &FetchBudget,
@@ -194,14 +197,14 @@ async fn read_all(
     })
 }
 
-/// The largest size that a response could reach by waiting longer. A fetch does not wait for bytes
-/// that could never fit.
+/// The largest size that a fetch response could reach by waiting longer. It keeps a fetch from
+/// waiting for a `min_bytes` that its size limits do not allow.
 #[derive(Default)]
 struct ReachableSize {
-    /// Sum over all partitions of the bytes read if the next batch does not fit, otherwise of the
-    /// partition's limit.
+    /// Sum of the reachable sizes of all partitions. If a partition's next batch did not fit, its
+    /// reachable size is the bytes already read. Otherwise it is the partition's size limit.
     bytes: usize,
-    /// True if some partition's next batch may exceed the limit of the whole response.
+    /// True if a partition's read was cut short by the size limit of the whole response.
     is_full: bool,
 }
 
@@ -269,8 +272,8 @@ impl Partition {
         })
     }
 
-    /// Reads batches, skipping those emptied by compaction if others follow. Some Kafka clients
-    /// would request empty batches forever.
+    /// Reads batches. If all of them were emptied by compaction, skips ahead to later batches,
+    /// because some Kafka clients would fetch the same empty batches forever.
     async fn read_records(
         &self,
         from: Offset,

@@ -6,17 +6,18 @@ use std::time::Duration;
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-/// Maximum time that a fetch waits for memory. A longer wait means that other consumers are not
-/// reading their responses.
+/// Maximum time that a fetch waits for memory. If memory is unavailable for longer, other consumers
+/// are evidently not reading their responses.
 const MAX_WAIT: Duration = Duration::from_secs(1);
 
-/// Budget for the bytes in fetch responses, from the read until the transport takes them.
+/// Memory budget for fetch responses. A response counts against it from the time its batches are
+/// read until the transport takes them.
 #[derive(Debug)]
 pub(crate) struct FetchBudget {
     room: Arc<Semaphore>,
     bytes: u32,
-    /// Smallest reservation that timed out. Reset to [`u32::MAX`] once a reservation of that size
-    /// succeeds.
+    /// Size of the smallest reservation that timed out, in bytes. Reset to [`u32::MAX`] once a
+    /// reservation of at least that size succeeds.
     missing: AtomicU32,
 }
 
@@ -37,9 +38,9 @@ impl FetchBudget {
     }
 
     /// Reserves memory for a response of up to `bytes`. The wait is limited, so that consumers that
-    /// do not read their responses cannot block all others. After a timeout, the fetch reads only
-    /// one batch. Later fetches that need as much do the same without waiting, until memory is
-    /// available again.
+    /// do not read their responses cannot block all others. After a timeout, the permit allows only
+    /// one batch to be read. Until memory is available again, later reservations of that size or
+    /// more get such a permit without waiting.
     pub(crate) async fn reserve(&self, bytes: usize) -> FetchPermit {
         let requested = u32::try_from(bytes).unwrap_or(u32::MAX).min(self.bytes);
         let missing = self.missing.load(Ordering::Relaxed);

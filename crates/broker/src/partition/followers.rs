@@ -20,8 +20,8 @@ use super::state::{FollowerWaker, State};
 /// Maximum size of one partition's replication response, in bytes. A follower fetches only if it
 /// has this much disk space. A single batch may be larger.
 const RESPONSE_BYTES: usize = 1024 * 1024;
-/// Free space above the threshold that a paused follower needs to resume, in bytes. Two responses'
-/// worth, so that it does not pause again immediately.
+/// Free disk space that a paused follower needs beyond its threshold before it resumes fetching, in
+/// bytes. It is the size of two responses, so that the follower does not pause again immediately.
 pub(super) const RESUME_BYTES: usize = 2 * RESPONSE_BYTES;
 
 /// Batches being copied from a leader's log to a follower's.
@@ -49,7 +49,8 @@ impl CopiedBatches {
     }
 }
 
-/// Returns the [rest](emptied::rest) of a batch that compaction emptied.
+/// If `first` is a batch that compaction emptied and `from` lies inside it, returns the [part of
+/// the batch](emptied::rest) from that offset on.
 fn rest_of(first: &Bytes, from: Offset) -> Option<Bytes> {
     let batch = Batch::framed(first.clone()).ok()?;
     let rest = emptied::rest(&batch.info(), from).filter(|_| batch.header().record_count == 0)?;
@@ -70,7 +71,8 @@ impl Partition {
         let (response, effects) = state.replica_mut().follower_fetch(fetch, self.context.now())?;
         let must_wait = fetch.must_wait(&response);
         if response.batches().is_some() {
-            // Subscribe first, because the effects may need to wake this same stream.
+            // Subscribe the follower's stream before performing the effects, because they may need
+            // to wake that stream.
             state.subscribe(waker, must_wait);
         }
         self.perform(&mut state, effects);
@@ -117,12 +119,14 @@ impl Partition {
         }
     }
 
-    /// Returns the leader's progress, or `None` if this replica is not the leader.
+    /// Returns the leader epoch and the offsets that a leader reports to its followers, or `None`
+    /// if this replica is not the leader.
     pub fn progress(&self) -> Option<Progress> {
         self.state.lock().replica().progress()
     }
 
-    /// Returns this follower's reply to a query from the link to its leader.
+    /// Answers a query from the replication link, which asks what this follower needs to send to
+    /// its leader.
     pub fn link_reply(&self, query: LinkQuery) -> LinkReply {
         let mut state = self.state.lock();
         if state.is_deleted() {
@@ -140,9 +144,10 @@ impl Partition {
         }
     }
 
-    /// True if a follower may fetch. It may not while too much data is queued for writing or the
-    /// disk is full; the partition then notifies the link later. Even with a full disk it fetches
-    /// once from each leader, to learn about deletions.
+    /// True if this follower may fetch now. It must wait while too much data is queued for writing,
+    /// or while the disk is full. In both cases the partition notifies the replication link when
+    /// the wait is over. Even with a full disk, a follower fetches once from each new leader, so
+    /// that the leader starts reporting deletions to it.
     fn may_fetch(&self, state: &mut State) -> bool {
         let log = state.replica().log();
         let has_unwritten = log.written_end() < log.log_end();
@@ -169,8 +174,9 @@ impl Partition {
         self.context.fetching_paused.store(true, Ordering::Release);
     }
 
-    /// Resumes a follower that paused for lack of disk space, if there is enough beyond the
-    /// `promised_bytes` of other followers. Returns the number of bytes promised to this follower.
+    /// Resumes a follower that paused for lack of disk space, if there is now enough space.
+    /// `promised_bytes` is the space already set aside for other resumed followers. Returns the
+    /// number of bytes set aside for this follower.
     pub(crate) fn resume_fetching(self: &Arc<Self>, promised_bytes: usize) -> usize {
         let mut state = self.state.lock();
         if !state.resume_fetching() {
@@ -192,9 +198,10 @@ impl Partition {
         self.state.lock().follows() == Some(leader)
     }
 
-    /// Applies a leader's response: appends its batches or truncates the log. Returns true if the
-    /// follower may fetch again immediately. Otherwise the partition notifies the link when it may.
-    /// After an error, the caller fetches again later.
+    /// Applies a fetch response from the leader by appending its batches or truncating the log.
+    /// Returns true if the follower may fetch again immediately. If it returns false, the partition
+    /// notifies the replication link when the next fetch is allowed. After an error, the caller
+    /// must fetch again later.
     pub fn append_fetched(
         self: &Arc<Self>,
         leader_epoch: LeaderEpoch,
@@ -208,8 +215,9 @@ impl Partition {
         }
         let size = |batches: &Vec<BatchToAppend>| batches.iter().map(|batch| batch.bytes.len()).sum();
         let bytes: usize = response.batches().map_or(0, size);
-        // There was space at fetch time, but many other partitions fetched too. Batches that are
-        // not appended are fetched again. The rest of the response still applies.
+        // Check the disk space again, because other partitions may have used it up since this fetch
+        // was sent. If there is no room, drop the batches, which will be fetched again, but apply
+        // the rest of the response.
         let has_room = bytes == 0 || self.has_room_for(&state, bytes);
         if !has_room {
             response = response.map(|_| Vec::new());
@@ -249,7 +257,7 @@ impl Partition {
 /// Reason why a follower rejects a leader's response. Nothing was appended.
 #[derive(Debug, thiserror::Error)]
 pub enum FetchResponseError {
-    /// A batch is corrupt, or does not come from a log.
+    /// A batch is corrupt, or is not in the form in which a log stores it.
     #[error("a replicated batch is refused: {0}")]
     Batch(#[from] tidelog_record::BatchError),
     /// The response does not match the follower's log or epoch.

@@ -22,7 +22,8 @@ impl Partition {
     pub async fn high_watermark_above(&self, epoch: LeaderEpoch, seen: Offset) -> Result<Offset, Refusal> {
         let waiter = ChangeWaiter::at(iter::once(self));
         loop {
-            // Register before checking, so that no change in between is missed.
+            // The waiter is registered before this check, so a change between the check and the
+            // wait is not missed.
             let high_watermark = self.high_watermark(epoch)?;
             if high_watermark > seen {
                 return Ok(high_watermark);

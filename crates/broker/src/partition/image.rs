@@ -24,7 +24,8 @@ impl ReplicaManager {
         let mut applied = self.applied.lock();
         let exists = |id| self.partition(id).is_some();
         let Some(plan) = applied.plan(image, self.context.local, self.broker_epoch(), exists) else {
-            // The image was already applied, but the broker's session may have started since.
+            // No replica needs to change. Still notify the watchers, because the broker's session
+            // may have started since the image was last applied.
             self.context.serving.send_replace(());
             return Ok(());
         };
@@ -44,8 +45,8 @@ impl ReplicaManager {
         self.note_retention(applied.image().map(AsRef::as_ref), image);
         let is_first = applied.done(Arc::clone(image), &plan);
         self.serve(plan.broker_epoch);
-        // No client waits for this. If the process exits first, the topics are still listed as
-        // purged after the restart.
+        // Delete the logs last, because no client waits for that. If the process exits first, the
+        // metadata still lists the topics as purged, so the logs are deleted after the restart.
         for partition in gone {
             self.context.store.delete(partition.local)?;
         }
@@ -125,8 +126,8 @@ impl ReplicaManager {
     }
 }
 
-/// Applies a replica's registration, if the image has one. A deleted topic's registration has no
-/// leader.
+/// Applies the partition's state in `image` (leader, ISR and epochs) to the local replica, if the
+/// image has that partition. A partition of a deleted topic has no leader.
 fn apply_registration(partition: &Arc<Partition>, image: &ClusterImage, plan: &Plan) {
     if let Some(registration) = image.kept_partition(partition.id()) {
         let topic = image.topic(partition.id().topic_id);

@@ -97,9 +97,9 @@ impl ReplicaManager {
         }
     }
 
-    /// Records that the broker was registered under `epoch`. Only images from that epoch on give it
-    /// leaderships (R3), and it serves once such an image is applied. Leaderships from an earlier
-    /// registration end now.
+    /// Records that the broker has registered with the broker epoch `epoch`. It stops leading the
+    /// partitions that it led under an earlier registration. It serves again, and can become a
+    /// leader, only once it has applied a metadata image that includes the new registration (R3).
     pub fn registered(&self, epoch: BrokerEpoch) {
         if self.update_serving(|serving_state| serving_state.registered(epoch)) {
             self.each(|partition| partition.fence());
@@ -115,7 +115,8 @@ impl ReplicaManager {
         self.each(|partition| partition.fence());
     }
 
-    /// Records that an image for the registration `epoch` has been applied.
+    /// Records that a metadata image was applied that includes this broker's registration with
+    /// `epoch`.
     pub(crate) fn serve(&self, epoch: BrokerEpoch) {
         self.update_serving(|serving_state| serving_state.applied(epoch));
     }
@@ -155,9 +156,10 @@ impl ReplicaManager {
         self.registered.subscribe()
     }
 
-    /// Returns a watch that fires when the set of served partitions may have changed: an image was
-    /// applied, the broker was fenced or registered, or a new leader learned what is committed. A
-    /// paused process may resume serving without a notification, so wait only briefly.
+    /// Returns a watch that fires when the set of served partitions may have changed. That is the
+    /// case when a metadata image is applied, when the broker is fenced or registered, and when a
+    /// new leader learns which records are committed. A process that was paused may resume serving
+    /// without a notification, so callers should wait only with a short timeout.
     pub fn watch_serving(&self) -> watch::Receiver<()> {
         self.context.serving.subscribe()
     }
@@ -172,8 +174,8 @@ impl ReplicaManager {
         self.by_id.read().values().cloned().collect()
     }
 
-    /// Waits for write buffer space for a batch of `bytes`. This is the backpressure on producers.
-    /// A batch larger than the whole budget takes all of it.
+    /// Waits until the write buffer has space for a batch of `bytes`. This applies backpressure to
+    /// producers. A batch larger than the whole buffer reserves the whole buffer.
     pub async fn reserve(&self, bytes: usize) -> AppendPermit {
         let max = self.context.limits.unwritten_produce_bytes;
         let bytes = u32::try_from(bytes).unwrap_or(max).min(max);
@@ -209,7 +211,8 @@ impl ReplicaManager {
         done.map_err(|error| Refusal::new(ErrorCode::UnknownServerError, error.to_string()))
     }
 
-    /// Returns the partition to serve from, or the error for the client.
+    /// Returns this broker's replica of a partition, or a NOT_LEADER_OR_FOLLOWER error for the
+    /// client if there is none.
     pub fn target(&self, id: TopicIdPartition) -> Result<Arc<Partition>, Refusal> {
         self.partition(id).ok_or_else(|| {
             let message = "this broker has no replica of the partition; refresh metadata";

@@ -1,32 +1,38 @@
 //! The partition replicas of this broker: the driver of the `replica` crate.
 //!
-//! A [`Partition`] is a state machine under a briefly held mutex. Requests come from tokio, and
-//! progress from the store's threads. Each call into the machine performs its effects before
-//! releasing the lock. No effect waits for the disk: the store only enqueues, waiters are woken,
-//! and other work is handed to a task.
+//! A [`Partition`] is a state machine under a briefly held mutex. Requests come from tokio tasks,
+//! and write progress comes from the store's threads. Each call into the state machine performs its
+//! effects before releasing the lock. No effect waits for the disk: an effect only enqueues a
+//! write, wakes a waiter, or spawns a task.
 //!
 //! 1. [`ReplicaManager::append`] assigns offsets to a batch and enqueues it, in call order. It
 //!    returns a handle that waits for the acknowledgement, so many appends can be in flight.
-//! 2. The store reports to [`StoreEvents`]. *Written* data is sent to followers. *Durable* data
-//!    moves the high watermark, which acknowledges produce requests and wakes consumers' fetches.
+//! 2. The store reports its progress to [`StoreEvents`]. Once data is *written*, it is sent to
+//!    followers. Once it is *durable*, it can move the high watermark, which acknowledges produce
+//!    requests and wakes consumers' fetches.
 //! 3. [`ReplicaManager::apply_image`] creates and deletes replicas and changes their roles,
 //!    following the cluster metadata.
-//! 4. [`ReplicaManager::run`] does the periodic work: lagging followers, checkpoints and expiry.
+//! 4. [`ReplicaManager::run`] does the periodic work: detecting lagging followers, checkpointing
+//!    high watermarks and expiring producers.
 //!
 //! The manager owns the partitions, a partition owns the context, and the context owns the store.
-//! Everything else (store reports, lists, links) refers to partitions by id or weakly, so dropping
-//! the manager closes the store.
+//! Everything else (the store's listener, work lists, replication links) refers to partitions by id
+//! or by weak reference, so dropping the manager closes the store.
 //!
-//! - `manager`: the set of replicas; `store_events`: the store's reports
-//! - `image`: applies cluster metadata; `purged_index`: progress in deleting purged replicas
-//! - `partition`: one replica; `state`: the data under its lock, including waiting requests
+//! - `manager`: the set of replicas
+//! - `store_events`: receives the store's progress reports
+//! - `image`: applies cluster metadata
+//! - `purged_index`: progress in deleting the replicas of purged topics
+//! - `partition`: one replica
+//! - `state`: the data under a partition's lock, including waiting requests
 //! - `effects`: performs a replica's effects
 //! - `produce`, `fetch`, `high_watermark`, `offsets`, `delete_records`, `followers`: operations on
 //!   a partition
 //! - `context`: state shared by all partitions
-//! - `event_log`: logs an event on many partitions as one line
-//! - `timers`: the single timer
-//! - `retention`, `retention_schedule`: delete the start of logs that are too old or too large
+//! - `event_log`: summarizes an event on many partitions in one log line
+//! - `timers`: one timer for all partitions
+//! - `retention`, `retention_schedule`: delete the oldest records of logs that exceed their
+//!   retention
 //! - `compaction`: removes records that newer records have superseded
 
 mod compaction;

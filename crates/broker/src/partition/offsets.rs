@@ -59,8 +59,8 @@ impl Partition {
         Ok(state.replica().earliest_offset(None)?.0)
     }
 
-    /// Returns the log's largest epoch that is at most `epoch`, and its end offset. Returns `None`
-    /// for a future epoch.
+    /// Returns the largest leader epoch in the log that is at most `epoch`, together with the
+    /// offset at which it ends. Returns `None` if `epoch` is newer than the current leader epoch.
     pub fn end_of_epoch(
         &self,
         leader_epoch: Option<LeaderEpoch>,
@@ -156,13 +156,14 @@ impl Partition {
                 (Some(found), Some(later)) if found.1 < later.1 => Some(later),
                 (found, later) => found.or(later),
             };
-            // A batch header keeps the timestamp of a record that compaction removed, so an earlier
-            // batch may hold the newest remaining record.
+            // Keep searching before this batch. Its header may carry the timestamp of a record that
+            // compaction removed, so an earlier batch may hold the newest remaining record.
             until = from;
         }
     }
 
-    /// Folds `visit` over the batches from `next` on, until it breaks.
+    /// Folds `visit` over the batches from `next` to `until`, starting with the value `seen`. Stops
+    /// early if `visit` returns `Break`.
     async fn scan_batches<T: Send + 'static>(
         &self,
         mut next: Offset,
@@ -225,7 +226,8 @@ fn first_in(batch: Bytes, log_start: Offset, timestamp_ms: i64) -> Result<Option
     Ok(found)
 }
 
-/// Returns the batch's first record with the largest timestamp, or `before` if no record is newer.
+/// Returns the offset and timestamp of the batch's first record with the largest timestamp. Returns
+/// `before` instead if no record is newer than `before`.
 fn newest_in(
     batch: Bytes,
     log_start: Offset,
@@ -242,8 +244,8 @@ fn newest_in(
     Ok(newest)
 }
 
-/// Calls `visit` with the offset and timestamp of each undeleted record at or after `timestamp_ms`,
-/// until it breaks.
+/// Calls `visit` with the offset and timestamp of each record that is at or above `log_start` and
+/// not older than `timestamp_ms`. Stops early if `visit` returns `Break`.
 fn each_since(
     batch: Bytes,
     log_start: Offset,

@@ -104,7 +104,7 @@ impl Partition {
     }
 
     /// Checkpoints the high watermark. Also notifies the retention schedule, because the newly
-    /// committed data may expire later.
+    /// committed records will need a retention check.
     pub(super) fn checkpoint(&self) {
         let mut state = self.state.lock();
         let Some(high_watermark) = state.checkpoint() else {
@@ -126,8 +126,8 @@ impl Partition {
     /// Fails all pending requests and takes the partition out of service.
     pub(super) fn retire(&self) {
         let mut state = self.state.lock();
-        // Make the link to the leader query this partition once more, so that it drops the
-        // partition.
+        // Queue a fetch, so that the replication link queries this partition once more, finds it
+        // deleted, and forgets it.
         self.notify_leader(&state, LinkWork::Fetch);
         self.context.retention.schedule.lock().forget(self.id);
         state.deleted(&deleted_meanwhile());
@@ -140,7 +140,7 @@ impl Partition {
         self.state.lock().fenced(&indeterminate(message));
     }
 
-    /// Refuses clients while the broker is fenced, and once the partition is deleted.
+    /// Fails if the broker is fenced or the partition has been deleted.
     pub(super) fn check(&self, state: &State) -> Result<(), Refusal> {
         self.context.check_serving()?;
         self.check_exists(state)

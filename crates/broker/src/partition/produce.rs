@@ -28,7 +28,7 @@ pub struct Produce {
     pub batch: Batch,
     /// The required acknowledgement level.
     pub acks: Acks,
-    /// The producer's behaviour if the partition has no state for it.
+    /// Determines how the batch is treated if the partition has no sequence state for its producer.
     pub if_forgotten: IfForgotten,
     /// Selects the free disk space threshold that applies.
     pub purpose: DiskUse,
@@ -59,7 +59,8 @@ pub struct ProduceCompletion {
 }
 
 impl ProduceCompletion {
-    /// Returns the position that the batch has if it is acknowledged.
+    /// Returns the offsets assigned to the batch. They are final only once the batch is
+    /// acknowledged.
     pub fn produced(&self) -> AppendInfo {
         self.produced
     }
@@ -87,8 +88,9 @@ impl ProduceCompletion {
 
 impl Partition {
     /// Assigns offsets to a batch and enqueues it without waiting. Batches are stored in call
-    /// order. An error means that nothing was appended, except for
-    /// NOT_ENOUGH_REPLICAS_AFTER_APPEND, which means that an earlier call appended the batch.
+    /// order. After an error, this call has appended nothing. The error
+    /// NOT_ENOUGH_REPLICAS_AFTER_APPEND means that the batch is a duplicate that an earlier call
+    /// already appended.
     pub fn append(self: &Arc<Self>, produce: Produce) -> Result<ProduceCompletion, Refusal> {
         let request = AppendRequest {
             leader_epoch: produce.leader_epoch,

@@ -1,13 +1,14 @@
 //! The driver of [retention](tidelog_replica::retention). It checks only the logs that this broker
 //! leads, and only when they are due.
 //!
-//! 1. A partition is scheduled when this broker becomes its leader, when its topic's retention
-//!    changes, and when its high watermark moves.
+//! 1. A partition is scheduled for a check when this broker becomes its leader, when its topic's
+//!    retention settings change, and when its high watermark moves.
 //! 2. [`ReplicaManager::retain`] checks the due logs one at a time, on the blocking pool. The
-//!    topic's policy is read from the latest image each time.
-//! 3. A round ends after [`ROUND_CHECKS`] logs or [`ROUND_BYTES`] deleted bytes. The next round
-//!    waits for [`ROUND_PAUSE`], to leave disk bandwidth for reads and writes. It does not wait
-//!    while produce requests are refused for lack of space.
+//!    topic's policy is read from the latest metadata image each time.
+//! 3. A round of checks ends after [`ROUND_CHECKS`] logs or [`ROUND_BYTES`] deleted bytes. After a
+//!    round that reached the byte limit, the driver pauses for [`ROUND_PAUSE`] to leave disk
+//!    bandwidth for reads and writes. The pause is skipped while produce requests are refused for
+//!    lack of space.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -26,7 +27,8 @@ use super::retention_schedule::DeletedBytes;
 use crate::clock::WallClock;
 use crate::ticks;
 
-/// Maximum number of bytes deleted per round. The last log may exceed it by one step.
+/// Number of deleted bytes after which a round of retention checks ends. The deletion in the last
+/// log checked may take the total above this limit.
 const ROUND_BYTES: u64 = 4 * 1024 * 1024 * 1024;
 /// Maximum number of logs checked per round.
 const ROUND_CHECKS: usize = 1000;
@@ -119,7 +121,8 @@ impl ReplicaManager {
 
     /// Schedules the logs of topics whose retention settings have changed.
     pub(super) fn note_retention(&self, before: Option<&ClusterImage>, image: &ClusterImage) {
-        // With the first image, becoming leader has already scheduled every led partition.
+        // Nothing to do for the first image: every partition that this broker leads was already
+        // scheduled when the broker became its leader.
         let Some(before) = before else { return };
         let topics = image.topics_with_changed_retention(before);
         let mut schedule = self.context.retention.schedule.lock();
@@ -130,8 +133,8 @@ impl ReplicaManager {
         }
     }
 
-    /// Returns the policy from the latest image. Waits for an image that is being applied, because
-    /// that image may have made this broker the leader.
+    /// Returns the topic's retention policy from the latest metadata image. If an image is being
+    /// applied, waits for it, because it may be the image that made this broker the leader.
     fn retention_of(&self, id: TopicIdPartition) -> Policy {
         let applied = self.applied.lock();
         let topic = applied.image().and_then(|image| image.topic(id.topic_id));
@@ -143,8 +146,8 @@ impl Partition {
     /// Deletes the data that has expired at `moment` if this broker leads the log. Blocks.
     fn apply_retention(self: &Arc<Self>, policy: Policy, moment: Moment) -> Result<Plan, Refusal> {
         let nothing = |next| Plan { expired: None, next };
-        // Read the bounds before the log's age data, so that the age data covers everything
-        // committed.
+        // Read the high watermark before reading the append times from the store, so that the
+        // append times cover every committed record.
         let Some(bounds) = self.state.lock().replica().expires() else {
             return Ok(nothing(None));
         };

@@ -10,9 +10,9 @@ use tidelog_types::LocalPartition;
 use super::context::Hooks;
 use super::partition::Partition;
 
-/// The store's listener. It is created before the store, which is created before the
-/// [`ReplicaManager`](super::ReplicaManager). It holds partitions and hooks weakly, because they
-/// own the store, and the store owns this listener.
+/// Listener for the store's progress reports. It is created first, then the store, then the
+/// [`ReplicaManager`](super::ReplicaManager). It holds only weak references to the partitions and
+/// hooks, to avoid a cycle: they own the store, and the store owns this listener.
 #[derive(Default)]
 pub struct StoreEvents {
     by_local: RwLock<HashMap<LocalPartition, Weak<Partition>>>,
@@ -58,8 +58,9 @@ impl StoreEvents {
     }
 }
 
-/// Drops a partition reference on a store thread. The last reference may also own the store, and
-/// dropping the store joins its threads. So the last reference is dropped on a new thread.
+/// Drops a partition reference safely from one of the store's threads. Dropping the last reference
+/// may drop the store, which joins the store's threads and would deadlock here. So the last
+/// reference is dropped on a new thread.
 fn release(partition: Arc<Partition>) {
     if let Some(last) = Arc::into_inner(partition) {
         std::thread::spawn(move || drop(last));

@@ -77,7 +77,7 @@ impl DiskRoom for TestDisk {
     fn consume(&self, _: usize) {}
 }
 
-/// Placeholder type for a dangling follower stream.
+/// Type for an empty `Weak`, used where a test needs no follower stream.
 struct NoStream;
 
 impl FollowerWaker for NoStream {
@@ -254,8 +254,8 @@ impl Rig {
         self.apply();
     }
 
-    /// Simulates a follower that fetches from `end`, with its last batch in `epoch` and everything
-    /// before `end` durable.
+    /// Simulates a fetch from a follower whose log is durable up to `end`, and whose last batch has
+    /// the leader epoch `epoch`.
     pub(crate) fn caught_up(&self, id: TopicIdPartition, follower: u32, epoch: LeaderEpoch, end: Offset) {
         let follower = self.incarnation(follower);
         let partition = self.partition(id);

@@ -221,7 +221,8 @@ async fn follower_pauses_on_full_disk_and_resumes() {
     rig.manager.connect(Arc::clone(&queued) as _);
     let id = rig.topic("t", 2, 2);
     let partition = rig.partition(id);
-    // The leaders' disks are full and this one nearly is. Data that they accepted is still copied.
+    // This disk is too full for produce requests, as the leader's may be. The follower still
+    // replicates the data that the leader accepted.
     rig.disk.refuse(&[DiskUse::Produce]);
     assert!(fetched(&partition, Vec::new(), 0));
 
@@ -260,7 +261,8 @@ async fn paused_followers_resume_only_as_space_allows() {
     assert_eq!(queued.0.lock().len(), 3, "the last one waits for its turn alone");
 }
 
-/// Other topics' replication backlog takes no space from groups.
+/// Replication of ordinary topics stops first, so that it cannot use up the disk space kept for
+/// consumer groups.
 #[tokio::test]
 async fn offsets_topic_follower_pauses_last() {
     let mut rig = Rig::new();
@@ -281,7 +283,8 @@ async fn offsets_topic_follower_pauses_last() {
     assert_eq!(*queued.0.lock(), [(broker(2), id)]);
 }
 
-/// Deletions are the way to free space.
+/// A follower with a full disk must still learn about deletions, because they are how it frees
+/// space.
 #[tokio::test]
 async fn paused_follower_learns_deletions_from_each_leader() {
     let mut rig = Rig::new();
@@ -395,8 +398,8 @@ async fn dropping_manager_drops_store() {
     assert!(store.upgrade().is_none());
 }
 
-/// Blocks the thread on which a partition reports a durable end, and reports the thread that drops
-/// it.
+/// Blocks the thread on which a partition reports its durable end. When dropped, sends the id of
+/// the dropping thread.
 struct BlockingLinks {
     reached: mpsc::Sender<()>,
     go_on: Mutex<mpsc::Receiver<()>>,
@@ -418,7 +421,7 @@ impl Drop for BlockingLinks {
     }
 }
 
-/// Dropping a store joins its threads, so it must not happen on one of them.
+/// Dropping a store joins its threads, so the store must not be dropped on one of those threads.
 #[tokio::test]
 async fn store_is_never_dropped_on_its_own_thread() {
     let mut rig = Rig::new();

@@ -60,7 +60,7 @@ impl ReplicaManager {
     }
 
     fn log_events(&self, now: Duration) {
-        // While an image is being applied, more events may follow, so wait.
+        // Do not log while a metadata image is being applied, because it may cause more events.
         let Some(applied) = self.applied.try_lock() else {
             return;
         };
@@ -70,8 +70,8 @@ impl ReplicaManager {
         }
     }
 
-    /// Resumes the followers that paused on a full disk, once there is space. A follower that
-    /// pauses after the flag was cleared sets it again.
+    /// Resumes the followers that paused on a full disk, once there is space. Clears the
+    /// `fetching_paused` flag first; any follower that has to pause again sets the flag again.
     pub(crate) fn resume_fetching(&self) {
         let context = &self.context;
         if context.fetching_paused.load(Ordering::Acquire)

@@ -34,7 +34,8 @@ pub(crate) struct Link {
     local: BrokerId,
     manager: Weak<ReplicaManager>,
     broker_epoch: watch::Receiver<Option<BrokerEpoch>>,
-    /// Partitions take this lock while holding their own. Never call a partition while holding it.
+    /// The link's state machine. Partitions take this lock while holding their own lock, so calling
+    /// a partition while holding this one could deadlock.
     machine: Mutex<Machine>,
     queued: Notify,
     started: Instant,
@@ -214,8 +215,8 @@ impl Link {
                 continue;
             };
             let Some(partition) = self.partition(id) else {
-                // The partition was deleted locally. The link queries it once more, gets no reply,
-                // and drops it.
+                // The partition was deleted locally. The link will query it once more, find it
+                // missing, and forget it.
                 self.machine
                     .lock()
                     .fetch_outcome(id, FetchOutcome::Silent, self.now());
@@ -238,8 +239,8 @@ impl Link {
                 continue;
             };
             let progress = wire::progressed(&progress);
-            // A progress message does not answer a fetch. The fetch that waits at the leader stays
-            // pending.
+            // A progress message is not a fetch response, so the link's state is not updated. The
+            // fetch that is waiting at the leader stays pending.
             let _ = partition.append_fetched(progress.leader_epoch, progress.into());
         }
     }
@@ -264,7 +265,8 @@ impl Link {
         outcome
     }
 
-    /// Resolves a partition in a message, if it follows this leader.
+    /// Parses the partition named in a message. Returns `None` unless that partition is replicated
+    /// over this link.
     fn member(&self, topic_id: &[u8], partition: u32) -> Option<TopicIdPartition> {
         let id = wire::partition(topic_id, partition)?;
         self.machine.lock().has(id).then_some(id)

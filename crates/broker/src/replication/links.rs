@@ -14,8 +14,9 @@ use tokio_util::task::TaskTracker;
 use super::link::Link;
 use crate::partition::{FollowerLinks, ReplicaManager};
 
-/// One link for each broker that leads a partition followed here. Links are created on demand and
-/// never removed, since their number is bounded by the number of brokers.
+/// The replication links, one for each broker that leads a partition that this broker follows.
+/// Links are created on demand and never removed, since their number is bounded by the number of
+/// brokers.
 pub struct Links {
     manager: Weak<ReplicaManager>,
     peers: PeerPool,

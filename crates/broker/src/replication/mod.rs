@@ -4,12 +4,13 @@
 //! [`tidelog_replica::link`] (follower side) and [`tidelog_replica::feed`] (leader side) decide
 //! which messages to send and when. This module drives them:
 //!
-//! 1. A follower partition queues itself with [`Links`]. When the stream has capacity, the link to
-//!    its leader collects the partition's request.
-//! 2. The leader's [`ReplicationService`] gets the fetch results from the partitions. Disk reads
-//!    run beside the stream.
-//! 3. The follower enqueues the received batches and fetches again immediately, ahead of its own
-//!    disk. It reports its durable offset separately, as soon as that moves.
+//! 1. A follower partition that has something to send notifies [`Links`]. When the stream to its
+//!    leader has capacity, the link asks the partition for its request.
+//! 2. The leader's [`ReplicationService`] gets the fetch results from its partitions. Disk reads
+//!    run in separate tasks, so they do not block the stream.
+//! 3. The follower enqueues the received batches and fetches again immediately, without waiting for
+//!    its own disk. It reports its durable offset in a separate message whenever that offset
+//!    advances.
 //!
 //! - `link`: the follower's side of a stream
 //! - `links`: the set of all links

@@ -22,8 +22,8 @@ const OUTBOUND_MESSAGES: usize = 2;
 /// Serves followers' streams.
 pub struct ReplicationService {
     manager: Arc<ReplicaManager>,
-    /// Describes the stalled operation while the disk is stalled. Followers must then find another
-    /// leader.
+    /// While the disk is stalled, holds a description of the stalled operation. Replication streams
+    /// are closed during a stall, because followers must find another leader.
     hanging: watch::Receiver<Option<String>>,
     /// Ends every stream.
     stop: CancellationToken,

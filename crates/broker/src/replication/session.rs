@@ -26,7 +26,8 @@ pub(crate) struct Session {
     manager: Arc<ReplicaManager>,
     peer: Peer,
     myself: Weak<Self>,
-    /// Partitions take this lock while holding their own. Never call a partition while holding it.
+    /// The stream's state machine. Partitions take this lock while holding their own lock, so
+    /// calling a partition while holding this one could deadlock.
     feed: Mutex<Feed<CopiedBatches>>,
     /// Notified when there may be a response or progress to send.
     woken: Notify,
@@ -100,8 +101,8 @@ impl Session {
 
     async fn send_responses(&self, outbound: &Outbound) {
         loop {
-            // Reserve capacity first. While the stream is full, the next response grows instead of
-            // more responses queueing up.
+            // Reserve capacity before building the message. While the stream is full, pending work
+            // then accumulates into one larger response instead of several queued ones.
             let Ok(room) = outbound.reserve().await else {
                 return;
             };
@@ -145,7 +146,8 @@ impl Session {
             .then_some(proto::ReplicaFetchResponse { answers, progress })
     }
 
-    /// A separate function, so that the feed lock is released before the partition is called.
+    /// Takes the next fetch from the feed. This is a separate function so that the feed's lock is
+    /// released before the caller calls the partition.
     fn next_fetch(&self) -> Option<(TopicIdPartition, FollowerFetch)> {
         self.feed.lock().next_fetch()
     }

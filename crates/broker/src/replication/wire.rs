@@ -101,7 +101,8 @@ pub(crate) fn answer(answer: PartitionResponse<CopiedBatches>) -> proto::Replica
             batches: found,
             progress,
         }) => batches(progress, found),
-        // Progress is normally sent separately. As a fetch response, it is one without batches.
+        // Progress is normally sent in its own message. As the result of a fetch, it is encoded as
+        // an empty list of batches.
         Ok(FetchResult::Progress(progress)) => batches(progress, CopiedBatches::default()),
         Ok(FetchResult::Diverging(diverging)) => ProtoResult::Diverging(proto::ReplicaDiverging {
             epoch: diverging.epoch.0,

@@ -1,5 +1,5 @@
-//! The addresses that a broker has bound. A program that started it on port 0 finds the actual
-//! ports here.
+//! The addresses that a broker has bound. A program that starts a broker on port 0 can find the
+//! actual ports here.
 
 use std::collections::BTreeMap;
 use std::path::Path;

@@ -93,8 +93,9 @@ async fn bind(what: &str, address: &str) -> Result<(TcpListener, String), StartE
     Ok((socket, bound))
 }
 
-/// Describes where browsers can reach the HTTP listener. They cannot open a wildcard address, and a
-/// container's port is often published under another number.
+/// Describes, for an error message, where a browser can reach the HTTP listener. For a wildcard
+/// address it gives no URL, because a browser cannot open such an address and a container's port is
+/// often published under another number.
 fn for_browsers(http: &str) -> String {
     match http.parse::<SocketAddr>() {
         Ok(address) if address.ip().is_unspecified() => format!(

@@ -13,13 +13,13 @@ use super::StartError;
 
 /// Directory mode that denies all access to other users.
 const PRIVATE: u32 = 0o700;
-/// The metadata directories. Their entries are synced, so that a crash cannot lose the votes, or
-/// the snapshots that replace the purged metadata log.
+/// The metadata directories. They are created durably, so that a crash cannot lose the Raft votes,
+/// or the snapshots that replace the purged metadata log.
 const FOLDERS: [&str; 3] = ["metadata", "metadata/db", "metadata/snapshots"];
 
-/// Creates the missing parts of a data directory. If this process's user owns the directory, it is
-/// made private, because other users must not read records or metadata. A directory owned by
-/// another user, as orchestrators mount them, is left unchanged but must be writable.
+/// Creates the missing parts of a data directory. If this process's user owns the directory, its
+/// mode is set to 0700, because other users must not read records or metadata. A directory owned by
+/// another user, such as a volume mounted by an orchestrator, keeps its mode but must be writable.
 pub(super) fn make(data_dir: &Path) -> Result<(), StartError> {
     let failed = |source| StartError::DataDir {
         path: data_dir.to_owned(),

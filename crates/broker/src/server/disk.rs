@@ -1,15 +1,15 @@
 //! Free disk space, which is measured periodically and checked on every append.
 //!
-//! *Room* is the free space, minus what the store still needs for accepted data
-//! ([`Space::owed_bytes`]), minus what was admitted since the last measurement. So a fast producer
-//! cannot use up the reserve between two measurements. There are four thresholds:
+//! *Room* is the measured free space, minus the space that the store still needs for accepted data
+//! ([`Space::owed_bytes`]), minus the writes admitted since that measurement. The last term keeps a
+//! fast producer from using up the reserve between two measurements. As the room shrinks, it
+//! crosses four thresholds:
 //!
 //! ```text
-//!   room  ──────────────▶ falls
-//!   the reserve     clients' records are refused
-//!   4/8 of it       replicas of topics stop copying
-//!   3/8             what groups write is refused
-//!   2/8             no replica copies anything
+//! 1. At the full reserve, produce requests are refused.
+//! 2. At 1/2 of the reserve, followers of ordinary topics stop fetching.
+//! 3. At 3/8 of the reserve, consumer groups' writes are refused.
+//! 4. At 1/4 of the reserve, all followers stop fetching.
 //! ```
 //!
 //! A filesystem can also run out of inodes. The last [`RESERVE_FILES`] inodes count as the reserve,
@@ -35,11 +35,11 @@ const INTERVAL: Duration = Duration::from_secs(1);
 /// `MAX_DEFAULT_RESERVE_BYTES`.
 const RESERVE_PART: u64 = 20;
 const MAX_DEFAULT_RESERVE_BYTES: u64 = 2 * 1024 * 1024 * 1024;
-/// Number of inodes in the reserve. The broker creates few files at a time, so other programs may
-/// use the rest.
+/// Number of free inodes that are kept in reserve. A small number is enough, because the broker
+/// creates few files at a time. Other programs may use all the other inodes.
 const RESERVE_FILES: u64 = 256;
-/// A byte may be written to the write-ahead log and again to a key or blob file before the log is
-/// deleted.
+/// Disk space counted for each appended byte. A byte may be on disk twice for a while: in RocksDB's
+/// write-ahead log, and in the key or blob file that is written before that log is deleted.
 const WRITES_PER_BYTE: u64 = 2;
 
 /// Measures the data directory's filesystem. May block.
@@ -66,10 +66,10 @@ struct DiskStats {
     total: AtomicU64,
     /// Number of free inodes.
     free_files: AtomicU64,
-    /// The value of `taken` at which no room is left. Keeping it as one number lets an append
-    /// check for room without a consistent read of two values.
+    /// The value of `taken` at which no room is left, so the room is `ceiling - taken`. A
+    /// measurement updates only this value, so an append never has to read two values consistently.
     ceiling: AtomicU64,
-    /// Total space ever consumed by appends.
+    /// Running total of the space that appends have consumed since the broker started.
     taken: AtomicU64,
 }
 
@@ -89,7 +89,8 @@ impl DiskHandle {
         self.stats.total.load(Ordering::Relaxed)
     }
 
-    /// Returns the room below which produce requests are refused, in bytes.
+    /// Returns the size of the reserve, in bytes. Produce requests are refused once the available
+    /// space falls to this size.
     pub(super) fn reserve_bytes(&self) -> u64 {
         self.reserve_bytes
     }
@@ -120,8 +121,8 @@ impl DiskHandle {
         }
     }
 
-    /// Stores a new measurement. `taken_bytes` was read before the measurement, so that concurrent
-    /// appends count twice rather than not at all.
+    /// Stores a new measurement. `taken_bytes` must have been read before the measurement, so that
+    /// an append during the measurement is counted twice rather than missed.
     fn note(&self, space: Space, taken_bytes: u64) {
         let free_files = space.free_files.unwrap_or(u64::MAX);
         let mut room = space.free_bytes.saturating_sub(space.owed_bytes);
@@ -155,8 +156,8 @@ impl DiskRoom for DiskHandle {
 }
 
 impl DiskWatch {
-    /// Creates the watch and takes the first measurement. If that fails, the filesystem counts as
-    /// empty until a measurement succeeds.
+    /// Creates the watch and takes the first measurement. If that fails, free space is assumed to
+    /// be unlimited until a measurement succeeds.
     pub(super) async fn new(
         probe: impl Fn() -> io::Result<Space> + Send + Sync + 'static,
         reserve_bytes: Option<u64>,
@@ -169,8 +170,8 @@ impl DiskWatch {
             owed_bytes: 0,
             total_bytes: u64::MAX,
         });
-        // Use the total size, not the free space, which would shrink the reserve with every start
-        // on a full disk.
+        // Base the default reserve on the total size. If it were based on the free space, it would
+        // shrink with every restart on a full disk.
         let default = (space.total_bytes / RESERVE_PART).min(MAX_DEFAULT_RESERVE_BYTES);
         let handle = DiskHandle {
             stats: Arc::default(),
@@ -191,7 +192,8 @@ impl DiskWatch {
             log_threshold(logged, &self.handle);
         }
         while stop.run_until_cancelled(ticks.tick()).await.is_some() {
-            // Appends between two measurements can also cross a threshold, which is logged too.
+            // Thresholds are checked below even if the measurement fails, because appends alone can
+            // cross one.
             let before = self.handle.taken_so_far();
             match stop.run_until_cancelled(measure(&self.probe)).await {
                 Some(Some(space)) => self.handle.note(space, before),
@@ -227,7 +229,7 @@ const MARKS: [(DiskUse, &str); 4] = [
     ),
 ];
 
-/// Returns the number of [`MARKS`] that the room has fallen to.
+/// Returns how many of the thresholds in [`MARKS`] have been reached.
 fn passed(handle: &DiskHandle) -> usize {
     let is_passed = |(purpose, _): &&(DiskUse, &str)| !handle.admits(*purpose, 0);
     MARKS.iter().filter(is_passed).count()

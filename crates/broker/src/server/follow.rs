@@ -37,8 +37,8 @@ pub(super) fn start(tasks: &TaskTracker, bring_up: BringUp, disk: DiskWatch, sto
     let (metadata, fatal) = (bring_up.metadata.clone(), bring_up.fatal.clone());
     let token = bring_up.stopping.clone();
     tasks.spawn(async move {
-        // Both may be ready when this is polled. In that case the broker stopped its metadata
-        // service itself.
+        // The metadata failure and the cancellation may both be ready at once. Then the failure is
+        // not fatal, because the broker stopped its metadata service itself.
         if let Some(reason) = token.run_until_cancelled(metadata.failed()).await
             && !token.is_cancelled()
         {
@@ -58,7 +58,8 @@ pub(super) fn start(tasks: &TaskTracker, bring_up: BringUp, disk: DiskWatch, sto
 impl BringUp {
     async fn run(self) {
         if let Err(reason) = self.enter().await {
-            // A broker that is shutting down stops its metadata service itself.
+            // The failure is expected during shutdown, because the broker then stops its own
+            // metadata service.
             if !self.stopping.is_cancelled() {
                 self.fatal.fail(reason);
             }
@@ -112,8 +113,9 @@ impl BringUp {
         }
     }
 
-    /// Upgrades the data directory's format once no broker can be downgraded any more. After an I/O
-    /// error, the store keeps its format and the upgrade is retried on the next metadata change.
+    /// Switches the data directory to the log file format once the cluster's feature level allows
+    /// it, which is when no broker can be downgraded any more. After an I/O error, the store keeps
+    /// its old format and the switch is retried on the next metadata change.
     async fn follow_level(&self, image: &ClusterImage, has_warned: &mut bool) -> Result<(), String> {
         if self.store.uses_log_files() || !level::uses_log_files(image) {
             return Ok(());
@@ -153,8 +155,8 @@ impl BringUp {
         *registered = epoch;
     }
 
-    /// Updates the groups' view of topics first, so that it is as new as any leadership in the same
-    /// image.
+    /// Updates the topics that the group coordinators see. Call this before applying `image` to the
+    /// replicas, so that a coordinator started by that image sees its topics.
     fn note_topics(&self, image: &ClusterImage) {
         let topics = topics_of(image);
         self.topics.send_if_modified(|known| {

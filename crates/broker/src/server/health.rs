@@ -78,11 +78,12 @@ impl Health for HealthChecker {
 
     fn since_contact(&self) -> Option<Duration> {
         if self.metadata.is_leader() {
-            // A leader answers its own heartbeats for a while after losing its quorum, so use the
-            // last quorum acknowledgement instead.
+            // The metadata leader keeps answering its own heartbeats for a while after losing its
+            // quorum, so use the last acknowledgement from a quorum instead.
             return self.metadata.since_quorum_ack();
         }
-        // Without a leader, contact with the previous one means nothing.
+        // If there is currently no metadata leader, report no contact, however recent the contact
+        // with the previous leader was.
         self.metadata.leader()?;
         self.registration.get()?.self_fence().since_last_ack()
     }

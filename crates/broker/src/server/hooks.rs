@@ -60,8 +60,9 @@ struct BrokerHooks {
     groups: GroupsSlot,
 }
 
-/// Creates the hooks. The registration and the groups are created after the replicas, so they are
-/// passed as cells.
+/// Creates the hooks. The broker's registration and the group coordinators do not exist yet,
+/// because they are created after the replicas. They are therefore passed as `OnceLock`s that are
+/// filled later.
 pub(super) fn hooks(
     metadata: &Metadata,
     fatal: &Fatal,

@@ -94,9 +94,10 @@ impl ListenerFactory {
         )
     }
 
-    /// Builds a Kafka listener. Some clients connect long before their first request, and read
-    /// responses only when their application polls. So both timeouts equal the idle timeout.
-    /// `routes` handles gRPC clients that connect by mistake.
+    /// Builds a Kafka listener. Its first-request timeout and response timeout are both as long as
+    /// the idle timeout, because some clients connect long before their first request, and read
+    /// responses only when their application polls. `routes` handles gRPC clients that connect by
+    /// mistake.
     pub(super) fn for_kafka(
         &self,
         name: &str,
@@ -138,7 +139,8 @@ impl ListenerFactory {
         )
     }
 
-    /// Serves health and metrics, from before the store is opened until the token is cancelled.
+    /// Starts serving health and metrics. This is called before the store is opened, and serves
+    /// until `stop` is cancelled.
     pub(super) fn serve_http(
         &self,
         config: &Config,

@@ -81,7 +81,7 @@ const DRAIN_TIMEOUT: Duration = Duration::from_secs(15);
 const STEP_TIMEOUT: Duration = Duration::from_secs(5);
 /// Polling interval while waiting for readiness.
 const READY_INTERVAL: Duration = Duration::from_millis(20);
-/// Time that streams get to end on their own.
+/// Time that open streams are given to end on their own during shutdown.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Error from starting a broker.
@@ -299,15 +299,16 @@ impl Server {
             .unwrap_or_else(|| "the broker's tasks ended".to_owned())
     }
 
-    /// Describes the stalled operation if this broker's disk is stalled. Closing the databases
-    /// would then block forever.
+    /// If this broker's disk is stalled, returns a description of the stalled operation. In that
+    /// case the databases must not be closed, because closing would block forever.
     pub fn hangs_on(&self) -> Option<String> {
         self.hanging.borrow().clone()
     }
 
-    /// Shuts down gracefully (R11): hands over leaderships, ends client streams, leaves the cluster
-    /// and marks the directory clean. Without a metadata leader, as when the last broker of a
-    /// cluster stops, it skips the handover and does not wait.
+    /// Shuts down gracefully (R11): hands over partition leaderships, ends client streams, leaves
+    /// the cluster, and marks the data directory as cleanly closed. If there is no metadata leader,
+    /// for example because this is the last running broker, the handover is skipped without
+    /// waiting.
     pub async fn shutdown(self) {
         self.stopping.cancel();
         let registration = self.registration.get();
@@ -334,10 +335,11 @@ impl Server {
         self.stop().await;
     }
 
-    /// Stops all brokers of a process cleanly but without a handover, since none is left to take
-    /// over.
+    /// Cleanly stops all brokers that run in one process. Leaderships are not handed over, because
+    /// no broker is left to take them.
     pub async fn stop_together(servers: Vec<Self>) {
-        // Further traffic between the brokers would only cause warnings.
+        // Stop all heartbeats first. Further traffic between the stopping brokers would only cause
+        // warnings.
         for server in &servers {
             server.metadata.stop_heartbeats();
         }
@@ -351,9 +353,10 @@ impl Server {
         self.close().await;
     }
 
-    /// Stops immediately after [`failed`](Self::failed): stops serving, hands nothing over, and
-    /// closes the databases. If the process exited while a database was still closing on another
-    /// thread, the destruction of RocksDB's statics would crash it.
+    /// Stops the broker immediately after [`failed`](Self::failed) has returned. It stops serving
+    /// and closes the databases, without handing over leaderships. The process must not exit before
+    /// this completes: if a database is still closing on another thread, the destruction of
+    /// RocksDB's static objects crashes the process.
     pub async fn abandon(self) {
         self.stop_clients.cancel();
         self.replicas.fence();
@@ -402,8 +405,8 @@ struct StartupResources {
 }
 
 impl StartupResources {
-    /// Binds the listeners and opens the store. The HTTP listener serves from here on, until the
-    /// token is cancelled.
+    /// Binds the listeners and opens the store. Also starts the HTTP listener, which serves until
+    /// `stop` is cancelled.
     async fn open(
         config: &Config,
         files: &OpenFiles,
@@ -507,7 +510,8 @@ fn registration_config(
     }
 }
 
-/// Starts the group coordinators. Also returns the sender for their view of topics.
+/// Starts the group coordinators. Also returns the sender through which they receive topic metadata
+/// updates.
 fn start_groups(
     config: &Config,
     metadata: &Metadata,

@@ -44,8 +44,8 @@ pub(super) async fn log_changes(health: Arc<dyn Health>, started: Instant, stopp
     }
 }
 
-/// Waits until the broker has caught up with the metadata for the first time. Until then, its
-/// metadata dates from before its last stop.
+/// Waits until the broker has caught up with the metadata for the first time since it started.
+/// Until then, it has only the metadata that it stored before its last shutdown.
 pub(super) async fn caught_up(registration: &OnceLock<Registration>) {
     let registration = loop {
         match registration.get() {
@@ -57,8 +57,9 @@ pub(super) async fn caught_up(registration: &OnceLock<Registration>) {
     let _ = registration.status().wait_for(|status| !status.fenced).await;
 }
 
-/// Awaits a step that needs the metadata leader. Returns `None` if there has been no leader for so
-/// long that no response is expected, as when the last broker of a cluster stops.
+/// Awaits a shutdown step that needs the metadata leader. Gives up and returns `None` once there
+/// has been no contact with a leader for `HEARTBEATS_TO_STALE` heartbeat intervals, as happens when
+/// the last broker of a cluster stops.
 pub(super) async fn while_led<T>(
     health: &dyn Health,
     heartbeat: Duration,
@@ -68,8 +69,8 @@ pub(super) async fn while_led<T>(
     let leaderless = async {
         let mut checks = tokio::time::interval(POLL_INTERVAL);
         let begun = Instant::now();
-        // An election may be in progress. Time without a leader counts from the last known contact,
-        // or else from now.
+        // Do not give up at once, because an election may be in progress. Measure the time from the
+        // last contact with a leader, or from now if no contact is known.
         let mut alone_since = begun;
         loop {
             checks.tick().await;

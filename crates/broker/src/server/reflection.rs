@@ -1,6 +1,7 @@
 //! gRPC reflection, which tools such as grpcurl need before they can make calls.
 //!
-//! It is rarely used and takes half a megabyte, so it is built on the first call.
+//! The reflection service is rarely used and takes half a megabyte of memory, so it is built on the
+//! first call.
 
 use std::convert::Infallible;
 use std::sync::{Arc, OnceLock};
@@ -13,7 +14,7 @@ use tonic::server::NamedService;
 use tonic::service::Routes;
 use tonic_reflection::server::Builder;
 
-/// Adds both versions of reflection. Tools from before 2023 use only the older one.
+/// Adds both versions of gRPC reflection, v1 and v1alpha. Tools from before 2023 use only v1alpha.
 pub(super) fn with_reflection(services: Routes) -> Routes {
     let builder = || Builder::configure().register_encoded_file_descriptor_set(FILE_DESCRIPTOR_SET);
     let can_be_read = "the descriptors are those that this program was built with";

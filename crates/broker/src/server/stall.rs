@@ -1,8 +1,9 @@
-//! Handles a stalled disk. The broker steps aside so that others lead, and exits if the disk does
-//! not recover. [`tidelog_cluster::stall`] decides when a disk is stalled.
+//! Handles a stalled disk. The broker gives up its leaderships to other brokers, and exits if the
+//! disk does not recover. [`tidelog_cluster::stall`] decides when a disk is stalled.
 //!
-//! Nothing here waits for the disk. The broker gives up the metadata leadership by going silent. It
-//! asks the other voters to fence it, because its own cluster image may have stalled with its disk.
+//! Nothing here waits for the disk. If the broker is the metadata leader, it gives up that role by
+//! no longer sending Raft heartbeats. It asks the other voters to fence it, because its own copy of
+//! the metadata may be stuck on the stalled disk.
 
 use std::fmt;
 use std::path::PathBuf;
@@ -22,8 +23,8 @@ use crate::controller::Registration;
 use crate::partition::ReplicaManager;
 use crate::ticks;
 
-/// Timeout for asking the other voters to fence this broker. By then its session has expired
-/// anyway.
+/// Timeout for asking the other voters to fence this broker. After this time the broker's session
+/// has expired, so it is fenced anyway.
 const FENCE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Describes the stalled operation while the disk is stalled.
@@ -83,8 +84,9 @@ impl StallWatch {
                 .map(|oldest| oldest.wait.since.saturating_duration_since(started));
             let what = || oldest.as_ref().map_or_else(String::new, ToString::to_string);
             match stall.check(since, started.elapsed()) {
-                // Repeat it: the broker may have registered since, or its abdication may have
-                // expired.
+                // The disk is still stalled. Suspend the session and abdicate again, because the
+                // broker may have registered in the meantime, or its abdication as metadata leader
+                // may have expired.
                 None if fencing.is_some() => self.stay_aside(),
                 None => {}
                 Some(StallEvent::Hangs) => fencing = Some(self.step_aside(what(), &stop)),
@@ -110,8 +112,8 @@ impl StallWatch {
         waits.min_by_key(|oldest| oldest.wait.since)
     }
 
-    /// Makes this broker stop leading and acknowledging. Dropping the returned guard ends the
-    /// attempts to have it fenced.
+    /// Makes this broker stop leading and stop acknowledging writes, and asks the other voters to
+    /// fence it. Dropping the returned guard cancels that request.
     fn step_aside(&self, what: String, stop: &CancellationToken) -> DropGuard {
         tracing::error!("{what}: the disk hangs, and this broker steps aside until it works again");
         self.hanging.send_replace(Some(what));

@@ -218,8 +218,8 @@ async fn committed(channel: &Channel) -> u64 {
     offsets.await[0].offset
 }
 
-/// After a restart, the broker leads partitions before it may serve them. The group's coordinator
-/// must survive that.
+/// After a restart, the broker becomes the leader of its partitions before it is allowed to serve
+/// them. The group's coordinator must keep retrying until then.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn group_is_served_after_every_restart() {
     let dir = tempfile::tempdir().unwrap();

@@ -1,8 +1,9 @@
 //! Authorization of operations on topics.
 //!
-//! There is currently one rule: only the cluster changes its internal topics, and only clients that
-//! understand their contents see them. User permissions belong here too. A name is checked before
-//! it is looked up, so that a refusal does not reveal whether the topic exists.
+//! There are currently only rules for internal topics: clients cannot change them, and only clients
+//! that understand their format can see them. Future user permissions belong here too. Access is
+//! checked by topic name before the topic is looked up, so that a refusal does not reveal whether
+//! the topic exists.
 
 use std::sync::Arc;
 

@@ -1,9 +1,10 @@
 //! Validates the records of produced batches before they are stored, without blocking other tasks.
 //!
-//! A typical batch takes microseconds and is checked inline. A larger batch is checked in steps
-//! that yield to other tasks. At most `MAX_CONCURRENT_LARGE` of those run at a time, because each
-//! may hold up to [`tidelog_record::DEFAULT_OPENED_BYTES`] of decompressed data. A stream's
-//! requests are checked one after another, so its batches keep their order.
+//! A typical batch takes microseconds and is checked inline. A large batch is checked in steps,
+//! yielding to other tasks in between. At most `MAX_CONCURRENT_LARGE` large batches are checked at
+//! a time, because each may hold up to [`tidelog_record::DEFAULT_OPENED_BYTES`] of decompressed
+//! data. The requests of one stream are checked one after another, so their batches keep their
+//! order.
 
 use tidelog_record::{Batch, CheckProgress};
 use tidelog_types::Refusal;

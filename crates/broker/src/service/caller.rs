@@ -7,8 +7,8 @@ use std::sync::Arc;
 use tidelog_cluster::image::ClusterImage;
 use tidelog_types::BrokerId;
 
-/// Maximum stored length of a client id, in bytes. Clients may send any length, and streams are
-/// long-lived.
+/// Maximum stored length of a client id, in bytes. A client may send an id of any length, and the
+/// id stays in memory for the lifetime of its stream.
 const MAX_CLIENT_ID_BYTES: usize = 255;
 
 /// The caller of a request and the listener that it used. All requests of a stream have the same
@@ -19,8 +19,8 @@ pub struct Caller {
     pub listener: Listener,
     /// The identity that the listener assigns to the caller.
     pub principal: Principal,
-    /// True if internal topics are visible. Their format is Tidelog's own, and Kafka tools would
-    /// misread it as Kafka's.
+    /// True if the caller may see internal topics. False for Kafka clients, because these topics
+    /// use Tidelog's own record format, which Kafka's tools would misread.
     pub sees_internal_topics: bool,
     /// The client's name for itself, for logs and group descriptions. Empty if it sent none. See
     /// [`client_id`].

@@ -14,7 +14,7 @@ use crate::partition::{FetchRequest, FetchResponse, PartitionData};
 /// Upper limit of a fetch's `max_wait`.
 pub const MAX_WAIT: Duration = Duration::from_millis(MAX_FETCH_WAIT_MS as u64);
 
-/// A partition as a request names it.
+/// A partition as identified in a request: a topic reference and a partition index.
 pub type PartitionRef = (TopicRef, PartitionIndex);
 
 impl LogService {
@@ -39,10 +39,11 @@ impl LogService {
         response
     }
 
-    /// Replaces fetched batches by their records, from each partition's fetch offset on.
+    /// Decodes fetched batches into individual records, starting at each partition's fetch offset.
+    /// Runs on the blocking pool.
     ///
-    /// `encode` converts a record and returns its size in the response. All records together fit
-    /// into `max_bytes`, but there is at least one. Runs on the blocking pool.
+    /// `encode` converts a record and returns its size in the response. The total size of the
+    /// records stays within `max_bytes`, except that the first record is always returned.
     pub async fn open_batches<R: Send + 'static>(
         &self,
         partitions: Vec<(Offset, Result<PartitionData, Refusal>)>,

@@ -28,8 +28,8 @@ use crate::group::{Groups, MemberStream, PendingReply};
 /// Maximum time that a commit or deletion waits for replication.
 pub const MAX_REPLICATION_WAIT: Duration = Duration::from_secs(10);
 
-/// Longest wait for the reply to a polling member. librdkafka closes the connection after one
-/// heartbeat interval, which is 5 s.
+/// Maximum time to wait for the coordinator's reply to a KIP-848 heartbeat. It must stay below the
+/// heartbeat interval of 5 s, after which librdkafka closes the connection.
 const MAX_POLL_WAIT: Duration = Duration::from_secs(3);
 
 /// Returns the latest cluster image.
@@ -62,8 +62,8 @@ pub struct GroupOffsets {
 }
 
 impl GroupOffsets {
-    /// Moves the partitions with a committed "beginning" to `from_log_start`, for clients that only
-    /// understand numeric offsets.
+    /// Moves each partition whose committed offset is the special value "beginning" to
+    /// `from_log_start`, for clients that only understand numeric offsets.
     #[must_use]
     pub fn without_beginnings(mut self) -> Self {
         let beginnings = self
@@ -78,14 +78,14 @@ impl GroupOffsets {
     }
 }
 
-/// Some partitions of a topic, as a member names them.
+/// A topic and some of its partitions, as named in a member's request.
 #[derive(Debug, Clone)]
 pub struct NamedPartitions {
     pub topic: TopicRef,
     pub partitions: Vec<PartitionIndex>,
 }
 
-/// A member that joins, or resumes under its id and epoch.
+/// A request to join a group, or to resume an existing membership with the member's id and epoch.
 #[derive(Debug)]
 pub struct JoinRequest {
     pub group: GroupId,
@@ -102,8 +102,9 @@ pub struct JoinRequest {
     pub max_poll_interval: Duration,
 }
 
-/// Refuses a new id with control characters or bidirectional marks, which could forge lines in
-/// listings. Existing entries with such ids can still be described and deleted.
+/// Refuses a new id that contains control characters or bidirectional text marks, which could be
+/// used to fake lines in tool output. Existing groups with such ids can still be described and
+/// deleted.
 fn check_printable(what: &str, id: &str) -> Result<(), Refusal> {
     if id.chars().all(is_printable) {
         return Ok(());
@@ -137,7 +138,8 @@ impl<L: StateLog> GroupService<L> {
         self.redirecting(&group, self.groups.join(join)).await
     }
 
-    /// Returns an id for the connection of a member that polls for its assignment.
+    /// Returns a new stream id for a member that polls for its assignment with heartbeats
+    /// (KIP-848). The id identifies the member's connection.
     pub fn new_stream_id(&self) -> StreamId {
         self.groups.new_stream_id()
     }
@@ -257,7 +259,8 @@ impl<L: StateLog> GroupService<L> {
         })
     }
 
-    /// Handles a classic group request. Waits for as long as the coordinator holds the request.
+    /// Handles a request of the classic group protocol. There is no timeout here, because the
+    /// coordinator may hold the request during a rebalance.
     pub async fn classic(
         &self,
         caller: &Caller,
@@ -332,8 +335,8 @@ impl<L: StateLog> GroupService<L> {
         .await
     }
 
-    /// Returns the committed offsets of all partitions, or of the `wanted` ones. A member is fenced
-    /// by the same rules as for a commit.
+    /// Returns the committed offsets of the `wanted` partitions, or of all partitions if it is
+    /// `None`. A request from a member is subject to the same fencing checks as a commit.
     pub async fn offsets(
         &self,
         caller: &Caller,

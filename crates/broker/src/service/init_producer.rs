@@ -20,8 +20,9 @@ pub struct ProducerIdentity {
 }
 
 impl LogService {
-    /// Returns the next epoch of `current` if that is a real id with epochs left, otherwise a new
-    /// id. Any broker can handle this. Takes at most `within`, capped at [`TIMEOUT`].
+    /// Bumps the epoch of the producer `current`. Allocates a new producer id instead if `current`
+    /// has no id or has used up its epochs. Any broker can handle this request. Takes at most
+    /// `within`, capped at [`TIMEOUT`].
     pub async fn init_producer(
         &self,
         caller: &Caller,
@@ -52,12 +53,13 @@ impl LogService {
     }
 }
 
-/// Returns the next epoch of the caller's id. Returns `None` if its epochs are exhausted or the id
-/// is [unset](UNSET_ID).
+/// Returns `current` with its epoch bumped. Returns `None` if its epochs are used up or its id is
+/// [unset](UNSET_ID).
 ///
-/// Raising an epoch needs no consensus: partitions fence the old epoch when they see the new one
-/// (KIP-360). `next_unallocated` is the first id that has not been allocated, as far as this broker
-/// knows. Ids from there on will belong to other producers.
+/// Bumping an epoch needs no consensus, because partitions fence the old epoch when they see the
+/// new one (KIP-360). `next_unallocated` is the lowest id that has not been allocated, as far as
+/// this broker knows. That id and higher ones are refused, because they will be given to other
+/// producers.
 fn raised(
     current: ProducerIdentity,
     next_unallocated: ProducerId,

@@ -28,7 +28,8 @@ pub struct LogBounds {
     pub log_start: Offset,
     /// The high watermark.
     pub high_watermark: Offset,
-    /// Size of the log on the leader, in bytes. `None` if the leader's version does not report it.
+    /// Size of the log on the leader, in bytes. `None` if the leader runs a Tidelog version that
+    /// does not report it.
     pub size_bytes: Option<u64>,
 }
 
@@ -92,8 +93,8 @@ impl Leaders {
         bounds
     }
 
-    /// Waits until `leader` serves the latest offset of these partitions. Returns false if it does
-    /// not serve them all within `max_wait`, or does not respond.
+    /// Waits until `leader` can return the latest offset of each of `partitions`. Returns false if
+    /// it cannot do so for all of them within `max_wait`, or does not respond.
     pub async fn serve(
         &self,
         leader: BrokerId,

@@ -28,7 +28,7 @@ pub(super) struct LogServiceInner {
     pub(super) metrics: Arc<Metrics>,
 }
 
-/// A partition that this broker should lead.
+/// A resolved partition for which the metadata names no leader other than this broker.
 pub(super) struct Target {
     pub(super) id: TopicIdPartition,
     pub(super) topic: Arc<TopicImage>,

@@ -2,18 +2,20 @@
 //!
 //! A protocol handler decodes a request into the types of this module, makes one call, and encodes
 //! the response. Name resolution, defaults, limits, waits and authorization are implemented here
-//! once, so another protocol adds only a listener and its encoding.
+//! once, so a new protocol needs only a listener and its encoding.
 //!
 //! Every call takes a [`Caller`] and reports errors as a [`Refusal`]. In a request for several
-//! partitions, each partition succeeds or fails on its own. An entry that the handler could not
-//! decode is passed in as a [`DecodeResult`] error, which becomes that entry's result.
+//! partitions, each partition succeeds or fails on its own. If the handler cannot decode a
+//! partition's entry, it passes a [`DecodeResult`] error, which is returned as the result for that
+//! entry.
 //!
-//! - [`caller`]: the caller's identity; [`access`]: authorization
-//! - [`topic_ref`]: a topic as a request names it
-//! - [`log`]: record operations: [`produce`], [`fetch`], [`offsets`], [`delete_records`],
-//!   [`init_producer`]
-//! - [`topics`]: creates, changes and describes topics; [`served`]: waits until a new topic is
-//!   served
+//! - [`caller`]: the caller's identity
+//! - [`access`]: authorization
+//! - [`topic_ref`]: a request's reference to a topic, by name or id
+//! - [`log`]: record operations, implemented in [`produce`], [`fetch`], [`offsets`],
+//!   [`delete_records`] and [`init_producer`]
+//! - [`topics`]: creates, changes and describes topics
+//! - [`served`]: waits until a new topic is served
 //! - [`leaders`]: queries local and remote partition leaders
 //! - [`groups`]: consumer groups
 //! - [`about`]: the broker's description of itself
@@ -42,7 +44,8 @@ use tidelog_types::{ErrorCode, Refusal};
 pub use caller::{Caller, Listener, Principal, client_id};
 pub use topic_ref::TopicRef;
 
-/// One entry of a request, or its decoding error, which becomes the entry's result.
+/// One decoded entry of a request. If decoding failed, the error is returned to the client as the
+/// result for that entry.
 pub type DecodeResult<T> = Result<T, Refusal>;
 
 /// Converts a failed metadata proposal to a refusal: NOT_CONTROLLER if nothing changed,

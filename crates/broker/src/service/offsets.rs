@@ -16,12 +16,12 @@ use crate::partition::{OffsetQuery, QueriedOffset};
 /// Maximum wait for partitions that are not served yet.
 pub const MAX_WAIT: Duration = Duration::from_secs(30);
 
-/// Interval for retrying without a change notification. A paused process may resume serving without
-/// one.
+/// Interval at which a waiting lookup is retried even if no change was signalled. This is needed
+/// because a process that was paused may resume serving without a signal.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Delay between a change notification and the retry. A broker that takes over thousands of
-/// partitions notifies for each, and the delay batches those notifications.
+/// Delay between a change notification and the retry. A broker that becomes the leader of thousands
+/// of partitions sends a notification for each, and the delay combines them into one retry.
 const DEBOUNCE: Duration = Duration::from_millis(20);
 
 /// An offset query for one partition.
@@ -104,8 +104,9 @@ impl LogService {
         self.shared.replicas.target(id)?.producers()
     }
 
-    /// Returns the log's largest leader epoch that is at most the requested one, and its end
-    /// offset. Returns `None` for a future epoch.
+    /// Returns the largest leader epoch in the log that is at most the requested epoch, together
+    /// with the offset at which it ends. Returns `None` if the requested epoch is newer than the
+    /// current leader epoch.
     pub fn end_of_epoch(
         &self,
         caller: &Caller,
@@ -128,7 +129,8 @@ impl LogService {
     }
 }
 
-/// True if this broker may soon be able to answer, and knows of no other broker that can.
+/// True if the refusal is temporary and names no other leader, so the query should be retried on
+/// this broker.
 fn is_not_yet(answer: &Result<QueriedOffset, Refusal>) -> bool {
     answer.as_ref().is_err_and(|refused| match refused.code {
         ErrorCode::UnknownTopicId | ErrorCode::OffsetNotAvailable => true,

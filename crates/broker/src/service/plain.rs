@@ -1,5 +1,5 @@
-//! Plain records: the broker builds and decodes batches for clients that do not handle the batch
-//! format.
+//! Plain records, which are individual records outside a batch. The broker builds and decodes
+//! batches on behalf of clients that do not implement the batch format.
 
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) mod fuzz;
@@ -22,11 +22,11 @@ pub struct PlainRecords {
 /// One record to append.
 #[derive(Debug, Clone, Default)]
 pub struct PlainRecord {
-    /// `None` is null, which is not the same as empty.
+    /// The record key. `None` is a null key, which differs from an empty key.
     pub key: Option<Bytes>,
-    /// `None` is null: in a compacted topic, a tombstone.
+    /// The record value. `None` is a null value, which in a compacted topic is a tombstone.
     pub value: Option<Bytes>,
-    /// Keys may repeat.
+    /// The record headers. The same header key may occur more than once.
     pub headers: Vec<(String, Option<Bytes>)>,
     /// Milliseconds since the Unix epoch. `None` means the broker's current time.
     pub timestamp_ms: Option<i64>,
@@ -91,11 +91,12 @@ pub(super) struct Room<R> {
     pub(super) encode: fn(Record) -> (R, usize),
 }
 
-/// Decodes the records of stored batches from `from` on, as many as fit in `room`. If at least one
-/// record is required, the first batch may be returned in part. `next` then points into that batch.
+/// Decodes the records of stored batches, starting at offset `from`, until the size limit in `room`
+/// is reached. Normally only whole batches are returned. If `room.at_least_one` is set and the
+/// first batch is too large, a part of it is returned, and `next` points into that batch.
 ///
-/// If a batch cannot be decoded, the result ends before it, or is an error if it is the first
-/// batch. May be slow, so do not call it on a tokio thread.
+/// If the first batch cannot be decoded, returns an error. If a later batch cannot be decoded, the
+/// result ends before it. May be slow, so do not call it on a tokio thread.
 pub(super) fn open<R>(
     batches: Vec<Bytes>,
     from: Offset,

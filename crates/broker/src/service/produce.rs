@@ -1,4 +1,4 @@
-//! Producing: batches are appended in request order, and each response is sent when it is
+//! Producing: batches are appended in request order, and each response is sent once its batches are
 //! acknowledged.
 
 use std::sync::Arc;
@@ -38,7 +38,7 @@ pub struct PartitionProduce {
     pub partition: PartitionIndex,
     /// The leader epoch that the client expects. `None` skips the check.
     pub leader_epoch: Option<LeaderEpoch>,
-    /// The producer's behaviour if the partition has no state for it.
+    /// Determines how the batch is treated if the partition has no sequence state for its producer.
     pub if_forgotten: IfForgotten,
     pub data: ProduceData,
 }
@@ -68,8 +68,9 @@ struct PendingPartition {
 }
 
 impl LogService {
-    /// Validates and appends a request's batches, waiting only for buffer space. A later request is
-    /// appended after them. [`PendingProduce::acknowledged`] waits for the results.
+    /// Validates and appends a request's batches, waiting only for buffer space. Once this returns,
+    /// the batches of later requests are appended after these. Call
+    /// [`PendingProduce::acknowledged`] to wait for the results.
     pub async fn append(&self, caller: &Caller, request: ProduceRequest) -> PendingProduce {
         let began = Instant::now();
         let acks = request.acks;
@@ -141,8 +142,9 @@ impl LogService {
         )
     }
 
-    /// True if the batch may continue a sequence that its producer wrote to a deleted topic of the
-    /// same name. This can be detected for as long as that topic is restorable.
+    /// True if the batch's sequence numbers may continue those that its producer wrote to a deleted
+    /// topic of the same name. This can be detected only while the deleted topic is still
+    /// restorable.
     fn may_continue_deleted_topic(&self, target: &Target, batch: &Batch) -> bool {
         let Some(stamp) = batch.info().producer else {
             return false;

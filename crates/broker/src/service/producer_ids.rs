@@ -11,12 +11,13 @@ use tokio::time::{Instant, timeout_at};
 
 use super::refused_proposal;
 
-/// The id of a producer that sets none, since protobuf fields default to 0. It is never allocated.
-/// Otherwise the records of all such producers would be attributed to its owner.
+/// The producer id that a request has if the client sets none, because protobuf fields default
+/// to 0. This id is never allocated. Otherwise the records of all such clients would be attributed
+/// to the producer that got id 0.
 pub(crate) const UNSET_ID: ProducerId = ProducerId(0);
 
-/// Allocates producer ids, each at most once in the cluster's lifetime. The rest of a block is
-/// discarded when the broker stops.
+/// Allocates producer ids, each at most once in the cluster's lifetime. The unused ids of the
+/// current block are discarded when the broker stops.
 pub(super) struct ProducerIds {
     metadata: Metadata,
     block: Mutex<std::ops::Range<u64>>,
@@ -99,8 +100,8 @@ mod tests {
         };
         let patient = ids.next(broker, Duration::from_secs(30));
         let hasty = async {
-            // After the yield, the other caller holds the lock and would keep it for its whole
-            // timeout.
+            // Yield so that the other caller takes the lock first. Without a leader, that caller
+            // holds the lock for its whole timeout.
             tokio::task::yield_now().await;
             ids.next(broker, Duration::from_millis(100)).await
         };

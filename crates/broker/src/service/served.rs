@@ -14,19 +14,22 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 use super::leaders::Leaders;
 
-/// Maximum wait per request to a leader. The request is then repeated, because the leader's host
-/// may have vanished silently.
+/// Maximum time that one request waits at a partition leader. After that the request is sent again,
+/// because the leader's host may have died without closing the connection.
 const MAX_REQUEST_WAIT: Duration = Duration::from_secs(1);
-/// Minimum time allowed, so that leaders are queried at least once.
+/// Minimum time to wait, even if the caller's deadline is earlier, so that each leader is queried
+/// at least once.
 const MIN_WAIT: Duration = Duration::from_millis(100);
-/// Pause before retrying a leader that did not confirm all its partitions. It may have died, or run
-/// a version that does not wait.
+/// Pause before querying a leader again if it did not report all its partitions as served. The
+/// leader may have died, or may run a Tidelog version that responds without waiting.
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Waits until every partition of a topic has a leader that serves its latest offset, or the topic
-/// is gone. Returns the number of partitions still not served at the deadline.
+/// Waits until every partition of a topic has a leader that can return its latest offset, or until
+/// the topic is deleted. Returns the number of partitions that are still not served at the
+/// deadline.
 ///
-/// Each leader responds as soon as it serves. Leader changes during the wait are followed.
+/// Each query waits at the leader until its partitions are served. If a partition's leader changes,
+/// the new leader is queried.
 pub(super) async fn served(
     metadata: &Metadata,
     leaders: &Leaders,
@@ -41,7 +44,8 @@ pub(super) async fn served(
     loop {
         let image = Arc::clone(&images.borrow_and_update());
         let Some(topic) = image.topic(id) else {
-            // The topic was deleted again, or this broker has not applied its creation yet.
+            // Either the topic has been deleted since its creation, or this broker has not applied
+            // the creation yet.
             let is_behind = image.index < created_at;
             if is_behind && matches!(timeout_at(deadline, images.changed()).await, Ok(Ok(()))) {
                 continue;
@@ -89,7 +93,7 @@ pub(super) async fn served(
     }
 }
 
-/// Groups the partitions that are not known to be served by their leader.
+/// Returns the topic's partitions that are not in `served`, grouped by leader.
 fn open_by_leader(
     topic: &TopicImage,
     served: &BTreeSet<PartitionIndex>,

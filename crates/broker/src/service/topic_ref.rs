@@ -1,4 +1,4 @@
-//! A topic, as a request names it.
+//! A request's reference to a topic, by name or id.
 
 use std::fmt;
 use std::sync::Arc;
@@ -58,8 +58,8 @@ impl TopicRef {
         }
     }
 
-    /// Finds a restorable deleted topic in an image, and authorizes the operation on it. If several
-    /// had this name, the refusal lists their ids.
+    /// Finds a deleted but still restorable topic in an image, and authorizes the operation on it.
+    /// If several deleted topics have the requested name, fails with an error that lists their ids.
     pub fn find_deleted(
         &self,
         image: &ClusterImage,
@@ -91,7 +91,8 @@ impl TopicRef {
     }
 }
 
-/// Maximum number of topics, beyond the first, that an ambiguity error lists.
+/// If several deleted topics have the same name, the error lists the first one and at most this
+/// many others.
 const MAX_NAMED: usize = 4;
 
 fn several(name: &str, topics: &[&Arc<TopicImage>]) -> Refusal {
@@ -103,8 +104,8 @@ fn several(name: &str, topics: &[&Arc<TopicImage>]) -> Refusal {
     Refusal::new(ErrorCode::InvalidRequest, text)
 }
 
-/// Shows the reference as the request gave it. An invalid name may have any length, so it is
-/// truncated.
+/// Displays the topic name or id from the request. The name is truncated, because an invalid name
+/// may have any length.
 impl fmt::Display for TopicRef {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {

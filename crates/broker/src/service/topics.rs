@@ -1,5 +1,5 @@
-//! Creates, changes and describes topics, and describes the cluster. `lifetime` deletes, restores
-//! and grows topics.
+//! Creates, changes and describes topics, and describes the cluster. The submodule `lifetime`
+//! deletes and restores topics, and adds partitions.
 
 mod lifetime;
 
@@ -32,14 +32,15 @@ pub use lifetime::{DeletedTopic, NewPartitions, RestoredTopic};
 pub const MAX_CHANGE_WAIT: Duration = Duration::from_secs(10);
 /// Default and maximum wait for a new topic's leaders.
 pub const MAX_CREATE_WAIT: Duration = Duration::from_secs(30);
-/// While a cluster starts, a topic with the default replication factor is refused until this many
-/// brokers are registered, instead of getting fewer replicas. With fewer voters, or a smaller
-/// default, that smaller number is enough.
+/// Number of brokers that must be registered before a topic can be created with the default
+/// replication factor. This keeps a topic created during cluster startup from getting too few
+/// replicas. If the number of voters or the default replication factor is lower, that lower number
+/// applies.
 const STARTING_REPLICATION_FACTOR: u32 = 3;
 /// Maximum wait for metadata that a client has already seen on another broker.
 const MAX_METADATA_WAIT: Duration = Duration::from_secs(5);
-/// Maximum wait for a broker to be fenced after its connection broke. This is enough even if it was
-/// the metadata leader and ran in a container.
+/// Maximum time to wait for a broker to be fenced after its connection broke. This is long enough
+/// even if the dead broker was the metadata leader and ran in a container.
 const MAX_FAILOVER_WAIT: Duration = Duration::from_secs(2);
 
 /// Serves clients' requests to describe and change topics. Cheap to clone.
@@ -86,9 +87,9 @@ pub struct ConfigChanges {
 }
 
 impl ConfigChanges {
-    /// Turns a removal of `retention.ms` into a reset to the retention of new topics, if the
-    /// topic's records expire. Without the config the topic would keep everything forever, which is
-    /// not what removing an override is meant to do.
+    /// If the topic's cleanup policy includes `delete`, replaces a removal of `retention.ms` with
+    /// setting it to the default for new topics. Actually removing the config would make the topic
+    /// keep its records forever, which is not what a user means by removing an override.
     fn with_retention(mut self, configs: &TopicConfigs, level: FeatureLevel) -> Self {
         let expires = match self.set.get(CLEANUP_POLICY) {
             Some(policy) => policy.contains("delete"),
@@ -255,9 +256,9 @@ impl TopicService {
         self.metadata.image()
     }
 
-    /// Returns the metadata once any failover in progress is decided. Kafka clients request
-    /// metadata as soon as a connection breaks. If they get the dead leader again, some wait
-    /// seconds before the next request.
+    /// Waits briefly for any failover in progress to finish, and returns the metadata. Kafka
+    /// clients request metadata as soon as a connection breaks. If the response still names the
+    /// dead leader, some clients wait several seconds before they ask again.
     pub async fn image_after_failovers(&self) -> Arc<ClusterImage> {
         self.metadata.wait_for_failovers(MAX_FAILOVER_WAIT).await;
         self.metadata.image()
@@ -312,7 +313,8 @@ impl TopicService {
         })
     }
 
-    /// Finds a topic to change. An invalid name is refused as invalid, not as unknown.
+    /// Finds the topic that a request wants to change. An invalid name gets INVALID_TOPIC_EXCEPTION
+    /// instead of UNKNOWN_TOPIC_OR_PARTITION.
     fn to_change(
         &self,
         caller: &Caller,
@@ -361,12 +363,12 @@ fn topic_name(name: &str) -> Result<TopicName, Refusal> {
 }
 
 /// Returns a new topic's replication factor: the requested one, or else the default capped at the
-/// number of brokers. Fails with a retriable error while voters that the replicas need have not
-/// registered.
+/// number of registered brokers. Fails with a retriable error if too few brokers are registered and
+/// more voters have yet to register.
 ///
-/// Dead brokers count too: a topic must not get fewer replicas permanently because it was created
-/// during an outage. If too few brokers are alive, the metadata layer refuses the topic and reports
-/// their number.
+/// Dead brokers count as registered, so that a topic created during an outage does not permanently
+/// get fewer replicas. If too few brokers are alive, the metadata layer refuses the topic and
+/// reports how many are alive.
 fn replication_factor(
     requested: Option<u32>,
     registered: u32,
@@ -374,8 +376,8 @@ fn replication_factor(
     defaults: TopicDefaults,
 ) -> Result<u32, Refusal> {
     let min = match requested {
-        // Waiting for voters cannot satisfy this factor, so leave the decision to the metadata
-        // layer.
+        // Even all voters together are too few for this factor, so do not wait for them. The
+        // metadata layer decides whether there are enough brokers.
         Some(factor) if factor > voters => return Ok(factor),
         Some(factor) => factor,
         None => STARTING_REPLICATION_FACTOR
@@ -427,8 +429,8 @@ mod tests {
         assert_eq!(factor(3, 2, 3, 1), Err(ErrorCode::LeaderNotAvailable));
         assert_eq!(factor(3, 3, 3, 1), Ok(3));
         assert_eq!(factor(1, 2, 3, 3), Ok(1));
-        // Waiting for voters cannot satisfy these factors. The metadata layer decides, based on the
-        // actual brokers.
+        // These factors are passed through, because waiting for more voters would not help. The
+        // metadata layer validates them against the actual brokers.
         assert_eq!(factor(4, 2, 3, 3), Ok(4));
         assert_eq!(factor(0, 3, 3, 3), Ok(0));
     }

@@ -12,7 +12,8 @@ use crate::{interrupt, waiting};
 
 /// Default timeout for connecting and for each call.
 const TIMEOUT: Duration = Duration::from_secs(10);
-/// Time allowed for this host to refuse a connection.
+/// Time to wait for a local address to refuse a connection. An address that takes longer is assumed
+/// to have a listener.
 const LOCAL_DIAL: Duration = Duration::from_millis(100);
 
 /// The first three brokers of `tidelog dev`. Any of them may be down.
@@ -93,8 +94,9 @@ impl ConnectFlags {
     }
 }
 
-/// Returns the local addresses that have a listener, or all of them if none has. The default
-/// addresses are guesses, so a smaller cluster should cause no warnings.
+/// Returns the local addresses on which a process is listening, or all addresses if nothing listens
+/// on any. The default addresses are only guesses, so a cluster with fewer brokers should not cause
+/// warnings about the unused ones.
 async fn listening(addresses: &str) -> Vec<&str> {
     let mut found = Vec::new();
     for address in addresses.split(',') {

@@ -17,11 +17,12 @@ use jiff::{Span, Timestamp};
 pub(crate) const MOMENT_SYNTAX: &str =
     "@2026-11-30T14:00Z, @2026-11-30, @ and seconds or milliseconds since 1970, or -1h for an hour ago";
 
-/// Numbers in this range are read as seconds: September 2001 to the year 5138. As milliseconds they
-/// would mean January 1970 to March 1973.
+/// Numbers in this range are interpreted as seconds since 1970, which covers September 2001 to the
+/// year 5138. Interpreted as milliseconds, they would only cover January 1970 to March 1973.
 const SECONDS: std::ops::Range<i64> = 1_000_000_000..100_000_000_000;
 
-/// True if a number that should be milliseconds since 1970 is more likely seconds.
+/// True if `number`, which should be a timestamp in milliseconds since 1970, is so small that it is
+/// probably in seconds.
 pub(crate) fn is_in_seconds(number: i64) -> bool {
     SECONDS.contains(&number)
 }
@@ -31,7 +32,8 @@ pub(crate) fn moment(text: &str) -> Result<i64, String> {
     at(text, Timestamp::now())
 }
 
-/// True if the text looks like a point in time, so that an error should explain the time syntax.
+/// True if the text looks like an attempt to write a point in time. If parsing then fails, the
+/// error should explain the time syntax.
 pub(crate) fn looks_like_moment(text: &str) -> bool {
     let unmarked = text.strip_prefix('@').unwrap_or(text);
     let unsigned = unmarked.trim_start_matches(['-', '+']);

@@ -34,8 +34,8 @@ pub(crate) fn run(flags: &Flags) -> Result<()> {
     output::print(&script)
 }
 
-/// Returns the command by which the script calls this program: the full path if the program was
-/// invoked by a path, otherwise its name in `PATH`.
+/// Returns the command that the completion script uses to run this program. This is the full path
+/// if the program was invoked by a path, and otherwise just `tidelog`.
 fn program() -> String {
     let called = PathBuf::from(std::env::args_os().next().unwrap_or_default());
     match std::env::current_exe() {
@@ -44,7 +44,8 @@ fn program() -> String {
     }
 }
 
-/// Handles a completion request from a shell. Returns false if this invocation is not one.
+/// Handles a completion request from a shell. Returns false if the program was not started for
+/// completion.
 pub(crate) fn try_complete() -> bool {
     if std::env::var_os(VARIABLE).is_none() {
         return false;

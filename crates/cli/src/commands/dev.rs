@@ -1,5 +1,5 @@
-//! `tidelog dev`: a whole cluster in one process, over real loopback listeners and with the data
-//! format of `tidelog server`.
+//! `tidelog dev`: runs a whole cluster in one process. The brokers use real loopback listeners and
+//! the same data format as `tidelog server`.
 
 use std::path::{Path, PathBuf};
 
@@ -15,9 +15,10 @@ use crate::args::VERSION;
 use crate::exit::Failure;
 use crate::{fail_stop, interrupt, logging, output};
 
-/// The first broker's port, where commands look for it by default.
+/// The default client port of the first broker. Other commands connect to this port by default.
 const DEFAULT_PORT: u16 = Config::DEV_PORT;
-/// The highest first port for which the ports of nine brokers stay below 65,536.
+/// The highest allowed `--port`. With this value, all ports of a nine-broker cluster are still
+/// below 65,536.
 const MAX_PORT: i64 = 65_535 - 803;
 
 /// Flags of `tidelog dev`.
@@ -82,7 +83,8 @@ fn config(index: u32, flags: &Flags, dir: &Path) -> Result<Config> {
 
 async fn serve(configs: Vec<Config>, banner: &Banner<'_>) -> Result<()> {
     let signalled = interrupt::listen()?;
-    // Start them concurrently, because a broker may not become ready until a majority is running.
+    // Start the brokers concurrently, because a broker may not become ready until a majority is
+    // running.
     let servers = start_all(configs).await?;
     tokio::select! {
         _ = join_all(servers.iter().map(Server::ready)) => {

@@ -37,9 +37,9 @@ struct ItemOutcome {
 /// Describes how to undo an action.
 #[derive(Debug)]
 pub(crate) struct Undo {
-    /// The deadline for undoing it, as text.
+    /// The deadline for undoing the action, formatted as text.
     pub(crate) until: String,
-    /// The command that undoes it.
+    /// The command that undoes the action.
     pub(crate) command: String,
 }
 

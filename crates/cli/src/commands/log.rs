@@ -139,8 +139,8 @@ fn open(dir: &Path) -> Result<ReadOnlyStore> {
     RocksStore::open_read_only(dir).with_context(|| format!("opening {}", dir.display()))
 }
 
-/// Returns the selected partitions, sorted by topic id and number so that the order is the same on
-/// all replicas. Each comes with its topic's name if the metadata has it.
+/// Returns the selected partitions, each with its topic's name if the metadata has it. They are
+/// sorted by topic id and partition number, so that every broker lists them in the same order.
 fn chosen(store: &ReadOnlyStore, place: &PlaceFlags) -> Result<Vec<(StoredPartition, Option<String>)>> {
     // Records must stay readable even if the metadata is damaged.
     let names = read_topic_names(&place.dir).unwrap_or_else(|error| {
@@ -181,7 +181,8 @@ fn dump(flags: &DumpFlags) -> Result<()> {
     let mut columns = batch_columns(wide);
     for (partition, topic) in chosen(&store, &flags.place)? {
         let name = name_or_id(partition, topic.clone());
-        // Skip data below the log start. Each broker removes it at a different time.
+        // Skip data below the log start offset. Brokers physically remove that data at different
+        // times, so their dumps would differ.
         let log_start = store.load(partition.local)?.log_start;
         for bytes in store.batches(partition.local, log_start)? {
             let bytes = bytes.map_err(damaged)?;
@@ -422,7 +423,8 @@ fn stats(flags: &StatsFlags) -> Result<()> {
                     start_offset: entry.start_offset.0,
                 })
                 .collect(),
-            // An entry without batches only marks that other producers were forgotten.
+            // An entry without batches is not a real producer. It only records that the state of
+            // some producers was dropped.
             producers: log.producers.iter().filter(|one| !one.batches.is_empty()).count(),
             batches,
             bytes: size,

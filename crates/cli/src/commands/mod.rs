@@ -83,8 +83,8 @@ pub(crate) fn runtime() -> Result<tokio::runtime::Runtime> {
         .context("starting the runtime")
 }
 
-/// Distinguishes commands that change the cluster. This selects the message shown if a signal
-/// arrives before the response.
+/// Whether a command reads or changes the cluster. This selects the message that is shown if a
+/// signal interrupts the command before the response arrives.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Effect {
     /// The command only reads.
@@ -119,7 +119,8 @@ where
     logging::start_command()?;
     let runtime = runtime()?;
     let result = runtime.block_on(async { work(interrupt::listen_for_command()?).await });
-    // Threads that read standard input or write standard output may block forever.
+    // Do not wait for blocking threads. Those that read standard input or write standard output may
+    // block forever.
     runtime.shutdown_background();
     result
 }

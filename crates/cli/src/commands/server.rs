@@ -17,7 +17,7 @@ use crate::exit::{self, Exit, Failure};
 use crate::output::{self, Columns};
 use crate::{fail_stop, interrupt, logging};
 
-/// Interval at which a broker with an unusable directory repeats its error message.
+/// Interval at which the error message is repeated while the broker's data directory is unusable.
 const REMINDER: Duration = Duration::from_mins(10);
 /// Timeout for closing the databases of a failed broker.
 const ABANDON: Duration = Duration::from_secs(10);

@@ -1,8 +1,8 @@
 //! Rate-limits the log so that it cannot fill a disk. Each call site may write a few lines per
-//! second. After that second, the number of suppressed lines is reported.
+//! second. When that second has passed, the number of suppressed lines is reported.
 //!
-//! Lines at the *debug* and *trace* levels are never suppressed, because a user who enables them
-//! wants them all.
+//! Lines at the *debug* and *trace* levels are never suppressed, because a user who enables those
+//! levels wants every line.
 
 use std::collections::HashMap;
 use std::fmt;
@@ -64,13 +64,14 @@ impl Limit {
         };
         let thread = std::thread::Builder::new().name("log-limit".to_owned());
         if thread.spawn(reporter).is_err() {
-            // The next suppressed line tries again.
+            // The thread could not be started. The next suppressed line will try to start it again.
             lock(&self.call_sites).is_watched = false;
         }
     }
 }
 
-/// Ignores poisoning. No step under the lock can fail, so the state is always consistent.
+/// Locks the state and ignores mutex poisoning. Nothing can fail while the lock is held, so the
+/// state is always consistent.
 fn lock(call_sites: &Mutex<CallSites>) -> MutexGuard<'_, CallSites> {
     call_sites.lock().unwrap_or_else(PoisonError::into_inner)
 }

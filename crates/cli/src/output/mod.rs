@@ -80,13 +80,13 @@ pub(crate) fn print(bytes: &[u8]) -> Result<()> {
     printed(out.write_all(bytes).and_then(|()| out.flush()))
 }
 
-/// Adds the context that an error occurred while writing to standard output.
+/// Adds the context "cannot write to standard output" to an error.
 pub(crate) fn printed(outcome: io::Result<()>) -> Result<()> {
     outcome.context("cannot write to standard output")
 }
 
-/// Returns a buffered writer to standard output, for streamed results. Its errors also mention
-/// standard output.
+/// Returns a buffered writer to standard output, for streamed results. Its error messages name
+/// standard output as the failed destination.
 pub(crate) fn pieces() -> impl Write {
     BufWriter::new(StdoutWriter(io::stdout().lock()))
 }

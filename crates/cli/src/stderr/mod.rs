@@ -1,9 +1,10 @@
-//! Standard error. Every line that the program writes there goes through this module.
+//! Non-blocking standard error. Every line that the program writes to standard error goes through
+//! this module.
 //!
-//! Writing a line never blocks or fails, even if the reader is gone, because a broker must not stop
-//! when its log collector does. A separate thread writes the lines. It counts those that it cannot
-//! write, and reports their number once writing works again. On exit, including after a panic, the
-//! program waits briefly for the remaining lines.
+//! Writing a line never blocks or fails, even if the reader is gone, because a broker must keep
+//! running when its log collector stops. A separate thread writes the lines. It counts the lines
+//! that it cannot write, and reports their number once writing works again. On exit, including
+//! after a panic, the program waits briefly for the remaining lines.
 
 mod queue;
 

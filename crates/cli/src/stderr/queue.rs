@@ -1,8 +1,8 @@
 //! A bounded queue of lines, and the thread that writes them.
 //!
-//! The crate tracing-appender is not used. If its queue is full at exit it prints to standard
-//! output, which carries records here. It also ignores write errors and cannot flush before the
-//! end.
+//! The `tracing-appender` crate does not fit here. If its queue is full at exit, it prints a
+//! message to standard output, which this program uses for records. It also ignores write errors,
+//! and can be flushed only at shutdown.
 
 use std::io::{self, Write};
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::SeqCst};
@@ -11,12 +11,13 @@ use std::time::Duration;
 
 /// Capacity of the queue, in bytes.
 const MAX_BYTES: usize = 4 * 1024 * 1024;
-/// Maximum number of queued lines. Each counts as at least its share of [`MAX_BYTES`].
+/// Maximum number of queued lines. It is enforced by charging each line at least [`MAX_BYTES`]
+/// divided by this number.
 const MAX_LINES: usize = 10_000;
-/// Pause before retrying a non-blocking writer that is full.
+/// Pause before retrying a write that failed with `WouldBlock`.
 const PAUSE: Duration = Duration::from_millis(20);
 
-/// Formats the line, including its newline, that reports a number of lost lines.
+/// A function that formats the "N lines lost" notice, including its newline.
 pub(super) type Notice = fn(u64) -> Vec<u8>;
 
 /// A queue that accepts lines without blocking.
@@ -28,7 +29,7 @@ pub(super) struct Queue {
 #[derive(Default)]
 struct Shared {
     queued_bytes: AtomicUsize,
-    /// Lines dropped since the last one that was queued.
+    /// Number of lines dropped since a line was last queued.
     dropped: AtomicU64,
     notice: OnceLock<Notice>,
 }
@@ -115,7 +116,8 @@ impl<W: Write> Pump<W> {
             if !self.report_lost(notice) || self.write(&line).is_err() {
                 self.lost += 1;
             }
-            // Report lines dropped after the last queued one now, without waiting for another line.
+            // If the queue is now empty, report any lines that were dropped in the meantime,
+            // instead of waiting for the next line.
             let is_last = shared.queued_bytes.fetch_sub(cost(&line), SeqCst) == cost(&line);
             if is_last && let dropped @ 1.. = shared.dropped.swap(0, SeqCst) {
                 self.lost += dropped;
@@ -124,7 +126,8 @@ impl<W: Write> Pump<W> {
         }
     }
 
-    /// Reports lost lines. Returns true if none are left to report.
+    /// Writes the notice about lost lines, if there are any. Returns false if the notice could not
+    /// be written.
     fn report_lost(&mut self, notice: Notice) -> bool {
         if self.lost == 0 {
             return true;
@@ -136,8 +139,8 @@ impl<W: Write> Pump<W> {
         reported
     }
 
-    /// Writes a line. If the previous line was only partly written, as on a full disk, it is
-    /// terminated first.
+    /// Writes a line. If the previous line was only partly written, as on a full disk, a newline is
+    /// written first.
     fn write(&mut self, line: &[u8]) -> io::Result<()> {
         if self.torn {
             self.write_all(b"\n")?;
@@ -250,7 +253,8 @@ mod tests {
         for line in ["one", "two", "three"] {
             rig.line(line);
         }
-        // Refuse the first line, and then the two notices that precede the other two lines.
+        // Fail three writes: the first line, and the lost-lines notice that is attempted before
+        // each of the other two lines.
         for _ in 0..3 {
             rig.order(Order::Refuse);
         }

@@ -30,8 +30,8 @@ pub(crate) fn topic_id() -> TopicId {
 }
 
 impl Fixture {
-    /// Creates a broker's directory with two batches in partition 0 and one in partition 1. Each
-    /// has two records and leader epoch 4.
+    /// Creates a broker's data directory with two batches in partition 0 and one in partition 1.
+    /// Each batch has two records and leader epoch 4.
     pub(crate) fn new(broker: u32, value: &[u8]) -> Self {
         Self::with(
             broker,
@@ -53,8 +53,8 @@ impl Fixture {
         let id = BrokerId::new(broker).unwrap();
         let options = RocksOptions::new(id, None, DirectoryId(Uuid::from_u128(broker.into())));
         let store = RocksStore::open(dir.path(), options, std::sync::Arc::new(NoopListener)).unwrap();
-        // Local ids differ between replicas. Simulate that by creating and deleting partitions
-        // first.
+        // A partition has a different local id on each broker. Simulate that by first creating and
+        // deleting some other partitions.
         for gone in 0..broker {
             let local = store.create(partition(100 + gone)).unwrap();
             store.delete(local).unwrap();

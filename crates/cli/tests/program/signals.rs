@@ -1,5 +1,5 @@
-//! Signals sent to commands that cannot find a cluster, and the notices that those commands print
-//! while waiting.
+//! Tests of commands that cannot reach a cluster: how they handle signals, and which notices they
+//! print while waiting.
 
 use std::io::{BufRead, BufReader};
 use std::process::{Child, Stdio};

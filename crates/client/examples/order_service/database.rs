@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
-/// The effects of a service's work, one for each order.
+/// A service's in-memory database. It stores one result (an "effect") for each order.
 pub(crate) struct Database {
     name: &'static str,
     tables: Mutex<Tables>,
@@ -23,7 +23,7 @@ pub(crate) struct Database {
 
 #[derive(Default)]
 struct Tables {
-    /// Keyed by order id, which is the unique key.
+    /// The result of each processed order. The order id acts as the database's unique key.
     effects: BTreeMap<u64, String>,
     /// Number of deliveries of orders that were already processed.
     redeliveries: u64,

@@ -10,7 +10,7 @@
 /// A customer ordered something.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct OrderPlaced {
-    /// Unique, so that a reader can recognise a repeated delivery.
+    /// A unique id, which lets a consumer recognize an order that is delivered twice.
     #[prost(uint64, tag = "1")]
     pub(crate) order_id: u64,
     /// The customer's name. It is the record's key too, so that one customer's orders stay in

@@ -71,7 +71,8 @@ impl Service {
             .topics([&self.topic])
             // A new service begins with the first order.
             .auto_offset_reset(OffsetReset::Earliest)
-            // Commits only *marked* records, never records that were merely read.
+            // Auto-commit covers only records that were passed to `mark`, never records that were
+            // only read.
             .auto_commit_interval(COMMIT_EVERY);
         if self.has_static_members {
             settings = settings.instance_id(name);
@@ -118,7 +119,8 @@ async fn work(
         let record = record?;
         let order = decode(&record)?;
         database.apply(order.order_id, || handler(&order));
-        // Mark last: once the offset is committed, the order is not delivered again.
+        // Mark the record only after it is processed, because an order whose offset is committed is
+        // not delivered again.
         consumer.mark(&record);
         records += 1;
     }

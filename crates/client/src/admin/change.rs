@@ -1,8 +1,8 @@
-//! Retries of topic changes after a lost response.
+//! Retries topic changes whose response was lost.
 //!
-//! An attempt without a response may still have made the change. A retry would then be refused,
-//! because the deleted topic no longer exists or the partitions have already been added. So the
-//! topic's current state decides whether such a refusal counts as success.
+//! A request whose response was lost may still have been applied. Its retry is then refused, for
+//! example because the topic is already deleted or the partitions are already added. In that case
+//! the client looks at the topic's current state, and reports success if the change is there.
 
 use std::time::Duration;
 
@@ -38,8 +38,8 @@ impl Admin {
             if is_unclear && let Some(applied_change) = found().await {
                 return applied_change;
             }
-            // This broker may not know yet of a topic that this client has just created through
-            // another broker.
+            // This client may have just created the topic through another broker, and this broker's
+            // metadata may still lag behind.
             if error.is_unknown_topic() {
                 let since: &Instant = unknown_since.get_or_insert_with(Instant::now);
                 if since.elapsed() >= METADATA_LAG {
@@ -50,8 +50,9 @@ impl Admin {
         }
     }
 
-    /// Returns the topic's description if it satisfies `is_made`. The result is an error if some of
-    /// its partitions have no leader yet.
+    /// Checks whether a change to a topic was applied. Returns `None` unless the topic's
+    /// description satisfies `is_made`. Otherwise returns the description, or an error if some of
+    /// the topic's partitions have no leader yet.
     pub(super) async fn applied_change(
         &self,
         topic: &str,
@@ -84,7 +85,8 @@ impl TopicKey {
     }
 }
 
-/// Returns the result of a deletion if the two listings show that it took effect.
+/// Checks the lists of live and restorable topics to see whether a deletion took effect. If so,
+/// returns the result of the deletion.
 pub(super) fn deleted(
     topic: &TopicKey,
     at_once: bool,

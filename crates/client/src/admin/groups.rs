@@ -16,9 +16,9 @@ use crate::wire::RefusalWithHint;
 use crate::wire::groups::{self as wire, Committer, MAX_OFFSETS_PER_REQUEST, OffsetToCommit};
 
 impl Admin {
-    /// Lists all groups, sorted by id. Each broker lists the groups that it coordinates, so all
-    /// brokers must respond. The broker list comes from a broker that is in contact with its
-    /// cluster, if there is one; see [`GroupListings::answered_by`].
+    /// Lists all groups, sorted by id. Each broker lists only the groups that it coordinates, so
+    /// every live broker must respond. The list of brokers is taken, if possible, from a broker
+    /// whose metadata is current; see [`GroupListings::answered_by`].
     pub async fn list_groups(&self) -> Result<GroupListings> {
         let cluster = self.describe_cluster().await?;
         let mut groups = Vec::new();

@@ -26,13 +26,14 @@ use crate::wire::log::DeleteBefore;
 
 /// Default time for which a call is retried. See [`Admin::timeout`].
 const TIMEOUT: Duration = Duration::from_secs(30);
-/// Timeout for a read at one broker, after which another broker is tried.
+/// Timeout for a read-only request to one broker. When it expires, another broker is tried.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(5);
-/// Maximum number of other brokers to try if the first is out of contact with its cluster, and the
-/// timeout for each.
+/// If the first broker responds with stale metadata, up to `MAX_OTHERS` other brokers are tried,
+/// each with `OTHER_ATTEMPT_TIMEOUT`.
 const MAX_OTHERS: usize = 4;
 const OTHER_ATTEMPT_TIMEOUT: Duration = Duration::from_secs(1);
-/// Time for which an unknown topic is retried, in case the brokers' metadata is lagging.
+/// Time for which a request that fails with an unknown-topic error is retried, in case the broker's
+/// metadata is lagging.
 const METADATA_LAG: Duration = Duration::from_millis(400);
 
 /// Manages topics, groups and offsets, and describes the cluster. Retriable failures are retried,
@@ -82,8 +83,8 @@ impl Admin {
             let channel = self.client.inner.any_channel()?;
             match wire::create_topic(channel, topic.clone(), tries.left()).await {
                 Ok(created) => break created,
-                // An earlier attempt with an unknown outcome may have created the topic. If the
-                // topic matches the request, assume that it did.
+                // An earlier attempt, whose outcome is unknown, may have created the topic. If the
+                // existing topic has the requested settings, report success.
                 Err(error) if unclear && error.code() == Some(ErrorCode::TopicAlreadyExists) => {
                     let found = self.applied_change(&name, |found| topic.is_met_by(found)).await;
                     let unlike =
@@ -113,8 +114,9 @@ impl Admin {
         Ok(created)
     }
 
-    /// Deletes a topic. Its name is free at once. [`Self::restore_topic`] can restore it with all
-    /// records for the time set by the topic config delete.delay.ms, one hour by default.
+    /// Deletes a topic. Its name can be reused immediately. [`Self::restore_topic`] can restore the
+    /// topic with all its records until the topic's delete.delay.ms has passed (one hour by
+    /// default).
     pub async fn delete_topic(&self, topic: impl Into<TopicKey>) -> Result<DeletedTopic> {
         self.delete(topic.into(), false).await
     }
@@ -158,8 +160,8 @@ impl Admin {
         let name = name.unwrap_or_default();
         let call = |channel, left| wire::restore_topic(channel, topic.clone(), name.to_owned(), left);
         let found = async || {
-            // While the deleted topic is still listed, a live topic with that name is a different
-            // topic.
+            // If the topic is still in the list of deleted topics, it was not restored. Any live
+            // topic with the same name is then a different topic.
             let listed = self.list_deleted_topics().await.ok()?;
             if listed.iter().any(|left| topic.matches(&left.name, left.topic_id)) {
                 return None;
@@ -224,8 +226,8 @@ impl Admin {
         Ok(())
     }
 
-    /// Describes a topic with its leaders, replicas and offsets. Prefers a broker that is in
-    /// contact with its cluster; see [`TopicDescription::answered_by`].
+    /// Describes a topic with its leaders, replicas and offsets. Prefers a broker whose metadata is
+    /// current; see [`TopicDescription::answered_by`].
     pub async fn describe_topic(&self, name: &str) -> Result<TopicDescription> {
         let call = |channel, left| wire::describe_topic(channel, name.to_owned(), left);
         self.call_fresh_broker(call, |topic| topic.answered_by.as_ref())
@@ -233,8 +235,7 @@ impl Admin {
     }
 
     /// Lists all topics, sorted by name. Internal topics are listed only if `include_internal` is
-    /// set. Prefers a broker that is in contact with its cluster; see
-    /// [`TopicListings::answered_by`].
+    /// set. Prefers a broker whose metadata is current; see [`TopicListings::answered_by`].
     pub async fn list_topics(&self, include_internal: bool) -> Result<TopicListings> {
         let page = |token: String| {
             move |channel, left| wire::list_topics(channel, include_internal, token.clone(), left)
@@ -250,17 +251,18 @@ impl Admin {
         Ok(listed)
     }
 
-    /// Describes the brokers, the metadata leader and unhealthy partitions. Prefers a broker that
-    /// is in contact with its cluster; see [`ClusterDescription::answered_by`].
+    /// Describes the brokers, the metadata leader and unhealthy partitions. Prefers a broker whose
+    /// metadata is current; see [`ClusterDescription::answered_by`].
     pub async fn describe_cluster(&self) -> Result<ClusterDescription> {
         self.call_fresh_broker(wire::describe_cluster, |cluster| cluster.answered_by.as_ref())
             .await
     }
 
-    /// Raises the cluster to the newest feature level that all its brokers support, and returns
-    /// that level. The metadata leader does this automatically an hour after the last broker was
-    /// upgraded. Afterwards no broker can be downgraded to the previous version. An
-    /// `UNSUPPORTED_VERSION` error names a broker that does not support the level.
+    /// Raises the cluster's feature level to the newest level that all its brokers support, and
+    /// returns that level. The metadata leader does this automatically an hour after the last
+    /// broker was upgraded. Afterwards no broker can be downgraded to the previous version. If a
+    /// broker does not support the level, the call fails with an `UNSUPPORTED_VERSION` error that
+    /// names the broker.
     pub async fn update_features(&self) -> Result<u32> {
         let (level, index) = self.call_any_broker(self.timeout, wire::update_features).await?;
         self.client.inner.metadata.require_index(index);
@@ -346,9 +348,9 @@ impl Admin {
         leaders::request(&self.client.inner, leader_queries, deadline).await
     }
 
-    /// Calls a broker, and tries other brokers while the response is stale (its broker is out of
-    /// contact with the cluster). If all responses are stale, returns the one from the broker with
-    /// the most recent contact.
+    /// Calls a broker. If that broker has lost contact with the metadata leader, its response may
+    /// be stale, so other brokers are tried. If all responses are stale, returns the response of
+    /// the broker that had contact most recently.
     async fn call_fresh_broker<T, F>(
         &self,
         call: impl Fn(Channel, Duration) -> F,
@@ -395,8 +397,8 @@ impl Admin {
             let channel = self.client.inner.any_channel()?;
             match call(channel, tries.left().min(attempt)).await {
                 Ok(answer) => return Ok(answer),
-                // This broker may not know yet of a topic that this client has just created through
-                // another broker.
+                // This client may have just created the topic through another broker, and this
+                // broker's metadata may still lag behind.
                 Err(error) if error.is_unknown_topic() => {
                     let since: &Instant = unknown_since.get_or_insert_with(Instant::now);
                     if since.elapsed() >= METADATA_LAG {
@@ -410,8 +412,9 @@ impl Admin {
     }
 }
 
-/// Minimum time left for another attempt. A shorter attempt might time out and hide the previous
-/// attempt's error.
+/// Another attempt is made only if at least this much time is left. With less, the attempt would
+/// probably time out, and its timeout error would hide the more useful error of the previous
+/// attempt.
 const SHORTEST_ATTEMPT: Duration = Duration::from_millis(500);
 
 /// Time for which a call may fail before a warning with the reason is logged.
@@ -419,7 +422,8 @@ const WARN_AFTER: Duration = Duration::from_secs(1);
 
 /// Retries with backoff until a deadline.
 pub(crate) struct Retry {
-    /// Time at which to log why the call has not succeeded. `None` once logged.
+    /// Time at which to log a warning that the call is still failing. `None` once the warning was
+    /// logged.
     warn_at: Option<Instant>,
     deadline: Instant,
     pauses: backon::ExponentialBackoff,
@@ -435,7 +439,8 @@ impl Retry {
         }
     }
 
-    /// Returns the timeout for the next attempt: at least 50 ms, so that each call is tried once.
+    /// Returns the time left until the deadline, as the timeout for the next attempt. It is at
+    /// least 50 ms, so that every call gets at least one attempt.
     pub(crate) fn left(&self) -> Duration {
         self.deadline
             .saturating_duration_since(Instant::now())
@@ -479,8 +484,9 @@ mod tests {
         assert!(attempts > 2, "{attempts}");
     }
 
-    /// Returns the id of the broker whose response is used. `cut_off_ms` lists brokers and how long
-    /// each has been out of contact.
+    /// Calls `describe_cluster` and returns the id of the broker whose response was used.
+    /// `cut_off_ms` lists the isolated brokers, each with the milliseconds since its last contact
+    /// with the metadata leader.
     async fn answering(cluster: &FakeCluster, cut_off_ms: &[(u32, u64)]) -> u32 {
         cluster.cut_off(cut_off_ms);
         let described = cluster.client().await.admin().describe_cluster().await.unwrap();
@@ -492,7 +498,7 @@ mod tests {
         let cluster = FakeCluster::start(3, 1).await;
         assert_eq!(answering(&cluster, &[(1, 9_000), (3, 9_000)]).await, 2);
         assert_eq!(answering(&cluster, &[(1, 9_000), (2, 9_000)]).await, 3);
-        // If no broker is in contact, the one with the most recent contact is used.
+        // If all brokers are isolated, the client uses the broker that had contact most recently.
         assert_eq!(
             answering(&cluster, &[(1, 9_000), (2, 3_000), (3, 6_000)]).await,
             2
@@ -522,13 +528,13 @@ mod tests {
             .await
             .unwrap();
         assert_eq!(created.partitions, 3);
-        // Without a lost response, an existing topic is an error.
+        // No response was lost here, so creating an existing topic is an error.
         let taken = admin.create_topic(NewTopic::new(TOPIC).partitions(1)).await;
         assert_eq!(taken.unwrap_err().code(), Some(ErrorCode::TopicAlreadyExists));
     }
 
-    /// Starts a cluster with a topic of seven partitions and a group that has committed in each.
-    /// Responses come in pages of two.
+    /// Starts a cluster with a topic of seven partitions, and a group with a committed offset in
+    /// each partition. The cluster returns two entries per response page.
     async fn paged() -> FakeCluster {
         let cluster = FakeCluster::start(1, 7).await;
         for index in 0..7 {

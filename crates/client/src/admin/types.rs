@@ -248,8 +248,8 @@ pub struct TopicListing {
 pub struct TopicListings {
     /// The topics, sorted by name.
     pub topics: Vec<TopicListing>,
-    /// Whether the responding broker is in contact with its cluster; `None` if the broker is too
-    /// old to report it.
+    /// The broker that responded, and whether its metadata is current; `None` if the broker is too
+    /// old to report this.
     pub answered_by: Option<BrokerStanding>,
 }
 
@@ -269,8 +269,8 @@ pub struct TopicDescription {
     pub effective_configs: Vec<TopicConfig>,
     /// The partitions, in order.
     pub partitions: Vec<PartitionDescription>,
-    /// Whether the responding broker is in contact with its cluster; `None` if the broker is too
-    /// old to report it.
+    /// The broker that responded, and whether its metadata is current; `None` if the broker is too
+    /// old to report this.
     pub answered_by: Option<BrokerStanding>,
 }
 
@@ -295,7 +295,8 @@ pub enum ConfigSource {
     Default,
 }
 
-/// A broker's contact with its cluster. Without contact, its responses may be out of date.
+/// Shows whether a broker is in contact with the metadata leader. Without that contact, the
+/// broker's responses may be out of date.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct BrokerStanding {
     /// The id of the broker.
@@ -326,10 +327,10 @@ pub struct BrokerFigures {
     /// The used space of the data filesystem, in bytes. Space that is neither used nor free may be
     /// reserved for the administrator.
     pub disk_used_bytes: u64,
-    /// Operations that the broker refuses although it is ready, with the reasons. For example,
-    /// writes while its disk is full.
+    /// Problems that make the broker reject some operations even though it is ready. For example,
+    /// it rejects writes while its disk is full.
     pub troubles: Vec<String>,
-    /// Whether the broker is in contact with its cluster.
+    /// Whether the broker is in contact with the metadata leader.
     pub standing: Option<BrokerStanding>,
     /// The newest feature level that the broker supports.
     pub feature_level: u32,
@@ -374,7 +375,7 @@ pub struct ClusterDescription {
     pub metadata_leader: Option<u32>,
     /// The metadata leader's term.
     pub metadata_term: u64,
-    /// The index of the responding broker's newest metadata entry.
+    /// The index of the newest metadata log entry that the responding broker has.
     pub metadata_index: u64,
     /// The brokers, by id.
     pub brokers: Vec<BrokerDescription>,
@@ -384,8 +385,8 @@ pub struct ClusterDescription {
     pub under_min_isr: u32,
     /// The number of partitions without a leader.
     pub offline: u32,
-    /// Whether the responding broker is in contact with its cluster; `None` if the broker is too
-    /// old to report it.
+    /// The broker that responded, and whether its metadata is current; `None` if the broker is too
+    /// old to report this.
     pub answered_by: Option<BrokerStanding>,
     /// Voters that have not registered yet.
     pub missing_voters: Vec<u32>,
@@ -401,8 +402,9 @@ pub struct BrokerDescription {
     pub broker_id: u32,
     /// Whether the cluster is in contact with the broker.
     pub alive: bool,
-    /// The broker's client address, `host:port`, on the listener with the same name as the listener
-    /// that received the request. Empty if the broker has no such listener.
+    /// The address, `host:port`, at which this client can reach the broker. It belongs to the
+    /// broker's listener with the same name as the listener that the client sent its request to.
+    /// Empty if the broker has no listener of that name.
     pub address: String,
     /// The id of the broker's data directory; `None` if it is not known.
     pub directory_id: Option<DirectoryId>,
@@ -414,8 +416,8 @@ pub struct BrokerDescription {
     pub leaders: u32,
     /// The number of replicas that the broker holds.
     pub replicas: u32,
-    /// True if the broker is marked because its disk is far slower than the other brokers' disks.
-    /// It then leads only partitions that no other broker can lead.
+    /// True if the cluster has flagged the broker because its disk is far slower than those of the
+    /// other brokers. A flagged broker leads only partitions that no other broker can lead.
     pub slow_disk: bool,
 }
 
@@ -435,8 +437,8 @@ pub struct GroupListing {
 pub struct GroupListings {
     /// The groups, sorted by id.
     pub groups: Vec<GroupListing>,
-    /// Whether the broker that supplied the broker list is in contact with its cluster; `None` if
-    /// that broker is too old to report it.
+    /// The broker that supplied the list of brokers, and whether its metadata is current; `None` if
+    /// that broker is too old to report this.
     pub answered_by: Option<BrokerStanding>,
 }
 

@@ -40,7 +40,8 @@ impl BrokerStream {
         events: mpsc::Sender<StreamEvent>,
         tasks: &mut tokio::task::JoinSet<()>,
     ) -> Self {
-        // Bounded in practice by the limit on in-flight fetches per broker.
+        // The channel is unbounded, but the limit on in-flight fetches per broker bounds it in
+        // practice.
         let (sender, receiver) = mpsc::unbounded_channel();
         tasks.spawn(async move {
             let ended = run(number, channel, receiver, &events).await;

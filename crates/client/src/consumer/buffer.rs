@@ -27,7 +27,8 @@ struct OpenBatch {
 /// Error for a batch that does not parse.
 #[derive(Debug)]
 pub(super) struct CorruptBatch {
-    /// The batch's first offset if none of its records could be read.
+    /// The batch's base offset, if the whole batch is unreadable. `None` if only one of its records
+    /// is.
     pub(super) at: Option<Offset>,
     pub(super) cause: String,
 }
@@ -84,8 +85,9 @@ impl Buffer {
         self.finished.take()
     }
 
-    /// Drops the open batch if it is fully read. Also drops any empty or control batches that
-    /// follow it, so that a reader at the end of the log sees that it has reached the end.
+    /// Drops the open batch if it is fully read, and then any empty or control batches that follow
+    /// it. Otherwise such batches at the end of the log would keep the consumer's position short of
+    /// the log end.
     fn drop_finished(&mut self) {
         if let Some(open) = self.open.take_if(|open| open.left == 0) {
             self.size_bytes -= open.size_bytes;

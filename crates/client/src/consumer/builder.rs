@@ -123,8 +123,9 @@ impl GroupConsumerBuilder {
         self
     }
 
-    /// Commits the marked records every five seconds; off by default. Regardless of this setting,
-    /// only marked records are committed, and they are committed when their partition is revoked.
+    /// Enables a commit of the marked records every five seconds; off by default. Only marked
+    /// records are ever committed. Even with auto-commit off, they are committed when their
+    /// partition is revoked.
     #[must_use]
     pub fn enable_auto_commit(mut self, enable: bool) -> Self {
         self.auto_commit = enable.then_some(Duration::from_secs(5));
@@ -215,7 +216,8 @@ impl GroupConsumerBuilder {
     }
 }
 
-/// Waits until the member has an epoch. Fails if the consumer ends or `timeout` expires first.
+/// Waits until the member has joined its group, that is, until it has a member epoch. Fails if the
+/// consumer ends or `timeout` expires first.
 async fn wait_until_joined(shared: &Shared, timeout: Duration) -> Result<()> {
     let mut identities = shared.identities();
     let deadline = Instant::now() + timeout;
@@ -304,9 +306,10 @@ impl AssignedConsumerBuilder {
 
     /// Starts reading. Fails if a topic or partition does not exist.
     ///
-    /// The consumer is bound to the topics that have these names now. If one of them is deleted,
-    /// its partitions fail with `UNKNOWN_TOPIC_ID` after their prefetched records have been
-    /// returned. This holds even if the topic is recreated: the new topic needs a new consumer.
+    /// The consumer resolves each topic name to a topic id once, in this call. If one of the topics
+    /// is deleted later, its partitions fail with `UNKNOWN_TOPIC_ID` after their prefetched records
+    /// have been returned. They keep failing even if the topic is recreated; reading the new topic
+    /// needs a new consumer.
     pub async fn build(self) -> Result<Consumer> {
         self.fetch.check()?;
         let names = self.topics.iter().map(|(topic, _)| topic);

@@ -1,4 +1,4 @@
-//! Offset commits of a group member, fenced by its epoch.
+//! Commits the offsets of a group member. The coordinator fences each commit by the member's epoch.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -49,8 +49,9 @@ struct PendingCommit {
     offset: Offset,
     leader_epoch: Option<LeaderEpoch>,
     metadata: String,
-    /// True if the application passed this offset explicitly. If the topic has been deleted, an
-    /// explicit offset causes an error, while an offset derived from marks is dropped silently.
+    /// True if the application passed this offset explicitly, false if it was derived from marked
+    /// records. If the topic has been deleted, an explicit offset causes an error, while a derived
+    /// offset is dropped silently.
     is_explicit: bool,
 }
 
@@ -63,21 +64,20 @@ impl Committer {
         }
     }
 
-    /// Commits each partition's contiguous run of marked records, counted from where reading began.
-    /// Returns when the commit is replicated. Does nothing if no record was marked since the last
-    /// commit.
+    /// Commits, for each partition, the offset of the first record that is not marked yet. Returns
+    /// when the commit is replicated. Does nothing if no record was marked since the last commit.
     ///
-    /// Marks of deleted topics are skipped. Retriable errors are retried for up to 30 s. If
-    /// [`Error::is_retriable`] is false for the error, the member was fenced or the cluster refuses
-    /// the commit permanently. Dropping the future is safe: the next commit covers the same
-    /// records.
+    /// Partitions of deleted topics are skipped. Retriable errors are retried for up to 30 s. An
+    /// error for which [`Error::is_retriable`] is false means that the member was fenced, or that
+    /// the cluster refuses the commit permanently. Dropping the future is safe: the next commit
+    /// covers the same records.
     pub async fn commit(&self) -> Result<()> {
         self.commit_marked(None).await
     }
 
-    /// Commits the given offsets. Each is the offset to resume from: that of the last processed
-    /// record, plus one. Records below it count as marked. The partitions must be assigned to this
-    /// consumer. An offset is a number or an [`OffsetAndMetadata`].
+    /// Commits the given offsets, each as a number or an [`OffsetAndMetadata`]. An offset is the
+    /// position to resume from, that is, the offset of the last processed record plus one. All
+    /// records below it count as marked. The partitions must be assigned to this consumer.
     pub async fn commit_offsets<O: Into<OffsetAndMetadata>>(
         &self,
         offsets: impl IntoIterator<Item = (TopicPartition, O)>,
@@ -124,8 +124,8 @@ impl Committer {
     /// Commits the marked records of the partitions in `of`, or of all partitions if it is `None`.
     pub(super) async fn commit_marked(&self, of: Option<&BTreeSet<SlotId>>) -> Result<()> {
         let _one_at_a_time = self.shared.commits.lock().await;
-        // Skip partitions that were just lost: they belong to another member, and the application
-        // is about to be notified.
+        // Skip partitions that this member has just lost. They belong to another member now, and
+        // the application is about to be notified of the loss.
         let incarnation = self.shared.identity().incarnation;
         let marked = self.shared.with_slots(|slots| {
             let mut marked = slots.committable(of);
@@ -175,8 +175,8 @@ impl Committer {
             }
             self.client.inner.metadata.check_cluster()?;
             if error.is_unknown_topic() {
-                // Either the topic was deleted, which a refresh will show, or the coordinator does
-                // not know it yet.
+                // Refresh the metadata to find out whether the topic was deleted. Otherwise the
+                // coordinator just does not know the topic yet.
                 self.client.inner.metadata.request_refresh();
             }
             let wake = Instant::now() + pauses.next().unwrap_or(crate::backoff::LONGEST);
@@ -185,7 +185,7 @@ impl Committer {
             }
             tracing::debug!(group = %self.group, %error, "a commit is tried again");
             if error.code() == Some(ErrorCode::StaleMemberEpoch) {
-                // The new epoch is about to arrive on the session's stream.
+                // Wait for the new member epoch, which is about to arrive on the session's stream.
                 let _ = tokio::time::timeout_at(wake, identities.changed()).await;
             } else {
                 tokio::time::sleep_until(wake).await;
@@ -221,8 +221,9 @@ impl Committer {
         })
     }
 
-    /// Records the offsets that were committed. Leaves the offsets to retry in `open`, and returns
-    /// the error of one of them.
+    /// Applies the response to a commit request. Committed offsets are recorded, and only the
+    /// offsets that should be retried stay in `open`. Returns one of their errors, or `None` if
+    /// nothing is left to retry.
     fn settle(
         &self,
         open: &mut Vec<PendingCommit>,
@@ -253,8 +254,8 @@ impl Committer {
         again
     }
 
-    /// Drops the offsets of topics that were deleted: a retry could reach another topic of the same
-    /// name.
+    /// Removes the offsets of deleted topics from `open`. Retrying them could commit them for a new
+    /// topic with the same name.
     fn drop_deleted(&self, open: &mut Vec<PendingCommit>, refused: &mut Option<Error>) {
         let snapshot = self.client.inner.metadata.snapshot();
         open.retain(|one| {
@@ -335,7 +336,8 @@ mod tests {
             (large[0], large.iter().sum::<usize>()),
             (MAX_COMMIT_METADATA_BYTES / 4_096, 2_500)
         );
-        // An oversized offset gets its own request, so that only it is refused.
+        // An offset with oversized metadata gets its own request, so that the other offsets are not
+        // refused with it.
         assert_eq!(requests(vec![one(0, 1), one(1, 1 << 20), one(2, 1)]).len(), 3);
         assert!(requests(Vec::new()).is_empty());
     }

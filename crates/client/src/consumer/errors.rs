@@ -10,11 +10,13 @@ use super::slot::{Slot, Start};
 use crate::error::{Error, ErrorKind};
 use crate::offsets::OffsetAt;
 
-/// Time for which brokers may report a partition as unknown before a consumer without a group gets
-/// the error. A group revokes the partitions of deleted topics by itself.
+/// A consumer without a group returns an unknown-partition error once brokers have reported it for
+/// this long. Group members need no such timeout, because the coordinator revokes the partitions of
+/// deleted topics.
 const UNKNOWN_PARTITION_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Handles a refusal: resets the position, backs off, or stops reading.
+/// Handles a fetch or lookup error for one partition. Depending on the error, it resets the
+/// position, backs off, or stops reading the partition.
 pub(super) fn handle_refusal(
     slot: &mut Slot,
     error: Error,
@@ -33,8 +35,9 @@ pub(super) fn handle_refusal(
             }
             slot.back_off(now);
         }
-        // The group assigns only existing partitions, so this client's metadata predates the
-        // partition. If the partition was deleted, the group revokes it.
+        // The coordinator assigns only partitions that exist, so this client's metadata must be
+        // older than the partition. If the partition was deleted instead, the coordinator will
+        // revoke it.
         Some(ErrorCode::UnknownTopicOrPartition) => slot.back_off(now),
         _ if !error.is_retriable() => {
             let place = format!("partition {} at offset {}", slot.partition, slot.fetch_offset);
@@ -48,8 +51,9 @@ pub(super) fn handle_refusal(
     }
 }
 
-/// Handles a position outside the log. Looks up the log start to learn whether the position was
-/// deleted or is past the end; [`reset_out_of_range`] then continues.
+/// Handles `OFFSET_OUT_OF_RANGE`. Starts a lookup of the log start offset, which shows whether the
+/// position is before the start or past the end of the log. [`reset_out_of_range`] handles the
+/// result.
 fn out_of_range(slot: &mut Slot, error: Error, options: &FetchOptions) {
     if [options.on_trimmed(), options.auto_offset_reset] == [OffsetReset::None; 2] {
         let place = format!("partition {} at offset {}", slot.partition, slot.fetch_offset);

@@ -1,5 +1,5 @@
-//! The task that keeps the buffers filled. It sends the fetches in the [plan](super::plan) to the
-//! leaders, and looks up start offsets.
+//! The fetcher task, which keeps the prefetch buffers filled. It sends the fetches chosen by
+//! [plan](super::plan) to the partition leaders, and looks up start offsets.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -28,9 +28,9 @@ use crate::wire::session::AssignedPartition;
 /// Maximum number of unprocessed responses, across all brokers.
 const MAX_QUEUED_RESPONSES: usize = 4;
 
-/// Once a fetch is `LATE` past its `max_wait`, metadata is refreshed every `REFRESH_INTERVAL` to
-/// look for a new leader. A paused or partitioned leader sends nothing, and the cluster replaces it
-/// long before its connection times out.
+/// If a fetch response is overdue by `LATE` (beyond the fetch's `max_wait`), metadata is refreshed
+/// every `REFRESH_INTERVAL` to look for a new leader. A leader that is frozen or cut off sends no
+/// error, and the cluster replaces it long before the connection to it times out.
 const LATE: Duration = Duration::from_secs(1);
 const REFRESH_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -38,7 +38,8 @@ const REFRESH_INTERVAL: Duration = Duration::from_millis(500);
 pub(super) struct Fetcher {
     client: Client,
     shared: Arc<Shared>,
-    /// The group whose committed offsets are the start positions; `None` with manual assignment.
+    /// The consumer group, whose committed offsets give the start positions. `None` with manual
+    /// assignment.
     group: Option<Arc<str>>,
     streams: HashMap<String, BrokerStream>,
     in_flight: BTreeMap<u64, InFlightFetch>,
@@ -251,8 +252,8 @@ impl Fetcher {
             Some(slots.by_id.get(&slot)?.topic_id)
         });
         let is_new_leader = self.client.inner.apply_leader_hint(partition, id, &refusal);
-        // Either the broker is lagging, or this client has seen a leader epoch that its metadata
-        // does not have yet.
+        // Either the broker's metadata is lagging, or this client saw the leader epoch in a
+        // response before its own metadata cache had it.
         if refusal.error.code() == Some(ErrorCode::UnknownLeaderEpoch) {
             self.client.inner.metadata.request_refresh();
         }
@@ -260,8 +261,9 @@ impl Fetcher {
         (refusal.error, is_new_leader)
     }
 
-    /// Handles a metadata change. Abandons fetches to former leaders, so that they are resent to
-    /// the new ones. Also detects deleted topics and a foreign cluster.
+    /// Handles a metadata change. Abandons fetches that were sent to former leaders, so that they
+    /// are resent to the new leaders. Also detects deleted topics, and brokers that belong to a
+    /// different cluster.
     fn follow_metadata(&mut self) {
         let snapshot = self.client.inner.metadata.snapshot();
         if let Some(foreign_error) = &snapshot.foreign_error {

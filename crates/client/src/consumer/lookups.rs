@@ -85,8 +85,8 @@ pub(super) async fn look_up_log(client: Arc<Inner>, targets: Vec<LookupTarget>) 
     found
 }
 
-/// Fetches the group's committed offsets from the coordinator, as the member that owns the
-/// partitions.
+/// Fetches the group's committed offsets from the coordinator. The request carries this member's id
+/// and epoch.
 pub(super) async fn look_up_committed(
     client: Arc<Inner>,
     group: Arc<str>,
@@ -187,8 +187,8 @@ fn refused(slots: &mut Slots, target: LookupTarget, error: Error, now: Instant) 
         tracing::debug!(partition = %target.read.partition, %error, "where to begin could not be looked up");
         slot.start = Start::Needed(target.lookup);
         match error.code() {
-            // A fenced member also gets the error on its session stream, and loses its partitions
-            // then.
+            // Just back off. A fenced member gets the same error on its session stream, and gives
+            // up its partitions there.
             Some(ErrorCode::FencedMemberEpoch | ErrorCode::UnknownMemberId) => slot.back_off(now),
             _ => super::errors::handle_refusal(slot, error, &options, now, false),
         }

@@ -1,33 +1,35 @@
-//! Tracks which records of a partition were processed. Records can be marked in any order, but only
-//! the contiguous run from the start may be committed.
+//! Tracks which records of a partition the application has marked as processed. Records can be
+//! marked in any order, but a commit must stop at the first unmarked record.
 //!
 //! ```text
-//!   start      frontier              handed
-//!   ──┼───────────┼──────▒▒▒▒───▒▒───────┼──
-//!     processed     ▒ marked ahead        what was handed out ends here
+//! start .. frontier    all marked, so they can be committed
+//! frontier .. handed   delivered to the application, and only partly marked
+//! handed ..            not delivered yet
 //! ```
 //!
-//! Marks ahead of the frontier are kept as ranges. Offsets without a record (gaps left by
-//! compaction) count as marked once a later record has been handed out to the application.
+//! Marked offsets beyond the frontier are stored as ranges. Offsets without a record (gaps left by
+//! compaction) count as marked once a later record has been delivered to the application.
 
 use std::collections::{BTreeMap, VecDeque};
 
 use tidelog_types::{LeaderEpoch, Offset};
 
-/// Maximum number of marked ranges per partition. At this limit the partition delivers no more
-/// records until the frontier moves.
+/// Maximum number of separate marked ranges per partition. At this limit the partition delivers no
+/// more records until the application marks its oldest unmarked record.
 pub(super) const MAX_RANGES: usize = 100_000;
 
-/// The marks of one partition. They last until a seek, or until the partition is given up.
+/// Tracks which records of one partition are marked as processed. The state is discarded on a seek,
+/// or when the consumer gives up the partition.
 #[derive(Debug)]
 pub(super) struct Marks {
     /// All records below this offset were processed.
     frontier: Offset,
-    /// The offset after the last record that was handed out.
+    /// The offset after the last record that was delivered to the application.
     handed: Offset,
-    /// Marked ranges beyond the frontier, from start to end offset. They neither touch nor overlap.
+    /// Ranges of marked offsets beyond `frontier`, as a map from start offset to end offset. The
+    /// ranges neither touch nor overlap.
     ahead: BTreeMap<Offset, Offset>,
-    /// Leader epochs of the records that were handed out, each with its first offset.
+    /// The leader epochs of the delivered records, each with the offset of its first record.
     epochs: VecDeque<(Offset, LeaderEpoch)>,
     /// True if the application has ever marked a record. If not, there is nothing to commit.
     any: bool,
@@ -60,13 +62,15 @@ impl Marks {
         }
     }
 
-    /// Includes the start offset in the consumer's next commit. Otherwise another member would look
-    /// up the end of the log later, and skip the records produced in between.
+    /// Makes the consumer's next commit include the start offset, even if no record is marked.
+    /// Otherwise the partition's next owner would start at a later log end, and skip the records
+    /// produced in between.
     pub(super) fn require_start_commit(&mut self) {
         self.is_start_uncommitted = true;
     }
 
-    /// Returns the frontier if the start offset still has to be committed.
+    /// Returns the offset to commit if the start offset has not been committed yet, and `None`
+    /// otherwise.
     pub(super) fn uncommitted_start(&self) -> Option<Committable> {
         self.is_start_uncommitted.then(|| Committable {
             offset: self.frontier,
@@ -79,7 +83,8 @@ impl Marks {
         self.any
     }
 
-    /// Notes that a record was handed out. Offsets must increase.
+    /// Records that the record at `offset` was delivered to the application. Offsets must increase
+    /// from call to call.
     pub(super) fn handed_out(&mut self, offset: Offset, epoch: LeaderEpoch) {
         debug_assert!(offset >= self.handed, "offsets are handed out in order");
         if offset > self.handed {
@@ -91,7 +96,7 @@ impl Marks {
         }
     }
 
-    /// Notes that there is no record between the last one handed out and `offset`.
+    /// Records that there is no record between the last delivered record and `offset`.
     pub(super) fn skip_to(&mut self, offset: Offset) {
         if offset > self.handed {
             self.insert(self.handed, offset);
@@ -99,8 +104,7 @@ impl Marks {
         }
     }
 
-    /// Marks a record as processed. It has no effect if the record was handed out before the last
-    /// seek.
+    /// Marks a record as processed. Has no effect if the record was delivered before the last seek.
     pub(super) fn mark(&mut self, offset: Offset) {
         if offset < self.handed && offset >= self.frontier {
             self.any = true;
@@ -137,17 +141,18 @@ impl Marks {
         self.is_start_uncommitted = false;
     }
 
-    /// Returns true if no record at or beyond `offset` was handed out.
+    /// Returns true if no record at or beyond `offset` was delivered to the application.
     pub(super) fn begins_at_most(&self, offset: Offset) -> bool {
         self.handed <= offset
     }
 
-    /// Returns true if every record that was handed out has been processed.
+    /// Returns true if every delivered record has been marked as processed.
     pub(super) fn is_settled(&self) -> bool {
         self.frontier == self.handed
     }
 
-    /// Returns true if no more records may be handed out until the frontier moves.
+    /// Returns true if there are too many separate marked ranges. No more records may be delivered
+    /// until `frontier` advances.
     pub(super) fn is_full(&self) -> bool {
         self.any && self.ahead.len() >= MAX_RANGES
     }
@@ -175,8 +180,8 @@ impl Marks {
         }
         self.ahead.insert(start, end);
         if !self.any && self.ahead.len() >= MAX_RANGES {
-            // An application that never marks commits explicit offsets or none, so gaps need not be
-            // tracked.
+            // The application has never marked a record, so it commits only explicit offsets or
+            // none at all. The ranges are then just offset gaps, which need not be tracked.
             self.ahead.clear();
         }
     }

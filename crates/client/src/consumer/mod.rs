@@ -3,10 +3,10 @@
 //! | module | purpose |
 //! | --- | --- |
 //! | `builder`, `options` | building a consumer |
-//! | `slot`, `slots`, `buffer`, `marks` | pure: partition state, round-robin delivery, fetched and processed records |
-//! | `throttled_error` | pure: rate limit for repeated errors |
-//! | `plan` | pure: which partitions to fetch next |
-//! | `shared` | the pure state under a lock, with wake-ups |
+//! | `slot`, `slots`, `buffer`, `marks` | partition state, round-robin delivery, fetched and processed records (no I/O) |
+//! | `throttled_error` | rate limit for repeated errors (no I/O) |
+//! | `plan` | choice of the partitions to fetch next (no I/O) |
+//! | `shared` | holds the state above under a lock, and wakes waiting tasks |
 //! | `fetcher`, `broker_stream`, `lookups` | the tasks that fetch |
 //! | `membership` | the tasks that keep a member in its group |
 //! | `committer`, `offset`, `listener` | commits and hooks |
@@ -139,10 +139,11 @@ impl Consumer {
             .ok_or_else(|| Error::new(ErrorKind::Closed, "no record"))
     }
 
-    /// Waits for the next record below `ends`. Returns `None` once every partition in `ends` has
-    /// been read up to its end. Partitions that are not in `ends`, or are no longer assigned, do
-    /// not delay that. Together with [`end_offsets`](Self::end_offsets), this reads exactly the
-    /// records that existed at one moment. Cancel-safe.
+    /// Waits for the next record below the end offsets in `ends`. Returns `None` once every
+    /// partition in `ends` has been read up to its end offset. It does not wait for partitions that
+    /// are missing from `ends` or no longer assigned. Together with
+    /// [`end_offsets`](Self::end_offsets), this reads exactly the records that existed at one
+    /// moment. Cancel-safe.
     ///
     /// ```no_run
     /// # async fn example(mut consumer: tidelog_client::Consumer) -> tidelog_client::Result<()> {

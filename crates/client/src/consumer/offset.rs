@@ -10,7 +10,7 @@
 /// ```
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct OffsetAndMetadata {
-    /// The offset to resume from: that of the last processed record, plus one.
+    /// The offset to resume from: the offset of the last processed record, plus one.
     pub offset: u64,
     /// Application-defined metadata of at most 4096 bytes. It is returned with the committed
     /// offset.

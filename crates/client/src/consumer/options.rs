@@ -120,7 +120,7 @@ impl FetchOptions {
 /// Defines the setters that both consumer builders share.
 macro_rules! fetch_setters {
     () => {
-        /// Sets the number of bytes at which a leader responds to a fetch without waiting further;
+        /// Sets the minimum number of bytes that a leader waits for before it responds to a fetch;
         /// 1 by default.
         #[must_use]
         pub fn fetch_min_bytes(mut self, bytes: u32) -> Self {
@@ -159,10 +159,10 @@ macro_rules! fetch_setters {
             self
         }
 
-        /// Sets where to continue if unread records were deleted, by retention or on request. The
-        /// default is the log start, so that no remaining record is skipped. If
-        /// [`auto_offset_reset`](Self::auto_offset_reset) is none, the default is to return an
-        /// error instead. A warning names the missed records.
+        /// Sets where to continue if records were deleted before they were read, either by
+        /// retention or by an admin. The default is the log start, so that no remaining record is
+        /// skipped. If [`auto_offset_reset`](Self::auto_offset_reset) is none, the default is to
+        /// return an error instead. When records are missed, their offsets are logged as a warning.
         #[must_use]
         pub fn on_trimmed(mut self, reset: OffsetReset) -> Self {
             self.fetch.on_trimmed = Some(reset);

@@ -1,12 +1,13 @@
 //! Decides which partitions to fetch next, and from which broker.
 //!
-//! 1. Only partitions in `todo` are considered: those that changed since the last plan, or that
-//!    wait for a backoff to expire.
-//! 2. Partitions with the same leader are fetched together, but busy and idle ones separately. A
-//!    busy partition is thus fetched continuously, while the idle ones wait together in one long
-//!    poll.
-//! 3. A partition is part of at most one fetch at a time. A fetch of busy partitions may return a
-//!    share of the memory budget, a fetch of idle partitions much less.
+//! 1. Only partitions in `todo` are considered. These are the partitions whose state changed since
+//!    the last plan, or that are waiting for a backoff to expire.
+//! 2. Partitions are grouped by leader, and then into busy and idle partitions. Each group gets its
+//!    own fetch. Busy partitions are thus fetched continuously, while the idle partitions wait
+//!    together in one long poll.
+//! 3. A partition is part of at most one fetch at a time. The response to a fetch of busy
+//!    partitions may use a fixed fraction of the memory budget. A fetch of idle partitions gets a
+//!    much smaller limit.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -35,7 +36,7 @@ pub(super) type InFlightCounts = BTreeMap<String, usize>;
 pub(super) struct Plan {
     pub(super) requests: Vec<PlannedFetch>,
     pub(super) lookups: Vec<(SlotId, AssignedPartition, Lookup, Option<LeaderEpoch>)>,
-    /// The time to plan again, unless another event comes first.
+    /// The time at which to plan again, unless another event comes first.
     pub(super) wake: Option<Instant>,
     /// True if some partition has no known leader.
     pub(super) leaderless: bool,
@@ -178,8 +179,8 @@ impl Slots {
         }
     }
 
-    /// Releases those partitions of a fetch whose leader has changed. The old leader may be dead
-    /// and never respond.
+    /// Detaches partitions whose leader has changed from the in-flight fetch `fetch_id`, so that
+    /// they can be fetched from the new leader. The old leader may be dead and never respond.
     pub(super) fn abandon_moved(
         &mut self,
         fetch_id: u64,
@@ -234,7 +235,8 @@ mod tests {
             }
         }
 
-        /// Partitions from 100 on have no leader. Odd ones are led by broker b.
+        /// Plans the next fetches. Even partitions are led by broker a and odd partitions by broker
+        /// b. Partitions numbered 100 and higher have no leader.
         fn plan(&mut self) -> Plan {
             let leader_of = |slot: &Slot| {
                 let index = slot.partition.partition.0;

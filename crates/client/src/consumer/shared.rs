@@ -1,7 +1,8 @@
-//! The state that a consumer's tasks and handles share: its partitions under a lock, and wake-ups.
+//! The state that a consumer's tasks and handles share: the partition states behind a lock, and the
+//! notifiers that wake the tasks.
 //!
-//! The lock is held briefly and never across an await. Records are delivered only under the lock,
-//! so that a call in progress never gets a record of a partition that was just revoked.
+//! The lock is held briefly and never across an await. A record is taken from its buffer only under
+//! the lock, so a pending `recv` call never returns a record of a partition that was just revoked.
 
 use parking_lot::Mutex;
 use tidelog_types::{Offset, TopicPartition};
@@ -27,8 +28,8 @@ pub(super) struct Shared {
     ready: Notify,
     /// Signals that there may be something to fetch.
     pub(super) work: Notify,
-    /// Signals that the application marked a record of a partition being revoked, or polled while a
-    /// task was waiting for that. See [`Shared::progress`].
+    /// Wakes tasks that wait in [`Shared::progress`]. It is notified when the application polls, or
+    /// marks a record of a partition that is being revoked.
     progress: Notify,
     identity: watch::Sender<Identity>,
     /// Serializes commits, so that an earlier commit cannot overwrite a later one.
@@ -88,7 +89,8 @@ impl Shared {
         }
     }
 
-    /// Changes the partitions, then wakes every task that may have been waiting for the change.
+    /// Applies `change` to the partition states, then wakes the fetcher and any call that is
+    /// waiting for a record.
     pub(super) fn change<T>(&self, change: impl FnOnce(&mut Slots) -> T) -> T {
         let value = change(&mut self.state.lock().slots);
         self.ready.notify_one();
@@ -96,13 +98,14 @@ impl Shared {
         value
     }
 
-    /// Accesses the partitions without waking any task. For reads, and for changes that concern no
-    /// other task.
+    /// Accesses the partition states without waking any task. Use this for reads, and for changes
+    /// that no other task needs to react to.
     pub(super) fn with_slots<T>(&self, with_slots: impl FnOnce(&mut Slots) -> T) -> T {
         with_slots(&mut self.state.lock().slots)
     }
 
-    /// Changes the partitions and wakes only the call that waits for a record. Used by the fetcher.
+    /// Applies `change` to the partition states, then wakes only the call that is waiting for a
+    /// record. Used by the fetcher.
     pub(super) fn change_and_wake_reader<T>(&self, change: impl FnOnce(&mut Slots) -> T) -> T {
         let value = change(&mut self.state.lock().slots);
         self.ready.notify_one();
@@ -117,7 +120,7 @@ impl Shared {
             .end
             .get_or_insert_with(|| ThrottledError::new(error));
         self.ready.notify_one();
-        // A task that waits until the member has joined must notice the end, too.
+        // Also wake any task that is waiting for the member to join, so that it sees the error.
         self.identity.send_modify(|_| ());
     }
 
@@ -152,10 +155,11 @@ impl Shared {
         self.state.lock().end.is_some()
     }
 
-    /// Waits for the next record. With `ends`, returns `None` once all of them are reached.
-    /// Cancel-safe: a record leaves its buffer only when it is returned.
+    /// Waits for the next record. If `ends` is given, returns `None` once every partition has
+    /// reached its end offset. Cancel-safe: a record leaves its buffer only when it is returned.
     pub(super) async fn next(&self, ends: Option<&Ends>) -> Result<Option<ConsumedRecord>> {
-        // A consumer that always has records must let other tasks run on its thread.
+        // Yield to the runtime now and then. Otherwise a consumer that always has a record ready
+        // would starve the other tasks on its thread.
         tokio::task::coop::consume_budget().await;
         if let PollResult::Now(taken) = self.poll(ends, false) {
             return taken;
@@ -219,7 +223,8 @@ impl Shared {
         (state.polls, state.is_waiting)
     }
 
-    /// Resolves at the next poll, or at the next mark on a partition being revoked.
+    /// Returns a future that resolves when the application next polls, or marks a record of a
+    /// partition that is being revoked.
     pub(super) fn progress(&self) -> Notified<'_> {
         let progress = self.progress.notified();
         self.state.lock().is_watched = true;

@@ -1,8 +1,8 @@
-//! The state of one consumed partition: its position, its prefetched batches, and whether it may be
-//! delivered or fetched now.
+//! The state of one consumed partition, called a slot: its position, its prefetched batches, and
+//! whether it may be delivered or fetched now.
 //!
-//! A slot lasts for one ownership. A partition that is revoked and assigned again gets a new slot,
-//! so that a late response for the old slot is ignored.
+//! A slot lives from the partition's assignment to its revocation. If the partition is assigned
+//! again, it gets a new slot, so that a late response for the old slot is ignored.
 
 use tidelog_record::{Batch, Record};
 use tidelog_types::{LeaderEpoch, Offset, TopicId, TopicPartition};
@@ -17,8 +17,8 @@ use crate::offsets::OffsetAt;
 use crate::record::ConsumedRecord;
 use crate::wire::session::AssignedPartition;
 
-/// A partition counts as idle after this many consecutive responses with records for other
-/// partitions but none for it.
+/// A partition counts as idle after this many consecutive fetch responses that had records only for
+/// other partitions.
 const COLD_AFTER: u8 = 3;
 
 /// Determines whether a partition's records may be delivered.
@@ -58,7 +58,8 @@ pub(super) struct Slot {
     pub(super) partition: TopicPartition,
     /// The topic's id, which distinguishes it from a later topic of the same name.
     pub(super) topic_id: TopicId,
-    /// The member's incarnation in which the partition was assigned; `None` without a group.
+    /// The member's incarnation (which increases each time it must rejoin its group) when the
+    /// partition was assigned. `None` without a group.
     pub(super) incarnation: Option<u64>,
     pub(super) read_state: ReadState,
     pub(super) paused: bool,
@@ -80,14 +81,15 @@ pub(super) struct Slot {
     pub(super) marks: Marks,
     /// True if the slot is in the queue of partitions that are ready to deliver.
     pub(super) queued: bool,
-    /// True if the start offset is being looked up because the position was out of range. Earlier
-    /// marks stay valid.
+    /// True if a new start offset is being looked up because the position was out of range. In that
+    /// case, records that were marked earlier stay marked.
     was_reset: bool,
-    /// True if the log start is being looked up to learn whether the position is before or after
-    /// the log.
+    /// True if the log start offset is being looked up after `OFFSET_OUT_OF_RANGE`, to learn
+    /// whether the position is before the start or past the end of the log.
     is_out_of_range: bool,
-    /// True if the log end is being looked up because the group has no committed offset. The result
-    /// must be committed, so that all members start there.
+    /// True if the log end offset is being looked up because the group has no committed offset. The
+    /// result must be committed, so that any later owner of the partition starts at the same
+    /// offset.
     pub(super) must_commit_start: bool,
     misses: u8,
     buffer: Buffer,
@@ -206,7 +208,8 @@ impl Slot {
         failure.is_some_and(|failure| !failure.error().is_retriable())
     }
 
-    /// If the slot holds only an error that was already reported, returns when it is due again.
+    /// If the buffer is empty and the slot's error was reported recently, returns the time at which
+    /// the error may be reported again.
     pub(super) fn repeats_at(&self, now: Instant) -> Option<Instant> {
         let failure = self.failure.as_ref().filter(|_| self.buffer.is_empty());
         failure?.waits_until(now)
@@ -235,8 +238,9 @@ impl Slot {
         self.misses < COLD_AFTER
     }
 
-    /// Records a fetch that returned nothing for this partition. `waited` is true if the broker
-    /// held the fetch for the full wait, and false if it responded early for other partitions.
+    /// Records a fetch response without records for this partition. `waited` is true if the broker
+    /// held the fetch for the full `max_wait`. It is false if the broker responded early because
+    /// other partitions had records.
     pub(super) fn missed(&mut self, waited: bool) {
         self.misses = if waited {
             COLD_AFTER
@@ -295,7 +299,7 @@ impl Slot {
     }
 
     /// Returns the next record and advances the position. Once the buffer is empty, returns the
-    /// slot's error if there is one and it is due.
+    /// slot's error instead, unless there is none or it was reported too recently.
     pub(super) fn next(&mut self, now: Instant) -> Option<Result<ConsumedRecord, Error>> {
         loop {
             let (record, epoch) = match self.buffer.next() {

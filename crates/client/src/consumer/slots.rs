@@ -1,7 +1,7 @@
-//! All partitions of a consumer, which deliver their records round-robin.
+//! The set of partitions that a consumer reads. They take turns delivering records, round-robin.
 //!
-//! This module is pure: broker responses go in, records come out, and [`super::plan`] decides what
-//! to fetch. [`super::shared`] adds the lock and the wake-ups.
+//! This module does no I/O. It takes in fetch responses and returns records. [`super::plan`]
+//! decides what to fetch, and [`super::shared`] adds locking and task wake-ups.
 
 use std::collections::{BTreeSet, HashMap, VecDeque};
 
@@ -49,10 +49,11 @@ pub(super) struct Slots {
     pub(super) by_id: HashMap<SlotId, Slot>,
     by_name: HashMap<TopicPartition, SlotId>,
     next_id: u64,
-    /// The partitions that have a record or error to deliver. The front one keeps its turn until
-    /// its batch ends.
+    /// Round-robin queue of the partitions that have a record or an error to deliver. The first
+    /// partition stays at the front until its current batch is fully delivered.
     ready: VecDeque<SlotId>,
-    /// The partitions that the next plan considers.
+    /// The partitions that may need a fetch or a lookup. The next call to `plan` looks only at
+    /// these.
     pub(super) todo: BTreeSet<SlotId>,
     buffered_bytes: usize,
     /// Bytes reserved for the responses of in-flight fetches.
@@ -141,7 +142,7 @@ impl Slots {
         self.by_id.get_mut(&self.by_name.get(partition).copied()?)
     }
 
-    /// Returns the partitions that were assigned in this incarnation and are still owned.
+    /// Returns the owned partitions that were assigned to the member in the given incarnation.
     pub(super) fn owned(&self, incarnation: u64) -> BTreeSet<AssignedPartition> {
         let of_incarnation = self
             .by_id
@@ -150,7 +151,8 @@ impl Slots {
         of_incarnation.map(Slot::as_assigned).collect()
     }
 
-    /// Returns true if the slot still exists and was assigned in this incarnation.
+    /// Returns true if the slot still exists and was assigned to the member in the given
+    /// incarnation.
     pub(super) fn is_of_incarnation(&self, id: SlotId, incarnation: u64) -> bool {
         let slot = self.by_id.get(&id);
         slot.is_some_and(|slot| slot.incarnation == Some(incarnation))
@@ -170,8 +172,9 @@ impl Slots {
         Some(value)
     }
 
-    /// Returns the next record. Stays with one partition until its batch ends, then moves to the
-    /// next. With `ends`, returns only records below those offsets.
+    /// Returns the next record. Records come from one partition until its current batch ends, and
+    /// then from the next partition. If `ends` is given, only records below those end offsets are
+    /// returned.
     pub(super) fn hand_out(&mut self, ends: Option<&Ends>, now: Instant) -> NextRecord {
         let mut passed = 0;
         let mut repeats_at: Option<Instant> = None;
@@ -248,8 +251,8 @@ impl Slots {
         self.with(id, reset);
     }
 
-    /// Releases a partition for the next fetch, because the response omitted it or will never
-    /// arrive.
+    /// Clears the partition's in-flight fetch so that it can be fetched again. Used when the
+    /// response omitted the partition, or will never arrive.
     pub(super) fn release_fetch(&mut self, id: SlotId, fetch_id: u64, answered: bool) {
         self.with(id, |slot| {
             if slot.in_flight == Some(fetch_id) {
@@ -273,9 +276,9 @@ impl Slots {
         });
     }
 
-    /// Fails the partitions of deleted topics with the error that `gone` returns. Buffered records
-    /// are delivered first. Group members are not affected, because the group revokes such
-    /// partitions.
+    /// Fails each partition for which `gone` returns an error, meaning that its topic was deleted.
+    /// Buffered records are delivered before the error. Partitions of a group member are skipped,
+    /// because the coordinator revokes them instead.
     pub(super) fn fail_deleted_topics(&mut self, gone: impl Fn(&Slot) -> Option<Error>) {
         let ids: Vec<SlotId> = self.by_id.keys().copied().collect();
         for id in ids {
@@ -314,8 +317,9 @@ impl Slots {
         });
     }
 
-    /// Returns the committable offsets of the partitions in `of`, or of all partitions. Start
-    /// offsets are included only if the application has marked or committed something.
+    /// Returns the offsets to commit for the partitions in `of`, or for all partitions if it is
+    /// `None`. Uncommitted start offsets are included only if the application has ever marked a
+    /// record or committed an offset.
     pub(super) fn committable(
         &self,
         of: Option<&BTreeSet<SlotId>>,

@@ -28,8 +28,8 @@ impl ThrottledError {
         &self.error
     }
 
-    /// Replaces the error. An error of the same kind keeps the current delay. An error of another
-    /// kind is reported immediately.
+    /// Replaces the error. If the new error has the same kind as the old one, the current delay
+    /// stays in effect. Otherwise the new error is reported immediately.
     pub(super) fn renew(&mut self, error: Error) {
         if self.error.kind() == error.kind() {
             self.error = error;

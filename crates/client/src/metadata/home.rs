@@ -1,13 +1,14 @@
 //! Binds a client to the cluster of the first broker that responds. A client never switches
 //! clusters.
 //!
-//! 1. Every call carries the cluster id, so that a broker of another cluster refuses it
-//!    ([`crate::connection`]). If a broker is too old to refuse, the client drops its response.
-//! 2. An address at which another cluster responds is skipped like an unreachable one. The address
-//!    may have been reassigned while this cluster's brokers still run elsewhere.
-//! 3. The client has *lost its cluster* when it has tried every address for a while, another
-//!    cluster responded at one of them, and its own cluster at none. All calls then fail with a
-//!    non-retriable error. The client keeps searching, and recovers once a broker of its own
+//! 1. Every call carries the cluster id, so that a broker of a different cluster refuses the call
+//!    ([`crate::connection`]). If such a broker is too old to check the id, the client drops its
+//!    response.
+//! 2. An address that leads to a different cluster is skipped like an unreachable address. It may
+//!    have been reassigned while this cluster's brokers still run elsewhere.
+//! 3. The client has *lost its cluster* if it has tried every address for a while without reaching
+//!    its own cluster, and at least one address led to a different cluster. All calls then fail
+//!    with a non-retriable error. The client keeps searching, and recovers once a broker of its own
 //!    cluster responds.
 
 use std::sync::{Arc, OnceLock};
@@ -20,9 +21,9 @@ use tokio::time::Instant;
 use super::MetadataResponse;
 use crate::error::{Error, ErrorKind, Result};
 
-/// Time without a response from the client's own cluster, while another cluster responds, before
-/// the client has lost its cluster. Brokers that were all restarted at once are usually back by
-/// then.
+/// The client considers its cluster lost if, for this long, only brokers of a different cluster
+/// respond. The delay is usually enough for its own brokers to come back after all of them were
+/// restarted at once.
 const CLUSTER_LOST_AFTER: Duration = Duration::from_secs(2);
 
 /// The id of the client's cluster, and the state of the search for its brokers.
@@ -41,7 +42,8 @@ struct Search {
 }
 
 impl HomeCluster {
-    /// Creates the state. `id` is shared with the connections, which send it once it is known.
+    /// Creates the state. The cluster id in `id` is shared with the connections, which send it with
+    /// every call once it is known.
     pub(crate) fn new(id: Arc<OnceLock<ClusterId>>) -> Self {
         Self {
             id,

@@ -1,10 +1,10 @@
 //! The client's view of the cluster, merged from broker responses. Some brokers lag behind others,
-//! but the view only moves forward.
+//! but the view never goes back to an older state.
 //!
 //! Each response carries the metadata log index that its broker had reached. For each topic, the
-//! response with the highest index wins, so a lagging broker can neither remove a topic nor bring
-//! one back. A topic id that is replaced or removed counts as deleted. If a newer response contains
-//! the id again, under any name, the topic was restored.
+//! response with the highest index wins, so a lagging broker can neither remove a topic nor bring a
+//! deleted topic back. A topic counts as deleted when its name disappears or gets a different topic
+//! id. If a newer response contains the old id again, under any name, the topic was restored.
 
 use std::collections::{BTreeMap, HashMap, HashSet, VecDeque};
 
@@ -19,7 +19,7 @@ use crate::error::{Error, ErrorKind, Result};
 /// to them.
 const MAX_DELETED_IDS: usize = 1_000;
 
-/// The current leader according to a refusal.
+/// The current leader, as reported in a broker's error response.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct LeaderHint {
     pub(crate) broker: BrokerId,
@@ -66,12 +66,14 @@ pub(crate) struct TopicUpdate {
 pub(crate) struct Snapshot {
     pub(crate) cluster_id: Option<ClusterId>,
     pub(crate) index: u64,
-    /// Number of responses so far, so that a task can detect one that arrived while it waited.
+    /// Number of metadata responses received so far. A task can compare it to detect that a
+    /// response arrived while it waited.
     pub(crate) answers: u64,
-    /// The number of the newest request that got a response; 0 before the first response.
+    /// The sequence number of the newest metadata request that got a response; 0 before the first
+    /// response.
     pub(crate) request_number: u64,
     pub(crate) brokers: BTreeMap<BrokerId, String>,
-    /// The error that all calls fail with while only another cluster's brokers respond.
+    /// Set while only brokers of a different cluster respond. All calls then fail with this error.
     pub(crate) foreign_error: Option<Error>,
     topics: HashMap<TopicName, CachedTopic>,
     /// Ids of known topics that were deleted, newest last.
@@ -134,8 +136,9 @@ impl Snapshot {
         self.answers += 1;
         self.foreign_error = None;
         self.cluster_id = answer.cluster_id.or(self.cluster_id);
-        // A lagging broker may still know topics that the client does not, but never newer
-        // addresses.
+        // Take the broker addresses only from a response that is at least as new as the snapshot.
+        // Topics are merged even from an older response, because it may contain topics that the
+        // client does not know yet.
         if answer.index >= self.index || self.brokers.is_empty() {
             self.index = answer.index;
             self.brokers = answer.brokers;
@@ -161,9 +164,9 @@ impl Snapshot {
         }
     }
 
-    /// Records that this client deleted or created the topic `name` with the metadata entry at
-    /// `index`. Older responses for that name are ignored from now on. Until a newer one arrives,
-    /// lookups return `interim_error`.
+    /// Records that this client deleted or created the topic `name`, at `index` in the metadata
+    /// log. From now on, responses with a lower index are ignored for that name. Until a newer
+    /// response arrives, lookups of the topic return `interim_error`.
     pub(crate) fn supersede(
         &mut self,
         name: &TopicName,
@@ -185,8 +188,9 @@ impl Snapshot {
         self.gone.extend(lost);
     }
 
-    /// Adopts the leader from a refusal if its epoch is newer than the known one. `id` is the topic
-    /// id of the refused request, if any. Returns true if requests can now go to that leader.
+    /// Adopts the leader named in a refusal if its epoch is newer than the cached epoch. `id` is
+    /// the topic id of the refused request, if any. Returns true if the leader was adopted and its
+    /// address is known.
     pub(crate) fn apply_hint(
         &mut self,
         partition: &TopicPartition,
@@ -258,8 +262,8 @@ impl TopicEntry {
     }
 }
 
-/// Returns the error for a partition index that a topic does not have. It is not retriable:
-/// partitions are rarely added, and a wrong index is no reason to wait.
+/// Returns the error for a partition index that the topic does not have. The error is not
+/// retriable, because partitions are rarely added and the index is more likely just wrong.
 pub(crate) fn no_such_partition(topic: &TopicName, partition: PartitionIndex, count: usize) -> Error {
     let message = format!("topic {topic} has {count} partitions, so there is no partition {partition}");
     Error::new(ErrorKind::Refused(ErrorCode::UnknownTopicOrPartition), message).into_final()

@@ -163,7 +163,8 @@ fn lagging_broker_does_not_undo_topic_recreation() {
         !snapshot.apply_hint(&partition(), Some(topic_id(1)), &hint),
         "the old topic's"
     );
-    // An id that the client has never seen may be newer than its metadata.
+    // An id that the client has never seen does not count as deleted, because the topic may be
+    // newer than the client's metadata.
     assert!(!snapshot.is_deleted(topic_id(3)));
 }
 
@@ -181,7 +182,8 @@ fn client_sees_own_deletions_and_creations() {
     assert_eq!(metadata.snapshot().id(&name()), None);
     metadata.merge(topic_response(14, Ok(entry(2, 1, 0))));
     assert_eq!(metadata.snapshot().id(&name()), Some(topic_id(2)));
-    // A broker reported the topic before the create call returned.
+    // A broker reported the new topic before the create call returned. Recording the creation
+    // afterwards must not discard that entry.
     metadata.created("orders", 13, topic_id(2));
     assert_eq!(metadata.snapshot().id(&name()), Some(topic_id(2)));
 }
@@ -405,7 +407,8 @@ async fn unreachable_brokers_are_retried_once_per_second() {
     task.abort();
 }
 
-/// Responds only when released, with the topic as it was when the request arrived.
+/// A metadata source that holds each response until the test releases it. The response describes
+/// the topic as it was when the request arrived.
 struct GatedSource {
     topic: Arc<AtomicUsize>,
     release: Arc<tokio::sync::Semaphore>,

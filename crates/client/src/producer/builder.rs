@@ -1,4 +1,5 @@
-//! Producer options. Names and defaults are Kafka's unless a reason is given.
+//! Producer options. The names and defaults match Kafka's, except where an option's documentation
+//! explains a difference.
 
 use std::time::Duration;
 
@@ -21,13 +22,14 @@ const MAX_BUFFER_MEMORY: usize = u32::MAX as usize;
 /// The condition under which the cluster acknowledges a record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub enum Acks {
-    /// When every in-sync replica has it on stable storage. There must be at least
-    /// min.insync.replicas of them.
+    /// The record is acknowledged when every in-sync replica has it on stable storage. There must
+    /// be at least min.insync.replicas in-sync replicas.
     #[default]
     All,
-    /// When the leader has it on stable storage. The record may be lost with the leader.
+    /// The record is acknowledged when the leader has it on stable storage. It may be lost if the
+    /// leader fails.
     Leader,
-    /// When the leader has received it. The record may be lost.
+    /// The record is acknowledged when the leader has received it. It may be lost.
     None,
 }
 

@@ -1,4 +1,5 @@
-//! Delivery results: one completion per batch, and a cheap future for each of its records.
+//! Delivery results. Each batch has one shared `Completion`, and each of its records has a cheap
+//! future that reads from it.
 
 use std::fmt;
 use std::pin::Pin;
@@ -55,9 +56,9 @@ struct State {
 
 #[derive(Debug)]
 enum Outcome {
-    /// One outcome for the whole batch: its base offset.
+    /// One outcome for the whole batch: its base offset, or an error.
     Whole(Option<Result<u64>>),
-    /// One offset per record, because the batch was split.
+    /// One outcome per record (its offset, or an error). Used after the batch was split.
     Each {
         outcomes: Vec<Option<Result<u64>>>,
         /// Number of records without an outcome yet.
@@ -77,7 +78,8 @@ impl Outcome {
         }
     }
 
-    /// Returns the combined outcome once every record has one: the first failure, if any.
+    /// Returns `None` until every record has an outcome. Then returns the first failure, or `Ok` if
+    /// there was none.
     fn of_all(&self) -> Option<Result<()>> {
         match self {
             Self::Whole(outcome) => Some(outcome.clone()?.map(|_| ())),
@@ -92,8 +94,8 @@ impl Outcome {
         }
     }
 
-    /// Sets the outcome of `records`, given in offset order, or of the whole batch. Existing
-    /// outcomes are kept.
+    /// Sets the outcome of the whole batch or, after a split, of the records listed in `records` in
+    /// offset order. An outcome that is already set is not overwritten.
     fn settle(&mut self, records: Option<&[u32]>, result: &Result<u64>) {
         match self {
             Self::Whole(outcome) => {
@@ -112,12 +114,14 @@ impl Outcome {
     }
 }
 
-/// Sets a batch's outcome, and holds its share of the buffer memory. If it is dropped without an
-/// outcome, the records fail, so that no future hangs when the driver ends.
+/// The handle through which the driver sets a batch's outcome. It also holds the batch's share of
+/// the buffer memory. If it is dropped before an outcome is set, the records fail, so that no
+/// delivery future hangs when the driver ends.
 #[derive(Debug)]
 pub(crate) struct Settler {
     completion: Arc<Completion>,
-    /// The records that this settles, by their index in the original batch; `None` for all.
+    /// The records whose outcome this settler sets, as indexes into the original batch. `None`
+    /// means all records.
     records: Option<Vec<u32>>,
     room: Arc<Semaphore>,
     charged_bytes: usize,
@@ -224,7 +228,8 @@ impl Completion {
             state.outcome.settle(records, outcome);
             match state.outcome {
                 Outcome::Whole(_) => std::mem::take(&mut state.wakers),
-                // Some futures may keep waiting, so their waker slots must stay valid.
+                // After a split, the futures of the other records keep waiting. Clone the wakers
+                // instead of taking them, so that those futures' indexes into the list stay valid.
                 Outcome::Each { .. } => state.wakers.clone(),
             }
         };
@@ -286,7 +291,8 @@ impl Settler {
         &self.completion
     }
 
-    /// Takes over buffer memory that was reserved for a record.
+    /// Takes ownership of `bytes` of buffer memory that were reserved for a record. They are
+    /// released when the settler is dropped.
     pub(crate) fn charge(&mut self, bytes: usize) {
         self.charged_bytes += bytes;
     }

@@ -1,5 +1,6 @@
-//! The producer's sending task. It owns each partition's `SendQueue`, the broker streams and the
-//! timers, and visits the partitions that have work.
+//! The driver, which is the producer's sending task. It owns each partition's `SendQueue`, the
+//! broker streams and the timers. In a loop it "visits" each partition that has work, and sends
+//! that partition's batches.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -36,11 +37,11 @@ pub(crate) struct Driver {
     due: BTreeSet<u64>,
 }
 
-/// The result of a producer id request. If a partition requested an epoch bump, also its queue id
-/// and current identity.
+/// The result of a request for a producer id. If the request was an epoch bump for one partition,
+/// the first element holds that partition's queue id and its current identity.
 type IdentityResult = (Option<(u64, Identity)>, Result<Identity>);
 
-/// The driver state that a partition needs during a visit.
+/// The part of the driver's state that is passed to `Partition::visit`.
 pub(crate) struct Context {
     pub(crate) client: Client,
     pub(crate) settings: Settings,
@@ -68,7 +69,8 @@ impl Context {
         self.started + at
     }
 
-    /// Moves a partition's timer from `set` to `wake`.
+    /// Reschedules a partition's timer. `set` holds the currently scheduled time, and `wake` is the
+    /// new time.
     pub(crate) fn set_timer(&mut self, queue: u64, set: &mut Option<Duration>, wake: Option<Duration>) {
         if *set == wake {
             return;
@@ -82,7 +84,8 @@ impl Context {
         *set = wake;
     }
 
-    /// Requests a producer id, or a partition's next epoch, from any broker.
+    /// After `pause`, requests a new producer id from any broker. If `current` is given, requests
+    /// the next producer epoch for that partition instead.
     pub(crate) fn request_identity(&mut self, current: Option<(u64, Identity)>, pause: Duration) {
         let client = self.client.clone();
         self.identities.push(Box::pin(async move {
@@ -152,8 +155,9 @@ impl Driver {
         self.abort();
     }
 
-    /// Does everything that can be done without waiting. It visits all due partitions before it
-    /// sends anything, so that batches for the same broker go out in one request.
+    /// Runs one iteration of the driver, doing all work that needs no waiting. It visits all due
+    /// partitions before it sends anything, so that batches for the same broker go out in one
+    /// request.
     fn turn(&mut self) {
         let now = self.context.now();
         let updates = self.context.links.expire(now);
@@ -182,11 +186,11 @@ impl Driver {
         Some(self.context.instant(wake))
     }
 
-    /// Fails the records of deleted topics, both queued and in flight. The latter may have been
-    /// written. Late responses are ignored.
+    /// Fails the queued and in-flight records of deleted topics. In-flight records may have been
+    /// written. Responses that arrive for them later are ignored.
     ///
-    /// A topic may be restored, and its partitions then still remember this producer's sequences.
-    /// So send queues created from now on use a new producer id.
+    /// A deleted topic may be restored, and its partitions then still remember this producer's
+    /// sequence numbers. To avoid a clash, send queues created from now on use a new producer id.
     fn fail_retired(&mut self) {
         let retired = self.shared.topics.drain_retired();
         if !retired.is_empty() && self.context.identity.take().is_some() {

@@ -22,8 +22,8 @@ use crate::record::{Record, RecordMetadata};
 
 /// Time for which a record waits for an unknown topic. Capped by the delivery timeout.
 const TOPIC_TIMEOUT: Duration = Duration::from_secs(10);
-/// Time for which a record for a nonexistent partition waits in case the topic was just recreated.
-/// Covers the metadata lag between brokers.
+/// Time for which a record addressed to a nonexistent partition waits, in case the topic was just
+/// recreated with more partitions. It is long enough to cover the metadata lag between brokers.
 const RECREATION_TIMEOUT: Duration = Duration::from_millis(400);
 
 /// Sends records. Cheap to clone; clones share the buffer, the connections and the ordering. By
@@ -86,14 +86,16 @@ impl Drop for Handle {
 #[derive(Debug)]
 pub(crate) struct Shared {
     pub(crate) topics: Topics,
-    /// Free buffer memory, in bytes. Closed once the producer refuses records.
+    /// Semaphore with one permit per free byte of buffer memory. It is closed once the producer
+    /// stops accepting records.
     pub(crate) room: Arc<Semaphore>,
     /// Partitions with new records, for the driver to visit.
     scheduled: Mutex<Vec<(Arc<PartitionQueue>, Arc<Topic>)>>,
     pub(crate) wake: Notify,
     /// Stops the driver at once. Records without an outcome fail.
     pub(crate) abort: CancellationToken,
-    /// The error for records that fail on abort. Unset if the producer was merely dropped.
+    /// The error with which pending records fail when `abort` is cancelled. Not set if the producer
+    /// was dropped instead of closed.
     pub(crate) abort_reason: OnceLock<Error>,
     /// Cancelled by the driver when it ends.
     pub(crate) ended: CancellationToken,
@@ -122,20 +124,20 @@ impl Producer {
         }
     }
 
-    /// Sends a record and waits until it is acknowledged. To send many records,
-    /// [`enqueue`](Self::enqueue) them: with sequential sends, each waits for the previous
-    /// acknowledgement.
+    /// Sends a record and waits until it is acknowledged. To send many records, use
+    /// [`enqueue`](Self::enqueue) instead, because each `send` waits for its acknowledgement before
+    /// the next can start.
     ///
-    /// Cancelling this withdraws the record only while it waits for buffer memory. After that the
-    /// record is sent regardless.
+    /// Cancelling this call withdraws the record only while it is still waiting for buffer memory.
+    /// After that the record is sent regardless.
     pub async fn send(&self, record: Record) -> Result<RecordMetadata> {
         self.enqueue(record).await?.await
     }
 
     /// Adds a record to its batch. If the buffer is full, waits up to the delivery timeout and then
     /// fails with [`ErrorKind::BufferFull`]. Waits up to ten seconds for an unknown topic, and
-    /// briefly for a partition that the topic does not seem to have. Because retriable conditions
-    /// are awaited here, a loop that only logs errors does not spin, unless the producer is closed.
+    /// briefly for an unknown partition. Because this call itself waits out retriable problems, a
+    /// caller that retries in a loop does not busy-loop, unless the producer is closed.
     ///
     /// Cancel-safe: the record is enqueued only if this returns.
     pub async fn enqueue(&self, record: Record) -> Result<DeliveryFuture> {
@@ -191,11 +193,11 @@ impl Producer {
         }
     }
 
-    /// Adds a record to its batch without waiting, or returns the record in the error. The error is
-    /// [`ErrorKind::BufferFull`] if the buffer is full. A topic that this producer does not know
-    /// yet causes a retriable error and a metadata request. If the topic is still unknown ten
-    /// seconds later, the error is not retriable. This call never waits, so a caller that retries
-    /// must add its own backoff.
+    /// Adds a record to its batch without waiting. On failure the record is handed back in the
+    /// error. The error is [`ErrorKind::BufferFull`] if the buffer is full. If this producer does
+    /// not know the topic yet, the call requests its metadata and fails with a retriable error. If
+    /// the topic is still unknown ten seconds later, the error is no longer retriable. This call
+    /// never waits, so a caller that retries must add its own backoff.
     pub fn try_enqueue(&self, record: Record) -> Result<DeliveryFuture, SendError> {
         match self.try_append(&record) {
             Ok(delivery) => Ok(delivery),
@@ -216,9 +218,10 @@ impl Producer {
         outcome
     }
 
-    /// Stops accepting records, and waits until the enqueued ones are acknowledged or have failed.
-    /// Records still pending after `deadline` fail with [`ErrorKind::TimedOut`]. Returns the error
-    /// of the first awaited record that failed. Closes all clones; closing again is harmless.
+    /// Stops accepting records, and waits until the enqueued records are acknowledged or have
+    /// failed. Records still pending after `deadline` fail with [`ErrorKind::TimedOut`]. If any of
+    /// the pending records fails, returns the first such error. This closes all clones of the
+    /// producer; closing again is harmless.
     pub async fn close(&self, deadline: Duration) -> Result<()> {
         let shared = &self.handle.shared;
         let end = Instant::now() + deadline;
@@ -393,7 +396,8 @@ impl Shared {
         scheduled
     }
 
-    /// Fails all records that the driver has not collected, and refuses new ones.
+    /// Fails all queued records that the driver has not picked up yet, and stops accepting new
+    /// records.
     pub(crate) fn abandon(&self, error: &Error) {
         self.room.close();
         self.scheduled.lock().clear();

@@ -1,9 +1,10 @@
 //! Produce streams, one for each broker address. Batches for the same broker go out in one request.
 //!
-//! A stream is opened for the first batch to its broker. It ends when it breaks, or when a request
-//! gets no response within the request timeout. All its in-flight requests are then lost, and the
-//! next stream is opened after a backoff. Requests are sent only after the broker has accepted the
-//! stream, so no batch can have been written to an unreachable broker.
+//! A stream is opened when the first batch for its broker is ready. It ends when it breaks, or when
+//! a request gets no response within the request timeout. All its in-flight requests then count as
+//! lost, and a new stream is opened after a backoff. Requests are sent only after the broker has
+//! accepted the stream. So if a broker cannot be reached, the producer knows that no batch was
+//! written there.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -21,9 +22,10 @@ use crate::error::{Error, ErrorKind};
 use crate::wire::RefusalWithHint;
 use crate::wire::produce::{BatchToProduce, ProduceRequest, ProduceResponse, open};
 
-/// Maximum number of requests queued for a stream. Beyond that, batches grow instead.
+/// Maximum number of requests queued for a stream. While the queue is full, new records accumulate
+/// in larger batches instead.
 const MAX_QUEUED_REQUESTS: usize = 8;
-/// No further batch is added to a request of at least this many bytes.
+/// Size limit of a request, in bytes. Once a request has reached it, no further batch is added.
 const REQUEST_BYTES: usize = 8 * 1024 * 1024;
 /// Time allowed for a broker to accept a stream.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(10);
@@ -102,14 +104,14 @@ enum LinkEventKind {
     Ended(Error),
 }
 
-/// Availability of an address for sending.
+/// Whether batches can currently be sent to a broker address.
 #[derive(Debug)]
 pub(crate) enum Route {
     Ready,
     /// The stream is full. The partition is woken when there is room.
     Wait,
-    /// The stream is still opening, and a paused or partitioned broker may never accept it. The
-    /// partition is woken when it is open.
+    /// The stream is still opening. The partition is woken when it is open, which may never happen
+    /// if the broker is frozen or cut off.
     Opening,
     /// The stream failed, and is not reopened before `until`.
     Down {
@@ -123,11 +125,11 @@ pub(crate) enum Route {
 pub(crate) struct LinkUpdates {
     /// Queue ids of the partitions that may send again.
     pub(crate) wake: BTreeSet<u64>,
-    /// Outcomes of attempts, each with its queue id.
+    /// The outcomes of send attempts, each with its partition's queue id and its batch id.
     pub(crate) outcomes: Vec<(u64, BatchId, Outcome)>,
 }
 
-/// The outcome of an attempt.
+/// The outcome of one attempt to send a batch.
 #[derive(Debug)]
 pub(crate) enum Outcome {
     Answered(Result<u64, RefusalWithHint>),
@@ -190,7 +192,8 @@ impl Links {
         }
     }
 
-    /// Adds a batch to the next request to an address. Its route must be ready.
+    /// Adds a batch to the next request for `address`. `route` must have returned `Route::Ready`
+    /// for that address.
     pub(crate) fn put(&mut self, address: &str, outgoing: OutgoingBatch) {
         if let Some(link) = self.by_address.get_mut(address) {
             link.outgoing_bytes += outgoing.data.bytes.len();
@@ -325,13 +328,14 @@ impl Link {
         let request = ProduceRequest {
             correlation_id,
             acks,
-            // Shorter than the client's own timeout, so that a broker with slow followers can
-            // report that before the client considers it dead.
+            // The broker gets a shorter timeout than the client uses. A broker with slow followers
+            // can then return a timeout error before the client considers it dead.
             timeout: request_timeout.mul_f64(0.75),
             batches: outgoing.into_iter().map(|one| one.data).collect(),
         };
         if let State::Open(requests) = &self.state {
-            // If the stream has ended meanwhile, its event reports this request as lost, too.
+            // Sending fails only if the stream has just ended. Its `Ended` event will then report
+            // this request as lost.
             let _ = requests.try_send(request);
         }
     }
@@ -397,8 +401,8 @@ impl Stream {
         }
     }
 
-    /// Sends an event to the driver. The driver keeps receiving until it ends, which also ends this
-    /// task.
+    /// Sends an event to the driver. A send error can be ignored: it means that the driver has
+    /// ended, which also aborts this task.
     async fn send_event(&self, kind: LinkEventKind) {
         let event = LinkEvent {
             address: self.address.clone(),

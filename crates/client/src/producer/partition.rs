@@ -27,8 +27,9 @@ const NO_LEADER_PAUSE: Duration = Duration::from_millis(100);
 /// changes.
 const OPENING_PAUSE: Duration = Duration::from_millis(500);
 
-/// Time for which records may wait beyond their linger before keyless ones move to another
-/// partition. Longer than a loaded cluster takes to acknowledge a batch.
+/// If a partition's records have waited this long beyond `linger`, its keyless records are moved to
+/// another partition. The delay is longer than a heavily loaded cluster takes to acknowledge a
+/// batch.
 const KEYLESS_MOVE_DELAY: Duration = Duration::from_millis(500);
 
 /// A partition that the producer has sent records to.
@@ -51,7 +52,7 @@ struct InFlightBatch {
     payload: Payload,
     record_count: u32,
     settler: Settler,
-    /// The batches that replace this one if the send queue accepts the split.
+    /// The smaller batches that replace this batch if the send queue decides to split it.
     shares: Vec<(BatchId, SplitBatch)>,
 }
 
@@ -73,9 +74,9 @@ enum Payload {
     Sealed(Batch),
 }
 
-/// The reason why a visit stopped sending.
+/// Describes why `Partition::advance` stopped sending batches, and when to try again.
 struct Halt {
-    /// The time to visit the partition again, if no event will trigger a visit.
+    /// The time at which to try this partition again. `None` if an event will trigger the next try.
     again: Option<Duration>,
     /// True if no broker can currently accept the partition's records.
     is_unserved: bool,
@@ -97,7 +98,7 @@ impl Halt {
     }
 }
 
-/// The leader that receives the batches of one visit.
+/// The partition leader to which batches are currently being sent.
 struct Leader<'a> {
     address: &'a str,
     epoch: LeaderEpoch,
@@ -122,9 +123,9 @@ impl Partition {
         !self.send_queue.is_empty() || self.queue.oldest().is_some()
     }
 
-    /// Does all work that is possible now, and sets the timer for the rest. If the partition is
-    /// stalled, moves its keyless records to another partition. Returns that partition's queue if
-    /// the driver must be notified.
+    /// Expires and sends this partition's batches as far as possible now, and sets a timer for the
+    /// remaining work. If the partition is stalled, moves its keyless records to another partition.
+    /// Returns that other partition's queue if the caller must schedule it.
     pub(crate) fn visit(&mut self, context: &mut Context) -> Option<(Arc<PartitionQueue>, Arc<Topic>)> {
         let now = context.now();
         let expired = self.send_queue.expire(now);
@@ -280,7 +281,8 @@ impl Partition {
             match context.links.route(address, self.queue.id, now) {
                 Route::Ready => {}
                 Route::Wait => return Halt::until(None),
-                // A new leader may be elected before this stream times out.
+                // Keep refreshing the metadata, because a new leader may be elected before opening
+                // this stream times out.
                 Route::Opening => {
                     metadata.request_refresh();
                     return Halt::until(Some(now + OPENING_PAUSE));
@@ -426,8 +428,8 @@ impl Partition {
 }
 
 impl Payload {
-    /// Returns the sealed batch with this stamp. The batch is sealed once, and restamped only if
-    /// the stamp has changed.
+    /// Returns the batch, sealed with the given producer stamp (id, epoch and sequence number). The
+    /// batch is built only once. Later calls rewrite the stamp only if it has changed.
     fn stamped(&mut self, stamp: Option<ProducerStamp>) -> Result<&Batch, BuildError> {
         let nothing = Self::Open(BatchBuilder::new(tidelog_record::Compression::None));
         let sealed = match std::mem::replace(self, nothing) {

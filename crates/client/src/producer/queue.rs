@@ -1,5 +1,6 @@
-//! The records of one partition that wait to be sent, in batches. Callers of `enqueue` fill it and
-//! the driver empties it. The lock is held while one record is copied.
+//! The queue of one partition's unsent records, grouped into batches. Callers of `enqueue` fill the
+//! queue, and the driver task empties it. Its lock is held only for as long as it takes to copy one
+//! record.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -37,8 +38,8 @@ pub(crate) struct PartitionQueue {
     pub(crate) id: u64,
     pub(crate) partition: TopicPartition,
     state: Mutex<State>,
-    /// True if the records wait for a broker that does not accept them. Kept outside `state`,
-    /// because it is read while other queues are locked.
+    /// True if the queued records are stuck because the partition's leader is not accepting them.
+    /// This flag is outside `state` because it is read while other queues are locked.
     stalled: AtomicBool,
 }
 
@@ -50,14 +51,16 @@ struct State {
     full: VecDeque<WaitingBatch>,
     /// The batches without an outcome yet, oldest first.
     unsettled: VecDeque<Arc<Completion>>,
-    /// True if the driver has been notified of new records since its last visit.
+    /// True if the driver has already been notified of new records and has not picked them up yet.
     scheduled: bool,
     /// Size of the last batch: the next one is likely to be as large.
     last_size: usize,
     closed: bool,
-    /// True if the topic was deleted. New records go to the topic that has the name now.
+    /// True if the topic was deleted. If a topic with the same name is created, new records go to
+    /// its queues instead.
     retired: bool,
-    /// The sticky turn in which the last record was enqueued.
+    /// The topic's sticky-partition `Turn` (a counter of sticky partition changes) when the newest
+    /// record was enqueued here.
     newest_turn: Turn,
 }
 
@@ -67,26 +70,29 @@ pub(crate) struct WaitingBatch {
     pub(crate) builder: BatchBuilder,
     pub(crate) settler: Settler,
     pub(crate) opened_at: Instant,
-    /// The sticky turn of the first record, if all records of the batch may go to any partition.
+    /// If every record in the batch is keyless and may go to any partition, the topic's
+    /// sticky-partition `Turn` when the first record was enqueued. Otherwise `None`.
     keyless_since: Option<Turn>,
 }
 
 /// A record that was put into a batch.
 pub(crate) struct EnqueuedRecord {
     pub(crate) delivery: DeliveryFuture,
-    /// True if the caller must notify the driver. The queue assumes that it does.
+    /// True if the caller must wake the driver. The queue has already recorded the wake-up as done,
+    /// so the caller must not skip it.
     pub(crate) wake: bool,
 }
 
 /// The reason why a record was not added to a batch.
 #[derive(Debug)]
 pub(crate) enum EnqueueError {
-    /// The record has no key and must go to another partition, because the batch here was full or
-    /// was moved. For `wake`, see [`EnqueuedRecord`].
+    /// The record has no key and must go to another partition, because this partition's batch is
+    /// full or it is no longer the sticky partition. For `wake`, see [`EnqueuedRecord`].
     Elsewhere {
         wake: bool,
     },
-    /// The topic was deleted. The record may go to the topic that has its name now.
+    /// The topic was deleted. If it was recreated under the same name, the record may go to the new
+    /// topic.
     Retired,
     Failed(Error),
 }
@@ -105,7 +111,7 @@ pub(crate) enum NextBatch {
 pub(crate) struct SendRule {
     pub(crate) now: Instant,
     pub(crate) linger: Duration,
-    /// True if a batch that is not full may be sent after its linger.
+    /// True if a batch that is not full may be sent once it has waited for `linger`.
     pub(crate) partial: bool,
 }
 
@@ -129,7 +135,7 @@ impl PartitionQueue {
         }
     }
 
-    /// Returns true if the queue was stalled at the driver's last visit.
+    /// Returns true if the queue's records were stuck when the driver last checked this partition.
     pub(crate) fn is_stalled(&self) -> bool {
         self.stalled.load(Ordering::Relaxed)
     }
@@ -139,12 +145,12 @@ impl PartitionQueue {
         self.stalled.store(stalled, Ordering::Relaxed);
     }
 
-    /// Redirects the topic's keyless records from this queue to `other`, and moves the waiting
-    /// keyless batches there. A batch stays if `other` has received a record since, so that no
-    /// record ends up behind a later one. Returns true if the driver must be notified about
+    /// Makes `other` the topic's sticky partition instead of this one, and moves this queue's
+    /// keyless batches to `other`. A batch is not moved if `other` may already hold a newer record,
+    /// because that would reorder the records. Returns true if the driver must be notified about
     /// `other`.
     ///
-    /// Only the driver locks two queues.
+    /// This locks both queues, which cannot deadlock because only the driver does it.
     pub(crate) fn hand_over(&self, other: &Self, topic: &Topic) -> bool {
         let (mut from, mut to) = (self.state.lock(), other.state.lock());
         topic.change_turn(self.partition.partition, other.partition.partition);
@@ -159,8 +165,8 @@ impl PartitionQueue {
         for batch in moved {
             let completion = batch.settler.completion();
             completion.set_partition(other.partition.partition);
-            // The completion also stays on this queue's list, so that a concurrent flush cannot
-            // miss it.
+            // The completion also stays in this queue's `unsettled` list, so that a concurrent
+            // flush cannot miss it.
             to.unsettled.push_back(Arc::clone(completion));
             to.full.push_back(WaitingBatch {
                 keyless_since: Some(turn),
@@ -170,9 +176,10 @@ impl PartitionQueue {
         !std::mem::replace(&mut to.scheduled, true)
     }
 
-    /// Copies a record into the open batch, which takes over `charge` bytes of buffer memory. A
-    /// record that does not fit starts a new batch. A keyless record is refused instead, and is
-    /// also refused if the sticky partition has changed.
+    /// Copies a record into the open batch, which takes over `charge` bytes of reserved buffer
+    /// memory. If the record does not fit, a new batch is started. A keyless record instead gets
+    /// `EnqueueError::Elsewhere`, both when it does not fit and when this is no longer the sticky
+    /// partition.
     pub(crate) fn append(
         &self,
         record: &Record,
@@ -231,13 +238,14 @@ impl PartitionQueue {
         Ok(EnqueuedRecord { delivery, wake })
     }
 
-    /// Starts a visit by the driver, which must be notified of records enqueued from now on.
+    /// Clears the `scheduled` flag when the driver picks up this queue, so that the next new batch
+    /// notifies the driver again.
     pub(crate) fn unschedule(&self) {
         self.state.lock().scheduled = false;
     }
 
-    /// Takes out the next batch to send. If it was still growing, the topic's keyless records go to
-    /// another partition from now on.
+    /// Removes and returns the next batch to send. If that is the open batch, the topic also
+    /// switches its sticky partition, so that further keyless records go elsewhere.
     pub(crate) fn next_batch(&self, rule: SendRule, topic: &Topic) -> NextBatch {
         let mut state = self.state.lock();
         if let Some(batch) = state.full.pop_front() {
@@ -258,8 +266,8 @@ impl PartitionQueue {
             .map_or(NextBatch::Nothing, NextBatch::Batch)
     }
 
-    /// Removes and returns the batches opened before `than`, oldest first, because they have waited
-    /// too long.
+    /// Removes and returns the expired batches, oldest first. These are the batches that were
+    /// opened no later than `than`.
     pub(crate) fn expire(&self, than: Instant) -> Vec<WaitingBatch> {
         let mut state = self.state.lock();
         let mut old = Vec::new();
@@ -304,7 +312,7 @@ impl PartitionQueue {
         (unsettled, wake)
     }
 
-    /// Forgets the batches that have been settled.
+    /// Removes the batches that have an outcome from the `unsettled` list.
     pub(crate) fn settled(&self) {
         self.state.lock().forget_settled();
     }

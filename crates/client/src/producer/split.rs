@@ -1,5 +1,5 @@
-//! Splits a refused batch into new batches, so that records do not fail because of others in the
-//! same batch.
+//! Splits a refused batch into new batches, so that valid records do not fail just because they
+//! shared a batch with a bad or oversized record.
 
 use tidelog_record::{
     Batch, BatchBuilder, Compression, HEADER_BYTES, HeaderRef, MAX_OPENED_BYTES, NewRecord, RecordView,

@@ -1,8 +1,8 @@
-//! Warns when a partition has waiting records and gets no acknowledgements.
+//! Logs a warning when a partition has pending records but gets no acknowledgements.
 
 use std::time::Duration;
 
-/// Time for which records wait beyond their linger before the first warning.
+/// The first warning is logged when records have waited this long in addition to `linger`.
 pub(super) const WARN_AFTER: Duration = Duration::from_secs(1);
 /// The time between two warnings of a producer, however many partitions stall.
 const WARN_EVERY: Duration = Duration::from_secs(10);

@@ -1,15 +1,17 @@
-//! The sticky partition, which receives a topic's keyless records until its batch is closed
-//! (KIP-480).
+//! The sticky partition, which receives all of a topic's keyless records until its current batch is
+//! closed (KIP-480).
 //!
-//! Each change of the sticky partition starts a *turn*. Turns order records coarsely by enqueue
-//! time: stalled keyless records may move only to a partition that has received no record since.
+//! Each change of the sticky partition starts a new *turn*. Comparing turns gives a coarse order of
+//! enqueue times. The producer uses it to keep records in order: stalled keyless records may move
+//! only to a partition that holds no newer record.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use tidelog_types::PartitionIndex;
 use tidelog_types::limits::MAX_PARTITIONS_PER_TOPIC;
 
-/// The bits of a turn that hold the partition. The others count turns.
+/// Number of low bits of a `Turn` that hold the partition index. The remaining bits count the
+/// changes of the sticky partition.
 const PARTITION_BITS: u32 = 16;
 const _: () = assert!(MAX_PARTITIONS_PER_TOPIC <= 1 << PARTITION_BITS);
 
@@ -27,7 +29,7 @@ impl Turn {
     }
 }
 
-/// The current turn of one topic.
+/// A topic's current sticky partition, stored atomically as a `Turn`.
 #[derive(Debug)]
 pub(crate) struct Sticky(AtomicU64);
 
@@ -40,7 +42,8 @@ impl Sticky {
         Turn(self.0.load(Ordering::Relaxed))
     }
 
-    /// Starts the turn after `from`. If another caller has already done so, its choice stays.
+    /// Makes `to` the sticky partition if the current turn is still `from`. Otherwise another
+    /// caller has already changed the partition, and that choice is kept.
     pub(crate) fn change(&self, from: Turn, to: PartitionIndex) {
         let _ = self
             .0
@@ -60,7 +63,7 @@ mod tests {
         let second = sticky.turn();
         assert!(Turn::default() < first && first < second);
         assert_eq!([first, second].map(|turn| turn.partition().0), [9_999, 0]);
-        // A caller that lost the race changes nothing.
+        // A change based on an outdated turn has no effect.
         sticky.change(first, PartitionIndex(5));
         assert_eq!(sticky.turn(), second);
     }

@@ -35,7 +35,8 @@ pub(crate) struct Topic {
     metadata: Arc<Metadata>,
     queues: RwLock<Vec<Arc<PartitionQueue>>>,
     sticky: Sticky,
-    /// Size limit in bytes for batches of several records, learned from the topic's refusals.
+    /// Size limit in bytes for batches with more than one record. It is lowered whenever a broker
+    /// refuses a batch of this topic as too large.
     batch_limit: AtomicUsize,
 }
 
@@ -52,8 +53,8 @@ impl Topics {
     }
 
     pub(crate) fn get(&self, name: &str) -> Option<Arc<Topic>> {
-        // A topic that the client knows to be deleted must get no more records, even before the
-        // driver has noticed.
+        // Apply metadata changes first. If the client knows that a topic was deleted, the topic
+        // must get no more records, even if the driver has not noticed yet.
         if self.metadata.version() != self.refreshed.load(Ordering::Acquire) {
             self.refresh();
         }
@@ -98,9 +99,9 @@ impl Topics {
         Some(Arc::clone(topic))
     }
 
-    /// Adds queues for new partitions, and retires deleted topics. New records for a deleted
-    /// topic's name go to the topic that has the name now. If the client has lost its cluster, all
-    /// topics are retired.
+    /// Applies the current metadata: adds queues for new partitions, and retires deleted topics. If
+    /// a deleted topic was recreated under the same name, new records go to the new topic. If the
+    /// client's addresses now lead to a different cluster, all topics are retired.
     pub(crate) fn refresh(&self) {
         let version = self.metadata.version();
         let snapshot = self.metadata.snapshot();
@@ -124,7 +125,8 @@ impl Topics {
         self.refreshed.store(version, Ordering::Release);
     }
 
-    /// Returns each retired topic once, with the error for its records.
+    /// Takes the deleted topics that the driver has not handled yet, each with the error for its
+    /// pending records.
     pub(crate) fn drain_retired(&self) -> Vec<(Arc<Topic>, Error)> {
         std::mem::take(&mut *self.retired.lock())
     }
@@ -193,17 +195,18 @@ impl Topic {
         self.batch_limit.load(Ordering::Relaxed)
     }
 
-    /// Notes that the topic refuses batches much larger than this.
+    /// Lowers the batch size limit to `bytes`, after a broker refused a batch as too large.
     pub(crate) fn limit_batches(&self, bytes: usize) {
         self.batch_limit.fetch_min(bytes, Ordering::Relaxed);
     }
 
-    /// Returns the current sticky partition and turn.
+    /// Returns the current `Turn`, which includes the sticky partition.
     pub(crate) fn turn(&self) -> Turn {
         self.sticky.turn()
     }
 
-    /// Picks another sticky partition, because the batch at `from` was closed.
+    /// Switches to another sticky partition after the open batch of partition `from` was closed.
+    /// Does nothing if `from` is not the sticky partition.
     pub(crate) fn move_on(&self, from: PartitionIndex) {
         if self.turn().partition() == from {
             let (next, _) = self.pick_other_than(from);
@@ -226,8 +229,8 @@ impl Topic {
         queue.filter(|_| next != from && health == PartitionHealth::Healthy)
     }
 
-    /// Picks a random partition among the healthiest for keyless records. Returns it with its
-    /// health.
+    /// Picks a partition for keyless records at random among the healthiest partitions, avoiding
+    /// `from` if possible. Returns the partition and its health.
     fn pick_other_than(&self, from: PartitionIndex) -> (PartitionIndex, PartitionHealth) {
         let snapshot = self.metadata.snapshot();
         let queues = self.queues.read();
@@ -309,9 +312,10 @@ mod tests {
         assert_eq!([0, 1, 2].map(|turn| all(Some(1), turn)), [0, 2, 3]);
         let of = |served: [PartitionHealth; 3], avoid| pick(3, |at| served[at as usize], avoid, |_| 0);
         assert_eq!(of([Nobody, Stalled, Healthy], Some(2)), (2, Healthy));
-        // If no partition is healthy, a stalled leader is better than none.
+        // If no partition is healthy, a stalled partition is preferred to one without a leader.
         assert_eq!(of([Nobody, Stalled, Nobody], Some(0)), (1, Stalled));
-        // Without any leader, all partitions are equal. A single partition is always picked.
+        // If no partition has a leader, any partition other than the avoided one is picked. If
+        // there is only one partition, it is picked even though it should be avoided.
         assert_eq!(of([Nobody; 3], Some(0)), (1, Nobody));
         assert_eq!(pick(1, |_| Healthy, Some(0), |_| 0), (0, Healthy));
     }

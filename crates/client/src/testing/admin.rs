@@ -1,4 +1,4 @@
-//! The Admin service: metadata, and descriptions of topics and of the cluster.
+//! The fake brokers' Admin service: metadata, and descriptions of topics and of the cluster.
 
 use bytes::Bytes;
 use tidelog_proto::v1;

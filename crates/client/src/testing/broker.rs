@@ -21,7 +21,7 @@ pub(super) type ResponseStream<T> = Pin<Box<dyn Stream<Item = Result<T, Status>>
 pub(super) struct Broker {
     pub(super) id: u32,
     pub(super) model: SharedModel,
-    /// Passes members' streams to the test, which responds on them.
+    /// Hands each group member's session stream to the test, which plays the coordinator's part.
     pub(super) sessions: mpsc::UnboundedSender<FakeSession>,
 }
 

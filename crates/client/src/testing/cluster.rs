@@ -18,7 +18,8 @@ use crate::client::Client;
 /// topic. The brokers stop when this is dropped.
 pub(crate) struct FakeCluster {
     pub(super) model: SharedModel,
-    /// Streams opened by members, on which the test responds.
+    /// The session streams that group members have opened. The test plays the coordinator's part on
+    /// them.
     sessions: mpsc::UnboundedReceiver<FakeSession>,
     _brokers: JoinSet<()>,
 }
@@ -31,7 +32,8 @@ impl FakeCluster {
         cluster
     }
 
-    /// Starts one broker without a topic at `address`, whose port was just freed.
+    /// Starts a cluster of one broker and no topics at `address`. Used to restart a broker on a
+    /// port that was just freed.
     pub(crate) async fn start_at(address: &str) -> Self {
         Self::start_on([address.to_owned()]).await
     }
@@ -139,8 +141,9 @@ impl FakeCluster {
         self.model.change(|model| model.addresses.insert(broker, address));
     }
 
-    /// Marks these brokers as out of contact with the cluster for the given milliseconds. All
-    /// others are in contact.
+    /// Makes the listed brokers report stale metadata. Each entry is a broker id and the
+    /// milliseconds since that broker's last contact with the metadata leader. All other brokers
+    /// report current metadata.
     pub(crate) fn cut_off(&self, cut_off_ms: &[(u32, u64)]) {
         let cut_off_ms = cut_off_ms.iter().copied().collect();
         self.model.change(|model| model.faults.cut_off_ms = cut_off_ms);

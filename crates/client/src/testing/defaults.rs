@@ -38,8 +38,9 @@ impl FakeCluster {
         options(usual).build().await.unwrap()
     }
 
-    /// Returns a member that has joined and owns these partitions, and its stream. Its rebalance
-    /// callbacks are recorded in the cluster's events.
+    /// Returns a consumer that has joined the group and been assigned these partitions, and the
+    /// coordinator's side of its session. The consumer's rebalance callbacks are recorded in the
+    /// cluster's events.
     pub(crate) async fn member(&mut self, partitions: &[u32]) -> (Consumer, FakeSession) {
         self.member_with(partitions, |usual| usual).await
     }

@@ -1,4 +1,5 @@
-//! The Groups service. The test responds on members' streams, and the model stores their commits.
+//! The fake brokers' Groups service. Members' session streams are handed to the test, which
+//! responds on them. Commits are stored in the model.
 
 use futures::StreamExt;
 use tidelog_proto::v1;

@@ -1,4 +1,4 @@
-//! The Log service: producing and fetching over streams, looking offsets up, producer ids.
+//! The fake brokers' Log service: produce and fetch streams, offset lookups, and producer ids.
 
 use std::time::Duration;
 

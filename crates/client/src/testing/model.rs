@@ -9,7 +9,8 @@ use tokio::sync::watch;
 
 use super::partition::{Leadership, Partition};
 
-/// The model that brokers and test share. Each change wakes the tasks that wait for one.
+/// The cluster state that the fake brokers and the test share. Each change wakes the tasks that are
+/// waiting on it.
 #[derive(Debug, Clone)]
 pub(crate) struct SharedModel(Arc<watch::Sender<Model>>);
 
@@ -125,7 +126,8 @@ pub(crate) struct Faults {
     pub(super) next_commits: VecDeque<ErrorCode>,
     /// Commits of an older member epoch are refused as stale, however often they are tried.
     pub(super) commit_epoch: u32,
-    /// Brokers without contact to their cluster, and for how long, in milliseconds.
+    /// The brokers that report stale metadata, each with the milliseconds since its last contact
+    /// with the metadata leader.
     pub(super) cut_off_ms: BTreeMap<u32, u64>,
     /// Maximum number of list entries per response; 0 means no limit.
     pub(super) page_size: usize,

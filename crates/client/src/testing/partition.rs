@@ -30,7 +30,7 @@ pub(crate) struct Partition {
 #[derive(Debug, Default)]
 struct Sequences {
     next: i32,
-    /// Base offsets of its batches by their first sequence.
+    /// The base offset of each stored batch, keyed by the batch's first sequence number.
     stored: BTreeMap<i32, u64>,
 }
 
@@ -78,7 +78,8 @@ impl Partition {
         Ok(base)
     }
 
-    /// Returns the offset of a duplicate batch, or `None` if the batch is the producer's next one.
+    /// Checks a batch's sequence number. Returns the original offset if the batch is a duplicate,
+    /// or `None` if it is the producer's next batch.
     fn place(&mut self, stamp: ProducerStamp, record_count: i32) -> Result<Option<u64>, ErrorCode> {
         let sequence = stamp.base_sequence.to_wire();
         let known = self.producers.entry((stamp.id.0, stamp.epoch.0)).or_default();

@@ -20,7 +20,7 @@ fn client(channel: Channel) -> AdminClient<Channel> {
     AdminClient::new(channel).max_decoding_message_size(tidelog_types::limits::MAX_GRPC_MESSAGE_BYTES)
 }
 
-/// Creates a topic. Also returns the index of the metadata entry that did it.
+/// Creates a topic. Also returns the index of this change in the metadata log.
 pub(crate) async fn create_topic(
     channel: Channel,
     topic: NewTopic,
@@ -46,7 +46,7 @@ pub(crate) async fn create_topic(
     Ok((created, response.metadata_index))
 }
 
-/// Deletes a topic. Also returns the index of the metadata entry that did it.
+/// Deletes a topic. Also returns the index of this change in the metadata log.
 pub(crate) async fn delete_topic(
     channel: Channel,
     topic: TopicKey,
@@ -69,8 +69,8 @@ pub(crate) async fn delete_topic(
     Ok((deleted, response.metadata_index))
 }
 
-/// Restores a topic, under the name that it had if none is given. Returns its name and id, and the
-/// index of the metadata entry that did it.
+/// Restores a deleted topic as `new_name`, or under its old name if `new_name` is empty. Returns
+/// the topic's name and id, and the index of this change in the metadata log.
 pub(crate) async fn restore_topic(
     channel: Channel,
     topic: TopicKey,
@@ -90,8 +90,8 @@ pub(crate) async fn restore_topic(
     Ok((response.name, id, response.metadata_index))
 }
 
-/// Gives a topic more partitions, or only checks whether it could. Returns the index of the
-/// metadata entry that did it.
+/// Adds partitions to a topic, or only validates the request. Returns the index of this change in
+/// the metadata log.
 pub(crate) async fn add_partitions(
     channel: Channel,
     name: String,
@@ -110,8 +110,8 @@ pub(crate) async fn add_partitions(
     Ok(response.metadata_index)
 }
 
-/// Raises the cluster's feature level. Returns it, with the index of the metadata entry that did
-/// it.
+/// Raises the cluster's feature level. Returns the new level, and the index of this change in the
+/// metadata log.
 pub(crate) async fn update_features(channel: Channel, timeout: Duration) -> Result<(u32, u64)> {
     let result = client(channel)
         .update_features(request(v1::UpdateFeaturesRequest {}, timeout))
@@ -128,7 +128,7 @@ fn key(topic: TopicKey) -> (String, Bytes) {
     }
 }
 
-/// Changes a topic's configs. Returns the index of the metadata entry that did it.
+/// Changes a topic's configs. Returns the index of this change in the metadata log.
 pub(crate) async fn alter_topic_configs(
     channel: Channel,
     name: String,

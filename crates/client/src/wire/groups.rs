@@ -45,7 +45,8 @@ pub(crate) async fn find_coordinator(
     coordinator.ok_or_else(|| RefusalWithHint::new(malformed("a coordinator's id")))
 }
 
-/// The member on whose behalf offsets are committed or looked up; empty without one.
+/// The group member on whose behalf offsets are committed or looked up. The default (empty) value
+/// is used when the caller is not a member.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Committer {
     pub(crate) member_id: String,

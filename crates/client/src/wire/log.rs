@@ -19,10 +19,10 @@ pub(super) fn client(channel: Channel) -> LogClient<Channel> {
 
 /// Timeout for an offset lookup at one leader.
 const OFFSETS_TIMEOUT: Duration = Duration::from_secs(5);
-/// Time for which a leader may wait for its replicas to delete records. Longer than a dead replica
-/// stays in the ISR.
+/// Maximum time that a leader may wait for its followers to delete records. It is longer than the
+/// time needed to remove a dead follower from the ISR.
 const DELETE_TIMEOUT: Duration = Duration::from_secs(15);
-/// Additional time to wait for the leader's response.
+/// Time that the client waits for the leader's response in addition to `DELETE_TIMEOUT`.
 const RESPONSE_MARGIN: Duration = Duration::from_secs(2);
 
 impl LeaderOperation for OffsetAt {

@@ -35,7 +35,8 @@ impl MetadataSource for GrpcMetadataSource {
             let result = client.metadata(request(message.clone(), TIMEOUT)).await;
             let mut response = result.map_err(|status| request_error(&status))?.into_inner();
             super::accepted(response.error.take())?;
-            // A page may be made from newer metadata than the one before it.
+            // Each page may come from newer metadata than the previous page, so record each topic
+            // with its own page's index.
             let index = response.metadata_index;
             for item in std::mem::take(&mut response.topics) {
                 earlier.push(topic(item, index)?);

@@ -42,12 +42,13 @@ fn is_of_other_cluster(status: &Status) -> bool {
 pub(crate) fn status_error(status: &Status) -> Error {
     let broken = status.source().is_some();
     let kind = match status.code() {
-        // No broker of this cluster serves at that address any more. Other brokers are tried; if
-        // there are none, the metadata task reports it.
+        // The address now belongs to a broker of a different cluster. Treat it as unreachable so
+        // that other brokers are tried. If there are none, the metadata task reports the problem.
         Code::FailedPrecondition if is_of_other_cluster(status) => ErrorKind::Unreachable,
         Code::Unavailable => ErrorKind::Unreachable,
         Code::DeadlineExceeded => ErrorKind::TimedOut,
-        // tonic's code for a timeout on this side, and for a call that the broker dropped.
+        // tonic uses this code both for a client-side timeout and for a call that the broker
+        // dropped.
         Code::Cancelled => ErrorKind::TimedOut,
         Code::Unknown | Code::Internal if broken => ErrorKind::Unreachable,
         Code::PermissionDenied | Code::Unauthenticated => ErrorKind::Denied,
@@ -55,7 +56,7 @@ pub(crate) fn status_error(status: &Status) -> Error {
         Code::InvalidArgument | Code::OutOfRange | Code::FailedPrecondition => ErrorKind::InvalidArgument,
         _ => ErrorKind::Refused(ErrorCode::UnknownServerError),
     };
-    // This error's own text names the call, the address and the cause.
+    // The text of a `NoResponse` error already names the call, the address and the cause.
     if let Some(unanswered) = status
         .source()
         .and_then(|source| source.downcast_ref::<NoResponse>())
@@ -103,7 +104,8 @@ fn root_cause(status: &Status) -> Option<String> {
 pub(crate) struct RefusalWithHint {
     pub(crate) error: Error,
     pub(crate) leader: Option<LeaderHint>,
-    /// Indexes of the invalid records in a batch, if the others can be stored without them.
+    /// The indexes of the invalid records in a refused batch. Set only if the batch's other records
+    /// could be stored without them.
     pub(crate) records: Vec<u32>,
 }
 

@@ -25,8 +25,8 @@ pub(crate) struct AssignedPartition {
 /// A message from a member to its coordinator.
 #[derive(Debug, Clone)]
 pub(crate) enum MemberMessage {
-    /// The first message of a stream. Joins with epoch 0, or resumes with the last epoch and the
-    /// partitions that are still owned.
+    /// The first message on a stream. A new member sends epoch 0. A member that resumes after a
+    /// reconnect sends its last epoch and the partitions that it still owns.
     Join(Box<JoinRequest>),
     Heartbeat {
         epoch: u32,

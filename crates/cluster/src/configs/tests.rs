@@ -126,7 +126,7 @@ fn only_settable_names_can_be_removed() {
         assert_eq!(refusal.code, ErrorCode::InvalidConfig);
         assert!(refusal.message.contains(key), "{refusal}");
     }
-    // A newer version accepted this config.
+    // Simulate a config that a newer Tidelog version accepted.
     let newer = TopicConfigs::trusted([("nosuch".to_owned(), "1".to_owned())].into());
     assert_eq!(remove(&newer, "nosuch").unwrap(), nothing);
 }

@@ -43,7 +43,7 @@ pub const WITHOUT_EFFECT: &[(&str, &str)] = &[
     ("message.timestamp.difference.max.ms", "9223372036854775807"),
 ];
 
-/// The configs without effect that brokers of feature level 2 know.
+/// The subset of `WITHOUT_EFFECT` that feature level 2 already accepts.
 pub(crate) const FILE_CONFIGS: [&str; 9] = [
     "file.delete.delay.ms",
     "flush.messages",
@@ -58,8 +58,8 @@ pub(crate) const FILE_CONFIGS: [&str; 9] = [
 
 /// Compression types that Kafka's brokers accept. Tidelog stores records as the producer sent them.
 const COMPRESSIONS: &[&str] = &["producer", "uncompressed", "gzip", "snappy", "lz4", "zstd"];
-/// Maximum time for which a deleted topic can be restored: thirty days. It uses disk space until
-/// then.
+/// Maximum time for which a deleted topic can be restored: thirty days. A deleted topic uses disk
+/// space until it is purged.
 const MAX_DELETE_DELAY_MS: u32 = 30 * 24 * 60 * 60 * 1000;
 /// Default time for which tombstones are kept (`delete.retention.ms`): one day.
 const DEFAULT_DELETE_RETENTION_MS: &str = "86400000";
@@ -67,7 +67,7 @@ const DEFAULT_DELETE_RETENTION_MS: &str = "86400000";
 const DEFAULT_MAX_COMPACTION_LAG_MS: &str = "9223372036854775807";
 
 /// Validates one config. If `all` is set, accepts everything that Kafka accepts. Otherwise accepts
-/// only what feature level 2 does.
+/// only the configs and values that are allowed at feature level 2.
 pub(super) fn validate(key: &str, value: &str, all: bool) -> Result<(), Refusal> {
     let without_effect = WITHOUT_EFFECT.iter().find(|(name, _)| *name == key);
     match key {
@@ -101,8 +101,8 @@ pub(super) fn check_name(key: &str) -> Result<(), Refusal> {
     }
 }
 
-/// Checks that a config without effect has the same type as Kafka's default. The value is never
-/// used, so its range is not checked.
+/// Checks the value of a config that has no effect here: it must have the same type as Kafka's
+/// default. The value is never used, so its range is not checked.
 fn check_type(key: &str, value: &str, default: &str) -> Result<(), Refusal> {
     let is_replica = |text: &str| {
         let is_number = |part: &str| part.parse::<u32>().is_ok();
@@ -123,7 +123,8 @@ fn check_type(key: &str, value: &str, default: &str) -> Result<(), Refusal> {
     Err(invalid(format!("{key} = {:?} is not {what}", quoted(value))))
 }
 
-/// Accepts a number or a boolean, as earlier versions do for file configs.
+/// Accepts any number or boolean. Tidelog versions without feature level 3 validate `FILE_CONFIGS`
+/// this way.
 fn number_or_flag(key: &str, value: &str) -> Result<(), Refusal> {
     if value.parse::<i64>().is_ok() || value.parse::<bool>().is_ok() {
         return Ok(());
@@ -202,8 +203,8 @@ fn one_of(key: &str, value: &str, allowed: &[&str]) -> Result<(), Refusal> {
     }
 }
 
-/// Returns the default of a config. For a config whose alternatives are not implemented, this is
-/// the only accepted value: it describes what happens anyway.
+/// Returns the default value of a config. For some configs only the default behaviour is
+/// implemented, so the default is also the only accepted value.
 pub(super) fn honoured_value(key: &str) -> Option<&'static str> {
     match key {
         CLEANUP_POLICY => Some(DELETE),

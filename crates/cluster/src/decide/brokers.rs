@@ -20,9 +20,9 @@ const MAX_LISTENERS: usize = 16;
 /// Maximum length of an address or listener name, in bytes. Fits a DNS name and a port.
 const MAX_ADDRESS_BYTES: usize = 262;
 
-/// Registers a broker, fenced and with a new epoch. This removes its leaderships and bumps their
-/// epochs, so it never resumes a leadership (R3). With a new data directory it holds no data, so it
-/// also leaves every ELR.
+/// Registers a broker as fenced, with a new broker epoch. The broker loses its leaderships and
+/// their leader epochs are bumped, so it never resumes an old leadership (R3). If its data
+/// directory is new, it holds no data and is also removed from every ELR.
 pub(super) fn register(image: &ClusterImage, index: MetadataIndex, register: &RegisterBroker) -> Decision {
     check_registration(image, register)?;
     let directory_lost = image
@@ -146,8 +146,9 @@ pub(super) fn unfence(image: &ClusterImage, incarnation: BrokerIncarnation) -> D
     Ok((changes, CommandOutput::BrokerUnfenced))
 }
 
-/// Drains a broker that is about to stop. Wherever another ISR member is active, that member leads
-/// and the broker leaves the ISR. No write then waits for the broker after it stops (R11).
+/// Drains a broker that is about to stop. In every partition with another active ISR member, the
+/// broker gives up the leadership and leaves the ISR. Writes then do not wait for the broker after
+/// it has stopped (R11).
 pub(super) fn drain(image: &ClusterImage, incarnation: BrokerIncarnation) -> Decision {
     let broker = registered(image, incarnation)?;
     let id = broker.id;
@@ -181,7 +182,8 @@ pub(super) fn drain(image: &ClusterImage, incarnation: BrokerIncarnation) -> Dec
 }
 
 /// Marks a broker's disk as slow or healthy. A slow broker's leaderships move to another in-sync
-/// replica if there is one. They return to a healthy broker at the next rebalance.
+/// replica if there is one. Once the broker is healthy again, the next preferred leader election
+/// moves them back.
 pub(super) fn mark(image: &ClusterImage, mark: MarkBroker) -> Decision {
     let broker = registered(image, mark.broker)?;
     if broker.disk == mark.disk {
@@ -200,8 +202,8 @@ pub(super) fn mark(image: &ClusterImage, mark: MarkBroker) -> Decision {
     Ok((changes, CommandOutput::BrokerMarked))
 }
 
-/// Returns the change for `broker`, and a brokers-only image with that change applied, for use in
-/// elections.
+/// Returns the change that stores `broker`, and an image to run elections against. That image
+/// contains only the brokers, and has the change applied.
 fn with_broker(image: &ClusterImage, broker: BrokerImage) -> (Vec<Change>, ClusterImage) {
     let change = Change::Broker(Arc::new(broker));
     let mut next = image.brokers_only();

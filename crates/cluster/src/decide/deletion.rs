@@ -19,8 +19,9 @@ use crate::ids::FeatureLevel;
 use crate::image::{ClusterImage, Deletion, MetadataIndex, TopicImage};
 use crate::outcome::CommandOutput;
 
-/// Maximum length of the purged list. Beyond it the oldest entries are dropped. A broker that was
-/// down for that long reports its replicas of those topics and keeps them.
+/// Maximum length of the purged list. Beyond this length the oldest entries are dropped. A broker
+/// that was down for so long that it missed those entries keeps its replicas of those topics and
+/// reports them.
 pub(crate) const MAX_PURGED: usize = 100_000;
 /// Maximum number of topics that one command purges.
 pub(crate) const MAX_PURGED_AT_ONCE: usize = 1_000;
@@ -110,8 +111,8 @@ pub(super) fn restore(image: &ClusterImage, restore: &RestoreTopic) -> Decision 
     Ok((changes, CommandOutput::TopicRestored { name: name.clone() }))
 }
 
-/// Handles a restore of a topic that is not deleted. It may be a retry whose first response was
-/// lost.
+/// Handles a request to restore a topic that is not deleted. The request may be a retry of a
+/// successful restore whose response was lost.
 fn restored_before(topic: &TopicImage, restore: &RestoreTopic) -> Decision {
     match &restore.name {
         Some(wanted) if *wanted != topic.name => refuse(
@@ -154,7 +155,7 @@ pub(super) fn purge(
 /// Returns the changes that purge `topics` and make room for them in the purged list.
 fn purged(image: &ClusterImage, index: MetadataIndex, topics: &[TopicId]) -> Vec<Change> {
     if image.feature_level == FeatureLevel::FIRST {
-        // Brokers of the first level do not know the purged list.
+        // Brokers that support only feature level 1 do not know about the purged list.
         return topics.iter().copied().map(Change::TopicGone).collect();
     }
     let listed = image.purged();
@@ -168,7 +169,8 @@ fn purged(image: &ClusterImage, index: MetadataIndex, topics: &[TopicId]) -> Vec
     forgotten.into_iter().chain(purged).collect()
 }
 
-/// Trims the purged list up to `through`. Every broker has removed those topics.
+/// Trims the purged list up to log index `through`. Every broker has already removed the records of
+/// the trimmed topics.
 pub(super) fn forget(image: &ClusterImage, through: MetadataIndex) -> (Vec<Change>, CommandOutput) {
     let is_listed = image.purged().first().is_some_and(|(at, _)| *at <= through);
     let changes = is_listed.then_some(Change::PurgedForgotten { through });

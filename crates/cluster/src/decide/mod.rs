@@ -85,8 +85,8 @@ fn init_cluster(image: &ClusterImage, init: InitCluster) -> (Vec<Change>, Comman
     }
 }
 
-/// Only the metadata leader knows whether every broker supports the level. It checked that with
-/// [`level::check_proposal`].
+/// Raises the feature level without checking that every broker supports it. Only the metadata
+/// leader can check that, and it did so in [`level::check_proposal`].
 fn raise_feature_level(image: &ClusterImage, to: FeatureLevel) -> (Vec<Change>, CommandOutput) {
     let raised = (to > image.feature_level).then_some(Change::FeatureLevel(to));
     (raised.into_iter().collect(), CommandOutput::FeatureLevelRaised)
@@ -132,7 +132,7 @@ fn replicas_of(
     elections(image).filter(move |(_, _, election)| election.registration.replicas.contains(&broker))
 }
 
-/// Returns every partition, each with an election that keeps its ISR.
+/// Returns every partition, each with an `Election` whose target ISR is the current ISR.
 fn elections(image: &ClusterImage) -> impl Iterator<Item = (&TopicImage, TopicIdPartition, Election<'_>)> {
     image.topics().flat_map(|topic| {
         let unclean_allowed = topic.configs.unclean_leader_election();

@@ -11,8 +11,8 @@ use crate::election::Election;
 use crate::image::ClusterImage;
 use crate::outcome::CommandOutput;
 
-/// The leader changes the ISR: a compare-and-set on leader epoch, partition epoch and every
-/// member's broker epoch (R7, KIP-903).
+/// Applies an ISR change proposed by the partition's leader. The change is a compare-and-set on the
+/// leader epoch, the partition epoch and every member's broker epoch (R7, KIP-903).
 pub(super) fn alter(image: &ClusterImage, alter: &AlterPartition) -> Decision {
     registered(image, alter.leader)?;
     let partition = alter.partition;
@@ -108,8 +108,8 @@ fn check_members(name: &str, old: &PartitionRegistration, alter: &AlterPartition
     Ok(())
 }
 
-/// Checks that every member is unfenced and still has the broker epoch that it fetched with. A
-/// draining broker may not join.
+/// Checks that every proposed ISR member is unfenced, and that its current broker epoch matches the
+/// epoch in the proposal. A draining broker may not join the ISR.
 fn check_eligible(
     name: &str,
     old: &PartitionRegistration,

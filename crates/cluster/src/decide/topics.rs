@@ -66,7 +66,7 @@ pub(super) fn create(image: &ClusterImage, create: &CreateTopic) -> Decision {
     let active = brokers::active(image);
     let replication_factor = check_replication_factor(image, create, active.len() as u32)?;
     let mut configs = TopicConfigs::validated(create.configs.clone(), create.internal, image.feature_level)?;
-    // Internal topics manage their own retention, and the first feature level keeps all records.
+    // Internal topics manage their own retention. At feature level 1, all records are kept.
     if !create.internal && image.feature_level > FeatureLevel::FIRST {
         configs = configs.with_default_retention();
     }
@@ -183,7 +183,8 @@ fn check_replication_factor(image: &ClusterImage, create: &CreateTopic, active: 
 }
 
 /// Returns the error code for a replication factor that the live brokers cannot satisfy. The error
-/// is temporary if enough brokers are registered, since they may have only just started.
+/// is retriable if enough brokers are registered, because the missing brokers may still be
+/// starting.
 fn too_few_brokers(image: &ClusterImage, factor: u32) -> ErrorCode {
     if (1..=image.brokers.len() as u32).contains(&factor) {
         ErrorCode::LeaderNotAvailable
@@ -192,8 +193,8 @@ fn too_few_brokers(image: &ClusterImage, factor: u32) -> ErrorCode {
     }
 }
 
-/// Adds partitions to a topic, placed as if it had been created with them. Existing partitions do
-/// not move.
+/// Adds partitions to a topic. Their replicas are placed as if the topic had been created with the
+/// new partition count. Existing partitions do not move.
 pub(super) fn add_partitions(image: &ClusterImage, add: AddPartitions) -> Decision {
     let topic = user_topic(image, add.topic_id, "have more partitions")?;
     let (name, present) = (&topic.name, topic.partitions.len() as u32);
@@ -245,8 +246,8 @@ pub(super) fn add_partitions(image: &ClusterImage, add: AddPartitions) -> Decisi
         );
     }
     let brokers = brokers::for_new_replicas(image, active, replication_factor);
-    // Recover the placement start from the topic's creation. This is exact if the brokers are the
-    // same.
+    // Derive the original placement start from the first replica of partition 0. The result is
+    // exact if the set of brokers has not changed since the topic was created.
     let start = brokers.partition_point(|broker| Some(broker) < first.replicas.first());
     let placed = place(&brokers, add.total, replication_factor, start as u64);
     let minimum = topic.configs.min_insync_replicas(replication_factor);
@@ -262,9 +263,9 @@ pub(super) fn add_partitions(image: &ClusterImage, add: AddPartitions) -> Decisi
     Ok((changes.collect(), added))
 }
 
-/// Changes a topic's configs. A new `min.insync.replicas` updates the ELR and the epoch of every
-/// partition in the same step (R8). So an ISR change based on older state is refused, and no
-/// replica stays eligible under the old minimum.
+/// Changes a topic's configs. A new `min.insync.replicas` also updates the ELR and the partition
+/// epoch of every partition, atomically (R8). An ISR change based on the older state is then
+/// refused, and no replica stays in the ELR because of the old minimum.
 pub(super) fn alter_configs(image: &ClusterImage, alter: &AlterTopicConfigs) -> Decision {
     let topic = user_topic(image, alter.topic_id, "be altered")?;
     let configs = topic
@@ -284,8 +285,8 @@ pub(super) fn alter_configs(image: &ClusterImage, alter: &AlterTopicConfigs) -> 
             min_insync_replicas: configs.min_insync_replicas(old.replicas.len() as u32),
             ..old.clone()
         };
-        // Run the election even if the minimum is unchanged: a leaderless partition may now be
-        // allowed an unclean leader.
+        // Run the election even if `min.insync.replicas` is unchanged: the new configs may allow an
+        // unclean election for a leaderless partition.
         let election = Election::of(&changed, configs.unclean_leader_election());
         if changed.min_insync_replicas == old.min_insync_replicas {
             changes.extend(partition_change(partition, election, image));

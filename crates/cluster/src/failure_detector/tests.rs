@@ -38,7 +38,8 @@ fn fence(reason: FenceReason) -> DetectorAction {
     DetectorAction::Fence(two(), reason)
 }
 
-/// Refuses dials until the verdict, and returns the time of the verdict.
+/// Refuses dials until the detector decides to fence the broker, and returns the time of that
+/// decision.
 fn refused_from(detector: &mut FailureDetector, mut now: Duration) -> Duration {
     for _ in 0..REFUSALS_TO_FENCE {
         let dial = dial(detector, two(), now);
@@ -65,7 +66,7 @@ fn new_leader_dials_brokers_until_heartbeat() {
 fn three_refused_dials_fence_and_failure_is_retried() {
     let mut detector = calm();
     detector.broken(two(), ms(100));
-    // A second break does not create a second suspect.
+    // A second stream failure does not create a second suspect.
     detector.broken(two(), ms(100));
     let now = refused_from(&mut detector, ms(100));
     assert!(now <= ms(100) + REFUSAL_WINDOW, "{now:?}");

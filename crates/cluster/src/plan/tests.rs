@@ -96,7 +96,8 @@ fn deleted(mut image: ClusterImage, number: u8) -> ClusterImage {
     image
 }
 
-/// Returns the partitions of the topics in `replicas` that `plan` deletes.
+/// Returns the partitions that `plan` deletes, on a broker that has replicas of the topics numbered
+/// in `replicas`.
 fn gone(plan: &Plan, image: &ClusterImage, replicas: &[u8]) -> Vec<TopicIdPartition> {
     plan.gone(image, || replicas.iter().map(|number| partition(*number)))
 }
@@ -187,7 +188,8 @@ fn r12_only_purged_topics_are_deleted() {
     let second = purged(first.clone(), 1);
     let next = plan(&applied(&[&first]), &second, &[1, 2, 3]).unwrap();
     assert_eq!(gone(&next, &second, &[1, 2, 3]), [partition(1)]);
-    // First a broker that was down during the purge, then a broker that has already applied it.
+    // Two cases follow: a broker that was down during the purge, and a broker that has already
+    // applied the purge.
     let start = plan(&AppliedImage::default(), &second, &[1, 2, 3]).unwrap();
     assert_eq!(gone(&start, &second, &[1, 2, 3]), [partition(1)]);
     let third = with_topic(second.clone(), 4, &[1]);

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-/// The heartbeats of one stream. At most one is in flight, because a second would get no earlier
-/// response.
+/// The heartbeat schedule of one stream. At most one heartbeat is in flight, because a second
+/// heartbeat would not get a response any sooner.
 #[derive(Debug, Clone, Copy)]
 pub struct Heartbeats {
     interval: Duration,

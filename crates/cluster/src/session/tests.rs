@@ -140,8 +140,8 @@ fn session_counts_from_heartbeat_send_time() {
     assert_eq!(session.advance(ms(8_000), &image), Some(Step::Register));
 }
 
-/// Without a quorum, another leader may have been elected. It fences this broker one session
-/// timeout later.
+/// If the metadata leader has lost its quorum, a new leader may have been elected. The new leader
+/// fences this broker one session timeout later.
 #[test]
 fn session_counts_from_leaders_last_quorum_ack() {
     let alone_for = |ms: u64| HeartbeatReply {
@@ -259,8 +259,8 @@ fn result_for_earlier_registration_is_ignored() {
         Some(Step::Unfence(incarnation()))
     );
     assert_eq!(session.unfencing_refused(earlier), None);
-    // If these calls counted, the session would retry by then, and would treat the image as a later
-    // fencing.
+    // If these calls for the earlier registration were not ignored, the session would retry after
+    // `RETRY`, or conclude from the image that the broker was fenced again.
     session.unfencing_failed(earlier, ms(2));
     session.unfenced(earlier, MetadataIndex(8));
     assert_eq!(session.advance(ms(2) + RETRY, &image(8, EPOCH, true)), None);

@@ -5,8 +5,9 @@ use tidelog_types::ErrorCode;
 use super::*;
 use crate::machine::RefusalOutcome;
 
-/// Commands of the test machine. `Add` appends its numbers as one batch, `AddEach` may split them,
-/// and `Due` adds one number when due.
+/// Commands of the test machine. `Add` appends its numbers as one batch. `AddEach` allows its
+/// numbers to be split over several batches. `Due` is the command that the machine schedules
+/// itself, and adds one number.
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Command {
     Add(Vec<u64>),
@@ -21,7 +22,8 @@ struct Decision {
     records: Vec<u64>,
     replies: Vec<Reply>,
     is_splittable: bool,
-    /// True for a snapshot copy. Its record is the total, which the log already contains.
+    /// True if this decision is a snapshot. Its record holds the current total, so applying it must
+    /// not add to the total.
     is_copy: bool,
 }
 

@@ -21,8 +21,8 @@ pub enum AssignorName {
     /// possible.
     #[default]
     Uniform,
-    /// Splits each topic into contiguous ranges, always in the same member order. Equally numbered
-    /// partitions of equally large topics go to the same member.
+    /// Splits each topic into contiguous ranges, always in the same member order. If two topics
+    /// have the same partition count, their partitions with the same index go to the same member.
     Range,
 }
 
@@ -62,7 +62,8 @@ impl FromStr for AssignorName {
 /// An assignor's view of a member.
 #[derive(Debug, Clone, Default)]
 pub struct MemberSpec {
-    /// Instance id of a static member. `range` sorts by it, so that a restart changes nothing.
+    /// Instance id of a static member. The `range` assignor sorts by this id, so that restarting
+    /// the member does not change the assignment.
     pub instance_id: Option<InstanceId>,
     /// The existing topics that the member subscribes to.
     pub topics: BTreeSet<TopicId>,

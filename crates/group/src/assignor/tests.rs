@@ -14,7 +14,7 @@ fn partition(topic: u8, partition: u32) -> TopicIdPartition {
     }
 }
 
-/// Builds a spec with members numbered from 0. `members` lists the topics of each.
+/// Builds a spec with members numbered from 0. `members` lists each member's subscribed topics.
 fn spec(members: &[&[u8]], topics: &[(u8, u32)]) -> AssignmentSpec {
     let member = |topics: &&[u8]| MemberSpec {
         topics: topics.iter().map(|topic| topic_id(*topic)).collect(),

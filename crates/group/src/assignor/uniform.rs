@@ -1,4 +1,5 @@
-//! The `uniform` assignor: balances loads to within one, and moves as few partitions as possible.
+//! The `uniform` assignor: balances the members' partition counts (their *loads*) to within one,
+//! and moves as few partitions as possible.
 //!
 //! 1. Every member keeps its previous partitions of the topics that it still subscribes to.
 //! 2. Every free partition goes to the least loaded subscriber of its topic. Topics with few
@@ -7,16 +8,16 @@
 //!    topic, the partition moves to that subscriber. The largest gap is closed first. Each move
 //!    lowers the sum of the squared loads, so the loop terminates.
 //! 4. With different subscriptions, two members may have very different loads but no topic in
-//!    common. Partitions are then shifted along a chain of members: each gives the next one a
+//!    common. Partitions are then shifted along a chain of members: each gives the next member a
 //!    partition of a topic that both read. When no chain helps, the balance is optimal (an optimal
 //!    semi-matching).
 //!
 //! If all members subscribe to the same topics, loads differ by at most one, and no equally
 //! balanced assignment moves fewer partitions. Otherwise an assignment with one or two fewer moves
-//! may exist, but it is not searched for.
+//! may exist, but the assignor does not search for it.
 //!
-//! Topics with the same subscribers form one *class*. The usual group, in which all members have
-//! the same subscription, therefore needs one ordered set instead of one per topic.
+//! Topics with the same subscribers form one *class*, and share one ordered set of subscribers. The
+//! usual group, in which all members have the same subscription, therefore needs only one such set.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -40,21 +41,23 @@ pub(super) fn assign(spec: &AssignmentSpec) -> Assignment {
 
 /// Index of a class of topics with the same subscribers.
 type Class = usize;
-/// Index of a member, in id order.
+/// Index of a member in the list of members sorted by id.
 type MemberIndex = usize;
 /// A move of one partition: source member, topic class, destination member.
 type Move = (MemberIndex, Class, MemberIndex);
 
 struct Balance {
     members: Vec<MemberId>,
-    /// Each member's partitions, grouped by class so that a move needs no search.
+    /// Each member's partitions, grouped by topic class so that a partition to move is found
+    /// without a search.
     held: Vec<BTreeMap<Class, BTreeSet<HeldPartition>>>,
     loads: Vec<usize>,
     class_of: BTreeMap<TopicId, Class>,
-    /// The subscribers of each class, least loaded first.
+    /// The subscribers of each topic class as (partition count, member), least loaded first.
     subscribers: Vec<BTreeSet<(usize, MemberIndex)>>,
     classes_of: Vec<Vec<Class>>,
-    /// Previous owner of each partition that was kept in step 1.
+    /// For each partition that initially stayed with its previous owner (`keep_previous`), that
+    /// owner.
     keepers: BTreeMap<TopicIdPartition, MemberIndex>,
 }
 
@@ -158,8 +161,9 @@ impl Balance {
         }
     }
 
-    /// Returns the load gap between the class's most loaded holder and its least loaded subscriber,
-    /// and the move between them. `None` if the gap is less than two.
+    /// Returns the best direct move within a topic class, and the load gap between its two members.
+    /// The move goes from the most loaded member that holds a partition of the class to the least
+    /// loaded subscriber. Returns `None` if the gap is less than two.
     fn improvement(&self, class: Class) -> Option<(usize, Move)> {
         let &(least, to) = self.subscribers[class].first()?;
         self.subscribers[class]
@@ -170,14 +174,15 @@ impl Balance {
             .map(|&(load, from)| (load - least, (from, class, to)))
     }
 
-    /// Finds the shortest chain of moves from a member to another that has at least two partitions
-    /// fewer. The most loaded sources are tried first.
+    /// Finds the shortest chain of moves from one member to a member that holds at least two
+    /// partitions fewer. The most loaded members are tried first as the source.
     ///
-    /// After a failed search, every visited member has at least the source's load minus one, so it
-    /// cannot help a less loaded source either. Each member and class is therefore visited only
-    /// once.
+    /// If the search from one source fails, every visited member has at least that source's load
+    /// minus one. Those members are no use to a less loaded source either, so each member and class
+    /// is visited only once.
     fn chain(&self) -> Option<Vec<Move>> {
-        // With a single class, a direct move reaches every member that a chain could.
+        // With a single topic class, any member can give a partition directly to any other, so
+        // chains cannot help.
         if self.subscribers.len() < 2 {
             return None;
         }

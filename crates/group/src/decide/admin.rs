@@ -51,7 +51,8 @@ pub(super) fn delete_offsets(
     let Some(known) = context.state.group(group) else {
         return commit::reply(request, Vec::new(), Err(errors::group_not_found(group)));
     };
-    // A member that subscribes to a topic would lose its position.
+    // Offsets of subscribed topics may not be deleted, because the members would lose their
+    // positions.
     let read = read_topics(context, group, known);
     let (mut records, mut failures) = (Vec::new(), Vec::new());
     for (topic, partition) in partitions {
@@ -93,8 +94,8 @@ fn read_topics(context: Context<'_>, id: &GroupId, group: &Group) -> Option<BTre
     Some(read)
 }
 
-/// Returns the records that delete an empty group. The group's own tombstone comes last, so that a
-/// partial deletion can be repeated.
+/// Returns the records that delete an empty group. The group's own tombstone comes last, so that
+/// the deletion can be retried if only some records were written.
 fn tombstones(state: &State, group: &GroupId) -> Vec<Record> {
     let offset = |partition| Record::Offset {
         group: group.clone(),

@@ -27,7 +27,7 @@ pub(super) fn decide(
                 .topics
                 .resolve(&offset.topic, offset.topic_id, offset.partition)
         };
-        // A partition that does not exist gets an error of its own.
+        // Skip partitions that do not exist. Each of them gets its own error below.
         offsets.iter().flat_map(resolve).collect()
     };
     let member =
@@ -97,8 +97,9 @@ pub(super) fn decide(
     }
 }
 
-/// Returns the member, with the epoch against which its request for `partitions` is checked. For a
-/// polling member that could not know its current epoch yet, this is the current epoch.
+/// Returns the member id and the epoch to use when validating the member's request for
+/// `partitions`. Normally this is the epoch in the request. If a polling member could not have
+/// known its current epoch yet, the current epoch is used instead.
 pub(crate) fn effective_epoch(
     state: &State,
     sessions: &Sessions,
@@ -116,8 +117,8 @@ pub(crate) fn effective_epoch(
     (member.clone(), if is_excused { current } else { *epoch })
 }
 
-/// Checks who may commit for a group: a member at its current epoch, or any client while the group
-/// has no members.
+/// Checks that the caller may commit for the group. A member may commit with its current epoch. A
+/// non-member may commit only while the group has no members.
 pub(crate) fn check_committer(
     state: &State,
     classic: &ClassicGroups,
@@ -207,11 +208,11 @@ fn check_offset<'a>(
         return Err(errors::invalid_request(message));
     }
     match (member, owner(partition)) {
-        // Kafka trusts the member here. We know the partition's owner, so a former owner cannot
-        // move the new owner's offset back (G12).
+        // Kafka lets a member commit any partition. This coordinator checks the owner, so that a
+        // former owner cannot move the new owner's offset back (G12).
         (Some(member), Some(owner)) if owner != member => Err(errors::not_owner(member, owner)),
-        // Without a topic id, an unowned partition may belong to a topic that was recreated after
-        // the member read the old one.
+        // Refuse a commit without a topic id for a partition that has no owner. The topic may have
+        // been deleted and recreated since the member read from it.
         (Some(member), None) if wanted.topic_id.is_none() => Err(errors::unowned_partition(member)),
         _ => Ok(partition),
     }

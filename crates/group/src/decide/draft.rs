@@ -1,8 +1,8 @@
 //! A working copy of a group, used by every decision about members.
 //!
 //! Each proposed record is replayed into the draft at once, so that the next step can build on it.
-//! [`Draft::finish`] compares the result with the last push to each member, and adds the new
-//! pushes.
+//! [`Draft::finish`] compares each member's resulting assignment with the last assignment pushed to
+//! that member, and adds a push if they differ.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -26,9 +26,9 @@ pub(super) struct Draft<'a> {
     pub(super) group: Group,
     decision: Decision,
     attached: Option<(MemberId, StreamId)>,
-    /// True if the attached member polls, and so gets no pushes.
+    /// True if the member in `attached` polls for its assignment, and so gets no pushes.
     is_polling: bool,
-    /// True if members other than the attached one may need a push.
+    /// True if any member may need a push, not only the member in `attached`.
     concerns_all: bool,
 }
 
@@ -110,7 +110,7 @@ impl<'a> Draft<'a> {
         self.decision.effects.push(Effect::End { stream, error });
     }
 
-    /// Switches an empty classic group to the newer protocol. Its offsets are kept.
+    /// Switches an empty classic group to the KIP-848 protocol. The group's offsets are kept.
     pub(super) fn clear_classic_state(&mut self) {
         if self.group.classic().is_some() {
             self.emit(Record::Classic {
@@ -170,8 +170,8 @@ impl<'a> Draft<'a> {
         self.note(SessionChange::Remove(member));
     }
 
-    /// Frees the member's revoked partitions that are not in `owned`, and assigns them to their
-    /// target owners.
+    /// Frees the member's revoked partitions that it no longer reports in `owned`, and hands them
+    /// to the members that have them in their target assignment.
     pub(super) fn release(&mut self, member: &MemberId, owned: &BTreeSet<TopicIdPartition>) {
         let current = self.group.current(member);
         let revoking: BTreeSet<_> = current.revoking.intersection(owned).copied().collect();
@@ -188,12 +188,13 @@ impl<'a> Draft<'a> {
     }
 
     /// Bumps the group epoch after a membership or subscription change, and marks the target
-    /// assignment as due. It is computed later, once per batch of changes.
+    /// assignment for recomputation. The computation runs later, once per batch of changes.
     pub(super) fn members_changed(&mut self) {
         self.raise_epoch(true);
     }
 
-    /// Bumps the group epoch. With `moves_targets`, also marks the target assignment as due.
+    /// Bumps the group epoch. If `moves_targets` is set, also marks the target assignment for
+    /// recomputation.
     pub(super) fn raise_epoch(&mut self, moves_targets: bool) {
         let before = self.group.value();
         let has_members = self.group.members().next().is_some();
@@ -224,9 +225,10 @@ impl<'a> Draft<'a> {
 
     /// Recomputes the target assignment of every member.
     ///
-    /// Partitions that move will be owned in the group epoch, and must have had no other owner in
-    /// that epoch. The epoch is therefore bumped, unless no member owns anything in it yet. In that
-    /// case a membership change has just bumped it.
+    /// A moved partition's new owner takes on the group epoch, and no other member may have owned
+    /// the partition in that epoch. So if partitions move, the group epoch is bumped. The bump is
+    /// skipped if no member owns anything in the current epoch yet, which means that a membership
+    /// change has just bumped it.
     pub(super) fn assign(&mut self) {
         let assignor = assignor::preferred(
             self.group
@@ -302,9 +304,10 @@ impl<'a> Draft<'a> {
         );
     }
 
-    /// Assigns a member the free partitions of its target. If its partitions change, the member
-    /// moves to the group epoch. This fences commits from an earlier ownership of a partition. A
-    /// member's epoch never changes because of other members.
+    /// Assigns a member the free partitions of its target. If the member's partitions change, its
+    /// epoch is raised to the group epoch. That fences commits from an earlier period in which the
+    /// member owned a partition. A member's epoch never changes merely because other members
+    /// changed.
     fn advance(&mut self, member: &MemberId) {
         let (current, target) = (self.group.current(member), self.group.target(member));
         if !current.revoking.is_empty() {
@@ -444,8 +447,8 @@ impl<'a> Draft<'a> {
         }
     }
 
-    /// Returns the stream for pushes to a member, and the last push on it. A polling member has
-    /// none.
+    /// Returns the stream on which assignments are pushed to a member, and the last push on that
+    /// stream. Returns `None` for a polling or disconnected member.
     fn stream_of(&self, member: &MemberId) -> Option<(StreamId, Option<LastPush>)> {
         if let Some((attached, stream)) = &self.attached
             && attached == member

@@ -29,8 +29,8 @@ pub(super) fn decide(context: Context<'_>, stream: StreamId, join: &Join) -> Dec
     }
 }
 
-/// Returns the group after the join. If the member resumes, revoked partitions outside `in_use` are
-/// released.
+/// Returns a draft of the group with the join applied. If the member resumes a session, its revoked
+/// partitions that are not in `in_use` are released.
 pub(super) fn draft<'a>(
     context: Context<'a>,
     join: &Join,
@@ -72,8 +72,8 @@ fn enter<'a>(context: Context<'a>, join: &Join) -> Result<Draft<'a>, Refusal> {
     Ok(draft)
 }
 
-/// Returns the other member that holds the requested instance id, if any. Fails while that member
-/// is connected.
+/// Returns the other member that holds the requested instance id, if any. Fails if that member is
+/// still connected.
 fn released_holder(context: Context<'_>, group: &Group, join: &Join) -> Result<Option<MemberId>, Refusal> {
     let Some(instance) = &join.instance_id else {
         return Ok(None);
@@ -88,8 +88,8 @@ fn released_holder(context: Context<'_>, group: &Group, join: &Join) -> Result<O
     Ok(Some(holder.clone()))
 }
 
-/// Readmits a member that has dropped all its partitions. They are freed, as are those of the
-/// previous holder of its instance id.
+/// Readmits a member that has dropped all its partitions. Frees those partitions, and removes
+/// `holder`, the previous holder of the member's instance id, if there is one.
 fn start_over(draft: &mut Draft<'_>, join: &Join, holder: Option<&MemberId>) {
     if let Some(holder) = holder {
         draft.remove(holder, None);
@@ -115,10 +115,10 @@ fn take_over(draft: &mut Draft<'_>, join: &Join, holder: &MemberId) {
 
 /// Handles a join with a nonzero epoch: the stream broke, but the member is alive.
 ///
-/// The member may have missed any number of pushes. For example, a lost push assigned it a
-/// partition and a later one revoked it. Any epoch up to the member's current one is therefore
-/// accepted, and the partitions that it reports as owned are authoritative. A revoked partition
-/// stays with the member until it has received the revocation (G14).
+/// The member may have missed any number of pushes. For example, one lost push may have assigned a
+/// partition, and a later push revoked it again. Any epoch up to the member's current epoch is
+/// therefore accepted, and the partitions that the member reports as owned are authoritative. A
+/// revoked partition stays with the member until the member has received the revocation (G14).
 fn resume<'a>(context: Context<'a>, join: &Join) -> Result<Draft<'a>, Refusal> {
     let mut draft = Draft::new(context, &join.group);
     check_identity(&draft.group, join)?;

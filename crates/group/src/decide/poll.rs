@@ -43,7 +43,7 @@ pub(super) fn heartbeat(context: Context<'_>, request: RequestId, stream: Stream
     let in_use = state
         .report(poll.owned.as_ref())
         .filter(|in_use| !revoking.is_subset(in_use));
-    // Most heartbeats change nothing, and a draft copies the group.
+    // Fast path: most heartbeats change nothing, so avoid creating a draft, which copies the group.
     if in_use.is_none() && poll.subscription.is_none() {
         return Decision {
             group: Some(poll.group.clone()),
@@ -61,7 +61,8 @@ pub(super) fn heartbeat(context: Context<'_>, request: RequestId, stream: Stream
     merge(draft.finish(), response)
 }
 
-/// Removes a member. A late request on a `stream` that was replaced changes nothing.
+/// Removes a member. A late request changes nothing if its `stream` has since been replaced by a
+/// newer stream.
 pub(super) fn remove(
     context: Context<'_>,
     request: RequestId,

@@ -52,9 +52,9 @@ pub(super) fn revoked(
     let session = context.sessions.get(group, member);
     let pushed = session.and_then(|session| session.pushed.as_ref());
     let renewal = vec![SessionChange::Renew(member.clone())];
-    // Ignore an acknowledgement that is older than the last revocation (G14). The member may not
-    // yet have seen an intermediate assignment that gave it the same partition. A later
-    // acknowledgement will follow.
+    // Ignore an acknowledgement that is older than the last revocation (G14). An intermediate
+    // assignment that gives the member the revoked partition may still be in flight. The member
+    // will acknowledge the later version too.
     if pushed.is_none_or(|pushed| version < pushed.revoke_version) {
         return Decision {
             sessions: renewal,

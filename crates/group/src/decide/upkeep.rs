@@ -35,9 +35,9 @@ pub(super) fn assign(context: Context<'_>, group: &GroupId) -> Decision {
 /// Recomputes the targets after topics were created, deleted or expanded. Also deletes the offsets
 /// of purged topics.
 ///
-/// The topics view is at least as recent as this broker's leadership, and commits under earlier
-/// leaders named only topics older than that. A topic missing from the view has therefore been
-/// purged.
+/// A topic that is missing from `context.topics` must have been purged. That view is at least as
+/// recent as this broker's election as leader, so it cannot predate a topic for which an earlier
+/// leader accepted commits.
 pub(super) fn topics_changed(context: Context<'_>, group: &GroupId) -> Decision {
     let mut draft = Draft::new(context, group);
     if draft.group.members().next().is_some() {
@@ -46,7 +46,8 @@ pub(super) fn topics_changed(context: Context<'_>, group: &GroupId) -> Decision 
     }
     let gone = offsets_of_deleted_topics(context, group);
     if draft.has_records() && !gone.is_empty() {
-        // The group stays due. Its offsets are deleted next, in a separate splittable decision.
+        // Do not note `TopicsSeen` yet, so that this command runs again. The second run deletes the
+        // offsets in a separate, splittable decision.
         return draft.finish();
     }
     draft.note(SessionChange::TopicsSeen);
@@ -112,8 +113,8 @@ pub(crate) fn has_anything_expired(context: Context<'_>, group: &GroupId) -> boo
     offsets.any(|(_, committed)| has_expired(context, group, committed))
 }
 
-/// True if the retention time has passed since the group became empty *and* since the commit. Uses
-/// the timestamps in the log.
+/// True if the retention time has passed both since the group became empty *and* since the offset
+/// was committed. Uses the timestamps in the log.
 fn has_expired(context: Context<'_>, group: &GroupId, committed: &CommittedOffset) -> bool {
     let retention_ms = context.config.offsets_retention.as_millis() as i64;
     group_is_old(context, group) && context.now.wall_ms >= committed.committed_ms.saturating_add(retention_ms)

@@ -142,7 +142,8 @@ fn joined_as(effects: &[Effect], request: u64) -> Option<ClassicResponse> {
     })
 }
 
-/// Returns the generation, the leader's number and the member count from a join response.
+/// Returns the generation, the leader's member number and the number of listed members from a join
+/// response.
 pub(super) fn generation(effects: &[Effect], request: u64) -> (u32, u8, usize) {
     let Some(ClassicResponse::Joined(outcome)) = joined_as(effects, request) else {
         panic!("request {request} was not answered with a generation: {effects:?}");
@@ -260,7 +261,7 @@ fn leader_that_does_not_assign_is_replaced() {
     bench.classic(10, again(1));
     bench.classic(11, again(2));
     bench.sync(12, 2, 2, &[]);
-    // The leader keeps sending heartbeats.
+    // The leader keeps sending heartbeats, but never sends an assignment.
     for _ in 0..12 {
         bench.pass(REBALANCE / 13);
         assert_eq!(bench.beat(1, 2), None);

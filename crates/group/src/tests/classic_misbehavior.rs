@@ -5,8 +5,8 @@ use tidelog_types::ErrorCode;
 use super::classic::*;
 use super::*;
 
-/// KIP-345: two processes run with the same instance id. The older one must stop, not take its
-/// place back.
+/// KIP-345: two processes run with the same instance id. The older process must stop, and must not
+/// replace the newer process again.
 #[test]
 fn replaced_static_member_is_fenced_on_commit() {
     let mut bench = Bench::new(&[1]);
@@ -81,7 +81,8 @@ fn unused_member_ids_do_not_block_group() {
     assert_eq!(outcome(&bench.classic(6, again(2)), 6), None);
     let effects = bench.classic(7, new(7));
     assert_eq!(outcome(&effects, 7), Some(Err(ErrorCode::GroupMaxSizeReached)));
-    // Two members that joined and died do not take the places of their replacements.
+    // Two members that joined and then died do not count against the member limit when their
+    // replacements join.
     bench.pass(INITIAL_DELAY);
     bench.pass(INITIAL_DELAY);
     bench.sync(20, 2, 1, &[(2, "all")]);

@@ -1,8 +1,9 @@
 //! Random schedules for a classic group. Members crash, leave, restart under an instance id, and
 //! send late requests. The log replicates late, and the coordinator fails over.
 //!
-//! The members follow the protocol. The leader assigns each a token that names the generation, and
-//! the result of each request is checked against the responses received so far.
+//! The members follow the protocol. The leader's assignment for each member is a token that
+//! contains the generation. The result of each request is checked against the responses received so
+//! far.
 
 use std::collections::BTreeMap;
 
@@ -30,7 +31,7 @@ enum Step {
     CommitLate(u8),
     /// The member's last sync request arrives a second time.
     RepeatSync(u8),
-    /// The member that left last sends a commit.
+    /// The member that most recently left the group sends a commit.
     CommitAfterLeave,
     Replicate,
     FailOver,
@@ -87,7 +88,8 @@ struct World {
     newest: u32,
     /// The assignment that members received in each generation.
     given: BTreeMap<u32, String>,
-    /// The member that last left at this coordinator, and its generation.
+    /// The member that most recently left the group under the current coordinator, and its
+    /// generation.
     left: Option<(MemberId, u32)>,
 }
 
@@ -358,7 +360,8 @@ impl World {
         self.pending.clear();
         for n in 0..MEMBERS {
             let client = &mut self.clients[usize::from(n)];
-            // A generation without an assignment is lost, and the previous one continues.
+            // A failover loses a generation that has no assignment yet, so the previous generation
+            // becomes valid again.
             client.former = 0;
             let reads = matches!(client.state, ClientState::Reading);
             if matches!(client.state, ClientState::Waiting) {

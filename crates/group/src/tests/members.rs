@@ -44,8 +44,8 @@ fn an_acknowledgement_of_an_older_assignment_frees_nothing() {
     let mut bench = Bench::new(&[2]);
     bench.join(1, join(1));
     bench.join(2, join(2));
-    // Version 1 assigned both partitions. The member reports that it owns neither, but may still
-    // take them.
+    // Assignment version 1 contained both partitions. Acknowledging it with no owned partitions
+    // frees nothing, because the member may still take them.
     assert_eq!(bench.revoked(1, 1, &[]), []);
     let owner = bench
         .coordinator
@@ -350,7 +350,8 @@ fn broken_stream_releases_instance_id() {
     );
 }
 
-/// The member first joins without an instance id, and requests one when it starts over.
+/// The member first joins without an instance id. When it rejoins from scratch, it requests the
+/// instance id of a connected member.
 #[test]
 fn rejoin_cannot_take_connected_members_instance_id() {
     let mut bench = Bench::new(&[2]);
@@ -361,7 +362,7 @@ fn rejoin_cannot_take_connected_members_instance_id() {
     assert_eq!(refusal(&effects), Some(ErrorCode::UnreleasedInstanceId));
     assert_eq!(bench.log, before, "a refusal leaves no trace");
 
-    // It can still start over with its own instance id, or with none.
+    // A member can still rejoin from scratch with its own instance id, or without one.
     bench.run(Command::Disconnected { stream: StreamId(1) });
     assert!(bench.join(4, static_join(1)).contains(&joined(4, 1, 3)));
     assert!(bench.join(5, join(2)).contains(&joined(5, 2, 4)));

@@ -6,7 +6,8 @@ use proptest::prelude::*;
 use proptest::test_runner::{Config, RngAlgorithm, TestError, TestRng, TestRunner};
 use tidelog_types::mutant::{Mutant, switch_here};
 
-/// Asserts that one of 1,000 schedules fails with a message that names `invariant`.
+/// Asserts that, with `mutant` enabled, at least one of 1,000 random schedules fails with a message
+/// that names `invariant`.
 pub(super) fn assert_caught<S: Debug>(
     mutant: Mutant,
     invariant: &str,

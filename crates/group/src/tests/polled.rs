@@ -26,7 +26,7 @@ enum Step {
     Disconnect(u8),
     /// Sends a commit for all owned partitions.
     Commit(u8),
-    /// The commit arrives, after an arbitrary delay.
+    /// The member's in-flight commit reaches the coordinator, after an arbitrary delay.
     Arrive(u8),
     /// The member's process crashes and restarts.
     Crash(u8),
@@ -64,7 +64,8 @@ struct Client {
 struct InFlightCommit {
     epoch: MemberEpoch,
     partitions: BTreeSet<TopicIdPartition>,
-    /// True if the member has since reported that it released one of the partitions.
+    /// True if, after sending this commit, the member reported that it released one of the
+    /// partitions.
     is_released: bool,
 }
 
@@ -139,8 +140,8 @@ impl World {
         }
     }
 
-    /// Delivers a commit. G13: with an old epoch, it is valid only for partitions that the member
-    /// has owned throughout.
+    /// Delivers a commit. G13: a commit with an old epoch is valid only for partitions that the
+    /// member has owned ever since.
     fn arrive(&mut self, n: u8) {
         let client = self.client(n);
         let Some(sent) = client.sent.take() else {
@@ -226,7 +227,8 @@ impl World {
         }
     }
 
-    /// Checks G14 for the clients that the coordinator counts as members.
+    /// Checks that no partition is used by two clients (G14). Only clients that the coordinator
+    /// counts as members are checked.
     fn check_owners(&self) {
         let Some(group) = self.bench.coordinator.committed().group(&group_id()) else {
             return;

@@ -69,7 +69,7 @@ struct Client {
     epoch: MemberEpoch,
     owned: BTreeSet<TopicIdPartition>,
     inbox: VecDeque<Effect>,
-    /// Last time that the coordinator still had a session for this client.
+    /// Last time at which the coordinator had a session for this client.
     last_session: Duration,
 }
 
@@ -256,8 +256,8 @@ impl World {
             topic_id: Some(partition.topic_id),
             ..to_commit("t1", None, index.0, offset)
         };
-        // G13, checked independently: the member's latest state in the log determines the expected
-        // result.
+        // Compute the expected result independently (G13), from the member's latest state in the
+        // log.
         let latest = self.bench.coordinator.latest().group(&group_id());
         let may = latest.is_some_and(|group| {
             group.member(&member_id(n)).is_some()
@@ -326,7 +326,8 @@ impl World {
         }
     }
 
-    /// G12: for the current topic, the committed state returns at least the acknowledged offsets.
+    /// G12: for each partition of the current topic, the committed offset is at least the last
+    /// acknowledged commit.
     fn check_offsets(&self) {
         let exists = |partition: &TopicIdPartition| partition.topic_id == topic_id(self.topic);
         for (partition, offset) in self

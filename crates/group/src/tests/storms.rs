@@ -40,9 +40,9 @@ fn assignments(log: &[(Record, Offset)]) -> usize {
 fn concurrent_joins_share_one_assignment() {
     let bench = crowd();
     assert_eq!(assignments(&bench.log), 1);
-    // Three records per member: its metadata, its epoch and the group epoch. Then one group record
-    // for the assignment, and a target and a current assignment for each of the 100 members that
-    // got a partition.
+    // Each join writes three records: the member's metadata, the member's epoch and the group
+    // epoch. The assignment then writes one group record, plus two records (target and current
+    // assignment) for each of the 100 members that got a partition.
     assert_eq!(bench.log.len(), usize::from(MEMBERS) * 3 + 1 + 2 * 100);
 }
 
@@ -77,8 +77,8 @@ fn new_coordinator_computes_due_assignment() {
     assert_eq!(*group.target(&member_id(1)), set(&[p(1, 0), p(1, 1)]));
 }
 
-/// G12: the commit was sent during the member's first ownership of the partition. Another member
-/// has since committed a higher offset.
+/// G12: a member owns a partition, loses it and gets it back. A commit from its first period of
+/// ownership must be refused, because another member has since committed a higher offset.
 #[test]
 fn a_commit_of_an_earlier_ownership_is_refused() {
     let mut bench = Bench::new(&[2]);

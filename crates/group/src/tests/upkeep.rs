@@ -110,8 +110,8 @@ fn a_deleted_topic_takes_its_offsets_with_it() {
     );
 }
 
-/// The reassignment after a topic change is one atomic decision. The offset deletions are a second,
-/// splittable one.
+/// After a topic is deleted, the reassignment is one atomic decision. The offsets are deleted in a
+/// second decision, which may be split across batches.
 #[test]
 fn topic_deletion_reassigns_and_deletes_offsets_separately() {
     let mut bench = Bench::new(&[1, 1]);
@@ -289,7 +289,8 @@ fn partitions_newer_than_group_start_at_log_start() {
     let epoch = epoch.member_epoch(&member_id(1)).0;
     bench.commit(Some((1, epoch)), &[("t1", 2, 5)]);
     assert_eq!(newer(&bench), set(&[p(1, 3)]), "it goes on where it committed");
-    // A client that learned of the group before the partition may have produced in the meantime.
+    // The partition was added shortly before the group was created. It still counts as newer,
+    // because the group's consumers may discover it only after records were produced.
     bench.show(grown(created_ms - limits::NEW_PARTITION_MARGIN_MS + 1));
     assert_eq!(newer(&bench), set(&[p(1, 3)]));
     bench.show(grown(created_ms - limits::NEW_PARTITION_MARGIN_MS));

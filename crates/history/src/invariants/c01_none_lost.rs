@@ -1,5 +1,5 @@
-//! C1: a reader that reads everything finds every acknowledged record at its offset and with its
-//! value, unless compaction removed it.
+//! C1: a reader that reads a partition to its end must find every acknowledged record, at the
+//! acknowledged offset and with the same value, unless compaction removed the record.
 
 use tidelog_types::Offset;
 

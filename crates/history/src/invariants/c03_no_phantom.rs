@@ -1,4 +1,5 @@
-//! C3: every record read was previously sent to that partition, and its send was not refused.
+//! C3: every record that is read from a partition must have been sent to that partition, by a send
+//! that was not refused.
 
 use tidelog_types::TopicIdPartition;
 
@@ -9,7 +10,8 @@ use crate::world::{Outcome, World};
 
 #[derive(Default)]
 pub(super) struct NoPhantom {
-    /// Sends that were read while their outcome was pending, with the first event that read them.
+    /// Sends whose records were read while the send's outcome was still pending, each with the
+    /// index of the first event that read them.
     read: Map<SendId, usize>,
 }
 

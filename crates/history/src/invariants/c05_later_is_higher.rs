@@ -11,7 +11,8 @@ use crate::world::World;
 pub(super) struct LaterIsHigher {
     /// For each partition, the highest acknowledged end offset and the event that acknowledged it.
     ends: Map<TopicIdPartition, (Offset, usize)>,
-    /// For each send, the partition's entry in `ends` when the send began.
+    /// For each send, the highest acknowledged end offset of its partition when the send began
+    /// (copied from `ends`). The send must be stored at or above that offset.
     floors: Map<SendId, (Offset, usize)>,
 }
 

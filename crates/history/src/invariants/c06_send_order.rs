@@ -7,7 +7,8 @@ use crate::event::{EventKind, SendId, Sender, Value};
 use crate::hash::Map;
 use crate::world::World;
 
-/// For each sender, the last value seen in a log, as its send and its index within that send.
+/// For each sender, the last of its records seen so far in a log, identified by its send id and its
+/// index within that send.
 type Last = Map<Sender, (SendId, usize)>;
 
 #[derive(Default)]

@@ -1,6 +1,6 @@
-//! C7: a reader receives increasing offsets without gaps. Only offsets below the log start, or
-//! removed by compaction, may be missing. A log start reported to a reader must be one that some
-//! replica has reached.
+//! C7: a reader receives increasing offsets without gaps. An offset may be missing only if it is
+//! below the log start or compaction removed it. The log start offset reported to a reader must not
+//! be higher than that of every replica.
 
 use tidelog_types::{Offset, TopicIdPartition};
 
@@ -62,7 +62,7 @@ impl Check for NoGap {
 }
 
 /// Checks that some replica's log starts at or after `log_start`. Passes if the history has no
-/// replica events, as with real processes.
+/// replica events, which is the case when testing real broker processes.
 fn check_log_start(world: &World, partition: TopicIdPartition, log_start: Offset) -> Verdict {
     let shown = world
         .partition(partition)

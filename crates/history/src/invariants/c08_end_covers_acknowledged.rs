@@ -1,5 +1,6 @@
-//! C8: the log end returned to a reader covers everything acknowledged before its request, in
-//! epochs up to the one that the request carries.
+//! C8: the log end offset returned to a reader must cover every record that was acknowledged before
+//! the reader's request. This applies only to records from leader epochs up to the epoch in the
+//! request.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +11,7 @@ use crate::event::{EventKind, Request};
 use crate::hash::Map;
 use crate::world::World;
 
-/// An end offset, and the event that acknowledged the record before it.
+/// An acknowledged end offset, and the index of the event that acknowledged it.
 type End = (Offset, usize);
 
 #[derive(Default)]

@@ -1,8 +1,9 @@
 //! C9: a record that one reader received stays readable for all later readers, unless compaction
 //! removed it.
 //!
-//! A read to the end must only find the records that were read before healing. A record that is
-//! committed late may reach another reader while the last response is in flight.
+//! A `ReadToEnd` only has to include the records that other readers saw before the cluster healed.
+//! A record that is committed later may reach another reader while the final response of the
+//! `ReadToEnd` is still in flight.
 
 use tidelog_types::{Offset, TopicIdPartition};
 
@@ -22,7 +23,8 @@ pub(super) struct StaysReadable {
 /// The offset range and records of a read response.
 struct ReadResponse<'a> {
     from: Offset,
-    /// Every offset below this one is either in `records` or gone.
+    /// The end of the range. Every lower offset in the range is either in `records` or has been
+    /// deleted.
     until: Offset,
     records: &'a [ReadRecord],
 }
@@ -71,8 +73,9 @@ impl Check for StaysReadable {
     }
 }
 
-/// Checks that previously read offsets are among the response's records. For a read to the end,
-/// `behind` is set, and offsets past the end are required too if they were read before that event.
+/// Checks that the response contains every offset in its range that was read earlier. `behind` is
+/// set only for a `ReadToEnd`, and is an event index. Offsets past the response's end are then
+/// required too, if they were read before that event.
 fn still_there(
     read: &PagedMap<usize>,
     response: &ReadResponse<'_>,

@@ -1,5 +1,6 @@
-//! C10: a leader returns nothing above its own high watermark to consumers. That is the high
-//! watermark it learned in this incarnation or checkpointed on its disk.
+//! C10: a leader returns no records above its own high watermark to consumers. Its own high
+//! watermark is the one that it has learned since its process started, or has restored from the
+//! checkpoint on its disk.
 
 use super::{Check, Moment, Verdict};
 use crate::event::EventKind;

@@ -1,16 +1,19 @@
-//! G12: each committed offset behaves like an atomic register.
+//! G12: each committed offset behaves like an atomic (linearizable) register.
 //!
 //! Deleting a group counts as committing "no offset" for each of its partitions.
 //!
-//! Each commit takes effect at some moment after it began. An acknowledged commit does so before
-//! its acknowledgement. A commit with unknown outcome may do so at any time, or never.
+//! Each commit takes effect at some moment after it began. An acknowledged commit takes effect
+//! before its acknowledgement. A commit with unknown outcome may take effect at any time, or never.
 //!
-//! A response is wrong if every commit of its offset was certainly overwritten before the request.
-//! That is the case if another commit began after that commit took effect, and itself took effect
-//! before the request. Two facts about the past therefore suffice: the latest start among the
-//! commits that have certainly taken effect, and for each offset the latest moment at which a
-//! commit of it may have taken effect. Two commits of the same offset are indistinguishable, and
-//! the check does not try to separate them.
+//! An offset fetch is wrong if every commit of the returned offset was certainly overwritten before
+//! the fetch was sent. Commit A is certainly overwritten if a commit B began after A took effect,
+//! and B took effect before the fetch was sent. So the check only needs to remember two things:
+//!
+//! 1. The latest start time among the commits that have certainly taken effect.
+//! 2. For each offset, the latest moment at which a commit of that offset may have taken effect.
+//!
+//! Two commits of the same offset are indistinguishable, and the check does not try to separate
+//! them.
 
 use tidelog_types::{Offset, TopicIdPartition};
 
@@ -29,16 +32,17 @@ pub(super) struct CommitsStay {
 /// The known state of one group's committed offset for one partition.
 #[derive(Default)]
 struct Register {
-    /// The latest start of a commit that has certainly taken effect.
+    /// Event index of the latest start among the commits that have certainly taken effect. Any
+    /// commit that took effect before this index has been overwritten.
     overwritten_before: Option<usize>,
     /// The commits by committed offset. The key `None` means no offset.
     offsets: Map<Option<Offset>, Candidates>,
 }
 
-/// The commits of one offset.
+/// All commits that wrote the same offset value.
 #[derive(Default)]
 struct Candidates {
-    /// The latest event by which one of these commits is known to have taken effect.
+    /// Index of the latest event by which one of these commits is known to have taken effect.
     effective_by: Option<usize>,
     /// Commits that may still take effect.
     open: Vec<Request>,
@@ -48,14 +52,14 @@ struct Commit {
     key: (Name, TopicIdPartition),
     offset: Option<Offset>,
     began: usize,
-    /// The response that proved that this commit took effect.
+    /// Index of the `OffsetReturned` event that proved that this commit took effect.
     proven_by: Option<usize>,
 }
 
 struct OffsetQuery {
     key: (Name, TopicIdPartition),
-    /// Commits that took effect before this event were already overwritten when the request was
-    /// sent.
+    /// An event index. Any commit that took effect before this index had already been overwritten
+    /// when this request was sent.
     overwritten_before: Option<usize>,
 }
 
@@ -180,7 +184,8 @@ impl CommitsStay {
         }
         match candidates.open[..] {
             [] => overwritten(describe(offset)),
-            // Only this commit can explain the response, so it has taken effect.
+            // Only one pending commit has the returned offset, so that commit must have taken
+            // effect.
             [proven] => {
                 self.took_effect(proven, position);
                 if let Some(commit) = self.commits.get_mut(&proven) {

@@ -1,10 +1,11 @@
-//! G14: a partition goes to a new owner only after the old owner gave it up, ended, or was removed.
-//! Each owner has a newer epoch than all earlier owners. So there is one owner per epoch, and a
-//! commit from an earlier ownership can be distinguished from a current one.
+//! G14: a partition goes to a new owner only after the old owner gave it up, stopped, or was
+//! removed from the group. Each owner has a newer epoch than all earlier owners. So there is one
+//! owner per epoch, and a commit by an earlier owner can be distinguished from a commit by the
+//! current owner.
 //!
-//! A member that was removed after a timeout does not know that yet, and may still act on an old
-//! assignment. This is harmless, because its commits are refused (G13). Its claims are ignored from
-//! its removal until it ends or rejoins.
+//! A member that was removed after a timeout may not know that yet, and may still act on an old
+//! assignment. This is harmless, because its commits are refused (G13). The check therefore ignores
+//! such a member's `Assigned` events until the member stops or rejoins.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -24,7 +25,7 @@ pub(super) struct OneOwner {
 struct Group {
     /// For each owned partition, its owner and the event that assigned it.
     owners: BTreeMap<TopicIdPartition, (Name, usize)>,
-    /// Members that were removed, have not ended, and have not joined again.
+    /// Members that the coordinator has removed, but that are still running and have not rejoined.
     removed: BTreeSet<Name>,
     /// The newest epoch in which each partition was assigned.
     epochs: BTreeMap<TopicIdPartition, u32>,
@@ -83,7 +84,7 @@ impl Check for OneOwner {
 }
 
 impl Group {
-    /// Gives a partition to a member, unless another one owns it.
+    /// Records `member` as the partition's owner. Fails if another member still owns the partition.
     fn assign(&mut self, member: &Name, partition: TopicIdPartition, position: usize) -> Verdict {
         let other = self.owners.get(&partition).filter(|(owner, _)| owner != member);
         if let Some((owner, since)) = other

@@ -1,9 +1,9 @@
-//! L31: within 30 seconds of healing, every readable partition has been read and every writable
-//! partition has been written.
+//! L31: within 30 seconds after the cluster has healed, every readable partition has been read and
+//! every writable partition has been written.
 //!
 //! Only sends and reads that began after healing count. A reader has one request in flight at a
 //! time, so its first response after healing may belong to an earlier request and is ignored. A
-//! read to the end begins after healing by definition.
+//! `ReadToEnd` always begins after healing, so it always counts.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -14,7 +14,7 @@ use super::{Check, Moment, Verdict};
 use crate::event::{EventKind, Reader};
 use crate::world::World;
 
-/// Maximum time that a healed cluster may take to serve.
+/// Maximum time after healing within which each partition must serve the required reads and writes.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
 #[derive(Default)]
@@ -24,7 +24,8 @@ pub(super) struct LivesWhenHealed {
     answered: BTreeSet<Reader>,
 }
 
-/// The operations that a partition has not yet served since healing.
+/// The required operations (read, write) that a partition has not served yet since the cluster
+/// healed.
 struct Debt {
     partition: TopicIdPartition,
     reads: bool,

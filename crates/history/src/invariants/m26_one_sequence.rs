@@ -1,6 +1,6 @@
 //! M26: at each index of the metadata log, every broker applies the same command and reaches the
-//! same state, whether command by command or from a snapshot. Within one incarnation, a broker
-//! never applies an index twice or goes back.
+//! same state, whether it applied each command or loaded a snapshot. Unless it restarts, a broker
+//! never applies an index twice or goes back to an earlier index.
 
 use tidelog_types::BrokerId;
 

@@ -1,7 +1,8 @@
-//! M27: an acknowledged command stays at its index, and every broker eventually applies it.
+//! M27: an acknowledged metadata command stays at its log index, and every broker eventually
+//! applies it.
 //!
-//! Brokers learn of a commit with the next heartbeat, so commands acknowledged in the last moments
-//! of a run are exempt.
+//! Brokers learn that a command is committed only with the next heartbeat. So a command that was
+//! acknowledged in the last moments of a run need not have been applied everywhere.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -65,8 +66,8 @@ impl Check for CommandsStay {
                     None => Ok(()),
                 }
             }
-            // The broker may have been the only one with some command. It must reach that index
-            // again on its new disk.
+            // The lost disk may have held the only copy of a command. Reset the broker's progress,
+            // so that it must apply every acknowledged index again on its new disk.
             EventKind::DiskLost { broker, .. } => {
                 self.reached.remove(broker);
                 Ok(())

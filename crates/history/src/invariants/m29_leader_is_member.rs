@@ -1,10 +1,10 @@
 //! M29: a leader is in the ISR, and was in the ISR or ELR before its election, unless the topic
-//! allows unclean elections. Whether an election was unclean is derived from the registrations, not
-//! taken from the election code.
+//! allows unclean elections. The check derives whether an election was unclean from the partition's
+//! registrations. It does not trust the election code to report that.
 //!
-//! When a leader is about to stop, a single command may add a replica to the ISR and make it the
-//! leader. A replica that the previous epoch's leader already waited for may therefore be elected
-//! too.
+//! There is one exception. When a leader is about to stop, a single command may both add a replica
+//! to the ISR and make it the leader. So a replica may also be elected if it was in the previous
+//! leader's maximal ISR.
 
 use tidelog_types::{BrokerId, LeaderEpoch, TopicIdPartition};
 

@@ -1,8 +1,9 @@
 //! P16: all replicas have identical logs below their high watermarks.
 //!
-//! The first high watermark to cover a batch commits it. When another replica's high watermark
-//! covers it, that replica's batch is compared with the committed one. Each batch of a replica is
-//! compared once per incarnation.
+//! A batch counts as committed when the first replica's high watermark passes it. When another
+//! replica's high watermark passes the same offset, that replica's batch is compared with the
+//! committed batch. Each batch of a replica is compared only once between two restarts of its
+//! broker.
 
 use super::{Check, Moment, Verdict};
 use crate::event::EventKind;

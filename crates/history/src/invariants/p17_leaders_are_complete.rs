@@ -39,8 +39,8 @@ impl Check for LeadersAreComplete {
     }
 }
 
-/// Describes an acknowledged record above the known committed log that the replica lacks, if there
-/// is one.
+/// Checks the acknowledged records that lie beyond the end of the known committed log. If `replica`
+/// lacks one of them, returns a description of it.
 fn lacks_acknowledged(
     known: &Partition,
     replica: &Replica,

@@ -1,4 +1,5 @@
-//! P18: every ISR and ELR member has all committed records on disk, as reported by the disk.
+//! P18: every ISR and ELR member has all committed records on stable storage, according to the
+//! simulated disk.
 
 use std::fmt;
 
@@ -50,7 +51,8 @@ fn check_members(partition: TopicIdPartition, world: &World, why: fmt::Arguments
         return Ok(());
     };
     let committed = known.committed.end();
-    // Metadata learns of a lost disk only when its broker registers again.
+    // Skip brokers whose disk was lost. The cluster metadata learns of the loss only when the
+    // broker registers again.
     let mut members = registration
         .isr
         .iter()

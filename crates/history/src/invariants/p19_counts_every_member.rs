@@ -1,4 +1,5 @@
-//! P19: the leader waits for every member of the committed ISR of its epoch; it may wait for more.
+//! P19: a leader waits for every member of the ISR that the metadata has committed for its epoch.
+//! It may wait for additional replicas too.
 
 use tidelog_types::{BrokerId, LeaderEpoch, PartitionRegistration, TopicIdPartition};
 
@@ -30,7 +31,8 @@ impl Check for CountsEveryMember {
                 members,
             } => {
                 let newest = self.counts.get(partition).map(|counts| counts.epoch);
-                // A deposed leader may keep reporting its ISR for a while. That has no effect.
+                // Ignore events from an older epoch. A deposed leader may keep reporting its
+                // maximal ISR for a while.
                 if newest > Some(*epoch) {
                     return Ok(());
                 }

@@ -1,5 +1,5 @@
-//! P20: each epoch belongs to one incarnation of one broker, and only that incarnation appends in
-//! it as leader.
+//! P20: each leader epoch belongs to a single run of a single broker process. Only that process
+//! appends as leader in the epoch.
 
 use tidelog_types::{BrokerId, LeaderEpoch, TopicIdPartition};
 

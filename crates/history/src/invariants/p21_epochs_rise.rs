@@ -1,7 +1,8 @@
-//! P21: epochs in a log never decrease, and the leader-epoch cache matches a scan of the log.
+//! P21: leader epochs in a log never decrease, and the leader-epoch cache matches a scan of the
+//! log.
 //!
-//! Epochs below the log start are collapsed into the epoch that contains the log start, which then
-//! begins there.
+//! Epochs that end below the log start are left out of the comparison. The epoch that contains the
+//! log start is treated as beginning there.
 
 use tidelog_types::{EpochEntry, Offset};
 
@@ -54,7 +55,8 @@ impl Check for EpochsRise {
 }
 
 fn equals_scan(replica: &Replica, cache: &[EpochEntry]) -> Verdict {
-    // If a log was recovered empty, only the cache knows its last epoch.
+    // If the log was empty when it was recovered, a scan cannot find its last epoch, so accept
+    // whatever single epoch the cache has.
     if replica.floor == Floor::Unknown && replica.entries.is_empty() && cache.len() <= 1 {
         return Ok(());
     }
@@ -86,8 +88,8 @@ fn scan(replica: &Replica) -> Vec<EpochEntry> {
     collapse(&epochs, replica.log_start)
 }
 
-/// Keeps only the last epoch that begins at or below the log start, and moves its start to the log
-/// start.
+/// Normalizes a list of epochs. Of the epochs that begin at or below the log start, only the last
+/// is kept, and its start offset is set to the log start. Later epochs are unchanged.
 fn collapse(epochs: &[EpochEntry], log_start: Offset) -> Vec<EpochEntry> {
     let below = epochs.partition_point(|entry| entry.start_offset <= log_start);
     let mut collapsed = epochs[below.saturating_sub(1)..].to_vec();

@@ -1,9 +1,10 @@
-//! P23: a truncation never removes committed records, whether this replica or another one knows
-//! them to be committed.
+//! P23: a truncation never removes committed records, whether the truncating replica or only
+//! another replica knows that they are committed.
 //!
-//! There are two exceptions. Records below any replica's log start may be dropped, because a
-//! follower that was down for long restarts its log there. And a replica outside the ISR and ELR
-//! may still follow a deposed leader, which lacks the records that its successor has committed.
+//! There are two exceptions. First, records below any replica's log start may be dropped, because a
+//! follower that was down for a long time restarts its log at that offset. Second, a replica
+//! outside the ISR and ELR may still follow a deposed leader, which lacks the records that the new
+//! leader has committed.
 
 use tidelog_types::Offset;
 

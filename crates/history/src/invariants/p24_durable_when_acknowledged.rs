@@ -1,14 +1,16 @@
-//! P24: when a produce is acknowledged, its records have reached min.insync.replicas disks, as
-//! reported by the disks. The check uses the records that the sender sent, at the base offset that
-//! the leader reports. It does not trust the leader about where a duplicate ends.
+//! P24: when a produce request is acknowledged, its records are on at least min.insync.replicas
+//! disks, according to the simulated disks. The check looks for the records as the sender sent
+//! them, starting at the base offset that the leader reports. For a duplicate batch it does not
+//! rely on the leader's idea of the batch's length.
 //!
 //! A disk that held the records and was lost since still counts, because the leader cannot know of
 //! the loss.
 //!
-//! The required minimum is the lowest one registered between the epoch of the append and the epoch
-//! of the acknowledgement. A leader acts on a registration only once it has received it, and it
-//! immediately acknowledges a duplicate of a batch committed under a lower minimum. If the batch
-//! has been trimmed, its epoch is unknown, so all epochs up to the leader's count.
+//! min.insync.replicas can change, so the check uses its lowest value between the epoch of the
+//! append and the epoch of the acknowledgement. There are two reasons. A leader applies a new value
+//! only once it has received it. And a leader immediately acknowledges a duplicate of a batch that
+//! was committed under a lower value. If the batch has been trimmed, its epoch is unknown, so all
+//! epochs up to the leader's current epoch are considered.
 
 use std::collections::BTreeSet;
 

@@ -1,8 +1,8 @@
-//! P25: a replica's producer state equals a replay of its log.
+//! P25: a replica's producer state equals the state that a replay of its log would produce.
 //!
-//! For each producer, only the last batches of its newest epoch count. A replica may remember
-//! trimmed batches, so only batches that start at or above the log start are compared. Timestamps
-//! are not part of a history.
+//! For each producer, only the last few batches of its newest producer epoch are compared. A
+//! replica may still remember batches that were trimmed, so batches below the log start are
+//! ignored. Timestamps are not compared, because a history does not record them.
 
 use std::collections::{BTreeMap, VecDeque};
 

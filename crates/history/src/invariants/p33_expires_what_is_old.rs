@@ -1,6 +1,6 @@
 //! P33: retention runs only on leaders, and deletes only committed records that are older than the
-//! topic's retention time. The driver of the cluster must check that a healed cluster deletes all
-//! such records, because no event shows a missing deletion.
+//! topic's retention time. P33 also requires that a healed cluster deletes all such records. The
+//! test driver must check that part itself, because a deletion that never happens leaves no event.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -1,5 +1,5 @@
-//! P34: once the deletion of the records below an offset is acknowledged, no later leader's log
-//! starts below that offset, and no reader sees those records after healing.
+//! P34: once a request to delete the records below an offset is acknowledged, no later leader's log
+//! starts below that offset, and no reader sees those records after the cluster has healed.
 
 use tidelog_types::{LeaderEpoch, Offset, TopicIdPartition};
 
@@ -39,8 +39,8 @@ impl Check for DeletedStaysDeleted {
                     .judged(*partition)
                     .and_then(|known| known.replicas.get(broker));
                 let log_start = replica.map_or(Offset::MAX, |replica| replica.log_start);
-                // A broker that learns of its leadership after the epoch has ended serves no
-                // clients.
+                // Check only leaders of epochs after the deletion. A broker that learns late that
+                // it led an earlier epoch serves no clients.
                 match self.deleted.get(partition) {
                     Some((deleted, acknowledged)) if log_start < *deleted && acknowledged < epoch => {
                         Err(format!(

@@ -60,7 +60,8 @@ impl Check for NewestOfKeyStays {
     }
 }
 
-/// Returns the batches that `entry` replaces, if it covers exactly those batches.
+/// Returns the broker's replica and the batches that the compacted `entry` replaces. Returns `None`
+/// unless `entry` covers exactly those batches' offsets and matches their contents.
 fn replaced<'a>(
     known: &'a Partition,
     broker: BrokerId,

@@ -1,5 +1,5 @@
-//! P36: compaction removes a tombstone only if no replica has an older record of that key without
-//! the tombstone. Such a replica could become leader, and the key would reappear.
+//! P36: compaction may remove a tombstone only if no replica still has an older record of that key
+//! but lacks the tombstone. Such a replica could become leader, and the deleted key would reappear.
 
 use std::collections::BTreeMap;
 
@@ -15,7 +15,8 @@ pub(super) struct DeletedKeysStayDeleted;
 impl Check for DeletedKeysStayDeleted {
     fn after(&mut self, moment: &Moment<'_>, world: &World) -> Verdict {
         match moment.kind {
-            // A crash may bring back records that compaction had removed.
+            // Check after a recovery too, because a crash may bring back records that compaction
+            // had removed.
             EventKind::Compacted { partition, .. } | EventKind::Recovered { partition, .. } => {
                 check(world, *partition)
             }

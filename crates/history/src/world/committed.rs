@@ -6,8 +6,9 @@ use tidelog_types::Offset;
 
 use crate::event::Entry;
 
-/// All batches that were ever below some replica's high watermark, oldest first. Nothing is ever
-/// removed, because retention does not allow an offset to be read with a different value.
+/// All batches that were ever below some replica's high watermark, oldest first. Batches are kept
+/// even after retention has deleted them, because their offsets must still never be read with a
+/// different value.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct CommittedLog {
     entries: Vec<Arc<Entry>>,

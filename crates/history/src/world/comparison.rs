@@ -1,4 +1,4 @@
-//! The comparison of a replica with the committed log at one event.
+//! The result of comparing a replica's log with the committed log, for one event.
 
 use std::sync::Arc;
 

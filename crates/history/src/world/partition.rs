@@ -29,7 +29,8 @@ pub(crate) struct Partition {
     pub(crate) registration: Option<PartitionRegistration>,
     /// The lowest effective min.insync.replicas that metadata registered in each leader epoch.
     pub(crate) minimums: BTreeMap<LeaderEpoch, usize>,
-    /// True if an allowed unclean election chose a leader that may lack committed records.
+    /// True if the partition has had an unclean election that its topic allowed. The new leader may
+    /// lack committed records.
     pub(super) is_unclean: bool,
 }
 
@@ -59,18 +60,20 @@ impl Partition {
         self.compare(broker, end)
     }
 
-    /// Returns the end of the log committed in earlier epochs. A broker may learn of its epoch
-    /// after that epoch has ended, so it need not have the records that later epochs committed.
+    /// Returns the end offset of the records committed in epochs before `epoch`. The leader of
+    /// `epoch` must have only these records. It may learn of its leadership after the epoch has
+    /// ended, and then lack records that later epochs committed.
     pub(crate) fn committed_before(&self, epoch: LeaderEpoch) -> Offset {
         let ends = self.committed_in.range(..epoch).map(|(_, end)| *end);
         ends.max().unwrap_or_default()
     }
 
-    /// Records a high watermark. Batches below it are compared with the committed log, and those
-    /// past its end become committed.
+    /// Records that a replica's high watermark moved to `to`. The replica's batches below `to` are
+    /// compared with the committed log, and any that lie past the end of the committed log are
+    /// added to it.
     ///
-    /// Only the leader's event determines the epoch of the commit. A follower, or a replica that
-    /// has just recovered, may be in an older epoch.
+    /// Only a leader's event is used to record the epoch in which the batches were committed. A
+    /// follower, or a replica that has just recovered, may still be in an older epoch.
     pub(super) fn commit(
         &mut self,
         broker: BrokerId,
@@ -121,15 +124,16 @@ impl Partition {
         }
     }
 
-    /// True if the replica is in the ISR or ELR, and so can be elected. Also true if there is no
-    /// registration yet.
+    /// True if the broker is in the ISR or ELR, and so can be elected. Also true if the partition
+    /// has no registration yet.
     pub(crate) fn is_electable(&self, broker: BrokerId) -> bool {
         let known = self.registration.as_ref();
         known.is_none_or(|known| known.isr.contains(&broker) || known.elr.contains(&broker))
     }
 
-    /// Returns the leader that a registration elects from outside the previous ISR and ELR. Returns
-    /// `None` if there is no earlier registration.
+    /// If `registration` elects a leader that was in neither the previous ISR nor the previous ELR,
+    /// returns that leader. Returns `None` otherwise, or if this is the partition's first
+    /// registration.
     pub(crate) fn elects_outsider(&self, registration: &PartitionRegistration) -> Option<BrokerId> {
         let before = self.registration.as_ref()?;
         if before.leader_epoch == registration.leader_epoch {
@@ -138,7 +142,8 @@ impl Partition {
         registration.leader.filter(|leader| !self.is_electable(*leader))
     }
 
-    /// Applies a registration. `may_be_unclean` is true if the topic allows unclean elections.
+    /// Applies a new registration of the partition. `may_be_unclean` is true if the topic allows
+    /// unclean elections.
     pub(super) fn register(&mut self, registration: &PartitionRegistration, may_be_unclean: bool) {
         self.is_unclean |= may_be_unclean && self.elects_outsider(registration).is_some();
         let minimum = registration.effective_min_insync_replicas();

@@ -15,7 +15,7 @@ pub(crate) enum Floor {
     Nothing,
     /// Records of this epoch were trimmed.
     Epoch(LeaderEpoch),
-    /// An empty log was recovered, so the epoch in its cache cannot be derived from the log.
+    /// The log was empty when it was recovered, so the epoch cannot be derived from its batches.
     Unknown,
 }
 
@@ -29,14 +29,14 @@ pub(crate) struct Replica {
     pub(crate) entries: VecDeque<Arc<Entry>>,
     /// End of the durable part of the log.
     pub(crate) durable_end: Offset,
-    /// The high watermark in this incarnation. An earlier incarnation's counts only as far as the
-    /// replica reports it as checkpointed, because a recovered log may contain records whose
-    /// truncation never reached the disk.
+    /// The replica's high watermark since its broker last started. The value from before a restart
+    /// is not carried over, except as far as the replica reports it from its checkpoint. The reason
+    /// is that a recovered log may contain records whose truncation never reached the disk.
     pub(crate) high_watermark: Offset,
     /// Offset up to which the log was verified against the committed log.
     pub(crate) agreed: Offset,
     pub(crate) floor: Floor,
-    /// The last epoch in which this incarnation was the leader.
+    /// The last epoch in which this replica was the leader, since its broker last started.
     pub(crate) leads: Option<LeaderEpoch>,
 }
 
@@ -76,7 +76,7 @@ impl Replica {
         self.durable_end = self.end;
         self.high_watermark = log_start;
         self.agreed = log_start;
-        // A restarted broker leads in no epoch until it is given one.
+        // After a restart the broker is not the leader of any epoch until it is elected again.
         self.leads = None;
         self.floor = match self.entries.front() {
             Some(first) if first.base_offset < log_start => Floor::Epoch(first.leader_epoch),
@@ -122,8 +122,8 @@ impl Replica {
             .is_some()
         {}
         if to <= self.log_start {
-            // No readable record is left, and the batch that contained the log start is forgotten
-            // too.
+            // The truncation leaves no readable record. Also drop the batch that straddles the log
+            // start, and its epoch.
             self.entries.clear();
             self.floor = Floor::Nothing;
         }
@@ -133,8 +133,8 @@ impl Replica {
         self.agreed = self.agreed.min(to);
     }
 
-    /// Empties the log and restarts it at `start`, because the leader has nothing that continues
-    /// it.
+    /// Empties the log and restarts it at `start`. A follower does this when the leader no longer
+    /// has the records that follow the follower's log end.
     pub(super) fn reset_log(&mut self, start: Offset) {
         self.entries.clear();
         self.floor = Floor::Nothing;

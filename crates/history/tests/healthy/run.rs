@@ -43,7 +43,8 @@ pub(crate) struct Run {
     metadata_index: u64,
 }
 
-/// The leader's state of one partition. Between steps, the followers are identical.
+/// The state of one partition on its leader. After each step of the generator, the followers have
+/// the same state.
 struct Partition {
     id: TopicIdPartition,
     log: VecDeque<Arc<Entry>>,
@@ -111,7 +112,8 @@ impl Run {
         }
     }
 
-    /// Heals, settles and ends.
+    /// Emits the final events of the run: the cluster heals, every partition is written and read to
+    /// its end, the group settles, and the run ends.
     pub(crate) fn end(&mut self) {
         let owed = |partition: &Partition| Obligation {
             partition: partition.id,

@@ -1,9 +1,9 @@
 //! The wire layout of each request, following Kafka's schemas
 //! (`clients/src/main/resources/common/message/*.json`).
 //!
-//! The decoder trusts the counts in a request: twenty bytes could make it allocate memory for two
-//! billion topics. Each request is therefore walked first, and is decoded only if its counts and
-//! lengths are plausible.
+//! The generated decoder trusts the counts in a request, so a 20-byte request could make it
+//! allocate memory for two billion topics. Each request is therefore first checked against its
+//! layout, and is decoded only if its counts and lengths are plausible.
 
 pub(crate) mod cluster;
 pub(crate) mod groups;

@@ -5,21 +5,23 @@ use tidelog_types::limits::{MAX_PARTITIONS_PER_CLUSTER, MAX_TOPICS};
 
 use super::{Field, Kind, Shape};
 
-/// In addition to its frame, a decoded request may use 8 times the frame size in memory, plus 256
-/// KiB. The extra 256 KiB lets a client list thousands of topics with very short names.
+/// Memory that a decoded request may use per byte of its frame, in addition to the frame itself.
+/// Each request is also allowed a fixed 256 KiB, so that a client can list thousands of topics with
+/// very short names.
 pub const HELD_PER_BYTE: usize = 8;
 pub(crate) const HELD_EXTRA_BYTES: usize = 256 * 1024;
 
-/// Maximum total number of entries in all lists of a request. Each entry also appears in the
-/// response, which may be many times larger. Clients name everything they consume in one request,
-/// so all partitions and topics that a cluster can have must fit.
+/// Maximum total number of entries in all lists of a request. A limit is needed because each entry
+/// also appears in the response, where it may be many times larger. The limit allows for all
+/// partitions and topics that a cluster can have, because a consumer names all its partitions in
+/// one request.
 const MAX_ENTRIES: usize = (MAX_PARTITIONS_PER_CLUSTER + MAX_TOPICS) as usize;
 
 /// Memory used by a decoded string or bytes value, in bytes. The value points into the frame.
 const SLICE: usize = 32;
 const LIST: usize = 24;
-/// Memory used by each struct's map of tagged fields: when empty, for the first field, and for each
-/// further field.
+/// Memory used by a decoded struct's map of tagged fields, in bytes: the empty map, the extra cost
+/// of the first entry, and the cost of each further entry.
 const TAGGED: usize = 24;
 const FIRST_TAGGED: usize = 416;
 const MORE_TAGGED: usize = 88;
@@ -33,8 +35,8 @@ pub enum ShapeError {
     /// A length or count is invalid.
     #[error("{0} has an impossible length")]
     Length(&'static str),
-    /// The decoded request would use many times the memory of its frame, or its response would be
-    /// huge.
+    /// The request has too many entries: decoding it would take many times its size in memory, or
+    /// its response would be huge.
     #[error("{0} has more entries than fit a request of this size")]
     TooMany(&'static str),
     /// A field has an invalid value, such as a name that is not UTF-8.
@@ -230,7 +232,7 @@ impl<'a> Walk<'a> {
 }
 
 /// Returns the in-memory size of a decoded struct in bytes, excluding the contents of its lists.
-/// Fields that the version lacks take up space too.
+/// All fields count, because the struct has space even for fields that the request's version lacks.
 fn held_by(fields: &[Field]) -> usize {
     let held = fields.iter().map(|field| match field.kind {
         Kind::Fixed(bytes) => bytes,

@@ -197,8 +197,8 @@ impl<S: Subject> RunningStore<S> {
         }
     }
 
-    /// Waits until a partition is durable up to the expected end. Does not wait if no write was
-    /// reported for it.
+    /// Waits until a partition is durable up to the expected log end. Does not wait if the store
+    /// has reported no write for the partition.
     fn settle(&self, local: LocalPartition, log: &RefLog) {
         self.subject.store().load(local).unwrap();
         if self.recorder.reports().written_ends().contains_key(&local) {

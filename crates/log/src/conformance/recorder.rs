@@ -61,7 +61,7 @@ impl Recorder {
         self.reports.lock().clone()
     }
 
-    /// Clears all reports, as needed after a store restart.
+    /// Clears all reports. Call this when the store restarts.
     pub fn forget(&self) {
         *self.reports.lock() = Reports::default();
     }

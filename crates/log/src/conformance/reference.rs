@@ -37,7 +37,7 @@ pub(crate) enum Draw {
         pick: u8,
         start: u64,
     },
-    /// Merges `count` batches into one, starting at the batch that `first` selects.
+    /// Merges `count` batches into one. `first` selects the first of those batches.
     Replace {
         pick: u8,
         first: u8,
@@ -129,7 +129,7 @@ pub struct Reference {
     /// The logs by local partition id.
     pub logs: BTreeMap<LocalPartition, RefLog>,
     created: u32,
-    /// The concrete step that the last draw resolved to.
+    /// The step that the most recent random `Draw` was turned into.
     pub(crate) last: Option<Step>,
 }
 
@@ -147,15 +147,15 @@ pub struct RefLog {
     pub batches: Vec<BatchToAppend>,
     /// For each base offset, the append time of the latest batch that started there.
     appended: BTreeMap<Offset, i64>,
-    /// Base offsets of batches that replaced several others. A store may report such a batch as
-    /// younger than the first batch it replaced.
+    /// Base offsets of batches that replaced several others. For such a batch, a store may report a
+    /// later append time than that of the first replaced batch.
     merged: BTreeSet<Offset>,
     epochs: Vec<EpochEntry>,
     producers: BTreeMap<ProducerId, ProducerState>,
 }
 
 impl Reference {
-    /// Resolves a draw against the current state, and applies it.
+    /// Turns a random `Draw` into a concrete step for the current state, and applies that step.
     pub(crate) fn draw(&mut self, draw: &Draw) {
         self.last = self.concrete(draw);
         if let Some(step) = self.last.clone() {
@@ -272,9 +272,9 @@ impl RefLog {
         }
     }
 
-    /// Builds an append at the log end. Each entry of `batches` gives a batch's record count, its
-    /// payload size in bytes, and the number of milliseconds by which its timestamp exceeds its
-    /// base offset.
+    /// Builds an append at the log end. Each entry of `batches` describes one batch as (record
+    /// count, payload size in bytes, `lead_ms`). The batch's timestamp is its base offset plus
+    /// `lead_ms`.
     pub fn make_append(
         &self,
         partition: LocalPartition,
@@ -289,7 +289,8 @@ impl RefLog {
         };
         let mut base = self.end;
         if self.start == self.end && producer.is_some() {
-            // Some empty logs start inside their first batch.
+            // Cover the case in which the start offset of an empty log lies inside the first
+            // appended batch.
             base = Offset(base.0.saturating_sub(u64::from(batches[0].0 / 2)));
         }
         let mut made = Vec::new();
@@ -364,8 +365,8 @@ impl RefLog {
         truncate
     }
 
-    /// Builds a replacement of up to `count` batches, starting at the picked one, by a single batch
-    /// with the given payload size. Returns `None` if the log is empty.
+    /// Builds a replacement that merges up to `count` batches into a single batch with the given
+    /// payload size. `pick` selects the first batch to replace. Returns `None` if the log is empty.
     pub fn make_replace(
         &self,
         partition: LocalPartition,
@@ -500,8 +501,8 @@ impl RefLog {
         (found, next)
     }
 
-    /// Checks the log size that a store reports. It must be exact before the first trim, and at
-    /// most 256 KiB too large after it.
+    /// Checks the log size that a store reports. The size must be exact until the first trim. After
+    /// a trim it may be up to 256 KiB too large.
     pub fn check_size(&self, reported: u64) {
         let exact: u64 = self.batches.iter().map(|batch| batch.bytes.len() as u64).sum();
         let spare = if self.start == Offset::ZERO { 0 } else { 256 * 1024 };
@@ -515,7 +516,7 @@ impl RefLog {
     }
 
     /// Checks the full list of intervals that a store reports. Their sizes must add up to the
-    /// reported log size, and no interval may be reported as older than it is.
+    /// reported log size, and no interval's append time may be earlier than the real append time.
     pub fn check_intervals(&self, reported: &LogIntervals, size_bytes: u64) {
         let tail = reported.tail.expect("all intervals were asked for");
         let sum: u64 = reported
@@ -581,7 +582,7 @@ impl RefLog {
 }
 
 /// Returns the append time of a batch with this base offset. Time advances one minute per record,
-/// so that some intervals are closed by size and others by age.
+/// so that some log intervals are closed by the size limit and others by the time limit.
 const fn append_ms(base: Offset) -> i64 {
     base.0 as i64 * 60_000
 }

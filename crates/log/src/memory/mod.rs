@@ -97,8 +97,8 @@ impl MemoryStore {
         self.state.lock().disk.unsynced_writes()
     }
 
-    /// Simulates a machine crash and restart. Queued writes are lost, as are all but the first
-    /// `survivors` unsynced writes. The rest becomes durable, and a failed store recovers. Nothing
+    /// Simulates a machine crash and restart. The first `survivors` unsynced writes become durable.
+    /// All other unsynced writes and all queued writes are lost. A failed store recovers. Nothing
     /// is reported.
     pub fn crash(&self, survivors: usize) {
         let _stepping = self.stepping.lock();
@@ -133,8 +133,8 @@ impl MemoryStore {
         self.listener.failed(&error);
     }
 
-    /// Performs and reports the oldest queued write. Returns false if nothing can be written. For
-    /// this method and those below, the caller must hold `stepping`.
+    /// Performs and reports the oldest queued write. Returns false if nothing can be written. The
+    /// caller must hold the `stepping` lock, here and in the private step methods below.
     fn write_next(&self) -> bool {
         let written = {
             let mut state = self.state.lock();

@@ -31,7 +31,8 @@ impl Subject for InMemory {
         if orderly {
             self.0.restart().unwrap();
         } else {
-            // Checkpoints cannot be waited for.
+            // Sync first. Checkpoints produce no durability report, so the suite could not wait for
+            // them.
             self.0.step_sync();
             self.0.crash(0);
         }

@@ -175,7 +175,8 @@ pub(crate) fn from_message(message: pb::ClusterCommand) -> Result<Command, Decod
     })
 }
 
-/// Decodes a stored feature level. Brokers of the first level leave the field at 0.
+/// Decodes a stored feature level. Tidelog versions that support only level 1 leave the field at 0,
+/// which is read as level 1.
 pub(crate) fn level_from(level: u32) -> FeatureLevel {
     FeatureLevel(level).max(FeatureLevel::FIRST)
 }

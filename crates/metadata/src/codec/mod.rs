@@ -21,8 +21,9 @@ use tidelog_types::BrokerId;
 
 /// Format version of most values.
 const VERSION: u32 = 1;
-/// Newest readable format version. The feature level record is written with it, because a broker
-/// that does not know that record may not know the other records either.
+/// Newest format version that this build can read. Only the feature level record is written with
+/// this version. That makes an older Tidelog version refuse the data, which may also contain other
+/// records that it does not know.
 const NEWEST_VERSION: u32 = 2;
 
 /// Error for bytes that cannot be decoded.
@@ -30,7 +31,7 @@ const NEWEST_VERSION: u32 = 2;
 pub enum DecodeError {
     #[error("damaged metadata value: {0}")]
     Damaged(#[from] prost::DecodeError),
-    /// The value was written by a later version.
+    /// The value was written by a newer Tidelog version.
     #[error(
         "metadata value of format version {0}, but this build reads up to {NEWEST_VERSION}: start \
          the newer version"

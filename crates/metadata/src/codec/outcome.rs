@@ -1,5 +1,5 @@
-//! Encoding of outcomes, which Raft returns from the state machine to the proposer. They are also
-//! the response to a forwarded proposal.
+//! Encoding of command outcomes. Raft returns an outcome from the state machine to the proposer,
+//! and the leader sends one in response to a forwarded proposal.
 
 use prost::Message;
 use tidelog_cluster::image::MetadataIndex;
@@ -51,7 +51,8 @@ pub(crate) fn to_message(outcome: Outcome) -> pb::CommandOutcome {
         Ok(CommandOutput::PartitionsAdded { partitions }) => Kind::PartitionsAdded(partitions),
         Ok(CommandOutput::TopicConfigsAltered) => Kind::TopicConfigsAltered(Done {}),
         Ok(CommandOutput::PartitionAltered { registration }) => {
-            // The proposer knows the partition, so the id is a placeholder.
+            // The proposer already knows which partition it altered, so use a placeholder partition
+            // id.
             let anonymous = TopicIdPartition {
                 topic_id: TopicId(Uuid::nil()),
                 partition: PartitionIndex(0),

@@ -1,4 +1,5 @@
-//! Encoding of image changes, the records that the database and snapshots hold.
+//! Encoding of image changes as records. The metadata database and its snapshots consist of these
+//! records.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -56,7 +57,8 @@ pub(crate) fn to_message(change: &Change) -> pb::ClusterRecord {
         }),
         // These changes only delete records, so they have no record of their own.
         Change::TopicGone(_) | Change::PurgedForgotten { .. } => return pb::ClusterRecord { record: None },
-        // The `unclean` flag describes an event and is not stored.
+        // The `unclean` flag describes the election, not the partition's state, so it is not
+        // stored.
         Change::Partition {
             partition,
             registration,

@@ -97,8 +97,8 @@ fn m30_wiped_voter_rejoins_if_majority_is_up() {
     // The wiped broker was the leader, and the others may still report it as such.
     let led = [formed(2, &members, 1), formed(3, &members, 1)].into();
     assert!(matches!(decide(&config(1), &led), Step::Wait(_)));
-    // During an unfinished change, two nodes of one broker vote. Two of three brokers are still
-    // enough.
+    // During an unfinished membership change, one broker has two voting nodes. Two of three brokers
+    // are still a majority.
     let joint = [node(1, 76), node(1, 77), node(2, 2), node(3, 3)];
     let joint = [formed(2, &joint, 3), formed(3, &joint, 3)].into();
     assert_eq!(decide(&config(1), &joint), Step::Join { leader: id(3) });
@@ -149,8 +149,8 @@ fn m30_replaced_directory_is_refused() {
         panic!("another directory took its place")
     };
     assert!(error.to_string().contains("another one has taken"), "{error}");
-    // One voter alone may know an uncommitted change. A membership older than this node's proves
-    // nothing.
+    // A single voter's report is not enough, because its membership change may be uncommitted. A
+    // membership older than this node's own proves nothing either.
     assert!(matches!(
         decide_for_member(
             &config(1),

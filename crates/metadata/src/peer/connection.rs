@@ -1,7 +1,7 @@
-//! Connections that this side can abort, along with all their streams.
+//! Connections that the dialling broker can abort, along with all their streams.
 //!
-//! An unused channel closes its connection, but a channel with an open stream does not. If the host
-//! is gone, that stream would hang until keep-alive ends it, which takes a whole session timeout.
+//! Dropping a channel closes its connection only if no stream is open. If the remote host is gone,
+//! an open stream would hang until keep-alive ends it, which takes a whole session timeout.
 
 use std::io;
 use std::pin::Pin;
@@ -16,8 +16,8 @@ use tokio_util::sync::CancellationToken;
 use tonic::codegen::Service;
 use tonic::codegen::http::Uri;
 
-/// Time left for requests in flight on an aborted connection. A working peer responds well within
-/// it.
+/// Time that in-flight requests get to finish after their connection is aborted. A working peer
+/// responds much faster than this.
 const GRACE: Duration = Duration::from_millis(200);
 
 type ConnectFuture<T> = Pin<Box<dyn Future<Output = io::Result<T>> + Send>>;
@@ -25,7 +25,7 @@ type ConnectFuture<T> = Pin<Box<dyn Future<Output = io::Result<T>> + Send>>;
 /// Opens connections to one broker. The host name is resolved on every dial.
 pub(super) struct Connector {
     http: HttpConnector,
-    /// Aborts every connection that this connector opened.
+    /// Cancelling this token aborts every connection that this connector opened.
     given_up: CancellationToken,
 }
 

@@ -1,5 +1,6 @@
-//! Probes brokers to which calls failed ([`tidelog_cluster::reachability::FailedCalls`]). They are
-//! dialled until they respond, and heartbeats list those that do not.
+//! Probes brokers to which calls failed ([`tidelog_cluster::reachability::FailedCalls`]). Such a
+//! broker is dialled until it responds. While the dials fail, this broker's heartbeats report it as
+//! unreachable.
 
 use std::time::{Duration, Instant};
 
@@ -29,7 +30,7 @@ impl PeerPool {
         missed.filter(|(_, since)| since.elapsed() < limit).collect()
     }
 
-    /// Returns the brokers that this broker calls but cannot reach.
+    /// Returns the peers to which both a call and a later dial have failed.
     pub fn unreachable(&self) -> Vec<BrokerId> {
         self.inner.failed_calls.lock().unreachable()
     }
@@ -42,8 +43,8 @@ impl PeerPool {
                 if is_idle {
                     self.inner.call_failed.notified().await;
                 }
-                // Wake early if a broker registers again. It is back and must no longer be listed
-                // as unreachable.
+                // Wake early if a broker registers again. That broker is back, and should no longer
+                // be reported as unreachable.
                 let _ = tokio::time::timeout(PROBE_INTERVAL, self.inner.returned.notified()).await;
                 self.probe().await;
             }

@@ -42,7 +42,8 @@ impl Interceptor for Identity {
     }
 }
 
-/// The caller's identity. The check adds it as an extension to every request that passes.
+/// The caller's identity. `IdentityCheck` adds this as an extension to every request that it
+/// accepts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct PeerRequest {
     /// The calling broker.
@@ -50,7 +51,7 @@ pub struct PeerRequest {
 }
 
 impl PeerRequest {
-    /// Returns the caller of a request that passed the check.
+    /// Returns the caller of a request that `IdentityCheck` has accepted.
     pub fn of<T>(request: &Request<T>) -> Result<Self, Status> {
         let known = request.extensions().get::<Self>().copied();
         known
@@ -63,8 +64,9 @@ impl PeerRequest {
 pub struct IdentityCheck {
     pub(super) cluster_id: Arc<OnceLock<ClusterId>>,
     pub(super) me: BrokerId,
-    /// True if the caller must send the cluster id whenever this broker knows it. A broker does not
-    /// know the id yet while it searches for its cluster, or takes part in the first election.
+    /// True if a request without a cluster id is refused once this broker knows its own cluster id.
+    /// False for Raft requests, because the caller does not know the id yet while it searches for
+    /// its cluster or takes part in the first election.
     pub(super) for_members: bool,
 }
 

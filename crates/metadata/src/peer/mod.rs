@@ -88,7 +88,8 @@ struct Inner {
     failed_calls: Mutex<FailedCalls>,
     /// Notified when a call fails.
     call_failed: Notify,
-    /// Notified on a new registration, because a broker with failed calls may be back.
+    /// Notified when a broker registers again, because a broker with failed calls may then be
+    /// reachable again.
     returned: Notify,
 }
 
@@ -173,9 +174,10 @@ impl PeerPool {
         }
     }
 
-    /// Records a registration of a broker whose address is known. After a newer registration the
-    /// host name may resolve to another host, so the existing connections are closed and reopened
-    /// on demand. An IP address cannot have moved, so its connections stay.
+    /// Records a broker's registration. Does nothing if the broker's address is unknown. If the
+    /// epoch is newer and the address is a host name, that name may now resolve to another host, so
+    /// the existing connections are closed and reopened on demand. Connections to an IP address
+    /// stay open.
     pub fn registered(&self, broker: BrokerId, epoch: BrokerEpoch) {
         let mut peers = self.inner.peers.lock();
         let Some(peer) = peers.get_mut(&broker) else {
@@ -222,8 +224,8 @@ impl PeerPool {
         Err(self.what_to_check(broker, &format!("broker {}", self.me()), why))
     }
 
-    /// Returns a message for the operator of `broker`, which `others` cannot reach even if this
-    /// broker can.
+    /// Returns an error message for the operator of `broker`, stating that the brokers in `others`
+    /// cannot reach it. The local broker may still be able to reach it.
     pub fn cannot_be_dialled_by(&self, others: &[BrokerId], broker: BrokerId) -> String {
         let others: Vec<_> = others.iter().map(|id| format!("broker {id}")).collect();
         self.what_to_check(broker, &others.join(" and "), "as they say")
@@ -268,8 +270,8 @@ impl PeerPool {
         }
     }
 
-    /// Returns the identity check for Raft's calls. They bring a broker into its cluster, so the
-    /// caller need not know the cluster id yet.
+    /// Returns the identity check for Raft requests. The caller need not send a cluster id, because
+    /// a new broker learns the id only through these requests.
     pub(crate) fn raft_check(&self) -> IdentityCheck {
         IdentityCheck {
             cluster_id: Arc::clone(&self.inner.cluster_id),
@@ -301,8 +303,9 @@ impl PeerPool {
         }
     }
 
-    /// Pings a broker on both the existing connection and a new one. The existing connection is
-    /// fast but may hang. The new one takes longer if the hosts are distant or busy.
+    /// Pings a broker on both the existing connection and a new connection. The existing connection
+    /// is fast but may hang. Opening a new connection takes longer if the hosts are distant or
+    /// busy.
     pub async fn call_back(&self, broker: BrokerId, timeout: Duration) -> Dial {
         tokio::select! {
             () = self.ping_shared(broker) => Dial::Connected,
@@ -310,7 +313,8 @@ impl PeerPool {
         }
     }
 
-    /// Pings a broker once on the shared connection. Never returns if that fails.
+    /// Pings a broker once on the pooled connection, and returns when the broker responds. If the
+    /// ping fails, the future stays pending forever.
     pub(crate) async fn ping_shared(&self, broker: BrokerId) {
         if let Ok(channel) = self.channel(broker, Lane::Control)
             && ping(channel).await.is_ok()

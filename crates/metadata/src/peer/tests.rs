@@ -10,8 +10,8 @@ fn two() -> BrokerId {
     BrokerId::new(2).unwrap()
 }
 
-/// Returns a host that accepts connections but never responds, like a dead host, and a pool that
-/// has broker 2 at its address.
+/// Returns a listener that accepts connections but never responds, like a dead host, and a pool in
+/// which broker 2 has the listener's address.
 async fn silent_host(name: &str) -> (TcpListener, PeerPool) {
     let host = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = format!("{name}:{}", host.local_addr().unwrap().port());

@@ -1,9 +1,10 @@
 //! Checks that a leader's log agrees with the entries that this node has applied.
 //!
-//! Raft guarantees this, and openraft relies on it: it skips entries at applied indexes without
-//! reading them. But the guarantee depends on disks keeping what they synced. If a majority
-//! restarted from older backups, the log may have diverged, and this node would forever hold
-//! different metadata under the same index. This module detects that.
+//! Raft guarantees this agreement, and openraft relies on it: openraft skips incoming entries at
+//! already applied indexes without comparing them. But the guarantee depends on disks keeping what
+//! they synced. If a majority restarted from older backups, the log may have diverged, and this
+//! node would forever hold different metadata under the same index. This module detects such a
+//! divergence.
 
 use std::sync::{Arc, Weak};
 
@@ -15,12 +16,14 @@ use super::db::{Db, DbError};
 use super::log::entry_id;
 use crate::raft_types::LogId;
 
-/// Compares log ids. Does not keep the database open.
+/// Compares the log ids that a leader sends with this node's applied entries. Holds only a weak
+/// reference, so it does not keep the database open.
 #[derive(Debug, Clone)]
 pub(crate) struct Agreement {
     db: Weak<Db>,
     applied: watch::Receiver<MetadataIndex>,
-    /// The last log id that matched. Cached because heartbeats repeat it.
+    /// The last log id that matched a local entry. Cached because every heartbeat carries the same
+    /// id again.
     known: Arc<Mutex<Option<LogId>>>,
 }
 
@@ -33,8 +36,9 @@ impl Agreement {
         }
     }
 
-    /// Checks the log ids sent by the current leader. Skips unapplied entries, which may differ,
-    /// and purged entries, which cannot be compared.
+    /// Checks the log ids sent by the current leader against the local log. Skips entries that are
+    /// not applied yet, which may legitimately differ, and purged entries, which cannot be
+    /// compared.
     pub(crate) fn check(&self, named: impl IntoIterator<Item = LogId>) -> Result<(), DbError> {
         let applied = self.applied.borrow().0;
         for id in named {

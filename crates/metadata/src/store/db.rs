@@ -2,11 +2,12 @@
 //!
 //! A dedicated thread performs all writes in queue order, so that Raft's threads never block on the
 //! disk inside RocksDB. Writes that are queued together share one sync. The first failure poisons
-//! the queue: nothing is written or reported as written after it.
+//! the queue: after it, nothing is written or reported as written.
 //!
-//! The database has the same safeguards as the record database: the same options, a check for
-//! background errors before every write, and a sync mark. The mark holds the last synced sequence
-//! number, which the database must reach when it is reopened.
+//! The database has the same safeguards as the database that stores partition records: the same
+//! options, a check for background errors before every write, and a sync mark. The sync mark is a
+//! separate file that holds the last synced RocksDB sequence number. When the database is reopened,
+//! it must contain all writes up to that number.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -27,8 +28,8 @@ use crate::codec::DecodeError;
 
 pub(super) const DATABASE: &str = "db";
 const MARK: &str = "mark";
-/// Maximum age of the sync mark under continuous writes. When the writer is idle, the mark is
-/// exact.
+/// Maximum time between two updates of the sync mark under continuous writes. When the writer is
+/// idle, the sync mark is up to date.
 const MAX_MARK_AGE: Duration = Duration::from_secs(1);
 /// Maximum number of queued writes.
 const QUEUE_LENGTH: usize = 256;
@@ -37,8 +38,8 @@ const QUEUE_LENGTH: usize = 256;
 const WRITE_BUFFER_BYTES: usize = 1024 * 1024;
 /// WAL size at which idle column families are flushed, in bytes.
 const MAX_WAL_BYTES: u64 = 4 * 1024 * 1024;
-/// Maximum number of files that RocksDB keeps open. It has only a few, and the broker needs the
-/// other descriptors.
+/// Maximum number of files that RocksDB keeps open. The metadata database has only a few files, and
+/// the broker needs the remaining file descriptors.
 const MAX_OPEN_FILES: i32 = 64;
 
 /// The remedy that error messages suggest for an unusable metadata folder.
@@ -67,7 +68,8 @@ pub enum DbError {
         "metadata database: an earlier write failed ({0}); the broker must stop, and starts again when the disk is healthy"
     )]
     Poisoned(String),
-    /// The database does not belong to the record database in the same directory.
+    /// The metadata database belongs to a different broker or data directory than the record
+    /// database next to it.
     #[error(
         "metadata database {path}: it {found}, and this is broker {broker} on directory {directory}: one half of the data directory \
          was exchanged or lost; put back what belongs together, or {REMEDY}"
@@ -81,7 +83,8 @@ pub enum DbError {
         /// The data directory's id, from the record database.
         directory: DirectoryId,
     },
-    /// The database is empty, but must have held this node's vote and log.
+    /// The database is empty, although there is evidence that it once held this node's vote and
+    /// log.
     #[error(
         "metadata database {path}: it is empty, but {why}: its votes and its log are lost, and without them this broker could vote \
          twice; put the folder back, or {REMEDY}"
@@ -89,7 +92,7 @@ pub enum DbError {
     Lost {
         /// The metadata folder.
         path: PathBuf,
-        /// The evidence that it held them.
+        /// The evidence that the database once held a vote and a log.
         why: String,
     },
     /// The disk lost writes that it had reported to be on stable storage.
@@ -100,16 +103,16 @@ pub enum DbError {
     LostWrites {
         /// The metadata folder.
         path: PathBuf,
-        /// The sequence number that RocksDB reaches.
+        /// The latest sequence number found in RocksDB.
         found: u64,
-        /// The sequence number that was marked as synced.
+        /// The sequence number that the sync mark records as synced.
         marked: u64,
     },
     /// The sync mark file is missing.
     #[error("metadata database {0}: the file `mark` beside it is gone; restore it, or {REMEDY}")]
     NoMark(PathBuf),
-    /// Raft log entries are missing, although later entries exist or they are recorded as
-    /// committed.
+    /// Raft log entries are missing, although later entries exist or the missing entries are
+    /// recorded as committed.
     #[error(
         "metadata database {path}: entries {from} to {to} of its log are missing, though later writes are there: the disk lost them; \
          check it and {REMEDY}"
@@ -141,7 +144,8 @@ pub enum DbError {
 }
 
 impl DbError {
-    /// True if the error recurs on every start until the directory or the program is changed.
+    /// True if the error will recur on every start, until the data directory is repaired or a
+    /// different Tidelog version is run.
     pub fn is_lasting(&self) -> bool {
         match self {
             Self::Rocks(error) => error.kind() == rocksdb::ErrorKind::Corruption,
@@ -165,8 +169,8 @@ pub(crate) struct Db {
     queue: mpsc::Sender<Job>,
     writer: Mutex<Option<JoinHandle<()>>>,
     waits: Arc<DiskWaits>,
-    /// Fields are dropped in order, so when this guard drops, RocksDB has closed and its folder may
-    /// be reopened.
+    /// Cancels the `closed` token when dropped. This is the last field, so RocksDB has closed by
+    /// then and its folder may be reopened.
     _closed: DropGuard,
 }
 
@@ -235,8 +239,8 @@ impl Db {
             .expect("both families are made when the database is opened")
     }
 
-    /// Writes a batch after all earlier queued writes. Returns when it is readable or, with `sync`,
-    /// durable.
+    /// Writes a batch after all earlier queued writes. Returns when the batch is readable or, if
+    /// `sync` is set, when it is durable.
     pub(crate) async fn write(&self, batch: WriteBatch, sync: bool) -> Result<(), DbError> {
         let (done, written) = oneshot::channel();
         let gone = || DbError::Poisoned("its writer is gone".to_owned());
@@ -250,8 +254,8 @@ impl Db {
 
 impl Drop for Db {
     fn drop(&mut self) {
-        // Dropping the last sender closes the queue. Join the writer so that the next open finds
-        // the lock free.
+        // Dropping the last sender closes the queue. Join the writer thread, so that RocksDB's lock
+        // file is released before the database is opened again.
         let (closed, _) = mpsc::channel(1);
         self.queue = closed;
         if let Some(writer) = self.writer.lock().take() {
@@ -265,7 +269,7 @@ struct Writer {
     rocks: Arc<DB>,
     background: BackgroundWatch,
     mark: SyncMark,
-    /// Time when the mark was last written.
+    /// Time when the sync mark was last written.
     marked_at: Instant,
     /// The sequence number that the last sync covered.
     synced: u64,
@@ -287,8 +291,8 @@ impl Writer {
                 // The caller may have dropped its receiver.
                 let _ = job.done.send(result.clone().map_err(DbError::Poisoned));
             }
-            // Write the mark after the responses, so that no caller waits for it. Skip it between
-            // back-to-back writes.
+            // Write the sync mark after the responses, so that no caller waits for it. While more
+            // writes are queued, skip the sync mark until it is `MAX_MARK_AGE` old.
             if poisoned.is_none() && (jobs.is_empty() || self.marked_at.elapsed() >= MAX_MARK_AGE) {
                 poison(&mut poisoned, &self.keep_mark());
             }

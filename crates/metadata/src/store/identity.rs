@@ -1,14 +1,16 @@
 //! Checks that the metadata database belongs to this node and still holds its votes.
 //!
-//! A node's id comes from the record database, while its vote and log are stored here. Neither may
-//! run without the other (M30).
+//! A node's id comes from the record database (`db/`), while its vote and log are stored in the
+//! metadata database (`metadata/`). Neither database may be used without the other (M30).
 //!
-//! 1. A new database records the broker and the data directory before Raft writes to it.
+//! 1. A new metadata database records the broker id and the data directory id before Raft writes to
+//!    it.
 //! 2. A database that names another broker or directory is refused: `db/` or `metadata/` was
 //!    swapped, or `db/` was lost.
 //! 3. An empty database is refused if the data directory has been part of a cluster, or if a
-//!    snapshot exists: `metadata/` was lost. The check uses the content, not whether the database
-//!    was just created, because a start after a refused start also finds a database.
+//!    snapshot exists: `metadata/` was lost. This check goes by the database's content rather than
+//!    by whether it was just created, because a refused start may leave an empty database behind
+//!    for the next start.
 
 use std::path::Path;
 
@@ -20,17 +22,19 @@ use super::db::{Db, DbError};
 use super::keys::{RAFT, RaftKey, STATE};
 use crate::codec::{self, DecodeError, Value};
 
-/// The expected owner of a metadata folder. A new folder is assigned to it.
+/// The broker and data directory that a metadata folder is expected to belong to. A new folder is
+/// assigned to this owner.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Owner {
     pub(crate) broker: BrokerId,
     pub(crate) directory: DirectoryId,
-    /// The cluster that the data directory adopted in an earlier run.
+    /// The cluster id that the data directory recorded in an earlier run, if any.
     pub(crate) cluster: Option<ClusterId>,
 }
 
 impl Owner {
-    /// Refuses a folder without vote and log, if it must have had them.
+    /// Called for a metadata folder that has no vote and no log. Fails if the folder must once have
+    /// had them, because the data directory was part of a cluster or a snapshot exists.
     pub(super) fn refuse_lost(&self, folder: &Path, has_snapshot: bool) -> Result<(), DbError> {
         let why = match self.cluster {
             Some(cluster) => format!("this data directory is part of cluster {cluster}"),

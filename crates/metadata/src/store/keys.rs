@@ -1,6 +1,6 @@
 //! Keys of the metadata database, format version 1. There are two column families. `raft` holds the
-//! owner, the vote, pointers and the log. `state` holds the cluster image and the applied position.
-//! Numbers are big-endian, so that keys sort numerically.
+//! owner, the vote, the committed and purged log ids, and the log. `state` holds the cluster image
+//! and the applied position. Numbers are big-endian, so that keys sort numerically.
 
 use tidelog_cluster::{Change, MetadataIndex};
 use tidelog_types::{TopicId, TopicIdPartition};
@@ -56,7 +56,8 @@ pub(super) enum StateKey {
     Broker(u32),
     Topic(TopicId),
     Partition(TopicIdPartition),
-    /// Keyed by the log index of the purge, so that the oldest entries form one range.
+    /// An entry of the purged list. The key starts with the log index of the purge, so that the
+    /// oldest entries form one key range.
     Purged(MetadataIndex, TopicId),
 }
 

@@ -1,4 +1,4 @@
-//! Raft's log, vote and pointers.
+//! Storage for Raft's log, its vote, and the committed and purged log ids.
 
 use std::fmt::Debug;
 use std::ops::{Bound, RangeBounds};
@@ -23,8 +23,8 @@ use crate::raft_types::{Entry, LogId, StorageError, TypeConfig, Vote};
 /// Maximum size of the entries that replication reads at a time, in bytes. At least one entry is
 /// always read.
 const MAX_READ_BYTES: usize = 4 * 1024 * 1024;
-/// Time for which a purge waits for the snapshot that covers it. Far longer than writing the
-/// largest image takes.
+/// Maximum time that a log purge waits for the snapshot that covers the purged entries. This is far
+/// longer than it takes to write the largest image.
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// The log store. Votes and log entries are durable before they are acknowledged, and both go
@@ -44,7 +44,8 @@ impl LogStore {
         }
     }
 
-    /// Returns a store whose purges do not wait. openraft's test suite purges without snapshots.
+    /// Returns a store that purges the log without waiting for a snapshot, because openraft's test
+    /// suite purges without snapshots.
     #[cfg(test)]
     pub(super) fn unguarded(self) -> Self {
         let (_, snapshot) = watch::channel(Durable::Upto(Some(u64::MAX)));
@@ -53,10 +54,10 @@ impl LogStore {
 
     /// Waits until a snapshot that covers the log up to `index` is on stable storage.
     ///
-    /// openraft orders a purge after a snapshot that it *built*. But it hands an *installed*
-    /// snapshot to the state machine's task and purges the log concurrently. A crash in between
-    /// would leave a node that claims the log up to `index` and has neither the entries nor the
-    /// state (M27).
+    /// For a snapshot that it *built* itself, openraft purges the log only afterwards. But for a
+    /// snapshot *installed* from the leader, it purges the log while the state machine's task is
+    /// still writing the snapshot. A crash at that point would leave a node that claims to have the
+    /// log up to `index`, but has neither the entries nor the state (M27).
     async fn wait_for_snapshot(&self, index: u64) -> Result<(), DbError> {
         let mut snapshot = self.snapshot.clone();
         let covers = snapshot.wait_for(|durable| match durable {
@@ -179,12 +180,13 @@ fn decode_entry(bytes: &[u8]) -> Result<Entry, DecodeError> {
 }
 
 /// Clears the committed flag of a vote read at startup. The node remembers whom it voted for, but
-/// not that the candidate won.
+/// not that the candidate won. There are two reasons:
 ///
-/// With a committed vote for itself on disk, openraft resumes leading in the same term without an
-/// election. But the disk may have been rolled back to before entries that the others hold, and two
-/// different entries would then share a log id. openraft would also make a voter wait for a leader
-/// that has not called it since its start.
+/// - With a committed vote for itself on disk, openraft resumes leading in the same term without an
+///   election. But the disk may have been rolled back and lack entries that other nodes hold. Two
+///   different entries would then share a log id.
+/// - With a committed vote for another node, openraft would wait for that leader, even though no
+///   message from it has arrived since the restart.
 fn uncommitted(vote: Vote) -> Vote {
     if mutant::is_on(Mutant::LeadOnAfterRestart) {
         return vote;
@@ -265,8 +267,8 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     }
 
     async fn save_committed(&mut self, committed: Option<LogId>) -> Result<(), StorageError> {
-        // Not synced. After a crash, an older pointer only means that fewer entries are applied
-        // until the leader sends its commit index.
+        // This write is not synced. If a crash leaves an older committed log id, the node only
+        // applies fewer entries until the leader sends its commit index.
         let Some(id) = committed else { return Ok(()) };
         self.put(RaftKey::Committed, Value::LogId(log_id_to(&id)), false)
             .await

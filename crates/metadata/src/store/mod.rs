@@ -51,8 +51,8 @@ pub fn read_image(data_dir: &Path, path: &Path) -> Result<Option<Arc<ClusterImag
     Ok(Some(state.image))
 }
 
-/// Opens or creates the metadata folder at `path`. Refuses a folder that belongs to another owner,
-/// or that lost data which its owner must have written.
+/// Opens or creates the metadata folder at `path`. Refuses a folder that belongs to another broker
+/// or data directory, or that has lost its vote and log.
 pub(crate) async fn open(path: &Path, owner: &Owner) -> Result<Stores, DbError> {
     let closed = CancellationToken::new();
     let snapshot_folder = path.join("snapshots");

@@ -138,7 +138,7 @@ fn pull(rest: &mut &[u8]) -> Result<Value, DbError> {
 pub(crate) enum Durable {
     /// The log is covered up to this index.
     Upto(Option<u64>),
-    /// A snapshot that Raft expects has failed, for this reason.
+    /// Writing a snapshot that Raft is waiting for has failed. Holds the reason.
     Never(String),
 }
 
@@ -179,7 +179,7 @@ impl SnapshotFile {
         self.durable.send_replace(Durable::Upto(last_applied));
     }
 
-    /// Fails the purges that are waiting for a snapshot.
+    /// Fails all log purges that are waiting for a snapshot to become durable.
     pub(super) fn give_up(&self, why: String) {
         self.durable.send_replace(Durable::Never(why));
     }
@@ -200,7 +200,8 @@ impl SnapshotFile {
         }
     }
 
-    /// Durably replaces the current snapshot with `bytes`, unless it is newer. Blocking.
+    /// Durably replaces the current snapshot with `bytes`, unless the current snapshot is newer.
+    /// Blocking.
     pub(crate) fn replace(&self, last_applied: Option<u64>, bytes: &[u8]) -> Result<(), DbError> {
         let _writing = self.writing.lock();
         if matches!(&*self.durable.borrow(), Durable::Upto(latest) if *latest > last_applied) {

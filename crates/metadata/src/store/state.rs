@@ -1,9 +1,9 @@
 //! The state machine. It decides and replays commands in log order, and publishes the image to
 //! readers.
 //!
-//! The image changes, the last applied log id and the membership are one write, so the state on
-//! disk always matches a single log index. The write is not synced. The log is synced, and its
-//! entries are applied again after a crash.
+//! The changes to the image, the last applied log id and the membership are stored in one atomic
+//! write, so the state on disk always matches a single log index. That write is not synced, because
+//! the log is synced and its entries are applied again after a crash.
 
 use std::io::Cursor;
 use std::sync::Arc;
@@ -67,7 +67,7 @@ impl StateMachine {
         &self.published
     }
 
-    /// Makes `state` the whole content of the state family.
+    /// Replaces the whole content of the `state` column family with `state`.
     async fn replace(&self, state: &SnapshotState) -> Result<(), DbError> {
         let batch = {
             let family = self.db.family(STATE);
@@ -84,8 +84,8 @@ impl StateMachine {
         Ok(())
     }
 
-    /// Refuses a snapshot from a newer term that ends before the last applied entry. It means that
-    /// the cluster's log has diverged.
+    /// Refuses a snapshot from a newer term that ends before this node's last applied entry. Such a
+    /// snapshot means that the cluster's log has diverged from this node's log.
     fn refuse_going_back(&self, snapshot: &SnapshotState) -> Result<(), DbError> {
         match (self.state.last_applied, snapshot.last_applied) {
             (Some(own), Some(other)) if other.index < own.index => Err(DbError::Contradicted {
@@ -97,7 +97,8 @@ impl StateMachine {
         }
     }
 
-    /// Catches up with a snapshot that was installed just before a crash.
+    /// Loads the snapshot file if it is newer than the stored state. That happens if the node
+    /// crashed while installing a snapshot.
     pub(crate) async fn recover(&mut self) -> Result<(), DbError> {
         let Some(bytes) = self.snapshots.read()? else {
             return Ok(());

@@ -112,7 +112,7 @@ async fn snapshot_ahead_of_state_is_loaded_on_open() {
             .await
             .unwrap();
         let mut stores = open(behind.path()).await.unwrap();
-        // A snapshot comes from a leader, whose vote is saved first.
+        // Save a vote first, as a real node does before it receives a snapshot from a leader.
         stores.log.save_vote(&Vote::new(1, 7)).await.unwrap();
     }
     // Simulate a crash between the snapshot's rename and the write of the state.
@@ -163,12 +163,12 @@ async fn m30_folder_that_lost_vote_is_refused() {
             .unwrap_err();
         assert!(matches!(refused, DbError::Lost { .. }), "{refused}");
     }
-    // A snapshot alone also proves the loss.
+    // A leftover snapshot is enough to prove that the database was lost.
     std::fs::write(folder.path().join("snapshots/current.snapshot"), b"any").unwrap();
     let refused = open(folder.path()).await.map(|_| ()).unwrap_err();
     assert!(matches!(refused, DbError::Lost { .. }), "{refused}");
     std::fs::remove_file(folder.path().join("snapshots/current.snapshot")).unwrap();
-    // A sync mark alone also proves the loss.
+    // A leftover sync mark is enough to prove that the database was lost.
     std::fs::remove_dir_all(folder.path().join("db")).unwrap();
     let refused = open(folder.path()).await.map(|_| ()).unwrap_err();
     assert!(matches!(refused, DbError::Lost { .. }), "{refused}");
@@ -195,7 +195,8 @@ async fn foreign_database_is_refused() {
     drop(open(folder.path()).await.unwrap());
 }
 
-/// Syncs are recorded in the mark, and a database that ends before the mark is refused.
+/// The sync mark records the last synced sequence number. A database that ends before that number
+/// is refused.
 #[tokio::test]
 async fn lost_synced_writes_are_refused() {
     let folder = tempfile::tempdir().unwrap();
@@ -323,7 +324,7 @@ async fn m27_purge_waits_for_durable_snapshot() {
     purge.await.unwrap();
     assert_eq!(stores.log.try_get_log_entries(1..6).await.unwrap().len(), 2);
 
-    // A failed snapshot installation ends the wait of the purge that depends on it.
+    // If installing a snapshot fails, the log purge that waits for that snapshot fails too.
     let mut log = stores.log.clone();
     let mut purge = Box::pin(log.purge(log_id(5)));
     assert!(futures_pending(&mut purge).await);

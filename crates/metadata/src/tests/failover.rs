@@ -33,7 +33,8 @@ async fn wait_ends_on_response_fencing_or_timeout() {
 
     group.stop(2).await;
     let is_held = async {
-        // Late responses from the broker may still arrive and clear its failed call.
+        // Mark the call as failed again if needed, because a late response from the stopped broker
+        // may clear that mark.
         while timeout(A_MOMENT, wait(FOR_EVER)).await.is_ok() {
             node.peers().missed(broker);
             tokio::task::yield_now().await;

@@ -29,7 +29,8 @@ async fn leader_with_quorum_grants_no_vote() {
     let candidate = group.node(group.follower_of(leader));
     let lease = group.raft.election_max;
     let mut metrics = group.node(leader).raft().metrics();
-    // Wait out the lease of the leader's own election. After that, openraft would grant a vote.
+    // Wait until the newly elected leader's openraft lease has expired. After that, openraft alone
+    // would grant a vote.
     tokio::time::sleep(lease).await;
     let answered = metrics.wait_for(|metrics| metrics.millis_since_quorum_ack.is_some_and(|ms| ms < 500));
     tokio::time::timeout(DEADLINE, answered).await.unwrap().unwrap();

@@ -1,5 +1,5 @@
-//! Tests of voters that return on an empty directory (M30), and of processes that share a broker
-//! id.
+//! Tests of voters that restart with a wiped data directory (M30), and of processes that share a
+//! broker id.
 
 use std::collections::BTreeSet;
 
@@ -21,12 +21,13 @@ impl Group {
         group
     }
 
-    /// Replaces a stopped broker's disk with an empty disk, and returns the old one.
+    /// Replaces a stopped broker's disk with an empty disk, and returns the old disk.
     fn empty(&mut self, broker: u32) -> Disk {
         self.disks.insert(id(broker), Disk::new()).unwrap()
     }
 
-    /// Waits until node `via` sees exactly the three running nodes as the group, all as voters.
+    /// Waits until the Raft membership, as node `via` sees it, consists of exactly the three
+    /// running nodes, all as voters.
     async fn is_whole(&self, via: u32) {
         let expected: BTreeSet<u64> = (1..=3).map(|broker| self.config(broker).node_id().0).collect();
         let mut metrics = self.node(via).raft().metrics();
@@ -75,7 +76,8 @@ impl Group {
     }
 }
 
-/// Wipes one broker, lets it replace its old node, and restarts the other two.
+/// Wipes one broker's disk, lets the broker replace its old Raft node, and restarts the other two
+/// brokers.
 async fn replace(mut group: Group, victim: u32) {
     let cluster = group.node(victim).image().cluster_id;
     let others: Vec<u32> = (1..=3).filter(|broker| *broker != victim).collect();
@@ -86,7 +88,7 @@ async fn replace(mut group: Group, victim: u32) {
     group.is_whole(victim).await;
     group.holds(victim, 10..=40).await;
 
-    // The new directory votes, so it forms a majority with one other broker.
+    // The node on the new data directory is a voter, so it forms a majority with one other broker.
     group.register(victim, 41).await;
     for other in &others {
         group.stop(*other).await;
@@ -100,7 +102,7 @@ async fn replace(mut group: Group, victim: u32) {
         assert_eq!(group.node(broker).image().cluster_id, cluster);
     }
 
-    // The old directory can never vote or register again.
+    // The node on the old data directory can never vote or register again.
     let old_node = crate::RaftNodeId::new(id(victim), old.directory);
     let registered = group
         .node(group.leader().await)
@@ -135,7 +137,8 @@ async fn replace(mut group: Group, victim: u32) {
 
 async fn with_registrations() -> (Group, u32) {
     let group = Group::of_three().await;
-    // More entries than the log keeps, so an empty directory needs a snapshot.
+    // Write more entries than the log keeps, so that a node with a wiped data directory needs a
+    // snapshot.
     for broker in 10..=40 {
         group.register(1, broker).await;
     }
@@ -179,7 +182,8 @@ async fn m30_two_wiped_voters_form_no_cluster() {
         "one of three leads nobody: {alone:?}"
     );
 
-    // Restoring one lost directory gives a majority, and the other lost directory is then replaced.
+    // Restoring one of the two wiped data directories gives a majority. The other wiped node is
+    // then replaced.
     group.stop(2).await;
     drop(group.disks.insert(id(2), second));
     group.start(2).await;
@@ -285,8 +289,8 @@ async fn m30_directory_with_session_is_not_replaced() {
     group.shutdown().await;
 }
 
-/// Simulates a leader that died halfway: the new directory is a learner, and the old directory
-/// still votes.
+/// Simulates a leader that died halfway through a replacement: the node on the new data directory
+/// is a learner, and the old node is still a voter.
 #[tokio::test(flavor = "multi_thread")]
 async fn interrupted_replacement_is_finished() {
     let (mut group, leader) = with_registrations().await;

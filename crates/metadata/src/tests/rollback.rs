@@ -77,8 +77,8 @@ async fn m27_rolled_back_leader_yields_to_longer_log() {
     group.shutdown().await;
 }
 
-/// A majority that lost entries continues after a while. A node that returns later with those
-/// entries must not keep running with different metadata.
+/// If a majority has lost log entries, it continues without them after a while. A node that returns
+/// later with those entries must stop, rather than keep running with different metadata.
 #[tokio::test(flavor = "multi_thread")]
 async fn m26_node_with_diverged_log_stops_with_error() {
     let (mut group, leader) = led().await;

@@ -166,7 +166,7 @@ fn a_retry_keeps_stamps_and_order() {
     assert_eq!(queue.next_wake(ms(0)), Some(ms(20)));
     assert_eq!(queue.resend(ms(19)), none);
     assert!(!queue.takes_more(ms(20)));
-    // Batch 2 is still in flight, but that does not block the other two.
+    // Batch 2 is still in flight, but that does not keep batches 0 and 1 from being resent.
     assert_eq!(queue.resend(ms(20)), [sent(0, 0, 0), sent(1, 0, 10)]);
     assert_eq!(
         queue.attempt_ended(2, refused(ErrorCode::OutOfOrderSequenceNumber), ms(21)),
@@ -185,7 +185,8 @@ fn a_retry_keeps_stamps_and_order() {
 fn out_of_order_batch_waits_for_predecessor_retry() {
     let mut queue = queue_with(2);
     queue.attempt_ended(1, refused(ErrorCode::OutOfOrderSequenceNumber), ms(0));
-    // Batch 0 was last sent before batch 1 was refused, so batch 1 would be refused again now.
+    // Batch 0 has not been resent since batch 1 was refused, so resending batch 1 now would only
+    // fail again.
     assert_eq!(queue.resend(ms(1)), []);
     queue.attempt_ended(0, refused(ErrorCode::NotEnoughReplicas), ms(1));
     assert_eq!(queue.resend(ms(30)), [sent(0, 0, 0), sent(1, 0, 10)]);
@@ -206,7 +207,8 @@ fn backoff_grows_and_new_leader_cancels_it() {
     queue.send(batch(1));
     queue.attempt_ended(1, refused(ErrorCode::NotEnoughReplicas), ms(150));
     assert_eq!(queue.next_wake(ms(150)), Some(ms(170)));
-    // After the backoff the batch waits for a broker. A timer would fire repeatedly.
+    // Once the backoff has ended, the next wake-up is the deadline. Returning the past backoff time
+    // would make the timer fire in a busy loop.
     assert_eq!(queue.next_wake(ms(170)), Some(DEADLINE));
 }
 
@@ -231,7 +233,7 @@ fn lost_stream_resends_all_batches_unchanged() {
     for id in 0..3 {
         assert_eq!(queue.attempt_ended(id, lost(), ms(0)), []);
     }
-    // Three batches lost with one stream count as one failure.
+    // The three batches were lost with the same stream, so the backoff counts only one failure.
     assert_eq!(queue.next_wake(ms(0)), Some(ms(20)));
     assert_eq!(
         queue.resend(ms(20)),
@@ -262,7 +264,8 @@ fn unknown_producer_raises_epoch_and_renumbers() {
 #[test]
 fn sequence_error_is_final_only_at_head() {
     let mut queue = queue_with(2);
-    // Responses may arrive in any order: batch 1 was refused before batch 0 was retried.
+    // Responses may arrive in any order. The broker refused batch 1 before batch 0 was retried, but
+    // that refusal arrives last.
     queue.attempt_ended(0, refused(ErrorCode::NotLeaderOrFollower), ms(0));
     assert_eq!(queue.resend(ms(20)), [sent(0, 0, 0)]);
     assert_eq!(queue.attempt_ended(0, stored(0), ms(21)), [complete(0, 0)]);
@@ -283,7 +286,7 @@ fn batches_after_unappended_batch_are_void() {
     let effects = queue.attempt_ended(0, refused(ErrorCode::MessageTooLarge), ms(0));
     let too_large = Some(ErrorCode::MessageTooLarge);
     assert_eq!(failures(&effects), [(0, too_large, false)]);
-    // Batch 1's stream breaks, but without batch 0 it cannot have been appended.
+    // Batch 1's response is lost, but it cannot have been appended, because batch 0 was not.
     assert_eq!(queue.attempt_ended(1, lost(), ms(1)), []);
     assert_eq!(
         queue.attempt_ended(2, refused(ErrorCode::OutOfOrderSequenceNumber), ms(2)),

@@ -41,9 +41,9 @@ pub(super) fn reader<R: Read>(magic: &[u8], payload: R) -> Result<impl Read + us
     }
 }
 
-/// Checks that `payload` is exactly one frame, including its end mark. Other implementations ignore
-/// trailing bytes, or fail if the mark is missing. Skips over the blocks without decompressing
-/// them.
+/// Checks that `payload` is exactly one LZ4 frame, including its end mark. This matters because
+/// other LZ4 implementations ignore bytes after the frame, or fail if the end mark is missing.
+/// Skips over the blocks without decompressing them.
 pub(super) fn check_whole(payload: &[u8]) -> Result<(), CompressionError> {
     let cut = || malformed(Compression::Lz4, "its frame is cut short");
     let mut rest = payload;

@@ -67,7 +67,8 @@ pub(crate) fn decompress(
     }
 }
 
-/// Reads to the end, or to one byte past the limit, which proves that there is more.
+/// Reads all decompressed data. Stops at one byte past `limit_bytes`, which is enough to know that
+/// the limit is exceeded.
 #[cfg(any(feature = "gzip", feature = "lz4", feature = "zstd"))]
 fn read_limited(
     codec: Compression,

@@ -7,9 +7,9 @@ use zstd::stream::write::Encoder;
 
 /// zstd's default level, and Kafka's.
 const LEVEL: i32 = 3;
-/// Largest window accepted when decoding, as a power of two. zstd's highest level writes this size.
-/// It bounds the decoder's memory to 128 MiB, of which only the part filled by the payload is
-/// touched.
+/// Base-2 logarithm of the largest window accepted when decoding. zstd's highest compression level
+/// uses this window size. It limits the decoder's memory to 128 MiB, and the decoder touches only
+/// as much of that as the payload fills.
 const MAX_WINDOW_LOG: u32 = 27;
 
 pub(super) fn compress(payload: &[u8], out: &mut Vec<u8>) -> io::Result<()> {

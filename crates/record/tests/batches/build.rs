@@ -97,7 +97,7 @@ fn assign_keeps_checksum_and_copies_only_if_shared() {
     assert_eq!(alone.bytes().as_ptr(), address);
     let shared = alone.clone().assign(Offset(50), LeaderEpoch(10));
     assert_ne!(shared.bytes().as_ptr(), address);
-    // The bytes of the other handle are unchanged.
+    // Assigning offsets to the clone did not change the original batch's bytes.
     let info = Batch::from_log(alone.into_bytes()).unwrap().info();
     assert_eq!(
         (info.base_offset, info.last_offset, info.leader_epoch),
@@ -300,7 +300,8 @@ fn snappy_reads_framed_and_raw_and_checks_sizes() {
 
 #[test]
 fn every_malformed_field_is_named() {
-    // length, attributes, timestamp, offset, key, value, header count
+    // A record's fields are, in order: length, attributes, timestamp, offset, key, value, header
+    // count.
     for (payload, field) in [
         (&[0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80][..], "length"),
         (&[0x01, 0, 0, 0, 0, 0, 0], "length"),

@@ -206,8 +206,8 @@ fn own_fixtures_are_readable() {
     }
 }
 
-/// Compressed bytes may vary with the codec version and with the flate2 backend. The records in
-/// them must not.
+/// Compressed bytes may vary with the codec version and with the flate2 backend, but the
+/// decompressed records must be the same.
 #[test]
 fn builder_output_matches_fixtures() {
     for case in Case::all().iter().filter(|case| case.compression().is_built_in()) {

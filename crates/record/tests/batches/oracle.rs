@@ -1,6 +1,6 @@
-//! Uses kafka-protocol's `records` module as an oracle, for both reading and writing. Not covered:
-//! repeated header keys (it collapses them), header keys that are not UTF-8, and the
-//! log-append-time flag (it drops it).
+//! Uses kafka-protocol's `records` module as an oracle, for both reading and writing. Three cases
+//! are not covered: repeated header keys (the oracle collapses them), header keys that are not
+//! UTF-8, and the log-append-time flag (the oracle drops it).
 
 use std::collections::BTreeMap;
 

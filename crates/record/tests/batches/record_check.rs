@@ -319,8 +319,8 @@ fn bad_batches_are_refused_with_reason() {
     assert!(all.len() > 50);
 }
 
-/// The cases above are built with these helpers. They prove nothing unless the helpers can also
-/// build valid batches.
+/// The invalid batches in the tests above are built with the `craft` helpers. Those tests prove
+/// nothing unless the same helpers can also build valid batches.
 #[test]
 fn helpers_also_build_valid_batches() {
     let timed = Raw {
@@ -364,8 +364,8 @@ fn decompression_bomb_is_refused_only_above_limit() {
     }
 }
 
-/// Other implementations read exactly one frame with its end mark. A decoder that stops early would
-/// not report the defect.
+/// Other LZ4 implementations read exactly one frame, including its end mark. A decoder that stops
+/// after the last record would not notice a missing end mark or trailing bytes.
 #[cfg(feature = "lz4")]
 #[test]
 fn lz4_missing_end_mark_or_trailing_bytes_refused() {
@@ -477,7 +477,7 @@ fn compacted_topic_requires_keys() {
 #[test]
 fn kafka_w1_only_wrong_max_timestamp_is_corrected() {
     let claiming = |max_ms: i64| with(&small(3), craft::MAX_TIMESTAMP, &max_ms.to_be_bytes());
-    // Older versions of sarama send every batch like this.
+    // Older versions of sarama send every batch with a max timestamp of -1.
     let untimed = with(&with_none(), craft::MAX_TIMESTAMP, &(-1_i64).to_be_bytes());
     let moved = with(&small(3), craft::FIRST_TIMESTAMP, &999_i64.to_be_bytes());
     for (sent, max_ms) in [

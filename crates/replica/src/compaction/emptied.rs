@@ -1,8 +1,8 @@
-//! Handles batches that compaction has emptied. Each keeps its header so that the log has no gaps,
-//! and adjacent ones are merged.
+//! Handles batches from which compaction has removed all records. Each such batch keeps its header,
+//! so that the log has no offset gaps, and adjacent emptied batches are merged into one.
 //!
-//! A follower's log may therefore end in the middle of a merged batch. It is then [sent only the
-//! remainder](rest).
+//! Replicas compact independently, so a follower's log may end in the middle of a batch that the
+//! leader has merged. The follower is then [sent only the remainder](rest) of that batch.
 
 use tidelog_types::mutant::{self, Mutant};
 use tidelog_types::{BatchInfo, Offset};
@@ -15,7 +15,8 @@ const MAX_OFFSET_DELTA: u64 = i32::MAX as u64;
 /// A header-only batch that replaces one or more emptied batches.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MergedHeader {
-    /// The new header. Until it is written, its size is still that of the first replaced batch.
+    /// The new header. Its size field still holds the size of the first replaced batch, until the
+    /// header is written.
     pub header: BatchInfo,
     /// The stored headers of the replaced batches.
     pub replaced: Vec<BatchInfo>,
@@ -32,8 +33,8 @@ pub struct RunMerger<'a> {
 }
 
 impl<'a> RunMerger<'a> {
-    /// Creates a merger with an empty run. Batches in `needed` are never merged, nor is a batch
-    /// that contains the log start in its middle.
+    /// Creates a merger with an empty run. Two kinds of batch are never merged: those in `needed`,
+    /// and a batch that begins before the log start.
     pub fn new(log_start: Offset, needed: &'a NeededStamps) -> Self {
         Self {
             log_start,
@@ -44,7 +45,8 @@ impl<'a> RunMerger<'a> {
     }
 
     /// Adds the next batch, which has no records left. `had_records` is true if this pass emptied
-    /// it. Returns the previous run if this batch cannot extend it.
+    /// it. If the batch cannot extend the current run, ends that run and returns its merged header,
+    /// if one must be written.
     pub fn emptied(&mut self, batch: &BatchInfo, had_records: bool) -> Option<MergedHeader> {
         let before = if self.can_extend(batch) { None } else { self.end() };
         self.run.push(*batch);
@@ -52,8 +54,8 @@ impl<'a> RunMerger<'a> {
         before
     }
 
-    /// Ends the current run, because the next batch has records or there is none. Returns the run
-    /// if it needs to be rewritten.
+    /// Ends the current run, because the next batch has records or there is no next batch. Returns
+    /// the run's merged header, or `None` if nothing needs to be rewritten.
     pub fn end(&mut self) -> Option<MergedHeader> {
         let replaced = std::mem::take(&mut self.run);
         let is_new = std::mem::take(&mut self.is_new);
@@ -70,8 +72,9 @@ impl<'a> RunMerger<'a> {
         Some(MergedHeader { header, replaced })
     }
 
-    /// True if `next` can extend the run. A run must not cross an epoch boundary, where a follower
-    /// may truncate, or drop stamps that a follower needs to rebuild producer state.
+    /// True if `next` can extend the run. A run must not cross a leader epoch boundary, because a
+    /// follower may truncate there. Merging also drops the producer ids and sequence numbers, so a
+    /// run must not include batches that a follower needs to rebuild producer state.
     fn can_extend(&self, next: &BatchInfo) -> bool {
         let (Some(first), Some(last)) = (self.run.first(), self.run.last()) else {
             return false;
@@ -86,8 +89,8 @@ impl<'a> RunMerger<'a> {
     }
 }
 
-/// Returns the part of an empty batch to send to a follower whose log ends inside it, at `from`.
-/// Returns `None` if the batch can be sent unchanged.
+/// If a follower's log ends at `from`, in the middle of an emptied batch, returns the part of the
+/// batch from that offset on. Returns `None` if the batch can be sent unchanged.
 pub fn rest(emptied: &BatchInfo, from: Offset) -> Option<BatchInfo> {
     let is_cut = emptied.base_offset < from && emptied.producer.is_none();
     (is_cut && !mutant::is_on(Mutant::SendWholeRuns)).then_some(BatchInfo {

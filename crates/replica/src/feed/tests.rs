@@ -222,7 +222,8 @@ fn fetches_over_read_budget_are_deferred() {
     assert_eq!(try_next(&mut feed, 3, Ok(on_disk())), None);
     assert_eq!((feed.next_fetch(), feed.next_wake()), (None, None));
 
-    // A batch larger than the per-read limit counts in full.
+    // If a read returns a batch larger than the per-read limit, the batch's full size counts
+    // against the read budget.
     feed.read(first, Ok(200));
     feed.read(second, Ok(0));
     assert_eq!(
@@ -273,7 +274,7 @@ fn high_watermark_in_response_is_not_repeated() {
     feed.progressed(id(1), ms(0));
     try_next(&mut feed, 1, Ok(in_memory(10)));
     assert_sends(&mut feed, ms(5), vec![response(1, Ok(with(10)))], &[]);
-    // No separate update is sent later either.
+    // Once a response has carried the high watermark, no separate update follows after the delay.
     feed.fetch(id(1), fetch(0));
     feed.progressed(id(1), ms(10));
     let (partition, fetch) = feed.next_fetch().unwrap();
@@ -291,7 +292,8 @@ fn high_watermark_missing_from_response_is_sent_separately() {
     feed.progressed(partition, ms(0));
     feed.tried(partition, fetch, Ok(in_memory(10)));
     assert_sends(&mut feed, ms(0), vec![response(1, Ok(with(10)))], &[1]);
-    // The response has no high watermark, is delayed, or does not exist yet.
+    // Three attempts that do not deliver the high watermark: an error response, a response that
+    // waits for a disk read, and no response at all.
     for attempt in [
         Err(ErrorCode::FencedLeaderEpoch),
         Ok(on_disk()),

@@ -242,7 +242,7 @@ fn request_drops_partitions_following_other_leaders() {
     };
     let replies = vec![
         (id(1), reply(Some(2), Some(2), Some(2))),
-        // This partition may not fetch now, but stays a member.
+        // This partition is not allowed to fetch now, but stays on the link.
         (id(2), reply(Some(2), None, Some(2))),
         (id(3), reply(Some(9), Some(9), Some(9))),
         (id(4), LinkReply::default()),
@@ -273,8 +273,8 @@ fn refused_partition_retries_after_delay() {
         link.take_queries(),
         [query(1, true, false), query(3, true, false)]
     );
-    // A partition that is refused later is not retried early, and one that is gone is not retried
-    // at all.
+    // After a later refusal, a partition waits the full delay again. A partition that has been
+    // removed is not retried at all.
     link.fetch_outcome(id(1), FetchOutcome::Refused, ms(70));
     link.fetch_outcome(id(2), FetchOutcome::Refused, ms(70));
     link.gone(&[id(2)]);

@@ -1,8 +1,9 @@
 //! Tracks which producers' state may have been dropped (R9).
 //!
-//! Kafka's clients continue their sequence however long they were idle. A leader may accept an
-//! unknown sequence only if it may have dropped that producer's state. For any other producer, an
-//! unknown sequence means that an earlier batch is missing.
+//! Kafka's clients continue their sequence numbers no matter how long they were idle. So if a
+//! leader may have dropped a producer's state, it has to accept a first batch with any sequence
+//! number. For any other unknown producer, a sequence number other than 0 means that an earlier
+//! batch is missing.
 
 use std::collections::VecDeque;
 
@@ -14,10 +15,11 @@ use super::ProducerChanges;
 /// integers.
 const FIRST_RESERVED_ID: u64 = 1 << 63;
 
-/// The highest producer id whose state may have been dropped. All lower ids may have been dropped
-/// too.
+/// The highest producer id whose state may have been dropped. The state of any lower id may have
+/// been dropped too.
 ///
-/// A log persists it among its producers, as a marker entry with a reserved id and no batches.
+/// The value is persisted with the log's producer states, as a marker entry that has a reserved id
+/// and no batches.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct ForgottenIds(Option<ProducerId>);
 

@@ -108,7 +108,8 @@ fn kafka_w18_r9_forgotten_producer_continues() {
     }
 }
 
-/// Kafka's clients track sequences by topic name.
+/// Kafka's clients track sequence numbers by topic name, so they continue their sequence in a topic
+/// that was deleted and recreated.
 #[test]
 fn kafka_w18_r9_producer_continues_in_recreated_topic() {
     let mut table = ProducerTable::default();
@@ -129,7 +130,8 @@ fn kafka_w18_r9_batch_before_first_known_is_refused() {
     table.replay(&batch(40, 2, stamp(7, 0, 8)), Duration::ZERO);
     let missing = SequenceCheck::Refused(ErrorCode::OutOfOrderSequenceNumber);
     assert_eq!(table.check(stamp(7, 0, 6), 2, KAFKAS), missing);
-    // That also holds once more batches were stored than are remembered.
+    // The earlier batch is still refused as out of order after more batches have been stored than
+    // the table remembers.
     let mut later = table.clone();
     for n in 1..7 {
         later.replay(
@@ -138,8 +140,8 @@ fn kafka_w18_r9_batch_before_first_known_is_refused() {
         );
     }
     assert_eq!(later.check(stamp(7, 0, 6), 2, KAFKAS), missing);
-    // A producer that would have started a new epoch leaves no gaps, so its batch was stored and
-    // has since been deleted.
+    // A producer that bumps its epoch when its state is dropped leaves no gaps in its sequence. So
+    // its earlier batch must have been stored, and deleted since.
     let stored = SequenceCheck::Refused(ErrorCode::DuplicateSequenceNumber);
     assert_eq!(table.check(stamp(7, 0, 6), 2, OURS), stored);
 }

@@ -27,7 +27,7 @@ fn ids(of: &[u32]) -> Vec<BrokerId> {
     of.iter().map(|n| id(*n)).collect()
 }
 
-/// Brokers 1 to 3, each registered with ten times its id as epoch.
+/// Returns the broker epochs of brokers 1 to 3, which are 10, 20 and 30.
 fn alive() -> BTreeMap<BrokerId, BrokerEpoch> {
     (1..=3).map(|n| (id(n), BrokerEpoch(u64::from(n) * 10))).collect()
 }
@@ -304,13 +304,14 @@ fn r9_duplicate_check_precedes_isr_check() {
             ..
         }
     ));
-    // Stored and not committed: indeterminate.
+    // The batch is stored but not committed, so its retry gets an error that leaves the outcome
+    // open.
     assert_eq!(
         code(leader.append(&stamped(1), T0)),
         ErrorCode::NotEnoughReplicasAfterAppend
     );
-    // New batches get the ISR error. So does the one after the gap, which will be in order once the
-    // other is accepted.
+    // A new batch gets NOT_ENOUGH_REPLICAS. So does the batch after it, instead of a sequence
+    // error, because it will be in order once the first is accepted.
     assert_eq!(code(leader.append(&stamped(2), T0)), ErrorCode::NotEnoughReplicas);
     assert_eq!(code(leader.append(&stamped(3), T0)), ErrorCode::NotEnoughReplicas);
     assert_eq!(leader.log().log_end(), Offset(2));

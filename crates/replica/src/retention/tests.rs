@@ -210,8 +210,8 @@ fn next_check_is_at_earliest_expiry() {
     assert_eq!(start(&young, bounds(0, 50), bytes(3 * MIB)), None);
 }
 
-/// Applies retention repeatedly until nothing more is deleted, and compares the result batch by
-/// batch with what may and what must be deleted.
+/// Applies retention to random logs until nothing more is deleted. Then checks batch by batch that
+/// nothing was deleted too early, and that everything due for deletion is gone.
 #[test]
 fn deletes_neither_too_much_nor_too_little() {
     let mut seed = 7_u64;
@@ -222,7 +222,7 @@ fn deletes_neither_too_much_nor_too_little() {
         (seed >> 33) % below
     };
     for round in 0..20_000 {
-        // (offset, appended, bytes) of each batch, in order; some end an interval.
+        // Each batch is (offset, append time, size in bytes, whether it ends an interval).
         let (mut batches, mut append_ms) = (Vec::new(), 0);
         for base in 0..draw(20) {
             append_ms += draw(10) as i64;
@@ -321,7 +321,7 @@ fn partitions_are_checked_only_when_due() {
     assert!(schedule.is_due(0));
     assert_eq!(taken(&mut schedule, 49), Some(a));
     assert_eq!(schedule.take_due(49), None);
-    // Only the first of these partitions has a size trigger.
+    // Only `b` has a log size that triggers a check, and its log is still one byte short of it.
     schedule.moved(b, 899);
     schedule.moved(c, u64::MAX - 1);
     assert!(!schedule.is_due(49));

@@ -1,4 +1,5 @@
-//! The metadata that a process has applied: the image, its index, and a digest of its contents.
+//! The cluster metadata that a broker process has applied: the metadata image, its log index, and a
+//! digest of its contents.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -78,8 +79,8 @@ impl AppliedMetadata {
     }
 }
 
-/// Folds the digests of `parts` into `before`. A cached digest is valid while the part is the same
-/// `Arc`.
+/// Combines the digests of `parts` with the digest `before`. A part's cached digest is reused as
+/// long as the part is still the same `Arc`.
 fn parts<K: Ord + Copy, V: std::fmt::Debug>(
     before: u64,
     known: &mut BTreeMap<K, (Arc<V>, u64)>,
@@ -148,7 +149,8 @@ mod tests {
             after,
             "what comes behind the snapshot is replayed"
         );
-        // Apply the same change to a different image. The unchanged parts affect the digest too.
+        // Apply the same change to an image that differs elsewhere. The digest must differ too,
+        // because it also covers the parts that the change did not touch.
         let mut changes = saved.snapshot.changes.iter_mut();
         let known = changes.find(|change| matches!(change, Change::Broker(_)));
         *known.unwrap() = broker(1, true);

@@ -18,8 +18,8 @@ use crate::disk::{Batch, Write};
 
 /// Interval between checks for a log that needs compaction.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// Maximum number of keys in a pass's offset map. Smaller than the key space, so that some passes
-/// run out of room.
+/// Maximum number of keys in a compaction pass's offset map. It is smaller than the workload's
+/// number of keys, so that the map fills up in some passes.
 const MAX_KEYS: usize = 10;
 
 /// Compaction state of this process's logs. At most one pass runs at a time.
@@ -28,7 +28,8 @@ pub(super) struct Compaction {
     logs: BTreeMap<TopicIdPartition, CleanerState>,
     check_at: Duration,
     is_running: bool,
-    /// A finished pass and the number of its last write, which may not be durable yet.
+    /// A finished compaction pass whose writes may not be durable yet, with the sequence number of
+    /// its last disk write.
     written: Option<(u64, Pass)>,
 }
 
@@ -44,7 +45,8 @@ pub(crate) struct Pass {
 }
 
 impl Process {
-    /// Starts a pass over the first log that is worth compacting.
+    /// Completes the previous compaction pass once its writes are durable. Then starts a pass over
+    /// the first log that is worth compacting.
     pub(super) fn tick_compaction(&mut self, context: &mut Context) {
         if let Some((writes, pass)) = self.compaction.written.take() {
             if !self.disk.has_synced(writes) {
@@ -54,7 +56,8 @@ impl Process {
             let cleaned = self.compaction.logs.entry(pass.partition).or_default();
             cleaned.done(&pass.settled, &pass.newest, pass.left);
         }
-        // A pass reads from the disk, so the previous pass's replacements must have been written.
+        // A pass reads from the disk, so it may start only after the previous pass's compacted
+        // batches have been written.
         let is_written = !self.disk.may_write() && !self.disk.is_held_up();
         if self.compaction.check_at > context.now || self.compaction.is_running || !is_written {
             return;
@@ -72,7 +75,8 @@ impl Process {
         }
     }
 
-    /// Reports to the replica the offset below which its log has been compacted for long enough.
+    /// Tells the replica the offset below which its log has held no superseded record for
+    /// `delete.retention.ms`. The replica needs no tombstones below that offset.
     fn age_compacted(&mut self, id: TopicIdPartition, context: &mut Context) {
         let (Some(policy), Some(now_ms)) = (self.compaction_of(id), self.expiry_ms(context)) else {
             return;
@@ -136,8 +140,8 @@ impl Process {
         })
     }
 
-    /// Runs the write phase of a pass, some time after the read. Only batches that are still in the
-    /// log are replaced.
+    /// Runs the write phase of a compaction pass, some time after its read phase. Only batches that
+    /// are still in the log are replaced.
     pub(super) fn compact(&mut self, mut pass: Pass, context: &mut Context) {
         self.compaction.is_running = false;
         let id = pass.partition;
@@ -173,7 +177,8 @@ impl Process {
     }
 }
 
-/// Returns the replacements for batches that lose records or are merged.
+/// Returns the compacted form of each batch that loses records. Adjacent batches that lose all
+/// their records are merged into one empty header.
 fn rewritten(
     read: &[Batch],
     newest: &OffsetMap,

@@ -1,4 +1,5 @@
-//! Drives the metadata leader's failure detector and upkeep, and creates the run's topics.
+//! The simulated controller, which runs on the metadata leader. It drives the failure detector and
+//! the periodic maintenance (`Upkeep`), and creates the run's topics.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -31,14 +32,14 @@ use crate::world::VOTERS;
 
 /// Timeout for the controller's proposals.
 const PROPOSE_TIMEOUT: Duration = Duration::from_secs(5);
-/// Interval at which the simulated operator requests a missing topic.
+/// Interval at which the simulated operator checks for a missing topic and requests its creation.
 const OPERATOR_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Controller state for one term of metadata leadership.
 pub(super) struct Controller {
     term: u64,
     detector: FailureDetector,
-    /// Dials in flight, by dial id.
+    /// The failure detector's connection probes ("dials") that are in flight, by dial id.
     dials: BTreeMap<u64, PendingDial>,
     upkeep: Upkeep,
     purge_progress: PurgeProgress,
@@ -62,7 +63,7 @@ impl Process {
         self.operate(context);
     }
 
-    /// Updates the broker sessions after an image change.
+    /// Updates the failure detector's broker sessions after the metadata image has changed.
     pub(super) fn follow_sessions(&mut self, context: &Context) {
         let now = self.local(context);
         let image = &self.applied.image;
@@ -71,8 +72,8 @@ impl Process {
         }
     }
 
-    /// Handles a broker's heartbeat. If the broker was not reached recently, the response waits for
-    /// a dial.
+    /// Handles a broker's heartbeat. If this leader has not reached that broker recently, it first
+    /// probes the broker with a connection attempt, and responds when the probe ends.
     pub(super) fn heartbeat(
         &mut self,
         handle: Handle,
@@ -114,7 +115,8 @@ impl Process {
         let image = &self.applied.image;
         let answer = HeartbeatReply::of(image, beat.incarnation, is_reached, since_quorum_ack);
         let now = self.local(context);
-        // Voters count even before they are registered.
+        // Use at least the number of voters as the cluster size, because voters exist even before
+        // they have registered as brokers.
         let brokers = self.applied.image.unfenced().max(VOTERS);
         let mut time = None;
         if let Some(controller) = self.controller.as_mut().filter(|_| answer.keeps_session()) {
@@ -141,7 +143,7 @@ impl Process {
         }
     }
 
-    /// Handles the result of a dial.
+    /// Handles the result of a connection probe ("dial") to another broker.
     pub(super) fn dialled(&mut self, id: u64, refused: bool, context: &mut Context) {
         if self.raft.dialled(id, !refused, context) || self.reach_dialled(id, !refused, context) {
             return;
@@ -155,7 +157,7 @@ impl Process {
         }
     }
 
-    /// Handles the outcome of an upkeep command.
+    /// Handles the outcome of a maintenance command that `Upkeep` proposed.
     pub(super) fn upkeep_ended(&mut self, term: u64, is_accepted: bool, context: &Context) {
         let now = self.local(context);
         if let Some(controller) = self.controller.as_mut().filter(|known| known.term == term) {
@@ -184,7 +186,7 @@ impl Process {
             match duty {
                 DetectorAction::Dial(dial) => {
                     let id = context.fresh();
-                    // Earlier dials to this broker have been abandoned.
+                    // Forget earlier probes of this broker. The detector has given up on them.
                     controller.dials.retain(|_, known| known.broker != dial.broker);
                     controller.dials.insert(id, dial);
                     context.dial(self.address, dial.broker.broker, id);
@@ -232,9 +234,9 @@ impl Process {
         }
     }
 
-    /// Plays the operator. Once all brokers are active, it creates the user topics one by one, so
-    /// that every broker gets replicas. It then restores deleted topics and requests the newest
-    /// feature level, which the brokers may support by then.
+    /// Acts as the cluster's operator. Once all brokers are active, so that each of them gets
+    /// replicas, it creates the user topics one by one. It then restores deleted topics, and keeps
+    /// requesting the newest feature level in case all brokers now support it.
     fn operate(&mut self, context: &mut Context) {
         let Some(controller) = &mut self.controller else {
             return;
@@ -292,8 +294,9 @@ fn topic_to_restore(image: &ClusterImage, context: &Context) -> Option<TopicId> 
     image.deleted_topics().find(is_due).map(|topic| topic.id)
 }
 
-/// Chooses the placement start so that metadata and data fail independently. The first partition's
-/// leader is not the metadata leader, and as few of its replicas as possible are voters.
+/// Chooses where replica placement starts, so that a scenario can fail the metadata quorum and the
+/// data independently. The first partition's leader is not the metadata leader, and as few of its
+/// replicas as possible are on voters.
 fn apart_from_metadata(topic: &TopicSpec, metadata_leader: BrokerId, config: &Config) -> u64 {
     let brokers: Vec<_> = config.broker_ids().collect();
     let voters = &brokers[..VOTERS.min(brokers.len())];

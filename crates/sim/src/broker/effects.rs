@@ -236,8 +236,8 @@ impl Process {
         }
     }
 
-    /// The log start is committed, so no record below it can reappear. Responds to the deletions
-    /// waiting for that.
+    /// Responds to the `DeleteRecords` requests that were waiting for `log_start` to be committed.
+    /// No record below that offset can reappear now.
     fn start_committed(&mut self, id: TopicIdPartition, log_start: Offset, context: &mut Context) {
         let Some(partition) = self.replicas.get_mut(&id) else {
             return;
@@ -297,8 +297,8 @@ impl Process {
         }
     }
 
-    /// Rebuilds the producer state from a range of the log (P25). The result is delivered later, to
-    /// model a thread that reads while the replica keeps running.
+    /// Rebuilds the producer state by scanning a range of the log (P25). The result is delivered by
+    /// a later timer, to model a background thread that reads while the replica keeps running.
     pub(super) fn rebuild(&mut self, mut rebuild: Rebuild, context: &mut Context) {
         let Some(states) = rebuild.found.take() else {
             rebuild.found = Some(self.scan(rebuild.partition, rebuild.from, rebuild.until));
@@ -340,7 +340,8 @@ impl Process {
         }
     }
 
-    /// Records in the history the state that a replica has derived from its log.
+    /// Records the replica's leader-epoch cache and producer state in the history, so that the
+    /// checker can compare them with the log.
     pub(super) fn note_derived(&self, id: TopicIdPartition, context: &mut Context) {
         if let Some(partition) = self.replicas.get(&id) {
             let log = partition.replica.log();
@@ -354,7 +355,7 @@ impl Process {
     }
 }
 
-/// Returns the error for a produce that was appended but may or may not survive.
+/// Returns the error for a produce request whose batch was appended but may still be lost.
 pub(super) fn indeterminate(what: &str) -> Refusal {
     Refusal::new(ErrorCode::NotEnoughReplicasAfterAppend, what)
 }

@@ -87,7 +87,7 @@ impl Process {
         self.flush_session_soon(handle, context);
     }
 
-    /// Wakes the followers whose fetches are parked at a partition.
+    /// Wakes the followers whose fetches are waiting for new data in this partition.
     pub(super) fn wake_followers(&mut self, id: TopicIdPartition, context: &mut Context) {
         let Some(partition) = self.replicas.get_mut(&id) else {
             return;
@@ -101,7 +101,7 @@ impl Process {
         }
     }
 
-    /// Schedules a progress message after a partition's high watermark moved.
+    /// Schedules a message that tells a follower about the partition's new high watermark.
     pub(super) fn progressed(&mut self, handle: Handle, id: TopicIdPartition, context: &mut Context) {
         if let Some(session) = self.followers.get_mut(&handle) {
             session.feed.progressed(id, context.now);

@@ -18,7 +18,8 @@ use crate::network::Handle;
 /// Maximum time that a commit waits for replication.
 const REPLICATE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// One shard for each partition of the offsets topic that this broker leads.
+/// The group coordinators on this broker. There is one, called a shard, for each partition of the
+/// offsets topic that the broker leads.
 #[derive(Default)]
 pub(super) struct Groups {
     pub(super) shards: BTreeMap<PartitionIndex, Shard>,
@@ -33,8 +34,8 @@ pub(crate) fn partition_of(group: &GroupId, partitions: u32) -> PartitionIndex {
 }
 
 impl Process {
-    /// Starts a shard for an offsets partition that this broker has begun to lead at offset
-    /// `start`.
+    /// Starts the group coordinator (shard) for a partition of the offsets topic. This broker has
+    /// just become the partition's leader, with its epoch starting at offset `start`.
     pub(super) fn lead_groups(
         &mut self,
         id: TopicIdPartition,
@@ -56,7 +57,8 @@ impl Process {
         self.shard_soon(id, context);
     }
 
-    /// Stops the shard of a partition that this broker no longer leads.
+    /// Stops the group coordinator (shard) of an offsets partition that this broker no longer
+    /// leads.
     pub(super) fn resign(&mut self, id: TopicIdPartition, context: &mut Context) {
         if id.topic_id == context.config.offsets_topic.id
             && let Some(mut shard) = self.groups.shards.remove(&id.partition)
@@ -65,8 +67,9 @@ impl Process {
         }
     }
 
-    /// Updates the groups' view of the topics. The view must be as recent as any leadership from
-    /// the same image.
+    /// Passes the topics in `image` to the group coordinators. Call this before applying the
+    /// image's leader changes, so that a new coordinator does not start with an older list of
+    /// topics.
     pub(super) fn note_topics(&mut self, image: &ClusterImage, context: &mut Context) {
         let deleted = image
             .deleted_topics()
@@ -198,7 +201,8 @@ impl Process {
         request
     }
 
-    /// Returns a committed offset. A member is fenced as it is for a commit.
+    /// Returns a group's committed offset. If the caller is a member, its epoch is checked in the
+    /// same way as for a commit.
     pub(super) fn committed(
         &mut self,
         group: &GroupId,

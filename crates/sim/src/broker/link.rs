@@ -31,7 +31,8 @@ impl LeaderStream {
 }
 
 impl Process {
-    /// Queues work for a followed partition on the link to its leader.
+    /// Queues a fetch or a durability report for a partition that this broker follows. It is sent
+    /// on the replication stream (link) to the partition's leader.
     pub(super) fn notify_leader(&mut self, id: TopicIdPartition, work: LinkWork, context: &mut Context) {
         let partition = self.replicas.get(&id);
         let Some(leader) = partition.and_then(|partition| partition.replica.follows()) else {
@@ -47,7 +48,8 @@ impl Process {
         self.advance_link(leader, context);
     }
 
-    /// Runs the due work on every link.
+    /// Advances each replication stream (link) to a leader: opens or closes it, and sends its
+    /// heartbeats when due.
     pub(super) fn advance_links(&mut self, context: &mut Context) {
         let leaders: Vec<_> = self.links.keys().copied().collect();
         for leader in leaders {
@@ -98,7 +100,7 @@ impl Process {
         }
     }
 
-    /// Sends everything that is pending in one message.
+    /// Sends all pending fetches and reports for this leader in one message.
     pub(super) fn flush_link(&mut self, leader: BrokerId, context: &mut Context) {
         let Some(stream) = self.links.get_mut(&leader) else {
             return;
@@ -161,7 +163,8 @@ impl Process {
             }
         }
         for (id, progress) in progress {
-            // A progress report is not a fetch response. The fetch stays parked at the leader.
+            // A progress report is not a response to the follower's fetch, which keeps waiting at
+            // the leader. So no fetch outcome is reported to the link.
             if self.follows_on(leader, id) {
                 let _ = self.take_fetched(id, progress.leader_epoch, progress.into(), context);
             }

@@ -32,11 +32,13 @@ pub(super) enum Purpose {
     Leave,
     Isr(TopicIdPartition, IsrProposal),
     ProducerIds,
-    /// The metadata leader's upkeep, in the given term.
+    /// A periodic maintenance command of the metadata leader, proposed in the given term.
     Upkeep(u64),
-    /// A fencing by the metadata leader. It is proposed again while the reason persists.
+    /// The metadata leader fences a broker, in the given term. The command is proposed again for as
+    /// long as the reason persists.
     Fencing(u64, BrokerIncarnation, FenceReason),
-    /// An operator's command. The outcome is ignored, because the operator checks the state again.
+    /// A command of the simulated operator. Its outcome is ignored, because the operator looks at
+    /// the metadata again later.
     Operator,
 }
 
@@ -53,14 +55,15 @@ struct PendingProposal {
     response_deadline: Duration,
 }
 
-/// The recipient of an entry's outcome.
+/// The proposer of a metadata log entry, to whom its outcome is sent.
 #[derive(Debug, Clone, Copy)]
 enum Origin {
     Local(u64),
     Remote(Address, u64),
 }
 
-/// This broker's own proposals, and those that it accepted as the leader.
+/// Pending metadata proposals: those that this broker made (`own`), and those that it appended as
+/// the metadata leader (`taken`).
 #[derive(Default)]
 pub(super) struct Proposals {
     own: BTreeMap<u64, PendingProposal>,
@@ -115,7 +118,8 @@ impl Process {
         );
     }
 
-    /// Proposes to mark a broker's disk state. Returns false if the broker is unknown.
+    /// Proposes a command that marks a broker's disk as slow or healthy. Returns false if the
+    /// broker is unknown.
     pub(crate) fn mark_disk(&mut self, broker: BrokerId, disk: DiskPace, context: &mut Context) -> bool {
         let Some(epoch) = self.applied.image.broker(broker).map(|known| known.epoch) else {
             return false;
@@ -198,9 +202,10 @@ impl Process {
         self.propose_here(command, Origin::Remote(from, id), context)
     }
 
-    /// Appends a command if this broker is the leader. A command that another broker does not
-    /// support is dropped. It came from an operator or from the leader itself, and both will check
-    /// again.
+    /// Appends a command to the metadata log if this broker is the metadata leader. A command that
+    /// some broker's version does not support is dropped. That is safe because such a command comes
+    /// from the operator or from the leader itself, and both propose it again if it is still
+    /// needed.
     fn propose_here(
         &mut self,
         command: &Arc<Command>,
@@ -271,7 +276,8 @@ impl Process {
         }
     }
 
-    /// Applies the entries after the snapshot that the previous incarnation knew to be committed.
+    /// After a restart, applies the log entries that follow the snapshot and were known to be
+    /// committed before the restart.
     pub(super) fn restore(&mut self, context: &mut Context) {
         let index = self.applied.index;
         let last = self.raft.committed(index);
@@ -358,8 +364,8 @@ impl Process {
         }
     }
 
-    /// Records a command's changes in the history. Called once, by the first broker that applies
-    /// it.
+    /// Records a metadata command's changes in the history. Called once per command, by the first
+    /// broker that applies it.
     fn record_changes(&self, index: u64, command: &Command, changes: &[Change], context: &mut Context) {
         let seen = &mut context.history.stats;
         if matches!(command, Command::FenceBroker(_)) && !changes.is_empty() {

@@ -1,16 +1,16 @@
-//! A simulated broker process: the drivers around the pure crates, running on a simulated disk,
-//! network and clock.
+//! A simulated broker process. It drives the same I/O-free state machines as the real broker, but
+//! on a simulated disk, network and clock.
 //!
-//! Each driver takes the same steps, in the same order, as its namesake in the real broker. Only
-//! the waiting is replaced by events. A process lives from a start to a crash or stop. Its disks
-//! outlive it.
+//! Each module here takes the same steps, in the same order, as the real broker's module of the
+//! same name. Only the waiting is replaced by simulation events. A process lives from its start
+//! until it crashes or stops. Its disks outlive it.
 //!
 //! - `metadata`: proposals, and applying the metadata log
 //! - `applied`: the applied metadata state
-//! - `registration`: the broker's own session
+//! - `registration`: the broker's own session with the metadata leader
 //! - `controller`: the metadata leader's duties
 //! - `reach`: reachability of other brokers
-//! - `replicas`: applying images to replicas
+//! - `replicas`: applying metadata images to replicas
 //! - `effects`: performing replica effects
 //! - `storage`: disk writes and syncs
 //! - `retention`: deletion by age or size
@@ -77,19 +77,20 @@ pub(crate) enum Timer {
     MetadataSynced,
     Write,
     Synced,
-    /// Applies the latest image and this broker's serving state to the replicas.
+    /// Applies the latest metadata image to the replicas, along with whether this broker may serve
+    /// requests.
     Follow,
     FlushLink(BrokerId),
     FlushSession(Handle),
     /// A disk read for a follower completes.
     FollowerRead(Box<LateRead>),
-    /// Rechecks a partition's parked fetches.
+    /// Rechecks the consumer fetches that are waiting for new records in a partition.
     WakeReaders(TopicIdPartition),
     /// A disk read for a consumer completes.
     Read(Box<PendingRead>),
     /// Scans a log range for its producers, or delivers the result of the scan.
     Rebuild(Box<Rebuild>),
-    /// A compaction pass finishes its read phase.
+    /// A compaction pass has finished reading, and now writes its result.
     Compact(Box<Pass>),
     Shard(PartitionIndex),
 }
@@ -135,7 +136,7 @@ pub(crate) struct Disks {
     pub(crate) metadata: MetadataDisk,
 }
 
-/// One incarnation of a broker.
+/// A running broker process, from its start until it crashes or stops.
 pub(crate) struct Process {
     pub(crate) address: Address,
     broker: BrokerId,
@@ -157,7 +158,7 @@ pub(crate) struct Process {
     groups: Groups,
     producer_ids: ProducerIds,
     uses: BTreeMap<Handle, ConnectionUse>,
-    /// The broker incarnation that last sent a heartbeat on each session stream.
+    /// For each session stream, the broker id and broker epoch in its most recent heartbeat.
     registrations_of_sessions: BTreeMap<Handle, BrokerIncarnation>,
     is_writing: bool,
     /// True while the disk is slow.
@@ -312,7 +313,7 @@ impl Process {
         self.raft.has_settled_voter(node)
     }
 
-    /// Records the derived state of every replica in the history.
+    /// Records every replica's leader-epoch cache and producer state in the history.
     pub(crate) fn note_everything_derived(&self, context: &mut Context) {
         for id in self.replicas.keys() {
             self.note_derived(*id, context);
@@ -367,7 +368,8 @@ impl Process {
         context.wall_ms().saturating_add(self.ahead_ms)
     }
 
-    /// Returns the timestamp that this broker puts on data with a retention time.
+    /// Returns the wall clock timestamp for data that expires by age. If this broker's clock and
+    /// the cluster's disagree, the later time is used.
     fn stamp_ms(&self, context: &Context) -> i64 {
         let clock = &self.cluster_clock;
         clock.stamp_ms(self.wall_ms(context), self.local(context))
@@ -378,7 +380,8 @@ impl Process {
         clock.append_ms(self.wall_ms(context), self.local(context))
     }
 
-    /// Returns the time against which this broker checks expiry, if it is known.
+    /// Returns the current time for deciding whether data has expired. `None` until the broker has
+    /// learned the cluster time.
     pub(crate) fn expiry_ms(&self, context: &Context) -> Option<i64> {
         let clock = &self.cluster_clock;
         clock.expiry_ms(self.wall_ms(context), self.local(context))

@@ -15,7 +15,7 @@ pub(super) struct Partition {
     pub(super) replica: Replica,
     /// Produces that wait for the high watermark, sorted by end offset.
     pub(super) waiters: Vec<Waiter>,
-    /// Deletions that wait for their log start to be committed.
+    /// `DeleteRecords` requests that wait for their new log start offset to be committed.
     pub(super) deletions: Vec<Deletion>,
     /// Consumer fetches that wait for the high watermark to move.
     pub(super) parked: Vec<ParkedFetch>,
@@ -83,7 +83,8 @@ impl Partition {
         self.waiters.insert(at, waiter);
     }
 
-    /// Removes and returns the produces that the high watermark covers.
+    /// Removes and returns the waiting produce requests whose records lie entirely below the high
+    /// watermark `end`.
     pub(super) fn reached(&mut self, end: Offset) -> Vec<Waiter> {
         let count = self.waiters.partition_point(|waiter| waiter.end <= end);
         self.waiters.drain(..count).collect()

@@ -159,7 +159,8 @@ impl Process {
         });
     }
 
-    /// Appends a coordinator's records in its leader epoch. Returns their end offset.
+    /// Appends a group coordinator's records, provided that this broker is still the leader in
+    /// `epoch`. Returns the offset after the last record.
     pub(super) fn append_records(
         &mut self,
         id: TopicIdPartition,

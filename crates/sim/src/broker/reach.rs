@@ -1,5 +1,6 @@
-//! Reachability of other brokers. Drives [`tidelog_cluster::reachability`] for this broker's own
-//! calls, and for the sessions that it keeps as the metadata leader.
+//! Tracks whether other brokers are reachable, using [`tidelog_cluster::reachability`]. This covers
+//! this broker's own calls and, while it is the metadata leader, the brokers that send it
+//! heartbeats.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -28,12 +29,12 @@ pub(super) struct PendingHeartbeat {
 /// A process's reachability state.
 #[derive(Debug, Default)]
 pub(super) struct Reach {
-    /// Time of the last successful dial to each broker.
+    /// Time of the last successful connection probe ("dial") to each broker.
     reached: BTreeMap<BrokerId, Duration>,
     failed_calls: FailedCalls,
     probe_at: Duration,
     reports: Reports,
-    /// Dials in flight, by dial id.
+    /// Connection probes ("dials") in flight, by dial id.
     dials: BTreeMap<u64, ReachDial>,
 }
 
@@ -41,12 +42,13 @@ pub(super) struct Reach {
 struct ReachDial {
     broker: BrokerId,
     by: Duration,
-    /// The heartbeat that waits for this dial. `None` if the dial follows a failed call.
+    /// The heartbeat whose response waits for this probe. `None` if the probe was started because a
+    /// call to the broker failed.
     beat: Option<PendingHeartbeat>,
 }
 
 impl Reach {
-    /// Returns the brokers that heartbeats report as unreachable.
+    /// Returns the brokers that this broker cannot reach. It reports them in its heartbeats.
     pub(super) fn unreachable(&self) -> Vec<BrokerId> {
         self.failed_calls.unreachable()
     }
@@ -58,8 +60,9 @@ impl Reach {
 }
 
 impl Process {
-    /// Returns whether this broker and most others can reach the heartbeat's sender. `None` if the
-    /// sender must be dialled first.
+    /// Returns whether the heartbeat's sender is reachable, both from this broker and according to
+    /// most other brokers. Returns `None` if that is not known yet; a connection probe to the
+    /// sender is then started.
     pub(super) fn is_reached(
         &mut self,
         beat: PendingHeartbeat,
@@ -88,7 +91,8 @@ impl Process {
         context.dial(self.address, broker, id);
     }
 
-    /// Handles the result of a dial. Returns false if it was not a reachability dial.
+    /// Handles the result of a connection probe. Returns false if this module did not start that
+    /// probe.
     pub(super) fn reach_dialled(&mut self, id: u64, is_reached: bool, context: &mut Context) -> bool {
         let Some(dialling) = self.reach.dials.remove(&id) else {
             return false;
@@ -110,7 +114,7 @@ impl Process {
         }
     }
 
-    /// Times out slow dials, and dials the brokers to which calls have failed.
+    /// Times out slow connection probes, and probes the brokers to which calls have failed.
     pub(super) fn tick_reach(&mut self, context: &mut Context) {
         let now = context.now;
         while let Some(entry) = self.reach.dials.first_entry()

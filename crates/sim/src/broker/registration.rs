@@ -22,12 +22,13 @@ const OPEN_TIMEOUT: Duration = Duration::from_secs(2);
 /// This broker's registration state.
 #[derive(Debug)]
 pub(super) struct Registration {
-    /// Runs on this process's own clock.
+    /// The session state machine. Its times are measured on this process's own drifting clock.
     session: BrokerSession,
     /// The last known metadata leader.
     leader: Option<BrokerId>,
     stream: Option<Stream>,
-    /// Earliest time for the next stream to this leader. A different leader may be tried at once.
+    /// A metadata leader, and the earliest time at which a new stream to it may be opened. A stream
+    /// to a different leader may be opened at once.
     open_at: Option<(BrokerId, Duration)>,
     draining: bool,
     leaving: bool,
@@ -40,7 +41,7 @@ struct Stream {
     leader: BrokerId,
     open_by: Duration,
     is_open: bool,
-    /// Runs on this process's own clock.
+    /// The heartbeat schedule. Its times are measured on this process's own drifting clock.
     heartbeats: Heartbeats,
 }
 
@@ -57,7 +58,8 @@ impl Registration {
         }
     }
 
-    /// Returns the epoch of the current registration. `None` while the broker is not registered.
+    /// Returns the broker epoch of this broker's current registration. `None` while the broker is
+    /// not registered.
     pub(super) fn epoch(&self) -> Option<BrokerEpoch> {
         self.session.epoch()
     }
@@ -74,7 +76,8 @@ impl Process {
         self.registration.left
     }
 
-    /// True if the image shows this incarnation of the broker, not an earlier one, as unfenced.
+    /// True if the image shows this broker as unfenced under its current broker epoch, rather than
+    /// under an earlier registration.
     pub(crate) fn is_unfenced_in(&self, image: &ClusterImage) -> bool {
         let incarnation = self.incarnation();
         incarnation.is_some_and(|incarnation| image.is_unfenced_as(incarnation))
@@ -130,7 +133,8 @@ impl Process {
         }
     }
 
-    /// Moves away every leadership that another broker can take (R11).
+    /// Starts a controlled shutdown, which moves this broker's partition leaderships to other
+    /// brokers wherever possible (R11).
     pub(super) fn drain(&mut self, context: &mut Context) {
         if self.registration.draining {
             return;
@@ -260,8 +264,8 @@ impl Process {
         }
     }
 
-    /// Pauses before the next stream is opened, because a metadata leader without a quorum closes
-    /// every stream at once.
+    /// Handles the close of the session stream. The next stream is opened only after a pause,
+    /// because a metadata leader without a quorum closes every new stream immediately.
     pub(super) fn session_closed(&mut self, context: &Context) {
         if let Some(stream) = self.registration.stream.take() {
             self.registration.open_at = Some((stream.leader, context.now + RETRY));

@@ -1,4 +1,5 @@
-//! This broker's replicas: recovery, applying images, fencing and serving.
+//! Manages this broker's replicas: recovers them from disk, applies metadata images to them, and
+//! stops serving while the broker is fenced.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -23,7 +24,7 @@ const DERIVED_INTERVAL: Duration = Duration::from_secs(10);
 /// State shared by all replicas of the broker.
 #[derive(Debug, Default)]
 pub(super) struct Manager {
-    /// Determines whether acknowledgements and reads are served (R3).
+    /// Determines whether this broker may acknowledge writes and serve reads (R3).
     serving: ServingState,
     pub(super) applied: AppliedImage,
     /// The broker epoch that was last passed to the replicas.
@@ -86,8 +87,8 @@ impl Process {
         })
     }
 
-    /// Schedules an update of the replicas after the metadata or this broker's registration
-    /// changed.
+    /// Schedules an update of the replicas. Called after the cluster metadata or this broker's
+    /// registration has changed.
     pub(super) fn follow_soon(&mut self, context: &mut Context) {
         if self.manager.is_following {
             return;

@@ -25,8 +25,8 @@ impl Process {
         }
     }
 
-    /// Schedules a check for the logs of topics whose retention settings differ from the previous
-    /// image.
+    /// Schedules a retention check for each partition that this broker leads, if its topic's
+    /// retention settings in `image` differ from those in the previous image.
     pub(super) fn note_retention(&mut self, image: &ClusterImage) {
         let Some(before) = self.manager.applied.image() else {
             return;

@@ -115,8 +115,8 @@ impl Process {
         self.read_later(pending, context);
     }
 
-    /// A read from memory completes at once. A disk read completes later, and its result may be
-    /// handled later still.
+    /// Simulates the latency of a read. Most reads hit memory and complete at once. The others go
+    /// to disk and complete later, and handling their result may be delayed further.
     fn read_later(&mut self, read: PendingRead, context: &mut Context) {
         let random = &mut context.random;
         let after = match random.below(100) {
@@ -230,7 +230,8 @@ impl Process {
         Ok(())
     }
 
-    /// Schedules a retry of the parked consumer fetches after a change.
+    /// Schedules a recheck of the consumer fetches that are waiting on this partition, after its
+    /// high watermark or leadership changed.
     pub(super) fn wake_readers_soon(&mut self, id: TopicIdPartition, context: &mut Context) {
         let Some(partition) = self.replicas.get_mut(&id) else {
             return;

@@ -1,4 +1,5 @@
-//! Runs one group coordinator: provides the log, clock and streams for its [`Executor`].
+//! Runs one group coordinator (a "shard"). This module provides the log, clock and member streams
+//! that the coordinator's [`Executor`] needs.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -19,12 +20,15 @@ use crate::recorder::{RecordPosition, name};
 
 /// Maximum number of batches per read.
 const BATCHES_AT_ONCE: usize = 4;
-/// Kept small, so that logs are trimmed often.
+/// Size of the offsets log, in bytes, below which the coordinator does not trim it. Kept small, so
+/// that trimming happens often.
 const MIN_LOG_BYTES: usize = 6 * 1024;
-/// Maximum number of records per batch when a decision is split.
+/// Maximum number of records per batch when the records of one coordinator command are appended in
+/// several batches.
 const RECORDS_AT_ONCE: u64 = 3;
 
-/// The coordinator of one offsets partition, for one leadership.
+/// The group coordinator of one partition of the offsets topic. It lasts for one leader epoch of
+/// that partition.
 pub(super) struct Shard {
     pub(super) id: TopicIdPartition,
     pub(super) epoch: LeaderEpoch,
@@ -32,9 +36,11 @@ pub(super) struct Shard {
     pub(super) phase: Phase,
     pub(super) streams: BTreeMap<StreamId, Handle>,
     pub(super) waiters: BTreeMap<RequestId, (Address, u64, Duration)>,
-    /// Commands that arrived while the rest of a decision was waiting for room in the log.
+    /// Commands that arrived while an earlier command's remaining records were waiting for room in
+    /// the log.
     queue: VecDeque<Command>,
-    /// Membership events that are appended but not yet replicated.
+    /// History events for joined and removed members whose records are appended but not replicated
+    /// yet.
     members: VecDeque<(RecordPosition, EventKind)>,
     is_planned: bool,
 }
@@ -123,7 +129,8 @@ pub(super) fn not_here() -> Refusal {
 }
 
 impl Process {
-    /// Schedules the partition's shard, if there is one, to check its log.
+    /// If the partition has a group coordinator (shard) on this broker, schedules it to run and
+    /// check the log's progress.
     pub(super) fn shard_soon(&mut self, id: TopicIdPartition, context: &mut Context) {
         if id.topic_id != context.config.offsets_topic.id {
             return;
@@ -162,8 +169,8 @@ impl Process {
         }
     }
 
-    /// Returns the high watermark. Fails if this broker no longer serves as the leader in the
-    /// shard's epoch.
+    /// Returns the high watermark of the coordinator's partition. Fails if this broker is no longer
+    /// the partition's serving leader in the coordinator's epoch.
     pub(super) fn check_shard(
         &self,
         partition: PartitionIndex,
@@ -239,8 +246,8 @@ impl Process {
         self.work(partition, context);
     }
 
-    /// Queues a client's command. It runs at once unless an earlier decision is waiting for room in
-    /// the log.
+    /// Queues a client's command for the group coordinator. It runs at once, unless an earlier
+    /// command's records are still waiting for room in the log.
     pub(super) fn submit_to_shard(
         &mut self,
         partition: PartitionIndex,
@@ -262,7 +269,8 @@ impl Process {
         }
     }
 
-    /// Performs steps and runs queued commands until the queue is empty or the shard must wait.
+    /// Performs the executor's steps and runs the queued commands, until the queue is empty or the
+    /// coordinator must wait.
     fn work(&mut self, partition: PartitionIndex, context: &mut Context) {
         loop {
             if !self.perform_steps(partition, context) {
@@ -288,8 +296,8 @@ impl Process {
         }
     }
 
-    /// Performs the executor's steps. Returns false if the rest of a decision is waiting for room
-    /// in the log, or if the shard is not serving.
+    /// Performs the executor's pending steps. Returns false if a command's remaining records are
+    /// waiting for room in the log, or if the coordinator is not serving.
     fn perform_steps(&mut self, partition: PartitionIndex, context: &mut Context) -> bool {
         loop {
             let now = self.group_now(context);
@@ -320,8 +328,8 @@ impl Process {
                         context.random.between(1, RECORDS_AT_ONCE) as usize
                     };
                     let records = records[..max.min(records.len())].to_vec();
-                    // Computation takes no simulated time, so model the cost of a large group's
-                    // assignment.
+                    // Computation takes no simulated time, so report a random duration to the
+                    // executor. This models the cost of computing a large group's assignment.
                     let took = if context.config.is_directed {
                         Duration::ZERO
                     } else {
@@ -482,7 +490,8 @@ impl Process {
                 let Some(handle) = shard.streams.get(stream).copied() else {
                     return;
                 };
-                // Occasionally simulate a full stream, whose member has stopped reading.
+                // Occasionally simulate a member that has stopped reading, so that its stream is
+                // full.
                 if !context
                     .random
                     .per_mille(context.config.coordinator_faults.slow_member)
@@ -515,7 +524,8 @@ impl Process {
         }
     }
 
-    /// Handles an error from the log: the shard reloads or ends.
+    /// Handles an error from the coordinator's log. Depending on the error, the coordinator either
+    /// reloads its state or stops.
     fn shard_refused(&mut self, partition: PartitionIndex, error: Refusal, context: &mut Context) {
         let Some(mut shard) = self.groups.shards.remove(&partition) else {
             return;
@@ -533,8 +543,8 @@ impl Process {
         self.groups.shards.insert(partition, next);
     }
 
-    /// Stops a shard and fails all its streams and pending requests. Those requests may or may not
-    /// have taken effect.
+    /// Stops a group coordinator and fails all its streams and pending requests. Those requests may
+    /// or may not have taken effect.
     pub(super) fn end_shard(&mut self, shard: &mut Shard, why: &Refusal, context: &mut Context) {
         for (stream, handle) in std::mem::take(&mut shard.streams) {
             self.end_stream(handle, Some(stream), why.clone(), context);
@@ -584,7 +594,8 @@ impl Process {
     }
 }
 
-/// Returns the membership event for a record, to be recorded once the record is replicated.
+/// Converts a coordinator record into a `MemberJoined` or `MemberRemoved` event. The event goes
+/// into the history once the record is replicated.
 fn member_event(record: &Record) -> Option<EventKind> {
     let Record::Member { group, member, value } = record else {
         return None;

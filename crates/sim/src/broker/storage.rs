@@ -7,7 +7,7 @@ use tidelog_types::TopicIdPartition;
 use super::{ExitReason, Process, Timer};
 use crate::context::Context;
 
-/// Maximum number of steps written at once.
+/// Maximum number of queued disk operations that one write handles.
 const STEPS_AT_ONCE: u64 = 8;
 
 impl Process {

@@ -34,7 +34,7 @@ impl Clients {
         })
     }
 
-    /// Has the prober trim a log to its latest `back` records.
+    /// Makes the prober client delete all but the last `back` records of a partition.
     pub(crate) fn trim(&mut self, partition: TopicIdPartition, back: u64) {
         for slot in &mut self.slots {
             if let Client::Prober(prober) = &mut slot.client {
@@ -43,7 +43,7 @@ impl Clients {
         }
     }
 
-    /// Cancels the pending trim.
+    /// Cancels the prober client's pending request to delete records.
     pub(crate) fn stop_trimming(&mut self) {
         for slot in &mut self.slots {
             if let Client::Prober(prober) = &mut slot.client {
@@ -69,7 +69,7 @@ impl Clients {
         })
     }
 
-    /// Starts a reader that reads every partition to its end. Returns the reader's number.
+    /// Starts a reader that reads every partition to its end. Returns the reader's client number.
     pub(crate) fn read(&mut self, context: &mut Context) -> u32 {
         let id = self.slots.len() as u32;
         let reader = Reader::auditing(self.next(), false, context);
@@ -103,7 +103,7 @@ impl Clients {
         }
     }
 
-    /// True if a member has delivered records that it has not committed.
+    /// True if a member has consumed records for which it has not sent a commit yet.
     pub(crate) fn owes_commit(&self, member: u32) -> bool {
         self.member(member).is_some_and(Member::owes_commit)
     }

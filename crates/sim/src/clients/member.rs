@@ -1,5 +1,6 @@
-//! A group member. It joins, takes partitions, delivers records, commits and releases partitions.
-//! It also leaves, crashes, stalls and returns.
+//! A simulated consumer group member. It joins the group, takes its assigned partitions, consumes
+//! and commits records, and releases partitions. At random it also leaves, crashes or stalls, and
+//! then comes back.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -34,12 +35,14 @@ pub(super) struct Member {
     epoch: MemberEpoch,
     stream: Option<Stream>,
     owned: BTreeMap<TopicIdPartition, OwnedPartition>,
-    /// An assignment that has yet to be applied, with its due time.
+    /// An assignment that the member has received but not applied yet, with the time at which it
+    /// will be applied.
     directive: Option<Directive>,
     /// Send time of the last message that the coordinator is known to have received.
     received: Option<Duration>,
     connect_at: Duration,
-    /// True after a stall. The member's next action is based on its outdated state.
+    /// True if the member has just resumed from a stall. Its next action is based on its outdated
+    /// state.
     was_stalled: bool,
     /// If true, the member does not leave or crash on its own.
     pub(super) is_calm: bool,
@@ -102,19 +105,19 @@ impl Member {
         name("group")
     }
 
-    /// Returns each owned partition with its delivery position.
+    /// Returns each owned partition with the offset of the next record to consume, if known.
     pub(super) fn positions(&self) -> impl Iterator<Item = (TopicIdPartition, Option<Offset>)> {
         self.owned.iter().map(|(id, owned)| (*id, owned.position))
     }
 
-    /// True if the member has delivered records for which it has not sent a commit.
+    /// True if the member has consumed records for which it has not sent a commit yet.
     pub(super) fn owes_commit(&self) -> bool {
         self.owned
             .values()
             .any(|owned| owned.position != owned.committed && owned.committing.is_none())
     }
 
-    /// Marks the member as resuming from a stall that it has not noticed.
+    /// Resumes the member after a stall. It continues as if no time had passed.
     pub(super) fn wake(&mut self) {
         self.was_stalled = true;
     }
@@ -628,7 +631,8 @@ impl Member {
         }
     }
 
-    /// Moves to the log start after the next record to read was trimmed.
+    /// Looks up the log start offset and continues from there. Used when the next record to read
+    /// has been deleted.
     fn find_start(&mut self, id: TopicIdPartition, context: &mut Context) {
         let Some((leader, _)) = self.leaders.of(id) else {
             return;

@@ -174,14 +174,14 @@ impl Clients {
         })
     }
 
-    /// Starts a reader that reads some records from every partition.
+    /// Starts the "visiting" reader, which reads a few records from every partition.
     pub(crate) fn visit(&mut self, context: &mut Context) {
         let reader = Reader::visiting(self.next(), context);
         self.visitor = Some(self.slots.len() as u32);
         self.add(Client::Reader(reader), context);
     }
 
-    /// True once that reader has read from every partition.
+    /// True once the reader started by `visit` has read from every partition.
     pub(crate) fn have_visited(&self) -> bool {
         self.reader(self.visitor).is_some_and(Reader::has_visited)
     }
@@ -193,14 +193,16 @@ impl Clients {
         self.add(Client::Reader(reader), context);
     }
 
-    /// Returns the end offset of every partition, once the audit has read them all.
+    /// Returns the end offset of every partition, once the reader started by `audit` has read them
+    /// all.
     pub(crate) fn audited(&self) -> Option<BTreeMap<TopicIdPartition, Offset>> {
         let reader = self.reader(self.auditor)?;
         let audit = reader.audit.as_ref().filter(|audit| audit.is_done)?;
         Some(audit.ends.clone())
     }
 
-    /// True if the group has consumed everything below `ends`. If so, records that in the history.
+    /// True if the group has consumed all records below `ends`. If so, also records a
+    /// `GroupSettled` event in the history.
     pub(crate) fn are_settled(
         &self,
         ends: &BTreeMap<TopicIdPartition, Offset>,

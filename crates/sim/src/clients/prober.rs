@@ -1,5 +1,6 @@
-//! A client that queries log end offsets, using the highest leader epoch of any acknowledgement. In
-//! some runs it also trims logs occasionally.
+//! The prober, a client that keeps querying log end offsets. Each query carries the highest leader
+//! epoch in which any producer got an acknowledgement for that partition. In some runs the prober
+//! also deletes old records now and then.
 
 use std::time::Duration;
 
@@ -26,7 +27,8 @@ pub(super) struct Prober {
     pending: Option<PendingRequest<Purpose>>,
     request_at: Duration,
     trims: bool,
-    /// A log that a scenario wants trimmed, and the number of its latest records to keep.
+    /// A partition whose old records a scenario wants deleted, and the number of newest records to
+    /// keep.
     pub(super) to_trim: Option<(TopicIdPartition, u64)>,
     pub(super) is_stopping: bool,
 }

@@ -16,8 +16,8 @@ use crate::context::Context;
 use crate::message::{Address, ClientRequest, ClientResponse, Lane, Message, Payload};
 use crate::network::{Handle, NetworkEvent};
 
-/// Maximum number of batches in flight per partition. Equals the number that a broker remembers
-/// (R9).
+/// Maximum number of batches in flight per partition. It equals the number of batches that a broker
+/// remembers per producer (R9).
 const MAX_IN_FLIGHT: u64 = 5;
 
 /// A workload producer. It uses the same send queues as the real client.
@@ -36,7 +36,7 @@ pub(super) struct Producer {
     sends: BTreeMap<SendId, PendingSend>,
     request_timeout: Duration,
     send_at: Duration,
-    /// A partition to send to at a high rate, and the time to stop.
+    /// A partition to which the producer sends at a high rate, and the time at which that ends.
     hurry: Option<(TopicIdPartition, Duration)>,
     /// If true, the producer sends nothing on its own.
     pub(super) is_quiet: bool,
@@ -386,8 +386,8 @@ impl Producer {
         context: &mut Context,
     ) {
         let Some((leader, epoch)) = self.leaders.of(partition) else {
-            // No leader is known. Treat the attempt as lost, although it certainly appended
-            // nothing.
+            // No leader is known, so nothing is sent. Report the attempt as lost, even though it
+            // certainly appended nothing.
             let attempt = Attempt {
                 partition,
                 send,

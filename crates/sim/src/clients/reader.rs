@@ -1,6 +1,7 @@
-//! Readers. They start at a random offset, send the highest leader epoch they have seen, and
-//! occasionally restart. After healing, one reader visits every partition and another reads
-//! everything to the end.
+//! Simulated consumers without a group. A reader starts at a random offset, sends the highest
+//! leader epoch that it has seen with each request, and occasionally restarts. After the cluster
+//! has healed, a "visiting" reader reads a little from every partition, and an "auditing" reader
+//! reads every partition to its end.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -23,14 +24,15 @@ pub(super) struct Reader {
     id: ReaderId,
     epoch: Option<LeaderEpoch>,
     position: Option<Offset>,
-    /// The log start as reported in the last offsets response. The next leader may not know about
-    /// that trim yet.
+    /// The log start offset from the last offsets response. It is remembered because a later leader
+    /// may still report a lower log start.
     begins: Offset,
     pending: Option<PendingRequest<()>>,
     request_at: Duration,
-    /// For a visiting reader, the partitions still to visit. The next one is last.
+    /// Set for a reader that must read from every partition once. Holds the partitions still to be
+    /// read, with the next one last.
     visit: Option<Vec<TopicIdPartition>>,
-    /// Progress of an auditing reader.
+    /// Set for a reader that reads every partition to its end. Holds its progress.
     pub(super) audit: Option<Audit>,
 }
 
@@ -38,8 +40,8 @@ pub(super) struct Reader {
 #[derive(Debug, Default)]
 pub(super) struct Audit {
     left: Vec<TopicIdPartition>,
-    /// True for the final audit of a run, whose records are added to the history. Otherwise the
-    /// audit is part of a scenario, and uses the highest epoch of any acknowledgement.
+    /// True for the final read of a run, which is recorded as `ReadToEnd` events. False for a read
+    /// within a scenario, whose requests carry the highest leader epoch of any acknowledgement.
     is_last: bool,
     bounds: Option<(Offset, Offset)>,
     records: Vec<ReadRecord>,
@@ -69,8 +71,9 @@ impl Reader {
         }
     }
 
-    /// Creates a reader that reads some records from every partition. The first partition is
-    /// visited twice, because the history does not show when a reader's first request was sent.
+    /// Creates a reader that reads a few records from every partition. One partition is read twice,
+    /// because the liveness check ignores a reader's first response: the history does not show when
+    /// its request was sent.
     pub(super) fn visiting(address: Address, context: &mut Context) -> Self {
         let mut left = context.config.partitions();
         left.extend(left.first().copied());

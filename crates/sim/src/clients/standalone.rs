@@ -242,7 +242,8 @@ fn on_response(about: &Purpose, response: ClientResponse, context: &mut Context)
             context.history.stats.commits += 1;
             settle(about, CommitResult::Acknowledged, context)
         }
-        // A topic is deleted, or the coordinator does not know it yet.
+        // Some offsets were refused because their topic was deleted, or because the coordinator
+        // does not know it yet.
         (Purpose::Commit(_), ClientResponse::Committed(_)) => settle(about, CommitResult::Unknown, context),
         (Purpose::Delete(_), ClientResponse::Done) => {
             context.history.stats.deleted_groups += 1;

@@ -1,5 +1,5 @@
-//! Forged proposals: a broker proposes a command on behalf of another. It must have no effect
-//! (M32).
+//! Forged proposals, in which a broker proposes a metadata command on behalf of another broker.
+//! Such a proposal must have no effect (M32).
 
 use std::sync::Arc;
 
@@ -12,11 +12,13 @@ use crate::message::Address;
 use crate::world::World;
 
 impl World {
-    /// Has a broker propose to fence another broker, or to register its own directory under the
-    /// other's id. `turn` rotates through the brokers and the two commands.
+    /// Makes a broker forge a proposal. It either proposes to fence another broker, or to register
+    /// its own data directory under the other broker's id. `turn` selects the two brokers and the
+    /// command in rotation.
     ///
     /// A refused forgery changes nothing: it draws no random numbers, and nothing waits for its
-    /// response. A run is therefore identical with and without forgeries, unless one is accepted.
+    /// response. A run is therefore identical with and without forgeries, unless a forgery is
+    /// accepted.
     pub(super) fn forge(&mut self, turn: usize) {
         let Some(leader) = self.metadata_leader() else {
             return;

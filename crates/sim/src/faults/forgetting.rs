@@ -1,5 +1,6 @@
-//! Loss of synced data: after a cluster-wide power loss, the metadata leader's disk lacks its
-//! latest entries. As the guarantees require, those entries are on the other voters' disks.
+//! A fault in which a disk loses data that was already synced. After a cluster-wide power loss, the
+//! metadata leader's disk lacks its latest log entries. The fault is injected only if the other
+//! voters have those entries on disk, because the cluster is guaranteed to tolerate only that case.
 
 use tidelog_types::BrokerId;
 
@@ -9,8 +10,8 @@ use crate::world::{VOTERS, World};
 const MAX_FORGOTTEN: u64 = 40;
 
 impl World {
-    /// Cuts the power, and rolls back the metadata leader's disk if all other voters have its
-    /// entire log.
+    /// Crashes all brokers at once. If all other voters have the metadata leader's entire log, also
+    /// removes the latest entries from the leader's disk.
     pub(super) fn forget(&mut self) -> bool {
         let Some(leader) = self.metadata_leader() else {
             return false;
@@ -26,7 +27,8 @@ impl World {
         let Some((_, own)) = own.copied() else {
             return true;
         };
-        // A log that is at least as long and ends in the same term contains the leader's log.
+        // Another voter's log contains the leader's whole log if it is at least as long and ends in
+        // the same term.
         let has_all = |(_, (term, index)): &(BrokerId, (u64, u64))| *term == own.0 && *index >= own.1;
         if ends.len() == VOTERS && ends.iter().all(has_all) {
             let count = self.context.random.between(1, MAX_FORGOTTEN);

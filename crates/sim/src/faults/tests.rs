@@ -1,7 +1,7 @@
 use super::*;
 use crate::recorder::Options;
 
-/// Returns a formed cluster with no faults scheduled.
+/// Returns a cluster that has formed and created its topics, with no faults scheduled.
 fn formed(seed: u64) -> World {
     let mut world = World::new(seed, Options::default());
     for _ in 0..200 {

@@ -9,7 +9,7 @@ use tidelog_cluster::Change;
 use super::{LogEntry, NodeId};
 use crate::random::Random;
 
-/// The state as of an index, as the changes that build it from scratch.
+/// The metadata state at a log index, stored as the list of changes that rebuild it from scratch.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Snapshot {
     pub(crate) index: u64,
@@ -23,7 +23,7 @@ pub(crate) struct DurableState {
     pub(crate) vote: Option<NodeId>,
     /// The log, starting at index 1.
     pub(crate) log: Vec<Arc<LogEntry>>,
-    /// The last persisted commit index. It may lag behind.
+    /// The last persisted commit index. It may lag behind the node's commit index in memory.
     pub(crate) commit: u64,
     pub(crate) snapshot: Snapshot,
 }

@@ -1,5 +1,5 @@
-//! The leader of the metadata log: replication, commitment, and replacement of voters that lost
-//! their directory.
+//! The leader's part of the simulated Raft: it replicates and commits entries, and replaces voters
+//! that lost their data directory.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,7 +18,7 @@ const HEARTBEAT: Duration = Duration::from_millis(200);
 /// Maximum number of entries per message.
 const ENTRIES_AT_ONCE: usize = 64;
 
-/// The leader's view of another broker's node.
+/// The leader's replication state for another broker's Raft node.
 #[derive(Debug)]
 pub(super) struct Peer {
     node: Option<NodeId>,
@@ -40,8 +40,8 @@ impl Raft {
         Some((index, self.term))
     }
 
-    /// On a leader, returns the time since a majority of voters last acknowledged a message. As for
-    /// a lease, it is measured from when the message was sent.
+    /// On a leader, returns the time since a majority of voters last acknowledged a message. The
+    /// time is measured from when that message was sent, so it is safe to use for a lease.
     pub(crate) fn since_quorum_ack(&self, context: &Context) -> Option<Duration> {
         let Role::Leader(peers) = &self.role else {
             return None;
@@ -64,7 +64,8 @@ impl Raft {
         Some(context.now.saturating_sub(oldest))
     }
 
-    /// On a leader, returns the time since the last message that a broker acknowledged was sent.
+    /// On a leader, returns the age of the newest message that `broker` has acknowledged, measured
+    /// from when the message was sent.
     pub(crate) fn since_ack(&self, broker: BrokerId, context: &Context) -> Option<Duration> {
         let Role::Leader(peers) = &self.role else {
             return None;
@@ -102,7 +103,8 @@ impl Raft {
         let now = context.now;
         if let Role::Leader(peers) = &mut self.role {
             for peer in peers.values_mut() {
-                // The last message may have been lost.
+                // The peer has not acknowledged the last message, which may have been lost. Resend
+                // from its last matched index.
                 if !peer.is_acked && now.saturating_sub(peer.sent) >= HEARTBEAT && peer.matched > 0 {
                     peer.next = peer.matched + 1;
                 }
@@ -115,7 +117,8 @@ impl Raft {
         self.replicate_if(context, Duration::MAX);
     }
 
-    /// Sends new entries, and a heartbeat to each peer that was sent nothing for `silence`.
+    /// Sends new entries to the peers. A peer to which nothing was sent for the duration `silence`
+    /// gets a heartbeat.
     fn replicate_if(&mut self, context: &mut Context, silence: Duration) {
         let end = self.last().0;
         let (now, mut messages) = (context.now, Vec::new());
@@ -209,7 +212,8 @@ impl Raft {
         }
     }
 
-    /// Transfers a lost directory's vote to its replacement, through a joint configuration.
+    /// If a voter has come back with a new data directory, and so as a new node, makes the new node
+    /// a voter in place of the old one. The change goes through a joint configuration.
     fn replace_lost(&mut self, context: &mut Context) {
         let is_settled = self
             .log

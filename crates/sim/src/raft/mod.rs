@@ -1,15 +1,15 @@
-//! The metadata log: a small Raft that is subject to elections, delays, partitions and the loss of
-//! unsynced writes.
+//! The metadata log: a small Raft implementation that is subject to elections, delays, network
+//! partitions and the loss of unsynced writes.
 //!
-//! It models the guarantees of the broker's Raft library, not the library itself. There is one log,
-//! committed entries stay, and some proposals are committed late or by another leader. It has
-//! terms, votes that are synced before the response, commitment by majority, and membership changes
-//! through a joint configuration. The production rules decide when a node campaigns or steps down
-//! (`pre_vote`).
+//! It models the guarantees of the broker's Raft library, not the library itself: all nodes agree
+//! on one log, committed entries are never lost, and some proposals are committed late or by
+//! another leader. It has terms, votes that are synced before the response, commitment by majority,
+//! and membership changes through a joint configuration. The rules for when a node campaigns or
+//! steps down come from the production code (see `pre_vote`).
 //!
 //! Every broker has a node, and the first three are voters. A node is identified by the broker's
-//! data directory. A wiped directory returns as a new node, which replaces the old one through a
-//! membership change.
+//! data directory. A broker whose directory was wiped returns as a new node, which replaces the old
+//! node through a membership change.
 
 mod disk;
 mod leader;
@@ -53,7 +53,8 @@ pub(crate) struct LogEntry {
 pub(crate) enum Payload {
     /// The first entry of a new leader.
     Blank,
-    /// The sets of voters; a majority of each is needed.
+    /// A membership change. Holds one set of voters, or two during a joint configuration. A quorum
+    /// needs a majority of each set.
     Membership(Vec<Vec<NodeId>>),
     /// A command, with its digest.
     Command(Arc<Command>, u64),
@@ -104,7 +105,7 @@ pub(crate) enum RaftMessage {
 }
 
 impl RaftMessage {
-    /// True for a response. It is delivered only if the requester can dial the responder.
+    /// True for a response. It is delivered only if the requester can connect to the responder.
     pub(crate) fn is_response(&self) -> bool {
         match self {
             Self::Vote { .. } | Self::Appended { .. } | Self::PreVote { .. } | Self::LeaderResponse(_) => {

@@ -34,9 +34,9 @@ pub(crate) struct Raft {
     /// On a leader, the last index that is durable on its own disk.
     pub(super) durable: u64,
     pub(super) role: Role,
-    /// The leader of this term, if this node knows it first-hand.
+    /// The leader of the current term, if it is this node or has sent this node a message.
     pub(super) leader: Option<BrokerId>,
-    /// Time of the last message from that leader.
+    /// Time at which the last message from `leader` arrived.
     pub(super) leader_contact: Option<Duration>,
     /// True from startup until the node first follows a leader or campaigns.
     pub(super) is_new: bool,
@@ -113,7 +113,8 @@ impl Raft {
         self.sync_later(context);
     }
 
-    /// Returns the voter sets in effect: the latest in the log, committed or not.
+    /// Returns the voter sets in effect, taken from the latest membership entry in the log, whether
+    /// or not it is committed.
     pub(crate) fn voters(&self) -> Vec<Vec<NodeId>> {
         let membership = self.log.iter().rev().find_map(|entry| match &entry.payload {
             Payload::Membership(sets) => Some(sets.clone()),
@@ -405,7 +406,8 @@ impl Raft {
         self.leader = broker_of(leader);
         self.leader_contact = Some(context.now);
         self.is_new = false;
-        // No node would vote for another candidate before then.
+        // Wait at least for the leader's lease to expire, because no node would vote for another
+        // candidate before that.
         self.election_at = context.now + ELECTION_MAX + context.random.millis(10, 500);
     }
 

@@ -1,5 +1,6 @@
-//! Pre-votes, which a node requests before it campaigns, or as a leader that too few peers contact.
-//! The rules are the real broker's: [`tidelog_cluster::voting`],
+//! Pre-votes in the simulated Raft. A node requests pre-votes before it starts an election. A
+//! leader also requests them when too few peers contact it, to find out whether it is unreachable.
+//! The rules come from the real broker: [`tidelog_cluster::voting`],
 //! [`tidelog_cluster::inbound_monitor`].
 
 use std::collections::BTreeMap;
@@ -18,12 +19,13 @@ use super::{NodeId, RaftMessage, broker_of};
 use crate::context::Context;
 use crate::message::Address;
 
-/// Time after a leader's last message during which no node votes for another candidate.
+/// After receiving a message from the leader, a node refuses to vote for another candidate for this
+/// long.
 const LEASE: Duration = ELECTION_MAX;
 /// Interval at which a node without a leader asks its peers for the current leader.
 const LEADER_REQUEST_INTERVAL: Duration = Duration::from_millis(500);
-/// Time for which a campaigning node may already have been unreachable, because the pre-votes
-/// reflect a slightly earlier state.
+/// When checking that a campaigning node is reachable, network cuts that are newer than this are
+/// ignored. The node's pre-votes may have been collected before such a cut.
 const FOUND_WITHIN: Duration = Duration::from_secs(1);
 
 /// A node's pre-vote state: its own round, and the requests that it must respond to.
@@ -32,9 +34,10 @@ pub(super) struct PreVoteState {
     /// Number of this node's current pre-vote round.
     round: u64,
     active: Option<ActiveRound>,
-    /// Time since which a majority has supported this node while it has no leader.
+    /// The time at which this node, without a leader, first had pre-votes from a majority.
     majority_since: Option<Duration>,
-    /// Pre-vote requests that wait for a dial back, by dial id.
+    /// Pre-vote requests whose response waits for a connection probe ("dial") back to the
+    /// requester, by dial id.
     pending: BTreeMap<u64, PreVoteRequest>,
     inbound: InboundMonitor,
     check_at: Duration,
@@ -60,7 +63,7 @@ enum Purpose {
 struct ActiveRound {
     purpose: Purpose,
     poll: PreVoteRound,
-    /// Later responses are ignored.
+    /// The round's deadline. Responses that arrive later are ignored.
     until: Duration,
 }
 
@@ -69,7 +72,7 @@ struct PreVoteRequest {
     from: Address,
     poll: u64,
     last: (u64, u64),
-    /// Time at which the dial counts as failed.
+    /// Time at which the connection probe back to the requester counts as failed.
     deadline: Duration,
 }
 
@@ -80,7 +83,8 @@ impl Raft {
         leader.map(|leader| leader.broker)
     }
 
-    /// Returns the leader that this node knows first-hand, which may be itself.
+    /// Returns the leader that this node has seen itself, rather than learned of from other nodes.
+    /// It may be this node.
     fn direct_leader(&self) -> Option<MetadataLeader> {
         let term = self.term;
         self.leader.map(|broker| MetadataLeader { term, broker })
@@ -91,8 +95,8 @@ impl Raft {
         self.pre_votes.inbound.received(broker, context.now);
     }
 
-    /// Responds to pre-vote requests whose dial back timed out, and checks that a leader still
-    /// receives calls from its peers.
+    /// Responds to pre-vote requests whose connection probe back to the requester has timed out. On
+    /// a leader, also checks that it still receives calls from its peers.
     pub(super) fn tick_pre_votes(&mut self, context: &mut Context) {
         let now = context.now;
         while let Some(entry) = self.pre_votes.pending.first_entry()
@@ -101,7 +105,8 @@ impl Raft {
             let request = entry.remove();
             self.send_pre_vote(&request, false, context);
         }
-        // A node defers to a better candidate only for a limited time, so count again.
+        // Count the pre-votes again on every tick. This node may be waiting for a better candidate
+        // to campaign, and that wait is limited.
         if self
             .pre_votes
             .active
@@ -179,7 +184,8 @@ impl Raft {
         }
     }
 
-    /// Handles a pre-vote request by first dialling the sender back.
+    /// Handles a pre-vote request. Before responding, this node probes whether it can connect to
+    /// the sender.
     pub(super) fn on_pre_vote_request(
         &mut self,
         from: Address,
@@ -203,7 +209,8 @@ impl Raft {
         context.dial(self.address, broker, dial);
     }
 
-    /// Handles the result of a dial. Returns false if it was not a pre-vote dial.
+    /// Handles the result of a connection probe. Returns false if the probe was not made for a
+    /// pre-vote request.
     pub(crate) fn dialled(&mut self, dial: u64, is_reached: bool, context: &mut Context) -> bool {
         let Some(request) = self.pre_votes.pending.remove(&dial) else {
             return false;
@@ -288,7 +295,7 @@ impl Raft {
         self.pre_votes.reported_leader = None;
     }
 
-    /// Checks before a campaign that a majority of voters can reach this node (L31).
+    /// Asserts that a majority of voters can reach this node before it starts an election (L31).
     fn check_reach(&self, voters: &[Vec<NodeId>], context: &mut Context) {
         let Some(me) = broker_of(self.node) else { return };
         let since = context.now.saturating_sub(FOUND_WITHIN);
@@ -321,8 +328,8 @@ impl Raft {
         is_leader_active(since, false, LEASE)
     }
 
-    /// Checks before a vote for another node that this node is not a leader with a valid lease
-    /// (L31).
+    /// Asserts that this node is not a leader with a valid lease when it is about to vote for
+    /// another node (L31).
     pub(super) fn check_vote(&self, candidate: NodeId, context: &mut Context) {
         let since = self.since_quorum_ack(context);
         if self.leads().is_some() && since.is_some_and(|since| since <= LEASE) {
@@ -344,7 +351,8 @@ impl Raft {
     pub(super) fn on_leader_request(&mut self, from: Address, context: &mut Context) {
         let Some(broker) = from.broker() else { return };
         self.called_by(broker, context);
-        // Pass on only first-hand knowledge. A report from another node may be old.
+        // Report only a leader that this node has seen itself. A leader that it learned of from
+        // another node may be out of date.
         if let Some(leader) = self.direct_leader() {
             self.reply(from, RaftMessage::LeaderResponse(leader), context);
         }

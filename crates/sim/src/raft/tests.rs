@@ -37,7 +37,7 @@ fn leader(context: &mut Context) -> Raft {
         payload: voters,
     });
     let mut raft = Raft::new(node(1), address(1), MetadataDisk::formed(vec![first]), context);
-    // A restarted node would skip terms.
+    // Clear the flag for a freshly started node, which would skip some terms in its first election.
     raft.is_new = false;
     context.now = Duration::from_secs(10);
     raft.tick(context);

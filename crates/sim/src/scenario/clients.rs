@@ -68,8 +68,8 @@ impl SentRecord<'_> {
 }
 
 impl Cluster {
-    /// Sends a record to the partition, idempotently and with `acks=all`. It gets an unused key as
-    /// long as one is left.
+    /// Sends a record to the scenario's first partition, idempotently and with `acks=all`. The
+    /// record gets a key that no earlier record has used, unless all keys are used up.
     ///
     /// # Panics
     /// If the producer cannot send, because too many batches are in flight or there is no leader.
@@ -136,14 +136,14 @@ impl Cluster {
         }
     }
 
-    /// Deletes all records of the partition except the latest `left`. The followers trim after
-    /// their leader.
+    /// Deletes all but the newest `left` records of the scenario's first partition. Returns once
+    /// the leader has trimmed its log; the followers trim later.
     #[track_caller]
     pub fn trim_to(&mut self, left: u64) {
         let (partition, before) = (self.partition(), self.stats().trims);
         self.world.clients.trim(partition, left);
         self.until(|now| now.stats().trims > before);
-        // The response may be delayed until a stopped replica has left the ISR.
+        // Do not wait for the response. It may be delayed until a stopped replica has left the ISR.
         self.world.clients.stop_trimming();
     }
 
@@ -157,8 +157,8 @@ impl Cluster {
         records.iter().map(|record| self.name_of(record.value)).collect()
     }
 
-    /// Commits an offset for every partition, in a group without members. Retries until the commit
-    /// is acknowledged.
+    /// Commits an offset for every partition in the standalone consumer's group, which has no
+    /// members. Retries until the commit is acknowledged.
     #[track_caller]
     pub fn commit(&mut self, offset: u64) {
         let task = Task::Commit(Some(Offset(offset)));
@@ -167,13 +167,14 @@ impl Cluster {
         });
     }
 
-    /// Deletes the group without members. Returns true if the deletion was acknowledged.
+    /// Deletes the standalone consumer's group. Returns true if the deletion was acknowledged.
     #[track_caller]
     pub fn delete_group(&mut self) -> bool {
         self.run(Task::Delete) == TaskOutcome::Settled(CommitResult::Acknowledged)
     }
 
-    /// Returns the partition's committed offset in the group without members.
+    /// Returns the offset that the standalone consumer's group has committed for the scenario's
+    /// first partition.
     #[track_caller]
     pub fn committed(&mut self) -> Option<u64> {
         let task = Task::FetchOffset(Some(self.partition()));
@@ -183,7 +184,8 @@ impl Cluster {
         }
     }
 
-    /// Returns the members of the group that reads all topics. The partition's owner comes first.
+    /// Returns the members of the group that reads all topics. The owner of the scenario's first
+    /// partition comes first.
     ///
     /// # Panics
     /// If the group does not have `COUNT` members.
@@ -202,7 +204,7 @@ impl Cluster {
         self.world.clients.leave(member, &mut self.world.context);
     }
 
-    /// True if a member has delivered records whose offsets it has not committed.
+    /// True if a member has consumed records for which it has not sent a commit yet.
     pub fn owes_commit(&self, member: u32) -> bool {
         self.world.clients.owes_commit(member)
     }

@@ -25,7 +25,8 @@ impl Cluster {
         }
     }
 
-    /// Rolls back a broker's metadata log to the length of another's. Both brokers must be down.
+    /// Truncates the metadata log of `broker` to the length of the log of `other`. Both brokers
+    /// must be down.
     pub fn roll_back_to_match(&mut self, broker: BrokerId, other: BrokerId) {
         let disks = self.world.hosts[World::index_of(other)].disks.as_ref();
         let (_, end) = disks.map_or((0, 0), |disks| disks.metadata.last());
@@ -63,8 +64,8 @@ impl Cluster {
         self.apply_cut(NetworkCut::Path(Site::Broker(from), Site::Broker(to)));
     }
 
-    /// Makes a broker unreachable for all other brokers: their requests and its responses are lost.
-    /// It can still call them, and clients still reach it.
+    /// Makes a broker unreachable for all other brokers. Their requests to it are lost, and so are
+    /// its responses. It can still call the other brokers, and clients can still reach it.
     pub fn make_unreachable(&mut self, broker: BrokerId) {
         for other in self.world.context.config.broker_ids() {
             if other != broker {
@@ -73,7 +74,7 @@ impl Cluster {
         }
     }
 
-    /// Lets one broker dial the other again.
+    /// Lets broker `from` connect to broker `to` again.
     pub fn heal_dials(&mut self, from: BrokerId, to: BrokerId) {
         self.world.context.heal(Some(NetworkCut::Dials(from, to)));
     }
@@ -93,7 +94,8 @@ impl Cluster {
         }
     }
 
-    /// Cuts the path from a broker to all clients. It still receives their messages.
+    /// Drops all messages from a broker to the clients. The broker still receives the clients'
+    /// messages.
     pub fn silence_to_clients(&mut self, broker: BrokerId) {
         for client in self.world.clients.sites() {
             self.apply_cut(NetworkCut::Path(Site::Broker(broker), client));
@@ -152,12 +154,14 @@ impl Cluster {
         });
     }
 
-    /// While enabled, a coordinator's log accepts only the first part of every splittable decision.
+    /// While enabled, if a coordinator command's records are appended in several batches, the log
+    /// accepts only the first batch.
     pub fn cut_decisions(&mut self, enabled: bool) {
         self.world.context.config.coordinator_faults.partial_decision = always(enabled);
     }
 
-    /// While enabled, a coordinator finds its broker's session lapsed before each command.
+    /// While enabled, the broker's session appears to have expired whenever its coordinator is
+    /// about to run a command.
     pub fn interrupt_coordinators(&mut self, enabled: bool) {
         self.world.context.config.coordinator_faults.lapse = always(enabled);
     }

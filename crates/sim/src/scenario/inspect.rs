@@ -124,7 +124,7 @@ impl Cluster {
         self.world.metadata_leader().is_none()
     }
 
-    /// True if `broker` is a metadata voter with its current disk.
+    /// True if `broker` is a metadata voter under its current data directory.
     pub fn votes(&self, broker: BrokerId) -> bool {
         let process = |broker: BrokerId| self.host(broker).process.as_ref();
         let leader = self.world.metadata_leader().and_then(process);
@@ -162,12 +162,14 @@ impl Cluster {
         self.world.context.history.stats
     }
 
-    /// True if every broker serves, every replica is in sync, and the members own all partitions.
+    /// True if every broker is serving, every replica is in sync, and the group's members own all
+    /// partitions.
     pub(super) fn is_healthy(&self) -> bool {
         let config = &self.world.context.config;
         let members = self.world.clients.members();
         let share = config.partitions().len() / members.len().max(1);
-        // Records that a broker appends before it knows the cluster time have no known age.
+        // Also wait until every broker knows the cluster time. Records that are appended before
+        // that have no known age for retention.
         let mut processes = self.world.hosts.iter().filter_map(|host| host.process.as_ref());
         processes.all(|process| process.expiry_ms(&self.world.context).is_some())
             && self.world.has_topics()

@@ -7,7 +7,8 @@ use tidelog_types::{BrokerId, TopicId};
 use super::Cluster;
 
 impl Cluster {
-    /// Deletes the topic restorably, and waits until all running brokers have applied that.
+    /// Deletes the scenario's first topic so that it can still be restored, and waits until all
+    /// running brokers have applied the deletion.
     #[track_caller]
     pub fn delete_topic(&mut self) {
         let topic = self.partition().topic_id;
@@ -75,7 +76,8 @@ impl Cluster {
         image.is_some_and(|image| !image.purged().is_empty())
     }
 
-    /// Requests a restorable deletion of the topic, without waiting for the outcome.
+    /// Requests the deletion of the scenario's first topic, without waiting for the outcome. The
+    /// topic can still be restored afterwards.
     #[track_caller]
     pub fn request_topic_deletion(&mut self) {
         let topic = self.partition().topic_id;

@@ -38,7 +38,8 @@ pub(crate) fn key_deleted_while_replica_down_stays_deleted() {
     cluster.produce("of another key").is_acknowledged();
     let has_tombstone = |now: &Cluster, broker| now.log_of(broker) == ["none any more", "of another key"];
     cluster.until(|now| has_tombstone(now, leader) && has_tombstone(now, follower));
-    // The tombstone is kept for longer than the other replicas need it.
+    // The two running replicas keep the tombstone well past `delete.retention.ms`, because the
+    // stopped replica has not received it yet.
     cluster.throughout(Duration::from_secs(10), |now| {
         has_tombstone(now, leader) && has_tombstone(now, follower)
     });

@@ -43,7 +43,8 @@ pub(crate) fn metadata_leader_without_majority_fences_itself() {
     cluster.ends_well();
 }
 
-/// The voter can still call the others, so plain Raft would treat it as a healthy candidate.
+/// The unreachable voter can still call the other brokers, so plain Raft would treat it as a
+/// healthy candidate.
 #[test]
 pub(crate) fn unreachable_voter_loses_partition_without_metadata_election() {
     let mut cluster = Scenario::of_brokers(3).topic(1, 3).build();
@@ -114,7 +115,8 @@ pub(crate) fn unreachable_voter_is_never_elected() {
     cluster.ends_well();
 }
 
-/// The metadata leader can still reach the broker, but its partitions cannot be replicated.
+/// The metadata leader can still reach the partition leader, but the followers cannot, so its
+/// partitions cannot be replicated.
 #[test]
 pub(crate) fn leader_unreachable_for_most_brokers_is_fenced() {
     let mut cluster = Scenario::of_brokers(5).topic(20, 3).build();
@@ -136,7 +138,8 @@ pub(crate) fn dead_broker_is_fenced_before_session_expires() {
     cluster.ends_well();
 }
 
-/// The broker's stream was to the old metadata leader, so the new one never sees it break.
+/// The dead broker's heartbeat stream went to the old metadata leader, so the new metadata leader
+/// never sees that stream break.
 #[test]
 pub(crate) fn broker_dying_with_metadata_leader_is_fenced_soon() {
     let mut cluster = Scenario::of_brokers(6).topic(1, 3).build();

@@ -56,7 +56,7 @@ pub(crate) fn member_not_reading_is_disconnected_and_rejoins() {
 #[test]
 pub(crate) fn committed_offsets_survive_coordinator_move() {
     let mut cluster = Scenario::of_brokers(3).topic(1, 3).build();
-    // Commit more batches than the next coordinator reads at once.
+    // Commit often enough that the next coordinator needs several reads to load the log.
     (1..=7).for_each(|offset| cluster.commit(offset));
     let coordinator = cluster.coordinator();
     cluster.kill(coordinator);
@@ -87,7 +87,7 @@ pub(crate) fn a_deleted_group_has_no_offsets() {
     cluster.ends_well();
 }
 
-/// The log accepts the first records of the deletion and refuses the rest.
+/// The coordinator's log accepts the first records of the group deletion and refuses the rest.
 #[test]
 pub(crate) fn partly_appended_deletion_fails_and_can_be_retried() {
     let mut cluster = Scenario::of_brokers(3).topic(6, 3).build();

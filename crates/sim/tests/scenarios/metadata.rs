@@ -39,11 +39,12 @@ pub(crate) fn rolled_back_leader_yields_to_most_current_voter() {
     cluster.cut_power(&[leader, knows, lacks]);
     cluster.roll_back_to_match(leader, lacks);
     cluster.heal();
-    // The held messages are dropped, because no broker is running.
+    // Let the messages that the cut had held back arrive now. They are dropped, because no broker
+    // is running.
     cluster.pass(std::time::Duration::from_millis(100));
     cluster.start(leader);
     cluster.start(lacks);
-    // These two form a majority, but neither has the acknowledged entry.
+    // The two running brokers form a majority, but neither has the acknowledged metadata entry.
     cluster.pass(std::time::Duration::from_millis(700));
     cluster.start(knows);
     cluster.until(|now| !now.has_no_metadata_leader());

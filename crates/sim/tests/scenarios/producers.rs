@@ -61,8 +61,9 @@ pub(crate) fn stored_record_without_response_is_in_doubt() {
     cluster.ends_well();
 }
 
-/// The producer state was loaded from disk and includes the tail, so there is no undo information
-/// in memory.
+/// After the restart, the producer state comes from disk and already includes the batches that are
+/// then truncated. The replica has no undo information for them in memory, so it must rebuild the
+/// state from the log.
 #[test]
 pub(crate) fn truncation_after_restart_rebuilds_producer_state() {
     let mut cluster = Scenario::of_brokers(6).topic(1, 3).build();

@@ -81,7 +81,7 @@ pub(crate) fn follower_with_lost_disk_leaves_isr_then_recovers() {
     cluster.ends_well();
 }
 
-/// The leader still remembers the position of the lost disk.
+/// The leader still remembers the fetch position that the follower had before it lost its disk.
 #[test]
 pub(crate) fn wiped_follower_must_fetch_before_joining_isr() {
     let mut cluster = Scenario::of_brokers(6).topic(1, 3).build();
@@ -112,14 +112,15 @@ pub(crate) fn silent_follower_leaves_isr_until_it_fetches() {
     cluster.ends_well();
 }
 
-/// Both streams that the follower opened during the pause are queued, and the leader sometimes
-/// handles the older one last.
+/// The follower opens two streams while the leader is paused. After resuming, the leader sometimes
+/// handles the older stream last.
 #[test]
 pub(crate) fn resumed_leader_serves_newest_follower_stream() {
     let mut cluster = Scenario::of_brokers(6).topic_with_min_insync(1, 2, 2).build();
     let [leader, follower] = cluster.replicas();
     for round in 0..50 {
-        // Short-lived streams are reopened with a growing backoff.
+        // Let the stream live for a while first. The follower reopens short-lived streams with a
+        // growing backoff.
         cluster.pass(seconds(2));
         cluster.pause(leader);
         for _ in 0..2 {
@@ -205,8 +206,8 @@ pub(crate) fn deposed_leader_truncates_unreplicated_tail() {
     cluster.ends_well();
 }
 
-/// A follower's delayed fetch arrives during the leader's second leadership, after the record that
-/// it reports was truncated. Random seeds rarely hit this.
+/// A follower's fetch is delayed until its leader has lost and regained the leadership. By then the
+/// record that the fetch reports as durable has been truncated. Random seeds rarely hit this case.
 #[test]
 pub(crate) fn follower_position_from_older_epoch_is_ignored() {
     let mut cluster = Scenario::of_brokers(6).topic(1, 3).build();
@@ -222,13 +223,14 @@ pub(crate) fn follower_position_from_older_epoch_is_ignored() {
     cluster.produce("b");
     cluster.until(|now| now.log_of(third) == ["a", "b"]);
     cluster.pass(ms(30));
-    // Hold back the follower's next fetch, which reports b as durable.
+    // Hold back the follower's next fetch, which reports record "b" as durable.
     cluster.cut(third, leader);
     cluster.produce("c");
     cluster.until(|now| now.log_of(third) == ["a", "b", "c"]);
     cluster.elect_preferred_leaders();
     cluster.until(|now| now.log_of(third) == ["a"]);
-    // The follower must not send a newer position first.
+    // Cut the follower off from the metadata, so that it does not send a newer fetch position
+    // before the delayed one arrives.
     cluster.cut(metadata, third);
     cluster.kill(preferred);
     cluster.until(|now| now.is_led_by(leader));
@@ -240,7 +242,7 @@ pub(crate) fn follower_position_from_older_epoch_is_ignored() {
     cluster.ends_well();
 }
 
-/// The successor has every record, but does not yet know that they are committed.
+/// The new leader has every record, but does not yet know that they are committed.
 #[test]
 pub(crate) fn replica_lacking_acknowledged_record_cannot_join_isr() {
     let mut cluster = Scenario::of_brokers(6).topic(1, 3).build();
@@ -258,7 +260,8 @@ pub(crate) fn replica_lacking_acknowledged_record_cannot_join_isr() {
     cluster.ends_well();
 }
 
-/// The follower has one extra record, and does not know that the one before it is committed.
+/// The follower has one record more than the new leader, and does not know that the record before
+/// the extra one is committed.
 #[test]
 pub(crate) fn follower_truncates_only_what_new_leader_lacks() {
     let mut cluster = Scenario::of_brokers(6).topic(1, 3).build();

@@ -26,7 +26,8 @@ pub(crate) fn idle_log_expires_everywhere_and_stays_writable() {
     cluster.ends_well();
 }
 
-/// The leader has nothing to send except the log start.
+/// All records have expired, so the leader has nothing to send to the returning replica except its
+/// log start offset.
 #[test]
 pub(crate) fn returning_replica_of_idle_log_is_emptied() {
     let mut cluster = short_lived();
@@ -82,7 +83,8 @@ pub(crate) fn uncommitted_records_never_expire_by_age() {
     cluster.ends_well();
 }
 
-/// Otherwise a topic whose replicas keep moving would never expire.
+/// A replicated batch must keep its original append time. Otherwise the records of a topic whose
+/// replicas keep moving would never expire.
 #[test]
 pub(crate) fn copied_log_keeps_its_age() {
     let mut cluster = Scenario::of_brokers(6)

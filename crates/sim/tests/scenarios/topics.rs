@@ -24,7 +24,8 @@ pub(crate) fn restored_topic_keeps_records_after_full_restart() {
     cluster.ends_well();
 }
 
-/// All three replicas acknowledged the lost disk's records, so both others have them.
+/// All three replicas had acknowledged the records before one lost its disk, so the other two still
+/// have them.
 #[test]
 pub(crate) fn topic_is_restored_after_disk_loss() {
     let mut cluster = Scenario::of_brokers(3).topic(1, 3).build();

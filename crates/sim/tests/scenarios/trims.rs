@@ -1,11 +1,11 @@
-//! Trimmed logs, and replicas that missed the trim.
+//! Scenarios in which old records are deleted from a log while some replica is away.
 
 use tidelog_sim::Scenario;
 
 use crate::seconds;
 
-/// The replica's remaining records may never have been committed, and the leader has nothing left
-/// to compare them with.
+/// The deposed leader's records may never have been committed. The new leader has deleted its own
+/// records at those offsets, so the two logs cannot be compared.
 #[test]
 pub(crate) fn replica_without_overlap_with_leader_resets_log() {
     let mut cluster = Scenario::of_brokers(6).topic(1, 3).build();
@@ -24,7 +24,8 @@ pub(crate) fn replica_without_overlap_with_leader_resets_log() {
     cluster.ends_well();
 }
 
-/// The leader has no records left from the epoch of the replica's last record.
+/// The leader has deleted all its records of the epoch in which the replica's last record was
+/// written.
 #[test]
 pub(crate) fn replica_ending_at_log_start_keeps_fetching() {
     let mut cluster = Scenario::of_brokers(6).topic(1, 3).build();

@@ -4,8 +4,8 @@ use tidelog_sim::{FeatureLevel, Scenario};
 
 use crate::seconds;
 
-/// LC17: an old binary never receives a command that it does not know. The simulation checks this
-/// for every applied command.
+/// LC17: a broker of an older version never receives a metadata command that it does not know. The
+/// simulation checks this for every applied command.
 #[test]
 pub(crate) fn upgrade_is_reversible_until_all_brokers_upgraded() {
     let (old, new) = (FeatureLevel::FIRST, FeatureLevel::NEWEST);

@@ -1,12 +1,13 @@
-//! Detects failures of RocksDB's background work, which no failed write reports.
+//! Detects failures of RocksDB's background work (flushes and compactions), which do not show up as
+//! a failed write.
 
 use std::time::{Duration, Instant};
 
 use rocksdb::DB;
 use rocksdb::properties::{BACKGROUND_ERRORS, IS_WRITE_STOPPED};
 
-/// Maximum time for which RocksDB may stop writes before that counts as a failure. It stops them
-/// while flushes or compactions lag.
+/// Maximum time for which RocksDB may stop accepting writes before that counts as a failure.
+/// RocksDB stops writes while flushes or compactions lag behind.
 const MAX_WRITE_STOP: Duration = Duration::from_mins(1);
 
 /// Checks a database for background errors. Both of a broker's databases are watched, and an error

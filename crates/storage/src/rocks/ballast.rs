@@ -1,12 +1,13 @@
-//! Disk space reserved for the next start.
+//! Disk space reserved so that the broker can start on a full disk.
 //!
 //! After an unclean shutdown, opening the database writes the content of its WALs to new files, and
-//! only then deletes the WALs. That fails if another program has filled the disk completely, and
-//! then no data could be deleted to make space either.
+//! only then deletes the WALs. That fails if another program has filled the disk completely. The
+//! broker could then not start, so it could not delete data to make space either.
 //!
-//! So a ballast file reserves the most space that a start needs. A start that finds too little free
-//! space deletes the file. The reclaim thread recreates it when there is enough space. Inodes are
-//! reserved in the same way, by a folder with as many empty files as a start creates.
+//! A ballast file therefore reserves the maximum space that startup needs. If startup finds too
+//! little free space, it deletes the file. The reclaim thread recreates the file when there is
+//! enough space again. Inodes are reserved in the same way, by a folder with as many empty files as
+//! startup creates.
 
 use std::fs::OpenOptions;
 use std::io;
@@ -29,7 +30,8 @@ pub(crate) struct Ballast {
 }
 
 impl Ballast {
-    /// Creates the ballast for a data directory whose start needs at most `size_bytes`.
+    /// Creates the ballast for a data directory that needs at most `size_bytes` of free space at
+    /// startup.
     pub(crate) fn new(dir: &Path, size_bytes: u64) -> Self {
         Self {
             path: dir.join(FILE),
@@ -38,7 +40,7 @@ impl Ballast {
         }
     }
 
-    /// Deletes the ballast file if this start needs more space than is free.
+    /// Deletes the ballast file if startup needs more space than is free.
     pub(crate) fn release(&self, free_bytes: u64, needed_bytes: u64) {
         if free_bytes >= needed_bytes {
             return;
@@ -55,7 +57,8 @@ impl Ballast {
         }
     }
 
-    /// Deletes the empty files if there are fewer free inodes than a start needs.
+    /// Deletes the empty files that reserve inodes, if there are fewer free inodes than startup
+    /// needs.
     pub(crate) fn release_files(&self, free_files: Option<u64>) {
         let Some(free_files) = free_files.filter(|free| *free < FILES) else {
             return;
@@ -71,7 +74,7 @@ impl Ballast {
         }
     }
 
-    /// Creates the empty files, unless they exist or inodes are scarce.
+    /// Creates the empty files that reserve inodes, unless they already exist or inodes are scarce.
     pub(crate) fn reserve_files(&self, free_files: Option<u64>) -> io::Result<()> {
         if self.folder.exists() || free_files.is_none_or(|free| free < 8 * FILES) {
             return Ok(());

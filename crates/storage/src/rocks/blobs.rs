@@ -1,14 +1,15 @@
-//! Garbage collection of blob files.
+//! Garbage collection of RocksDB's blob files.
 //!
 //! A blob file is deleted once all its content is garbage, which is the normal case if all topics
-//! have the same retention. For the other case, RocksDB's own collection moves every live blob of
-//! the oldest files in *every* compaction, whether or not they contain garbage. For a log, that
-//! rewrites a quarter of all data every few flushes. So it is disabled, and this module enables it
-//! for one compaction at a time once there is a lot of garbage.
+//! have the same retention. Files that are only partly garbage need a collection. RocksDB's
+//! built-in collection moves every live blob of the oldest files in *every* compaction, whether or
+//! not those files contain garbage. With log data, that rewrites a quarter of all data every few
+//! flushes. So the built-in collection is disabled, and this module enables it for one compaction
+//! at a time, once there is a lot of garbage.
 //!
-//! Each compaction takes only a limited number of the oldest files, because RocksDB compacts
-//! nothing else meanwhile, and stalls writes when it falls behind. A nearly full disk has no space
-//! for more files either, so there each pass frees the space for the next.
+//! Each such compaction handles only a limited number of the oldest files, for two reasons. RocksDB
+//! compacts nothing else meanwhile, and stalls writes when it falls behind. And on a nearly full
+//! disk, each pass must free the space that the next pass needs.
 
 use std::time::{Duration, Instant};
 
@@ -21,11 +22,13 @@ use super::keys;
 use super::reclaim::compact;
 use super::shared::SharedState;
 
-/// Maximum size that one compaction rewrites, in memtables, unless the keys are large. About as
-/// many memtables are flushed meanwhile, and RocksDB slows writes down when it is 20 behind.
+/// Maximum amount of blob data that one compaction rewrites, as a multiple of the memtable size.
+/// `BLOBS_PER_KEYS` may raise the limit. About this many memtables are flushed during the
+/// compaction, and RocksDB slows writes down once it is 20 flushes behind.
 const MEMTABLES_PER_PASS: u64 = 8;
-/// Every compaction also rewrites all keys. If the keys are large, it may rewrite this many times
-/// their size in blobs, so that fewer compactions are needed.
+/// A compaction may rewrite blobs of up to this many times the total size of all keys. Every
+/// compaction also rewrites all keys, so with a lot of key data it is cheaper to run fewer, larger
+/// compactions.
 const BLOBS_PER_KEYS: u64 = 4;
 /// Time for which a collection runs before it yields to other reclaim work.
 const TIME_SLICE: Duration = Duration::from_secs(10);
@@ -95,7 +98,8 @@ impl BlobGc {
     }
 }
 
-/// Rewrites the live blobs of the oldest blob files. `part` is their fraction of all files.
+/// Rewrites the live blobs of the oldest blob files. `part` is the fraction of all blob files to
+/// process.
 fn collect(shared: &SharedState, part: f64) -> Result<(), rocksdb::Error> {
     let records = shared.engine.db.family(Family::Records);
     let part = part.to_string();
@@ -106,7 +110,8 @@ fn collect(shared: &SharedState, part: f64) -> Result<(), rocksdb::Error> {
         ];
         shared.engine.db.inner.set_options_cf(&records, &options)
     };
-    // The option may be enabled even if setting it fails, so always disable it afterwards.
+    // Blob garbage collection may end up enabled even if this call fails, so always disable it
+    // afterwards.
     let is_on = switch("true");
     if is_on.is_ok() {
         let (first, last) = (LocalPartition(0), LocalPartition(u32::MAX));
@@ -142,9 +147,10 @@ impl BlobFiles {
         })
     }
 
-    /// Returns the number of oldest files to collect in one pass, given the free space. Uses only
-    /// three quarters of that space, and assumes that each file is fully live. Other writes
-    /// continue meanwhile, and a compaction that runs out of space would fail the store.
+    /// Returns how many of the oldest blob files to collect in one pass, given the free disk space.
+    /// Plans to use only three quarters of that space, and assumes that each file is fully live.
+    /// The margin is needed because other writes continue meanwhile, and a compaction that runs out
+    /// of space would fail the store.
     fn files_for_a_pass(&self, free_bytes: u64, pass_bytes: u64) -> Option<u64> {
         let file_bytes = (self.total_bytes / self.count.max(1)).max(1);
         let max_bytes = pass_bytes.max(BLOBS_PER_KEYS * self.key_bytes).max(file_bytes);

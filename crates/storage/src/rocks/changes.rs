@@ -1,7 +1,8 @@
-//! An atomic set of index changes: built by the writer, stored in a frame, and applied to RocksDB.
+//! An atomic set of changes to the RocksDB index. The writer builds the set, stores it in a log
+//! file frame, and then applies it to RocksDB.
 //!
-//! In a frame, each change is encoded as a kind byte, a family byte and two strings. A string is a
-//! big-endian u32 length followed by that many bytes.
+//! In a frame, each change is encoded as a kind byte, a column family byte and two strings. A
+//! string is a big-endian u32 length followed by that many bytes.
 
 use bytes::{Buf as _, Bytes};
 use rocksdb::WriteBatch;
@@ -13,9 +14,10 @@ use super::keys;
 use super::log_files::Position;
 use super::reference::Reference;
 
-/// Minimum size of a run that is stored by reference. A run is the batches of one partition in one
-/// frame. A shorter run is also copied into the index, next to its partition's other batches,
-/// because reading it from the log would cost a disk request for very little data.
+/// Minimum size of a run for which RocksDB stores only references into the log file. A *run* is all
+/// batches of one partition in one frame. The batches of a shorter run are also copied into
+/// RocksDB, next to the partition's other batches, because reading them from the log file would
+/// cost a disk request for very little data.
 pub(crate) const LONG_RUN_BYTES: usize = 8 * 1024;
 
 const PUT: u8 = 1;
@@ -42,16 +44,19 @@ enum Action {
     Delete,
     /// Deletes up to this key, exclusive.
     DeleteRange(Bytes),
-    /// Puts a batch that has no position in a frame yet.
+    /// Puts a batch that has not been assigned a position in a log file frame yet.
     Append {
         batch: Bytes,
         last_delta: u32,
     },
-    /// Puts a batch of a short run. The frame stores its bytes with the other batches.
+    /// Puts a copy of a batch into RocksDB, because its run is shorter than `LONG_RUN_BYTES`. In
+    /// the frame, this change holds only the reference, and the batch's bytes are stored with the
+    /// other batches.
     Copy(Bytes, Reference),
 }
 
-/// A long run, whose batches are stored only in the log.
+/// The batches of one partition in one frame, if they total at least `LONG_RUN_BYTES`. Such batches
+/// are stored only in the log file.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Run {
     pub(crate) local: LocalPartition,
@@ -82,7 +87,8 @@ impl Changes {
         self.push(Family::Records, &key, action);
     }
 
-    /// Stores a batch in the index itself, regardless of its size.
+    /// Stores a batch directly in RocksDB instead of as a reference into a log file, regardless of
+    /// its size.
     pub(crate) fn put_batch(&mut self, local: LocalPartition, base: Offset, batch: Bytes) {
         self.push(
             Family::Records,
@@ -106,8 +112,9 @@ impl Changes {
             })
     }
 
-    /// Assigns each appended batch its position in the frame at `frame`, grouped by partition.
-    /// Returns the batches in that order, and the long runs.
+    /// Assigns each appended batch its position in the frame that starts at `frame`, grouping the
+    /// batches by partition. Returns the batches in that order, and the runs that are long enough
+    /// to be stored by reference.
     pub(crate) fn place(&mut self, frame: Position) -> (Vec<Bytes>, Vec<Run>) {
         let mut appends: Vec<_> = self.list.iter_mut().filter_map(Append::of).collect();
         appends.sort_by_key(|append| append.local);
@@ -131,7 +138,7 @@ impl Changes {
             for append in run {
                 let batch = std::mem::take(&mut append.batch);
                 let reference = Reference::new(frame.file, offset, &batch, append.last_delta);
-                // The appender refuses a frame that is too long.
+                // Wrapping is harmless here, because the appender refuses a frame that is too long.
                 offset = offset.wrapping_add(reference.extent.bytes);
                 *append.action = if is_long {
                     Action::Put(Bytes::copy_from_slice(&reference.encode()))
@@ -164,8 +171,9 @@ impl Changes {
         bytes
     }
 
-    /// Decodes the changes of a frame, or returns `None` if they are malformed. `copy` returns the
-    /// value to put for a batch of a short run.
+    /// Decodes the changes of a frame, or returns `None` if they are malformed. For each batch that
+    /// must be copied into RocksDB, `copy` receives the batch's reference and returns the value to
+    /// store.
     pub(crate) fn decode(mut bytes: Bytes, mut copy: impl FnMut(Reference) -> Bytes) -> Option<Self> {
         let mut changes = Self::default();
         while !bytes.is_empty() {
@@ -228,7 +236,8 @@ pub(crate) fn write_unlogged<'a>(
     db.inner.write_without_wal(write)
 }
 
-/// An appended batch, and its action, which is replaced once the batch has a position.
+/// An appended batch, with a mutable reference to its action. `Changes::place` replaces the action
+/// once the batch has a position.
 struct Append<'a> {
     local: LocalPartition,
     base: Offset,

@@ -1,13 +1,16 @@
-//! The cleaner thread, which flushes the index and deletes log files.
+//! The cleaner thread, which flushes the RocksDB index and deletes log files.
 //!
 //! A round starts when enough has been written, or when the reclaim thread has deleted keys.
 //!
-//! 1. The cleaner chooses every file without live batches (`spans.rs`). While the garbage in all
-//!    log files is above the limit (`disk_space.rs`), it also chooses the emptiest files.
-//! 2. It moves their live batches into the index. RocksDB sorts those into blob files.
-//! 3. It flushes the index. Only then does the disk hold no reference to the files, and no replay
-//!    needs their frames.
-//! 4. It waits for readers that hold older references, and deletes the files.
+//! 1. The cleaner chooses every log file without live batches (`spans.rs`). While the garbage in
+//!    all log files is above the limit (`disk_space.rs`), it also chooses the files with the
+//!    smallest share of live data.
+//! 2. The cleaner copies the live batches of the chosen files into RocksDB, which sorts them into
+//!    blob files.
+//! 3. The cleaner flushes the index. Only after that flush does nothing on disk refer to the chosen
+//!    files, and recovery no longer needs their frames.
+//! 4. The cleaner waits for readers that still hold references into those files, and deletes the
+//!    files.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::mpsc;
@@ -29,15 +32,17 @@ use super::queue::{Command, MAX_GROUP_BYTES};
 use super::shared::SharedState;
 use super::{keys, log_files, spans};
 
-/// After a round, the thread sleeps this many times as long as choosing the files took. With many
-/// files and partitions, choosing would otherwise use a whole core.
+/// After a round, the cleaner sleeps for this factor times the time that it spent choosing log
+/// files. With many files and partitions, choosing would otherwise use a whole core.
 const REST_PER_CHOICE: u32 = 10;
-/// Interval between checks of whether earlier readers are done.
+/// Interval at which the cleaner checks whether the readers that may still use a log file have
+/// finished.
 const READER_POLL: Duration = Duration::from_millis(2);
 
 /// Triggers the cleaner's rounds, and stops the thread.
 pub(crate) struct CleanerSignal {
-    /// Bytes written between two rounds. This bounds the replay at startup.
+    /// A cleaner round is due after this many bytes have been written. This limits how much must be
+    /// replayed at startup.
     round_bytes: u64,
     state: Mutex<State>,
     changed: Condvar,
@@ -53,9 +58,11 @@ struct State {
 
 /// State of the cleaner thread.
 pub(crate) struct Cleaner {
-    /// Bytes moved between two flushes. Less than a memtable.
+    /// Maximum number of bytes that the cleaner moves into RocksDB between two flushes. Less than
+    /// one memtable.
     pass_bytes: u64,
-    /// Files with an unreadable live batch. They are kept until they have no live batches.
+    /// Log files in which a live batch is unreadable. Such a file is kept until it has no live
+    /// batches.
     damaged: HashSet<u32>,
 }
 
@@ -178,7 +185,8 @@ impl Cleaner {
         let (mut emptied, mut moved_bytes) = (Vec::new(), 0);
         let mut is_flush_due = is_flush_due;
         for usage in chosen {
-            // Each pass frees the space that the next pass needs.
+            // Delete the files emptied so far, which frees the space needed for moving more
+            // batches.
             if moved_bytes >= self.pass_bytes || (!emptied.is_empty() && !has_room_to_move(shared, usage)) {
                 delete(shared, journal, &std::mem::take(&mut emptied))?;
                 (moved_bytes, is_flush_due) = (0, false);
@@ -215,7 +223,8 @@ impl Cleaner {
     fn survey(&self, shared: &SharedState, journal: &Journal) -> Result<Vec<Usage>, StoreError> {
         let db = &shared.engine.db;
         let unread = |error| io_failed("listing the log files", &error);
-        // Spans of later frames may not be in the index yet.
+        // Consider only files up to the last applied frame. The index may not have the live-byte
+        // statistics (spans) of later frames yet.
         let applied = journal::applied_position(db)?;
         let end = journal.syncer.end();
         let mut firsts = HashMap::new();
@@ -244,7 +253,8 @@ impl Cleaner {
         Ok(usages)
     }
 
-    /// Moves every referenced batch of `file` into the index. Returns the number of bytes moved.
+    /// Copies every batch that the index still references in log file `file` into RocksDB. Returns
+    /// the number of bytes moved.
     fn empty(&self, shared: &SharedState, journal: &Journal, file: u32) -> Result<u64, StoreError> {
         let db = &shared.engine.db;
         let (mut moved_bytes, mut unflushed_bytes) = (0, 0);
@@ -260,7 +270,8 @@ impl Cleaner {
                 }
                 moved_bytes += bytes;
                 unflushed_bytes += bytes;
-                // If moved batches filled the memtables, RocksDB would stall the writer too.
+                // Flush regularly. If the moved batches filled the memtables, RocksDB would also
+                // stall the writer thread.
                 if unflushed_bytes >= self.pass_bytes {
                     shared.engine.flush()?;
                     unflushed_bytes = 0;
@@ -271,15 +282,16 @@ impl Cleaner {
     }
 }
 
-/// True if the disk has space for the file's live batches and the memtables. A flush without space
-/// would fail the store, and other writes continue meanwhile.
+/// True if the disk has space for the file's live batches and the memtables, with a margin. The
+/// margin is needed because other writes continue meanwhile, and a flush that runs out of space
+/// would fail the store.
 fn has_room_to_move(shared: &SharedState, usage: Usage) -> bool {
     let room = shared.room.disk().map_or(0, |disk| disk.free_bytes / 4 * 3);
     usage.live_bytes == 0 || usage.live_bytes + shared.engine.db.memtable_bytes() <= room
 }
 
-/// Moves the next batches of `file` into the index, about one write's worth. Returns their size in
-/// bytes, or 0 if none are left.
+/// Copies the next live batches of log file `file` into RocksDB, up to about `MAX_GROUP_BYTES`.
+/// Returns their size in bytes, or 0 if none are left.
 fn move_some(
     shared: &SharedState,
     journal: &Journal,
@@ -355,8 +367,9 @@ fn delete(shared: &SharedState, journal: &Journal, files: &[u32]) -> Result<(), 
     Ok(())
 }
 
-/// Returns the files to delete, emptiest first. The open file must be rolled first, so it is chosen
-/// only if its own garbage is above the limit.
+/// Returns the log files to delete, those with the smallest share of live data first. The file that
+/// is being written must be rolled before it can be deleted, so it is chosen only if its own
+/// garbage is above the limit.
 fn choose(mut usages: Vec<Usage>, open_file: u32, limit: GarbageLimit) -> Vec<Usage> {
     let live_part =
         |usage: &Usage| (u128::from(usage.live_bytes) << 32) / u128::from(usage.size_bytes.max(1));

@@ -1,4 +1,5 @@
-//! Values of the `state`, `times` and `meta` families: one version byte, then protobuf.
+//! Encoding of the values in the `state`, `times` and `meta` column families: one version byte,
+//! then protobuf.
 
 use prost::Message;
 use tidelog_proto::storage::v1 as pb;
@@ -100,12 +101,12 @@ pub(crate) fn decode_producer(id: ProducerId, value: &[u8]) -> Result<ProducerSt
     })
 }
 
-/// The interval that an entry of the timestamp index describes.
+/// An entry of the timestamp index. It describes one interval of a log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct TimeEntry {
     pub(crate) interval_bytes: u64,
-    /// Append time of the interval's last batch, in milliseconds since 1970. Earlier versions did
-    /// not store it.
+    /// Append time of the interval's last batch, in milliseconds since 1970. `None` in entries
+    /// written by Tidelog versions that did not store it.
     pub(crate) append_ms: Option<i64>,
 }
 
@@ -185,7 +186,8 @@ pub(crate) fn decode_position(value: &[u8]) -> Result<Position, DecodeError> {
     Ok(Position { frame, file, offset })
 }
 
-/// One partition's referenced batches in one log file.
+/// The offset range and total size of one partition's batches in one log file. Counts only batches
+/// that the index stores by reference.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Span {
     pub(crate) offsets: std::ops::Range<Offset>,

@@ -30,7 +30,7 @@ impl Family {
     }
 }
 
-/// An open database, and the log files that its references point to.
+/// An open RocksDB database, together with the log files that hold the batches it refers to.
 pub(crate) struct Db {
     pub(crate) inner: DB,
     pub(crate) files: FileReader,

@@ -1,10 +1,10 @@
 //! Tracks deleted keys that are still in SST files: keys below log starts, keys removed by log
 //! compaction, and keys of deleted partitions.
 //!
-//! Only a RocksDB compaction removes them, and it also rewrites the live keys in the same files.
-//! Compacting after every trim would write many times the produced data, so the compaction waits
-//! until it can free a lot. Large batches are stored in log files and blob files, so a few keys may
-//! hold a lot of data.
+//! Only a RocksDB compaction removes such keys, and that compaction also rewrites the live keys in
+//! the same files. Compacting after every trim would write many times more data than was produced,
+//! so the compaction is delayed until it can free a lot. Large batches are stored in log files and
+//! blob files, so a few deleted keys may keep a lot of disk space in use.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -17,14 +17,16 @@ use tidelog_types::{LocalPartition, Offset};
 use super::db::{Db, Family};
 use super::{keys, log_files};
 
-/// A compaction is worthwhile once it removes one in this many bytes of keys.
+/// A RocksDB compaction is worthwhile once the deleted keys make up at least 1 / `PART_OF_KEYS` of
+/// the size of all keys.
 const PART_OF_KEYS: u64 = 4;
-/// A compaction is worthwhile once it frees one in this many bytes of batches.
+/// A RocksDB compaction is worthwhile once the deleted batches make up at least 1 /
+/// `PART_OF_BATCHES` of all stored data.
 const PART_OF_BATCHES: u64 = 4;
-/// A compaction is worthwhile once it frees this many times the size of all keys, which it
-/// rewrites.
+/// A RocksDB compaction rewrites all keys. It is worthwhile once the deleted batches are this many
+/// times as large as all keys together.
 const BATCHES_PER_KEYS: u64 = 16;
-/// Lower bound of the threshold on freed batch bytes.
+/// Minimum size of deleted batches that triggers a RocksDB compaction, in bytes.
 const MIN_THRESHOLD_BYTES: u64 = 16 * 1024 * 1024;
 /// Maximum time until deleted keys are compacted, however few they are.
 const MAX_WAIT: Duration = Duration::from_hours(6);
@@ -46,9 +48,9 @@ impl DeletedRanges {
         self.since.get_or_insert_with(Instant::now);
     }
 
-    /// Returns the first and the last partition with deleted keys, and resets the state. They are
-    /// compacted together: partitions share SST files, so separate compactions would rewrite the
-    /// same files repeatedly.
+    /// Returns the first and the last partition with deleted keys, and resets the state. The caller
+    /// compacts that whole partition range at once: partitions share SST files, so separate
+    /// compactions would rewrite the same files repeatedly.
     pub(crate) fn take(&mut self) -> Option<(LocalPartition, LocalPartition)> {
         let first = *self.offsets.first_key_value()?.0;
         let last = *self.offsets.last_key_value()?.0;
@@ -56,7 +58,8 @@ impl DeletedRanges {
         Some((first, last))
     }
 
-    /// True if a compaction is worth its writes now.
+    /// True if a RocksDB compaction would now free enough space to justify the data that it
+    /// rewrites.
     pub(crate) fn is_worth_it(&self, db: &Db) -> bool {
         let Some(since) = self.since else {
             return false;
@@ -76,7 +79,7 @@ impl DeletedRanges {
     }
 }
 
-/// Returns the number of deleted batch bytes at which a compaction is worth its writes.
+/// Returns the size of deleted batches, in bytes, from which a RocksDB compaction is worthwhile.
 pub(crate) fn threshold_bytes(db: &Db) -> u64 {
     let blob_bytes = of_records(db, "rocksdb.live-blob-file-size");
     threshold(

@@ -43,8 +43,8 @@ pub struct DirectoryMeta {
 const REMEDY: &str = "move the directory aside and start with an empty one: the broker then takes its old place under a new \
                       directory id and copies its partitions from the other replicas";
 
-/// Returns the advice for a RocksDB open error. Only detected corruption is a reason to give up the
-/// directory.
+/// Returns the advice to show for a RocksDB open error. Replacing the data directory is advised
+/// only if RocksDB detected corruption.
 fn database_remedy(detail: &str) -> String {
     if is_corruption(detail) {
         format!("check the disk and {REMEDY}")
@@ -111,9 +111,9 @@ pub enum OpenError {
     )]
     LostWrites {
         dir: PathBuf,
-        /// The sequence number that RocksDB reaches.
+        /// The latest sequence number found in RocksDB.
         found: u64,
-        /// The sequence number that was marked as synced.
+        /// The sequence number that the sync mark records as synced.
         marked: u64,
     },
     /// Frames that were synced are missing from the log files, or damaged.
@@ -155,8 +155,8 @@ pub enum OpenError {
 }
 
 impl OpenError {
-    /// True if the error recurs on every start until the directory, the configuration or the
-    /// program is changed.
+    /// True if the error will recur on every start, until the data directory, the configuration or
+    /// the Tidelog version is changed.
     pub fn is_lasting(&self) -> bool {
         match self {
             Self::Locked { .. } | Self::Missing { .. } => false,
@@ -174,8 +174,9 @@ impl OpenError {
     }
 }
 
-/// Creates a folder and its missing parents, and makes their names durable. A name is durable only
-/// after its parent folder is synced, no matter what is synced below it.
+/// Creates a folder and its missing parents, and makes their directory entries durable. An entry is
+/// durable only after its parent folder is synced. Syncing the folder itself or its contents is not
+/// enough.
 pub fn create_dir_durably(path: &Path) -> io::Result<()> {
     let sync_name = |folder: &Path| {
         let parent = folder.parent().filter(|parent| !parent.as_os_str().is_empty());
@@ -186,8 +187,9 @@ pub fn create_dir_durably(path: &Path) -> io::Result<()> {
         .take_while(|folder| !folder.as_os_str().is_empty() && !folder.exists())
         .collect();
     if missing.is_empty() {
-        // An earlier start may have created the folder and died before the sync. If this process
-        // may not open the parent, then it did not create the folder, and need not sync it.
+        // Sync even though the folder exists: an earlier start may have created it and died before
+        // the sync. If permission to open the parent is denied, the broker cannot have created the
+        // folder, so no sync is needed.
         return sync_name(path).or_else(|error| match error.kind() {
             io::ErrorKind::PermissionDenied => Ok(()),
             _ => Err(error),
@@ -212,7 +214,8 @@ impl Layout {
         self.dir.join("db")
     }
 
-    /// See `freeing.rs`.
+    /// Returns the folder of hard links through which deleted files are freed gradually. See
+    /// `freeing.rs`.
     pub(crate) fn deleted(&self) -> PathBuf {
         self.dir.join("deleted")
     }
@@ -225,9 +228,9 @@ impl Layout {
         self.dir.join("batches")
     }
 
-    /// Path of the log files' sync mark, which holds a frame number. It is a separate file because
-    /// format 1 programs compare `mark` with RocksDB's sequence number before they check the
-    /// format.
+    /// Path of the log files' sync mark, which holds a frame number. This cannot share the file
+    /// `mark`, because Tidelog versions that know only format 1 compare `mark` with RocksDB's
+    /// sequence number before they check the format version.
     pub(crate) fn log_mark(&self) -> PathBuf {
         self.log_files().join("mark")
     }

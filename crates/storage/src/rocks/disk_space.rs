@@ -1,4 +1,4 @@
-//! Filesystem usage, and the garbage limit that follows from it.
+//! Filesystem usage, and how much garbage the store tolerates at the current usage.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -9,10 +9,12 @@ const SHORT_PART_OF_DISK: u64 = 10;
 const MAX_SHORT_BYTES: u64 = 2 * 1024 * 1024 * 1024;
 /// Minimum amount of garbage worth collecting, in bytes.
 const MIN_GARBAGE_BYTES: u64 = 8 * 1024 * 1024;
-/// Percentage of garbage at which files are collected. Files then take at most 1.7 times their live
-/// data, and a collection rewrites at most 1.5 times what it frees.
+/// Percentage of garbage at which blob files and log files are collected. The files then take at
+/// most 1.7 times the size of their live data, and a collection rewrites at most 1.5 times as much
+/// as it frees.
 const GARBAGE_PERCENT: u64 = 40;
-/// Garbage percentage used while space is low, when space matters more than writes.
+/// Percentage of garbage at which files are collected while disk space is low. Freeing space then
+/// matters more than avoiding extra writes.
 const SHORT_GARBAGE_PERCENT: u64 = 10;
 
 /// Size and usage of a filesystem.
@@ -26,8 +28,9 @@ pub struct Space {
     /// Number of files that an unprivileged process may still create, or `None` if there is no
     /// limit.
     pub free_files: Option<u64>,
-    /// Space that the store may still need for data it has accepted, in bytes. Memtables must be
-    /// flushed, queued data may be written twice, and the log is preallocated.
+    /// Disk space that the store may still need for data that it has already accepted, in bytes.
+    /// This covers unflushed memtables, queued data that may be written twice, and preallocation of
+    /// the log.
     pub owed_bytes: u64,
     /// Total size, in bytes.
     pub total_bytes: u64,

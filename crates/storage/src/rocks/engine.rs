@@ -1,4 +1,5 @@
-//! Writes and syncs, in either format: through RocksDB's WAL, or through log files (`journal.rs`).
+//! Performs writes and syncs in either storage format: through RocksDB's WAL (format 1), or through
+//! log files (format 2, see `journal.rs`).
 
 #[cfg(test)]
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -18,7 +19,8 @@ use super::waits::DiskWaits;
 /// Performs writes and syncs, and converts their failures into store errors.
 pub(crate) struct Engine {
     pub(crate) db: Db,
-    /// Set in format 2, along with the final sequence number of RocksDB's WAL.
+    /// Set only in format 2. Holds the journal, and the last sequence number that was written to
+    /// RocksDB's WAL before the switch.
     journal: OnceLock<(Journal, u64)>,
     /// Tracks pending disk operations.
     pub(crate) waits: Arc<DiskWaits>,
@@ -91,15 +93,16 @@ impl Engine {
         );
     }
 
-    /// Writes to the log. With `sync`, everything written so far is durable and in the index on
-    /// return.
+    /// Writes the changes to the WAL or the log files. If `sync` is set, everything written so far
+    /// is durable and applied to the RocksDB index when this returns.
     pub(crate) fn write(&self, changes: Changes, sync: bool) -> Result<(), StoreError> {
         #[cfg(test)]
         if self.faults.writes_fail.load(Ordering::SeqCst) {
             return Err(StoreError::Failed("a write failed: injected".to_owned()));
         }
-        // Sync separately from the write. RocksDB stalls writes on any disk when compaction lags,
-        // so only time spent waiting for the disk itself indicates a hang.
+        // Sync in a separate call, so that the sync can be timed on its own. A slow RocksDB write
+        // does not indicate a hanging disk, because RocksDB stalls writes on any disk when
+        // compaction lags.
         match self.journal() {
             Some(journal) => journal.write(changes)?,
             None => write_logged(&self.db, &changes).map_err(|error| failed("a write", &error))?,
@@ -133,8 +136,8 @@ impl Engine {
         self.catch_up(|_| true).map(drop)
     }
 
-    /// Applies the pending changes that a reader needs to the index, which may wait for a sync.
-    /// Returns true if the index lacked any.
+    /// Brings the RocksDB index up to date with the pending changes for which `is_needed` is true.
+    /// May wait for a sync. Returns true if any such changes were pending.
     pub(crate) fn catch_up(&self, is_needed: impl Fn(&Changes) -> bool) -> Result<bool, StoreError> {
         self.journal()
             .map_or(Ok(false), |journal| journal.catch_up(&self.db, is_needed))
@@ -166,7 +169,8 @@ pub(crate) fn failed(what: &str, error: &rocksdb::Error) -> StoreError {
     StoreError::Failed(format!("{what} failed: {error}"))
 }
 
-/// Returns the error's message without the advice to stop the broker.
+/// Returns the error's message without the "the broker must stop" advice that its `Display` output
+/// adds.
 pub(crate) fn cause(error: StoreError) -> String {
     match error {
         StoreError::Failed(what) => what,

@@ -1,4 +1,4 @@
-//! A partition's entries in `records`, and loading of their batches.
+//! Iterates over a partition's entries in the `records` column family, and loads their batches.
 
 use std::io::{self, ErrorKind};
 
@@ -20,7 +20,8 @@ pub(crate) struct Entries<'a> {
     local: LocalPartition,
     iterator: DBRawIterator<'a>,
     state: State,
-    /// Expected offset of the next batch. Used to locate an entry whose key RocksDB cannot read.
+    /// Expected base offset of the next batch. If RocksDB cannot read an entry's key, this offset
+    /// is used to report and skip that entry.
     expected: Offset,
     /// Keeps the log files that the iterator's references point to from being deleted.
     _pin: Pin,
@@ -43,7 +44,7 @@ pub(crate) struct Entry {
 }
 
 pub(crate) enum Value {
-    /// The index holds the batch itself.
+    /// The batch is stored directly in RocksDB, not in a log file.
     Batch(StoredBatch),
     Reference(Reference),
 }

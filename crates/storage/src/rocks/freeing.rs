@@ -1,13 +1,13 @@
 //! Frees the space of deleted files in small steps.
 //!
-//! A filesystem frees all blocks of a deleted file at once, and syncs wait for that. If it discards
-//! the blocks (ext4 with `discard`), this takes one millisecond per MiB. Data files have 64 MiB or
-//! more, and one trim may delete many of them. So every data file gets a hard link in a folder next
-//! to the database. A file with only that link left has been deleted, and is truncated step by
-//! step.
+//! A filesystem frees all blocks of a deleted file at once, and syncs wait for that. If the
+//! filesystem discards the blocks (ext4 with `discard`), this takes one millisecond per MiB. Data
+//! files have 64 MiB or more, and one trim may delete many of them. So every data file gets an
+//! extra hard link in a folder next to the database. Once only that link is left, the file has been
+//! deleted, and this module truncates it step by step.
 //!
 //! When space is low, no links are kept, and files are freed immediately. A read-only store may
-//! have deleted files open, so no file is truncated while one is open.
+//! have deleted files open, so no file is truncated while a read-only store is open.
 
 use std::collections::{BTreeMap, HashMap, HashSet, VecDeque};
 use std::ffi::OsString;
@@ -22,38 +22,42 @@ use rustix::fs::{FlockOperation, flock};
 use super::disk_space::filesystem;
 use super::upkeep::Upkeep;
 
-/// Bytes freed in one step, which a sync may have to wait for. The upper bound applies if steps are
-/// slow and therefore few.
+/// Range of the number of bytes freed in one truncation step. A sync may have to wait for one step.
+/// Steps grow towards the upper bound if they are slow, so that fewer steps keep up the same rate.
 const STEP_BYTES: std::ops::RangeInclusive<u64> = 2 * MIB..=16 * MIB;
-/// Each second frees the backlog divided by this value.
+/// The target rate per second is the size of the deleted files that are not yet freed, divided by
+/// this value.
 const PART: u64 = 4;
-/// Usual limit on the data file bytes freed per second, since many files may be deleted at once.
+/// Usual limit on the rate at which deleted data files are freed, in bytes per second. It smooths
+/// out bursts in which many files are deleted at once.
 const MAX_PACE_BYTES: u64 = 56 * MIB;
-/// Window over which the deletion rate is measured. Freeing exceeds its usual limit to keep up with
-/// that rate.
+/// Time window over which the rate of file deletions is measured. Freeing may exceed
+/// `MAX_PACE_BYTES` to keep up with that rate.
 const RATE_WINDOW: Duration = Duration::from_mins(1);
-/// Freeing also exceeds its usual limit if the backlog would take longer than this, in seconds.
+/// Freeing may exceed `MAX_PACE_BYTES` so that the backlog of deleted files takes at most this many
+/// seconds to free.
 const MAX_BACKLOG_SECONDS: u64 = 300;
 /// Hard limit on the bytes freed per second.
 const HARD_LIMIT_BYTES: u64 = 400 * MIB;
-/// Interval between scans for deleted files, and the delay after an error.
+/// Interval between scans for deleted files. `RETRY` is the delay after an error.
 const TICK: Duration = Duration::from_secs(1);
 const RETRY: Duration = Duration::from_mins(1);
 /// Free space below which files are freed immediately, in bytes.
 const MIN_ROOM_BYTES: u64 = 4 * 1024 * MIB;
 const MIB: u64 = 1024 * 1024;
 
-/// Manages the hard links to a database's files. Each link is named after the file's inode, so that
-/// files are not confused in a copy of the folder.
+/// Manages the extra hard links to a database's files. Each link is named after the file's inode
+/// number, so that in a copy of the data directory, old links are not mistaken for links to the
+/// copied files.
 pub(crate) struct GradualDeleter {
     database: PathBuf,
     log_files: PathBuf,
     names: PathBuf,
     min_room_bytes: u64,
-    /// Modification time of the two folders at the last scan, if that scan saw every change up to
-    /// then.
+    /// Latest modification time of the database and log file folders at the last scan. `None` if
+    /// that scan may have missed a change.
     seen: Option<SystemTime>,
-    /// Files that only their link keeps alive, with their sizes.
+    /// Deleted files that are kept alive only by their extra hard link, with their sizes.
     deleted: BTreeMap<OsString, u64>,
     /// Deletion times and sizes of the data files deleted in the last minute.
     flow: VecDeque<(Instant, u64)>,
@@ -76,8 +80,8 @@ impl GradualDeleter {
         }
     }
 
-    /// If space is low, removes the links of live files, and then those of deleted files until
-    /// there is enough space. Returns true if space was low.
+    /// If disk space is low, removes the extra hard links of live files, and then the links of
+    /// deleted files until there is enough space. Returns true if space was low.
     pub(crate) fn make_room(&mut self) -> bool {
         let is_short = || {
             let disk = filesystem(&self.database);
@@ -94,7 +98,7 @@ impl GradualDeleter {
 
     /// Runs until stopped.
     pub(crate) fn run(mut self, upkeep: &Upkeep) {
-        // No pause is needed while there is a backlog, because freeing paces itself.
+        // There is no pause while deleted files remain, because `free` limits its own rate.
         let mut pause = TICK;
         while !upkeep.wait(pause) {
             if self.make_room() {
@@ -112,7 +116,8 @@ impl GradualDeleter {
                 }
             };
         }
-        // Leave the deleted files to the next start, so that the shutdown is fast.
+        // Remove only the links of live files. The next start frees the deleted files, so that
+        // shutdown is fast.
         self.remove(|file| file.nlink() > 1);
     }
 
@@ -130,7 +135,8 @@ impl GradualDeleter {
             .map(|(inode, name)| (link_name(inode, &name), self.database.join(name)))
             .collect();
         if has_log_files {
-            // Log files share the `.log` extension with WALs, which are freed at a different rate.
+            // Give the links to log files the extension `.data`. Log files and WALs both end in
+            // `.log`, but are freed at different rates.
             let second = |inode| OsString::from(format!("{inode}.data"));
             let log_files = files(&self.log_files)?;
             living.extend(log_files.map(|(inode, name)| (second(inode), self.log_files.join(name))));
@@ -152,13 +158,14 @@ impl GradualDeleter {
                 self.deleted.insert(name, bytes);
             }
         }
-        // Filesystem timestamps are coarse, so more changes may happen within the same tick.
+        // Trust the modification time only if it is old enough. Filesystem timestamps are coarse,
+        // so a later change could get the same timestamp.
         let is_old = changed.elapsed().is_ok_and(|age| age >= TICK);
         self.seen = is_old.then_some(changed);
         Ok(())
     }
 
-    /// Frees part of the backlog, for about a second.
+    /// Frees space from deleted files for about one second.
     fn free(&mut self, upkeep: &Upkeep) -> io::Result<()> {
         while self
             .flow
@@ -179,7 +186,8 @@ impl GradualDeleter {
             let step = Instant::now();
             let freed = self.step(bytes)?;
             let took = step.elapsed();
-            // Leave the disk to other work for at least half of the time.
+            // Sleep at least as long as the step took, so that other work has the disk at least
+            // half of the time.
             let rest = Duration::from_secs_f64(freed as f64 / pace).saturating_sub(took);
             if upkeep.wait(rest.max(took)) {
                 break;
@@ -233,8 +241,8 @@ impl GradualDeleter {
     }
 }
 
-/// Keeps deleted files from being truncated until the returned file is dropped. For readers that
-/// have them open.
+/// Keeps deleted files from being truncated until the returned lock file is dropped. Used by
+/// readers that may have such files open.
 pub(crate) fn hold(names: &Path) -> Option<File> {
     // If the folder does not exist, no process truncates files.
     let folder = File::open(names).ok()?;
@@ -267,11 +275,12 @@ fn is_wal(name: &OsString) -> bool {
     Path::new(name).extension() == Some("log".as_ref())
 }
 
-/// Returns the bytes to free per second. `wal_bytes` and `data_bytes` are the backlog, and
+/// Returns the rate at which to free deleted files, in bytes per second. `wal_bytes` and
+/// `data_bytes` are the sizes of the deleted WALs and data files that are not yet freed.
 /// `flow_bytes` is the size of the data files deleted in the last minute.
 fn pace(wal_bytes: u64, data_bytes: u64, flow_bytes: u64) -> u64 {
     let usual = (data_bytes / PART).min(MAX_PACE_BYTES);
-    // Exceed the deletion rate by a quarter, so that the backlog shrinks.
+    // Free 25% faster than files are being deleted, so that the backlog shrinks.
     let keeps_up = flow_bytes * 5 / 4 / RATE_WINDOW.as_secs();
     let data = usual.max(keeps_up).max(data_bytes / MAX_BACKLOG_SECONDS);
     (wal_bytes / PART + data).clamp(MIB, HARD_LIMIT_BYTES)

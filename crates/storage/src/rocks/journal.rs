@@ -1,15 +1,18 @@
-//! The write path of format 2. Changes go to the log files first, and to the index once they are
-//! durable there.
+//! The write path of format 2. Changes go to the log files first, and to the RocksDB index once
+//! they are durable in those files.
 //!
 //! ```text
-//!  write ──▶ frame ──▶ pending ──sync──▶ applied to RocksDB, without its WAL
+//! 1. A write appends one frame to the current log file.
+//! 2. The frame stays pending until the log file is synced.
+//! 3. The frame's changes are then applied to RocksDB, bypassing its WAL.
 //! ```
 //!
-//! RocksDB may flush at any time: when a memtable is full, before a compaction, or on close. It
-//! never holds a change that the log could lose, so every flush is safe. Flushes are atomic across
-//! all families, and include the position of the last frame, from which recovery replays.
+//! RocksDB may flush at any time: when a memtable is full, before a compaction, or on close. Every
+//! flush is safe, because RocksDB never holds a change that the log files could lose. Flushes are
+//! atomic across all column families, and include the position of the last applied frame. Recovery
+//! replays from that position.
 //!
-//! The index therefore lags behind the log. A reader that needs the newest state calls
+//! The index therefore lags behind the log files. A reader that needs the newest state calls
 //! [`Journal::catch_up`].
 
 use std::collections::VecDeque;
@@ -31,8 +34,9 @@ use super::spans::OpenSpans;
 use super::sync_mark::SyncMark;
 use super::waits::DiskWaits;
 
-/// Size of the pending frames above which the writer waits for a sync, in bytes. Every append waits
-/// for these frames to sync, so a higher limit would let a busy partition slow down quiet ones.
+/// The writer waits for a sync once the unapplied frames exceed this size, in bytes. A new append
+/// becomes durable only after those frames, so a higher limit would let a busy partition slow down
+/// quiet partitions.
 const MAX_PENDING_BYTES: u64 = 12 * 1024 * 1024;
 
 pub(crate) struct Journal {
@@ -105,8 +109,8 @@ impl Journal {
         self.syncer.sync().map_err(|error| io_failed("a sync", &error))
     }
 
-    /// Applies the durable frames, unless another thread is writing to the index. Blocks only if
-    /// too much is pending.
+    /// Applies the durable frames to the index, unless another thread is writing to the index.
+    /// Blocks only if the pending frames exceed `MAX_PENDING_BYTES`.
     pub(crate) fn keep_up(&self, db: &Db) -> Result<(), StoreError> {
         if let Some(applying) = self.applying.try_lock() {
             self.apply_durable(db, &applying)?;
@@ -122,8 +126,8 @@ impl Journal {
         }
     }
 
-    /// Applies all pending frames up to the last needed frame, waiting for their sync if necessary.
-    /// Returns true if any frame was needed.
+    /// Applies all pending frames up to the last frame for which `is_needed` is true, waiting for
+    /// their sync if necessary. Returns true if there was such a frame.
     pub(crate) fn catch_up(&self, db: &Db, is_needed: impl Fn(&Changes) -> bool) -> Result<bool, StoreError> {
         let frames = self.pending.lock().frames.clone();
         let Some(needed) = frames.iter().rfind(|frame| is_needed(&frame.changes)) else {
@@ -132,8 +136,9 @@ impl Journal {
         self.apply_up_to(db, needed.at.frame).map(|()| true)
     }
 
-    /// Changes the index without a frame, so a crash before the next flush undoes the change. No
-    /// frame is applied between the reads of `decide` and this write.
+    /// Applies the changes that `decide` returns directly to the RocksDB index. They are not
+    /// written to a log file, so a crash before the next flush undoes them. No frame is applied
+    /// while `decide` runs or before its changes are written.
     pub(crate) fn change_index(
         &self,
         db: &Db,
@@ -202,7 +207,7 @@ pub(crate) fn applied(at: Position) -> Changes {
     changes
 }
 
-/// The position of the last frame that the index contains.
+/// Returns the position of the last log file frame that has been applied to the RocksDB index.
 pub(crate) fn applied_position(db: &Db) -> Result<Position, StoreError> {
     let value = db
         .get(Family::Meta, &keys::meta_key(MetaKind::LogPosition))

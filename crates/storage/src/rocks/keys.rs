@@ -13,9 +13,10 @@
 
 use tidelog_types::{LeaderEpoch, LocalPartition, Offset, ProducerId};
 
-/// The format of feature levels 1 and 2: RocksDB holds every batch, and its WAL is the log.
+/// Storage format used at feature levels 1 and 2: RocksDB holds every batch, and RocksDB's WAL
+/// provides durability.
 pub(crate) const FORMAT_WAL: u32 = 1;
-/// The format of feature level 3: log files hold most batches, and RocksDB is their index.
+/// Storage format used at feature level 3: log files hold most batches, and RocksDB is their index.
 pub(crate) const FORMAT_LOG_FILES: u32 = 2;
 
 pub(crate) type RecordKey = [u8; 12];
@@ -51,11 +52,11 @@ pub(crate) enum MetaKind {
     Directory = 2,
     NextLocalPartition = 3,
     CleanShutdown = 4,
-    /// The last frame that the index contains.
+    /// Position of the last log file frame that has been applied to RocksDB.
     LogPosition = 5,
-    /// The span of a partition in a log file. See `spans.rs`.
+    /// Offset range and size of one partition's batches in one log file. See `spans.rs`.
     Span = 6,
-    /// Bytes of a partition in a log file that compaction replaced.
+    /// Size of one partition's batches in one log file that log compaction has replaced, in bytes.
     Replaced = 7,
 }
 
@@ -175,8 +176,8 @@ pub(crate) fn partition_start(local: LocalPartition) -> [u8; 4] {
     local.0.to_be_bytes()
 }
 
-/// Returns the exclusive end of a partition's keys. The largest number is never assigned to a
-/// partition, so the next number always exists.
+/// Returns the exclusive end of a partition's keys. `u32::MAX` is never assigned as a local
+/// partition number, so adding 1 cannot overflow.
 pub(crate) fn partition_end(local: LocalPartition) -> [u8; 4] {
     assert!(
         local.0 < u32::MAX,

@@ -6,12 +6,14 @@
 //! does grow, so it is copied.
 //!
 //! ```text
-//!   copy the manifest ─▶ link every file ─▶ did the manifest change meanwhile? ─yes─▶ start again
+//! 1. Copy the manifest.
+//! 2. Link every file.
+//! 3. If the manifest changed meanwhile, start again.
 //! ```
 //!
 //! While the manifest is unchanged, no data file or write-ahead log has been added or removed, so
-//! the links form a consistent database. No log file that it needs was deleted either, since that
-//! requires a flush.
+//! the links form a consistent database. No log file that this database needs was deleted either,
+//! because deleting a log file requires a flush, which changes the manifest.
 
 use std::fs::{DirBuilder, File};
 use std::io::{self, ErrorKind};
@@ -140,7 +142,8 @@ impl Drop for Links {
     }
 }
 
-/// Removes the folders of killed readers, whose links keep deleted files on the disk.
+/// Removes link folders that killed readers left behind. Their links would keep deleted files on
+/// the disk.
 pub(crate) fn remove_abandoned(dir: &Path) {
     let Ok(entries) = std::fs::read_dir(dir) else {
         return;

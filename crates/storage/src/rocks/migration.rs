@@ -1,8 +1,11 @@
-//! Online migration from format 1 to format 2. Stored batches are not moved.
+//! Online migration from storage format 1 (RocksDB's WAL) to format 2 (log files). Stored batches
+//! are not moved.
 //!
-//! 1. The log file folder is created, with its sync mark and a first, empty frame.
+//! 1. The log file folder is created, with a sync mark and a first log file that holds one empty
+//!    frame.
 //! 2. One synced write to RocksDB's WAL records the new format and that frame. A crash before this
-//!    write leaves format 1, and the next attempt removes those two files.
+//!    write leaves the directory in format 1, and the next attempt removes the leftover sync mark
+//!    and log file.
 
 use std::io;
 use std::sync::Arc;
@@ -20,7 +23,8 @@ use super::sync_mark::SyncMark;
 
 const FIRST_FRAME: Position = Position::first_in(1, 1);
 
-/// Runs on the write thread. After an inner error, the directory is intact and still in format 1.
+/// Migrates the directory to format 2. Runs on the writer thread. If the inner `io::Result` is an
+/// error, the directory is intact and still in format 1.
 pub(crate) fn to_log_files(shared: &SharedState) -> Result<io::Result<()>, StoreError> {
     let engine = &shared.engine;
     if engine.journal().is_some() {

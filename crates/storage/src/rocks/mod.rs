@@ -1,18 +1,21 @@
 //! The RocksDB implementation of [`LogStore`].
 //!
 //! ```text
-//!  callers ──▶ Queue ──▶ writer thread ──ticket──▶ sync thread ──▶ StoreListener::durable
-//!     │                     │  └─▶ StoreListener::written
-//!     │                     ▼
-//!     └─reads──▶ TailCache, RocksDB, log files ◀── upkeep (errors, marks), reclaim, cleaner (space)
+//! 1. Callers put commands into the queue.
+//! 2. The writer thread writes them and calls StoreListener::written.
+//! 3. The sync thread syncs them and calls StoreListener::durable.
 //! ```
+//!
+//! Reads are served from the tail cache, RocksDB and the log files. In the background, the upkeep
+//! thread checks for errors and updates the sync marks, and the reclaim and cleaner threads free
+//! disk space.
 //!
 //! A write goes to the log and is readable immediately. One sync makes everything durable that was
 //! written since the previous sync, across all partitions. Writes continue while a sync runs.
 //!
 //! In format 1 the log is RocksDB's WAL, and each batch is written again when its memtable is
-//! flushed. In format 2 the log is a series of our own files (`journal.rs`). Most batches stay in
-//! those files, and RocksDB holds references to them.
+//! flushed. In format 2 the log is a series of Tidelog's own files (`journal.rs`). Most batches
+//! stay in those files, and RocksDB holds references to them.
 
 mod background;
 mod ballast;
@@ -104,8 +107,8 @@ use self::upkeep::Upkeep;
 use self::writer::Writer;
 use crate::cache::TailCache;
 
-/// Maximum number of attempts of a read that races with a truncation or a trim. On one partition,
-/// those are seconds apart.
+/// Maximum number of attempts of a read that races with a truncation or a trim. A few attempts are
+/// enough, because truncations and trims of one partition are seconds apart.
 const MAX_READ_ATTEMPTS: usize = 8;
 
 /// All partitions of one data directory, on RocksDB.
@@ -240,7 +243,8 @@ impl RocksStore {
         ReadOnlyStore::open(dir)
     }
 
-    /// Returns the directory's identity, including a cluster adopted since the opening.
+    /// Returns the directory's identity. This includes a cluster id that was recorded after the
+    /// store was opened.
     pub fn directory(&self) -> DirectoryMeta {
         let journal = self.shared.engine.journal();
         DirectoryMeta {
@@ -271,15 +275,17 @@ impl RocksStore {
             .map_err(|error| self.shared.layout.store_error(error))
     }
 
-    /// True if the directory is in format 2.
+    /// True if the directory is in storage format 2, which keeps batches in log files.
     pub fn uses_log_files(&self) -> bool {
         self.shared.engine.journal().is_some()
     }
 
-    /// Permanently converts the directory to format 2. Blocks for a few syncs. From then on most
-    /// batches are written only once, and programs below feature level 3 refuse the directory.
+    /// Permanently converts the directory to format 2 (log files). Blocks for a few syncs. From
+    /// then on most batches are written to disk once instead of twice, and Tidelog versions without
+    /// feature level 3 refuse to open the directory.
     ///
-    /// After [`OpenError::Io`] the store continues in format 1, and this may be called again.
+    /// After [`OpenError::Io`] the store continues in format 1, and this method may be called
+    /// again.
     pub fn use_log_files(&self) -> Result<(), OpenError> {
         let layout = &self.shared.layout;
         let begun = self.shared.call(Command::UseLogFiles);
@@ -292,8 +298,8 @@ impl RocksStore {
     /// remote filesystem.
     pub fn space(&self) -> std::io::Result<Space> {
         let db = &self.shared.engine.db;
-        // Count the queue first, so that data written meanwhile is counted twice rather than
-        // missed.
+        // Read the queue size before the memtable size, so that data that moves between them
+        // meanwhile is counted twice rather than missed.
         let queued = self.shared.queue.bytes() as u64;
         let pending = self.shared.engine.journal().map_or(0, Journal::pending_bytes);
         let memtables = db.memtable_bytes();
@@ -364,8 +370,8 @@ impl RocksStore {
         Some((mark, reclaiming))
     }
 
-    /// Reads from the disk. The index may lack the newest batches, and is brought up to date only
-    /// if the read reaches them.
+    /// Reads batches from the disk. The RocksDB index may lack the newest batches, and is brought
+    /// up to date only if the read needs those batches.
     fn read_stored(
         &self,
         partition: LocalPartition,
@@ -388,7 +394,8 @@ impl RocksStore {
         if found.is_full || found.read.next >= until {
             return Ok(found);
         }
-        // Another thread may have applied the remaining frames meanwhile, so always read again.
+        // Read again even if this call applied no frames, because another thread may have applied
+        // them since the first read.
         self.catch_up_below(partition, until)?;
         read()
     }
@@ -410,8 +417,8 @@ impl RocksStore {
         reader::ReadResult { mut read, last, .. }: reader::ReadResult,
     ) -> Result<ReadBatches, StoreError> {
         if let Some(last) = last {
-            // Read this before the index. A batch that is not indexed yet is no newer than this
-            // time.
+            // Read the newest append time before looking in the timestamp index. If the batch is
+            // not in that index yet, this time is an upper bound on its append time.
             let newest_ms = self.shared.tails.get(partition)?.index().tail.append_ms;
             let db = &self.shared.engine.db;
             let indexed = times::append_ms(db, partition, &last)?;
@@ -421,8 +428,8 @@ impl RocksStore {
     }
 
     fn push(&self, command: Command) {
-        // After a failure the command is dropped. The listener has been notified, so no caller
-        // waits for it.
+        // After a store failure the command is dropped. The listener has been notified of the
+        // failure, so nothing waits for the command's report.
         if self.shared.health.check().is_ok() {
             self.shared.queue.push(command);
         }
@@ -604,7 +611,8 @@ impl LogStore for RocksStore {
             let bounds = tail.bounds();
             let read = self.read_stored(partition, bounds, (from, until), max_bytes);
             let now = self.shared.tails.get(partition)?.bounds();
-            // If the log was trimmed meanwhile, absent data is not an error, so retry.
+            // If the read failed and the log was trimmed meanwhile, the trim may explain the
+            // missing data, so retry.
             let is_missing = read.is_err() && now.start == bounds.start;
             if now.generation == bounds.generation && (read.is_ok() || is_missing) {
                 return self.with_append_time(partition, read?);

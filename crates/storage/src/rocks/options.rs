@@ -19,13 +19,13 @@ const MIB: usize = 1024 * KIB;
 
 /// Minimum memory budget, in bytes. A smaller budget is raised to it.
 pub const MIN_MEMORY_BUDGET_BYTES: usize = 32 * MIB;
-/// Minimum size of a value that is stored in a blob file, where compaction does not rewrite it, in
-/// bytes.
+/// Minimum size of a value that is stored in a blob file, in bytes. RocksDB's compactions do not
+/// rewrite values in blob files.
 const MIN_BLOB_BYTES: u64 = KIB as u64;
 /// Memtable size of the small families (state, times and meta), in bytes.
 const SMALL_MEMTABLE_BYTES: usize = 4 * MIB;
-/// Memtable size of a scratch database, in bytes. It exceeds any replay, and memory is allocated
-/// only as needed.
+/// Memtable size of the scratch database that a read-only store replays frames into, in bytes. It
+/// is larger than any replay, and memory is allocated only as needed.
 const SCRATCH_MEMTABLE_BYTES: usize = 4096 * MIB;
 /// Bounds on the memtable size of `records`, in bytes.
 const RECORDS_MEMTABLE_BYTES: std::ops::RangeInclusive<usize> = 4 * MIB..=128 * MIB;
@@ -34,15 +34,16 @@ const BLOB_READAHEAD_BYTES: u64 = 2 * 1024 * 1024;
 /// All WALs together use at most the filesystem's size divided by this value, so that unflushed
 /// data cannot fill a small disk.
 const WAL_PART_OF_DISK: u64 = 16;
-/// A blob file or log file uses at most the filesystem's size divided by this value, within the
-/// bounds below. Collecting its garbage needs space for a copy of its live data, even on a nearly
-/// full disk.
+/// A blob file or log file uses at most the filesystem's size divided by this value, clamped to
+/// `DATA_FILE_BYTES`. Files must be small because collecting a file's garbage needs space for a
+/// copy of its live data, even on a nearly full disk.
 const DATA_FILE_PART_OF_DISK: u64 = 256;
 const DATA_FILE_BYTES: std::ops::RangeInclusive<u64> = MIB as u64..=256 * MIB as u64;
 /// File size and file count of RocksDB's info log.
 const INFO_LOG_BYTES: usize = 8 * MIB;
 const INFO_LOG_FILES: usize = 4;
-/// Default limit on the files that a database keeps open. Its owner may set a lower limit.
+/// Default limit on the number of files that a database keeps open. The caller may set a lower
+/// limit.
 pub const MAX_OPEN_FILES: u32 = 512;
 
 /// Options for opening a [`super::RocksStore`].
@@ -63,11 +64,11 @@ pub struct RocksOptions {
     /// Interval at which the space below log starts is reclaimed. Trimming is rare and done in
     /// bulk.
     pub reclaim_interval: Duration,
-    /// True to reserve space for a start on a full disk: about 330 MiB with the default memory
-    /// budget, and at most an eighth of the disk.
+    /// True to reserve disk space so that the broker can start on a full disk. This takes about 330
+    /// MiB with the default memory budget, and at most an eighth of the disk.
     pub keeps_ballast: bool,
-    /// Free space below which the owner refuses writes, in bytes. Near this limit, garbage is
-    /// collected sooner and no ballast is created.
+    /// Free space below which the broker refuses writes, in bytes. Near this limit, the store
+    /// collects garbage sooner and does not create its ballast file.
     pub reserve_bytes: u64,
     /// Size at which a log file or blob file is rolled, in bytes. On a small disk, files are rolled
     /// sooner.
@@ -100,7 +101,8 @@ pub(crate) struct Budget {
     pub(crate) block_cache: usize,
     /// Cache for recent batches, in bytes.
     pub(crate) tail_cache: usize,
-    /// Total size of the WALs, or of the log file writes between two index flushes, in bytes.
+    /// In format 1, the maximum total size of the WALs. In format 2, the amount written to log
+    /// files between two index flushes. In bytes.
     pub(crate) wals: u64,
     /// Size of one blob file or log file, in bytes.
     pub(crate) data_file: u64,
@@ -125,8 +127,8 @@ impl Budget {
         (self.records_memtable as u64 / 10 * 11).min(self.wals)
     }
 
-    /// Returns the disk space that a start may need before it can delete anything, in bytes: the
-    /// content of all WALs, plus a new WAL. A start exceeds it only briefly.
+    /// Returns the disk space that startup may need before it can delete anything, in bytes: the
+    /// content of all WALs, plus a new WAL. Startup exceeds this amount only briefly.
     pub(crate) fn start(&self) -> u64 {
         self.wals + self.wal_ahead()
     }
@@ -143,8 +145,9 @@ impl Budget {
     }
 }
 
-/// Returns database options under which writes survive, and lost writes are detected. Both of a
-/// broker's databases use them. The caller configures memory and column families.
+/// Returns RocksDB options under which synced writes survive a crash, and lost writes are detected.
+/// Both the record database and the metadata database use these options. The caller configures
+/// memory and column families.
 ///
 /// - The WAL is enabled, written out on every write, synced only on request, and never recycled.
 /// - Recovery stops at the first damaged WAL record, so the result is a prefix of what was written.
@@ -203,8 +206,8 @@ pub fn direct_io_works(dir: &Path) -> bool {
         file.write_all(&buffer[skip..skip + BLOCK])
     };
     let works = tried().is_ok();
-    // The file does not exist if opening it failed. If it cannot be removed, the leftover is
-    // harmless.
+    // Ignore errors. The probe file does not exist if opening it failed, and a leftover probe file
+    // is harmless.
     let _ = std::fs::remove_file(&path);
     works
 }
@@ -252,8 +255,8 @@ pub(crate) fn families(budget: &Budget) -> Vec<ColumnFamilyDescriptor> {
         .map(|family| {
             let options = match family {
                 Family::Records => records_options(budget, &cache),
-                // Every append of an idempotent producer writes to this family, and a full memtable
-                // flushes all families.
+                // Give this family a larger memtable. Every append of an idempotent producer writes
+                // to it, and one full memtable makes all families flush.
                 Family::State => small_options(budget.records_memtable / 4, &cache),
                 Family::Times | Family::Meta => small_options(0, &cache),
             };
@@ -278,7 +281,8 @@ fn records_options(budget: &Budget, cache: &Cache) -> Options {
     options.set_blob_compression_type(DBCompressionType::None);
     // Without readahead, each moved blob is read separately.
     options.set_blob_compaction_readahead_size(BLOB_READAHEAD_BYTES);
-    // The reclaim thread enables this for the oldest files when it is worthwhile.
+    // The reclaim thread temporarily enables blob garbage collection for the oldest files when that
+    // is worthwhile.
     options.set_enable_blob_gc(false);
     options.set_blob_gc_age_cutoff(1.0);
     options

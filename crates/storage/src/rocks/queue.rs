@@ -33,7 +33,8 @@ pub(crate) enum Command {
     /// Replies once all earlier commands are written.
     Barrier(Reply<()>),
     AdoptCluster(ClusterId, Reply<()>),
-    /// Converts to format 2. After an inner error, the directory is intact and still in format 1.
+    /// Converts the directory to format 2 (log files). If the inner `io::Result` is an error, the
+    /// directory is intact and still in format 1.
     UseLogFiles(Reply<std::io::Result<()>>),
     /// Starts a new log file.
     Roll(Reply<()>),

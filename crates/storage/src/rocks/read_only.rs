@@ -33,8 +33,8 @@ pub struct ReadOnlyStore {
     _held: Option<File>,
 }
 
-/// Calls `read` with a frozen snapshot of `database`, another database in the data directory `dir`.
-/// Works even while a broker writes to it.
+/// Calls `read` with the path of a point-in-time snapshot of `database`, which is another RocksDB
+/// database in the data directory `dir`. Works even while a broker writes to that database.
 pub fn with_frozen<T>(dir: &Path, database: &Path, read: impl FnOnce(&Path) -> T) -> Result<T, OpenError> {
     let links = link_files(&Layout::new(dir), database, None)?;
     Ok(read(links.as_ref().map_or(database, Links::folder)))
@@ -62,8 +62,8 @@ impl ReadOnlyStore {
             return Err(missing());
         }
         let held = freeing::hold(&layout.deleted());
-        // Read the mark before linking, so that the linked files contain every frame that it
-        // covers.
+        // Read the sync mark before linking, so that the linked files contain every frame up to the
+        // sync mark.
         let marked = SyncMark::peek(&layout.log_mark());
         let is_still = !layout.is_in_use();
         let links = link_files(&layout, &layout.database(), Some(&layout.log_files()))?;
@@ -113,8 +113,9 @@ impl ReadOnlyStore {
         self.meta
     }
 
-    /// Describes any damage to the log files as a whole. A broker refuses such a directory, and
-    /// this store may lack its newest batches.
+    /// Describes any damage that affects the log files as a whole, rather than a single batch. A
+    /// broker refuses to open such a directory, and this read-only store may lack the newest
+    /// batches.
     pub fn damage(&self) -> Option<&str> {
         self.damage.as_deref()
     }

@@ -22,8 +22,8 @@ pub(crate) struct ReadResult {
     pub(crate) is_full: bool,
 }
 
-/// Reads the batches within the bounds. A read stops before a damaged or missing batch, and a read
-/// that starts at such a batch fails. No read skips it.
+/// Reads the batches within the bounds. A damaged or missing batch is never skipped: a read stops
+/// before such a batch, and a read that starts at such a batch fails.
 pub(crate) fn read(
     db: &Db,
     local: LocalPartition,
@@ -57,7 +57,7 @@ pub(crate) fn read(
             wanted.push(entry);
         }
         // Stop if another batch of this size would not fit. A partition's batches have similar
-        // sizes, and reading one in vain costs as much as returning it.
+        // sizes, and reading a batch only to discard it costs as much as returning it.
         found.is_full = bytes + size_bytes > max_bytes;
     }
     for batch in entries.load(wanted).into_iter().chain(unreadable.map(Err)) {
@@ -72,7 +72,7 @@ pub(crate) fn read(
         found.last = Some(batch.header);
     }
     if found.last.is_none() {
-        // According to the bounds, there must be data here.
+        // The log's bounds include this offset, so finding no batch means corruption.
         let what = format!("nothing is stored from there to {until}");
         return Err(corrupt_at(local, from, what));
     }
@@ -117,7 +117,8 @@ pub(crate) fn last_batch(
 /// True if batches that end below the log start are still stored.
 pub(crate) fn holds_batches_below(db: &Db, local: LocalPartition, start: Offset) -> bool {
     let first = Entries::new(db, local, Offset::ZERO, start).next();
-    // A damaged batch below the log start may be deleted too.
+    // An unreadable entry counts too, because a damaged batch below the log start may also be
+    // deleted.
     first.is_some_and(|entry| entry.map_or(true, |entry| entry.end_offset() <= start))
 }
 
@@ -223,12 +224,13 @@ pub(crate) fn offset_for_timestamp(
         &keys::partition_start(local),
         &keys::partition_end(local),
     );
-    // An entry holds the largest timestamp up to and including its batch. So the search starts at
-    // the last entry with a smaller timestamp.
+    // Each entry of the timestamp index holds the largest timestamp in the log up to and including
+    // its batch. So the search starts at the last entry whose timestamp is smaller than
+    // `timestamp_ms`.
     iterator.seek_for_prev(keys::time_key(local, timestamp_ms, Offset::ZERO));
     if let Some((smaller, base)) = iterator.key().and_then(keys::parse_time_key) {
-        // The seek key has offset 0, so it may match a batch at offset 0 with exactly this
-        // timestamp.
+        // The seek key has offset 0, so the seek may land on an entry for offset 0 whose timestamp
+        // equals `timestamp_ms`. Ignore that entry.
         if smaller < timestamp_ms {
             from = from.max(base);
         }

@@ -1,7 +1,12 @@
-//! The reclaim thread. Once per reclaim interval, or sooner after a large trim, it has the trimmed
-//! data of all partitions deleted in one write. If enough was deleted (`deleted_ranges.rs`), it
-//! compacts those keys, so that disk usage actually falls. It then collects garbage in the blob
-//! files (`blobs.rs`). Log files are handled by the cleaner (`cleaner.rs`).
+//! The reclaim thread, which frees the disk space of trimmed and deleted data. A round runs once
+//! per reclaim interval, or sooner after a large trim:
+//!
+//! 1. The trimmed data of all partitions is deleted in one write.
+//! 2. If enough was deleted (`deleted_ranges.rs`), those keys are compacted, so that disk usage
+//!    actually falls.
+//! 3. Garbage in the blob files is collected (`blobs.rs`).
+//!
+//! Log files are handled by the cleaner (`cleaner.rs`).
 //!
 //! A compaction may take minutes, but nothing waits for this thread. A running compaction is
 //! aborted when the store closes. RocksDB's own compactions free that space after the next start.
@@ -41,7 +46,7 @@ type Waiter = mpsc::SyncSender<()>;
 #[derive(Default)]
 struct State {
     work: Work,
-    /// Deleted batch bytes at which a round is run early.
+    /// A round runs early once this many bytes of batches have been removed.
     threshold_bytes: u64,
     /// Callers of [`ReclaimQueue::reclaim_now`].
     waiting: Vec<Waiter>,
@@ -55,7 +60,8 @@ struct Work {
     trimmed: HashMap<LocalPartition, Offset>,
     /// Offset ranges whose batches were replaced.
     replaced: HashMap<LocalPartition, Range<Offset>>,
-    /// Bytes removed from these logs, computed from their sizes.
+    /// Number of bytes removed from the trimmed and compacted logs, computed from the change in
+    /// their sizes.
     gone_bytes: u64,
     deleted: Vec<LocalPartition>,
 }
@@ -72,7 +78,8 @@ impl State {
 }
 
 impl ReclaimQueue {
-    /// Records that a log start advanced by `gone_bytes`, so that the data below it gets deleted.
+    /// Records that a partition's log start advanced to `log_start`, so that the data below it gets
+    /// deleted. `gone_bytes` is the size of the trimmed batches.
     pub(crate) fn trimmed(&self, local: LocalPartition, log_start: Offset, gone_bytes: u64) {
         let mut state = self.state.lock();
         state.work.trimmed.insert(local, log_start);
@@ -185,8 +192,8 @@ impl Reclaimer {
         if !work.trimmed.is_empty() {
             delete(shared, work.trimmed, &mut self.deleted_ranges);
         }
-        // Compactions and the cleaner rely on the index. A failure here is left for the writer to
-        // detect.
+        // Bring the RocksDB index up to date first, because compactions and the cleaner read it. An
+        // error is ignored here, because the writer thread will detect it.
         let _ = shared.engine.catch_up(|_| true);
         let cleaned = shared.cleaning.request();
         if is_requested {
@@ -204,7 +211,8 @@ impl Reclaimer {
         if is_urgent || shared.room.is_short() || self.deleted_ranges.is_worth_it(db) {
             compact_deleted(shared, &mut self.deleted_ranges);
         }
-        // Run this even without new work. A collection that lacked space earlier may have it now.
+        // Resume blob garbage collection even without new work. An earlier attempt may have lacked
+        // disk space that is available now.
         let mut collected = self.collection.resume(shared);
         while collected.is_ok() && is_requested && self.collection.is_under_way() {
             collected = self.collection.resume(shared);
@@ -232,8 +240,8 @@ fn delete(
     deleted_ranges: &mut DeletedRanges,
 ) {
     let trimmed: Vec<_> = trimmed.into_iter().collect();
-    // An error means that the store failed or is closing. The next start finds the remaining data
-    // below the log start again.
+    // An error means that the store failed or is closing. The next start then finds the leftover
+    // data below the log start and reclaims it.
     if shared
         .call(|reply| Command::Reclaim(trimmed.clone(), reply))
         .is_ok()

@@ -43,9 +43,10 @@ pub(crate) fn open_files_read_only(
 
 /// Result of the checks before opening.
 pub(crate) enum CheckResult {
-    /// Format 1, or a fresh directory.
+    /// The directory is in format 1 (RocksDB's WAL), or is new.
     Wal(RecoveredLogs),
-    /// Format 2. Its partitions are known only after the replay.
+    /// The directory is in format 2 (log files). Its partitions are known only after the log files
+    /// are replayed.
     LogFiles(Box<Replay>),
 }
 
@@ -82,7 +83,8 @@ impl CheckResult {
             Self::Wal(found) => return Ok(found),
             Self::LogFiles(replay) => *replay,
         };
-        // Repair first, because the index must not get ahead of the durable log.
+        // Repair and sync the log files first, because the RocksDB index must never contain frames
+        // that are not durable.
         let next = scan
             .repair()
             .map_err(|error| layout.io("syncing the log", error))?;
@@ -106,8 +108,8 @@ pub(crate) struct RecoveredLogs {
 /// Checks, before any write, that a directory is complete, contains everything that was synced, has
 /// the right owner, and has no holes at its log ends. Returns what the checks found.
 ///
-/// The checks open the database read-only. The later writable opening replays the WAL and deletes
-/// it, which destroys the evidence of how a log was damaged.
+/// The checks open the database read-only. Opening it for writing would replay and delete the WAL,
+/// which destroys the evidence of how a log was damaged.
 pub(crate) fn check_before_opening(
     layout: &Layout,
     mark: &SyncMark,
@@ -121,7 +123,8 @@ pub(crate) fn check_before_opening(
         .transpose()
         .map_err(|error| layout.io("reading the sync mark of the log files", error))?;
     let marked_frame = log_mark.as_ref().map_or(0, SyncMark::sequence);
-    // If nothing was synced, the directory's creation was interrupted.
+    // If nothing was ever synced, missing database files only mean that the directory's creation
+    // was interrupted.
     let was_synced = mark.sequence() > 0 || marked_frame > 0;
     let incomplete = |what: &str| OpenError::Incomplete {
         dir: layout.dir.clone(),
@@ -192,7 +195,7 @@ pub(crate) fn take_over(
     options: &RocksOptions,
 ) -> Result<(DirectoryMeta, u32), OpenError> {
     if let Some((meta, next)) = layout.read_meta(&engine.db)? {
-        // The replay may have set the directory's cluster.
+        // Check the owner again, because the replay may have set the directory's cluster id.
         layout.check_owner(&meta, options)?;
         let mut changes = Changes::default();
         changes.delete(Family::Meta, &keys::meta_key(MetaKind::CleanShutdown));
@@ -305,7 +308,7 @@ fn recover_log(db: &Db, local: LocalPartition) -> Result<LogTail, StoreError> {
     Ok(LogTail::new(start, end, times))
 }
 
-/// Checks that the batches are contiguous from the one that contains `from` up to `end`.
+/// Checks that there are no gaps between the batches in the offset range `from..end`.
 fn check_contiguity(db: &Db, local: LocalPartition, from: Offset, end: Offset) -> Result<(), StoreError> {
     if from >= end {
         return Ok(());

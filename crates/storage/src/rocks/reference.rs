@@ -32,7 +32,8 @@ impl Reference {
         }
     }
 
-    /// True if the head of `batch` matches the stored checksum.
+    /// True if the first bytes of `batch`, which its own CRC does not cover, match the checksum
+    /// stored in this reference.
     pub(crate) fn matches(&self, batch: &[u8]) -> bool {
         head_crc(batch) == self.head_crc
     }

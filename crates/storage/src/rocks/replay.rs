@@ -1,4 +1,5 @@
-//! Replays the frames that the index lacks, when a format 2 directory is opened.
+//! When a format 2 directory is opened, replays the log file frames that are missing from the
+//! RocksDB index.
 
 use bytes::Bytes;
 use tidelog_log::StoreError;
@@ -33,7 +34,8 @@ pub(crate) fn apply(db: &Db, scan: &Scan) -> Result<(), StoreError> {
         let mut failure = None;
         let copy = |reference: Reference| match db.files.read(reference.extent) {
             Ok(batch) if reference.matches(&batch) => batch,
-            // Store the reference instead. A copy would hide the damage from the batch's reader.
+            // The batch is damaged or unreadable, so store its reference instead of a copy. A later
+            // read then detects the damage, which a copy would hide.
             read => {
                 failure = failure.take().or(read.err());
                 Bytes::copy_from_slice(&reference.encode())

@@ -1,12 +1,12 @@
 //! Estimates the live bytes of each log file.
 //!
-//! For each file and each partition with references into it, `meta` has a span: the offset range
-//! and the size of those batches. Trims and deletions do not update spans, so their cost does not
-//! depend on how much they remove. The live bytes are estimated from each partition's first stored
-//! offset, minus the bytes that compaction replaced.
+//! For each log file and each partition with batches in that file, the `meta` column family holds a
+//! *span*: the offset range and the size of those batches. Trims and deletions do not update spans,
+//! so their cost does not depend on how much they remove. Instead, the live bytes are estimated
+//! from each partition's first stored offset, minus the bytes that log compaction replaced.
 //!
-//! The estimate is used only to choose files. Safety depends on the offsets: the cleaner checks
-//! every key in those ranges before it deletes a file.
+//! The estimate is used only to choose which files to clean. Safety depends only on the offset
+//! ranges: the cleaner checks every key in a file's ranges before it deletes that file.
 
 use std::collections::{BTreeMap, HashMap};
 use std::ops::Range;
@@ -21,7 +21,7 @@ use super::engine::failed;
 use super::entries::{Entries, Value};
 use super::keys::{self, MetaKind};
 
-/// The spans of the file that is being written.
+/// The spans (offset range and size per partition) of the log file that is being written.
 #[derive(Default)]
 pub(crate) struct OpenSpans {
     file: u32,
@@ -29,8 +29,8 @@ pub(crate) struct OpenSpans {
 }
 
 impl OpenSpans {
-    /// Extends the spans by the long runs of a frame in `file`, and adds the updated spans to the
-    /// frame's `changes`.
+    /// Adds the batches that a frame in `file` stores by reference (`runs`) to their partitions'
+    /// spans, and adds the updated spans to the frame's `changes`.
     pub(crate) fn extend(&mut self, file: u32, runs: &[Run], changes: &mut Changes) {
         if std::mem::replace(&mut self.file, file) != file {
             self.spans.clear();
@@ -40,7 +40,7 @@ impl OpenSpans {
                 offsets: run.offsets.clone(),
                 bytes: 0,
             });
-            // After a truncation, offsets are used again.
+            // Widen the range in both directions, because offsets are reused after a truncation.
             span.offsets = span.offsets.start.min(run.offsets.start)..span.offsets.end.max(run.offsets.end);
             span.bytes += run.bytes;
             let key = keys::file_key(MetaKind::Span, file, run.local);
@@ -50,8 +50,8 @@ impl OpenSpans {
 }
 
 impl Span {
-    /// Estimates the live bytes if the partition's batches begin at `first`, assuming equally sized
-    /// batches.
+    /// Estimates how many of this span's bytes are live, given that the partition's first stored
+    /// offset is `first`. Assumes that the bytes are spread evenly over the offsets.
     fn live_bytes(&self, first: Offset, replaced_bytes: u64) -> u64 {
         let Range { start, end } = self.offsets;
         let left = end.0.saturating_sub(first.max(start).0);
@@ -61,8 +61,8 @@ impl Span {
     }
 }
 
-/// Counts the referenced batches that are about to be replaced as garbage. The index must already
-/// contain these batches and all earlier counts.
+/// Adds the sizes of the batches that `replace` is about to replace to the garbage counts of their
+/// log files. The RocksDB index must already contain these batches and all earlier counts.
 pub(crate) fn count_replaced(db: &Db, changes: &mut Changes, replace: &Replace) -> Result<(), StoreError> {
     let local = replace.partition;
     let mut by_file = BTreeMap::<u32, u64>::new();
@@ -112,7 +112,7 @@ pub(crate) fn live_bytes(
     Ok(live.sum())
 }
 
-/// Deletes the spans and counts of a file that is no longer referenced.
+/// Deletes the spans and replaced-byte counts of a log file that the index no longer refers to.
 pub(crate) fn forget(changes: &mut Changes, file: u32) {
     for kind in [MetaKind::Span, MetaKind::Replaced] {
         changes.delete_range(
@@ -123,7 +123,8 @@ pub(crate) fn forget(changes: &mut Changes, file: u32) {
     }
 }
 
-/// The files that have spans, ascending. Each of them must exist.
+/// Returns the numbers of the log files that have spans, in ascending order. Each of these files
+/// must exist.
 pub(crate) fn files(db: &Db) -> Result<Vec<u32>, StoreError> {
     let start = |file| keys::file_start(MetaKind::Span, file);
     let mut iterator = db.range(Family::Meta, &start(0), &start(u32::MAX));

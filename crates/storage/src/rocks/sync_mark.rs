@@ -2,14 +2,15 @@
 //! detected.
 //!
 //! RocksDB silently drops everything after the first damaged record of its WAL. So the last synced
-//! sequence number is stored in a small separate file. It has two checksummed slots that are
+//! sequence number is stored in a small separate file. That file has two checksummed slots that are
 //! written alternately, so a torn write leaves the other slot intact. The file is preallocated, and
 //! an update is one block write and one fdatasync.
 //!
-//! 1. The mark is created before the database, at sequence 0.
-//! 2. While the database runs, the mark lags the syncs by at most about a second. After a clean
-//!    stop it is exact.
-//! 3. Before the database is reopened, a read-only opening checks that it reaches the mark.
+//! 1. The sync mark is created before the database, at sequence 0.
+//! 2. While the database runs, the sync mark lags behind the syncs by at most about a second. After
+//!    a clean stop it is exact.
+//! 3. Before the database is reopened for writing, it is opened read-only to check that it has
+//!    reached the sequence number in the sync mark.
 
 use std::fs::{File, OpenOptions};
 use std::io;
@@ -45,7 +46,8 @@ impl SyncMark {
         }
     }
 
-    /// The sequence of a mark that may belong to another process.
+    /// Reads the sequence number from a sync mark without modifying the file, which another process
+    /// may have open.
     pub(crate) fn peek(path: &Path) -> io::Result<u64> {
         Ok(Self::read(File::open(path)?)?.sequence)
     }
@@ -55,7 +57,8 @@ impl SyncMark {
         self.sequence
     }
 
-    /// Records a sequence that a sync covered, durably. Call it only after that sync returned.
+    /// Durably records that the database is synced up to `sequence`. Call this only after that sync
+    /// has returned.
     pub fn record(&mut self, sequence: u64) -> io::Result<()> {
         assert!(
             sequence >= self.sequence,

@@ -1,11 +1,12 @@
-//! The sync thread. It makes writes durable while the writer keeps writing.
+//! The sync thread. It makes writes durable while the writer thread keeps writing. Each write gets
+//! a *ticket*, which is its number in write order.
 //!
-//! 1. After its `write` returns, the writer publishes a ticket, notifies the listener, and then
-//!    announces the ticket here.
-//! 2. The syncer takes the newest ticket *before* it syncs the WAL, so that the sync covers
-//!    everything up to that ticket.
-//! 3. After the sync it reports that ticket's progress as durable, never a position that it read
-//!    afterwards.
+//! 1. After a write returns, the writer publishes the write's ticket, notifies the listener, and
+//!    then marks the ticket as announced.
+//! 2. The sync thread reads the newest ticket *before* it syncs, so that the sync covers every
+//!    write up to that ticket.
+//! 3. After the sync, the sync thread reports the progress up to that ticket as durable. It never
+//!    reports a later write, which the sync may not have covered.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -17,7 +18,8 @@ use tidelog_types::crash::point;
 use super::engine::Engine;
 use super::health::Health;
 
-/// State shared by the writer and the syncer.
+/// Counters of completed, reported and synced writes, shared by the writer thread and the sync
+/// thread.
 #[derive(Default)]
 pub(crate) struct Tickets {
     state: Mutex<State>,
@@ -28,15 +30,15 @@ pub(crate) struct Tickets {
 
 #[derive(Default)]
 struct State {
-    /// The newest write that returned.
+    /// Number of the newest completed write.
     written: u64,
-    /// The newest write that was reported to the listener.
+    /// Number of the newest write that was reported to the listener as written.
     announced: u64,
     /// RocksDB's sequence number after the newest write.
     sequence: u64,
-    /// Progress of the writes that no sync has taken yet.
+    /// Progress reports of the writes that no sync has covered yet.
     progress: Vec<Progress>,
-    /// The newest write that a sync covered.
+    /// Number of the newest write that a sync covered.
     synced: u64,
     closed: bool,
 }
@@ -73,7 +75,7 @@ impl Tickets {
     }
 }
 
-/// Runs until the tickets are closed and all synced, or a sync fails.
+/// Runs until the writer has stopped and all its writes are synced, or until a sync fails.
 pub(crate) fn run(tickets: &Arc<Tickets>, engine: &Engine, health: &Health) {
     loop {
         let (ticket, sequence, progress) = {

@@ -39,8 +39,8 @@ impl SyncTimes {
         second.counts[class(elapsed)] += 1;
     }
 
-    /// Returns the median of the last half minute, accurate to an eighth. Returns `None` if there
-    /// was no sync.
+    /// Returns the median sync duration of the last 30 seconds, with an error of at most one
+    /// eighth. Returns `None` if there was no sync.
     pub(crate) fn median(&self, now: Duration) -> Option<Duration> {
         let oldest = (now.as_secs() + 1).saturating_sub(SECONDS as u64);
         let recent = self.seconds.iter().filter(|second| second.number >= oldest);

@@ -20,14 +20,16 @@ pub(crate) struct Tail {
     index: Mutex<IndexEnd>,
 }
 
-/// A partition's size and age, as known without reading its index.
+/// A summary of a partition's timestamp index, kept in memory: the log's size and its newest
+/// batches.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct IndexEnd {
     /// See [`tidelog_log::LogStore::size_bytes`].
     pub(crate) size_bytes: u64,
-    /// Entries of batches below this offset were trimmed.
+    /// Timestamp index entries below this offset belong to trimmed batches, and do not count
+    /// towards the size.
     pub(crate) counted_from: Offset,
-    /// Summary of the batches after the last entry.
+    /// Summary of the batches after the last entry of the timestamp index.
     pub(crate) tail: LogTail,
 }
 
@@ -36,14 +38,14 @@ pub(crate) struct IndexEnd {
 pub(crate) struct Bounds {
     pub(crate) start: Offset,
     pub(crate) end: Offset,
-    /// Incremented on every truncation. A reader that sees it change during a read may have mixed
-    /// two histories.
+    /// Incremented on every truncation. If it changes during a read, the read may have mixed
+    /// batches from before and after the truncation.
     pub(crate) generation: u64,
 }
 
 impl Bounds {
-    /// Returns the readable part of `from..until`. It is empty if the first offset is not below the
-    /// second.
+    /// Returns the readable part of `from..until` as (start, end). The range is empty if start is
+    /// not below end.
     pub(crate) fn clamp(&self, from: Offset, until: Offset) -> (Offset, Offset) {
         (from.max(self.start), until.min(self.end))
     }
@@ -66,7 +68,7 @@ impl Tail {
         *self.bounds.lock()
     }
 
-    /// Returns the log's size, and the age of its end.
+    /// Returns the log's size and the append time of its newest batch.
     pub(crate) fn index(&self) -> IndexEnd {
         *self.index.lock()
     }
@@ -86,8 +88,8 @@ impl Tail {
         bounds.start = bounds.start.max(start);
     }
 
-    /// Makes the whole log unreadable before it is removed. The log then starts and ends at
-    /// `start`.
+    /// Makes the whole log unreadable before its batches are removed. The log then starts and ends
+    /// at `start`.
     pub(crate) fn reset(&self, start: Offset) {
         let mut bounds = self.bounds.lock();
         (bounds.start, bounds.end) = (start, start);

@@ -34,7 +34,8 @@ fn options() -> RocksOptions {
     }
 }
 
-/// The minimum format of a test directory.
+/// The storage format that a test directory is upgraded to when it is opened. A directory that
+/// already has a newer format keeps it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Format {
     Wal,
@@ -115,7 +116,8 @@ fn fill(
             ..BatchSpec::at(Offset(base))
         };
         store.append(append(local, vec![spec.build()]));
-        // Wait now and then. A single write goes into one memtable, however large that makes it.
+        // Wait for durability about once per MiB. Otherwise the appends would be grouped into one
+        // huge write, which goes into a single memtable regardless of its size.
         let at_once = (1024 * KIB / payload_bytes.max(1)).max(1) as u64;
         if ((base - from) / 10).is_multiple_of(at_once) {
             recorder.wait_durable(local, Offset(base + 10));
@@ -159,8 +161,8 @@ fn wait_until(what: &str, is_so: impl Fn() -> bool) {
     }
 }
 
-/// Waits until the files hold `written` bytes of batches, except for the last memtable. Records are
-/// durable in the write-ahead log before that.
+/// Waits until the data files hold `written` bytes of batches, apart from about one memtable that
+/// may still be unflushed. Records are durable earlier than that, in the write-ahead log.
 fn wait_flushed(dir: &Path, written: u64) {
     const MEMTABLE_BYTES: u64 = 6 * 1024 * 1024;
     wait_until("the files hold the log", || {

@@ -1,17 +1,20 @@
 //! The sparse timestamp index, which also tracks a partition's size.
 //!
-//! There is one entry per [`INTERVAL_BYTES`] of a partition's batches. Its key holds the largest
-//! timestamp from the log's start up to and including a batch, and that batch's base offset. Both
-//! increase from entry to entry, so the entries sort the same way by either, and a search by
-//! timestamp scans only one interval. A batch appended [`INTERVAL_MS`] after the last entry's batch
-//! also creates an entry.
+//! A batch gets an index entry once [`INTERVAL_BYTES`] have been appended since the previous entry,
+//! or if the batch is appended at least [`INTERVAL_MS`] after the previous entry's batch. The
+//! batches after the previous entry, up to and including the entry's own batch, form an *interval*.
 //!
-//! An entry's value describes its interval: the size of the batches after the previous entry, up to
-//! and including its own batch, and that batch's append time. A log's size is the sum of its
-//! entries plus the few batches after the last entry, so no other batch must be read. Earlier
-//! versions wrote empty values. Each counts as [`INTERVAL_BYTES`], the minimum size that an
-//! interval had. The append time is unknown for entries without it, and for the batches after the
-//! last entry when the store is opened.
+//! - The entry's key holds the largest timestamp from the log's start up to and including its
+//!   batch, and that batch's base offset. Neither decreases from entry to entry, so the entries
+//!   sort the same way by both, and a search by timestamp scans only one interval.
+//! - The entry's value holds the interval's size and the batch's append time.
+//!
+//! A log's size is the sum of its entries' sizes plus the few batches after the last entry, so no
+//! other batch must be read.
+//!
+//! Earlier Tidelog versions wrote empty values. Such an entry counts as [`INTERVAL_BYTES`], the
+//! minimum size that an interval had. The append time is unknown for entries that do not store it,
+//! and for the batches after the last entry when the store is opened.
 
 use std::collections::HashSet;
 
@@ -29,13 +32,15 @@ use super::reader;
 use super::tails::IndexEnd;
 use crate::batch_header::BatchHeader;
 
-/// Size of the appended batches after which an entry is created, in bytes.
+/// A timestamp index entry is created once this many bytes have been appended since the previous
+/// entry.
 pub(crate) const INTERVAL_BYTES: u64 = 256 * 1024;
-/// Time after an entry's batch from which the next append creates an entry regardless of size, in
-/// milliseconds.
+/// An append creates a timestamp index entry, regardless of size, if this many milliseconds have
+/// passed since the previous entry's batch was appended.
 pub(crate) const INTERVAL_MS: u64 = 10 * 60 * 1000;
 
-/// Number of timestamps that a seek skips one by one before it switches to binary search.
+/// Number of distinct timestamps that `seek_from` skips one by one before it switches to binary
+/// search.
 const MAX_PASSED: usize = 8;
 
 /// The state of a partition's timestamp index at its log end.
@@ -50,8 +55,8 @@ pub(crate) struct TimeCursor {
     since_ms: Option<i64>,
     /// Total size of the intervals whose entries are at or above `counted_from`.
     indexed_bytes: u64,
-    /// Entries of batches below this offset were trimmed. They stay stored until space is
-    /// reclaimed.
+    /// Entries below this offset belong to trimmed batches. They do not count towards the size, but
+    /// stay stored until space is reclaimed.
     counted_from: Offset,
 }
 
@@ -108,8 +113,8 @@ impl TimeCursor {
         }
         for batch in Entries::new(db, local, from, end).batches() {
             let batch = match batch {
-                // The damage is below the checkpoint, since everything above it was verified. It is
-                // reported when that batch is read.
+                // Skip a damaged batch. It must lie below the checkpointed high watermark, since
+                // all later batches were verified. The damage is reported when that batch is read.
                 Err(StoreError::Corrupt { .. }) => continue,
                 other => other?,
             };
@@ -124,9 +129,9 @@ impl TimeCursor {
         Ok(())
     }
 
-    /// Returns the log's size and age without reading its entries. After a trim, the size may be
-    /// too large by less than one interval, because the first interval begins below the log start
-    /// and is counted in full.
+    /// Returns the log's size and the append time of its newest batch, without reading the index.
+    /// After a trim, the size may be too large by less than one interval, because the first
+    /// interval begins below the log start and is counted in full.
     pub(crate) fn end(&self) -> IndexEnd {
         IndexEnd {
             size_bytes: self.indexed_bytes.saturating_add(self.bytes_since_entry),
@@ -139,7 +144,7 @@ impl TimeCursor {
         }
     }
 
-    /// Advances past a batch, and writes an entry for it if one is due.
+    /// Accounts for an appended batch, and writes an index entry for the batch if an entry is due.
     pub(crate) fn advance(
         &mut self,
         changes: &mut Changes,
@@ -151,8 +156,8 @@ impl TimeCursor {
         self.bytes_since_entry += batch.bytes.len() as u64;
         self.append_ms = append_ms;
         let since_ms = *self.since_ms.get_or_insert(append_ms);
-        // Also write an entry if the clock jumped far back. Otherwise no entry would be due until
-        // it caught up.
+        // `abs_diff` also triggers an entry if the clock jumped far back. Otherwise the time limit
+        // would not apply until the clock caught up.
         if self.bytes_since_entry >= INTERVAL_BYTES || append_ms.abs_diff(since_ms) >= INTERVAL_MS {
             let entry = TimeEntry {
                 interval_bytes: self.bytes_since_entry,
@@ -166,8 +171,8 @@ impl TimeCursor {
         }
     }
 
-    /// Subtracts the data below the log start from the size: the entries of all batches that end at
-    /// or before `start`, or everything if the log ends there.
+    /// Subtracts the trimmed data from the log's size. This covers the intervals whose last batch
+    /// ends at or before `start`, or everything if the log is now empty.
     pub(crate) fn trim(
         &mut self,
         db: &Db,
@@ -204,8 +209,8 @@ impl TimeCursor {
         Ok(())
     }
 
-    /// Updates the index for replaced batches. Their entries move to the replacing batch, and the
-    /// size reflects the new batches.
+    /// Updates the timestamp index for replaced batches. The entries of the old batches move to the
+    /// batch that replaces them, and the size reflects the new batches.
     pub(crate) fn replace(
         &mut self,
         db: &Db,
@@ -321,8 +326,8 @@ impl Entry {
     }
 }
 
-/// Returns the oldest `max` intervals of a log. `end` must be taken before the entries are read, so
-/// that concurrent appends may be counted twice but are never missed. See
+/// Returns the oldest `max` intervals of a log. The caller must obtain `end` before this function
+/// reads the entries, so that concurrent appends may be counted twice but are never missed. See
 /// [`tidelog_log::LogStore::intervals`].
 pub(crate) fn intervals(
     db: &Db,
@@ -355,8 +360,8 @@ pub(crate) fn intervals(
     Ok(result)
 }
 
-/// Returns an upper bound on a batch's append time, from the interval that contains it. Returns
-/// `None` if no interval does.
+/// Returns an upper bound on a batch's append time, taken from the interval that contains the
+/// batch. Returns `None` if the batch is not in any interval yet.
 pub(crate) fn append_ms(
     db: &Db,
     local: LocalPartition,
@@ -368,11 +373,11 @@ pub(crate) fn append_ms(
     Ok(entry.map(|entry| entry.append_ms.unwrap_or(UNKNOWN_APPEND_MS)))
 }
 
-/// Seeks to the first entry of this batch or of a later batch.
+/// Seeks to the first index entry that belongs to the batch at offset `base` or to a later batch.
 ///
 /// Usually that is the first entry with at least the batch's timestamp. But if earlier records have
-/// later timestamps, the entries after them inherit those timestamps. The seek then skips one
-/// timestamp at a time, and switches to binary search if there are many.
+/// later timestamps, the entries after those records inherit their timestamps. The seek then skips
+/// one timestamp at a time, and switches to binary search if there are many.
 fn seek_from(
     iterator: &mut DBRawIterator<'_>,
     local: LocalPartition,
@@ -398,7 +403,7 @@ fn seek_from(
     }
 }
 
-/// The entries of some intervals after batches in them are replaced.
+/// The new timestamp index entries for the intervals in which batches were replaced.
 #[derive(Debug, PartialEq, Eq)]
 struct MovedEntries {
     entries: Vec<Entry>,
@@ -406,11 +411,13 @@ struct MovedEntries {
     tail_bytes: i64,
 }
 
-/// Computes the entries after `batches` have replaced older batches. `found` holds the entries from
-/// the first replaced batch up to the first entry after the last replaced batch.
+/// Computes the timestamp index entries that result when `batches` replace older batches. `found`
+/// holds the current entries, from the first replaced batch up to the first entry after the last
+/// replaced batch.
 ///
-/// A merged entry keeps the append time of the first merged entry. That time also applies to the
-/// records before it, which would otherwise never age next to constantly updated keys.
+/// When several entries are merged, the result keeps the append time of the first. That time also
+/// applies to the earlier records in the interval. With a later time, those records would never age
+/// while neighbouring keys are constantly updated.
 fn moved(found: &[Entry], batches: &[Replacement]) -> MovedEntries {
     let mut entries: Vec<Entry> = Vec::new();
     // Change in the size of the interval that ends with the next entry.
@@ -470,8 +477,8 @@ fn entries(db: &Db, local: LocalPartition) -> DBRawIterator<'_> {
     db.range(Family::Times, &from, &until)
 }
 
-/// True if the batch that begins at `base` extends beyond `start`. A damaged batch is assumed to do
-/// so.
+/// True if the batch that begins at `base` extends beyond `start`. Returns true for a damaged
+/// batch.
 fn spans(db: &Db, local: LocalPartition, base: Offset, start: Offset) -> Result<bool, StoreError> {
     match reader::last_batch(db, local, base.next()) {
         Ok(batch) => Ok(batch.is_some_and(|batch| batch.start == base && batch.end > start)),

@@ -1,8 +1,8 @@
 //! The upkeep thread. Once a second it checks for RocksDB background errors and updates the sync
 //! mark.
 //!
-//! It does no slow work, so the mark stays about that fresh even during a long compaction
-//! (`reclaim.rs`).
+//! This thread does no slow work, so the sync mark stays about a second old at most, even during a
+//! long compaction (`reclaim.rs`).
 
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ use super::journal::io_failed;
 use super::shared::SharedState;
 use super::sync_mark::SyncMark;
 
-/// Interval between error checks and mark updates.
+/// Interval between error checks and sync mark updates.
 const TICK: Duration = Duration::from_secs(1);
 
 /// Stop signal for the directory's maintenance threads.
@@ -40,7 +40,7 @@ impl Upkeep {
     }
 }
 
-/// Runs until stopped. Returns the mark for its final update.
+/// Runs until stopped. Returns the sync mark, so that the caller can update it a last time.
 pub(crate) fn run(shared: &SharedState, mut mark: SyncMark) -> SyncMark {
     let mut background = BackgroundWatch::default();
     while !shared.upkeep.wait(TICK) {

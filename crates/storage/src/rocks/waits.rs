@@ -1,7 +1,8 @@
 //! Tracks a database's pending disk operations, and the duration of its syncs.
 //!
-//! A hanging disk returns no error: a write or a sync just never finishes. A monitor detects that
-//! here, without involving the blocked thread.
+//! A hanging disk returns no error: a write or a sync just never finishes. Another thread can
+//! detect such a hang by checking the pending operations here, without involving the blocked
+//! thread.
 
 use std::time::{Duration, Instant};
 
@@ -9,7 +10,8 @@ use parking_lot::Mutex;
 
 use super::sync_times::SyncTimes;
 
-/// The pending disk operations of one database. Each of its threads has at most one.
+/// The pending disk operations of one database. Each of the database's threads has at most one
+/// operation pending.
 #[derive(Debug)]
 pub struct DiskWaits {
     origin: Instant,

@@ -1,10 +1,10 @@
-//! The write thread, the only thread that changes the content of logs.
+//! The writer thread, the only thread that changes the content of logs.
 //!
-//! 1. It takes as many commands from the queue as fit into one write.
-//! 2. Appends, trims and checkpoints are staged into one write. Any other command first commits
-//!    that write, and then runs alone.
-//! 3. After the write returns, its data becomes readable. Then its ticket goes to the syncer, and
-//!    then the listener is notified.
+//! 1. The thread takes as many commands from the queue as fit into one write.
+//! 2. Appends, trims and checkpoints are staged into one write. Any other command first commits the
+//!    staged write, and then runs alone.
+//! 3. After a write returns, its data becomes readable. The write is then handed to the sync
+//!    thread, and finally the listener is notified.
 
 use std::collections::HashMap;
 use std::ops::Range;
@@ -56,9 +56,10 @@ impl LogTail {
         self.reclaimed = next;
     }
 
-    /// Returns the range to delete so that nothing is left below `below`. It starts where the
-    /// previous deletion ended. RocksDB keeps every range tombstone until a compaction, and the
-    /// cost of a read grows quadratically with overlapping tombstones.
+    /// Returns the offset range that must still be deleted so that nothing is left below `below`.
+    /// The range starts where the previous deletion ended, so that range deletions never overlap.
+    /// RocksDB keeps every range tombstone until a compaction, and the cost of a read grows
+    /// quadratically with overlapping tombstones.
     fn reclaim(&mut self, below: Offset) -> Option<Range<Offset>> {
         let range = self.reclaimed..below.max(self.reclaimed);
         self.reclaimed = range.end;
@@ -81,7 +82,8 @@ struct Stage {
     progress: Vec<Progress>,
 }
 
-/// An update for readers, applied once a stage is written.
+/// An in-memory update that makes a staged write visible to readers. Applied once the write has
+/// completed.
 enum Effect {
     /// Caches a batch, with the time of its append.
     Cache(LocalPartition, BatchToAppend, i64),
@@ -122,7 +124,8 @@ impl Writer {
     }
 
     fn perform(&mut self, group: Group) -> Result<(), StoreError> {
-        // The syncer may have failed while this thread slept. Nothing may be written after that.
+        // The sync thread may have failed while this thread was waiting for commands. Nothing may
+        // be written after a failure.
         self.shared.health.check()?;
         let mut stage = Stage::default();
         for command in group.commands {
@@ -139,7 +142,8 @@ impl Writer {
         self.commit(stage, false)?;
         self.shared.queue.written(group.bytes);
         self.shared.cleaning.written(group.bytes as u64);
-        // Apply to the index after the reports, so that no acknowledgement waits for it.
+        // Update the RocksDB index only after reporting to the listener, so that no acknowledgement
+        // waits for the update.
         let engine = &self.shared.engine;
         engine
             .journal()
@@ -178,7 +182,8 @@ impl Writer {
                 )));
             }
             if batch.info.base_offset < log.start {
-                // Trimmed batches that are still stored may have the same offsets.
+                // The first batch of an empty log begins below the log start. Delete any trimmed
+                // batches that are still stored, because they may have the same offsets.
                 log.clear(&mut stage.changes, local, batch.info.base_offset);
             }
             log.end = batch.info.end_offset();
@@ -277,8 +282,8 @@ impl Writer {
             LogEffect::Trimmed(below) => {
                 tail.raise_start(below);
                 let size_bytes = log.times.end().size_bytes;
-                // Do this now and not at staging time, because the trimmed entries may be part of
-                // this very write.
+                // Update the size now and not when the trim is staged, because the trimmed index
+                // entries may be part of this same write.
                 shared.engine.catch_up_on(Family::Times, local)?;
                 log.times.trim(&shared.engine.db, local, below, log.end)?;
                 let gone_bytes = size_bytes.saturating_sub(log.times.end().size_bytes);
@@ -394,8 +399,8 @@ impl Writer {
             for gone in &new.replaced[1..] {
                 changes.delete(Family::Records, &keys::record_key(local, gone.base_offset));
             }
-            // Store the batch in the index. Data that survives a compaction tends to live long, so
-            // it would have to be moved out of a log file later.
+            // Store the batch directly in RocksDB. Data that survives log compaction tends to live
+            // long, so it would have to be moved out of a log file later anyway.
             changes.put_batch(local, new.batch.info.base_offset, new.batch.bytes.clone());
         }
         let size_bytes = log.times.end().size_bytes;
@@ -469,7 +474,7 @@ impl Writer {
                 continue;
             };
             if log_start > log.start {
-                // The log was reset since, so none of the trimmed data is left.
+                // The log has been reset since this trim, so none of the trimmed data is left.
                 continue;
             }
             // A batch that spans the log start is kept whole.
@@ -492,7 +497,8 @@ impl Writer {
         )
     }
 
-    /// Begins a new log file, and moves the index's position into it.
+    /// Starts a new log file, and writes an empty frame so that the index's last applied position
+    /// lies in the new file.
     fn roll(&mut self) -> Result<(), StoreError> {
         let engine = &self.shared.engine;
         engine.journal().map_or(Ok(()), |journal| {
@@ -591,7 +597,8 @@ fn stage_cut(
     end: Offset,
 ) -> Result<(), StoreError> {
     log.end = end;
-    // If the log is cut at its start, a batch that spans the start begins below the new end.
+    // If the log is truncated to its start, a batch that spans the log start begins below the new
+    // end. That batch must be deleted too.
     let first = match reader::last_batch(db, local, end)? {
         Some(batch) if batch.end > end => batch.start,
         _ => end,

@@ -66,8 +66,8 @@ pub(super) fn effective_configs(topic: &TopicImage) -> Vec<v1::TopicConfig> {
     configs.into_iter().map(config).collect()
 }
 
-/// Describes a partition from the metadata. The offsets and the size are placeholders of maximum
-/// encoded length.
+/// Describes a partition from the metadata. The offsets and the size are set to `u64::MAX` as
+/// placeholders, so that a page reserves enough space for the real values.
 pub(super) fn partition(registration: &PartitionRegistration, partition: u32) -> v1::PartitionDescription {
     v1::PartitionDescription {
         partition,

@@ -131,7 +131,7 @@ pub(super) fn summary(summary: GroupSummary) -> v1::GroupSummary {
     }
 }
 
-/// Describes the group itself, without its members and offsets.
+/// Builds a describe response with only the group-level fields, leaving out members and offsets.
 pub(super) fn description(group: &str, description: &GroupDescription) -> v1::DescribeGroupResponse {
     v1::DescribeGroupResponse {
         group_id: group.to_owned(),

@@ -61,8 +61,8 @@ pub(super) fn offsets(
     Ok(response)
 }
 
-/// Returns the requested page of a group's members and offsets. Every page repeats the group's own
-/// fields.
+/// Returns the requested page of a group's members and offsets. Every page repeats the group-level
+/// fields, such as the state.
 pub(super) fn description(
     group: &str,
     mut description: GroupDescription,

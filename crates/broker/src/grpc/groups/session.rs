@@ -50,7 +50,7 @@ impl<L: StateLog> Member<L> {
         }
     }
 
-    /// Serves the member until it or its coordinator is gone.
+    /// Serves the member's stream until the member disconnects or its coordinator stops.
     pub(super) fn serve(
         self,
         mut stream: MemberStream,
@@ -59,7 +59,8 @@ impl<L: StateLog> Member<L> {
     ) -> Events {
         let events = stream.take_events().expect("nobody else has taken the events");
         let (refusals, refused) = mpsc::channel(1);
-        // The coordinator's last event ends the stream, even if the client keeps its half open.
+        // The coordinator's last event ends the stream, even if the client keeps its sending side
+        // open.
         let over = CancellationToken::new();
         let events_done = over.clone();
         let member = self.clone();
@@ -122,7 +123,8 @@ impl<L: StateLog> Member<L> {
                     let message = "a stream joins once: open another one to join again";
                     return Err(Refusal::new(ErrorCode::InvalidRequest, message));
                 }
-                // A newer client's request that this broker does not know.
+                // The request type is unknown to this broker, so it comes from a newer client.
+                // Ignore it.
                 None => true,
             };
             if !forwarded {
@@ -159,7 +161,8 @@ impl<L: StateLog> Member<L> {
             Effect::HeartbeatResponse { epoch, .. } => Event::Heartbeat(v1::HeartbeatAnswer {
                 member_epoch: epoch.0,
             }),
-            // After an orderly leave the stream just ends.
+            // If there is no error, the member left cleanly, and the stream ends without a final
+            // event.
             Effect::End { error, .. } => return Some(self.ended(error?)),
             Effect::Reply { .. } => return None,
         };

@@ -363,7 +363,7 @@ async fn members_share_topic_as_they_join_and_leave() {
         }
     }
     stable(&rig, 2).await;
-    // The zombie's commit is refused, and its earlier commit is kept (G12, G13).
+    // The member that left can no longer commit, and its earlier commit is kept (G12, G13).
     let refused = rig
         .commit(Some(&second), &[(second.owned[0], 1)])
         .await

@@ -137,7 +137,8 @@ pub(super) fn fetch(request: v1::FetchRequest) -> (Vec<FetchKey>, FetchRequest<P
 }
 
 fn partition_fetch(fetch: v1::PartitionFetch) -> DecodeResult<PartitionFetch<PartitionRef>> {
-    /// Applies if the request has no limit. Kafka's default of max.partition.fetch.bytes.
+    /// Size limit for a partition if the request sets none. It equals Kafka's default for
+    /// `max.partition.fetch.bytes`.
     const DEFAULT_BYTES: usize = 1024 * 1024;
     let topic = topic_ref(fetch.topic, fetch.topic_id.as_deref())?;
     Ok(PartitionFetch {
@@ -223,7 +224,8 @@ pub(in crate::grpc) fn offset_query_message(query: PartitionOffsetQuery) -> v1::
     }
 }
 
-/// Returns the producer that requests its next epoch, or `None` if the request is for a new id.
+/// Returns the id and epoch of an existing producer that requests an epoch bump, or `None` if the
+/// request is for a new producer id.
 pub(super) fn producer_identity(
     request: &v1::InitProducerRequest,
 ) -> Result<Option<ProducerIdentity>, Refusal> {

@@ -8,12 +8,13 @@ use tidelog_types::Refusal;
 use crate::grpc::page::{MAX_UNARY_RESPONSE_BYTES, shorten};
 use crate::partition::{AppendInfo, DeletedRecords, PartitionData, QueriedOffset};
 
-/// Size of a partition entry in a response, without topic name and batches, in bytes.
+/// Size of one partition's entry in a fetch response, in bytes, not counting the topic name and the
+/// batches.
 const PARTITION_FRAME_BYTES: usize = 100;
-/// Size of a record's tag and length, in bytes.
+/// Size of the protobuf tag and length prefix of a record, in bytes.
 const RECORD_FRAME_BYTES: usize = 6;
-/// Space reserved for the tags and lengths of all batches, in bytes. For small batches they take a
-/// fifteenth of the batch size.
+/// Space reserved in a response for the protobuf tags and length prefixes of all batches, in bytes.
+/// With small batches, this overhead is one fifteenth of the batch size.
 const BATCH_FRAMES_BYTES: usize = 512 * 1024;
 /// Minimum space for batches, in bytes, however many partitions the request names.
 const MIN_UNARY_BYTES: usize = 64 * 1024;
@@ -75,8 +76,9 @@ pub(super) fn produced(
     keys.into_iter().zip(results).map(answer).collect()
 }
 
-/// Encodes the partitions that advanced or have an error, or all partitions if there are no such
-/// ones. A partition can advance without returning a record if its records were compacted away.
+/// Encodes the results of a fetch. Includes only the partitions whose next offset advanced or that
+/// have an error. If there are none, includes all partitions. The next offset can advance without
+/// any record being returned, if compaction removed the records.
 pub(super) fn fetched(
     keys: Vec<FetchKey>,
     results: Vec<Result<(PartitionData, Vec<v1::Record>), Refusal>>,

@@ -29,7 +29,8 @@ pub(crate) use waiters::Acknowledgement;
 pub(crate) struct State {
     replica: Replica,
     produces: Produces,
-    /// DeleteRecords requests that wait for the log start to be committed.
+    /// DeleteRecords requests that wait until the new log start offset is durable on all in-sync
+    /// replicas.
     deletions: Waiters,
     consumers: Consumers,
     followers: Followers,
@@ -37,19 +38,21 @@ pub(crate) struct State {
     is_ticking: bool,
     /// True if the partition is on the checkpoint list.
     awaits_checkpoint: bool,
-    /// The disk use that this replica's writes count as when it follows.
+    /// Purpose of this replica's disk writes while it is a follower. It selects the free space
+    /// threshold that applies.
     copies_as: DiskUse,
     /// On a follower, true if fetching is paused until a write completes or the disk has space.
     is_fetch_deferred: bool,
     /// Disk space that the paused follower waits for, in bytes.
     awaited_bytes: usize,
-    /// On a follower, true once the leader has answered a fetch in this epoch and on this stream.
-    /// From then on, the leader reports its deletions.
+    /// On a follower, true once the leader has answered a fetch in the current epoch and on the
+    /// current stream. From then on, the leader notifies this follower when records are deleted.
     is_subscribed: bool,
     is_deleted: bool,
     /// True if the replica was the leader after its last role change.
     leads: bool,
-    /// True once this leader has been found to know the latest offset (R4).
+    /// True once this replica, as leader, has been seen to know the latest offset. A new leader
+    /// knows it only after its high watermark has reached the start of its epoch (R4).
     knows_latest: bool,
 }
 
@@ -143,8 +146,8 @@ impl State {
         !std::mem::replace(&mut self.awaits_checkpoint, true)
     }
 
-    /// Returns true once, when this leader first knows the latest offset (R4). Requests that wait
-    /// for it should then retry.
+    /// Returns true only on the first call after this leader has become able to serve the latest
+    /// offset (R4). The caller should then wake the requests that are waiting for that offset.
     pub(crate) fn latest_became_known(&mut self) -> bool {
         if self.knows_latest || self.replica.follows().is_some() {
             return false;
@@ -153,8 +156,8 @@ impl State {
         self.knows_latest
     }
 
-    /// Records that the log was truncated to `end`. The removed batches are never reported as
-    /// written.
+    /// Records that the log was truncated to `end`. Releases the buffer permits of the removed
+    /// batches, because the store will never report those batches as written.
     pub(crate) fn truncated(&mut self, end: Offset) {
         self.produces.truncated(end);
     }
@@ -162,7 +165,8 @@ impl State {
     /// Notifies followers that the log start has moved, including those with nothing to fetch.
     pub(crate) fn trimmed(&mut self) {
         self.followers.wake_waiting();
-        // A follower with a full disk does not fetch, but must still delete.
+        // Also send a progress message, because a follower with a full disk has no fetch waiting
+        // but must still delete the records.
         self.notify_followers();
     }
 
@@ -194,8 +198,8 @@ impl State {
         self.wake_readers();
     }
 
-    /// Fails all requests that wait for replication, because the topic was deleted. Pending writes
-    /// are no longer reported, so their permits are released now.
+    /// Fails all requests that wait for replication, because the topic was deleted. Also releases
+    /// the buffer permits of pending writes, because their completion will no longer be reported.
     pub(crate) fn deleted(&mut self, error: &Refusal) {
         self.is_deleted = true;
         self.produces.free_room();
@@ -203,8 +207,8 @@ impl State {
         self.wake_readers();
     }
 
-    /// Wakes a consumer whenever the high watermark or the role changes, until
-    /// [`Self::forget_consumer`].
+    /// Registers a consumer to be woken whenever the high watermark or the role changes, until
+    /// [`Self::forget_consumer`] is called.
     pub(crate) fn wake_consumer(&mut self, consumer: &Arc<Notify>) {
         self.consumers.enter(consumer);
     }
@@ -213,8 +217,8 @@ impl State {
         self.consumers.leave(consumer);
     }
 
-    /// Subscribes a follower's stream to progress. `is_waiting` is true if its fetch waits for the
-    /// next write.
+    /// Subscribes a follower's stream to this leader's progress. `is_waiting` is true if the
+    /// follower's fetch is waiting for the next write.
     pub(crate) fn subscribe(&mut self, stream: &Weak<dyn FollowerWaker>, is_waiting: bool) {
         self.followers.subscribe(stream, is_waiting);
     }
@@ -230,12 +234,14 @@ impl State {
         (self.is_fetch_deferred, self.awaited_bytes) = (true, bytes);
     }
 
-    /// Returns the disk space that the last pause waited for, in bytes.
+    /// Returns the disk space that the follower was waiting for when it last paused fetching, in
+    /// bytes.
     pub(crate) fn awaited_bytes(&self) -> usize {
         self.awaited_bytes
     }
 
-    /// Sets the disk use that this replica's writes count as when it follows.
+    /// Sets the purpose of this replica's disk writes while it is a follower, which selects the
+    /// free space threshold.
     pub(crate) fn copy_as(&mut self, purpose: DiskUse) {
         self.copies_as = purpose;
     }
@@ -244,7 +250,7 @@ impl State {
         self.copies_as
     }
 
-    /// On a follower, records whether the leader reports its deletions.
+    /// On a follower, records whether the leader will notify it when records are deleted.
     pub(crate) fn set_subscribed(&mut self, is_subscribed: bool) {
         self.is_subscribed = is_subscribed;
     }

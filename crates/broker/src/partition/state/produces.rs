@@ -99,7 +99,7 @@ mod tests {
     fn each_produce_waits_for_its_own_end() {
         let mut produces = Produces::default();
         let mut last = produces.wait(Acks::All, Offset(9));
-        // A duplicate waits for the earlier, original batch.
+        // A duplicate batch waits for the end offset of the original batch, which is lower.
         let mut duplicate = produces.wait(Acks::All, Offset(4));
         let mut stored = produces.wait(Acks::Leader, Offset(9));
         produces.committed(Offset(4));

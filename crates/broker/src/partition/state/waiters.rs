@@ -23,7 +23,8 @@ impl Waiters {
     /// Returns a receiver that completes once `offset` is reached.
     pub(super) fn wait(&mut self, offset: Offset) -> Acknowledgement {
         let (done, acknowledgement) = oneshot::channel();
-        // This is almost always the end of the queue. Only a duplicate waits for an earlier offset.
+        // The position is almost always the end of the queue. Only a duplicate batch waits for an
+        // earlier offset.
         let at = self.queue.partition_point(|other| other.offset <= offset);
         self.queue.insert(at, Waiter { offset, done });
         acknowledgement

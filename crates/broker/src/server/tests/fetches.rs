@@ -34,7 +34,7 @@ async fn append(channel: &Channel, topic: &str, partition: u32, batch: bytes::By
 /// Reads partitions to their ends with unary fetches that set no byte limit. Returns the number of
 /// records and the number of calls.
 async fn read_by_default(channel: &Channel, topic: &str, ends: &[u64], plain_records: bool) -> (u64, u32) {
-    // Accepts messages of up to 4 MiB, the gRPC default in every language.
+    // This client accepts messages of up to 4 MiB, the gRPC default in every language.
     let mut log = LogClient::new(channel.clone());
     let mut next = vec![0; ends.len()];
     let mut calls = 0;
@@ -102,7 +102,8 @@ async fn default_fetch_fits_default_client_limit() {
     assert_eq!(records, 80);
     assert!(calls >= 3, "{calls} calls");
 
-    // A few kilobytes decompress to 20 MB. One batch exceeds a response and is returned in parts.
+    // The batch is a few kilobytes but decompresses to 20 MB. Its records do not fit in one
+    // response, so they are returned in parts.
     append(
         &channel,
         "first",
@@ -137,8 +138,8 @@ fn of_partitions(partitions: u32, max_bytes: u32) -> Vec<v1::PartitionFetch> {
     (0..partitions).map(of).collect()
 }
 
-/// Each fetch would wait beyond the test's timeout, unless the broker sees that waiting is
-/// pointless.
+/// A fetch must return at once if its size limits keep it from reaching `min_bytes`. Otherwise each
+/// fetch here would outlast the test's timeout.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn fetch_does_not_wait_beyond_its_limits() {
     const WAIT_MS: u32 = 30_000;
@@ -171,8 +172,8 @@ async fn fetch_does_not_wait_beyond_its_limits() {
         partitions,
         ..Default::default()
     };
-    // The third batch exceeds the response limit, then the partition limit, then the limits of both
-    // partitions together.
+    // Three cases in which a third batch does not fit: the response's size limit, one partition's
+    // size limit, and the size limit of each of two partitions.
     assert_eq!(
         fetch(&channel, request_with(1_000_000, 250_000, of_partitions(1, 0)))
             .await

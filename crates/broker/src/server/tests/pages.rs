@@ -1,4 +1,4 @@
-//! Tests of pagination: each entry appears once and in order, and foreign tokens are refused.
+//! Tests of pagination: each entry appears once and in order, and invalid page tokens are refused.
 
 use super::*;
 
@@ -56,7 +56,7 @@ async fn wide_topic_is_described_in_pages() {
     server.shutdown().await;
 }
 
-/// The response would repeat the name in three places.
+/// A huge topic name must not be copied into the response, where it would appear three times.
 #[tokio::test]
 async fn huge_topic_name_is_not_echoed() {
     let (server, channel, _dir) = broker().await;

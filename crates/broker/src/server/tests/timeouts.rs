@@ -1,5 +1,5 @@
-//! Tests of connection timeouts, shortened. Tests of misbehaving clients against a real process are
-//! in `tests/tests/strangers/`.
+//! Tests of connection timeouts, with the timeouts set to short values. Tests of misbehaving
+//! clients against a real process are in `tests/tests/strangers/`.
 
 use std::convert::Infallible;
 use std::time::Instant;
@@ -74,7 +74,7 @@ async fn slow_client_is_closed_without_blocking_others() {
         assert!(told_at_once || after >= SOON * 9 / 10, "{after:?}");
     }
 
-    // Endless headers, where each single byte arrives in time.
+    // Send headers that never end, one byte at a time, with only a short pause between bytes.
     let mut io = TcpStream::connect(&http).await.unwrap();
     let since = Instant::now();
     io.write_all(b"GET /livez HTTP/1.1\r\nHost: localhost\r\nX: ")

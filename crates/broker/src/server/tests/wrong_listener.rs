@@ -1,4 +1,4 @@
-//! Tests of the hints for clients at the wrong listener.
+//! Tests of the explanations that clients get when they connect to the wrong listener.
 
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;

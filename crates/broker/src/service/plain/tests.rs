@@ -14,7 +14,7 @@ fn plain(values: &[&str]) -> PlainRecords {
     }
 }
 
-/// Returns a limit under which each record takes its value's size plus ten bytes.
+/// Returns a size limit for which each record counts as the size of its value plus ten bytes.
 fn room(max_bytes: usize, at_least_one: bool) -> Room<Record> {
     Room {
         max_bytes,
@@ -96,7 +96,8 @@ fn decoding_stops_at_size_limit() {
     assert_eq!((opened.records.len(), opened.next), (3, Offset(3)));
     let opened = open(batches.clone(), opened.next, &room(1, true)).unwrap();
     assert_eq!((opened.records.len(), opened.next), (1, Offset(4)));
-    // A partition after the first returns nothing if its batch does not fit.
+    // Without `at_least_one`, as for every partition after the first, nothing is returned if the
+    // batch does not fit.
     let opened = open(batches, Offset(0), &room(1, false)).unwrap();
     assert_eq!((opened.records.len(), opened.next), (0, Offset(0)));
 }
@@ -111,7 +112,7 @@ fn oversized_batch_is_split_or_reported() {
     assert_eq!(opened.records.len() as u64, opened.next.0 - 5);
     let rest = open(vec![many.clone()], opened.next, &room(1, true)).unwrap();
     assert_eq!((rest.records.len(), rest.records[0].offset), (1, opened.next));
-    // A partition after the first returns nothing.
+    // Without `at_least_one`, as for every partition after the first, nothing is returned.
     assert_eq!(
         open(vec![many], Offset(5), &room(MAX_BYTES, false)).unwrap().next,
         Offset(5)

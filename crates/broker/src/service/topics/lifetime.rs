@@ -40,9 +40,11 @@ pub struct NewPartitions {
 }
 
 impl TopicService {
-    /// Deletes a topic and frees its name immediately. The topic stays restorable for its
-    /// `delete.delay.ms`, unless `at_once` discards its records now. `at_once` also purges a topic
-    /// that is already deleted but still restorable. `None` means the cluster's default.
+    /// Deletes a topic and frees its name immediately.
+    ///
+    /// If `at_once` is false, the topic stays restorable for its `delete.delay.ms`. If it is true,
+    /// the records are discarded now, and the topic may also be one that is already deleted but
+    /// still restorable. If it is `None`, the cluster's default applies.
     pub async fn delete(
         &self,
         caller: &Caller,

@@ -15,7 +15,8 @@ const MAX_US: u64 = 600_000_000;
 /// A latency histogram with three significant digits.
 pub(super) struct Latencies(Histogram<u64>);
 
-/// The results, in the form of the JSON output. An MB is 10^6 bytes of record values.
+/// The benchmark results, as serialized for the JSON output. One MB is 10^6 bytes, and only record
+/// values are counted.
 #[derive(Debug, Serialize)]
 pub(super) struct Figures {
     pub(super) records: u64,

@@ -53,8 +53,8 @@ pub(super) async fn run(flags: &Flags, signalled: &CancellationToken) -> Result<
         records: u64::from(flags.rate) * (flags.warmup + flags.seconds),
         stop: signalled.clone(),
     };
-    // Use a thread, because the runtime's timers have only millisecond resolution, which is about
-    // the size of the latencies.
+    // Pace the records on a dedicated thread. Tokio's timers have only millisecond resolution,
+    // which is about as large as the latencies being measured.
     let pacing = std::thread::spawn(move || schedule.run(&sent));
     let progress = Progress::start("acknowledged", Some(flags.warmup + flags.seconds), None);
     let mut collector = Collector::new(u64::from(flags.rate) * flags.warmup, progress)?;

@@ -5,8 +5,8 @@ use bytes::Bytes;
 /// Size of the pool in bytes.
 const POOL_BYTES: usize = 4 * 1024 * 1024;
 
-/// A pool of random bytes from which values are sliced. The values overlap, but no codec's window
-/// reaches that far back.
+/// A pool of random bytes from which record values are sliced. The slices overlap, but the repeated
+/// bytes are too far apart for any compression codec to find them.
 pub(super) struct Payload {
     pool: Bytes,
     size: usize,

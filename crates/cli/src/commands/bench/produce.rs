@@ -17,7 +17,8 @@ use super::progress::Progress;
 use super::topic::{BenchTopic, TopicFlags};
 use crate::commands::produce::{AcksFlag, Codec};
 
-/// One record in this many is timed, because timing all of them would slow the load down.
+/// Sampling interval: the latency of every `SAMPLE`-th record is measured. Timing every record
+/// would reduce the throughput.
 const SAMPLE: u64 = 32;
 
 /// Flags of `tidelog bench produce`.
@@ -100,7 +101,8 @@ struct Load {
     payload: Payload,
     in_flight: usize,
     producer: Producer,
-    /// Deliveries in send order. One that completes out of order is counted slightly late.
+    /// Pending deliveries, awaited in send order. A delivery that completes out of order is counted
+    /// slightly late.
     awaited: VecDeque<DeliveryFuture>,
     timed: FuturesUnordered<TimedDelivery>,
     latencies: Latencies,
@@ -112,7 +114,8 @@ struct Load {
 impl Load {
     async fn send(&mut self, until: Instant, records: u64, signalled: &CancellationToken) -> Result<()> {
         for sent in 0..records {
-            // Reading the clock for every record would slow the load down.
+            // Check the time only every 64 records, because reading the clock for each one would
+            // reduce the throughput.
             if sent % 64 == 0 && (Instant::now() >= until || signalled.is_cancelled()) {
                 break;
             }

@@ -1,5 +1,5 @@
-//! The topic that a benchmark writes to. If it does not exist, it is created and deleted again at
-//! the end.
+//! The topic that a benchmark writes to. If the topic does not exist, the benchmark creates it and
+//! deletes it afterwards.
 
 use std::time::Duration;
 
@@ -67,9 +67,9 @@ impl BenchTopic {
         })
     }
 
-    /// Closes the producer, whose deliveries must all be finished or abandoned. Deletes the topic
-    /// if this run created it, unless --keep is set. Reports whether the `bytes` stored per replica
-    /// remain on disk.
+    /// Cleans up after the benchmark. Closes the producer, which must have no deliveries that are
+    /// still awaited. Deletes the topic if this run created it and --keep is not set. Then reports
+    /// whether the written data (`bytes` per replica) remains on disk.
     pub(super) async fn leave(self, producer: Producer, bytes: u64, signalled: &CancellationToken) {
         let _ = producer.close(CLOSE).await;
         let name = &self.name;

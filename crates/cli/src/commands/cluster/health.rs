@@ -50,7 +50,8 @@ struct HealthOutput<'a> {
 struct Readiness {
     /// Reasons why the broker is not ready.
     reasons: Vec<String>,
-    /// Operations that the broker refuses although it is ready. Older brokers omit this.
+    /// Problems that make the broker reject some operations even though it is ready. Older brokers
+    /// omit this field.
     #[serde(default)]
     troubles: Vec<String>,
 }
@@ -117,7 +118,7 @@ pub(super) fn local(flags: &Flags) -> Result<()> {
 /// Returns the reasons why the cluster is unhealthy.
 fn troubles(cluster: &ClusterDescription, figures: &Figures) -> Vec<String> {
     if let Some(why) = stale(cluster.answered_by.as_ref()) {
-        // The rest of the response may be out of date.
+        // The broker's metadata is stale, so the rest of its response is not checked.
         return vec![why];
     }
     let mut troubles = Vec::new();

@@ -14,7 +14,8 @@ use crate::args::ConnectFlags;
 use crate::output::{self, Columns, OutputFlag, OutputFormat, join, or_dash};
 use crate::staleness::refuse_stale;
 
-/// Timeout for describing one broker. The other brokers are then shown without it.
+/// Timeout for the request that describes one broker. A broker that does not respond in time is
+/// shown without its own statistics.
 const FIGURES_TIMEOUT: Duration = Duration::from_secs(1);
 /// Maximum number of concurrent broker requests.
 const MAX_CONCURRENT_REQUESTS: usize = 16;
@@ -41,10 +42,10 @@ struct ShownCluster {
     offline: u32,
     /// Voters that have not registered yet.
     missing_voters: Vec<u32>,
-    /// Features of higher levels are refused.
+    /// The cluster's feature level. Features that need a higher level are refused.
     feature_level: u32,
-    /// The broker that responded. The following fields show whether its response may be out of
-    /// date, and why it is not ready, if so.
+    /// The id of the broker that sent this description. The next three fields show whether that
+    /// broker's metadata is stale, and any reasons why it is not ready.
     answered_by: Option<u32>,
     stale: bool,
     contact_ms_ago: Option<u64>,
@@ -54,8 +55,8 @@ struct ShownCluster {
 #[derive(Debug, Serialize)]
 struct ShownBroker {
     id: u32,
-    /// True if the cluster is in contact with the broker. If the metadata is stale, the broker must
-    /// also respond now.
+    /// True if the cluster metadata lists the broker as alive. If that metadata is stale, the
+    /// broker must also have responded to this command.
     alive: bool,
     address: String,
     voter: bool,
@@ -63,7 +64,8 @@ struct ShownBroker {
     directory_id: Option<String>,
     leaders: u32,
     replicas: u32,
-    /// True if the broker is marked because its disk is far slower than the others'.
+    /// True if the cluster has flagged this broker because its disk is far slower than those of the
+    /// other brokers.
     slow_disk: bool,
     // The remaining fields come from the broker itself. They are null if it does not respond.
     version: Option<String>,
@@ -72,7 +74,7 @@ struct ShownBroker {
     uptime_ms: Option<u64>,
     disk_used_bytes: Option<u64>,
     disk_free_bytes: Option<u64>,
-    /// Operations that the broker refuses although it is ready, with the reasons.
+    /// Problems that make the broker reject some operations even though it is ready.
     troubles: Vec<String>,
 }
 
@@ -96,7 +98,8 @@ pub(super) async fn run(flags: &Flags) -> Result<()> {
     Ok(refuse_stale(answered_by.as_ref())?)
 }
 
-/// Lists the operations that ready brokers refuse, each prefixed with the broker's id.
+/// Lists the problems that make otherwise ready brokers reject operations. Each entry starts with
+/// the broker's id.
 pub(super) fn troubles(figures: &Figures) -> Vec<String> {
     let reported = |(id, broker): (&u32, &BrokerFigures)| {
         let sentences = broker.troubles.iter();

@@ -30,10 +30,10 @@ pub(super) struct Ends {
     timeout: Duration,
     group: Option<String>,
     snapshot: BTreeMap<TopicPartition, u64>,
-    /// Ends that are not yet known to be reached. Empty partitions are left out.
+    /// The end offsets that are not yet known to have been reached. Empty partitions are left out.
     open: BTreeMap<TopicPartition, u64>,
     last_check: Option<Instant>,
-    /// Time at which an end was last reached.
+    /// The last time that any partition reached its end offset.
     quiet_since: Instant,
     reported: bool,
 }
@@ -74,8 +74,8 @@ impl Ends {
         end.is_some_and(|end| record.offset >= *end)
     }
 
-    /// True if all records up to the ends were read here or committed by another member of the
-    /// group.
+    /// True if every record before the end offsets was either read by this consumer or committed by
+    /// another member of the group.
     pub(super) async fn are_reached(&mut self, consumer: &Consumer) -> Result<bool> {
         let before = self.open.len();
         self.open.retain(|partition, end| {
@@ -99,7 +99,8 @@ impl Ends {
         Ok(self.open.is_empty())
     }
 
-    /// Reports the unfinished partitions of other members, which may be idle.
+    /// Tells the user that the command is waiting for unfinished partitions that belong to other
+    /// group members. Those members may be idle.
     fn report_waiting(
         &mut self,
         consumer: &Consumer,

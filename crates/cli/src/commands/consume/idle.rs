@@ -12,8 +12,8 @@ const DESCRIBE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Maximum number of members named in the message.
 const MAX_NAMED: usize = 3;
 
-/// Prints one notice after a second: which members own the group's partitions, or that no record
-/// has arrived.
+/// Prints a single notice if the consumer is idle after one second. The notice either names the
+/// members that own the group's partitions, or states that no record has arrived.
 pub(super) struct Idle {
     pub(super) client: Client,
     pub(super) group: Option<String>,

@@ -17,8 +17,8 @@ use crate::{interrupt, report};
 
 /// Interval between checks for the end while no records arrive.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
-/// Time after a signal within which printed records must be flushed. After that they count as not
-/// written.
+/// Grace period for flushing buffered output after a signal. Records that are not flushed by then
+/// count as not written.
 const WRITE_GRACE: Duration = Duration::from_millis(500);
 /// Timeout for committing and leaving the group.
 const CLOSE: Duration = Duration::from_secs(30);
@@ -52,20 +52,20 @@ pub(super) struct Stop<'a> {
 /// An `--until` time that is still in the future.
 pub(super) struct Until<'a> {
     pub(super) moment_ms: i64,
-    /// The query to run once that time has come.
+    /// The query for the end offsets, to be run once `moment_ms` is reached.
     pub(super) query: EndsQuery<'a>,
-    /// Partitions that already had a record at or after that time. Record timestamps may be in the
-    /// future.
+    /// Partitions that have already delivered a record with a timestamp at or after `moment_ms`.
+    /// This can happen early, because record timestamps may lie in the future.
     pub(super) passed: BTreeSet<TopicPartition>,
 }
 
 /// State of a run that is a member of a group.
 #[derive(Debug, Default)]
 pub(super) struct Membership {
-    /// If true, the start positions are committed. When reading starts at the log end, no other
-    /// member could find the same position.
+    /// If true, this member commits the offsets at which it starts reading. This is needed when it
+    /// starts at the log end, because the log end moves and other members would start elsewhere.
     pub(super) commits_starts: bool,
-    /// Partitions that were read here, or whose start position is committed.
+    /// Partitions from which this member has read a record, or whose start position is committed.
     pub(super) begun: BTreeSet<TopicPartition>,
 }
 
@@ -87,7 +87,8 @@ impl ConsumeLoop<'_> {
     /// Reads and flushes. Records read before a cluster error are still printed.
     async fn read_and_flush(&mut self, signalled: &CancellationToken) -> Result<()> {
         match self.read(signalled).await {
-            // After a failed write, a second attempt could mark records that were never printed.
+            // Do not flush again after a failed write. That could mark records as processed that
+            // were never printed.
             Err(error) if !error.is::<tidelog_client::Error>() => Err(error),
             read => read.and(self.flush().await),
         }
@@ -115,8 +116,8 @@ impl ConsumeLoop<'_> {
                 }
             };
             if self.stop.is_beyond(&record) {
-                // A topic under constant writes always has a next record, so the end must be
-                // checked here too.
+                // Check for the end here too. On a topic with constant writes the next record is
+                // always ready, so the check above never runs.
                 self.flush().await?;
                 if self.at_end().await? {
                     break;
@@ -166,8 +167,9 @@ impl ConsumeLoop<'_> {
         Ok(())
     }
 
-    /// Commits this member's start positions for partitions without a committed offset. Otherwise a
-    /// later member would start elsewhere, and one with `--until-end` would wait forever.
+    /// Commits this member's start position for each partition without a committed offset.
+    /// Otherwise a later member would start at a different offset, and a member running with
+    /// `--until-end` would wait forever.
     async fn commit_starts(&mut self) {
         let Some(group) = self.group.as_mut().filter(|group| group.commits_starts) else {
             return;

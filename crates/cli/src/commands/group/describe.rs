@@ -83,7 +83,8 @@ pub(super) async fn run(flags: &Flags) -> Result<()> {
         readable(&admin, partitions_of(&group)),
         admin.group_coordinator(&flags.group)
     );
-    // An error means that the coordinator has just moved. No coordinator is shown then.
+    // The coordinator lookup fails if the coordinator has just moved. The group is then shown
+    // without one.
     let shown = ShownGroup::new(group, coordinator.ok(), &readable);
     output::show_all(flags.output.output, &shown, |wide| {
         vec![summary(&shown), members(&shown, wide), offsets(&shown)]
@@ -134,8 +135,8 @@ impl ShownGroup {
     }
 }
 
-/// Returns the committed offset and the lag of every partition that the group has committed or
-/// owns.
+/// Returns the committed offset and the lag of every partition that has a committed offset or is
+/// assigned to a member of the group.
 pub(super) fn progress(
     group: &GroupDescription,
     readable: &BTreeMap<TopicPartition, Range<u64>>,

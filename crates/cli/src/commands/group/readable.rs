@@ -35,7 +35,8 @@ pub(super) async fn readable(
     found.filter_map(futures::future::ready).collect().await
 }
 
-/// Returns the partitions that a group has committed or owns, sorted.
+/// Returns the sorted list of partitions that have a committed offset or are assigned to a member
+/// of the group.
 pub(super) fn partitions_of(group: &GroupDescription) -> Vec<TopicPartition> {
     let committed = group.offsets.iter().map(|offset| &offset.partition);
     let owned = group.members.iter().flat_map(|member| &member.assigned);

@@ -28,7 +28,8 @@ pub(super) struct Acks {
     out: Stdout,
     buffer: Vec<u8>,
     has_offsets: bool,
-    /// True if the reader closed our output. Records are still sent.
+    /// True if the process reading our standard output has closed the pipe. Acknowledgements are
+    /// then discarded, but records are still produced.
     unread: bool,
 }
 

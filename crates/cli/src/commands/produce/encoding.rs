@@ -40,7 +40,8 @@ pub(super) fn decoded(mut input: impl BufRead + Send + 'static) -> io::Result<Bo
     }
 }
 
-/// Reads the bytes that could belong to a byte order mark, without blocking for any more.
+/// Reads from the start of the input for as long as the bytes could be part of a byte order mark.
+/// It reads no further, because that could block.
 fn beginning(input: &mut impl BufRead) -> io::Result<Vec<u8>> {
     let mut begun = Vec::new();
     loop {
@@ -79,8 +80,8 @@ impl<R: Read> Utf16<R> {
         Ok(Some((self.number)(unit)))
     }
 
-    /// Decodes the buffered input, and at least one character. Returns nothing at the end of the
-    /// input.
+    /// Decodes all buffered input, reading more if needed to get at least one character. Returns an
+    /// empty vector at the end of the input.
     fn decode(&mut self) -> io::Result<Vec<u8>> {
         let mut text = String::new();
         while let Some(first) = self.unit()? {

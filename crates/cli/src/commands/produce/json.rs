@@ -23,8 +23,8 @@ pub(super) struct JsonRecord {
     pub(super) headers: Vec<Header>,
 }
 
-/// Unknown fields are an error. Otherwise a misspelt "value" would turn every record into a
-/// tombstone.
+/// The fields of a JSON input record. Unknown fields are an error, because otherwise a misspelt
+/// "value" would turn every record into a tombstone.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Line {
@@ -133,7 +133,8 @@ impl<'de> Deserialize<'de> for Headers {
     }
 }
 
-/// Converts a JSON error into its message and its line within the value.
+/// Converts a JSON parse error into an `InvalidRecord`, with the line number relative to the start
+/// of the record.
 fn misread(error: &serde_json::Error) -> InvalidRecord {
     let text = error.to_string();
     let place = format!(" at line {} column {}", error.line(), error.column());
@@ -149,9 +150,10 @@ fn misread(error: &serde_json::Error) -> InvalidRecord {
 }
 
 impl Line {
-    /// Returns the timestamp in milliseconds since 1970. Many programs write seconds, which would
-    /// mean January 1970. Such a number is accepted only if the record has an offset, which shows
-    /// that it came from a log.
+    /// Returns the timestamp in milliseconds since 1970. A number that looks like seconds is
+    /// rejected, because many programs write seconds, and as milliseconds it would be a date in
+    /// January 1970. The exception is a record with an `offset` field, which shows that it was
+    /// copied from a log.
     fn timestamp_ms(&self) -> Result<Option<i64>, String> {
         let Some(Timestamp { ms, is_number }) = self.timestamp else {
             return Ok(None);

@@ -15,7 +15,7 @@ pub(super) struct Line {
 #[derive(Debug)]
 pub(super) struct InvalidRecord {
     pub(super) why: String,
-    /// Offset of the faulty line from the record's first line.
+    /// Number of lines between the record's first line and the line with the error.
     pub(super) after: u64,
 }
 

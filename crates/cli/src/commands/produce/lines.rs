@@ -1,5 +1,5 @@
-//! Reads a file or standard input on a separate thread, because both block, and splits it into
-//! records.
+//! Reads a file or standard input and splits it into records. The reading happens on a separate
+//! thread because it blocks.
 
 use std::collections::VecDeque;
 use std::fs::File;
@@ -34,7 +34,7 @@ pub(super) enum Framing {
     Whole,
 }
 
-/// The lines that could be read without blocking.
+/// A batch of lines that were available without blocking, or a read error.
 pub(super) type Lines = Result<Vec<Line>>;
 
 /// A file, or standard input.

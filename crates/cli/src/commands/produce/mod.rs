@@ -26,7 +26,7 @@ use crate::{interrupt, waiting};
 use input::InputFlags;
 use run::{Run, RunSettings};
 
-/// Default time for which a record is retried.
+/// Default delivery timeout: the total time during which a record is retried.
 const DELIVERY_TIMEOUT: Duration = Duration::from_mins(2);
 
 /// Flags of `tidelog produce`.

@@ -138,7 +138,7 @@ impl<'a> Run<'a> {
         let Some(settled) = settled else {
             return self.leave().await;
         };
-        // Every record has an outcome, so closing loses none.
+        // Every record has been acknowledged or has failed, so closing the producer loses nothing.
         let _ = self.settings.producer.close(END).await;
         self.report_figures();
         if signalled.is_cancelled() {
@@ -238,8 +238,8 @@ impl<'a> Run<'a> {
         if !std::mem::take(&mut self.topic_in_doubt) {
             return Ok(());
         }
-        // If the topic exists, a record named a missing partition or the topic was recreated.
-        // Further records may succeed.
+        // The error can also occur while the topic exists: a record may have named a missing
+        // partition, or the topic was recreated. In both cases later records may succeed.
         match waiting::look_up_topic(&self.settings.client, self.settings.topic).await {
             TopicLookup::Missing(missing) => {
                 let text = format!("{}: {missing}", ErrorCode::UnknownTopicOrPartition);
@@ -280,7 +280,8 @@ impl<'a> Run<'a> {
         let waited = tokio::time::timeout(interrupt::CLOSE, self.settle()).await;
         let mut unacknowledged = 0;
         if waited.is_err() {
-            // Fail the pending records now. Their errors show whether they were sent.
+            // Close the producer, which fails all pending records. Each error shows whether its
+            // record may have been written.
             let _ = tokio::time::timeout(END, self.settings.producer.close(Duration::ZERO)).await;
             while let Some(Some(settled)) = self.awaited.next().now_or_never() {
                 match settled.outcome {

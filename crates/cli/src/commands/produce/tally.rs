@@ -15,7 +15,7 @@ pub(super) struct Tally {
     pub(super) bytes: u64,
     pub(super) failed: u64,
     kinds: Vec<Kind>,
-    /// Number of failures of all further kinds.
+    /// Number of failures that did not fit into `kinds` because it was full.
     others: u64,
 }
 

@@ -27,8 +27,9 @@ struct Value {
 }
 
 impl Values {
-    /// Consumes more input and appends the completed values to `into`. An enclosing array and the
-    /// commas between values are skipped. Anything that is not an object ends with its line.
+    /// Consumes more input and appends each completed value to `into`. The brackets of an enclosing
+    /// array and the commas between values are skipped. A value that is not a JSON object ends at
+    /// the end of its line.
     pub(super) fn take(&mut self, text: &[u8], into: &mut Vec<Line>) {
         for byte in text {
             let value = &mut self.value;
@@ -56,7 +57,7 @@ impl Values {
         })
     }
 
-    /// Returns the size in bytes and the first line of the current value.
+    /// Returns the current value's size in bytes and the number of the line on which it starts.
     pub(super) fn begun(&self) -> (usize, u64) {
         (self.value.bytes.len(), self.value.line)
     }
@@ -80,8 +81,8 @@ impl Value {
         }
         match byte {
             b'"' => self.in_text = true,
-            // No object can start here, so the previous one is unterminated. End it now, so that
-            // the error is reported before the rest of the input is read.
+            // A `{` is not valid here, so the current object must be unterminated. End the value
+            // now, so that the error is reported without reading the rest of the input.
             b'{' if self.depth > 0 && !matches!(before, b':' | b',' | b'[') => return true,
             b'\n' => return self.depth == 0,
             b'{' | b'[' => self.depth += 1,

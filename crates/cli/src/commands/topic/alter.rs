@@ -76,8 +76,8 @@ pub(super) async fn run(flags: &Flags) -> Result<()> {
     } else {
         "altered"
     };
-    // Report only configs that have no effect under any policy. `topic describe` shows the
-    // policy-dependent ones.
+    // Report only configs that have no effect under any `cleanup.policy`. Configs that are
+    // ineffective only under the topic's current policy are shown by `topic describe`.
     let set = flags.config.iter().map(|(name, _)| name.as_str());
     let idle = no_effect_note(&without_effect(set, "compact,delete"));
     output::done(

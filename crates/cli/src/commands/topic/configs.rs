@@ -35,7 +35,7 @@ pub(super) fn name_and_value(text: &str) -> Result<(String, String), String> {
     Ok((name.to_owned(), value))
 }
 
-/// Returns those of `names` that have no effect under the given `cleanup.policy`.
+/// Returns the config names in `names` that have no effect under the given `cleanup.policy`.
 pub(super) fn without_effect<'a>(
     names: impl IntoIterator<Item = &'a str>,
     cleanup_policy: &str,
@@ -44,8 +44,8 @@ pub(super) fn without_effect<'a>(
     names.filter(|name| has_no_effect(name, cleanup_policy)).collect()
 }
 
-/// Formats the note about configs without effect, to append to a result message. Empty if there are
-/// none.
+/// Formats a note that lists the configs that have no effect, to be appended to a result message.
+/// Returns an empty string if there are none.
 pub(super) fn no_effect_note(without_effect: &[&str]) -> String {
     match without_effect {
         [] => String::new(),
@@ -87,7 +87,7 @@ mod tests {
             ("max.message.bytes=4MiB", "max.message.bytes 4194304"),
             ("retention.bytes=10 GB", "retention.bytes 10000000000"),
             ("retention.bytes=-1", "retention.bytes -1"),
-            // These are passed through, for the broker to reject.
+            // Invalid values are passed through unchanged, for the broker to reject.
             ("retention.ms=soon", "retention.ms soon"),
             ("retention.ms=-1d", "retention.ms -1d"),
             ("max.message.bytes=4 loaves", "max.message.bytes 4 loaves"),

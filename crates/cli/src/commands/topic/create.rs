@@ -89,7 +89,8 @@ fn new_topic(flags: &Flags) -> NewTopic {
     topic
 }
 
-/// Returns an error if a setting that has its own flag was given as a config.
+/// Returns a usage error if `name` was given with `--config` but is not a topic config and has its
+/// own flag, such as `--partitions`.
 fn flag_of(name: &str, value: &str) -> Option<Failure> {
     let flag = match name {
         "partitions" | "num.partitions" => "--partitions",

@@ -37,9 +37,9 @@ struct ShownTopic {
     effective_configs: Vec<ShownConfig>,
     /// The topic's retention, in words.
     kept: String,
-    /// The sum over all partitions whose leaders responded.
+    /// The total number of records, summed over all partitions whose leaders responded.
     records: u64,
-    /// The sum over all partitions whose leaders reported a size.
+    /// The total size, summed over all partitions whose leaders reported a size.
     size_bytes: u64,
     partitions: Vec<ShownPartition>,
 }

@@ -83,7 +83,8 @@ pub(super) async fn run(flags: &Flags) -> Result<()> {
     Ok(refuse_stale(listed.answered_by.as_ref())?)
 }
 
-/// Lists the topics. Waits while the cluster is forming, because an empty list means nothing then.
+/// Lists the topics. Retries while the cluster is still forming, because an empty list at that
+/// stage does not prove that there are no topics.
 async fn listed(admin: &Admin, flags: &Flags) -> Result<TopicListings> {
     let deadline = Instant::now() + flags.connect.timeout();
     let forming = async {

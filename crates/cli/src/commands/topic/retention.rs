@@ -30,7 +30,7 @@ pub(super) fn kept(configs: &[TopicConfig]) -> String {
     } else {
         ("-1", "-1")
     };
-    // -1 does not parse as an unsigned number, and so means no limit.
+    // The value -1 means no limit. It fails to parse as an unsigned number, which yields `None`.
     let limits = [
         ms.parse().ok().map(time),
         bytes

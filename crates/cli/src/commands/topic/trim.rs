@@ -122,7 +122,8 @@ pub(super) async fn run(flags: &Flags) -> Result<()> {
     if !flags.dry_run && records > 0 {
         let question = format!("Delete {records} records of topic {} for good?", flags.name);
         let confirm = flags.confirm;
-        // The prompt blocks, and the user may take long or press Ctrl-C.
+        // Run the blocking prompt on another thread, because the user may take a long time or press
+        // Ctrl-C.
         tokio::task::spawn_blocking(move || confirm::ask(confirm, &question)).await??;
         let before = known
             .iter()

@@ -3,17 +3,18 @@
 //! Two tasks share the work, so that heartbeats never wait for the application:
 //!
 //! ```text
-//!  coordinator ◄── Join, Heartbeat, Revoked, Leave ── session ── Directive ──► reconciler ── hooks, commits ──► application
-//!              ── Joined, Assignment, answers ──────►         ◄── Command ──             ── slots come and go ──► fetcher
+//! coordinator <--> session <--> reconciler <--> application
 //! ```
 //!
-//! 1. The *session* keeps one stream to the coordinator alive. It joins, resumes with the
-//!    partitions that it still owns, and sends heartbeats. It passes each assignment to the
-//!    reconciler. If the member is fenced or gets no response for the session timeout, the session
-//!    stops record delivery at once and starts a new *incarnation* of the member.
-//! 2. The *reconciler* moves the member towards its assignment. It stops reading revoked
-//!    partitions, runs the hook, commits the marked records and drops the partitions. Only then
-//!    does it have the session send Revoked. Finally it starts reading the new partitions.
+//! 1. The *session* keeps one stream to the coordinator alive. It joins the group, sends
+//!    heartbeats, and after a reconnect resumes with the partitions that the member still owns. It
+//!    passes each assignment to the reconciler as a `Directive`. If the member is fenced or gets no
+//!    response for the session timeout, the session stops record delivery at once and joins again
+//!    as a new *incarnation* of the member.
+//! 2. The *reconciler* applies each assignment. It stops fetching the revoked partitions, runs the
+//!    application's hook, commits the marked records and drops those partitions. Only then does it
+//!    pass a `Command` to the session, which sends Revoked to the coordinator. Finally it starts
+//!    fetching the new partitions.
 
 mod reconcile;
 mod reconciler;
@@ -42,12 +43,13 @@ pub(super) struct Membership {
 /// The latest assignment from the coordinator, as passed to the reconciler.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Directive {
-    /// The member's incarnation for this assignment. Partitions of earlier incarnations are lost.
+    /// The member's incarnation, which increases each time it is removed from the group and joins
+    /// again. Partitions assigned to an earlier incarnation are lost.
     pub(super) incarnation: u64,
     /// Sequence number of the session stream.
     pub(super) stream: u64,
     pub(super) version: u64,
-    /// `None` until this incarnation has received an assignment.
+    /// The target assignment. `None` if no assignment has arrived since the member last joined.
     pub(super) target: Option<BTreeSet<AssignedPartition>>,
 }
 

@@ -1,5 +1,5 @@
-//! The pure part of reconciliation: which partitions to revoke, which to start, and whether the
-//! coordinator expects a Revoked message.
+//! Assignment reconciliation logic without I/O. It computes which partitions to revoke, which to
+//! start reading, and whether the coordinator expects a Revoked message.
 
 use std::collections::BTreeSet;
 
@@ -24,9 +24,9 @@ pub(super) fn steps(owned: &BTreeSet<AssignedPartition>, target: &BTreeSet<Assig
 
 /// Tracks whether the coordinator expects a Revoked message on a stream.
 ///
-/// The coordinator expects one after every assignment that omits a partition which it assigned
-/// earlier on this stream, or which the member listed in its Join. This holds even if the member
-/// never started to read the partition.
+/// The coordinator expects Revoked after every assignment that takes a partition away. That is any
+/// partition which the coordinator assigned earlier on this stream, or which the member listed in
+/// its Join. This holds even if the member never started to read the partition.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(super) struct RevocationTracker {
     last_assignment: BTreeSet<AssignedPartition>,
@@ -51,8 +51,8 @@ impl RevocationTracker {
     }
 
     /// Records that the member has applied the assignment `version`. Returns true if Revoked must
-    /// be sent now. Returns false if the coordinator expects none, or expects one for a newer
-    /// assignment.
+    /// be sent now. Returns false if the coordinator expects no Revoked message, or expects it only
+    /// after a newer assignment.
     pub(super) fn reconciled(&mut self, version: u64) -> bool {
         let waits = self.version.is_some_and(|owed| version >= owed);
         if waits {

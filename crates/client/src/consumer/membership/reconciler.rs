@@ -19,8 +19,9 @@ use crate::consumer::slots::SlotId;
 use crate::error::Result;
 use crate::wire::session::AssignedPartition;
 
-/// Time for which a revocation waits for a record that the application is still processing. If
-/// processing takes longer, the new owner reads the record again, unless the listener waits for it.
+/// Maximum time that a revocation waits for the application to finish its current record. If
+/// processing takes longer, the partition's new owner reads the record again, unless the rebalance
+/// listener itself waits for the record.
 const GRACE: Duration = Duration::from_secs(3);
 
 /// State of the reconciler task.
@@ -32,7 +33,8 @@ pub(crate) struct Reconciler {
     pub(crate) directives: watch::Receiver<Directive>,
     pub(crate) commands: Commands,
     pub(crate) closing: mpsc::Receiver<oneshot::Sender<Result<()>>>,
-    /// The incarnation in which the currently owned partitions were assigned.
+    /// The member's incarnation at the time its current partitions were assigned. The incarnation
+    /// increases each time the member is removed from the group.
     pub(crate) incarnation: u64,
 }
 
@@ -44,7 +46,7 @@ impl Reconciler {
             tokio::select! {
                 changed = self.directives.changed(), if is_alive => match changed {
                     Ok(()) => self.follow().await,
-                    // The session has ended, and logged why.
+                    // The session task has ended, and has already logged the reason.
                     Err(_) => is_alive = false,
                 },
                 Some(reply) = self.closing.recv() => {
@@ -159,8 +161,8 @@ impl Reconciler {
             partitions.into_iter().map(add).collect::<BTreeSet<SlotId>>()
         };
         let ids = self.shared.change(add);
-        // Reset the poll timer. Otherwise an assignment late in the poll interval would be given up
-        // again at once.
+        // Restart the `max_poll_interval` timer. If it were about to expire, the member would leave
+        // the group right after receiving these partitions.
         self.shared.reset_poll_timer();
         self.listener.assigned(&self.names(&ids)).await;
         self.shared.change(|slots| {

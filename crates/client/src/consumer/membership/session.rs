@@ -19,26 +19,27 @@ use crate::reachability::Outage;
 use crate::wire::RefusalWithHint;
 use crate::wire::session::{AssignedPartition, CoordinatorEvent, JoinRequest, MemberMessage};
 
-/// Time for which a join waits for an instance id that another process still holds. After a process
-/// is killed, it takes a moment to detect its broken connection.
+/// Maximum time that a join waits for another process to release the instance id. After a process
+/// is killed, the coordinator needs a moment to notice its broken connection.
 const INSTANCE_RELEASE_TIMEOUT: Duration = Duration::from_secs(15);
-/// The member looks up its coordinator again after 1/`RESPONSE_TIMEOUT_DIVISOR` of the session
-/// timeout without a response.
+/// If the coordinator does not respond within the session timeout divided by this number, the
+/// member looks up its coordinator again.
 const RESPONSE_TIMEOUT_DIVISOR: u32 = 3;
 
-/// The reason why a stream ended. Some reasons also end the member's incarnation.
+/// The reason why the stream to the coordinator ended. For some reasons the member also loses its
+/// partitions and must join again.
 #[derive(Debug)]
 enum StreamEnd {
     /// The member left.
     Left,
     /// The stream broke. The member keeps its partitions and resumes.
     Broken(Error),
-    /// The coordinator removed the member, or must have done so because the session timeout expired
-    /// without a response.
+    /// The coordinator removed the member from the group. This is also assumed if no response
+    /// arrived within the session timeout.
     Lost(Error),
     /// The member left because the application did not poll within `max_poll_interval`.
     Idle,
-    /// The consumer must end: joining again would fail, too.
+    /// A permanent error. The consumer must end, because joining again would fail too.
     Fatal(Error),
 }
 
@@ -51,12 +52,13 @@ pub(crate) struct Session {
     commands: mpsc::UnboundedReceiver<Command>,
     stream: u64,
     /// The last time at which the coordinator is known to have received a message from this member,
-    /// and the session timeout. `None` while not a member.
+    /// and the session timeout. `None` while the consumer is not a member of the group.
     last_contact: Option<(Instant, Duration)>,
     leaving: bool,
     /// The time at which joining began to wait for the instance id to be released.
     unreleased: Option<Instant>,
-    /// The current outage, while there is no stream.
+    /// Tracks how long the member has been without a stream to its coordinator. `None` while it has
+    /// one.
     outage: Option<Outage>,
 }
 
@@ -107,7 +109,8 @@ impl Session {
                     self.wait_for_poll().await;
                 }
             }
-            // Without a membership there is nothing to leave.
+            // The consumer is closing and is not a member of the group, so there is no need to send
+            // Leave.
             if self.leaving && self.last_contact.is_none() {
                 return;
             }
@@ -119,7 +122,8 @@ impl Session {
         }
     }
 
-    /// Records why there is no stream, and logs a warning once a minute while the outage lasts.
+    /// Records the error that left the member without a stream to its coordinator. Logs a warning
+    /// once a minute while the outage lasts.
     fn no_stream(&mut self, error: &Error) {
         self.shared.set_join_error(Some(error.clone()));
         let now = Instant::now();
@@ -222,7 +226,8 @@ impl Session {
         }
     }
 
-    /// Forgets a coordinator that did not respond, or that does not coordinate the group.
+    /// Drops the cached coordinator address if that broker did not respond or does not coordinate
+    /// the group.
     fn forget(&self, address: &str, refusal: &RefusalWithHint) {
         let inner = &self.client.inner;
         let group = &self.membership.group;
@@ -277,8 +282,8 @@ impl Session {
         ControlFlow::Continue(())
     }
 
-    /// Records a response. The coordinator renewed the session when it read the matching request,
-    /// so the request's send time is a safe estimate of the last contact.
+    /// Updates `last_contact` after a response. It uses the time at which the request was sent,
+    /// which is safe because the coordinator renewed the session no earlier than that.
     fn answered(&mut self, stream: &mut MemberStream, timeout: Duration) {
         if let Some(sent) = stream.answered() {
             self.last_contact = Some((sent, timeout));
@@ -324,7 +329,8 @@ impl Session {
                 stream: number,
                 version,
             } => {
-                // On a new stream the Join has already listed the owned partitions.
+                // Revoked is not needed if the stream was reopened since, because the new Join
+                // already listed the owned partitions.
                 if number != self.stream || !stream.revocations.reconciled(version) {
                     return ControlFlow::Continue(());
                 }
@@ -360,7 +366,8 @@ impl Session {
     async fn leave_if_idle(&mut self, stream: &mut MemberStream) -> ControlFlow<StreamEnd> {
         let is_over = self.idle_by().is_some_and(|by| by <= Instant::now());
         if !is_over || self.leaving || self.shared.assignment().is_empty() {
-            // A member without partitions blocks no other member, so it may stay.
+            // A member without partitions holds up no other member, so it may stay in the group
+            // without polling.
             self.shared.reset_poll_timer();
             return ControlFlow::Continue(());
         }
@@ -369,8 +376,8 @@ impl Session {
         ControlFlow::Break(StreamEnd::Idle)
     }
 
-    /// Starts a new incarnation. The partitions that this member owned may already belong to other
-    /// members.
+    /// Gives up all partitions without committing, because they may already belong to other
+    /// members. The member then joins again as a new incarnation.
     fn lose(&mut self, why: &Error) {
         self.last_contact = None;
         let mut incarnation = 0;

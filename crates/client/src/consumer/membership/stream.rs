@@ -13,8 +13,8 @@ use crate::wire::session::{Events, JoinRequest, MemberMessage, session};
 
 /// Timeout for finding the coordinator, and for being admitted by it.
 pub(super) const JOIN_TIMEOUT: Duration = Duration::from_secs(10);
-/// Maximum number of queued outgoing messages. They are heartbeats and revocations, so there are
-/// few.
+/// Maximum number of queued outgoing messages. A small queue is enough, because it carries only
+/// heartbeats and revocations.
 const MAX_UNSENT: usize = 16;
 
 /// An open stream to the coordinator. Dropping it ends the stream.

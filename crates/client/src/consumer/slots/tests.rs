@@ -118,8 +118,8 @@ fn out_of_range_position_is_reset_or_reported() {
     }
 }
 
-/// Returns the start state after offset 5 was out of range and the log start was found at
-/// `log_start`.
+/// Simulates `OFFSET_OUT_OF_RANGE` at offset 5, followed by a lookup that finds the log start at
+/// `log_start`. Returns the slot's resulting `Start` state, or its error.
 fn reset_result(log_start: u64, set: impl FnOnce(&mut FetchOptions)) -> Result<Start, Error> {
     const EARLIEST: Lookup = Lookup::Log(OffsetAt::Earliest);
     let (mut slots, now) = (slots(1), Instant::now());

@@ -26,7 +26,8 @@ async fn cancelled_recv_loses_no_record() {
     let mut consumer = cluster.reader().await;
     let mut seen = Vec::new();
     let mut appended = 0;
-    // A ready `select!` branch cancels the call repeatedly, in every possible state.
+    // The other `select!` branch is always ready, so `recv` is cancelled repeatedly, in every
+    // possible state.
     while seen.len() < 50 {
         if appended < 50 {
             cluster.append(0, batch(appended, 1));
@@ -179,8 +180,8 @@ async fn r6_end_offset_request_carries_newest_epoch() {
     let client = cluster.client().await;
     let admin = client.admin();
     let end = admin.list_offsets([(partition("t", 0), OffsetAt::Latest)]);
-    // A leader that does not know its new epoch yet may miss records acknowledged in between, so it
-    // must not return an end offset.
+    // The broker has not learned its new leader epoch yet. It may lack records that were
+    // acknowledged since its old epoch, so it must not return an end offset.
     let asked_in_vain = async {
         cluster.until(|model| !model.received.offsets.is_empty()).await;
         cluster.append(0, batch(5, 3));

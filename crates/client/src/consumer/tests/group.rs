@@ -52,7 +52,8 @@ async fn reading_starts_at_committed_offset() {
     assert_eq!(cluster.events(), ["assigned t-0 t-1"]);
 }
 
-/// The first partition starts at its end, and that offset is committed with the others.
+/// Partition 1, which was added later, is read from its log start. Partition 0 starts at its log
+/// end, and that start offset is included in the next commit.
 #[tokio::test]
 async fn added_partition_is_read_from_log_start() {
     let mut cluster = cluster(2).await;

@@ -13,7 +13,8 @@ use crate::{ProducerBuilder, Record};
 /// An address without a listener.
 const NOWHERE: &str = "127.0.0.1:1";
 
-/// Captures the log of this thread, and thus of every task on its runtime.
+/// Captures the log output of the current thread. On a single-threaded runtime this covers every
+/// task.
 #[derive(Clone, Default)]
 struct Log(watch::Sender<String>);
 
@@ -65,8 +66,8 @@ impl MakeWriter<'_> for Log {
     }
 }
 
-/// Starts two brokers. The second is the leader and advertises an unreachable address. Also returns
-/// its real address.
+/// Starts two brokers. Broker 2 is the leader and advertises an unreachable address. Returns the
+/// cluster and broker 2's real address.
 async fn led_from_nowhere() -> (FakeCluster, String) {
     let cluster = FakeCluster::start(2, 1).await;
     cluster.append(0, batch(0, 1));
@@ -211,7 +212,8 @@ async fn minute_without_coordinator_stream_is_logged() {
     assert!(line.contains("it goes on trying"), "{line}");
 }
 
-/// Simulates a paused process: its kernel accepts connections, but nothing responds.
+/// The leader simulates a frozen process: the kernel accepts its connections, but it never
+/// responds.
 #[tokio::test]
 async fn silent_leader_is_abandoned_for_new_leader() {
     let _log = Log::capture();
@@ -230,7 +232,8 @@ async fn silent_leader_is_abandoned_for_new_leader() {
     };
     cluster.append(0, batch(1, 1));
     cluster.elect(0, Leadership { by: 2, epoch: 3 });
-    // This is much shorter than the timeout for the silent leader's connection.
+    // Five seconds is much shorter than the time that the connection to the silent leader needs to
+    // time out.
     let read = tokio::time::timeout(Duration::from_secs(5), waiting).await;
     assert_eq!(read.expect("the next leader is found").unwrap().offset, 1);
 }

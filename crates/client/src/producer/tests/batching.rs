@@ -85,7 +85,7 @@ async fn flush_sends_lingering_batches_and_awaits_earlier_records() {
     flushing.await.unwrap().unwrap();
     let batches = cluster.received().batches;
     assert_eq!(batches.len(), 2);
-    // One broker's partitions went in one request.
+    // Batches for different partitions on the same broker were sent in one request.
     assert_eq!(batches[0].correlation_id, batches[1].correlation_id);
     let partitions: HashSet<u32> = batches.iter().map(|batch| batch.partition).collect();
     assert_eq!(partitions, [0, 1].into());
@@ -129,8 +129,9 @@ async fn waiting_for_buffer_memory_times_out() {
     let producer = cluster.producer_with(hurried).await;
     let value = "x".repeat(1_000);
     let _first = producer.enqueue(record(&value)).await.unwrap();
-    // The first record times out no later than this wait, so either it frees memory or the wait
-    // ends.
+    // The first record's delivery timeout expires at about the same time as this wait for buffer
+    // memory. So either the second record gets the freed memory and times out later, or the wait
+    // fails.
     match producer.enqueue(record(&value)).await {
         Ok(delivery) => assert_eq!(delivery.await.unwrap_err().kind(), ErrorKind::TimedOut),
         Err(error) => assert_eq!(error.kind(), ErrorKind::BufferFull),

@@ -43,7 +43,7 @@ async fn keyless_records_avoid_unresponsive_partition() {
         let stored = within(producer.send(keyless(value))).await.unwrap();
         assert_ne!(stored.partition, silent);
     }
-    // The record may have been written, so it is not moved.
+    // The unanswered record may have been written, so it must not be moved to another partition.
     drop(unanswered);
     assert_eq!(cluster.values(silent).len(), 0);
 }

@@ -38,7 +38,8 @@ async fn broken_stream_is_reopened_without_duplicates() {
     assert!(stamps[0].is_some() && stamps[0] == stamps[1] && stamps[1] == stamps[2]);
 }
 
-/// Simulates a paused process: its kernel accepts connections, but nothing responds.
+/// The leader simulates a frozen process: the kernel accepts its connections, but it never
+/// responds.
 #[tokio::test]
 async fn leader_not_accepting_stream_is_abandoned() {
     let cluster = FakeCluster::start(2, 1).await;
@@ -51,7 +52,7 @@ async fn leader_not_accepting_stream_is_abandoned() {
     let (_held, _) = mute.accept().await.unwrap();
     cluster.answer_produces(Reply::Store);
     cluster.elect(0, Leadership { by: 2, epoch: 2 });
-    // This is much shorter than the timeout for the silent leader's stream.
+    // Five seconds is less than the time that the stream to the silent leader needs to time out.
     let delivered = tokio::time::timeout(Duration::from_secs(5), delivery).await;
     assert_eq!(delivered.expect("the next leader is found").unwrap().offset, 1);
     assert_eq!(cluster.received().batches.last().unwrap().broker, 2);

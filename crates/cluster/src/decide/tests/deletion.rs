@@ -93,7 +93,8 @@ fn restore_under_taken_name_is_refused() {
     assert_eq!(log.code(restore(9, None)), ErrorCode::UnknownTopicId);
 }
 
-/// A member that was in sync at the deletion holds all records, no matter how often it restarts.
+/// A replica that was in sync when the topic was deleted holds all records, no matter how often its
+/// broker restarts.
 #[test]
 fn deleted_topic_keeps_isr_except_lost_disks() {
     let mut log = Log::with_brokers(3);

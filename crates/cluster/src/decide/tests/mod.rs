@@ -15,7 +15,7 @@ use crate::broker::DiskPace;
 use crate::command::{AlterPartition, CreateTopic, DeleteTopic, InitCluster, MarkBroker, RegisterBroker};
 use crate::ids::Listener;
 
-/// A log of commands and the image after them.
+/// A simulated metadata log: applies commands and holds the resulting image.
 struct Log {
     image: ClusterImage,
 }

@@ -1,4 +1,5 @@
-//! A working copy of a classic group. Every decision about such a group is built with it.
+//! A working copy of a classic group. Each decision modifies such a copy and collects its replies
+//! there.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -22,7 +23,8 @@ pub(super) struct Change<'a> {
     pub(super) id: &'a GroupId,
     pub(super) group: ClassicGroup,
     effects: Vec<Effect>,
-    /// True if a generation starts. Its number is persisted before any member receives it.
+    /// True if this change starts a new generation. The generation number is persisted before any
+    /// member receives it.
     is_numbered: bool,
     /// True if the whole group must be persisted, because it has a new assignment or has become
     /// empty.
@@ -33,7 +35,8 @@ impl<'a> Change<'a> {
     pub(super) fn of(context: Context<'a>, id: &'a GroupId) -> Self {
         let group = context.classic.get(id).map(|group| (**group).clone());
         let mut group = group.unwrap_or_default();
-        // Do not reuse an epoch that the group had under the newer protocol.
+        // Do not reuse, as a generation number, an epoch that the group had under the KIP-848
+        // protocol.
         let epoch = context.state.group(id).map_or(0, |known| known.value().epoch.0);
         group.newest = group.newest.max(epoch);
         Self {
@@ -129,8 +132,8 @@ impl<'a> Change<'a> {
             .filter(|(_, member)| member.joining.is_some());
         let first = joined.next().map(|(id, _)| id.clone());
         if first.is_none() && !self.group.members.is_empty() {
-            // No member has joined that could be leader. Wait until one joins or the sessions
-            // expire.
+            // No member has rejoined, so none can be the leader. Wait until a member joins or the
+            // sessions expire.
             let until = now + self.group.rebalance_timeout();
             self.group.phase = Phase::Preparing { until, first: None };
             return;
@@ -154,7 +157,7 @@ impl<'a> Change<'a> {
         self.group.sync_deadline = now + self.group.rebalance_timeout();
         let mut responses = Vec::new();
         for (id, member) in &mut self.group.members {
-            // An absent static member need not sync.
+            // A static member that has not rejoined need not send `SyncGroup`.
             member.has_synced = member.joining.is_none();
             if let Some(request) = member.joining.take() {
                 member.is_new = false;
@@ -210,9 +213,9 @@ impl<'a> Change<'a> {
         }
     }
 
-    /// Returns the group record with the new generation number. Until an assignment is persisted,
-    /// the record keeps its previous empty-since time, because a successor would not know the new
-    /// members.
+    /// Returns the group record with the new generation number. The record keeps its previous
+    /// `empty_since_ms` until an assignment is persisted, because the next coordinator would not
+    /// know about the new members before then.
     fn numbered(&self) -> GroupValue {
         let wall_ms = self.context.now.wall_ms;
         let known = self.context.state.group(self.id);
@@ -232,7 +235,8 @@ impl<'a> Change<'a> {
 }
 
 impl ClassicGroup {
-    /// Builds a member's `JoinGroup` response. The leader's includes the metadata of all members.
+    /// Builds a member's `JoinGroup` response. The response to the group leader includes the
+    /// metadata of all members.
     pub(super) fn generation_for(&self, id: &MemberId) -> ClassicGeneration {
         let is_leader = self.leader.as_ref() == Some(id);
         ClassicGeneration {
@@ -314,7 +318,7 @@ pub(super) fn common_protocols<'a>(
     common
 }
 
-/// Refuses an unknown member, or a member whose instance id has been taken over.
+/// Refuses a member that is unknown, or whose instance id now belongs to another member.
 pub(super) fn check_member(
     id: &GroupId,
     group: &ClassicGroup,

@@ -174,7 +174,7 @@ fn rejoin(
     let member = &change.group.members[id];
     let is_unchanged = member.value.protocols == join.protocols;
     let skips_rebalance = match change.group.phase {
-        // The response to its previous join was lost.
+        // The member is retrying a join whose response was lost.
         Phase::Completing => is_unchanged,
         // A leader that rejoins wants to compute a new assignment.
         Phase::Stable => is_unchanged && !is_leader,
@@ -191,8 +191,8 @@ fn rejoin(
     Ok(())
 }
 
-/// Parks a member's join. An older parked join, from a connection that the member abandoned, is
-/// failed.
+/// Parks a member's join request. If the member already has a parked join, that older request came
+/// from an abandoned connection and gets an error response.
 fn park(change: &mut Change<'_>, request: RequestId, id: &MemberId, join: &ClassicJoin) {
     let now = change.now();
     let Some(member) = change.group.members.get_mut(id) else {
@@ -208,7 +208,8 @@ fn park(change: &mut Change<'_>, request: RequestId, id: &MemberId, join: &Class
     }
 }
 
-/// Replaces a restarted static member. It keeps its assignment under a new member id (KIP-345).
+/// Replaces the old entry of a static member that restarted. The member keeps its assignment under
+/// a new member id (KIP-345).
 fn replace(change: &mut Change<'_>, request: RequestId, holder: &MemberId, join: &ClassicJoin) {
     let Some(mut member) = change.group.members.remove(holder) else {
         return;
@@ -228,13 +229,15 @@ fn replace(change: &mut Change<'_>, request: RequestId, holder: &MemberId, join:
         && change.group.select_protocol() == change.group.protocol
         && !mutant::is_on(Mutant::DisturbForStaticMember)
     {
-        // No rebalance is needed. The new id must be persisted for the next coordinator.
+        // No rebalance is needed. The new member id must still be persisted, so that the next
+        // coordinator knows it.
         let mut generation = change.group.generation_for(id);
         if is_leader && join.may_skip_assignment {
             generation.skips_assignment = true;
         } else if is_leader {
-            // An older client would compute a new assignment. Report the old id as leader, so that
-            // the client acts as a follower and fetches its existing assignment.
+            // A client without KIP-814 support would compute a new assignment. Report its old
+            // member id as the leader, so that the client acts as a follower and fetches its
+            // existing assignment.
             generation.leader = Some(holder.clone());
             generation.members.clear();
         }

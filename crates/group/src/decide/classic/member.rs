@@ -55,8 +55,9 @@ fn leave_one(change: &mut Change<'_>, leaver: &ClassicLeaver) -> Result<(), Refu
     Ok(())
 }
 
-/// Checks that a member may commit. Commits are allowed during the join phase, for records read
-/// before the rebalance. They are refused between the end of that phase and the assignment.
+/// Checks that a member may commit. Commits are allowed during the join phase, so that a member can
+/// commit records that it read before the rebalance. Commits are refused from the end of the join
+/// phase until the leader has sent the assignment.
 pub(in crate::decide) fn check_committer(
     id: &GroupId,
     group: &ClassicGroup,

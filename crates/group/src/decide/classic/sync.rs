@@ -1,4 +1,5 @@
-//! Handles `SyncGroup`: the leader's assignment, and the members that wait for theirs.
+//! Handles `SyncGroup`: the leader submits the assignments, and the other members wait to receive
+//! theirs.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -59,7 +60,7 @@ pub(super) fn take(change: &mut Change<'_>, request: RequestId, sync: &ClassicSy
     Ok(())
 }
 
-/// Distributes the leader's assignments. A member that the leader omitted gets an empty one.
+/// Distributes the leader's assignments. A member that the leader omitted gets an empty assignment.
 fn distribute(change: &mut Change<'_>, assignments: &BTreeMap<MemberId, Arc<[u8]>>) -> Result<(), Refusal> {
     let bytes: usize = assignments.values().map(|assignment| assignment.len()).sum();
     if bytes > MAX_CLASSIC_ASSIGNMENT_BYTES {

@@ -16,7 +16,8 @@ pub(super) fn cases() -> Cases {
         kept: kept_seconds.map(Duration::from_secs),
         leading,
     };
-    // Two batches at seconds 1 and 5, both committed, and a third that is not.
+    // The log has two committed batches, appended at seconds 1 and 5, and a third batch that is not
+    // committed.
     let log = |rest: Vec<(u64, EventKind)>| {
         let begun = [
             (0, leads(1, 1, 1)),

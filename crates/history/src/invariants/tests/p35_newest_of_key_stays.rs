@@ -8,7 +8,8 @@ use crate::script::*;
 const GONE: u64 = Value::GONE.0;
 
 pub(super) fn cases() -> Cases {
-    // Values 10 and 22 share a key, and 11 has another. The last batch is not committed.
+    // Values 10 and 22 have the same key, and value 11 has a different key. The last batch is not
+    // committed.
     let log = |rest: Vec<EventKind>| {
         let mut begun = replicated(&entry(0, 1, &[10, 11, 22]));
         begun.push(appends(1, entry(3, 1, &[23])));

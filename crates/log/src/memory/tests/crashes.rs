@@ -36,13 +36,14 @@ fn events() -> impl Strategy<Value = Vec<Event>> {
     prop::collection::vec(one, 1..80)
 }
 
-/// The expected disk contents over time. Everything before the first of `writes` is durable.
+/// The expected disk contents over time. Everything that happened before the first entry of
+/// `writes` is durable.
 struct Timeline {
     /// The disk state before the first write, and after each write.
     states: Vec<Reference>,
     writes: Vec<Step>,
-    /// Number of writes that are written, durable, and covered by the sync in progress,
-    /// respectively.
+    /// Number of entries of `writes` that are written. `durable` and `syncing` likewise count the
+    /// entries that are durable, and that the sync in progress covers.
     written: usize,
     durable: usize,
     syncing: Option<usize>,
@@ -231,13 +232,14 @@ impl Harness {
             Step::ResetLog(reset) => self.store.reset_log(reset.clone()),
             Step::Replace(replace) => self.store.replace(replace.clone()),
             Step::Checkpoint(local, offset) => self.store.checkpoint(*local, *offset),
-            // Every step is followed by a full read anyway.
+            // Skip reads, because the whole store is read and compared after every step anyway.
             Step::Read { .. } | Step::Find(..) | Step::Restart { .. } => return,
         }
         self.expected.push(step, state);
     }
 
-    /// Restarts the timeline at `state`, when everything is durable and nothing is in progress.
+    /// Restarts the timeline at `state`. Call this only when everything is durable and no sync is
+    /// in progress.
     fn settle(&mut self, state: Reference) {
         let Timeline {
             reported_written,

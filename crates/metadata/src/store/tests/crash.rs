@@ -32,7 +32,7 @@ macro_rules! ensure {
     };
 }
 
-// Declared after the macro that they use.
+// These modules are declared after `ensure!`, because they use that macro.
 mod child;
 mod node;
 mod script;
@@ -65,8 +65,8 @@ const MAX_PASSINGS: u64 = 1000;
 /// Number of cases that run in parallel.
 const WORKERS: usize = 3;
 
-/// Kills a child at one hit of a crash point, and checks every variant of data loss. Returns false
-/// if the script never reaches that hit.
+/// Kills a child process at the n-th hit of a crash point (`kill_at`), and checks every variant of
+/// data loss. Returns false if the script hits that point fewer than n times.
 fn run_case(root: &Path, kill_at: &(String, u64), mutant: Option<&str>) -> CheckResult<bool> {
     let died = Case {
         root: root.join(format!("{}-{}", kill_at.0.replace(['/', ':'], "-"), kill_at.1)),

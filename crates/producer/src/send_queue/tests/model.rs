@@ -1,8 +1,9 @@
-//! Runs a queue on random schedules against brokers that return errors, stop responding and respond
-//! out of order.
+//! Runs a `SendQueue` through random schedules against simulated brokers that return errors, stop
+//! responding and respond out of order.
 //!
-//! The brokers share one log, like the successive leaders of a partition, and follow R9. Requests
-//! from a lost stream are still delivered late, interleaved with those of the next stream.
+//! The brokers share one log, like the successive leaders of a partition, and check sequence
+//! numbers as rule R9 requires. Requests from a lost stream may still be delivered late,
+//! interleaved with the requests of the next stream.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -10,7 +11,8 @@ use proptest::prelude::*;
 
 use super::*;
 
-/// One step of a schedule. The numbers select among the existing streams, requests or responses.
+/// One step of a random schedule. A number in a variant selects one of the existing streams,
+/// requests or responses.
 #[derive(Debug, Clone, Copy)]
 enum Step {
     /// A new batch is sent, if the queue has room.
@@ -93,8 +95,8 @@ struct Broker {
 type RecentBatch = (Sequence, Sequence, usize);
 
 const RECORDS: u32 = 3;
-/// Gap between batch ids. It leaves room for the ids of a batch's parts before the next batch, so
-/// that the log is in id order.
+/// Difference between consecutive batch ids. If a batch is split, its parts get ids within this
+/// gap, so the log stays sorted by id.
 const STEP: BatchId = 10;
 
 impl Broker {

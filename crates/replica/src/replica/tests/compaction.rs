@@ -34,7 +34,8 @@ fn delete_horizon_waits_for_all_replicas() {
     let (_, effects) = leader.follower_fetch(&clean(3, 5), T0).unwrap();
     assert!(effects.contains(&Effect::DeleteHorizon(Offset(5))), "{effects:?}");
     assert_eq!(leader.progress().unwrap().offsets.delete_horizon, Offset(5));
-    // A restarted follower reports no clean end at first. The horizon already reached stays valid.
+    // A restarted follower at first reports a clean end of 0. That does not lower the delete
+    // horizon.
     let restarted = FollowerFetch {
         broker_epoch: BrokerEpoch(99),
         ..clean(3, 0)

@@ -62,8 +62,8 @@ fn leader_from_four(isr: &[u32]) -> Replica {
     leader
 }
 
-/// Another member may not yet have applied a deletion that this replica made before it became
-/// leader. The previous leader was still waiting for that.
+/// A new leader may have applied a deletion as a follower that another ISR member has not applied
+/// yet. The previous leader was still waiting for that member, so the new leader must wait too.
 #[test]
 fn new_leader_awaits_all_members_before_committing_deletion() {
     let mut leader = leader_from_four(&[1, 2]);
@@ -105,8 +105,8 @@ fn r7_replica_joins_only_after_applying_deletion() {
     assert_eq!(effects, [Effect::ProposeIsr(proposal(1, &[1, 2, 3]))]);
 }
 
-/// A trim's report also contains the log end. If it arrived after a truncation, it would be
-/// mistaken for the end of newly appended records.
+/// The store's report of a trim also contains the log end. If that report arrived after a
+/// truncation, the old log end would wrongly mark newly appended records as durable.
 #[test]
 fn r5_truncation_waits_for_durable_trim() {
     let log = PartitionLog {
@@ -134,7 +134,7 @@ fn r5_truncation_waits_for_durable_trim() {
     );
 }
 
-/// Brokers of the first feature level do not report their durable log start.
+/// Tidelog versions that support only feature level 1 do not report their durable log start.
 #[test]
 fn older_follower_joins_trimmed_log() {
     let mut leader = leader_from_four(&[1]);

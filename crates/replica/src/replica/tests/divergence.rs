@@ -71,8 +71,9 @@ fn r5_follower_truncates_to_lower_epoch_end() {
     );
 }
 
-/// The leader's end of epoch 2 may fall inside a batch of epoch 1 in this log, and a store
-/// truncates only whole batches.
+/// The follower has no epoch 2, and must not truncate to the leader's end of that epoch. That
+/// offset may fall inside one of the follower's batches of epoch 1, and a store truncates only
+/// whole batches.
 #[test]
 fn r5_unknown_epoch_truncates_to_own_and_refetches() {
     let entry = |epoch, start| EpochEntry {
@@ -125,8 +126,8 @@ fn r5_truncation_waits_for_previous_truncation() {
         "4 is still to be told"
     );
     assert_eq!(follower.durable(Offset(4), T0), [truncate(1), Effect::FetchAgain]);
-    // Otherwise the first truncation's report would arrive now, and mark unsynced records as
-    // durable.
+    // If the second truncation had not waited, the first truncation's report could arrive now and
+    // mark these unsynced records as durable.
     let batches = [batch(1, 5, 5)];
     let response = prefix(&batches, 0, 0);
     fetched(&mut follower, response);

@@ -65,8 +65,8 @@ fn r7_lagging_replica_leaves() {
     assert_eq!(effects, [Effect::ProposeIsr(proposal(1, &[1, 2]))]);
 }
 
-/// With too few in-sync replicas nothing new is committed, so having all committed records does not
-/// prove that a replica keeps up.
+/// A replica that was removed for lagging must make progress before it rejoins. Having all
+/// committed records is not enough, because with too few in-sync replicas nothing new is committed.
 #[test]
 fn r7_removed_replica_rejoins_after_progress() {
     let mut leader = leader(&[1, 2]);

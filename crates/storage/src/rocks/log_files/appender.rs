@@ -17,14 +17,15 @@ use super::Position;
 use super::headers::{ALIGNMENT, FileHeader, FrameHeader, Section};
 use super::zeroing::ZeroAhead;
 
-/// Bounds on the preallocation step, which otherwise doubles the file. A sync is faster if the
-/// length is unchanged, but recovery reads all preallocated space.
+/// Minimum and maximum size by which a log file is preallocated at a time. Within these bounds,
+/// each step doubles the file. A sync is faster if the file length is unchanged, but recovery must
+/// read all preallocated space.
 const GROWTH_BYTES: std::ops::RangeInclusive<u64> = 256 * 1024..=32 * 1024 * 1024;
 
 /// Appends frames. After an error it must not be used again: nothing may follow a torn frame.
 pub(crate) struct Appender {
     folder: PathBuf,
-    /// Length at which a file takes no more frames, in bytes.
+    /// Size at which a log file is full and the next file is started, in bytes.
     file_bytes: u64,
     header: FileHeader,
     file: Arc<File>,
@@ -40,15 +41,16 @@ pub(crate) struct Syncer {
     written: Mutex<(Arc<File>, Position)>,
     /// The end of the durable frames.
     synced: Mutex<Position>,
-    /// Held during a sync, because the kernel reports a failure to only one of two concurrent
-    /// callers. Stores that failure: the kernel may have dropped the pages, so a sync is never
-    /// retried.
+    /// Locked during a sync, because the kernel reports a sync failure to only one of two
+    /// concurrent callers. Holds the error of a failed sync. A failed sync is never retried,
+    /// because the kernel may have dropped the dirty pages.
     failure: Mutex<Option<String>>,
     waits: Arc<DiskWaits>,
 }
 
 impl Appender {
-    /// Durably creates the file for `next`. All earlier frames must be durable.
+    /// Durably creates the log file in which the frame at `next` will be written. All earlier
+    /// frames must be durable.
     pub(crate) fn create(
         folder: &Path,
         directory: DirectoryId,
@@ -204,8 +206,9 @@ impl Syncer {
     }
 }
 
-/// Creates a log file. Its header and name are durable before the first frame is written, so frames
-/// after a damaged header prove corruption.
+/// Creates a log file. Its header and directory entry are durable before the first frame is
+/// written. So if recovery finds data after a damaged header, the cause is corruption and not an
+/// interrupted creation.
 fn create_file(folder: &Path, directory: DirectoryId, at: Position) -> io::Result<(Arc<File>, FileHeader)> {
     let header = FileHeader {
         file: at.file,

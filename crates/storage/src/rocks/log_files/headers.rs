@@ -5,9 +5,9 @@
 //! frame   magic 4 ‖ CRC u32 ‖ number u64 ‖ synced u64 ‖ batches: length, CRC ‖ changes: length, CRC
 //! ```
 //!
-//! Recovery searches for frame headers after a damaged header. A frame's CRC-32C is therefore
-//! seeded with the file's random salt and the frame's offset, so that a record cannot pass for a
-//! header.
+//! After a damaged frame header, recovery searches the rest of the file for further headers. A
+//! frame's CRC-32C is therefore seeded with the file's random salt and the frame's offset, so that
+//! record data cannot be mistaken for a header.
 
 use tidelog_types::DirectoryId;
 
@@ -25,7 +25,7 @@ const FRAME_MAGIC: [u8; 4] = *b"tfrm";
 pub(super) struct FileHeader {
     pub(super) file: u32,
     pub(super) salt: u32,
-    /// Every frame before this one was durable when the file was created.
+    /// Number of the file's first frame. All earlier frames were durable when the file was created.
     pub(super) first_frame: u64,
     pub(super) directory: DirectoryId,
 }
@@ -33,7 +33,7 @@ pub(super) struct FileHeader {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct FrameHeader {
     pub(super) frame: u64,
-    /// The newest frame that was known to be durable when this one was written.
+    /// Number of the newest frame that was known to be durable when this frame was written.
     pub(super) synced: u64,
     pub(super) batches: Section,
     pub(super) changes: Section,

@@ -12,8 +12,8 @@ use parking_lot::Mutex;
 use rustix::buffer::spare_capacity;
 use rustix::fs::{Advice, fadvise};
 
-/// Maximum gap between two extents that are read together, in bytes. It covers the end of a frame
-/// and the next header.
+/// Maximum gap between two extents that are fetched with a single read, in bytes. This is enough to
+/// skip the end of one frame and the header of the next.
 const MAX_GAP_BYTES: u32 = 1024;
 
 /// A byte range of one log file.
@@ -76,8 +76,8 @@ impl FileReader {
         self.pin.lock().clone()
     }
 
-    /// Gives later readers a new pin, and returns the old pin. It becomes the last clone once all
-    /// earlier readers are done.
+    /// Gives later readers a new pin, and returns the old pin. `Pin::is_last` becomes true for the
+    /// old pin once all earlier readers are done.
     pub(crate) fn renew_pin(&self) -> Pin {
         std::mem::take(&mut self.pin.lock())
     }
@@ -126,7 +126,8 @@ impl FileReader {
                     let from = (part.offset - stretch.offset) as usize;
                     Ok(bytes.slice(from..from + part.bytes as usize))
                 })),
-                // Some of the extents may still be readable.
+                // The combined read failed. Read the extents one by one, because some may still be
+                // readable.
                 Err(_) => read.extend(parts.map(|part| self.read(*part))),
             }
         }

@@ -1,13 +1,13 @@
-//! Recovery scan: finds the intact frames, and decides whether the log ends in a torn write or in
-//! corruption.
+//! Recovery scan of the log files: finds the intact frames, and decides whether the log ends in a
+//! torn write or in corruption.
 //!
-//! 1. Headers and changes are checked from the index's last frame on, up to the first frame that is
-//!    not intact.
-//! 2. A frame was durable if the sync mark, a later frame or a later file proves it. If the log
-//!    stops at such a frame, it is damaged.
+//! 1. The scan starts at the last frame that the RocksDB index contains. It checks each frame's
+//!    header and index changes, and stops at the first frame that is not intact.
+//! 2. A frame is known to have been durable if the sync mark, a later frame's header or a later
+//!    file proves that. If the scan stops at such a frame, the log is damaged.
 //! 3. For frames that are not proven durable, the batches are checked too. The log ends before the
-//!    first frame that fails. A damaged batch in a durable frame is detected later, when it is
-//!    read.
+//!    first such frame that fails. A damaged batch in a durable frame is detected later, when the
+//!    batch is read.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, ErrorKind};
@@ -57,7 +57,8 @@ enum OpenResult {
 }
 
 impl Scan {
-    /// Scans from a frame that was durable. `marked` is the frame number in the sync mark.
+    /// Scans the log starting at `from`, which must be a frame that was durable. `marked` is the
+    /// frame number in the sync mark.
     pub(crate) fn of(folder: &Path, directory: DirectoryId, from: Position, marked: u64) -> io::Result<Self> {
         let mut scan = Self {
             folder: folder.to_owned(),
@@ -84,7 +85,8 @@ impl Scan {
         self.end.frame <= frame
     }
 
-    /// Returns the frames after the first, each with the extent of its changes.
+    /// Returns the intact frames after the frame at which the scan started, each with the extent of
+    /// its index changes.
     pub(crate) fn later_frames(&self) -> impl Iterator<Item = (Position, Extent)> {
         self.frames
             .iter()
@@ -92,7 +94,8 @@ impl Scan {
             .map(|frame| (frame.at, frame.changes()))
     }
 
-    /// Returns the size of the frames after the first, in bytes.
+    /// Returns the total size of the intact frames after the frame at which the scan started, in
+    /// bytes.
     pub(crate) fn later_bytes(&self) -> u64 {
         let later = self.frames.iter().skip(1);
         later.map(|frame| frame.header.used_bytes()).sum()
@@ -104,8 +107,8 @@ impl Scan {
         assert!(self.damage.is_none(), "a damaged log is left as it is");
         let path = super::path(&self.folder, self.end.file);
         let file = OpenOptions::new().read(true).write(true).open(path)?;
-        // Rewrite the unproven frames. After a failed sync, the kernel never writes their cached
-        // pages unless they are dirtied again.
+        // Rewrite the frames that are not known to be durable. After a failed sync, the kernel
+        // never writes their cached pages unless they are dirtied again.
         if let Some(unproven) = self.frames.iter().find(|frame| frame.at.frame > self.durable) {
             let stretch = u64::from(unproven.at.offset)..self.end.offset.into();
             for_chunks(&file, stretch, 0, |at, chunk| file.write_all_at(chunk, at))?;
@@ -233,8 +236,8 @@ impl LogFile {
         Ok(crc == section.crc)
     }
 
-    /// Returns the newest frame that any header from `offset` on records as durable, or 0 if there
-    /// is none.
+    /// Searches the file from `offset` on for frame headers, and returns the highest frame number
+    /// that any of them records as synced. Returns 0 if no header is found.
     fn synced_after(&self, offset: u32) -> io::Result<u64> {
         let mut synced = 0;
         let stretch = u64::from(offset)..self.length.min(u32::MAX.into());

@@ -1,4 +1,5 @@
-//! Tests that a truncated or damaged log always yields either a prefix or a refusal.
+//! Tests that scanning a truncated or damaged log either returns a prefix of its frames or reports
+//! damage.
 
 use std::sync::Arc;
 
@@ -14,7 +15,8 @@ const FIRST: Position = Position::first_in(1, 1);
 const FRAMES: u64 = 7;
 /// Frames 1 to 3 fill the first file.
 const FILE_BYTES: u64 = 200;
-/// The appender syncs after this frame, so the two later frames prove that it was durable.
+/// The test syncs after this frame, so the headers of the two later frames prove that it was
+/// durable.
 const PROVEN: u64 = 5;
 
 fn batch(frame: u64) -> Bytes {
@@ -41,7 +43,8 @@ impl Log {
         let mut appender = appender(folder.path(), FIRST, FILE_BYTES);
         let mut positions = Vec::new();
         for frame in 1..=FRAMES {
-            // Only the first file is filled.
+            // Skip `prepare` after frame 4, so that the log rolls only once and stays in the second
+            // file.
             let at = if frame <= 4 {
                 appender.prepare().unwrap()
             } else {
@@ -117,7 +120,8 @@ fn truncation_at_any_byte_gives_prefix_or_refusal() {
                 let last = match log.frame_at(file, length as u32) {
                     Some((frame, within)) if within >= ends(frame).1 => Some(frame),
                     Some((frame, _)) => Some(frame - 1),
-                    // The header is synced before the file grows.
+                    // The file header is synced before the file grows, so a longer file with a bad
+                    // header counts as damaged.
                     None if zeros > 0 && log.bytes(file)[..48] != whole[..48] => None,
                     None => Some(if file == 1 { 0 } else { 3 }),
                 };

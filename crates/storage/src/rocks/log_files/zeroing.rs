@@ -1,9 +1,9 @@
 //! Decides when to write zeros ahead of the log's end.
 //!
-//! The first write to an allocated block changes the filesystem's metadata, which the next sync
-//! must also store. That costs a third to a half of a small sync's time. Writing zeros ahead pays
-//! this cost once for many frames. It is skipped for large frames, whose bytes would be written
-//! twice.
+//! The first write to a preallocated block changes the filesystem's metadata, which the next sync
+//! must also store. That takes a third to a half of the time of a small sync. Writing zeros ahead
+//! pays this cost once for many frames. Zeroing is skipped for large frames, because it would
+//! double the bytes written.
 
 use std::ops::Range;
 

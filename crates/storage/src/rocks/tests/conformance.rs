@@ -4,7 +4,7 @@ use tidelog_log::conformance::{Subject, check};
 
 use super::*;
 
-/// A store that uses format 2 from opening number `LOG_FILES_FROM` on, counted from 0.
+/// A store that switches to format 2 once it has been reopened `LOG_FILES_FROM` times.
 struct OnRocks<const LOG_FILES_FROM: u32> {
     store: Arc<RocksStore>,
     dir: tempfile::TempDir,

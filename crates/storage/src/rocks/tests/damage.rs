@@ -6,10 +6,10 @@
 //!
 //! - The store refuses to open, and the error suggests a remedy.
 //! - The store opens, and every read returns either the exact appended bytes or an error.
-//! - The damage is in a part of the log written after the last update of the sync mark, at most a
-//!   second before the stop. The end of a log may then be missing, but a prefix remains.
-//!   `docs/guarantees.md` states this residual risk. These cases start with an older mark, and
-//!   their losses are printed.
+//! - The end of a log is missing, but a prefix remains. This is allowed only if the damaged part
+//!   was written after the last update of the sync mark, so at most a second before the stop.
+//!   `docs/guarantees.md` states this residual risk. The test produces these cases by restoring an
+//!   older sync mark, and prints their losses.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -20,17 +20,17 @@ use super::*;
 
 const CASES: u64 = 50;
 const PARTITIONS: u32 = 3;
-/// Payload size per partition. The first is stored in blob files, the second in SST files, and the
-/// third in both.
+/// Payload size of each partition's batches. The first partition ends up in blob files, the second
+/// in SST files, and the third in both.
 const PAYLOAD_BYTES: [usize; 3] = [24 * KIB, 150, 1000];
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Kind {
     KeyFile,
     BlobFile,
-    /// A log that is fully marked as synced.
+    /// A WAL or log file that the sync mark covers completely.
     Log,
-    /// A log whose end is not marked as synced yet.
+    /// A WAL or log file whose end is not covered by the sync mark yet.
     YoungLog,
 }
 
@@ -83,13 +83,13 @@ impl Template {
         for local in 0..PARTITIONS {
             store.checkpoint(LocalPartition(local), Offset(ends[local as usize] / 2));
         }
-        // Nothing is left to replay.
+        // Close cleanly, so that nothing is left to replay.
         store.close().unwrap();
         drop(store);
 
         let (store, recorder) = open_as(dir.path(), format);
-        // Write more than a memtable of records, so that it is flushed. The WAL is kept for the
-        // other families' data.
+        // Write more than one memtable of records, so that the records are flushed. RocksDB keeps
+        // the WAL for the other column families' data.
         grow(&store, &recorder, &mut ends, 200);
         wait_flushed(&store);
         grow(&store, &recorder, &mut ends, 40);
@@ -112,8 +112,8 @@ impl Template {
         let dir = copy_of(dir.path());
         drop(store);
         let mark_path = mark_of(dir.path(), format);
-        // A broker could leave either mark. It writes the mark once a second, while here the test
-        // decides when.
+        // A real broker writes the sync mark once a second, so it could leave either the older or
+        // the newer sync mark. The test creates both.
         let at = |sequence| {
             std::fs::remove_file(&mark_path).unwrap();
             let mut mark = SyncMark::open(&mark_path).unwrap();
@@ -139,7 +139,7 @@ impl Template {
         }
         let files = files_of(copy.path(), kind, self.format);
         let path = match kind {
-            // The unmarked data is in the last file.
+            // The data that the sync mark does not cover is in the last file.
             Kind::YoungLog => files.last().unwrap(),
             _ => &files[draw.below(files.len() as u64) as usize],
         };
@@ -147,7 +147,8 @@ impl Template {
         // Exclude the preallocated zeros.
         let length = bytes.iter().rposition(|byte| *byte != 0).unwrap() as u64 + 1;
         let at = match kind {
-            // Each frame proves the previous frame durable, so only the last frame is in doubt.
+            // Damage the last frame. Each frame's header proves the previous frame durable, so only
+            // the last frame may be dropped silently.
             Kind::YoungLog if self.format == Format::LogFiles => length - 1 - draw.below(2 * KIB as u64),
             Kind::YoungLog => length - 1 - draw.below(length / 8),
             _ => draw.below(length),

@@ -58,7 +58,8 @@ fn slow_log_gets_intervals_by_time() {
     );
 }
 
-/// Compaction merges many batches into one, next to a key that is no longer written.
+/// Log compaction merges many batches into one. An earlier record, whose key is no longer written,
+/// must keep its original age.
 #[test]
 fn merging_batches_keeps_age_of_earlier_records() {
     let dir = tempfile::tempdir().unwrap();
@@ -79,14 +80,15 @@ fn merging_batches_keeps_age_of_earlier_records() {
     assert_eq!(ends(&reported.intervals), [(10, late), (50, 5 * late)]);
 }
 
-/// A replica needs the append times, so that its copy has the same age as the original log.
+/// A follower needs the append times, so that its copy of the log has the same age as the leader's
+/// log.
 #[test]
 fn disk_reads_report_append_time() {
     let dir = tempfile::tempdir().unwrap();
     let (store, _recorder) = open(dir.path());
     let local = store.create(partition(0)).unwrap();
-    // Each append creates an entry. The third has a timestamp far in the future, which later
-    // entries inherit.
+    // The appends are far enough apart that each closes an interval. The third has a timestamp far
+    // in the future, which later timestamp index entries inherit.
     let late = INTERVAL_MS as i64;
     for at in 0..8 {
         let timestamp_ms = if at == 2 { i64::MAX } else { at * 5 };
@@ -98,14 +100,15 @@ fn disk_reads_report_append_time() {
         let read = store.read(local, Offset(base), Offset(base + 10), 1).unwrap();
         read.append_ms.unwrap() - BEGAN_MS
     };
-    // The first batch creates no entry. It belongs to the interval that the second batch ends.
+    // The first batch creates no timestamp index entry. It belongs to the interval that the second
+    // batch closes.
     assert_eq!(reported(0), late);
     for at in 1..8 {
         assert_eq!(reported(at as u64 * 10), at * late, "batch {at}");
     }
 }
 
-/// Earlier versions stored no append times.
+/// Earlier Tidelog versions stored no append times.
 #[test]
 fn log_from_earlier_version_has_unknown_age() {
     let dir = tempfile::tempdir().unwrap();

@@ -27,8 +27,8 @@ const MAX_QUEUED_BYTES: usize = 512 * KIB;
 /// Number of steps between the child's requests for a cleaner round.
 const CLEAN_EVERY: u64 = 100;
 
-/// Maximum distance between two prefixes of the history that give the same state. One truncation
-/// undoes only a few appends.
+/// Maximum number of steps between two prefixes of the history that give the same state. The
+/// distance is small because one truncation undoes only a few appends.
 const SAME_WITHIN: usize = 20;
 
 /// A deterministic sequence of steps. Every child runs a part of the same sequence.
@@ -250,8 +250,9 @@ fn recovered(dir: &Path, first: usize, reported: &DurableBounds) -> usize {
     steps
 }
 
-/// Returns the first step from `first` on after which a partition has these `bounds`. Truncation
-/// moves the end back, so the end alone is ambiguous.
+/// Returns the first step, from step `first` on, after which a partition's log start and end equal
+/// `bounds`. Both are compared because a truncation moves the end back, which makes the end alone
+/// ambiguous.
 fn reached_at(first: usize, local: LocalPartition, bounds: (Offset, Offset)) -> usize {
     let mut history = History::new();
     for step in 0..1_000_000 {
@@ -264,8 +265,9 @@ fn reached_at(first: usize, local: LocalPartition, bounds: (Offset, Offset)) -> 
     panic!("{local} never lies within {bounds:?}");
 }
 
-/// Returns the number of history steps in the store, which must equal a prefix batch by batch. If a
-/// truncation makes several prefixes equal, the longest is returned.
+/// Checks that the store's content equals a prefix of the history, batch by batch, and returns the
+/// number of steps in that prefix. If a truncation makes several prefixes equal, the longest is
+/// returned.
 fn surviving_prefix(store: &RocksStore) -> (usize, History) {
     let loaded: BTreeMap<_, _> = store
         .partitions()

@@ -108,7 +108,7 @@ fn format_change_keeps_batches() {
 
 #[test]
 fn flipped_bit_loses_only_its_batch() {
-    // Damage the leader epoch, which the batch's own checksum omits, or a record.
+    // Damage either a record, or the leader epoch, which the batch's own checksum does not cover.
     for (payload_bytes, within) in [(LARGE, 13), (LARGE, 100), (KIB, 13), (KIB, 100)] {
         let dir = tempfile::tempdir().unwrap();
         let (store, recorder) = open(dir.path());
@@ -188,7 +188,7 @@ fn missing_files_are_refused_by_name() {
         let inside = RocksStore::open_read_only(copy.path()).unwrap();
         assert!(inside.damage().is_some_and(|what| what.contains(name)));
     }
-    // A directory with only log files does not count as fresh.
+    // A directory that has log files but no database must not be treated as a new directory.
     let copy = copy_of(dir.path());
     std::fs::remove_dir_all(copy.path().join("db")).unwrap();
     std::fs::remove_file(copy.path().join("mark")).unwrap();
@@ -246,7 +246,8 @@ fn files_of_short_runs_are_deleted_after_flush() {
     assert_eq!(read_bases(&open(copy.path()).0, local, 0).len(), 300);
 }
 
-/// Interleaves the batches of two partitions and deletes one of them. Returns the other.
+/// Interleaves the batches of two partitions, then deletes one partition. Returns the remaining
+/// partition.
 fn mixed(store: &RocksStore, recorder: &Recorder) -> LocalPartition {
     let [gone, kept] = [0, 1].map(|index| store.create(partition(index)).unwrap());
     for round in 0..30 {
@@ -261,7 +262,7 @@ fn mixed(store: &RocksStore, recorder: &Recorder) -> LocalPartition {
 fn reader_pins_files_while_batches_move() {
     let dir = tempfile::tempdir().unwrap();
     let (store, recorder) = open_small(dir.path());
-    // Pin the files from the start, whenever the cleaner runs.
+    // Pin the log files from the start, so that the test does not depend on when the cleaner runs.
     let early = store.shared.engine.db.files.pin();
     let kept = mixed(&store, &recorder);
     let reading = Entries::new(&store.shared.engine.db, kept, Offset::ZERO, Offset::MAX);
@@ -339,7 +340,7 @@ fn unreadable_file_does_not_block_other_deletions() {
     let (store, recorder) = open_small(dir.path());
     let local = store.create(partition(0)).unwrap();
     fill(&store, &recorder, local, 0, 100, LARGE);
-    // Reading a folder fails, like reading a bad sector.
+    // Replace the log file with a folder, so that reading it fails as it would on a bad sector.
     std::fs::remove_file(log_file(dir.path(), 1)).unwrap();
     std::fs::create_dir(log_file(dir.path(), 1)).unwrap();
     store.shared.engine.faults.move_all_batches();

@@ -276,8 +276,8 @@ fn timestamps_are_found_through_sparse_index() {
         None,
         "the batch ahead of its time is gone"
     );
-    // A batch appended in its place is found too. No entry of the old tail is left that would skip
-    // it.
+    // A batch appended in place of the truncated batches is found too. No stale timestamp index
+    // entry makes the search skip it.
     let late = BatchSpec {
         count: 10,
         timestamp_ms: 200_000,

@@ -120,7 +120,7 @@ fn invalid_replacement_fails_store_without_writing() {
     fails(|batch| drop(batch.replaced.drain(..1)), "does not cover");
     fails(|batch| batch.replaced.swap(0, 1), "does not cover");
     fails(|batch| batch.replaced.clear(), "replaces nothing");
-    // The header in the batch's bytes is not checked here.
+    // Change only the batch's `info`. The header inside the batch's bytes is not checked here.
     let beyond = |batch: &mut Replacement| batch.batch.info.last_offset = Offset(100);
     fails(beyond, "lie between 0 and 100");
 }

@@ -26,8 +26,8 @@ fn size(store: &RocksStore, local: LocalPartition) -> u64 {
     store.size_bytes(local).unwrap()
 }
 
-/// Empties the values of all index entries, as earlier versions wrote them. Returns the number of
-/// entries.
+/// Empties the values of all timestamp index entries, which is how earlier Tidelog versions wrote
+/// them. Returns the number of entries.
 pub(crate) fn empty_index(store: &RocksStore) -> u64 {
     let db = &store.shared.engine.db;
     let times = db.family(Family::Times);
@@ -124,8 +124,8 @@ fn trimmed_batches_are_not_counted() {
     assert_eq!(store.size_bytes(local), Ok(of(8, 50 * KIB)));
 }
 
-/// Batches as large as an interval each have an entry, including the batch that spans the log
-/// start.
+/// A batch that is as large as an interval has its own timestamp index entry. This includes the
+/// batch that spans the log start.
 #[test]
 fn batch_spanning_log_start_is_counted() {
     let dir = tempfile::tempdir().unwrap();

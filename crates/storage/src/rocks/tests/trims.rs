@@ -40,7 +40,7 @@ fn trimmed_space_is_really_freed() {
     }
 }
 
-/// The next regular round would come in an hour.
+/// A large trim must free its space early, although the next regular reclaim round is an hour away.
 #[test]
 fn large_trim_is_freed_early() {
     for format in FORMATS {
@@ -62,7 +62,7 @@ fn large_trim_is_freed_early() {
     }
 }
 
-/// Retention leaves an idle partition in this state.
+/// All records of the log are trimmed, as retention does to an idle partition.
 #[test]
 fn emptied_log_continues_at_old_end() {
     let dir = tempfile::tempdir().unwrap();

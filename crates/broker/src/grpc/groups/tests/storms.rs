@@ -1,5 +1,5 @@
-//! Rebalance storms: many members join one group at once, or keep joining and leaving. The cost is
-//! measured in the group's log.
+//! Rebalance storms: many members join one group at once, or keep joining and leaving. The tests
+//! measure the cost by the records that the coordinator writes to its log.
 
 use tidelog_group::Record;
 use tidelog_record::DEFAULT_OPENED_BYTES;
@@ -11,7 +11,8 @@ use crate::coordinator::Kind;
 use crate::group::GroupKind;
 
 const PARTITIONS: u32 = 100;
-/// A broker accepts a few hundred streams per connection.
+/// Number of connections that the members share. Several are needed, because a broker accepts only
+/// a few hundred streams per connection.
 const CONNECTIONS: usize = 10;
 /// Timeout for the group to become stable.
 const SETTLED_WITHIN: Duration = Duration::from_mins(1);
@@ -55,7 +56,7 @@ impl Storm {
         });
     }
 
-    /// Commits for another group on the same coordinator.
+    /// Commits an offset for a second group that has the same coordinator as the group under test.
     async fn commit_beside(&self, offset: u64) -> v1::CommitResponse {
         let partition = |group: &str| coordinator_partition(&group.parse().unwrap());
         let mut names = (0..).map(|number| format!("steady-{number}"));

@@ -91,8 +91,8 @@ pub(super) async fn run(flags: &Flags) -> Result<()> {
     Ok(())
 }
 
-/// Returns the number of members. A group that does not exist has none, so offsets can be set
-/// before its first member joins.
+/// Returns the number of members in the group. With `--topic`, a group that does not exist counts
+/// as empty, so that offsets can be set before its first member joins.
 async fn members(admin: &Admin, flags: &Flags) -> Result<usize> {
     match admin.describe_group(&flags.group).await {
         Ok(group) => Ok(group.members.len()),

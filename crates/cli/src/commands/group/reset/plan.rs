@@ -26,7 +26,8 @@ pub(super) struct NewOffset {
     pub(super) note: Option<String>,
 }
 
-/// Computes the offset to commit for each partition. Fails if that is impossible for any of them.
+/// Computes the offset to commit for each partition. Fails if the offset of any partition cannot be
+/// computed.
 pub(super) fn plan(
     target: Target,
     partitions: &BTreeMap<TopicPartition, PartitionOffsets>,

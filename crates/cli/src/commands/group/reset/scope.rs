@@ -40,8 +40,8 @@ impl FromStr for Scope {
 }
 
 impl Scope {
-    /// Selects the scope's partitions from all partitions of the topic. Fails if a named partition
-    /// does not exist.
+    /// Filters `all`, the partitions of the topic, down to those in this scope. Fails if the scope
+    /// names a partition that does not exist.
     pub(super) fn of(&self, all: Vec<TopicPartition>) -> Result<Vec<TopicPartition>, Failure> {
         if self.partitions.is_empty() {
             return Ok(all);

@@ -1,4 +1,4 @@
-//! The target of a reset: one of five flags.
+//! The five mutually exclusive flags that choose the target of an offset reset.
 
 use clap::Args;
 

@@ -33,7 +33,8 @@ impl Case {
         self.metadata().join("snapshots").join(name)
     }
 
-    /// Returns the path of the child's copy of a snapshot whose name or content is durable.
+    /// Returns the path at which the child saves a copy of a snapshot, once the snapshot's content
+    /// or its rename has been synced.
     pub(super) fn kept(&self, name: &str) -> PathBuf {
         self.root.join(name)
     }
@@ -53,7 +54,7 @@ pub(super) fn length(path: &Path) -> u64 {
     path.metadata().map_or(0, |metadata| metadata.len())
 }
 
-/// State of the crash point hook, which records what is durable.
+/// State of the hook that runs at every crash point. The hook records which data is durable so far.
 struct Witness {
     case: Case,
     notes: std::fs::File,

@@ -74,14 +74,15 @@ async fn perform(raft: &Raft, step: Step) -> CheckResult {
             .await
         }
         Step::Build(last) => {
-            // After a restart, the leader sends its commit index again.
+            // Send the commit index again, as a leader does after the node has restarted.
             Box::pin(perform(raft, Step::Append(SECOND, Some(last), 0, last))).await?;
             raft.trigger().snapshot().await.map_err(|error| failed(&error))?;
             settled(raft, |metrics| {
                 metrics.snapshot.is_some_and(|id| id.index >= last)
             })
             .await?;
-            // Raft purges automatically, unless the snapshot already existed when it started.
+            // Trigger the purge explicitly. Raft does not purge by itself if the snapshot already
+            // existed at startup.
             let purge = raft.trigger().purge_log(last - KEEP).await;
             purge.map_err(|error| failed(&error))?;
             settled(raft, |metrics| {

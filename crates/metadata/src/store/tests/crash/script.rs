@@ -10,13 +10,13 @@ use super::*;
 use crate::raft_types::{Membership, StoredMembership};
 use crate::store::snapshot::SnapshotState;
 
-/// Ids of this node and of its two leaders.
+/// Node id of the node under test. `FIRST` and `SECOND` are its two leaders, as (term, node id).
 pub(super) const ME: u64 = 9;
 pub(super) const FIRST: (u64, u64) = (1, 7);
 pub(super) const SECOND: (u64, u64) = (2, 8);
 /// Index of the last entry of the history.
 pub(super) const LAST: u64 = 14;
-/// Number of entries covered by a snapshot that stay in the log.
+/// Number of log entries that are kept although a snapshot covers them.
 pub(super) const KEEP: u64 = 1;
 
 pub(super) fn id_of(leader: (u64, u64), index: u64) -> LogId {

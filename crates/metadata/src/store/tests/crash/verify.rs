@@ -15,9 +15,10 @@ use crate::store::snapshot::{CURRENT, SnapshotState};
 pub(super) enum Loss {
     /// All data reached the disk, as when only the process dies.
     Nothing,
-    /// All unsynced data is lost. File names are as of the last folder sync.
+    /// All unsynced data is lost. Renames since the last folder sync are undone.
     Everything,
-    /// Half of the unsynced data is lost. File names are new, but contents are truncated.
+    /// Half of the unsynced data is lost. Renames survive, but unsynced file contents are
+    /// truncated.
     Half,
 }
 
@@ -79,8 +80,8 @@ pub(super) async fn check(folder: &Path, answered: usize) -> CheckResult {
     check_state(folder, &mut stores, &last).await
 }
 
-/// Checks the vote and the entries. An unacknowledged step may be partly visible. A stored vote
-/// keeps its candidate, but not its committed flag.
+/// Checks the stored vote and log entries. The effects of an unacknowledged step may be partly
+/// visible. A vote that is read back keeps its candidate, but not its committed flag.
 async fn check_log(stores: &mut Stores, before: &Model, next: &Model) -> CheckResult {
     let vote = stores.log.read_vote().await.unwrap().unwrap_or_default();
     ensure!(
@@ -121,7 +122,7 @@ async fn check_log(stores: &mut Stores, before: &Model, next: &Model) -> CheckRe
     Ok(())
 }
 
-/// Checks the snapshot, the state and the pointers.
+/// Checks the snapshot, the state, and the purged and committed log ids.
 async fn check_state(folder: &Path, stores: &mut Stores, next: &Model) -> CheckResult {
     let purged = stores.log.get_log_state().await.unwrap().last_purged_log_id;
     let mut covered = None;

@@ -1,7 +1,7 @@
 //! Kills a process at the crash points of the write path (`tidelog_types::crash`).
 //!
 //! In format 2 a power loss is simulated too: unsynced pages of the log files are zeroed. Before
-//! every second kill RocksDB flushes, as it may at any time.
+//! every second kill, the test makes RocksDB flush, because a real flush may happen at any time.
 
 use std::os::unix::fs::FileExt as _;
 use std::os::unix::process::ExitStatusExt as _;
@@ -18,7 +18,8 @@ const PAGE_BYTES: u64 = 4096;
 /// Crash points, each with the hit counts at which a process dies there.
 type Points = &'static [(&'static str, &'static [u64])];
 
-/// Crash points of both formats. The mark is written only once a second.
+/// Crash points that both formats share. The sync mark's points have low hit counts, because the
+/// sync mark is written only once a second.
 const POINTS: Points = &[
     ("crash:storage/write/begun", &[1, 2, 30, 200]),
     ("crash:storage/write/written", &[1, 2, 30, 200]),
