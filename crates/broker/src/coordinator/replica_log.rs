@@ -73,7 +73,10 @@ impl StateLog for ReplicaLog {
         batch: Batch,
     ) -> Result<Offset, Refusal> {
         let info = batch.info();
-        let permit = self.replicas()?.reserve(info.size_bytes as usize).await;
+        let permit = self
+            .replicas()?
+            .reserve_for_coordinator(info.size_bytes as usize)
+            .await;
         let produce = Produce {
             leader_epoch: Some(epoch),
             batch,

@@ -183,6 +183,8 @@ pub(crate) struct Context {
     pub(crate) links: OnceLock<Arc<dyn FollowerLinks>>,
     /// Remaining budget for produced bytes that are not yet written.
     pub(crate) budget: Arc<Semaphore>,
+    /// Remaining budget for coordinators' records that are not yet written.
+    pub(crate) coordinator_budget: Arc<Semaphore>,
     /// Memory budget for consumers' fetch responses.
     pub(crate) fetch_budget: FetchBudget,
     /// Partitions whose high watermark has moved since the last checkpoint.

@@ -62,6 +62,7 @@ impl ReplicaManager {
             readers: Readers::new(limits.concurrent_disk_reads),
             links: OnceLock::new(),
             budget: Arc::new(Semaphore::new(limits.unwritten_produce_bytes as usize)),
+            coordinator_budget: Arc::new(Semaphore::new(limits.unwritten_produce_bytes as usize)),
             fetch_budget: FetchBudget::new(limits.fetch_response_bytes),
             to_checkpoint: Mutex::default(),
             ticking: Mutex::default(),
@@ -177,9 +178,19 @@ impl ReplicaManager {
     /// Waits until the write buffer has space for a batch of `bytes`. This applies backpressure to
     /// producers. A batch larger than the whole buffer reserves the whole buffer.
     pub async fn reserve(&self, bytes: usize) -> AppendPermit {
+        self.acquire(&self.context.budget, bytes).await
+    }
+
+    /// Like [`Self::reserve`], but from a separate budget. A coordinator appends one batch at a
+    /// time, so waiting behind producers would delay all its commits and heartbeats.
+    pub async fn reserve_for_coordinator(&self, bytes: usize) -> AppendPermit {
+        self.acquire(&self.context.coordinator_budget, bytes).await
+    }
+
+    async fn acquire(&self, budget: &Arc<Semaphore>, bytes: usize) -> AppendPermit {
         let max = self.context.limits.unwritten_produce_bytes;
         let bytes = u32::try_from(bytes).unwrap_or(max).min(max);
-        let permit = Arc::clone(&self.context.budget).acquire_many_owned(bytes).await;
+        let permit = Arc::clone(budget).acquire_many_owned(bytes).await;
         AppendPermit(permit.expect("the budget is never closed"))
     }
 

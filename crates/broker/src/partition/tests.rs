@@ -16,6 +16,17 @@ use super::{
 };
 
 #[tokio::test]
+async fn coordinator_does_not_wait_behind_producers() {
+    use futures::FutureExt as _;
+    let rig = Rig::new();
+    let _everything = rig.manager.reserve(usize::MAX).await;
+    let producer = tokio::task::unconstrained(rig.manager.reserve(1));
+    assert!(producer.now_or_never().is_none());
+    let coordinator = tokio::task::unconstrained(rig.manager.reserve_for_coordinator(1));
+    assert!(coordinator.now_or_never().is_some());
+}
+
+#[tokio::test]
 async fn deletion_under_load_releases_produce_budget() {
     let mut rig = Rig::new();
     let id = rig.topic("t", 1, 1);
