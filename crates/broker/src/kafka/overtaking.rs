@@ -33,6 +33,8 @@ pub(super) struct SentBatch {
     first: Sequence,
     /// First sequence number of the next batch.
     next: Sequence,
+    /// Time of arrival. The response may be finished much later, behind those of other requests.
+    arrived: Instant,
 }
 
 impl SentBatch {
@@ -46,6 +48,7 @@ impl SentBatch {
             next: stamp
                 .base_sequence
                 .advanced_by(u64::from(batch.last_offset_delta) + 1),
+            arrived: Instant::now(),
         })
     }
 }
@@ -82,7 +85,7 @@ impl<T: Copy> RefusedBatches<T> {
     /// that refusal.
     pub(super) fn refusal_before(&self, sent: &SentBatch) -> Option<T> {
         let (next, at, refusal) = *self.0.lock().get(&sent.key)?;
-        (sent.first == next && at.elapsed() < IN_FLIGHT_WINDOW).then_some(refusal)
+        (sent.first == next && sent.arrived < at + IN_FLIGHT_WINDOW).then_some(refusal)
     }
 
     /// Records that `sent` was refused. If `refusal` is `None`, clears the entry for its producer
@@ -120,6 +123,7 @@ mod tests {
             ),
             first,
             next: first.advanced_by(1),
+            arrived: Instant::now(),
         }
     }
 
