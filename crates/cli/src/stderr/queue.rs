@@ -108,6 +108,7 @@ impl<W: Write> Pump<W> {
             let (line, dropped_before) = match message {
                 Message::Line { line, dropped_before } => (line, dropped_before),
                 Message::Flush(done) => {
+                    self.report_dropped(shared, notice);
                     let _ = done.send(());
                     continue;
                 }
@@ -119,10 +120,17 @@ impl<W: Write> Pump<W> {
             // If the queue is now empty, report any lines that were dropped in the meantime,
             // instead of waiting for the next line.
             let is_last = shared.queued_bytes.fetch_sub(cost(&line), SeqCst) == cost(&line);
-            if is_last && let dropped @ 1.. = shared.dropped.swap(0, SeqCst) {
-                self.lost += dropped;
-                self.report_lost(notice);
+            if is_last {
+                self.report_dropped(shared, notice);
             }
+        }
+    }
+
+    /// Reports the lines that were dropped since the last queued one, if there are any.
+    fn report_dropped(&mut self, shared: &Shared, notice: Notice) {
+        if let dropped @ 1.. = shared.dropped.swap(0, SeqCst) {
+            self.lost += dropped;
+            self.report_lost(notice);
         }
     }
 
@@ -304,5 +312,12 @@ mod tests {
         let written = rig.end();
         assert!(written.len() <= MAX_BYTES + long.len() + 64, "{}", written.len());
         assert!(written.contains(" lost\n"));
+    }
+
+    #[test]
+    fn flush_reports_line_larger_than_queue() {
+        let rig = Rig::new();
+        rig.line(&"x".repeat(MAX_BYTES));
+        assert_eq!(rig.end(), "1 lost\n");
     }
 }
