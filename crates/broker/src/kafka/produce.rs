@@ -111,8 +111,8 @@ fn decode(
                 None => decode_one(version, frame_bytes, &named, data.index, data.records),
             });
         }
-        // Copy the topic name, because the original is a reference into the request frame. The
-        // frame must not stay shared, so that its records can be modified in place.
+        // Copy the topic name so that it no longer refers to the request frame. The frame's records
+        // can be modified in place only if the frame is not shared.
         let name = TopicName(super::text(topic.name.as_str()));
         keys.push((name, numbers));
     }

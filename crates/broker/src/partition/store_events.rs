@@ -10,9 +10,9 @@ use tidelog_types::LocalPartition;
 use super::context::Hooks;
 use super::partition::Partition;
 
-/// Listener for the store's progress reports. It is created first, then the store, then the
-/// [`ReplicaManager`](super::ReplicaManager). It holds only weak references to the partitions and
-/// hooks, to avoid a cycle: they own the store, and the store owns this listener.
+/// Listens for the store's progress reports. Create this listener first, then the store, then the
+/// [`ReplicaManager`](super::ReplicaManager). The partitions and hooks own the store, and the store
+/// owns this listener, so the listener holds only weak references to them.
 #[derive(Default)]
 pub struct StoreEvents {
     by_local: RwLock<HashMap<LocalPartition, Weak<Partition>>>,

@@ -134,13 +134,13 @@ mod tests {
         let long = TopicRef::named("x".repeat(3_000_000));
         assert_eq!(long.to_string().len(), TopicName::MAX_LEN);
         let refused = long
-            .find(&ClusterImage::default(), &Caller::test(), Operation::Read)
+            .find_authorized(&ClusterImage::default(), &Caller::test(), Operation::Read)
             .unwrap_err();
         assert_eq!(refused.code, ErrorCode::UnknownTopicOrPartition);
         assert!(refused.message.len() < 1000, "{refused}");
         let id = TopicRef::Id(TopicId::from_slice(&[7; 16]).unwrap());
         let refused = id
-            .find(&ClusterImage::default(), &Caller::test(), Operation::Read)
+            .find_authorized(&ClusterImage::default(), &Caller::test(), Operation::Read)
             .unwrap_err();
         assert_eq!(refused.code, ErrorCode::UnknownTopicId);
     }

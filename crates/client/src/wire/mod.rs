@@ -21,7 +21,7 @@ use crate::connection::NoResponse;
 use crate::error::{Error, ErrorKind, Result};
 use crate::metadata::LeaderHint;
 
-/// Builds a unary request with a timeout, which is sent to the broker and also enforced locally.
+/// Builds a unary request. The timeout is sent to the broker and also enforced locally.
 pub(crate) fn request<T>(message: T, timeout: Duration) -> Request<T> {
     let mut request = Request::new(message);
     request.set_timeout(timeout);

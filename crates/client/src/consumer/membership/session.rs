@@ -26,8 +26,8 @@ const INSTANCE_RELEASE_TIMEOUT: Duration = Duration::from_secs(15);
 /// member looks up its coordinator again.
 const RESPONSE_TIMEOUT_DIVISOR: u32 = 3;
 
-/// The reason why the stream to the coordinator ended. For some reasons the member also loses its
-/// partitions and must join again.
+/// The reason why the stream to the coordinator ended. In some of these cases, the member also
+/// loses its partitions and must join again.
 #[derive(Debug)]
 enum StreamEnd {
     /// The member left.
