@@ -95,11 +95,11 @@ async fn short_examples_print_expected_output() -> Result<()> {
     ensure_contains(
         &run("errors", &cluster)?,
         &[
-            "MendTheCaller: bootstrap address \"localhost\" is not an address",
+            "FixCaller: bootstrap address \"localhost\" is not an address",
             "Nothing: TOPIC_ALREADY_EXISTS",
-            "MendTheCaller: MESSAGE_TOO_LARGE",
+            "FixCaller: MESSAGE_TOO_LARGE",
             "max.message.bytes is 1024",
-            "MendTheCaller: topic name \"no such topic\" is not allowed",
+            "FixCaller: topic name \"no such topic\" is not allowed",
             "StartOver: the producer was closed",
         ],
     )

@@ -10,7 +10,7 @@ const EXAMPLES: &[(&str, &str)] = &[
     (
         "server",
         "  tidelog server --config /etc/tidelog.toml
-  tidelog server --node-id 1 --data-dir /var/lib/tidelog --cluster 1=10.0.0.1:7172,2=10.0.0.2:7172,3=10.0.0.3:7172
+  tidelog server --node-id 1 --data-dir /var/lib/tidelog --cluster 1=10.0.0.1:7172,2=10.0.0.2:7172,3=10.0.0.3:7172 --listen 10.0.0.1:7171 --peer-listen 10.0.0.1:7172 --allow-open-network
   tidelog server --config /etc/tidelog.toml --check-config",
     ),
     (
