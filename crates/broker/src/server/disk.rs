@@ -42,6 +42,10 @@ const RESERVE_FILES: u64 = 256;
 /// write-ahead log, and in the key or blob file that is written before that log is deleted.
 const WRITES_PER_BYTE: u64 = 2;
 
+/// Produces are reported as refused once a batch of this size no longer fits. A disk stops filling
+/// when the next batch is refused, which is just above the reserve.
+const REPORTED_BATCH_BYTES: usize = 1024 * 1024;
+
 /// Measures the data directory's filesystem. May block.
 type Probe = Arc<dyn Fn() -> io::Result<Space> + Send + Sync>;
 
@@ -231,7 +235,10 @@ const MARKS: [(DiskUse, &str); 4] = [
 
 /// Returns how many of the thresholds in [`MARKS`] have been reached.
 fn passed(handle: &DiskHandle) -> usize {
-    let is_passed = |(purpose, _): &&(DiskUse, &str)| !handle.admits(*purpose, 0);
+    let is_passed = |(purpose, _): &&(DiskUse, &str)| match purpose {
+        DiskUse::Produce => !handle.admits(*purpose, REPORTED_BATCH_BYTES),
+        _ => !handle.admits(*purpose, 0),
+    };
     MARKS.iter().filter(is_passed).count()
 }
 
@@ -270,6 +277,14 @@ mod tests {
             total_bytes,
         };
         DiskWatch::new(move || Ok(space), reserve_bytes).await.handle()
+    }
+
+    #[tokio::test]
+    async fn disk_that_refuses_batches_above_reserve_is_reported() {
+        let nearly_full = handle(16 * MIB + 1000, GIB, Some(16 * MIB)).await;
+        assert!(!nearly_full.admits(DiskUse::Produce, 256 * 1024));
+        assert!(nearly_full.refusal().is_some());
+        assert_eq!(handle(19 * MIB, GIB, Some(16 * MIB)).await.refusal(), None);
     }
 
     fn produces(handle: &DiskHandle) -> bool {
@@ -337,7 +352,8 @@ mod tests {
     #[tokio::test]
     async fn thresholds_refuse_produce_first_and_groups_last() {
         let passed = async |free_mib| passed(&handle(free_mib * MIB, GIB, Some(40 * MIB)).await);
-        for (free_mib, marks) in [(41, 0), (40, 1), (21, 1), (20, 2), (15, 3), (11, 3), (10, 4)] {
+        // Produces are reported 2 MiB early: the space that a batch of 1 MiB takes.
+        for (free_mib, marks) in [(43, 0), (42, 1), (21, 1), (20, 2), (15, 3), (11, 3), (10, 4)] {
             assert_eq!(passed(free_mib).await, marks, "{free_mib} MiB are free");
         }
     }
