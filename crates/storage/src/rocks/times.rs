@@ -250,6 +250,8 @@ impl TimeCursor {
             self.indexed_bytes = self.indexed_bytes.saturating_add(entry.interval_bytes);
         }
         self.bytes_since_entry = self.bytes_since_entry.saturating_add_signed(tail_bytes);
+        // The first batch may contain the log start, so a counted entry may have moved below it.
+        self.counted_from = self.counted_from.min(first.batch.info.base_offset);
         Ok(())
     }
 

@@ -127,3 +127,25 @@ fn log_from_earlier_version_has_unknown_age() {
             .all(|interval| interval.append_ms == UNKNOWN_APPEND_MS)
     );
 }
+
+#[test]
+fn interval_merged_into_batch_below_log_start_is_still_listed() {
+    let dir = tempfile::tempdir().unwrap();
+    let (store, _recorder) = open(dir.path());
+    let local = store.create(partition(0)).unwrap();
+    let late = INTERVAL_MS as i64;
+    // Intervals end with the batches at 10 and 30. The log then starts inside the batch at 20.
+    for (base, after) in (0..).step_by(10).zip([0, late, late, 2 * late]) {
+        append_at(&store, local, base, BEGAN_MS + after, 0);
+    }
+    store.load(local).unwrap();
+    let batches = vec![merged(&store, local, 20, 40)];
+    store.trim(local, Offset(25));
+    store.replace(Replace {
+        partition: local,
+        batches,
+    });
+    let reported = store.intervals(local, usize::MAX).unwrap();
+    assert_eq!(ends(&reported.intervals), [(20, 2 * late)]);
+    assert_eq!(reported.intervals[0].size_bytes, reported.size_bytes);
+}
