@@ -71,7 +71,13 @@ fn listen_for(grace: Option<Duration>) -> Result<CancellationToken> {
 
 /// Waits for a second signal, other than SIGHUP.
 async fn second_signal(signals: &mut mpsc::Receiver<SignalKind>) {
-    while signals.recv().await == Some(SignalKind::hangup()) {}
+    while let Some(kind) = signals.recv().await {
+        if kind != SignalKind::hangup() {
+            return;
+        }
+    }
+    // The channel closes when the runtime shuts down. That must not replace the exit code.
+    std::future::pending::<()>().await;
 }
 
 /// Returns a channel that receives every termination signal.
@@ -98,4 +104,29 @@ fn ignores_hangup() -> bool {
     let ignored = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
     let ignored = ignored.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok());
     ignored.is_some_and(|mask| mask & 1 == 1)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    async fn counts_as_second_signal(sent: &[SignalKind]) -> bool {
+        let (sender, mut signals) = mpsc::channel(4);
+        for kind in sent {
+            sender.try_send(*kind).unwrap();
+        }
+        drop(sender);
+        tokio::select! {
+            biased;
+            () = second_signal(&mut signals) => true,
+            () = std::future::ready(()) => false,
+        }
+    }
+
+    #[tokio::test]
+    async fn runtime_shutdown_is_no_second_signal() {
+        assert!(!counts_as_second_signal(&[]).await);
+        assert!(!counts_as_second_signal(&[SignalKind::hangup()]).await);
+        assert!(counts_as_second_signal(&[SignalKind::hangup(), SignalKind::terminate()]).await);
+    }
 }
