@@ -38,7 +38,7 @@ pub(super) fn handle_refusal(
         // The coordinator assigns only partitions that exist, so this client's metadata must be
         // older than the partition. If the partition was deleted instead, the coordinator will
         // revoke it.
-        Some(ErrorCode::UnknownTopicOrPartition) => slot.back_off(now),
+        Some(ErrorCode::UnknownTopicOrPartition | ErrorCode::UnknownTopicId) => slot.back_off(now),
         _ if !error.is_retriable() => {
             let place = format!("partition {} at offset {}", slot.partition, slot.fetch_offset);
             tracing::warn!(%place, %error, "reading stops");
@@ -117,4 +117,29 @@ pub(super) fn not_assigned(partition: &TopicPartition) -> Error {
 /// Returns the error for a closed consumer.
 pub(super) fn closed() -> Error {
     Error::new(ErrorKind::Closed, "the consumer was closed: make another one")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::slot::ReadState;
+    use super::*;
+    use crate::testing::assigned;
+
+    #[test]
+    fn member_waits_for_revocation_of_deleted_topic() {
+        for code in [ErrorCode::UnknownTopicOrPartition, ErrorCode::UnknownTopicId] {
+            let mut slot = Slot::new(assigned("t", 0), Some(1));
+            slot.read_state = ReadState::Reading;
+            let deleted = Error::new(ErrorKind::Refused(code), "deleted").into_final();
+            handle_refusal(
+                &mut slot,
+                deleted,
+                &FetchOptions::default(),
+                Instant::now(),
+                false,
+            );
+            assert!(slot.next(Instant::now()).is_none(), "{code}");
+            assert!(slot.not_before.is_some(), "{code}");
+        }
+    }
 }
