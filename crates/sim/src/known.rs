@@ -75,7 +75,8 @@ pub const KNOWN: [(Mutant, u64, FailureKind); 51] = [
 ///   schedules.
 /// - Bugs with purged topics, or with a disk that loses entries which only one other voter has, are
 ///   caught by scripted scenarios.
-pub const ELSEWHERE: [(Mutant, &str, &str); 15] = [
+/// - Bugs in logins and rights are caught by the tests beside those rules.
+pub const ELSEWHERE: [(Mutant, &str, &str); 25] = [
     (Mutant::AnswerVoteBeforeSync, "crash test", Invariant::M30.name()),
     (
         Mutant::PurgeBeforeSnapshotSync,
@@ -111,6 +112,16 @@ pub const ELSEWHERE: [(Mutant, &str, &str); 15] = [
     (Mutant::IndexBeforeSync, "crash test", Invariant::C1.name()),
     (Mutant::DeleteLogFileEarly, "crash test", Invariant::C1.name()),
     (Mutant::KeepTornFrames, "crash test", Invariant::C2.name()),
+    (Mutant::AllowByDefault, "security test", "SEC1"),
+    (Mutant::IgnoreDeny, "security test", "SEC2"),
+    (Mutant::PrefixAnywhere, "security test", "SEC2"),
+    (Mutant::JudgeFetchOnce, "security test", "SEC3"),
+    (Mutant::KeepRevokedLogin, "security test", "SEC4"),
+    (Mutant::TrustUncertifiedPeer, "security test", "SEC5"),
+    (Mutant::SnapshotForgetsRules, "security test", "SEC6"),
+    (Mutant::EmptyMeansOpen, "security test", "SEC7"),
+    (Mutant::SkipNonce, "security test", "SEC8"),
+    (Mutant::PrintSecret, "security test", "SEC9"),
 ];
 
 /// Returns the invariant that is required to catch a mutant, if there is one. This is set for

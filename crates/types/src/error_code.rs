@@ -91,6 +91,16 @@ error_codes! {
     InvalidSessionTimeout = 26, "INVALID_SESSION_TIMEOUT", false;
     /// The group is rebalancing because members joined or left. Every member must rejoin.
     RebalanceInProgress = 27, "REBALANCE_IN_PROGRESS", false;
+    /// The caller lacks a right on the topic.
+    TopicAuthorizationFailed = 29, "TOPIC_AUTHORIZATION_FAILED", false;
+    /// The caller lacks a right on the group.
+    GroupAuthorizationFailed = 30, "GROUP_AUTHORIZATION_FAILED", false;
+    /// The caller lacks a right on the cluster.
+    ClusterAuthorizationFailed = 31, "CLUSTER_AUTHORIZATION_FAILED", false;
+    /// The SASL mechanism is unknown, or not allowed on this connection.
+    UnsupportedSaslMechanism = 33, "UNSUPPORTED_SASL_MECHANISM", false;
+    /// A SASL request arrived out of order.
+    IllegalSaslState = 34, "ILLEGAL_SASL_STATE", false;
     /// The request needs a version that not all brokers of the cluster run.
     UnsupportedVersion = 35, "UNSUPPORTED_VERSION", false;
     /// The topic already exists.
@@ -120,6 +130,8 @@ error_codes! {
     TransactionalIdAuthorizationFailed = 53, "TRANSACTIONAL_ID_AUTHORIZATION_FAILED", false;
     /// The broker's storage failed. Kafka calls it KAFKA_STORAGE_ERROR.
     StorageError = 56, "STORAGE_ERROR", true;
+    /// The caller's credentials are missing, wrong or no longer valid.
+    SaslAuthenticationFailed = 58, "SASL_AUTHENTICATION_FAILED", false;
     /// The partition has no state for this producer, and the batch does not start at sequence 0.
     UnknownProducerId = 59, "UNKNOWN_PRODUCER_ID", false;
     /// The group still has members.
@@ -150,6 +162,12 @@ error_codes! {
     GroupSubscribedToTopic = 86, "GROUP_SUBSCRIBED_TO_TOPIC", false;
     /// The topic does not accept one of the records.
     InvalidRecord = 87, "INVALID_RECORD", false;
+    /// The user or credential does not exist.
+    ResourceNotFound = 91, "RESOURCE_NOT_FOUND", false;
+    /// The request names the same user or credential twice, or the user exists already.
+    DuplicateResource = 92, "DUPLICATE_RESOURCE", false;
+    /// The user name or credential is outside the limits.
+    UnacceptableCredential = 93, "UNACCEPTABLE_CREDENTIAL", false;
     /// The compare-and-set of an ISR change failed, because the partition's registration has
     /// changed.
     InvalidUpdateVersion = 95, "INVALID_UPDATE_VERSION", false;

@@ -8,7 +8,7 @@
 //! - [`offset`]: offsets and epochs
 //! - [`host_port`]: addresses in flags, files and broker metadata
 //! - [`check_topic_id`]: checks that a request's topic id matches the current topic of that name
-//! - [`names`]: topic names and group ids, valid by construction
+//! - [`names`]: topic names, group ids and user names, valid by construction
 //! - [`batch`]: batch metadata that is readable without parsing the payload
 //! - [`log_state`]: a log's state besides its batches: bounds, leader epochs, producers
 //! - [`partition`]: a partition's registration in cluster metadata
@@ -49,7 +49,7 @@ pub use log_state::{
 };
 pub use murmur2::{coordinator_partition, murmur2, partition_for_key};
 pub use mutant::Mutant;
-pub use names::{GroupId, InvalidName, TopicName};
+pub use names::{GroupId, InvalidName, InvalidUserName, TopicName, UserName};
 pub use offset::{BrokerEpoch, LeaderEpoch, Offset, PartitionEpoch, ProducerEpoch, Sequence};
 pub use partition::PartitionRegistration;
 pub use printable::Printable;

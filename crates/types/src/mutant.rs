@@ -159,6 +159,26 @@ pub enum Mutant {
     /// C2: recovery does not truncate the torn frames that it discarded, so they stay in the log
     /// file.
     KeepTornFrames,
+    /// SEC1: a caller without a matching rule is allowed.
+    AllowByDefault,
+    /// SEC2: a deny rule does not override an allow rule.
+    IgnoreDeny,
+    /// SEC2: a prefix rule matches anywhere in a name.
+    PrefixAnywhere,
+    /// SEC3: a fetch that waited is answered without checking its right again.
+    JudgeFetchOnce,
+    /// SEC4: a connection stays open after its credential is revoked.
+    KeepRevokedLogin,
+    /// SEC5: a broker is taken at its word, whatever its certificate names.
+    TrustUncertifiedPeer,
+    /// SEC6: a metadata snapshot leaves out the access rules.
+    SnapshotForgetsRules,
+    /// SEC7: a secure cluster without users admits every certificate.
+    EmptyMeansOpen,
+    /// SEC8: SCRAM does not check the nonce of the client's final message.
+    SkipNonce,
+    /// SEC9: the debug text of a secret shows it.
+    PrintSecret,
 }
 
 /// True if this mutant is enabled for the current thread.
@@ -205,7 +225,7 @@ mod switched {
 
     impl Mutant {
         /// All defined mutants.
-        pub const ALL: [Self; 66] = [
+        pub const ALL: [Self; 76] = [
             Self::AcknowledgeBeforeSync,
             Self::CountUnsyncedLeader,
             Self::ResumeOldEpoch,
@@ -272,6 +292,16 @@ mod switched {
             Self::IndexBeforeSync,
             Self::DeleteLogFileEarly,
             Self::KeepTornFrames,
+            Self::AllowByDefault,
+            Self::IgnoreDeny,
+            Self::PrefixAnywhere,
+            Self::JudgeFetchOnce,
+            Self::KeepRevokedLogin,
+            Self::TrustUncertifiedPeer,
+            Self::SnapshotForgetsRules,
+            Self::EmptyMeansOpen,
+            Self::SkipNonce,
+            Self::PrintSecret,
         ];
 
         /// Returns the mutant's command-line name. Every name has the prefix `mutant:`, so
@@ -344,6 +374,16 @@ mod switched {
                 Self::IndexBeforeSync => "mutant:index-before-sync",
                 Self::DeleteLogFileEarly => "mutant:delete-log-file-early",
                 Self::KeepTornFrames => "mutant:keep-torn-frames",
+                Self::AllowByDefault => "mutant:allow-by-default",
+                Self::IgnoreDeny => "mutant:ignore-deny",
+                Self::PrefixAnywhere => "mutant:prefix-anywhere",
+                Self::JudgeFetchOnce => "mutant:judge-fetch-once",
+                Self::KeepRevokedLogin => "mutant:keep-revoked-login",
+                Self::TrustUncertifiedPeer => "mutant:trust-uncertified-peer",
+                Self::SnapshotForgetsRules => "mutant:snapshot-forgets-rules",
+                Self::EmptyMeansOpen => "mutant:empty-means-open",
+                Self::SkipNonce => "mutant:skip-nonce",
+                Self::PrintSecret => "mutant:print-secret",
             }
         }
 

@@ -1,4 +1,4 @@
-//! Topic names and group ids, valid by construction.
+//! Topic names, group ids and user names, valid by construction.
 
 use std::fmt;
 use std::str::FromStr;
@@ -97,8 +97,41 @@ impl FromStr for GroupId {
     }
 }
 
+/// A user's name: 1 to 128 of `[A-Za-z0-9._@-]`.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[serde(try_from = "String", into = "String")]
+pub struct UserName(Arc<str>);
+
+/// An error from parsing a user name.
+#[derive(Debug, Clone, PartialEq, Eq, Error)]
+#[error("user name {0:?} is not allowed: use 1 to 128 of a-z, A-Z, 0-9, '.', '_', '@' and '-'")]
+pub struct InvalidUserName(String);
+
+impl UserName {
+    /// The longest name, in bytes.
+    pub const MAX_LEN: usize = 128;
+
+    /// The name as text.
+    pub fn as_str(&self) -> &str {
+        &self.0
+    }
+}
+
+impl FromStr for UserName {
+    type Err = InvalidUserName;
+
+    fn from_str(name: &str) -> Result<Self, InvalidUserName> {
+        let allowed = |c: u8| c.is_ascii_alphanumeric() || matches!(c, b'.' | b'_' | b'@' | b'-');
+        if (1..=Self::MAX_LEN).contains(&name.len()) && name.bytes().all(allowed) {
+            Ok(Self(name.into()))
+        } else {
+            Err(InvalidUserName(name.chars().take(Self::MAX_LEN + 1).collect()))
+        }
+    }
+}
+
 macro_rules! string_like {
-    ($name:ident) => {
+    ($name:ident, $error:ident) => {
         impl fmt::Display for $name {
             fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
                 self.0.fmt(f)
@@ -106,9 +139,9 @@ macro_rules! string_like {
         }
 
         impl TryFrom<String> for $name {
-            type Error = InvalidName;
+            type Error = $error;
 
-            fn try_from(value: String) -> Result<Self, InvalidName> {
+            fn try_from(value: String) -> Result<Self, $error> {
                 value.parse()
             }
         }
@@ -121,8 +154,9 @@ macro_rules! string_like {
     };
 }
 
-string_like!(TopicName);
-string_like!(GroupId);
+string_like!(TopicName, InvalidName);
+string_like!(GroupId, InvalidName);
+string_like!(UserName, InvalidUserName);
 
 #[cfg(test)]
 mod tests {

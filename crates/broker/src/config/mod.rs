@@ -18,7 +18,7 @@ use figment::providers::{Env, Format, Serialized, Toml};
 use figment::value::{Dict, Map, Value};
 use figment::{Figment, Metadata, Profile, Provider};
 use tidelog_cluster::DiskPace;
-use tidelog_types::BrokerId;
+use tidelog_types::{BrokerId, UserName};
 
 pub use addresses::{ClientListener, InvalidAddress, Voter, parse_client_listener, parse_voters};
 use raw::RawConfig;
@@ -87,9 +87,8 @@ pub struct Config {
     /// Host names that the HTTP listener accepts in the `Host` header, in addition to the host
     /// names that appear elsewhere in the configuration.
     pub http_allowed_hosts: Vec<String>,
-    /// True if a listener is reachable from other hosts. Callers are not authenticated, so any such
-    /// host has full access.
-    pub open_network: bool,
+    /// Settings for TLS, logins and rights.
+    pub security: SecuritySettings,
     /// Limits on the number of client connections.
     pub connection_limits: ConnectionLimits,
     /// Timeouts for idle and slow connections.
@@ -111,6 +110,32 @@ pub struct Config {
     /// Version that the broker reports. Defaults to the release; the embedding program may set a
     /// more detailed one.
     pub version: String,
+}
+
+/// Settings for TLS, logins and rights.
+#[derive(Debug, Clone, Default)]
+pub struct SecuritySettings {
+    pub mode: SecurityMode,
+    /// Folder with the broker's certificate. `None` exactly if the mode is open.
+    pub certs: Option<PathBuf>,
+    /// Users who have every right.
+    pub super_users: Vec<UserName>,
+    /// True if other hosts can connect and get full access without logging in.
+    pub open_network: bool,
+}
+
+/// A broker's policy towards its callers. It follows from the configuration alone, so no change to
+/// the metadata can open a secure broker.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub enum SecurityMode {
+    /// No TLS and no logins. Every caller has full access.
+    #[default]
+    Open,
+    /// TLS and logins are optional. Every caller has full access, and calls that a secure broker
+    /// would refuse are listed.
+    Migrating,
+    /// TLS and a login are required, and a caller may do only what a rule allows.
+    Secure,
 }
 
 /// Limits on the number of client connections.
@@ -155,6 +180,8 @@ impl Default for ConnectionTimes {
 /// Settings for Kafka clients.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct KafkaSettings {
+    /// Kafka's `connections.max.reauth.ms`: the longest SASL session. `None` means no limit.
+    pub max_session: Option<Duration>,
     /// True if a missing topic is created when a client requests it.
     pub auto_create_topics: bool,
 }

@@ -271,13 +271,28 @@ impl Default for Raft {
     }
 }
 
-/// `[security]`: network access control.
-#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+/// `[security]`: encryption and access control.
+#[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Security {
-    /// True if other hosts may connect. Callers are not authenticated, so any such host has full
+    /// Folder with `ca.crt`, `tls.crt` and `tls.key`. Empty means no TLS.
+    pub certs: String,
+    /// Users who have every right.
+    #[serde(deserialize_with = "text_or_list")]
+    pub super_users: Vec<String>,
+    /// True if other hosts may connect without TLS and without logging in. Any such host has full
     /// access.
     pub allow_open_network: bool,
+}
+
+impl Default for Security {
+    fn default() -> Self {
+        Self {
+            certs: String::new(),
+            super_users: vec!["admin".to_owned()],
+            allow_open_network: false,
+        }
+    }
 }
 
 /// `[kafka]`: settings for Kafka clients.
@@ -286,6 +301,8 @@ pub struct Security {
 pub struct Kafka {
     /// Kafka's `auto.create.topics.enable`.
     pub auto_create_topics: bool,
+    /// Kafka's `connections.max.reauth.ms`. 0 means no limit.
+    pub connections_max_reauth_ms: u64,
 }
 
 /// `[log]`: the broker's diagnostic logging.

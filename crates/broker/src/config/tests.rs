@@ -36,7 +36,10 @@ fn broker_without_voters_is_single_node_cluster() {
     assert_eq!(config.voters.len(), 1);
     assert_eq!(config.voters[0].id, config.broker_id);
     assert_eq!(config.client_listeners[0].bind, "127.0.0.1:7171");
-    assert!(!config.open_network, "it is allowed, and nobody can come in");
+    assert!(
+        !config.security.open_network,
+        "it is allowed, and nobody can come in"
+    );
 }
 
 #[test]
@@ -50,7 +53,7 @@ fn voters_and_listeners_parse_from_text() {
     ])
     .unwrap()
     .config;
-    assert!(config.open_network);
+    assert!(config.security.open_network);
     assert_eq!(config.voters[1].address, "b:7272");
     assert_eq!(config.peer_advertise, "b:7272");
     assert_eq!(config.client_listeners[1].name, "outside");

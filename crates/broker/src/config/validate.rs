@@ -10,7 +10,7 @@ use super::addresses::{check_advertised, check_bind, check_host, is_loopback, is
 use super::raw::RawConfig;
 use super::{
     ClientListener, Config, ConfigError, ConnectionLimits, ConnectionTimes, GroupTimes, KafkaSettings,
-    RaftTimes, ReplicationTimes, TopicDefaults, Voter,
+    RaftTimes, ReplicationTimes, SecurityMode, SecuritySettings, TopicDefaults, Voter,
 };
 
 /// Minimum memory budget, in bytes.
@@ -80,7 +80,6 @@ pub(super) fn validate(raw: &RawConfig) -> Result<Config, ConfigError> {
     }
     let (client_listeners, kafka_listeners) = client_listeners(raw)?;
     check_port_conflicts(raw)?;
-    let open_network = check_open_network(raw)?;
     Ok(Config {
         broker_id,
         data_dir: raw.broker.data_dir.clone().into(),
@@ -92,13 +91,15 @@ pub(super) fn validate(raw: &RawConfig) -> Result<Config, ConfigError> {
         client_listeners,
         kafka_listeners,
         kafka: KafkaSettings {
+            max_session: Some(Duration::from_millis(raw.kafka.connections_max_reauth_ms))
+                .filter(|limit| !limit.is_zero()),
             auto_create_topics: raw.kafka.auto_create_topics,
         },
         peer_bind: raw.listeners.peer.bind.clone(),
         peer_advertise,
         http_bind: raw.listeners.http.bind.clone(),
         http_allowed_hosts: allowed_hosts(raw)?,
-        open_network,
+        security: security(raw)?,
         connection_limits: connection_limits(raw)?,
         connection_times: ConnectionTimes::default(),
         brokers_in_process: 1,
@@ -217,21 +218,40 @@ fn check_port_conflicts(raw: &RawConfig) -> Result<(), ConfigError> {
     Ok(())
 }
 
-/// Returns true if a listener is reachable from other hosts. Fails in that case unless
-/// `security.allow_open_network` is set, because callers are not authenticated and every caller has
-/// full access.
-fn check_open_network(raw: &RawConfig) -> Result<bool, ConfigError> {
-    let open = binds(raw).find(|(_, address)| !is_loopback(address));
-    match open {
-        Some((key, address)) if !raw.security.allow_open_network => Err(invalid(
+/// Refuses a listener that other hosts can reach, unless the broker has certificates or
+/// `security.allow_open_network` is set.
+fn security(raw: &RawConfig) -> Result<SecuritySettings, ConfigError> {
+    let security = &raw.security;
+    let mode = match (security.certs.is_empty(), security.allow_open_network) {
+        (true, _) => SecurityMode::Open,
+        (false, true) => SecurityMode::Migrating,
+        (false, false) => SecurityMode::Secure,
+    };
+    let reachable = binds(raw).find(|(_, address)| !is_loopback(address));
+    if let Some((key, address)) = reachable
+        && mode == SecurityMode::Open
+        && !security.allow_open_network
+    {
+        return Err(invalid(
             "security.allow_open_network",
             format!(
                 "{key} binds {address}: other hosts can connect, and every one that does may read, write and delete everything; bind a \
-                 loopback address, or allow it where the network lets in only those who may (--allow-open-network)"
+                 loopback address, give the broker certificates (tidelog cert, --certs), or allow it where the network lets in only \
+                 those who may (--allow-open-network)"
             ),
-        )),
-        _ => Ok(open.is_some()),
+        ));
     }
+    let super_users = security.super_users.iter();
+    // Kafka writes its principals with this prefix.
+    let super_users = super_users.map(|name| name.strip_prefix("User:").unwrap_or(name).parse());
+    Ok(SecuritySettings {
+        mode,
+        certs: (mode != SecurityMode::Open).then(|| security.certs.clone().into()),
+        super_users: super_users
+            .collect::<Result<_, _>>()
+            .map_err(|error| invalid("security.super_users", error))?,
+        open_network: reachable.is_some() && mode != SecurityMode::Secure,
+    })
 }
 
 fn allowed_hosts(raw: &RawConfig) -> Result<Vec<String>, ConfigError> {

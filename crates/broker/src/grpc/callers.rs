@@ -12,10 +12,10 @@ pub struct Callers {
 }
 
 impl Callers {
-    /// Returns the attributes of callers on the client listener with this name.
-    pub fn clients(listener: &str) -> Self {
+    /// Returns the attributes of callers on a client listener.
+    pub fn clients(listener: Listener) -> Self {
         Self {
-            listener: Listener::new(listener),
+            listener,
             principal: Principal::Anonymous,
         }
     }
@@ -28,7 +28,7 @@ impl Callers {
         }
     }
 
-    /// Identifies the caller of `request`.
+    /// Identifies the caller of `request`. A login leaves its principal in the extensions.
     pub(super) fn of<T>(&self, request: &Request<T>) -> Caller {
         // A user agent such as "billing tonic/0.14.2" has the application's name first, then its
         // library.
@@ -36,7 +36,7 @@ impl Callers {
         let named = user_agent.and_then(|text| text.to_str().ok()?.split(' ').next());
         Caller {
             listener: self.listener.clone(),
-            principal: self.principal,
+            principal: request.extensions().get().unwrap_or(&self.principal).clone(),
             sees_internal_topics: true,
             client_id: client_id(named.unwrap_or_default()),
             address: request.remote_addr().map(|address| address.ip()),

@@ -47,6 +47,7 @@ use crate::partition::ReplicaManager;
 use crate::replication::ReplicationService;
 use crate::service::Listener as ListenerName;
 use crate::service::about::AboutBroker;
+use crate::service::authorizer::Authorizer;
 use crate::service::groups::GroupService;
 use crate::service::leaders::Leaders;
 use crate::service::log::LogService;
@@ -67,6 +68,7 @@ pub(super) struct Services {
     pub(super) controller: Controller,
     pub(super) replicas: Arc<ReplicaManager>,
     pub(super) groups: Groups<ReplicaLog>,
+    pub(super) authorizer: Arc<Authorizer>,
     pub(super) metrics: Arc<Metrics>,
     pub(super) health: Arc<dyn Health>,
     pub(super) registration: Arc<OnceLock<Registration>>,
@@ -182,7 +184,7 @@ impl Services {
             log,
             topics,
             groups,
-            listener: ListenerName::new(&name),
+            listener: ListenerName::for_clients(&name, &self.authorizer),
             settings: self.kafka,
             metrics: Arc::clone(&self.metrics),
             is_caught_up,
@@ -203,7 +205,7 @@ impl Services {
         tracing::info!(listener = name, address, "serving clients");
         let peers = self.metadata.peers().clone();
         let check = ClusterIdCheck::new(peers, self.metadata.broker(), &address);
-        let callers = Callers::clients(&name);
+        let callers = Callers::clients(ListenerName::for_clients(&name, &self.authorizer));
         let log = LogApi::new(services.log, callers.clone(), self.stop_clients.clone());
         let admin = AdminApi::new(services.topics, callers.clone());
         let groups = GroupsApi::new(services.groups, callers, self.tasks.clone());

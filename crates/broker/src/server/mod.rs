@@ -66,6 +66,7 @@ use crate::open_files::{OpenFiles, TooFewOpenFiles};
 use crate::partition::{Hooks, Limits, ReplicaManager, StoreEvents};
 use crate::replication::Links;
 use crate::service::about::{AboutBroker, DiskSpace};
+use crate::service::authorizer::Authorizer;
 use crate::service::topics::TopicSettings;
 use bound::BoundListeners;
 use disk::{DiskHandle, DiskWatch};
@@ -218,6 +219,11 @@ impl Server {
             controller: controller.clone(),
             replicas: Arc::clone(&replicas),
             groups: group_service,
+            authorizer: Authorizer::new(
+                config.security.clone(),
+                metadata.subscribe(),
+                Arc::clone(&metrics),
+            ),
             metrics,
             health: Arc::clone(&health),
             registration: Arc::clone(&registration),
@@ -440,7 +446,7 @@ fn log_start(config: &Config) {
         http_address = config.http_bind,
         "starting"
     );
-    if config.open_network {
+    if config.security.open_network {
         tracing::warn!(
             "other hosts can connect, and nobody has to say who they are: every host that the network lets in may read, \
              write and delete everything"

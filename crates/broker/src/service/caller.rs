@@ -5,7 +5,9 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use tidelog_cluster::image::ClusterImage;
-use tidelog_types::BrokerId;
+use tidelog_types::{BrokerId, UserName};
+
+use super::authorizer::Authorizer;
 
 /// Maximum stored length of a client id, in bytes. A client may send an id of any length, and the
 /// id stays in memory for the lifetime of its stream.
@@ -35,18 +37,22 @@ pub fn client_id(named: &str) -> Arc<str> {
 }
 
 /// The identity that a listener assigns to a caller.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Principal {
     /// An unauthenticated client. Kafka calls it `User:ANONYMOUS`.
     Anonymous,
+    /// A client that has logged in, by certificate, password or token.
+    User(UserName),
     /// A broker of this cluster.
     Broker,
 }
 
 /// A client listener, identified by its name.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone)]
 pub struct Listener {
     name: Arc<str>,
+    /// `None` for calls from brokers, which need no rights.
+    pub authorizer: Option<Arc<Authorizer>>,
 }
 
 impl Caller {
@@ -60,7 +66,9 @@ impl Caller {
 
 impl fmt::Display for Caller {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match (self.principal, &*self.client_id) {
+        match (&self.principal, &*self.client_id) {
+            (Principal::User(user), "") => write!(f, "user {user}")?,
+            (Principal::User(user), id) => write!(f, "user {user} with client {id:?}")?,
             (Principal::Broker, _) => f.write_str("a broker")?,
             (Principal::Anonymous, "") => f.write_str("a client")?,
             (Principal::Anonymous, id) => write!(f, "client {id:?}")?,
@@ -75,7 +83,18 @@ impl fmt::Display for Caller {
 impl Listener {
     /// Refers to the listener with this name.
     pub fn new(name: &str) -> Self {
-        Self { name: name.into() }
+        Self {
+            name: name.into(),
+            authorizer: None,
+        }
+    }
+
+    /// Refers to the client listener with this name, whose callers need rights.
+    pub fn for_clients(name: &str, authorizer: &Arc<Authorizer>) -> Self {
+        Self {
+            name: name.into(),
+            authorizer: Some(Arc::clone(authorizer)),
+        }
     }
 
     /// Returns a broker's "host:port" for this listener, or an empty string if the broker has no

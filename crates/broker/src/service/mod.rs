@@ -10,7 +10,7 @@
 //! entry.
 //!
 //! - [`caller`]: the caller's identity
-//! - `access`: authorization
+//! - `access`, [`authorizer`]: authorization
 //! - [`topic_ref`]: a request's reference to a topic, by name or id
 //! - [`log`]: record operations, implemented in [`produce`], [`fetch`], [`offsets`],
 //!   [`delete_records`] and [`init_producer`]
@@ -22,6 +22,7 @@
 
 pub mod about;
 pub mod access;
+pub mod authorizer;
 mod batch_check;
 pub mod caller;
 pub mod delete_records;

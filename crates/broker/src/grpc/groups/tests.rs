@@ -137,7 +137,11 @@ impl Rig {
         }
         let image = image(leader);
         let service = GroupService::new(groups.clone(), Arc::new(move || Arc::clone(&image)));
-        let service = GroupsApi::new(service, Callers::clients("main"), tasks);
+        let service = GroupsApi::new(
+            service,
+            Callers::clients(crate::service::Listener::new("main")),
+            tasks,
+        );
         let socket = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = socket.local_addr().unwrap();
         let server = Server::builder().add_service(GroupsServer::new(service));
