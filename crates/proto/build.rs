@@ -2,6 +2,9 @@
 
 use std::path::{Path, PathBuf};
 
+/// Messages that hold a secret. `src/secrets.rs` gives them a debug text without their fields.
+const WITH_SECRETS: [&str; 1] = [".tidelog.storage.v1.VerifierRecord"];
+
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     let root = PathBuf::from(std::env::var("CARGO_MANIFEST_DIR")?).join("../../proto");
     println!("cargo:rerun-if-changed={}", root.display());
@@ -24,6 +27,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         // Payloads remain slices of the received frame instead of being copied.
         .bytes(".")
         .btree_map(".")
+        .skip_debug(WITH_SECRETS)
         .compile_fds(descriptors)?;
     Ok(())
 }

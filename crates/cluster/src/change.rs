@@ -8,6 +8,7 @@ use tidelog_types::{ClusterId, PartitionRegistration, ProducerId, TopicId, Topic
 use crate::broker::BrokerImage;
 use crate::configs::TopicConfigs;
 use crate::ids::{Deletion, FeatureLevel, MetadataIndex};
+use crate::security::{Entry, Key};
 
 /// A change to the cluster image. Each change carries the complete new value, so a snapshot is just
 /// the list of changes that rebuilds the image from scratch.
@@ -51,4 +52,8 @@ pub enum Change {
     },
     /// All producer ids below this value are allocated.
     NextProducerId(ProducerId),
+    /// A user, token, rule, quota or revoked certificate was added or replaced.
+    SecuritySet(Entry),
+    /// A user, token, rule, quota or revoked certificate was removed.
+    SecurityRemoved(Key),
 }

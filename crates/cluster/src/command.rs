@@ -8,6 +8,7 @@ use tidelog_types::{
 
 use crate::broker::DiskPace;
 use crate::ids::{BrokerIncarnation, FeatureLevel, Listener, MetadataIndex};
+use crate::security::Edit;
 
 /// A proposed change of cluster metadata, validated when it is applied.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -49,6 +50,8 @@ pub enum Command {
     /// Moves each partition's leadership back to its preferred leader (the first of `replicas`), if
     /// that replica is in sync and alive.
     ElectPreferredLeaders,
+    /// Changes users, tokens, rules, quotas and revoked certificates.
+    AlterSecurity(AlterSecurity),
 }
 
 /// See [`Command::InitCluster`].
@@ -170,4 +173,14 @@ pub struct AlterPartition {
     /// The complete new ISR, including the leader. Each follower is listed with the broker epoch
     /// from its fetch requests.
     pub isr: Vec<BrokerIncarnation>,
+}
+
+/// See [`Command::AlterSecurity`].
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct AlterSecurity {
+    /// At most [`crate::security::MAX_EDITS`]. They are applied in order, all or none.
+    pub edits: Vec<Edit>,
+    /// Tokens and revoked certificates that ended before this time are dropped. In milliseconds
+    /// since 1970.
+    pub now_ms: i64,
 }

@@ -13,6 +13,7 @@ use crate::change::Change;
 use crate::configs::TopicConfigs;
 use crate::ids::{BrokerIncarnation, FeatureLevel};
 pub use crate::ids::{Deletion, MetadataIndex};
+use crate::security::SecurityImage;
 
 /// The cluster metadata that all brokers agree on. Readers share it by `Arc`. Its topics and
 /// brokers are shared too, so a new image costs only as much as what changed.
@@ -28,6 +29,8 @@ pub struct ClusterImage {
     pub brokers: BTreeMap<BrokerId, Arc<BrokerImage>>,
     /// The first unallocated producer id.
     pub next_producer_id: ProducerIdMark,
+    /// Users, tokens, rules and quotas. Other changes of the metadata keep this `Arc`.
+    pub security: Arc<SecurityImage>,
     topics: BTreeMap<TopicId, Arc<TopicImage>>,
     topic_ids: BTreeMap<TopicName, TopicId>,
     /// Topics that are deleted but not purged yet.
@@ -282,6 +285,8 @@ impl ClusterImage {
                 ..
             } => self.replay_partition(*partition, registration),
             Change::NextProducerId(id) => self.next_producer_id = ProducerIdMark(*id),
+            Change::SecuritySet(entry) => Arc::make_mut(&mut self.security).set(entry),
+            Change::SecurityRemoved(key) => Arc::make_mut(&mut self.security).remove(key),
         }
     }
 
@@ -354,6 +359,7 @@ impl ClusterImage {
                 unclean: false,
             }));
         }
+        changes.extend(self.security.entries().map(Change::SecuritySet));
         changes
     }
 

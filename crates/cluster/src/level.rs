@@ -133,6 +133,7 @@ fn required_level(command: &Command) -> Option<(FeatureLevel, String)> {
         Command::AlterTopicConfigs(AlterTopicConfigs { set, remove, .. }) => {
             return newest_config(set, remove);
         }
+        Command::AlterSecurity(_) => return Some((THIRD, "changing users, rules or quotas".to_owned())),
         // No wildcard arm, so that a new command is not treated as level 1 by accident.
         Command::InitCluster(_)
         | Command::RaiseFeatureLevel(_)

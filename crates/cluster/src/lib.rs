@@ -23,6 +23,7 @@
 //! - [`plan`]: the replica changes that an image requires on a broker, and when the broker serves
 //!   (R3)
 //! - [`configs`]: topic configs by Kafka's names
+//! - [`security`]: users, tokens, access rules and quotas
 //! - [`level`]: feature levels, for clusters with brokers of several versions
 //! - [`counts`]: counts of unhealthy partitions, and of partitions per broker
 //! - [`session`]: a broker's view of its own session. Soft state of that broker
@@ -54,6 +55,7 @@ pub mod plan;
 pub mod proposal;
 pub mod proposer;
 pub mod reachability;
+pub mod security;
 pub mod session;
 pub mod sessions;
 pub mod slow;

@@ -80,4 +80,6 @@ pub enum CommandOutput {
         /// Number of leaderships that moved.
         moved: u32,
     },
+    /// All edits of the security metadata are applied.
+    SecurityAltered,
 }

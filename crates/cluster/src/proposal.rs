@@ -6,8 +6,8 @@
 use tidelog_types::{BrokerEpoch, ClusterId, PartitionRegistration, ProducerId, TopicId, TopicName};
 
 use crate::command::{
-    AddPartitions, AlterPartition, AlterTopicConfigs, Command, CreateTopic, DeleteTopic, InitCluster,
-    RegisterBroker, RestoreTopic,
+    AddPartitions, AlterPartition, AlterSecurity, AlterTopicConfigs, Command, CreateTopic, DeleteTopic,
+    InitCluster, RegisterBroker, RestoreTopic,
 };
 use crate::ids::{BrokerIncarnation, FeatureLevel};
 use crate::outcome::{CommandOutput, Outcome};
@@ -96,6 +96,8 @@ proposals! {
         CommandOutput::PartitionsAdded { partitions } => partitions;
     /// Proposes [`Command::AlterTopicConfigs`].
     alter_topic_configs(AlterTopicConfigs) -> () = AlterTopicConfigs, CommandOutput::TopicConfigsAltered => ();
+    /// Proposes [`Command::AlterSecurity`].
+    alter_security(AlterSecurity) -> () = AlterSecurity, CommandOutput::SecurityAltered => ();
     /// Proposes [`Command::AlterPartition`], which returns the partition's new state.
     alter_partition(AlterPartition) -> PartitionRegistration = AlterPartition,
         CommandOutput::PartitionAltered { registration } => registration;

@@ -57,6 +57,7 @@ mod codec;
 pub mod convert;
 pub mod framing;
 pub mod keys;
+mod secrets;
 
 /// Compiled descriptors of all `.proto` files, served by gRPC reflection.
 pub const FILE_DESCRIPTOR_SET: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/descriptors.bin"));

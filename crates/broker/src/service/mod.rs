@@ -18,6 +18,7 @@
 //! - [`served`]: waits until a new topic is served
 //! - [`leaders`]: queries local and remote partition leaders
 //! - [`groups`]: consumer groups
+//! - [`credentials`]: makes passwords and tokens
 //! - [`about`]: the broker's description of itself
 
 pub mod about;
@@ -25,6 +26,7 @@ pub mod access;
 pub mod authorizer;
 mod batch_check;
 pub mod caller;
+pub mod credentials;
 pub mod delete_records;
 pub mod fetch;
 pub mod groups;

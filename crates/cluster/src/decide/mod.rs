@@ -4,12 +4,14 @@
 mod brokers;
 mod deletion;
 mod partitions;
+mod security;
 mod topics;
 
 #[cfg(test)]
 mod tests;
 
 pub(crate) use deletion::MAX_PURGED_AT_ONCE;
+pub use security::{no_such_user, user_exists};
 pub use topics::{DEFAULT_PARTITIONS, DEFAULT_REPLICATION_FACTOR};
 
 use tidelog_types::{
@@ -67,6 +69,7 @@ fn decide_command(image: &ClusterImage, index: MetadataIndex, command: &Command)
         Command::ForgetPurged { through } => Ok(deletion::forget(image, *through)),
         Command::AddPartitions(add) => topics::add_partitions(image, *add),
         Command::AlterTopicConfigs(alter) => topics::alter_configs(image, alter),
+        Command::AlterSecurity(alter) => security::alter(image, alter),
         Command::AlterPartition(alter) => partitions::alter(image, alter),
         Command::ElectPreferredLeaders => Ok(partitions::elect_preferred(image)),
         Command::AllocateProducerIds(incarnation) => allocate_producer_ids(image, *incarnation),

@@ -12,7 +12,7 @@ use tidelog_proto::storage::v1 as pb;
 use tidelog_proto::storage::v1::cluster_command::Command as Kind;
 use tidelog_types::{BrokerEpoch, LeaderEpoch, PartitionEpoch, PartitionIndex, TopicIdPartition};
 
-use super::{DecodeError, broker_id, uuid};
+use super::{DecodeError, broker_id, security, uuid};
 
 /// Encodes a command as the payload of a log entry.
 pub(crate) fn to_bytes(command: &Command) -> Vec<u8> {
@@ -95,6 +95,7 @@ pub(crate) fn to_message(command: &Command) -> pb::ClusterCommand {
         }),
         Command::AllocateProducerIds(broker) => Kind::AllocateProducerIds(incarnation_to(*broker)),
         Command::ElectPreferredLeaders => Kind::ElectPreferredLeaders(pb::ElectPreferredLeadersCommand {}),
+        Command::AlterSecurity(alter) => Kind::AlterSecurity(security::command_to(alter)),
     };
     pb::ClusterCommand { command: Some(kind) }
 }
@@ -172,6 +173,7 @@ pub(crate) fn from_message(message: pb::ClusterCommand) -> Result<Command, Decod
         Kind::AlterPartition(alter) => Command::AlterPartition(alter_from(alter)?),
         Kind::AllocateProducerIds(broker) => Command::AllocateProducerIds(incarnation_from(broker)?),
         Kind::ElectPreferredLeaders(_) => Command::ElectPreferredLeaders,
+        Kind::AlterSecurity(alter) => Command::AlterSecurity(security::command_from(alter)?),
     })
 }
 

@@ -9,6 +9,7 @@ pub(crate) mod outcome;
 pub(crate) mod raft;
 pub(crate) mod record;
 pub(crate) mod rpc;
+mod security;
 
 #[cfg(test)]
 mod tests;

@@ -64,6 +64,7 @@ pub(crate) fn to_message(outcome: Outcome) -> pb::CommandOutcome {
             count,
         }),
         Ok(CommandOutput::PreferredLeadersElected { moved }) => Kind::PreferredLeadersMoved(moved),
+        Ok(CommandOutput::SecurityAltered) => Kind::SecurityAltered(Done {}),
     };
     pb::CommandOutcome {
         index: outcome.index.0,
@@ -108,6 +109,7 @@ pub(crate) fn from_message(message: pb::CommandOutcome) -> Result<Outcome, Decod
             count: ids.count,
         }),
         Kind::PreferredLeadersMoved(moved) => Ok(CommandOutput::PreferredLeadersElected { moved }),
+        Kind::SecurityAltered(Done {}) => Ok(CommandOutput::SecurityAltered),
     };
     Ok(Outcome {
         index: MetadataIndex(message.index),

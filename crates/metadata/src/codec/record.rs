@@ -15,7 +15,7 @@ use tidelog_types::{
 };
 
 use super::command::{bytes, disk_from, disk_to, level_from, listeners_from, listeners_to};
-use super::{DecodeError, broker_id, broker_ids, optional_broker, uuid};
+use super::{DecodeError, broker_id, broker_ids, optional_broker, security, uuid};
 
 /// A decoded stored record.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -56,7 +56,9 @@ pub(crate) fn to_message(change: &Change) -> pb::ClusterRecord {
             at: at.0,
         }),
         // These changes only delete records, so they have no record of their own.
-        Change::TopicGone(_) | Change::PurgedForgotten { .. } => return pb::ClusterRecord { record: None },
+        Change::TopicGone(_) | Change::PurgedForgotten { .. } | Change::SecurityRemoved(_) => {
+            return pb::ClusterRecord { record: None };
+        }
         // The `unclean` flag describes the election, not the partition's state, so it is not
         // stored.
         Change::Partition {
@@ -65,6 +67,7 @@ pub(crate) fn to_message(change: &Change) -> pb::ClusterRecord {
             unclean: _,
         } => Record::Partition(partition_to(*partition, registration)),
         Change::NextProducerId(id) => Record::NextProducerId(id.0),
+        Change::SecuritySet(entry) => Record::Security(security::entry_to(entry)),
     };
     pb::ClusterRecord { record: Some(record) }
 }
@@ -100,13 +103,14 @@ pub(crate) fn check(changes: &[Change]) -> Result<(), DecodeError> {
                     return Err(DecodeError::Field("topic: it is purged, and there"));
                 }
             }
-            Change::TopicGone(_) | Change::PurgedForgotten { .. } => {
+            Change::TopicGone(_) | Change::PurgedForgotten { .. } | Change::SecurityRemoved(_) => {
                 return Err(DecodeError::Field("record: what is gone or forgotten is none"));
             }
             Change::ClusterNamed(_)
             | Change::FeatureLevel(_)
             | Change::Broker(_)
-            | Change::NextProducerId(_) => {}
+            | Change::NextProducerId(_)
+            | Change::SecuritySet(_) => {}
         }
     }
     Ok(())
@@ -140,6 +144,7 @@ pub(crate) fn from_message(message: pb::ClusterRecord) -> Result<StoredRecord, D
                 }
             }
             Record::NextProducerId(id) => Change::NextProducerId(ProducerId(id)),
+            Record::Security(record) => Change::SecuritySet(security::entry_from(record)?),
             Record::ImageIndex(index) => return Ok(StoredRecord::ImageIndex(MetadataIndex(index))),
         },
     ))

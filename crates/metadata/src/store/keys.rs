@@ -2,8 +2,11 @@
 //! owner, the vote, the committed and purged log ids, and the log. `state` holds the cluster image
 //! and the applied position. Numbers are big-endian, so that keys sort numerically.
 
+use std::net::IpAddr;
+
+use tidelog_cluster::security::{Key, Rule};
 use tidelog_cluster::{Change, MetadataIndex};
-use tidelog_types::{TopicId, TopicIdPartition};
+use tidelog_types::{TopicId, TopicIdPartition, UserName};
 
 pub(super) const RAFT: &str = "raft";
 pub(super) const STATE: &str = "state";
@@ -46,7 +49,7 @@ impl RaftKey {
 
 /// A key in the `state` family. Topics sort before partitions, and a topic's partitions sort by
 /// number, so reading the family in order yields changes that can be replayed.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum StateKey {
     Applied,
     ClusterId,
@@ -59,6 +62,7 @@ pub(super) enum StateKey {
     /// An entry of the purged list. The key starts with the log index of the purge, so that the
     /// oldest entries form one key range.
     Purged(MetadataIndex, TopicId),
+    Security(Key),
 }
 
 impl StateKey {
@@ -81,6 +85,11 @@ impl StateKey {
             ]
             .concat(),
             Self::Purged(at, topic) => [&[Self::PURGED][..], &at.0.to_be_bytes(), topic.as_bytes()].concat(),
+            Self::Security(Key::User(name)) => [&[0x50][..], name.as_str().as_bytes()].concat(),
+            Self::Security(Key::Token(digest)) => [&[0x51][..], &digest.0].concat(),
+            Self::Security(Key::Rule(rule)) => [&[0x52][..], &rule_bytes(&rule)].concat(),
+            Self::Security(Key::Quota(user)) => [&[0x53][..], user_bytes(user.as_ref())].concat(),
+            Self::Security(Key::Revocation(digest)) => [&[0x54][..], &digest.0].concat(),
         }
     }
 
@@ -92,9 +101,12 @@ impl StateKey {
             Change::Broker(broker) => Self::Broker(broker.id.get()),
             Change::Topic { topic_id, .. } => Self::Topic(*topic_id),
             Change::TopicPurged { topic_id, at } => Self::Purged(*at, *topic_id),
-            Change::TopicGone(_) | Change::PurgedForgotten { .. } => return None,
+            Change::TopicGone(_) | Change::PurgedForgotten { .. } | Change::SecurityRemoved(_) => {
+                return None;
+            }
             Change::Partition { partition, .. } => Self::Partition(*partition),
             Change::NextProducerId(_) => Self::NextProducerId,
+            Change::SecuritySet(entry) => Self::Security(entry.key()),
         })
     }
 
@@ -111,6 +123,28 @@ impl StateKey {
         let end = [&[Self::PARTITION][..], topic.as_bytes(), &[0xff; 4]].concat();
         (first, end)
     }
+}
+
+/// No name is empty, so the empty name stands for every user.
+fn user_bytes(user: Option<&UserName>) -> &[u8] {
+    user.map_or("", UserName::as_str).as_bytes()
+}
+
+/// Encodes every field of a rule. The resource name comes last, because it may contain any byte.
+fn rule_bytes(rule: &Rule) -> Vec<u8> {
+    let codes = [
+        rule.resource_type.code(),
+        rule.pattern_type.code(),
+        rule.operation.code(),
+        rule.permission.code(),
+    ];
+    let host = match rule.host {
+        None => vec![0],
+        Some(IpAddr::V4(address)) => [&[4][..], &address.octets()].concat(),
+        Some(IpAddr::V6(address)) => [&[6][..], &address.octets()].concat(),
+    };
+    let (user, codes) = (user_bytes(rule.user.as_ref()), codes.map(i8::cast_unsigned));
+    [user, &[0], &codes, &host, rule.name.as_bytes()].concat()
 }
 
 #[cfg(test)]

@@ -198,6 +198,7 @@ fn put_change(db: &Db, batch: &mut WriteBatch, change: &Change) {
             let (first, end) = StateKey::partitions_of(*topic_id);
             batch.delete_range_cf(&family, first, end);
         }
+        Change::SecurityRemoved(key) => batch.delete_cf(&family, StateKey::Security(key.clone()).bytes()),
         _ => {}
     }
     if let Some(key) = StateKey::of(change) {

@@ -1,0 +1,163 @@
+//! Decides changes to users, tokens, rules, quotas and revoked certificates.
+
+use std::sync::Arc;
+
+use tidelog_types::{ErrorCode, Refusal, UserName};
+
+use super::{Decision, refuse};
+use crate::change::Change;
+use crate::command::AlterSecurity;
+use crate::image::ClusterImage;
+use crate::outcome::CommandOutput;
+use crate::security::{Edit, Entry, Key, MAX_EDITS, MAX_ENTRIES, MAX_RULES, Quota, SecurityImage, User};
+
+/// Applies the edits in order. If one is refused, none takes effect.
+pub(super) fn alter(image: &ClusterImage, alter: &AlterSecurity) -> Decision {
+    if alter.edits.len() > MAX_EDITS {
+        let count = alter.edits.len();
+        let text = format!("{count} changes at once are too many: send at most {MAX_EDITS}");
+        return refuse(ErrorCode::InvalidRequest, text);
+    }
+    let mut draft = Draft {
+        security: (*image.security).clone(),
+        changes: Vec::new(),
+    };
+    draft.expire(alter.now_ms);
+    for edit in &alter.edits {
+        edit.validate()?;
+        draft.apply(edit)?;
+    }
+    Ok((draft.changes, CommandOutput::SecurityAltered))
+}
+
+/// The state after the edits so far, and the changes that lead to it.
+struct Draft {
+    security: SecurityImage,
+    changes: Vec<Change>,
+}
+
+impl Draft {
+    fn expire(&mut self, now_ms: i64) {
+        let tokens = self.security.tokens(None);
+        let tokens = tokens.map(|(digest, token)| (Key::Token(*digest), token.expires_ms));
+        let revocations = self.security.revocations(None);
+        let revocations = revocations.map(|(digest, end_ms)| (Key::Revocation(*digest), end_ms));
+        let expired = tokens.chain(revocations).filter(|(_, end_ms)| *end_ms < now_ms);
+        self.remove_all(expired.map(|(key, _)| key).collect());
+    }
+
+    fn apply(&mut self, edit: &Edit) -> Result<(), Refusal> {
+        match edit {
+            Edit::CreateUser(name, user) => {
+                // Salts are random, so equal verifiers mean that this proposal was applied before.
+                if self.security.user(name).is_some_and(|known| known != user) {
+                    return Err(user_exists(name));
+                }
+                self.set_user(name, user.clone())?;
+            }
+            Edit::SetPassword(name, user) => {
+                self.security.user(name).ok_or_else(|| no_such_user(name))?;
+                self.set_user(name, user.clone())?;
+            }
+            Edit::SetVerifier(name, mechanism, verifier) => {
+                let user = self.security.user(name).cloned().unwrap_or_default();
+                self.set_user(name, user.with(*mechanism, Some(verifier.clone())))?;
+            }
+            Edit::RemoveVerifier(name, mechanism) => {
+                if let Some(user) = self.security.user(name).cloned() {
+                    self.set_user(name, user.with(*mechanism, None))?;
+                }
+            }
+            Edit::DeleteUser(name) => {
+                let mut keys = vec![Key::User(name.clone()), Key::Quota(Some(name.clone()))];
+                keys.extend(self.security.tokens_of(name).copied().map(Key::Token));
+                keys.extend(self.security.rules_of(name).cloned().map(Key::Rule));
+                self.remove_all(keys);
+            }
+            Edit::AddToken(digest, token) => {
+                let owner = &token.user;
+                self.security.user(owner).ok_or_else(|| no_such_user(owner))?;
+                self.set(Entry::Token(*digest, Arc::new(token.clone())))?;
+            }
+            Edit::RevokeToken(digest) => self.remove(Key::Token(*digest)),
+            Edit::AddRule(rule) => self.set(Entry::Rule(rule.clone()))?,
+            Edit::RemoveRule(rule) => self.remove(Key::Rule(rule.clone())),
+            Edit::SetRate(user, rate, bytes_per_second) => {
+                let quota = self.security.own_quota(user.as_ref());
+                match quota.with(*rate, *bytes_per_second) {
+                    quota if quota == Quota::default() => self.remove(Key::Quota(user.clone())),
+                    quota => self.set(Entry::Quota(user.clone(), quota))?,
+                }
+            }
+            Edit::RevokeCertificate(digest, expires_ms) => {
+                // An earlier end would lift the revocation sooner, so the later end stays.
+                let known_ms = match self.security.get(&Key::Revocation(*digest)) {
+                    Some(Entry::Revocation(_, known_ms)) => known_ms,
+                    _ => *expires_ms,
+                };
+                self.set(Entry::Revocation(*digest, known_ms.max(*expires_ms)))?;
+            }
+        }
+        Ok(())
+    }
+
+    fn set_user(&mut self, name: &UserName, user: User) -> Result<(), Refusal> {
+        self.set(Entry::User(name.clone(), Arc::new(user)))
+    }
+
+    fn set(&mut self, entry: Entry) -> Result<(), Refusal> {
+        let key = entry.key();
+        match self.security.get(&key) {
+            Some(known) if known == entry => return Ok(()),
+            Some(_) => {}
+            None => self.check_room(&key)?,
+        }
+        self.security.set(&entry);
+        self.changes.push(Change::SecuritySet(entry));
+        Ok(())
+    }
+
+    fn check_room(&self, key: &Key) -> Result<(), Refusal> {
+        let (limit, kind, advice) = match key {
+            Key::User(_) => (MAX_ENTRIES, "users", "delete some"),
+            Key::Token(_) => (MAX_ENTRIES, "tokens", "revoke some"),
+            Key::Rule(_) => (MAX_RULES, "rules", "remove some, or join them by a prefix"),
+            Key::Quota(_) => (MAX_ENTRIES, "quotas", "remove some, or set a default"),
+            Key::Revocation(_) => (
+                MAX_ENTRIES,
+                "revoked certificates",
+                "delete the user, or replace the CA",
+            ),
+        };
+        if self.security.count_like(key) < limit {
+            return Ok(());
+        }
+        let text = format!("the cluster has {limit} {kind}, which is the limit: {advice}");
+        refuse(ErrorCode::PolicyViolation, text)
+    }
+
+    fn remove(&mut self, key: Key) {
+        if self.security.get(&key).is_some() {
+            self.security.remove(&key);
+            self.changes.push(Change::SecurityRemoved(key));
+        }
+    }
+
+    fn remove_all(&mut self, keys: Vec<Key>) {
+        for key in keys {
+            self.remove(key);
+        }
+    }
+}
+
+/// Returns the refusal to create a user whose name is taken.
+pub fn user_exists(name: &UserName) -> Refusal {
+    let text = format!("user {name} exists already; `tidelog user password {name}` sets a new password");
+    Refusal::new(ErrorCode::DuplicateResource, text)
+}
+
+/// Returns the refusal for a user that does not exist.
+pub fn no_such_user(name: &UserName) -> Refusal {
+    let text = format!("user {name} does not exist; `tidelog user list` shows the users");
+    Refusal::new(ErrorCode::ResourceNotFound, text)
+}

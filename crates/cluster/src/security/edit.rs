@@ -1,0 +1,123 @@
+//! The changes that [`crate::command::AlterSecurity`] can request.
+
+use std::fmt;
+
+use tidelog_types::{ErrorCode, Refusal, UserName};
+
+use super::credentials::{Digest, Mechanism, Token, User, Verifier};
+use super::entry::Rate;
+use super::rule::{ResourceType, Rule};
+
+/// One requested change. Applying an edit twice has the effect of applying it once, so a proposal
+/// can be retried. Removing something that does not exist is therefore no error.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Edit {
+    /// Creates a user. Refused if the user exists with other verifiers.
+    CreateUser(UserName, User),
+    /// Replaces all verifiers of a user. Refused if the user does not exist.
+    SetPassword(UserName, User),
+    /// Sets one verifier and keeps the other. Creates the user if needed, as Kafka does.
+    SetVerifier(UserName, Mechanism, Verifier),
+    /// Removes one verifier. The user stays.
+    RemoveVerifier(UserName, Mechanism),
+    /// Deletes a user with its tokens, rules and quota.
+    DeleteUser(UserName),
+    /// Adds a token. Refused if its user does not exist.
+    AddToken(Digest, Token),
+    RevokeToken(Digest),
+    /// Adds a rule. As in Kafka, its user need not exist.
+    AddRule(Rule),
+    RemoveRule(Rule),
+    /// Sets or removes one rate of a user, or with `None` of the default. In bytes per second.
+    SetRate(Option<UserName>, Rate, Option<u64>),
+    /// Revokes a certificate whose validity ends at this time, in milliseconds since 1970.
+    RevokeCertificate(Digest, i64),
+}
+
+impl Edit {
+    /// Checks the edit's values against their limits. The result does not depend on the metadata.
+    pub fn validate(&self) -> Result<(), Refusal> {
+        let invalid = |text: String| Err(Refusal::new(ErrorCode::InvalidRequest, text));
+        match self {
+            Self::CreateUser(_, user) | Self::SetPassword(_, user) => user
+                .verifiers()
+                .try_for_each(|(mechanism, verifier)| validate_verifier(mechanism, verifier)),
+            Self::SetVerifier(_, mechanism, verifier) => validate_verifier(*mechanism, verifier),
+            Self::AddToken(_, token) if token.note.len() > Token::MAX_NOTE_BYTES => invalid(format!(
+                "the token's note has {} bytes: use at most {}",
+                token.note.len(),
+                Token::MAX_NOTE_BYTES
+            )),
+            Self::AddRule(rule) => validate_rule(rule).or_else(invalid),
+            Self::SetRate(_, rate, Some(0)) => invalid(format!(
+                "a {rate} rate of 0 is not allowed: use at least 1 byte per second, or remove the rate"
+            )),
+            _ => Ok(()),
+        }
+    }
+}
+
+fn validate_verifier(mechanism: Mechanism, verifier: &Verifier) -> Result<(), Refusal> {
+    let (iterations, salts, key_bytes) = (Verifier::ITERATIONS, Verifier::SALT_BYTES, mechanism.key_bytes());
+    let wanted = if !iterations.contains(&verifier.iterations) {
+        format!("{} to {} iterations", iterations.start(), iterations.end())
+    } else if !salts.contains(&verifier.salt.len()) {
+        format!("a salt of {} to {} bytes", salts.start(), salts.end())
+    } else if verifier.stored_key.len() != key_bytes || verifier.server_key.len() != key_bytes {
+        format!("keys of {key_bytes} bytes")
+    } else {
+        return Ok(());
+    };
+    let text = format!("a {mechanism} credential needs {wanted}");
+    Err(Refusal::new(ErrorCode::UnacceptableCredential, text))
+}
+
+fn validate_rule(rule: &Rule) -> Result<(), String> {
+    if !(1..=Rule::MAX_NAME_BYTES).contains(&rule.name.len()) {
+        return Err(format!(
+            "a rule's resource name has {} bytes: use 1 to {}",
+            rule.name.len(),
+            Rule::MAX_NAME_BYTES
+        ));
+    }
+    if rule.resource_type == ResourceType::Cluster && &*rule.name != Rule::CLUSTER_NAME {
+        return Err(format!(
+            "the only valid name for the cluster resource is {}",
+            Rule::CLUSTER_NAME
+        ));
+    }
+    match rule.host {
+        Some(host) if host != host.to_canonical() => {
+            Err(format!("write the host {host} as {}", host.to_canonical()))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Describes the edit for a log. It shows no secret.
+impl fmt::Display for Edit {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::CreateUser(name, _) => write!(f, "create user {name}"),
+            Self::SetPassword(name, _) => write!(f, "set the password of user {name}"),
+            Self::SetVerifier(name, mechanism, _) => write!(f, "set the {mechanism} password of user {name}"),
+            Self::RemoveVerifier(name, mechanism) => {
+                write!(f, "remove the {mechanism} password of user {name}")
+            }
+            Self::DeleteUser(name) => write!(f, "delete user {name}"),
+            Self::AddToken(digest, token) => write!(f, "create token {} of user {}", digest.id(), token.user),
+            Self::RevokeToken(digest) => write!(f, "revoke token {}", digest.id()),
+            Self::AddRule(rule) => write!(f, "add rule: {rule}"),
+            Self::RemoveRule(rule) => write!(f, "remove rule: {rule}"),
+            Self::SetRate(user, rate, bytes) => {
+                let verb = if bytes.is_some() { "set" } else { "remove" };
+                match user {
+                    Some(user) => write!(f, "{verb} the {rate} quota of user {user}")?,
+                    None => write!(f, "{verb} the default {rate} quota")?,
+                }
+                bytes.map_or(Ok(()), |bytes| write!(f, " to {bytes} bytes per second"))
+            }
+            Self::RevokeCertificate(digest, _) => write!(f, "revoke certificate {digest}"),
+        }
+    }
+}

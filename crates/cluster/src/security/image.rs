@@ -1,0 +1,234 @@
+//! The security metadata after one log index.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+use std::ops::Bound::{Excluded, Unbounded};
+use std::sync::Arc;
+
+use tidelog_types::UserName;
+use tidelog_types::mutant::{self, Mutant};
+
+use super::credentials::{Digest, Token, User};
+use super::entry::{Entry, Key, Quota};
+use super::rule::{Operation, Resource, Rule};
+use super::rules::Rules;
+
+/// Users, tokens, rules, quotas and revoked certificates. Each kind is shared between images, so a
+/// command copies only the kinds that it changes, and each of them once.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct SecurityImage {
+    users: Arc<BTreeMap<UserName, Arc<User>>>,
+    tokens: Arc<BTreeMap<Digest, Arc<Token>>>,
+    tokens_by_user: Arc<BTreeSet<(UserName, Digest)>>,
+    rules: Arc<Rules>,
+    quotas: Arc<BTreeMap<Option<UserName>, Quota>>,
+    revocations: Arc<BTreeMap<Digest, i64>>,
+}
+
+impl SecurityImage {
+    /// Returns the user with this name.
+    pub fn user(&self, name: &UserName) -> Option<&User> {
+        self.users.get(name).map(|user| &**user)
+    }
+
+    /// True if at least one user exists.
+    pub fn has_users(&self) -> bool {
+        !self.users.is_empty()
+    }
+
+    /// Returns the token with this digest. The caller must check that it has not expired.
+    pub fn token(&self, digest: &Digest) -> Option<&Token> {
+        self.tokens.get(digest).map(|token| &**token)
+    }
+
+    /// True if the certificate with this digest is revoked.
+    pub fn is_revoked(&self, digest: &Digest) -> bool {
+        self.revocations.contains_key(digest)
+    }
+
+    /// Returns the quota that applies to a user. A rate that the user lacks comes from the default.
+    pub fn quota(&self, user: &UserName) -> Quota {
+        if self.quotas.is_empty() {
+            return Quota::default();
+        }
+        let (own, default) = (self.own_quota(Some(user)), self.own_quota(None));
+        Quota {
+            produce_bytes_per_second: own.produce_bytes_per_second.or(default.produce_bytes_per_second),
+            fetch_bytes_per_second: own.fetch_bytes_per_second.or(default.fetch_bytes_per_second),
+        }
+    }
+
+    /// Returns the rates that are set for this user, or with `None` for the default.
+    pub fn own_quota(&self, user: Option<&UserName>) -> Quota {
+        self.quotas.get(&user.cloned()).copied().unwrap_or_default()
+    }
+
+    /// True if a rule allows the operation and no rule denies it (SEC2).
+    ///
+    /// An allowed read, write, delete or alter includes describe, and alter-configs includes
+    /// describe-configs. Without an address, only rules for every host apply. This considers rules
+    /// alone: the caller handles super users, and users that do not exist.
+    pub fn allows(
+        &self,
+        user: &UserName,
+        address: Option<IpAddr>,
+        operation: Operation,
+        resource: Resource<'_>,
+    ) -> bool {
+        self.rules.allow(user, address, operation, resource)
+    }
+
+    /// True if some rule allows the operation on topics, and no single deny covers all of them.
+    /// This is Kafka's `authorizeByResourceType`. It may visit each of the user's rules.
+    pub fn allows_any_topic(&self, user: &UserName, address: Option<IpAddr>, operation: Operation) -> bool {
+        self.rules.allow_any_topic(user, address, operation)
+    }
+
+    /// True if the operation is allowed on every topic name that starts with `prefix`: one rule
+    /// allows it for all of them, and no rule denies it for any.
+    pub fn allows_topic_prefix(
+        &self,
+        user: &UserName,
+        address: Option<IpAddr>,
+        operation: Operation,
+        prefix: &str,
+    ) -> bool {
+        self.rules.allow_topic_prefix(user, address, operation, prefix)
+    }
+
+    /// Iterates over the users by name, starting after `after`.
+    pub fn users<'a>(
+        &'a self,
+        after: Option<&UserName>,
+    ) -> impl Iterator<Item = (&'a UserName, &'a User)> + use<'a> {
+        entries_after(&self.users, after).map(|(name, user)| (name, &**user))
+    }
+
+    /// Iterates over the tokens by digest, starting after `after`. Some may have expired.
+    pub fn tokens<'a>(
+        &'a self,
+        after: Option<&Digest>,
+    ) -> impl Iterator<Item = (&'a Digest, &'a Token)> + use<'a> {
+        entries_after(&self.tokens, after).map(|(digest, token)| (digest, &**token))
+    }
+
+    /// Iterates over the digests of one user's tokens.
+    pub fn tokens_of(&self, user: &UserName) -> impl Iterator<Item = &Digest> {
+        let all = (user.clone(), Digest([0; 32]))..=(user.clone(), Digest([0xff; 32]));
+        self.tokens_by_user.range(all).map(|(_, digest)| digest)
+    }
+
+    /// Iterates over the rules in their order, starting after `after`.
+    pub fn rules<'a>(&'a self, after: Option<&Rule>) -> impl Iterator<Item = &'a Rule> + use<'a> {
+        self.rules.after(after)
+    }
+
+    /// Iterates over the rules that name this user.
+    pub fn rules_of<'a>(&'a self, user: &'a UserName) -> impl Iterator<Item = &'a Rule> {
+        let from_first = self.rules(Some(&Rule::before_all_of(user)));
+        from_first.take_while(move |rule| rule.user.as_ref() == Some(user))
+    }
+
+    /// Iterates over the quotas, the default first and then by user.
+    pub fn quotas(&self) -> impl Iterator<Item = (Option<&UserName>, Quota)> {
+        self.quotas.iter().map(|(user, quota)| (user.as_ref(), *quota))
+    }
+
+    /// Iterates over the revoked certificates and their ends, starting after `after`.
+    pub fn revocations<'a>(
+        &'a self,
+        after: Option<&Digest>,
+    ) -> impl Iterator<Item = (&'a Digest, i64)> + use<'a> {
+        entries_after(&self.revocations, after).map(|(digest, expires_ms)| (digest, *expires_ms))
+    }
+
+    /// Returns the entry with this key.
+    pub fn get(&self, key: &Key) -> Option<Entry> {
+        Some(match key {
+            Key::User(name) => Entry::User(name.clone(), Arc::clone(self.users.get(name)?)),
+            Key::Token(digest) => Entry::Token(*digest, Arc::clone(self.tokens.get(digest)?)),
+            Key::Rule(rule) => self.rules.contains(rule).then(|| Entry::Rule(rule.clone()))?,
+            Key::Quota(user) => Entry::Quota(user.clone(), *self.quotas.get(user)?),
+            Key::Revocation(digest) => Entry::Revocation(*digest, *self.revocations.get(digest)?),
+        })
+    }
+
+    /// Returns the number of entries of the key's kind.
+    pub(crate) fn count_like(&self, key: &Key) -> usize {
+        match key {
+            Key::User(_) => self.users.len(),
+            Key::Token(_) => self.tokens.len(),
+            Key::Rule(_) => self.rules.len(),
+            Key::Quota(_) => self.quotas.len(),
+            Key::Revocation(_) => self.revocations.len(),
+        }
+    }
+
+    /// Returns all entries, which together rebuild this image.
+    pub(crate) fn entries(&self) -> impl Iterator<Item = Entry> {
+        let (users, tokens) = (self.users.iter(), self.tokens.iter());
+        let rules = self.rules(None);
+        let rules = rules.filter(|_| !mutant::is_on(Mutant::SnapshotForgetsRules));
+        users
+            .map(|(name, user)| Entry::User(name.clone(), Arc::clone(user)))
+            .chain(tokens.map(|(digest, token)| Entry::Token(*digest, Arc::clone(token))))
+            .chain(rules.cloned().map(Entry::Rule))
+            .chain(
+                self.quotas()
+                    .map(|(user, quota)| Entry::Quota(user.cloned(), quota)),
+            )
+            .chain(
+                self.revocations(None)
+                    .map(|(digest, end)| Entry::Revocation(*digest, end)),
+            )
+    }
+
+    /// Adds an entry, or replaces the entry with its key.
+    pub(crate) fn set(&mut self, entry: &Entry) {
+        match entry {
+            Entry::User(name, user) => {
+                Arc::make_mut(&mut self.users).insert(name.clone(), Arc::clone(user));
+            }
+            Entry::Token(digest, token) => {
+                self.remove(&Key::Token(*digest));
+                Arc::make_mut(&mut self.tokens).insert(*digest, Arc::clone(token));
+                Arc::make_mut(&mut self.tokens_by_user).insert((token.user.clone(), *digest));
+            }
+            Entry::Rule(rule) => Arc::make_mut(&mut self.rules).set(rule, true),
+            Entry::Quota(user, quota) => {
+                Arc::make_mut(&mut self.quotas).insert(user.clone(), *quota);
+            }
+            Entry::Revocation(digest, expires_ms) => {
+                Arc::make_mut(&mut self.revocations).insert(*digest, *expires_ms);
+            }
+        }
+    }
+
+    /// Removes the entry with this key, if there is one.
+    pub(crate) fn remove(&mut self, key: &Key) {
+        match key {
+            Key::User(name) => {
+                Arc::make_mut(&mut self.users).remove(name);
+            }
+            Key::Token(digest) => {
+                if let Some(token) = Arc::make_mut(&mut self.tokens).remove(digest) {
+                    Arc::make_mut(&mut self.tokens_by_user).remove(&(token.user.clone(), *digest));
+                }
+            }
+            Key::Rule(rule) => Arc::make_mut(&mut self.rules).set(rule, false),
+            Key::Quota(user) => {
+                Arc::make_mut(&mut self.quotas).remove(user);
+            }
+            Key::Revocation(digest) => {
+                Arc::make_mut(&mut self.revocations).remove(digest);
+            }
+        }
+    }
+}
+
+fn entries_after<'a, K: Ord, V>(
+    map: &'a BTreeMap<K, V>,
+    after: Option<&K>,
+) -> std::collections::btree_map::Range<'a, K, V> {
+    map.range((after.map_or(Unbounded, Excluded), Unbounded))
+}
