@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use regex_automata::meta::Regex;
 use regex_automata::util::syntax;
+use regex_syntax::hir::literal::Extractor;
 use regex_syntax::hir::{Hir, Look};
 use tidelog_types::{ErrorCode, Refusal, TopicId, TopicName};
 
@@ -26,6 +27,8 @@ struct Pattern {
     /// `None` for an expression that an earlier Tidelog version accepted but this version does not.
     /// Such an expression matches nothing, so that replaying a log never fails.
     compiled: Option<Regex>,
+    /// The text that every matching name begins with. May be empty.
+    prefix: String,
 }
 
 impl Subscription {
@@ -63,8 +66,11 @@ impl Subscription {
     /// fails.
     pub fn restored(topics: BTreeSet<TopicName>, regex: Option<String>, assignor: AssignorName) -> Self {
         let pattern = regex.map(|source| {
-            let compiled = compile(source.clone()).ok().and_then(|pattern| pattern.compiled);
-            Pattern { source, compiled }
+            compile(source.clone()).unwrap_or(Pattern {
+                source,
+                compiled: None,
+                prefix: String::new(),
+            })
         });
         Self {
             topics,
@@ -81,6 +87,20 @@ impl Subscription {
     /// Returns the regular expression as the member sent it.
     pub fn regex(&self) -> Option<&str> {
         self.pattern.as_ref().map(|pattern| pattern.source.as_str())
+    }
+
+    /// Returns the text that every name matched by the regular expression begins with, or `None` if
+    /// there is no expression. The text is empty if a match may begin in several ways.
+    pub fn pattern_prefix(&self) -> Option<&str> {
+        self.pattern.as_ref().map(|pattern| pattern.prefix.as_str())
+    }
+
+    /// Returns a copy with only those topic names for which `keep` is true.
+    #[must_use]
+    pub fn with_topics_where(&self, keep: impl FnMut(&TopicName) -> bool) -> Self {
+        let mut copy = self.clone();
+        copy.topics.retain(keep);
+        copy
     }
 
     /// Returns the member's preferred assignor.
@@ -147,7 +167,7 @@ fn compile(source: String) -> Result<Pattern, Refusal> {
             "a regular expression of {length} bytes is too long: at most {MAX_REGEX_BYTES}"
         )));
     }
-    let compiled = whole_name(&source).map_err(|why| {
+    let (compiled, prefix) = whole_name(&source).map_err(|why| {
         refused(format!(
             "the regular expression {source:?} does not compile: {why}"
         ))
@@ -155,23 +175,36 @@ fn compile(source: String) -> Result<Pattern, Refusal> {
     Ok(Pattern {
         source,
         compiled: Some(compiled),
+        prefix,
     })
 }
 
 /// Compiles a regular expression that must match the whole topic name. The `^` and `$` anchors are
 /// added after parsing. If they were added to the source text, input such as `)|(` or a trailing
-/// comment could change their meaning.
-fn whole_name(source: &str) -> Result<Regex, String> {
+/// comment could change their meaning. Also returns the prefix of all matches.
+fn whole_name(source: &str) -> Result<(Regex, String), String> {
     let parsed = syntax::parse(source).map_err(|error| error.to_string())?;
+    let prefix = prefix(&parsed);
     let anchored = Hir::concat(vec![Hir::look(Look::Start), parsed, Hir::look(Look::End)]);
     let limits = Regex::config().nfa_size_limit(Some(MAX_COMPILED_REGEX_BYTES));
     Regex::builder()
         .configure(limits)
         .build_from_hir(&anchored)
+        .map(|compiled| (compiled, prefix))
         .map_err(|error| match error.size_limit() {
             Some(limit) => format!("compiled it takes more than {limit} bytes"),
             None => error.to_string(),
         })
+}
+
+/// Returns the longest text of topic name characters that every match begins with.
+fn prefix(parsed: &Hir) -> String {
+    let beginnings = Extractor::new().extract(parsed);
+    let common = beginnings.longest_common_prefix().unwrap_or_default();
+    let characters = common.iter().copied().map(char::from);
+    characters
+        .take_while(|c| c.is_ascii_alphanumeric() || "._-".contains(*c))
+        .collect()
 }
 
 #[cfg(test)]
@@ -193,6 +226,29 @@ mod tests {
         assert!(!subscription.covers(&name("orders-eu")));
         assert!(subscription.covers(&name("my-offsets")));
         assert!(!subscription.covers(&TopicName::consumer_offsets()));
+    }
+
+    #[test]
+    fn pattern_prefix_begins_every_match() {
+        for (source, prefix) in [
+            (".*", ""),
+            ("orders", "orders"),
+            ("^orders-.*$", "orders-"),
+            (r"orders\.[0-9]+", "orders."),
+            ("orders.eu", "orders"),
+            ("orders?", "order"),
+            ("orders|order-lines", "order"),
+            ("orders-.*|secrets", ""),
+            ("(orders)*.*", ""),
+            ("(?i)orders", ""),
+            ("o'x", "o"),
+        ] {
+            assert_eq!(
+                pattern(source).unwrap().pattern_prefix(),
+                Some(prefix),
+                "{source}"
+            );
+        }
     }
 
     #[test]

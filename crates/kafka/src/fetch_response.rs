@@ -15,6 +15,8 @@ use crate::request::RequestInfo;
 /// The contents of a fetch response.
 #[derive(Debug, Clone, Default)]
 pub struct FetchResponseData {
+    /// Time for which the client should pause because of its quota.
+    pub throttle_time_ms: i32,
     /// Top-level error code, or 0 for none. Versions below 7 cannot carry it.
     pub error_code: i16,
     /// All requested partitions, including those without new data. The Java client discards a
@@ -84,8 +86,7 @@ struct ChunkEncoder {
 
 impl ChunkEncoder {
     fn body(&mut self, fetched: FetchResponseData) {
-        // Throttle time: always 0.
-        self.out.put_i32(0);
+        self.out.put_i32(fetched.throttle_time_ms);
         if self.version >= 7 {
             self.out.put_i16(fetched.error_code);
             // Session id. Fetch sessions (KIP-227) are not supported, so each request lists all its
@@ -255,6 +256,7 @@ mod tests {
                 .with_port(9092)
         };
         FetchResponseData {
+            throttle_time_ms: 0,
             error_code: 0,
             topics: vec![FetchedTopic {
                 name: TopicName(StrBytes::from_static_str("orders")),

@@ -255,7 +255,11 @@ async fn unreplicated_commit_times_out() {
         .service()
         .commit(&Caller::test(), &rig.group, None, None, offsets)
         .await;
-    let refused = commit.unwrap().wait_for(within).await.unwrap_err();
+    let refused = rig
+        .service()
+        .committed(&rig.group, commit.unwrap(), within)
+        .await
+        .unwrap_err();
     assert_eq!(refused.code, ErrorCode::RequestTimedOut);
     assert!(refused.message.contains("50 ms"), "{}", refused.message);
 }

@@ -15,7 +15,8 @@ use tonic::{Request, Response, Status};
 use super::callers::Callers;
 use super::deadline;
 use super::page::Page;
-use super::refusals::{invalid_token, malformed, respond};
+use super::refusals::{denied, invalid_token, malformed, respond};
+use crate::service::access::Operation;
 use crate::service::topics::{
     ConfigChanges, MAX_CHANGE_WAIT, MAX_CREATE_WAIT, NewPartitions, NewTopic, TopicService,
 };
@@ -39,6 +40,7 @@ impl AdminApi {
         caller: &Caller,
         request: v1::MetadataRequest,
     ) -> Result<v1::MetadataResponse, Refusal> {
+        caller.authorize_any_user()?;
         let image = self
             .service
             .image_at(MetadataIndex(request.min_metadata_index))
@@ -197,17 +199,21 @@ impl AdminApi {
         for (partition, bounds) in partitions.iter_mut().zip(bounds.into_iter().skip(first)) {
             encode::put_bounds(partition, bounds);
         }
-        Ok(v1::DescribeTopicResponse {
+        let mut response = v1::DescribeTopicResponse {
             error: None,
             name: topic.name.to_string(),
             topic_id: topic.id.as_bytes().to_vec().into(),
             internal: topic.name.is_internal(),
-            configs: topic.configs.overrides().clone().into_iter().collect(),
-            effective_configs: encode::effective_configs(&topic),
             answered_by: Some(self.broker_health()),
             partitions,
             next_token: if more { end.to_string() } else { String::new() },
-        })
+            ..Default::default()
+        };
+        if caller.may(Operation::DescribeConfigs, &topic.name) {
+            response.configs = topic.configs.overrides().clone().into_iter().collect();
+            response.effective_configs = encode::effective_configs(&topic);
+        }
+        Ok(response)
     }
 
     fn broker_health(&self) -> v1::BrokerStanding {
@@ -314,6 +320,7 @@ impl Admin for AdminApi {
         request: Request<v1::ListTopicsRequest>,
     ) -> Result<Response<v1::ListTopicsResponse>, Status> {
         let caller = self.callers.of(&request);
+        caller.authorize_any_user().map_err(denied)?;
         let request = request.into_inner();
         let page = request.page.unwrap_or_default();
         let size = match page.size {
@@ -348,6 +355,7 @@ impl Admin for AdminApi {
         request: Request<v1::DescribeClusterRequest>,
     ) -> Result<Response<v1::DescribeClusterResponse>, Status> {
         let caller = self.callers.of(&request);
+        caller.authorize_any_user().map_err(denied)?;
         let image = self.service.image();
         let counts = PartitionCounts::of(&image);
         let leader = self.service.metadata_leader();
@@ -383,8 +391,10 @@ impl Admin for AdminApi {
 
     async fn describe_broker(
         &self,
-        _request: Request<v1::DescribeBrokerRequest>,
+        request: Request<v1::DescribeBrokerRequest>,
     ) -> Result<Response<v1::DescribeBrokerResponse>, Status> {
+        let caller = self.callers.of(&request);
+        caller.authorize_cluster(Operation::Describe).map_err(denied)?;
         Ok(Response::new(encode::about(self.service.about())))
     }
 }

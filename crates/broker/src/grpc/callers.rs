@@ -23,7 +23,7 @@ impl Callers {
     /// Returns the attributes of callers on the peer listener, which are other brokers.
     pub fn brokers() -> Self {
         Self {
-            listener: Listener::new("peer"),
+            listener: Listener::for_brokers(),
             principal: Principal::Broker,
         }
     }

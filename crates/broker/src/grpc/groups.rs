@@ -97,6 +97,9 @@ impl<L: StateLog> GroupsApi<L> {
         };
         let is_named = wanted.is_some();
         let mut offsets = self.service.offsets(caller, group, member, wanted).await?;
+        if let Some((_, refused)) = offsets.refused_topics.pop() {
+            return Err(refused);
+        }
         if is_named {
             offsets = offsets.without_beginnings();
         }
@@ -183,16 +186,16 @@ impl<L: StateLog> Groups for GroupsApi<L> {
         }
         let joined = match convert::join(join) {
             Ok(join) => {
-                let group = join.group.clone();
+                let (group, subscription) = (join.group.clone(), join.subscription.clone());
                 let stream = self.service.join(&caller, join).await;
-                stream.map(|stream| (group, stream))
+                stream.map(|stream| (group, subscription, stream))
             }
             Err(error) => Err(error),
         };
         Ok(Response::new(match joined {
-            Ok((group, stream)) => {
+            Ok((group, subscription, stream)) => {
                 let member = Member::new(self.service.clone(), caller, group);
-                member.serve(stream, requests, &self.tasks)
+                member.serve(stream, subscription, requests, &self.tasks)
             }
             Err(error) => {
                 let ended = session::ended(self.refusal(&caller, error));

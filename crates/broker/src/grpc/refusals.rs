@@ -5,8 +5,8 @@
 //!    whole request.
 //! 2. If the call itself fails, the error is a gRPC status. This happens when the call is meant for
 //!    another cluster or listener, the method does not exist, the broker is stopping, or the
-//!    response has no field for the error ([`malformed`]). Earlier requests on the same stream may
-//!    still have taken effect.
+//!    response has no field for the error ([`malformed`], [`denied`]). Earlier requests on the
+//!    same stream may still have taken effect.
 
 use tidelog_cluster::image::ClusterImage;
 use tidelog_proto::v1;
@@ -59,6 +59,11 @@ pub(super) fn respond<A: Refusable>(answer: Result<A, impl Into<v1::Error>>) -> 
 /// Builds the status for an invalid request whose response has no field for the error.
 pub(super) fn malformed(what: impl Into<String>) -> Status {
     Status::invalid_argument(what)
+}
+
+/// Builds the status for a call that lacks a right, if its response has no field for the error.
+pub(super) fn denied(refusal: Refusal) -> Status {
+    Status::permission_denied(refusal.message)
 }
 
 /// Builds the status for a call that ends because the broker is stopping.

@@ -93,13 +93,20 @@ fn controller(call: &Call, nodes: &BTreeMap<BrokerId, Node>) -> NodeId {
 }
 
 pub(super) async fn metadata(call: Call, request: MetadataRequest) -> MetadataResponse {
+    if call.caller.authorize_any_user().is_err() {
+        // The response has no field for the error.
+        return MetadataResponse::default();
+    }
     // In version 0, an empty list means all topics.
     let named = request
         .topics
         .filter(|topics| call.version() > 0 || !topics.is_empty());
-    if call.api.settings.auto_create_topics && (call.version() < 4 || request.allow_auto_topic_creation) {
-        create_missing(&call, named.as_deref().unwrap_or_default()).await;
-    }
+    let creates =
+        call.api.settings.auto_create_topics && (call.version() < 4 || request.allow_auto_topic_creation);
+    let uncreatable = match &named {
+        Some(named) if creates => create_missing(&call, named).await,
+        _ => HashSet::new(),
+    };
     // Take the broker list before waiting for failovers, so that a broker fenced during the wait is
     // still listed in this response. If one response both names a partition's new leader and omits
     // the old leader from the broker list, librdkafka forgets the new leader for up to a second.
@@ -123,7 +130,14 @@ pub(super) async fn metadata(call: Call, request: MetadataRequest) -> MetadataRe
                 .map(|requested| RequestedTopic::of(&call, requested));
             named
                 .filter(|requested| seen.insert(requested.clone()))
-                .map(|requested| named_topic(&call, &image, &nodes, include_operations, requested))
+                .map(|requested| match requested {
+                    RequestedTopic::Name(name) if uncreatable.contains(name.as_str()) => {
+                        MetadataResponseTopic::default()
+                            .with_error_code(call.code(ErrorCode::TopicAuthorizationFailed))
+                            .with_name(Some(name))
+                    }
+                    requested => named_topic(&call, &image, &nodes, include_operations, requested),
+                })
                 .collect()
         }
     };
@@ -140,17 +154,20 @@ pub(super) async fn metadata(call: Call, request: MetadataRequest) -> MetadataRe
         .with_topics(topics)
         .with_cluster_authorized_operations(authorized::cluster(
             request.include_cluster_authorized_operations,
+            &call.caller,
         ))
 }
 
-/// Creates the requested topics that do not exist. Errors are not returned: if a creation fails,
-/// the caller's subsequent lookup reports the topic as missing.
-async fn create_missing(call: &Call, named: &[MetadataRequestTopic]) {
+/// Creates the requested topics that do not exist. Returns the names that the caller may
+/// describe but not create. If a creation fails for another reason, the subsequent lookup reports
+/// the topic as missing.
+async fn create_missing(call: &Call, named: &[MetadataRequestTopic]) -> HashSet<String> {
     let image = call.api.topics.image();
     let names = named.iter().filter_map(|topic| topic.name.as_ref());
     let names: HashSet<TopicName> = names
         .filter_map(|name| name.as_str().parse().ok())
         .filter(|name| !TopicName::is_internal(name) && image.topic_by_name(name).is_none())
+        .filter(|name| call.caller.may(Operation::Describe, name))
         .take(MAX_AUTO_CREATED)
         .collect();
     let made = names.into_iter().map(async |name| {
@@ -160,11 +177,11 @@ async fn create_missing(call: &Call, named: &[MetadataRequestTopic]) {
             ..NewTopic::default()
         };
         let within = crate::service::topics::MAX_CHANGE_WAIT;
-        if let Err(refused) = call.api.topics.create(&call.caller, new, within).await {
-            tracing::debug!(caller = %call.caller, %name, %refused, "a topic was not made when it was asked for");
-        }
+        let refused = call.api.topics.create(&call.caller, new, within).await.err()?;
+        tracing::debug!(caller = %call.caller, %name, %refused, "a topic was not made when it was asked for");
+        (refused.code == ErrorCode::TopicAuthorizationFailed).then(|| name.to_string())
     });
-    join_all(made).await;
+    join_all(made).await.into_iter().flatten().collect()
 }
 
 fn named_topic(
@@ -259,6 +276,12 @@ pub(super) fn partition(
 }
 
 pub(super) async fn describe(call: Call, request: DescribeClusterRequest) -> DescribeClusterResponse {
+    if let Err(refused) = call.caller.authorize_any_user() {
+        let (code, message) = call.code_and_message(&refused);
+        return DescribeClusterResponse::default()
+            .with_error_code(code)
+            .with_error_message(message);
+    }
     if call.version() >= 1 && request.endpoint_type != BROKERS {
         let (code, message) = match request.endpoint_type {
             CONTROLLERS => (
@@ -297,6 +320,7 @@ pub(super) async fn describe(call: Call, request: DescribeClusterRequest) -> Des
         .with_brokers(brokers.collect())
         .with_cluster_authorized_operations(authorized::cluster(
             request.include_cluster_authorized_operations,
+            &call.caller,
         ))
 }
 

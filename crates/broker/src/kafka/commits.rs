@@ -18,9 +18,8 @@ use super::groups::{codes, group_id, instance_id, member};
 use super::offsets::EARLIEST;
 use super::response::{PendingResponse, immediate};
 use super::{Call, partition_index};
-use crate::group::PendingReply;
 use crate::service::DecodeResult;
-use crate::service::groups::MAX_REPLICATION_WAIT;
+use crate::service::groups::{MAX_REPLICATION_WAIT, PendingCommit};
 
 /// Queues a commit at its coordinator. The returned future waits for the response.
 pub(super) async fn begin(call: Call, request: Request, held: &mut MemoryGuard) -> PendingResponse {
@@ -31,6 +30,7 @@ pub(super) async fn begin(call: Call, request: Request, held: &mut MemoryGuard) 
         Ok(message) => message,
         Err(ended) => return immediate(ended),
     };
+    call.note_member();
     let queued = queue(&call, &message).await;
     Box::pin(async move {
         let committed = async {
@@ -52,7 +52,7 @@ pub(super) async fn begin(call: Call, request: Request, held: &mut MemoryGuard) 
 }
 
 /// Queues the commit at its coordinator, in parts if it is large.
-async fn queue(call: &Call, request: &OffsetCommitRequest) -> Result<(GroupId, Vec<PendingReply>), Refusal> {
+async fn queue(call: &Call, request: &OffsetCommitRequest) -> Result<(GroupId, Vec<PendingCommit>), Refusal> {
     let group = group_id(&request.group_id)?;
     let member = member(&request.member_id, request.generation_id_or_member_epoch)?;
     let instance = instance_id(request.group_instance_id.as_ref())?;

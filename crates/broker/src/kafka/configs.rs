@@ -24,6 +24,7 @@ use tracing::{Level, enabled};
 
 use super::{Call, text};
 use crate::service::TopicRef;
+use crate::service::access::Operation;
 use crate::service::topics::{ConfigChanges, MAX_CHANGE_WAIT};
 
 /// Kafka's config resource types.
@@ -88,10 +89,18 @@ pub(super) async fn describe(call: Call, request: DescribeConfigsRequest) -> Des
 }
 
 fn describe_one(call: &Call, resource: &DescribeConfigsResource) -> Result<Vec<EffectiveConfig>, Refusal> {
+    authorize_other(
+        call,
+        (resource.resource_type, &resource.resource_name),
+        Operation::DescribeConfigs,
+    )?;
     match resource.resource_type {
         TOPIC => {
             let topic = TopicRef::named(resource.resource_name.as_str());
-            let topic = call.api.topics.describe(&call.caller, &topic)?;
+            let topic = call
+                .api
+                .topics
+                .with_configs(&call.caller, &topic, Operation::DescribeConfigs)?;
             Ok(topic.configs.effective_for_kafka(replication_factor(&topic)))
         }
         // An empty name requests the dynamic cluster-wide defaults. There are none.
@@ -101,6 +110,17 @@ fn describe_one(call: &Call, resource: &DescribeConfigsResource) -> Result<Vec<E
         // Groups have no configs of their own.
         GROUP => Ok(Vec::new()),
         _ => Err(no_configs(resource.resource_type)),
+    }
+}
+
+/// Authorizes an operation on the configs of a resource that is not a topic.
+fn authorize_other(call: &Call, (kind, name): (i8, &StrBytes), operation: Operation) -> Result<(), Refusal> {
+    match kind {
+        TOPIC => Ok(()),
+        GROUP => name
+            .parse()
+            .map_or(Ok(()), |group| call.caller.authorize_group(operation, &group)),
+        _ => call.caller.authorize_cluster(operation),
     }
 }
 
@@ -257,7 +277,7 @@ pub(super) async fn alter(
         // A broker has no dynamic configs, so deleting them succeeds as a no-op. Kafka's tools send
         // such deletions to clear throttles.
         let altered = if resource.resource_type == BROKER && only_deletes {
-            Ok(())
+            authorize_other(call, named, Operation::AlterConfigs)
         } else {
             alter_one(call, named, validate_only, changes).await
         };
@@ -328,6 +348,7 @@ async fn alter_one(
     validate_only: bool,
     changes: impl FnOnce(&TopicImage) -> Result<ConfigChanges, Refusal>,
 ) -> Result<(), Refusal> {
+    authorize_other(call, (kind, name), Operation::AlterConfigs)?;
     match kind {
         TOPIC => {}
         BROKER | LOGGERS => {
@@ -339,7 +360,7 @@ async fn alter_one(
     }
     let topics = &call.api.topics;
     let topic = TopicRef::named(name.as_str());
-    let found = topics.describe(&call.caller, &topic)?;
+    let found = topics.with_configs(&call.caller, &topic, Operation::AlterConfigs)?;
     let changes = changes(&found)?;
     if validate_only {
         topics.validate_configs(&call.caller, &topic, changes)?;

@@ -60,6 +60,7 @@ pub(super) fn begin(call: Call, request: Request) -> PendingResponse {
         Ok(message) => message,
         Err(ended) => return immediate(ended),
     };
+    call.note_member();
     let leaves = message.member_epoch < 0;
     let pending: PendingResponse = Box::pin(async move {
         let answer = heartbeat(call.clone(), message).await;
@@ -136,19 +137,21 @@ async fn poll(
         is_full,
     };
     let known = members.lock().get(key).cloned().filter(|_| !joins);
-    let (stream, mut response, resubscribes) = match known {
+    let (stream, current, mut response, resubscribes) = match known {
         Some((stream, before)) => {
-            let changed = Some(subscription(Some(&before), request)?).filter(|now| *now != before);
+            let current = subscription(Some(&before), request)?;
+            let changed = (current != before).then(|| current.clone());
             if let Some(now) = &changed {
                 members.lock().insert(key.clone(), (stream, now.clone()));
             }
             let resubscribes = changed.is_some();
             let poll = heartbeat(epoch, changed, owned(request), is_full);
-            (stream, groups.poll(stream, poll).await?, resubscribes)
+            let response = groups.poll(&call.caller, stream, &current, poll).await?;
+            (stream, current, response, resubscribes)
         }
         None if joins || is_full => {
-            let (stream, response) = open(call, key, epoch, request).await?;
-            (stream, response, false)
+            let (stream, current, response) = open(call, key, epoch, request).await?;
+            (stream, current, response, false)
         }
         None => {
             // COORDINATOR_NOT_AVAILABLE makes the client retry with a full heartbeat.
@@ -165,9 +168,8 @@ async fn poll(
             break;
         }
         tokio::time::sleep(Duration::from_millis(pause_ms)).await;
-        response = groups
-            .poll(stream, heartbeat(response.epoch, None, None, joins))
-            .await?;
+        let poll = heartbeat(response.epoch, None, None, joins);
+        response = groups.poll(&call.caller, stream, &current, poll).await?;
     }
     Ok(response)
 }
@@ -179,7 +181,7 @@ async fn open(
     key: &MemberKey,
     epoch: MemberEpoch,
     request: &ConsumerGroupHeartbeatRequest,
-) -> Result<(StreamId, PollResponse), Refusal> {
+) -> Result<(StreamId, Subscription, PollResponse), Refusal> {
     let (groups, members) = (&call.api.groups, &call.connection.members);
     members.disconnect(groups, key).await;
     if members.0.lock().len() >= MAX_MEMBERS {
@@ -203,11 +205,16 @@ async fn open(
     let stream = groups.new_stream_id();
     // Record the member before the join, so that it is disconnected if the connection ends while
     // the coordinator is handling the join.
+    let subscription = join.subscription.clone();
     members
         .0
         .lock()
-        .insert(key.clone(), (stream, join.subscription.clone()));
-    Ok((stream, groups.poll_join(&call.caller, stream, join).await?))
+        .insert(key.clone(), (stream, subscription.clone()));
+    Ok((
+        stream,
+        subscription,
+        groups.poll_join(&call.caller, stream, join).await?,
+    ))
 }
 
 async fn leave(

@@ -13,6 +13,7 @@ use super::cluster::{node_id, nodes};
 use super::response::Response;
 use super::{Call, millis, partition_index, topic_ref};
 use crate::partition::{FetchRequest as Fetch, PartitionData, PartitionFetch};
+use crate::service::authorizer::Direction;
 use crate::service::fetch::PartitionRef;
 use crate::service::{DecodeResult, TopicRef};
 
@@ -136,6 +137,7 @@ fn encode(
         nodes.into_values().map(endpoint).collect()
     };
     FetchResponseData {
+        throttle_time_ms: call.throttle_time_ms(Direction::Fetch),
         error_code: 0,
         topics,
         endpoints,

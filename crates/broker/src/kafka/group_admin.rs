@@ -80,8 +80,9 @@ async fn all(call: &Call) -> Result<Vec<GroupSummary>, Refusal> {
 
 pub(super) async fn describe(call: Call, request: DescribeGroupsRequest) -> DescribeGroupsResponse {
     let call = &call;
-    let operations = authorized::group(request.include_authorized_operations);
+    let with_operations = request.include_authorized_operations;
     let described = request.groups.into_iter().map(|id| async move {
+        let operations = authorized::group(with_operations, &call.caller, &id);
         let group = describe_one(call, &id).await;
         let group = group.map_or_else(
             |error| missing(call, &error),
@@ -131,8 +132,9 @@ pub(super) async fn describe_consumers(
     request: ConsumerGroupDescribeRequest,
 ) -> ConsumerGroupDescribeResponse {
     let call = &call;
-    let operations = authorized::group(request.include_authorized_operations);
+    let with_operations = request.include_authorized_operations;
     let described = request.group_ids.into_iter().map(|id| async move {
+        let operations = authorized::group(with_operations, &call.caller, &id);
         let group = describe_consumer(call, &id)
             .await
             .map(|group| group.with_authorized_operations(operations));

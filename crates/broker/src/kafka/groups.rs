@@ -204,9 +204,9 @@ async fn fetch_one(
         (Ok(group), Ok(member)) => committed(call, group, member, wanted.as_ref()).await,
         (Err(refused), _) | (_, Err(refused)) => Err(refused),
     };
-    let (known, code) = match found {
-        Ok(known) => (known, 0),
-        Err(refused) => (BTreeMap::new(), call.code(refused.code)),
+    let ((known, refused_topics), code) = match found {
+        Ok(found) => (found, 0),
+        Err(refused) => (Default::default(), call.code(refused.code)),
     };
     let nothing = |index| OffsetEntry {
         index,
@@ -232,7 +232,11 @@ async fn fetch_one(
     let topics = wanted.into_iter().map(|(name, partitions)| {
         let found = partitions.into_iter().map(|index| {
             let known = known.remove(&(name.to_string(), index));
-            known.unwrap_or_else(|| nothing(index))
+            let mut entry = known.unwrap_or_else(|| nothing(index));
+            if let Some(code) = refused_topics.get(name.as_str()) {
+                entry.error_code = *code;
+            }
+            entry
         });
         let found = found.collect();
         (name, found)
@@ -240,13 +244,14 @@ async fn fetch_one(
     (topics.collect(), code)
 }
 
-/// Returns a group's committed offsets by topic and partition.
+/// Returns a group's committed offsets by topic and partition, and the error code of each requested
+/// topic that was refused.
 async fn committed(
     call: &Call,
     group: GroupId,
     member: AsMember,
     wanted: Option<&RequestedPartitions>,
-) -> Result<BTreeMap<(String, i32), OffsetEntry>, Refusal> {
+) -> Result<(BTreeMap<(String, i32), OffsetEntry>, HashMap<String, i16>), Refusal> {
     let partitions = |numbers: &[i32]| {
         let numbers = numbers.iter().filter_map(|number| u32::try_from(*number).ok());
         numbers.map(PartitionIndex).collect()
@@ -298,7 +303,9 @@ async fn committed(
         };
         Some((place, found))
     });
-    Ok(added.chain(committed).collect())
+    let refused = offsets.refused_topics.iter();
+    let refused = refused.map(|(topic, refusal)| (topic.to_string(), call.code(refusal.code)));
+    Ok((added.chain(committed).collect(), refused.collect()))
 }
 
 /// Returns the log start offset of each of `partitions`. It is 0 for a partition whose leader does

@@ -39,6 +39,7 @@ impl Call {
         group: &GroupId,
         request: ClassicRequest,
     ) -> Result<ClassicResponse, Refusal> {
+        self.note_member();
         let send_classic = |_| self.api.groups.classic(&self.caller, group, request.clone());
         retry_until_ready(LOAD_WAIT, ErrorCode::CoordinatorLoadInProgress, send_classic).await
     }

@@ -45,7 +45,7 @@ mod topics;
 mod unsupported;
 
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use tidelog_kafka::apis::ServedRequest;
@@ -61,6 +61,7 @@ use self::overtaking::RefusedBatches;
 use self::response::Response;
 use crate::config::KafkaSettings;
 use crate::metrics::Metrics;
+use crate::service::authorizer::Direction;
 use crate::service::groups::GroupService;
 use crate::service::log::LogService;
 use crate::service::topics::TopicService;
@@ -95,6 +96,8 @@ struct Connection {
     /// True if the client is known to display the error of a failed FindCoordinator request. This
     /// is inferred from the software name in its ApiVersions request.
     shows_coordinator_error: AtomicBool,
+    /// True once the connection has carried a group member's request or a commit.
+    serves_member: AtomicBool,
 }
 
 /// The context of a request: everything except its body.
@@ -127,6 +130,16 @@ impl Call {
     /// Converts an error code to one that this API version knows.
     fn code(&self, code: ErrorCode) -> i16 {
         errors::code(code, self.info.api.key, self.info.version)
+    }
+
+    /// Returns the value for a response's `throttle_time_ms`.
+    fn throttle_time_ms(&self, direction: Direction) -> i32 {
+        self.caller.throttle_time(direction).as_millis() as i32
+    }
+
+    /// Notes that heartbeats or commits use this connection, so that a quota does not stall it.
+    fn note_member(&self) {
+        self.connection.serves_member.store(true, Ordering::Relaxed);
     }
 
     /// Returns the error code and the human-readable message of a refusal.

@@ -32,10 +32,14 @@ const ELECTION_NOT_NEEDED: i16 = 84;
 
 /// Tidelog does not reassign replicas, so the list is always empty.
 pub(super) async fn list_reassignments(
-    _: Call,
+    call: Call,
     _: ListPartitionReassignmentsRequest,
 ) -> ListPartitionReassignmentsResponse {
-    ListPartitionReassignmentsResponse::default()
+    let mut answer = ListPartitionReassignmentsResponse::default();
+    if let Err(refused) = call.caller.authorize_cluster(Operation::Describe) {
+        (answer.error_code, answer.error_message) = call.code_and_message(&refused);
+    }
+    answer
 }
 
 /// Describes topics up to the client's partition limit, and returns a cursor for the next page.
@@ -96,13 +100,17 @@ pub(super) async fn describe(
 }
 
 fn find(call: &Call, image: &ClusterImage, name: &str) -> Result<Arc<TopicImage>, Refusal> {
-    if let Err(invalid) = name.parse::<TopicName>() {
-        return Err(Refusal::new(
+    valid(name)?.find_authorized(image, &call.caller, Operation::Describe)
+}
+
+fn valid(name: &str) -> Result<TopicRef, Refusal> {
+    match name.parse::<TopicName>() {
+        Ok(_) => Ok(TopicRef::named(name)),
+        Err(invalid) => Err(Refusal::new(
             ErrorCode::InvalidTopicException,
             invalid.to_string(),
-        ));
+        )),
     }
-    TopicRef::named(name).find_authorized(image, &call.caller, Operation::Describe)
 }
 
 fn described(
@@ -143,8 +151,16 @@ pub(super) async fn elect_leaders(call: Call, request: ElectLeadersRequest) -> E
             .elect_preferred_leaders(&call.caller, change_timeout(request.timeout_ms))
             .await
     } else {
-        Ok(Arc::clone(&before))
+        let allowed = call.caller.authorize_cluster(Operation::Alter);
+        allowed.map(|()| Arc::clone(&before))
     };
+    let mut answer = ElectLeadersResponse::default();
+    if let Err(refused) = &elected
+        && refused.code == ErrorCode::ClusterAuthorizationFailed
+        && call.version() >= 1
+    {
+        answer.error_code = call.code(refused.code);
+    }
     let is_of_all = request.topic_partitions.is_none();
     let wanted = match request.topic_partitions {
         Some(named) => named
@@ -156,7 +172,10 @@ pub(super) async fn elect_leaders(call: Call, request: ElectLeadersRequest) -> E
     let outcome = |name: &str, index: i32| -> Result<i16, Refusal> {
         let after = elected.as_ref().map_err(Refusal::clone)?;
         let number = partition_index(index)?;
-        let of = |image| Ok::<_, Refusal>(find(&call, image, name)?.partition(number).cloned());
+        let of = |image| {
+            let topic = valid(name)?.find_for_operator(image, &call.caller)?;
+            Ok::<_, Refusal>(topic.partition(number).cloned())
+        };
         let missing = || {
             let text = format!("topic {name} has no partition {index}");
             Refusal::new(ErrorCode::UnknownTopicOrPartition, text)
@@ -182,7 +201,7 @@ pub(super) async fn elect_leaders(call: Call, request: ElectLeadersRequest) -> E
             .with_partition_result(results.collect())
     });
     let results = results.filter(|topic| !topic.partition_result.is_empty());
-    ElectLeadersResponse::default().with_replica_election_results(results.collect())
+    answer.with_replica_election_results(results.collect())
 }
 
 fn every_partition(call: &Call, image: &ClusterImage) -> Vec<(String, Vec<i32>)> {

@@ -1,5 +1,7 @@
 //! Produce and InitProducerId. Batches are appended on arrival and acknowledged in request order.
 
+use std::sync::atomic::Ordering;
+
 use bytes::Bytes;
 use tidelog_kafka::Request;
 use tidelog_kafka::messages::init_producer_id_request::InitProducerIdRequest;
@@ -19,6 +21,7 @@ use super::overtaking::SentBatch;
 use super::response::{PendingResponse, Response, immediate};
 use super::{Call, millis, partition_index, retry_until_ready};
 use crate::partition::{Acks, AppendInfo};
+use crate::service::authorizer::Direction;
 use crate::service::init_producer::{self, ProducerIdentity};
 use crate::service::produce::{PartitionProduce, ProduceData, ProduceRequest as Produce};
 use crate::service::{DecodeResult, TopicRef};
@@ -39,6 +42,7 @@ pub(super) async fn begin(call: Call, request: Request, held: &mut MemoryGuard) 
     };
     let acks = acks(message.acks);
     let (keys, mut produce) = decode(call.version(), frame_bytes, acks.clone(), message);
+    produce.delays_members = call.connection.serves_member.load(Ordering::Relaxed);
     let sent = sent(&keys, &produce.partitions);
     let refused = &call.connection.refused;
     for (sent, produce) in sent.iter().zip(&mut produce.partitions) {
@@ -120,6 +124,7 @@ fn decode(
         acks: acks.unwrap_or(Acks::All),
         timeout: Some(millis(message.timeout_ms)),
         partitions,
+        delays_members: false,
     };
     (keys, produce)
 }
@@ -189,7 +194,9 @@ fn encode(call: &Call, keys: TopicKeys, results: Vec<Result<AppendInfo, Refusal>
             .with_partition_responses(partitions.collect())
     });
     let topics = topics.collect();
-    let answer = ProduceResponse::default().with_responses(topics);
+    let answer = ProduceResponse::default()
+        .with_responses(topics)
+        .with_throttle_time_ms(call.throttle_time_ms(Direction::Produce));
     if call.version() < LEADERS_FROM || leaders.is_empty() {
         return answer;
     }

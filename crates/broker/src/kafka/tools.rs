@@ -24,6 +24,7 @@ use tidelog_types::{BrokerId, ErrorCode, TopicPartition};
 use super::cluster::{node_id, nodes};
 use super::configs::{BROKER, TOPIC};
 use super::{Call, text};
+use crate::service::access::Operation;
 
 /// Kafka error codes that only this module uses.
 const ILLEGAL_SASL_STATE: i16 = 34;
@@ -72,6 +73,12 @@ pub(super) async fn describe_quotas(_: Call, _: DescribeClientQuotasRequest) -> 
 
 /// DescribeLogDirs: reports the size of each partition on this broker.
 pub(super) async fn describe_disk(call: Call, request: DescribeLogDirsRequest) -> DescribeLogDirsResponse {
+    let sizes = match call.api.log.sizes_here(&call.caller) {
+        Ok(sizes) => sizes,
+        // Before version 3 there is no error field, and clients take an empty list for a refusal.
+        Err(_) if call.version() < 3 => return DescribeLogDirsResponse::default(),
+        Err(refused) => return DescribeLogDirsResponse::default().with_error_code(call.code(refused.code)),
+    };
     let is_wanted = |partition: &TopicPartition| {
         let number = partition.partition.0.cast_signed();
         request.topics.as_ref().is_none_or(|topics| {
@@ -82,7 +89,7 @@ pub(super) async fn describe_disk(call: Call, request: DescribeLogDirsRequest) -
         })
     };
     let mut topics: BTreeMap<_, Vec<_>> = BTreeMap::new();
-    for (partition, size_bytes) in call.api.log.sizes_here(&call.caller) {
+    for (partition, size_bytes) in sizes {
         if is_wanted(&partition) {
             let entry = DescribeLogDirsPartition::default()
                 .with_partition_index(partition.partition.0.cast_signed())
@@ -110,6 +117,9 @@ pub(super) async fn list_with_configs(
     call: Call,
     request: ListConfigResourcesRequest,
 ) -> ListConfigResourcesResponse {
+    if let Err(refused) = call.caller.authorize_cluster(Operation::DescribeConfigs) {
+        return ListConfigResourcesResponse::default().with_error_code(call.code(refused.code));
+    }
     // Version 0 lists only client metrics subscriptions, and there are none.
     let is_wanted = |kind| {
         let kinds = &request.resource_types;
@@ -137,6 +147,15 @@ pub(super) async fn list_with_configs(
 /// so the offsets are approximated. An unfenced broker is reported as caught up, because a lagging
 /// broker would have lost its session.
 pub(super) async fn describe_quorum(call: Call, _: DescribeQuorumRequest) -> DescribeQuorumResponse {
+    if let Err(refused) = call.caller.authorize_cluster(Operation::Describe) {
+        let (code, message) = call.code_and_message(&refused);
+        let answer = DescribeQuorumResponse::default().with_error_code(code);
+        return if call.version() < 2 {
+            answer
+        } else {
+            answer.with_error_message(message)
+        };
+    }
     let topics = &call.api.topics;
     let image = topics.image();
     let applied = image.index.0.cast_signed();

@@ -99,7 +99,8 @@ async fn create_one(
     }
     let create = |left| topics.create(&call.caller, new.clone(), left);
     let (created, _) = retry_until_ready(within, BROKERS_ARE_MISSING, create).await?;
-    let found = topics.describe(&call.caller, &TopicRef::Id(created.topic_id));
+    let image = topics.image();
+    let found = image.topic(created.topic_id);
     Ok(CreatedTopicInfo {
         id: created.topic_id.0,
         partitions: created.partitions,
@@ -120,8 +121,19 @@ fn or_default(number: i32, code: ErrorCode) -> Result<Option<u32>, Refusal> {
 }
 
 fn created(call: &Call, name: TopicName, made: Result<CreatedTopicInfo, Refusal>) -> CreatableTopicResult {
+    let parsed = name.as_str().parse();
+    let shows_configs = parsed.is_ok_and(|name| call.caller.may(Operation::DescribeConfigs, &name));
     let answer = CreatableTopicResult::default().with_name(name);
     match made {
+        Ok(made) if !shows_configs => {
+            let code = call.code(ErrorCode::TopicAuthorizationFailed);
+            answer
+                .with_topic_id(made.id)
+                .with_num_partitions(-1)
+                .with_replication_factor(-1)
+                .with_topic_config_error_code(if call.version() >= 5 { code } else { 0 })
+                .with_configs((call.version() >= 5).then(Vec::new))
+        }
         Ok(made) => {
             let configs = made.configs.effective_for_kafka(made.replication_factor);
             let configs = configs.into_iter().map(|config| {
@@ -157,9 +169,7 @@ pub(super) async fn delete(call: Call, request: DeleteTopicsRequest) -> DeleteTo
         let name = topic.name.unwrap_or_default();
         let found = topic_ref(&name, topic.topic_id);
         let image = call.api.topics.image();
-        let known = found
-            .find_authorized(&image, &call.caller, Operation::Describe)
-            .ok();
+        let known = found.find_visible(&image, &call.caller);
         let deleted = call.api.topics.delete(&call.caller, &found, None, within).await;
         let mut answer = DeletableTopicResult::default().with_topic_id(topic.topic_id);
         if let Err(refused) = deleted {

@@ -21,6 +21,7 @@ use tidelog_kafka::versions::GROUP_VERSION;
 use tidelog_types::ErrorCode;
 
 use super::{Call, text};
+use crate::service::access::Operation;
 
 /// Kafka error codes that only this module uses.
 const UNSUPPORTED_SASL_MECHANISM: i16 = 33;
@@ -37,6 +38,12 @@ pub(super) async fn move_replicas(
     call: Call,
     request: AlterPartitionReassignmentsRequest,
 ) -> AlterPartitionReassignmentsResponse {
+    if let Err(refused) = call.caller.authorize_cluster(Operation::Alter) {
+        let (code, message) = call.code_and_message(&refused);
+        return AlterPartitionReassignmentsResponse::default()
+            .with_error_code(code)
+            .with_error_message(message);
+    }
     let refused = ReassignablePartitionResponse::default()
         .with_error_code(call.code(ErrorCode::InvalidReplicaAssignment))
         .with_error_message(Some(text(NO_MOVES)));
@@ -95,6 +102,10 @@ pub(super) async fn alter_users(
 /// in Kafka. Scripts send such a request to enable KIP-848.
 pub(super) async fn update_features(call: Call, request: UpdateFeaturesRequest) -> UpdateFeaturesResponse {
     let mut answer = UpdateFeaturesResponse::default().with_error_message(None);
+    if let Err(refused) = call.caller.authorize_cluster(Operation::Alter) {
+        (answer.error_code, answer.error_message) = call.code_and_message(&refused);
+        return answer;
+    }
     for update in request.feature_updates {
         if (update.feature.as_str(), update.max_version_level) != GROUP_VERSION {
             return UpdateFeaturesResponse::default()

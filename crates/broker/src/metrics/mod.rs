@@ -5,6 +5,7 @@ mod groups;
 mod kafka;
 mod logs;
 
+use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use prometheus_client::encoding::text::{encode_eof, encode_registry};
@@ -38,6 +39,10 @@ pub struct Metrics {
     pub produce_errors: Counter,
     /// Bytes of record batches sent to consumers.
     pub fetched_bytes: Counter,
+    /// Checks that found a right missing.
+    pub denials: Counter,
+    /// Time for which users were over their quotas, summed over users and directions.
+    pub throttle_seconds: Counter<f64, AtomicU64>,
     produce_seconds: Histogram,
     connections: Connections,
     kafka_refusal: RefusedRequests,
@@ -101,6 +106,8 @@ impl Metrics {
         let produced_batches = Counter::default();
         let produce_errors = Counter::default();
         let fetched_bytes = Counter::default();
+        let denials = Counter::default();
+        let throttle_seconds = Counter::default();
         // Buckets from 100 µs to 13 s, each twice the previous one.
         let produce_seconds = Histogram::new(exponential_buckets(0.000_1, 2.0, 18));
         let counters = [
@@ -120,6 +127,7 @@ impl Metrics {
                 "Bytes of record batches handed to consumers",
                 &fetched_bytes,
             ),
+            ("denials", "Checks that found a right missing", &denials),
         ];
         for (name, help, counter) in counters {
             registry.register(name, help, counter.clone());
@@ -128,6 +136,11 @@ impl Metrics {
             "produce_duration_seconds",
             "From a batch's arrival to its acknowledgement",
             produce_seconds.clone(),
+        );
+        registry.register(
+            "quota_throttle_seconds",
+            "Time for which users were over their quotas",
+            throttle_seconds.clone(),
         );
         let connections = Connections::default();
         connections.register(&mut registry);
@@ -140,6 +153,8 @@ impl Metrics {
             produced_batches,
             produce_errors,
             fetched_bytes,
+            denials,
+            throttle_seconds,
             produce_seconds,
             connections,
             kafka_refusal,

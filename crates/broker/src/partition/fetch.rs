@@ -44,7 +44,7 @@ pub struct PartitionFetch<P> {
 
 impl<P> FetchRequest<P> {
     /// Maps each partition identifier with `resolve`.
-    pub fn resolve<Q>(self, resolve: impl Fn(P) -> Result<Q, Refusal>) -> FetchRequest<Q> {
+    pub fn resolve<Q>(self, mut resolve: impl FnMut(P) -> Result<Q, Refusal>) -> FetchRequest<Q> {
         let resolve = |fetch: Result<PartitionFetch<P>, Refusal>| {
             let fetch = fetch?;
             Ok(PartitionFetch {

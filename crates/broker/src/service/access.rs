@@ -1,57 +1,115 @@
-//! Authorization of operations on topics.
+//! Authorization: the checks that the services make before they act for a [`Caller`].
 //!
-//! There are currently only rules for internal topics: clients cannot change them, and only clients
-//! that understand their format can see them. Future user permissions belong here too. Access is
-//! checked by topic name before the topic is looked up, so that a refusal does not reveal whether
-//! the topic exists.
+//! A method named `authorize…` is for a right that the call needs. If the right is missing, it
+//! records that, and on a secure broker it fails. A method named `may…` is for leaving something
+//! out of a response, and records nothing.
+//!
+//! A right is checked by name before the resource is looked up, so that a refusal does not reveal
+//! whether the resource exists. The rules for internal topics hold on every broker and for every
+//! user: clients cannot change them, and only clients that understand their format can see them.
+
+mod quota;
+#[cfg(test)]
+pub(crate) mod tests;
 
 use std::sync::Arc;
 
 use tidelog_cluster::image::{ClusterImage, TopicImage};
-use tidelog_types::{ErrorCode, Refusal, TopicName};
+pub use tidelog_cluster::security::Operation;
+use tidelog_group::Subscription;
+use tidelog_types::{ErrorCode, GroupId, Refusal, TopicName, UserName};
 
-use super::Caller;
-
-/// An operation on a topic, named as in Kafka's ACLs.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Operation {
-    /// Read the topic's records.
-    Read,
-    /// Append records to the topic.
-    Write,
-    /// Create the topic.
-    Create,
-    /// Delete the topic.
-    Delete,
-    /// Change the topic's configs.
-    AlterConfigs,
-    /// Add partitions to the topic.
-    AddPartitions,
-    /// View the topic's partitions, offsets and configs.
-    Describe,
-}
+use super::authorizer::{RefusalKind, Right};
+use super::{Caller, Principal};
+use crate::config::SecurityMode;
 
 impl Caller {
-    /// Refuses an operation that the caller may not perform on `topic`. For an internal topic, the
-    /// error is INVALID_TOPIC_EXCEPTION.
+    /// Refuses an operation that the caller may not perform on `topic`, with
+    /// TOPIC_AUTHORIZATION_FAILED. For an internal topic, the error may be INVALID_TOPIC_EXCEPTION.
     pub fn authorize(&self, operation: Operation, topic: &TopicName) -> Result<(), Refusal> {
-        let what = match operation {
-            _ if !topic.is_internal() => return Ok(()),
-            Operation::Read | Operation::Describe if self.sees_internal_topics => return Ok(()),
-            Operation::Read | Operation::Describe => {
-                let text =
-                    format!("{topic} is not shown to Kafka's clients: ask for groups and their offsets");
-                return Err(Refusal::new(ErrorCode::UnknownTopicOrPartition, text));
+        self.check_internal(operation, topic)?;
+        if operation == Operation::Create && self.has(Right::Cluster(Operation::Create)) {
+            return Ok(());
+        }
+        self.require(Right::Topic(operation, topic.as_str()))
+    }
+
+    /// Like [`Self::authorize`], for a topic that the request identifies by its id. The refusal
+    /// names the topic only if the caller may describe it.
+    pub(super) fn authorize_by_id(&self, operation: Operation, topic: &TopicImage) -> Result<(), Refusal> {
+        self.authorize(operation, &topic.name).map_err(|refused| {
+            if self.may_know(&topic.name) {
+                return refused;
             }
-            Operation::Write => "produce to a topic of your own",
-            Operation::Create => "choose another name",
-            Operation::Delete | Operation::AlterConfigs | Operation::AddPartitions => {
-                "it is looked after without you"
-            }
-        };
-        tracing::debug!(caller = %self, ?operation, %topic, "refused: the topic is internal");
-        let text = format!("{topic} belongs to the cluster itself; {what}");
-        Err(Refusal::new(ErrorCode::InvalidTopicException, text))
+            let mut refused = Right::Topic(operation, "NAME").refusal(self.user());
+            refused.message = format!("the topic with id {}: {}", topic.id, refused.message);
+            refused
+        })
+    }
+
+    /// Refuses access to a group's offsets in `topic`. The rules for internal topics do not apply,
+    /// because offsets reveal no records.
+    pub(super) fn authorize_offsets(&self, operation: Operation, topic: &TopicName) -> Result<(), Refusal> {
+        self.require(Right::Topic(operation, topic.as_str()))
+    }
+
+    /// Refuses an operation on a group with GROUP_AUTHORIZATION_FAILED.
+    pub fn authorize_group(&self, operation: Operation, group: &GroupId) -> Result<(), Refusal> {
+        self.require(Right::Group(operation, group.as_str()))
+    }
+
+    /// Refuses an operation on the cluster with CLUSTER_AUTHORIZATION_FAILED.
+    pub fn authorize_cluster(&self, operation: Operation) -> Result<(), Refusal> {
+        self.require(Right::Cluster(operation))
+    }
+
+    /// Refuses a caller that is no user, with CLUSTER_AUTHORIZATION_FAILED. This is the check for
+    /// calls that need no rule.
+    pub fn authorize_any_user(&self) -> Result<(), Refusal> {
+        self.require(Right::Login)
+    }
+
+    /// Refuses a producer id to a caller that may write to no topic.
+    pub(super) fn authorize_producer_id(&self) -> Result<(), Refusal> {
+        self.require(Right::ProducerId)
+    }
+
+    /// Refuses a member that may not read its group, or may not describe every topic that its
+    /// subscription can cover.
+    pub fn authorize_member(&self, group: &GroupId, subscription: &Subscription) -> Result<(), Refusal> {
+        self.authorize_group(Operation::Read, group)?;
+        for topic in subscription.topics() {
+            self.require(Right::Topic(Operation::Describe, topic.as_str()))?;
+        }
+        let prefix = subscription.pattern_prefix();
+        prefix.map_or(Ok(()), |prefix| self.require(Right::Pattern(prefix)))
+    }
+
+    /// True if [`Self::authorize`] would succeed.
+    pub fn may(&self, operation: Operation, topic: &TopicName) -> bool {
+        self.check_internal(operation, topic).is_ok()
+            && (self.is_allowed(Right::Topic(operation, topic.as_str()))
+                || (operation == Operation::Create && self.may_on_cluster(Operation::Create)))
+    }
+
+    /// True if the rules let the caller learn this topic's name, even if it is an internal one.
+    pub fn may_know(&self, topic: &TopicName) -> bool {
+        self.is_allowed(Right::Topic(Operation::Describe, topic.as_str()))
+    }
+
+    /// True if [`Self::authorize_group`] would succeed.
+    pub fn may_on_group(&self, operation: Operation, group: &GroupId) -> bool {
+        self.is_allowed(Right::Group(operation, group.as_str()))
+    }
+
+    /// True if [`Self::authorize_cluster`] would succeed.
+    pub fn may_on_cluster(&self, operation: Operation) -> bool {
+        self.is_allowed(Right::Cluster(operation))
+    }
+
+    /// True if the caller may describe the cluster.
+    pub fn may_describe_cluster(&self) -> bool {
+        self.may_on_cluster(Operation::Describe)
     }
 
     /// Returns the topics that the caller may see, sorted by name, starting after `after`.
@@ -61,38 +119,71 @@ impl Caller {
         after: Option<&TopicName>,
     ) -> impl Iterator<Item = &'a Arc<TopicImage>> {
         let topics = image.topics_by_name(after);
-        topics.filter(|topic| self.authorize(Operation::Describe, &topic.name).is_ok())
+        topics.filter(|topic| self.may(Operation::Describe, &topic.name))
     }
-}
 
-#[cfg(test)]
-mod tests {
-    use super::*;
+    /// True if a missing right makes this caller's calls fail.
+    pub(super) fn is_restricted(&self) -> bool {
+        let authorizer = self.listener.authorizer.as_ref();
+        self.principal != Principal::Broker
+            && authorizer.is_none_or(|authorizer| authorizer.settings.mode == SecurityMode::Secure)
+    }
 
-    #[test]
-    fn internal_topics_are_read_only() {
-        let all = [
-            Operation::Read,
-            Operation::Describe,
-            Operation::Write,
-            Operation::Create,
-            Operation::Delete,
-            Operation::AlterConfigs,
-            Operation::AddPartitions,
-        ];
-        let (ours, theirs) = ("orders".parse().unwrap(), TopicName::consumer_offsets());
-        let caller = Caller::test();
-        let may = |topic| all.map(|operation| caller.authorize(operation, topic).is_ok());
-        assert_eq!(may(&ours), [true; 7]);
-        assert_eq!(may(&theirs), [true, true, false, false, false, false, false]);
-        let refused = caller.authorize(Operation::Write, &theirs).unwrap_err();
-        assert_eq!(refused.code, ErrorCode::InvalidTopicException);
-        let of_kafka = Caller {
-            sees_internal_topics: false,
-            ..caller
+    fn user(&self) -> Option<&UserName> {
+        match &self.principal {
+            Principal::User(user) => Some(user),
+            Principal::Anonymous | Principal::Broker => None,
+        }
+    }
+
+    /// True if the caller has a right. Without an authorizer, only brokers have any.
+    fn has(&self, right: Right<&str>) -> bool {
+        self.principal == Principal::Broker
+            || self.listener.authorizer.as_ref().is_some_and(|authorizer| {
+                authorizer.settings.mode == SecurityMode::Open
+                    || authorizer.grants(self.user(), self.address, right)
+            })
+    }
+
+    fn is_allowed(&self, right: Right<&str>) -> bool {
+        !self.is_restricted() || self.has(right)
+    }
+
+    fn require(&self, right: Right<&str>) -> Result<(), Refusal> {
+        if self.has(right) {
+            return Ok(());
+        }
+        if let Some(authorizer) = &self.listener.authorizer {
+            authorizer.record(RefusalKind {
+                user: self.user().cloned(),
+                address: self.address,
+                client_id: Arc::clone(&self.client_id),
+                right: right.owned(),
+            });
+        }
+        if self.is_restricted() {
+            return Err(right.refusal(self.user()));
+        }
+        Ok(())
+    }
+
+    /// Refuses an operation that no client may perform on an internal topic.
+    pub(super) fn check_internal(&self, operation: Operation, topic: &TopicName) -> Result<(), Refusal> {
+        use Operation::{AlterConfigs, Create, Describe, DescribeConfigs, Read, Write};
+        let what = match operation {
+            _ if !topic.is_internal() => return Ok(()),
+            Read | Describe | DescribeConfigs if self.sees_internal_topics => return Ok(()),
+            Read | Describe | DescribeConfigs | AlterConfigs if !self.sees_internal_topics => {
+                let text =
+                    format!("{topic} is not shown to Kafka's clients: ask for groups and their offsets");
+                return Err(Refusal::new(ErrorCode::UnknownTopicOrPartition, text));
+            }
+            Write => "produce to a topic of your own",
+            Create => "choose another name",
+            _ => "it is looked after without you",
         };
-        let refused = of_kafka.authorize(Operation::Read, &theirs).unwrap_err();
-        assert_eq!(refused.code, ErrorCode::UnknownTopicOrPartition);
-        assert_eq!(of_kafka.authorize(Operation::Read, &ours), Ok(()));
+        tracing::debug!(caller = %self, ?operation, %topic, "refused: the topic is internal");
+        let text = format!("{topic} belongs to the cluster itself; {what}");
+        Err(Refusal::new(ErrorCode::InvalidTopicException, text))
     }
 }

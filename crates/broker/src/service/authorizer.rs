@@ -1,18 +1,41 @@
-//! The state that decides what a caller may do.
+//! The state that decides what a caller may do, and how fast.
+//!
+//! - `right`: a right that a call needs, and the sentence that refuses it
+//! - `refusals`: the list and the log of refused calls
+//! - `bucket`, `buckets`: the use of quotas
 
+mod bucket;
+mod buckets;
+mod refusals;
+mod right;
+
+use std::net::IpAddr;
 use std::sync::Arc;
 
+use parking_lot::Mutex;
 use tidelog_cluster::image::ClusterImage;
+use tidelog_types::UserName;
+use tidelog_types::mutant::{self, Mutant};
 use tokio::sync::watch;
 
-use crate::config::SecuritySettings;
+use crate::config::{SecurityMode, SecuritySettings};
 use crate::metrics::Metrics;
+
+pub(super) use bucket::BURST;
+use buckets::Buckets;
+pub use buckets::Direction;
+pub(super) use refusals::RefusalKind;
+use refusals::Refusals;
+pub use refusals::{MAX_REFUSALS, RefusedCall};
+pub(super) use right::Right;
 
 /// One broker's security settings, and its view of the users and rules.
 pub struct Authorizer {
     pub settings: SecuritySettings,
     pub images: watch::Receiver<Arc<ClusterImage>>,
     pub metrics: Arc<Metrics>,
+    refusals: Mutex<Refusals>,
+    pub(super) buckets: Buckets,
 }
 
 impl Authorizer {
@@ -26,12 +49,74 @@ impl Authorizer {
             settings,
             images,
             metrics,
+            refusals: Mutex::default(),
+            buckets: Buckets::default(),
         })
+    }
+
+    /// Returns the kinds of calls that this broker refused, or would have refused if it were
+    /// secure, newest first. At most [`MAX_REFUSALS`] are kept. A kind is left out while a rule
+    /// gives the right that it lacked.
+    pub fn refusals(&self) -> Vec<RefusedCall> {
+        let mut refusals = self.refusals.lock().newest_first();
+        refusals.retain(|(kind, _)| !self.grants(kind.user.as_ref(), kind.address, kind.right.borrowed()));
+        refusals
+            .into_iter()
+            .map(|(kind, tally)| RefusedCall::new(kind, tally))
+            .collect()
+    }
+
+    /// True if a secure broker gives this right to `user`, which is `None` for an anonymous caller.
+    pub(super) fn grants(
+        &self,
+        user: Option<&UserName>,
+        address: Option<IpAddr>,
+        right: Right<&str>,
+    ) -> bool {
+        let Some(user) = user else {
+            return false;
+        };
+        if self.settings.super_users.contains(user) || mutant::is_on(Mutant::AllowByDefault) {
+            return true;
+        }
+        let security = &self.images.borrow().security;
+        // A rule for all users does not cover a user that was deleted.
+        security.user(user).is_some() && right.is_granted(security, user, address)
+    }
+
+    /// Counts, lists and logs a call that lacks a right.
+    pub(super) fn record(&self, kind: RefusalKind) {
+        self.metrics.denials.inc();
+        let (address, client_id) = (kind.address, Arc::clone(&kind.client_id));
+        let line = self.refusals.lock().record(kind);
+        let Some((sentence, count)) = line else {
+            return;
+        };
+        let address = address.map(tracing::field::display);
+        if self.settings.mode == SecurityMode::Secure {
+            tracing::warn!(count, address, ?client_id, "refused: {sentence}");
+        } else {
+            tracing::info!(
+                count,
+                address,
+                ?client_id,
+                "a secure broker would refuse: {sentence}"
+            );
+        }
     }
 }
 
 impl std::fmt::Debug for Authorizer {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Authorizer").finish_non_exhaustive()
+    }
+}
+
+#[cfg(test)]
+impl Authorizer {
+    /// Creates the authorizer of an open broker, for tests.
+    pub(crate) fn open() -> Arc<Self> {
+        let (_, images) = watch::channel(Arc::default());
+        Self::new(SecuritySettings::default(), images, Arc::default())
     }
 }

@@ -51,7 +51,7 @@ pub enum Principal {
 #[derive(Debug, Clone)]
 pub struct Listener {
     name: Arc<str>,
-    /// `None` for calls from brokers, which need no rights.
+    /// `None` for the peer listener. There, brokers have every right and other callers have none.
     pub authorizer: Option<Arc<Authorizer>>,
 }
 
@@ -81,10 +81,10 @@ impl fmt::Display for Caller {
 }
 
 impl Listener {
-    /// Refers to the listener with this name.
-    pub fn new(name: &str) -> Self {
+    /// Refers to the peer listener.
+    pub fn for_brokers() -> Self {
         Self {
-            name: name.into(),
+            name: "peer".into(),
             authorizer: None,
         }
     }
@@ -112,7 +112,7 @@ impl Caller {
     /// A client of the listener `default`, for tests.
     pub(crate) fn test() -> Self {
         Self {
-            listener: Listener::new("default"),
+            listener: Listener::for_clients("default", &Authorizer::open()),
             principal: Principal::Anonymous,
             sees_internal_topics: true,
             client_id: "test".into(),

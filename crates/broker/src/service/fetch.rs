@@ -4,9 +4,11 @@ use std::time::Duration;
 
 use tidelog_record::Record;
 use tidelog_types::limits::{MAX_FETCH_BYTES, MAX_FETCH_WAIT_MS};
+use tidelog_types::mutant::{self, Mutant};
 use tidelog_types::{Offset, PartitionIndex, Refusal};
 
 use super::access::Operation;
+use super::authorizer::Direction;
 use super::log::LogService;
 use super::{Caller, TopicRef, plain};
 use crate::partition::{FetchRequest, FetchResponse, PartitionData};
@@ -18,17 +20,42 @@ pub const MAX_WAIT: Duration = Duration::from_millis(MAX_FETCH_WAIT_MS as u64);
 pub type PartitionRef = (TopicRef, PartitionIndex);
 
 impl LogService {
-    /// Authorizes the caller, caps the request's limits, and reads. Dropping the future ends the
-    /// wait.
-    pub async fn fetch(&self, caller: &Caller, request: FetchRequest<PartitionRef>) -> FetchResponse {
-        let mut request =
-            request.resolve(|(topic, index)| Ok(self.resolve(caller, Operation::Read, &topic, index)?.id));
+    /// Authorizes the caller, applies its quota, caps the request's limits, and reads. Dropping the
+    /// future ends the wait.
+    pub async fn fetch(&self, caller: &Caller, mut request: FetchRequest<PartitionRef>) -> FetchResponse {
+        let meter = caller.meter(Direction::Fetch);
+        if let Some(meter) = &meter {
+            meter.admit_fetch(&mut request).await;
+        }
+        let checks_again = caller.is_restricted() && !mutant::is_on(Mutant::JudgeFetchOnce);
+        let mut topics = Vec::new();
+        let mut request = request.resolve(|(topic, index)| {
+            let target = self.resolve(caller, Operation::Read, &topic, index)?;
+            if checks_again {
+                topics.push((topic, target.topic));
+            }
+            Ok(target.id)
+        });
+        let resolved = request.partitions.iter().map(Result::is_ok);
+        let resolved: Vec<_> = if checks_again {
+            resolved.collect()
+        } else {
+            Vec::new()
+        };
         request.max_wait = request.max_wait.min(MAX_WAIT);
         request.max_bytes = limited(request.max_bytes);
         for fetch in request.partitions.iter_mut().flatten() {
             fetch.max_bytes = limited(fetch.max_bytes);
         }
-        let response = self.shared.replicas.fetch(request).await;
+        let mut response = self.shared.replicas.fetch(request).await;
+        // The right may have been taken away while the fetch waited.
+        let results = response.partitions.iter_mut().zip(resolved);
+        let results = results.filter_map(|(result, was_resolved)| was_resolved.then_some(result));
+        for (result, (topic, found)) in results.zip(topics) {
+            if let Err(refused) = topic.authorize_again(&found, caller, Operation::Read) {
+                *result = Err(refused);
+            }
+        }
         let bytes: usize = response
             .partitions
             .iter()
@@ -36,6 +63,9 @@ impl LogService {
             .map(PartitionData::size_bytes)
             .sum();
         self.shared.metrics.fetched_bytes.inc_by(bytes as u64);
+        if let Some(meter) = meter {
+            meter.charge(bytes);
+        }
         response
     }
 

@@ -3,6 +3,8 @@
 //! A group is served by its coordinator, the leader of one partition of `__consumer_offsets`. Any
 //! other broker responds with NOT_COORDINATOR and names the coordinator.
 
+mod rights;
+
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,9 +23,12 @@ use tidelog_types::{
     coordinator_partition,
 };
 
+use super::access::Operation;
 use super::{Caller, TopicRef};
 use crate::coordinator::{ReplicaLog, StateLog};
 use crate::group::{Groups, MemberStream, PendingReply};
+
+pub use rights::known_partitions;
 
 /// Maximum time that a commit or deletion waits for replication.
 pub const MAX_REPLICATION_WAIT: Duration = Duration::from_secs(10);
@@ -59,6 +64,16 @@ pub struct GroupOffsets {
     /// Partitions that the group must read from the log start, whatever its reset policy. They were
     /// added after the group was created, and have no committed offset yet.
     pub from_log_start: BTreeSet<TopicIdPartition>,
+    /// The requested topics that the caller may not describe.
+    pub refused_topics: Vec<(TopicName, Refusal)>,
+}
+
+/// A change of committed offsets that was queued at its coordinator.
+pub struct PendingCommit {
+    /// `None` if every partition was refused for a missing right.
+    reply: Option<PendingReply>,
+    /// The partitions that were refused for a missing right.
+    failures: Vec<CommitFailure>,
 }
 
 impl GroupOffsets {
@@ -125,6 +140,7 @@ impl<L: StateLog> GroupService<L> {
     /// Returns a group's coordinator and its leader epoch.
     pub fn coordinator(&self, caller: &Caller, group: &GroupId) -> Result<(BrokerId, LeaderEpoch), Refusal> {
         tracing::trace!(%caller, %group, "asks for its coordinator");
+        caller.authorize_group(Operation::Describe, group)?;
         self.leader(group).ok_or_else(|| {
             let message = format!("group {group} has no coordinator at this moment: ask again");
             Refusal::new(ErrorCode::CoordinatorNotAvailable, message)
@@ -161,8 +177,16 @@ impl<L: StateLog> GroupService<L> {
         .await
     }
 
-    /// Handles a polling member's later heartbeats.
-    pub async fn poll(&self, stream: StreamId, poll: Poll) -> Result<PollResponse, Refusal> {
+    /// Handles a polling member's later heartbeats. `subscription` is the member's current one,
+    /// whether or not `poll` changes it.
+    pub async fn poll(
+        &self,
+        caller: &Caller,
+        stream: StreamId,
+        subscription: &Subscription,
+        poll: Poll,
+    ) -> Result<PollResponse, Refusal> {
+        caller.authorize_member(&poll.group, subscription)?;
         let (group, poll) = (poll.group.clone(), Box::new(poll));
         self.poll_reply(&group, |request| Command::Poll {
             request,
@@ -186,6 +210,7 @@ impl<L: StateLog> GroupService<L> {
         keep_instance: bool,
     ) -> Result<(), Refusal> {
         tracing::trace!(%caller, %group, %member, "removes a member");
+        caller.authorize_group(Operation::Read, group)?;
         let command = |request| Command::Remove {
             request,
             group: group.clone(),
@@ -238,6 +263,7 @@ impl<L: StateLog> GroupService<L> {
     }
 
     fn checked(&self, caller: &Caller, request: JoinRequest) -> Result<Join, Refusal> {
+        caller.authorize_member(&request.group, &request.subscription)?;
         check_printable("group", request.group.as_str())?;
         if let Some(member) = &request.member {
             check_printable("member", member.as_str())?;
@@ -268,6 +294,7 @@ impl<L: StateLog> GroupService<L> {
         classic: ClassicRequest,
     ) -> Result<ClassicResponse, Refusal> {
         tracing::trace!(%caller, %group, "asks as a member of a classic group");
+        caller.authorize_group(Operation::Read, group)?;
         check_printable("group", group.as_str())?;
         if let ClassicRequest::Join(join) = &classic {
             let instance = join.instance_id.as_ref().map_or("", InstanceId::as_str);
@@ -297,9 +324,10 @@ impl<L: StateLog> GroupService<L> {
         group: &GroupId,
         member: AsMember,
         instance_id: Option<InstanceId>,
-        offsets: Vec<OffsetToCommit>,
-    ) -> Result<PendingReply, Refusal> {
+        mut offsets: Vec<OffsetToCommit>,
+    ) -> Result<PendingCommit, Refusal> {
         tracing::trace!(%caller, %group, offsets = offsets.len(), "commits");
+        caller.authorize_group(Operation::Read, group)?;
         check_printable("group", group.as_str())?;
         if offsets.len() > limits::MAX_OFFSETS_PER_COMMIT {
             return Err(too_many(
@@ -308,6 +336,8 @@ impl<L: StateLog> GroupService<L> {
                 limits::MAX_OFFSETS_PER_COMMIT,
             ));
         }
+        let failures = rights::take_unreadable(caller, &mut offsets, |one| (&one.topic, one.partition));
+        let is_empty = offsets.is_empty();
         let command = |request| Command::Commit {
             request,
             group: group.clone(),
@@ -315,7 +345,26 @@ impl<L: StateLog> GroupService<L> {
             instance_id,
             offsets,
         };
-        self.redirecting(group, self.groups.request(group, command)).await
+        self.queue(group, command, is_empty, failures).await
+    }
+
+    /// Queues a change of offsets, unless it `is_empty` because all its partitions are `failures`.
+    async fn queue(
+        &self,
+        group: &GroupId,
+        command: impl FnOnce(RequestId) -> Command,
+        is_empty: bool,
+        failures: Vec<CommitFailure>,
+    ) -> Result<PendingCommit, Refusal> {
+        let reply = if is_empty && !failures.is_empty() {
+            None
+        } else {
+            Some(
+                self.redirecting(group, self.groups.request(group, command))
+                    .await?,
+            )
+        };
+        Ok(PendingCommit { reply, failures })
     }
 
     /// Waits until a commit is replicated, and returns the refused partitions. After `within` it
@@ -323,20 +372,26 @@ impl<L: StateLog> GroupService<L> {
     pub async fn committed(
         &self,
         group: &GroupId,
-        commit: PendingReply,
+        commit: PendingCommit,
         within: Duration,
     ) -> Result<Vec<CommitFailure>, Refusal> {
-        self.redirecting(group, async {
-            match commit.wait_for(within.min(MAX_REPLICATION_WAIT)).await? {
+        let PendingCommit { reply, mut failures } = commit;
+        let Some(reply) = reply else {
+            return Ok(failures);
+        };
+        let committed = self.redirecting(group, async {
+            match reply.wait_for(within.min(MAX_REPLICATION_WAIT)).await? {
                 Reply::Committed(result) => result,
                 other => unreachable!("{other:?} for a commit"),
             }
-        })
-        .await
+        });
+        failures.extend(committed.await?);
+        Ok(failures)
     }
 
     /// Returns the committed offsets of the `wanted` partitions, or of all partitions if it is
     /// `None`. A request from a member is subject to the same fencing checks as a commit.
+    /// Topics that the caller may not describe are left out.
     pub async fn offsets(
         &self,
         caller: &Caller,
@@ -345,38 +400,64 @@ impl<L: StateLog> GroupService<L> {
         wanted: Option<Vec<NamedPartitions>>,
     ) -> Result<GroupOffsets, Refusal> {
         tracing::trace!(%caller, %group, "asks for committed offsets");
+        caller.authorize_group(Operation::Describe, &group)?;
+        let named = wanted.iter().flatten().map(|named| &named.topic);
+        let refused_topics = rights::undescribable(caller, named);
         let wanted = wanted.map(|wanted| self.resolve(&wanted)).transpose()?;
         let read = self.groups.read(&group, move |coordinator, group| {
             Ok(GroupOffsets {
                 committed: coordinator.offsets(group, member.as_ref(), wanted.as_deref())?,
                 from_log_start: coordinator.newer_than(group, wanted.as_deref().unwrap_or_default()),
+                refused_topics,
             })
         });
-        self.redirecting(&group, read).await
+        let mut offsets = self.redirecting(&group, read).await?;
+        offsets
+            .committed
+            .retain(|found| caller.may_know(&found.partition.topic));
+        offsets.from_log_start = known_partitions(caller, &self.topics(), &offsets.from_log_start);
+        Ok(offsets)
     }
 
     /// Lists this broker's groups with ids after `after`, sorted by id, and reports whether there
-    /// are more. `size` defaults to, and is capped at, [`MAX_PAGE_SIZE`].
+    /// are more. `size` defaults to, and is capped at, [`MAX_PAGE_SIZE`]. Groups that the caller
+    /// may not describe are left out.
     pub async fn list(
         &self,
         caller: &Caller,
-        after: Option<GroupId>,
+        mut after: Option<GroupId>,
         size: Option<usize>,
     ) -> Result<(Vec<GroupSummary>, bool), Refusal> {
         tracing::trace!(%caller, "lists groups");
+        caller.authorize_any_user()?;
         let max = MAX_PAGE_SIZE as usize;
         let size = size.map_or(max, |size| size.min(max));
-        let mut groups = self.groups.list(after, size + 1).await?;
+        // A restricted caller may see few of the groups, so read many at a time.
+        let step = if caller.is_restricted() { max } else { size } + 1;
+        let mut groups = Vec::new();
+        while groups.len() <= size {
+            let read = self.groups.list(after, step).await?;
+            let is_last = read.len() < step;
+            after = read.last().map(|summary| summary.group.clone());
+            let read = read.into_iter();
+            groups.extend(read.filter(|summary| caller.may_on_group(Operation::Describe, &summary.group)));
+            if is_last {
+                break;
+            }
+        }
         let more = groups.len() > size;
         groups.truncate(size);
         Ok((groups, more))
     }
 
-    /// Returns a group's full description.
+    /// Returns a group's description, without the topics that the caller may not describe.
     pub async fn describe(&self, caller: &Caller, group: &GroupId) -> Result<GroupDescription, Refusal> {
         tracing::trace!(%caller, %group, "describes a group");
-        self.redirecting(group, self.groups.read(group, Coordinator::describe))
-            .await
+        caller.authorize_group(Operation::Describe, group)?;
+        let read = self.groups.read(group, Coordinator::describe);
+        let mut description = self.redirecting(group, read).await?;
+        rights::hide_topics(caller, &self.topics(), &mut description);
+        Ok(description)
     }
 
     /// Deletes the committed offsets of topics that no member reads. Like a commit, it waits for
@@ -385,17 +466,18 @@ impl<L: StateLog> GroupService<L> {
         &self,
         caller: &Caller,
         group: &GroupId,
-        partitions: Vec<(TopicName, PartitionIndex)>,
+        mut partitions: Vec<(TopicName, PartitionIndex)>,
         within: Duration,
     ) -> Result<Vec<CommitFailure>, Refusal> {
+        caller.authorize_group(Operation::Delete, group)?;
+        let failures = rights::take_unreadable(caller, &mut partitions, |(topic, index)| (topic, *index));
+        let is_empty = partitions.is_empty();
         let command = |request| Command::DeleteOffsets {
             request,
             group: group.clone(),
             partitions,
         };
-        let pending = self
-            .redirecting(group, self.groups.request(group, command))
-            .await?;
+        let pending = self.queue(group, command, is_empty, failures).await?;
         let failures = self.committed(group, pending, within).await?;
         tracing::info!(%caller, %group, "offsets of the group deleted");
         Ok(failures)
@@ -403,6 +485,7 @@ impl<L: StateLog> GroupService<L> {
 
     /// Deletes an empty group and its offsets. Like a commit, it waits for replication.
     pub async fn delete(&self, caller: &Caller, group: &GroupId, within: Duration) -> Result<(), Refusal> {
+        caller.authorize_group(Operation::Delete, group)?;
         let command = |request| Command::Delete {
             request,
             group: group.clone(),

@@ -29,6 +29,7 @@ impl LogService {
         current: Option<ProducerIdentity>,
         within: Duration,
     ) -> Result<ProducerIdentity, Refusal> {
+        caller.authorize_producer_id()?;
         let shared = &self.shared;
         if let Some(current) = current
             && let Some(raised) = raised(current, shared.metadata.image().next_producer_id.0)?

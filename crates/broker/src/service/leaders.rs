@@ -155,7 +155,7 @@ impl Leaders {
                 .await;
         }
         let this_broker = Caller {
-            listener: Listener::new("peer"),
+            listener: Listener::for_brokers(),
             principal: Principal::Broker,
             sees_internal_topics: true,
             client_id: "".into(),

@@ -54,21 +54,23 @@ impl LogService {
         self.shared.metadata.image()
     }
 
-    /// Returns the log size of each replica on this broker's disk, in bytes.
-    pub fn sizes_here(&self, caller: &Caller) -> BTreeMap<TopicPartition, u64> {
+    /// Returns the log size of each replica on this broker's disk, in bytes. Topics that the
+    /// caller may not describe are left out.
+    pub fn sizes_here(&self, caller: &Caller) -> Result<BTreeMap<TopicPartition, u64>, Refusal> {
+        caller.authorize_cluster(Operation::Describe)?;
         let image = self.shared.metadata.image();
         let partitions = self.shared.replicas.partitions().into_iter();
         let sizes = partitions.filter_map(|partition| {
             let id = partition.id();
             let topic = &image.topic(id.topic_id)?.name;
-            caller.authorize(Operation::Describe, topic).ok()?;
+            caller.may(Operation::Describe, topic).then_some(())?;
             let named = TopicPartition {
                 topic: topic.clone(),
                 partition: id.partition,
             };
             Some((named, partition.size_bytes()))
         });
-        sizes.collect()
+        Ok(sizes.collect())
     }
 
     /// Resolves a partition and authorizes the operation on its topic. If another broker leads it,

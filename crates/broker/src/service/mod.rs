@@ -10,7 +10,7 @@
 //! entry.
 //!
 //! - [`caller`]: the caller's identity
-//! - `access`, [`authorizer`]: authorization
+//! - [`access`], [`authorizer`]: rights and quotas
 //! - [`topic_ref`]: a request's reference to a topic, by name or id
 //! - [`log`]: record operations, implemented in [`produce`], [`fetch`], [`offsets`],
 //!   [`delete_records`] and [`init_producer`]

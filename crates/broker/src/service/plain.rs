@@ -19,6 +19,23 @@ pub struct PlainRecords {
     pub producer: Option<ProducerStamp>,
 }
 
+impl PlainRecords {
+    /// Returns the approximate size of the batch that these records make.
+    pub(super) fn size_bytes(&self) -> usize {
+        /// Smallest size of the lengths and deltas around a record in a batch.
+        const RECORD_OVERHEAD_BYTES: usize = 7;
+        /// Smallest size of the lengths around a header.
+        const HEADER_OVERHEAD_BYTES: usize = 2;
+        let len = |bytes: &Option<Bytes>| bytes.as_ref().map_or(0, Bytes::len);
+        let records = self.records.iter().map(|record| {
+            let headers = record.headers.iter();
+            let headers = headers.map(|(key, value)| HEADER_OVERHEAD_BYTES + key.len() + len(value));
+            RECORD_OVERHEAD_BYTES + len(&record.key) + len(&record.value) + headers.sum::<usize>()
+        });
+        tidelog_record::HEADER_BYTES + records.sum::<usize>()
+    }
+}
+
 /// One record to append.
 #[derive(Debug, Clone, Default)]
 pub struct PlainRecord {

@@ -11,6 +11,7 @@ use tidelog_replica::IfForgotten;
 use tidelog_types::{LeaderEpoch, PartitionIndex, Refusal, Sequence};
 
 use super::access::Operation;
+use super::authorizer::Direction;
 use super::log::{LogService, Target};
 use super::plain::{self, PlainRecords};
 use super::{Caller, DecodeResult, TopicRef};
@@ -29,6 +30,9 @@ pub struct ProduceRequest {
     pub timeout: Option<Duration>,
     /// Each partition's batch is appended or refused independently.
     pub partitions: Vec<DecodeResult<PartitionProduce>>,
+    /// True if a group member's heartbeats or commits may be queued behind this request. A quota
+    /// then avoids delaying it.
+    pub delays_members: bool,
 }
 
 /// One partition's batch.
@@ -53,6 +57,16 @@ pub enum ProduceData {
     Records(PlainRecords),
 }
 
+impl ProduceData {
+    /// Returns the size that counts against a quota.
+    fn size_bytes(&self) -> usize {
+        match self {
+            Self::Batch(bytes) => bytes.len(),
+            Self::Records(records) => records.size_bytes(),
+        }
+    }
+}
+
 /// A request whose batches have been appended or refused. Dropping it does not undo the appends.
 #[must_use = "the batches are acknowledged only by what this is answered with"]
 pub struct PendingProduce {
@@ -68,10 +82,15 @@ struct PendingPartition {
 }
 
 impl LogService {
-    /// Validates and appends a request's batches, waiting only for buffer space. Once this returns,
-    /// the batches of later requests are appended after these. Call
-    /// [`PendingProduce::acknowledged`] to wait for the results.
+    /// Validates and appends a request's batches, waiting only for the caller's quota and for
+    /// buffer space. Once this returns, the batches of later requests are appended after these.
+    /// Call [`PendingProduce::acknowledged`] to wait for the results.
     pub async fn append(&self, caller: &Caller, request: ProduceRequest) -> PendingProduce {
+        if let Some(meter) = caller.meter(Direction::Produce) {
+            let batches = request.partitions.iter().flatten();
+            let bytes = batches.map(|produce| produce.data.size_bytes()).sum();
+            meter.admit_produce(bytes, request.delays_members).await;
+        }
         let began = Instant::now();
         let acks = request.acks;
         let mut partitions = Vec::with_capacity(request.partitions.len());

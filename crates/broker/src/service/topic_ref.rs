@@ -35,11 +35,55 @@ impl TopicRef {
         caller: &Caller,
         operation: Operation,
     ) -> Result<Arc<TopicImage>, Refusal> {
+        self.find(
+            image,
+            |name| caller.authorize(operation, name),
+            |found| caller.authorize_by_id(operation, found),
+        )
+    }
+
+    /// Finds the topic for a caller whose right on the cluster covers all topics.
+    pub fn find_for_operator(
+        &self,
+        image: &ClusterImage,
+        caller: &Caller,
+    ) -> Result<Arc<TopicImage>, Refusal> {
+        let check = |name: &TopicName| caller.check_internal(Operation::Describe, name);
+        self.find(image, check, |found| check(&found.name))
+    }
+
+    /// Finds the topic if it exists and the caller may describe it. Records no refusal.
+    pub fn find_visible(&self, image: &ClusterImage, caller: &Caller) -> Option<Arc<TopicImage>> {
+        let found = self.find_for_operator(image, caller).ok();
+        found.filter(|found| caller.may_know(&found.name))
+    }
+
+    /// Authorizes the operation on `found`, the topic that this reference resolved to earlier.
+    pub(super) fn authorize_again(
+        &self,
+        found: &TopicImage,
+        caller: &Caller,
+        operation: Operation,
+    ) -> Result<(), Refusal> {
+        match self {
+            Self::Named { .. } => caller.authorize(operation, &found.name),
+            Self::Id(_) => caller.authorize_by_id(operation, found),
+        }
+    }
+
+    /// Finds the topic. Calls `check_name` before a lookup by name, and `check_found` after a
+    /// lookup by id.
+    fn find(
+        &self,
+        image: &ClusterImage,
+        check_name: impl FnOnce(&TopicName) -> Result<(), Refusal>,
+        check_found: impl FnOnce(&TopicImage) -> Result<(), Refusal>,
+    ) -> Result<Arc<TopicImage>, Refusal> {
         match self {
             Self::Named { name, id } => {
                 let parsed = name.parse::<TopicName>().ok();
                 if let Some(parsed) = &parsed {
-                    caller.authorize(operation, parsed)?;
+                    check_name(parsed)?;
                 }
                 let found = parsed.and_then(|parsed| image.topic_by_name(&parsed));
                 check_topic_id(self, *id, found.map(|topic| topic.id))?;
@@ -52,7 +96,7 @@ impl TopicRef {
                     );
                     Refusal::new(ErrorCode::UnknownTopicId, text)
                 })?;
-                caller.authorize(operation, &found.name)?;
+                check_found(found)?;
                 Ok(Arc::clone(found))
             }
         }
@@ -66,6 +110,13 @@ impl TopicRef {
         caller: &Caller,
         operation: Operation,
     ) -> Result<Arc<TopicImage>, Refusal> {
+        // No internal topic is ever deleted, so the lookup fails for such a name.
+        if let Self::Named { name, id: None } = self
+            && let Ok(name) = name.parse::<TopicName>()
+            && !name.is_internal()
+        {
+            caller.authorize(operation, &name)?;
+        }
         let found = match self {
             Self::Id(id) | Self::Named { id: Some(id), .. } => image.deleted_topic(*id),
             Self::Named { name, id: None } => {
@@ -86,7 +137,9 @@ impl TopicRef {
             );
             return Err(Refusal::new(ErrorCode::UnknownTopicOrPartition, text));
         };
-        caller.authorize(operation, &topic.name)?;
+        if !matches!(self, Self::Named { id: None, .. }) {
+            caller.authorize_by_id(operation, topic)?;
+        }
         Ok(Arc::clone(topic))
     }
 }

@@ -191,6 +191,7 @@ impl TopicService {
         caller: &Caller,
         within: Duration,
     ) -> Result<(FeatureLevel, MetadataIndex), Refusal> {
+        caller.authorize_cluster(Operation::Alter)?;
         let level = FeatureLevel::NEWEST;
         let outcome = self.change(proposal::raise_feature_level(level), within).await?;
         outcome.result?;
@@ -205,15 +206,26 @@ impl TopicService {
         caller: &Caller,
         within: Duration,
     ) -> Result<Arc<ClusterImage>, Refusal> {
+        caller.authorize_cluster(Operation::Alter)?;
         let outcome = self.change(proposal::elect_preferred_leaders(), within).await?;
         let moved = outcome.result?;
         tracing::info!(%caller, moved, "leaderships went back to the preferred leaders");
         self.image_at(outcome.index).await
     }
 
-    /// Returns a topic's metadata.
+    /// Returns a topic's metadata. Its configs are for callers with DESCRIBE_CONFIGS only.
     pub fn describe(&self, caller: &Caller, topic: &TopicRef) -> Result<Arc<TopicImage>, Refusal> {
         topic.find_authorized(&self.metadata.image(), caller, Operation::Describe)
+    }
+
+    /// Returns a topic's metadata, and authorizes an operation on its configs.
+    pub fn with_configs(
+        &self,
+        caller: &Caller,
+        topic: &TopicRef,
+        operation: Operation,
+    ) -> Result<Arc<TopicImage>, Refusal> {
+        topic.find_authorized(&self.metadata.image(), caller, operation)
     }
 
     /// Returns the log bounds of a topic's partitions, by index. An entry is `None` if it is

@@ -4,7 +4,7 @@
 use std::pin::Pin;
 
 use futures::{Stream, StreamExt as _};
-use tidelog_group::{AssignmentVersion, Command, Effect, MemberEpoch};
+use tidelog_group::{AssignmentVersion, Command, Effect, MemberEpoch, Subscription};
 use tidelog_proto::v1;
 use tidelog_proto::v1::session_event::Event;
 use tidelog_types::{ErrorCode, GroupId, Refusal};
@@ -19,7 +19,7 @@ use crate::coordinator::StateLog;
 use crate::group::MemberStream;
 use crate::grpc::refusals::refusal;
 use crate::service::Caller;
-use crate::service::groups::GroupService;
+use crate::service::groups::{GroupService, known_partitions};
 
 /// Stream of events sent to a member.
 pub(super) type Events = Pin<Box<dyn Stream<Item = Result<v1::SessionEvent, Status>> + Send>>;
@@ -54,6 +54,7 @@ impl<L: StateLog> Member<L> {
     pub(super) fn serve(
         self,
         mut stream: MemberStream,
+        subscription: Subscription,
         requests: Streaming<v1::SessionRequest>,
         tasks: &TaskTracker,
     ) -> Events {
@@ -66,7 +67,7 @@ impl<L: StateLog> Member<L> {
         let member = self.clone();
         tasks.spawn(async move {
             let why = over
-                .run_until_cancelled(member.forward_requests(&stream, requests))
+                .run_until_cancelled(member.forward_requests(&stream, subscription, requests))
                 .await;
             if let Some(Err(error)) = why {
                 // This is the only message on the channel, so the send fails only if the client is
@@ -83,14 +84,19 @@ impl<L: StateLog> Member<L> {
     }
 
     /// Forwards the member's messages until its stream or its coordinator is gone. An error means
-    /// that the member sent an invalid request.
+    /// that the member sent an invalid request, or has lost a right.
     async fn forward_requests(
         &self,
         stream: &MemberStream,
+        mut subscription: Subscription,
         mut requests: Streaming<v1::SessionRequest>,
     ) -> Result<(), Refusal> {
         use v1::session_request::Request as MemberRequest;
         while let Ok(Some(message)) = requests.message().await {
+            if let Some(MemberRequest::Subscribe(subscribe)) = &message.request {
+                subscription = convert::subscription(subscribe.clone())?;
+            }
+            self.caller.authorize_member(&self.group, &subscription)?;
             let forwarded = match message.request {
                 Some(MemberRequest::Heartbeat(heartbeat)) => {
                     let epoch = MemberEpoch(heartbeat.member_epoch);
@@ -105,8 +111,8 @@ impl<L: StateLog> Member<L> {
                     };
                     stream.send(command).await
                 }
-                Some(MemberRequest::Subscribe(subscribe)) => {
-                    let subscription = convert::subscription(subscribe)?;
+                Some(MemberRequest::Subscribe(_)) => {
+                    let subscription = subscription.clone();
                     stream
                         .send(|stream| Command::Subscribe { stream, subscription })
                         .await
@@ -152,12 +158,18 @@ impl<L: StateLog> Member<L> {
                 partitions,
                 unknown_topics,
                 ..
-            } => Event::Assignment(v1::Assignment {
-                version: version.0,
-                member_epoch: epoch.0,
-                partitions: convert::by_topic(&partitions, &self.service.topics()),
-                unknown_topics: unknown_topics.iter().map(ToString::to_string).collect(),
-            }),
+            } => {
+                // A right may have been taken away since the member's last request.
+                let topics = self.service.topics();
+                let partitions = known_partitions(&self.caller, &topics, &partitions);
+                let unknown = unknown_topics.iter().filter(|topic| self.caller.may_know(topic));
+                Event::Assignment(v1::Assignment {
+                    version: version.0,
+                    member_epoch: epoch.0,
+                    partitions: convert::by_topic(&partitions, &topics),
+                    unknown_topics: unknown.map(ToString::to_string).collect(),
+                })
+            }
             Effect::HeartbeatResponse { epoch, .. } => Event::Heartbeat(v1::HeartbeatAnswer {
                 member_epoch: epoch.0,
             }),

@@ -32,6 +32,8 @@ use crate::coordinator::memory_log::MemoryLog;
 use crate::group::Groups;
 use crate::group::tests::topics;
 use crate::grpc::callers::Callers;
+use crate::service::Listener;
+use crate::service::authorizer::Authorizer;
 use crate::service::groups::GroupService;
 
 mod storms;
@@ -139,7 +141,7 @@ impl Rig {
         let service = GroupService::new(groups.clone(), Arc::new(move || Arc::clone(&image)));
         let service = GroupsApi::new(
             service,
-            Callers::clients(crate::service::Listener::new("main")),
+            Callers::clients(Listener::for_clients("main", &Authorizer::open())),
             tasks,
         );
         let socket = TcpListener::bind("127.0.0.1:0").await.unwrap();

@@ -43,6 +43,7 @@ pub(super) fn produce(request: v1::ProduceRequest) -> (Vec<PartitionKey>, Produc
         Ok(v1::Acks::All) | Err(_) => Acks::All,
     };
     let decoded = ProduceRequest {
+        delays_members: false,
         acks,
         timeout: unless_zero(request.timeout_ms).map(|ms| Duration::from_millis(ms.into())),
         partitions,

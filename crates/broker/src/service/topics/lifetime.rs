@@ -94,6 +94,10 @@ impl TopicService {
             caller.authorize(Operation::Create, name)?;
         }
         let found = topic.find_deleted(&self.metadata.image(), caller, Operation::Create)?;
+        // Under a new name, the records come under that name's rules.
+        if name.as_ref().is_some_and(|name| *name != found.name) {
+            caller.authorize_by_id(Operation::Read, &found)?;
+        }
         let (topic_id, restore) = (
             found.id,
             RestoreTopic {
@@ -148,8 +152,7 @@ impl TopicService {
         let image = self.metadata.image();
         let topics = image.deleted_topics();
         let mut shown = topics.filter(|topic| {
-            after.is_none_or(|after| topic.id > after)
-                && caller.authorize(Operation::Describe, &topic.name).is_ok()
+            after.is_none_or(|after| topic.id > after) && caller.may(Operation::Describe, &topic.name)
         });
         let topics = shown.by_ref().take(size).cloned().collect();
         (topics, shown.next().is_some())
@@ -161,7 +164,7 @@ impl TopicService {
         topic: &TopicRef,
         new: NewPartitions,
     ) -> Result<(Arc<TopicImage>, Proposal<u32>), Refusal> {
-        let found = self.to_change(caller, topic, Operation::AddPartitions)?;
+        let found = self.to_change(caller, topic, Operation::Alter)?;
         if found.is_compacted() && !new.force {
             let text = format!(
                 "topic {} is compacted, and with more partitions keys go to others: the last record of such a key stays \

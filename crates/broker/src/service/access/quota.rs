@@ -1,0 +1,108 @@
+//! Quotas: delays the produces and fetches of a user that is over its rate at this broker.
+
+use std::time::Duration;
+
+use tidelog_types::UserName;
+use tokio::time::{Instant, sleep};
+
+use crate::partition::FetchRequest;
+use crate::service::Caller;
+use crate::service::authorizer::{Authorizer, BURST, Direction};
+
+/// Longest delay of one request, and the longest throttle time that a response reports.
+const MAX_DELAY: Duration = Duration::from_secs(10);
+/// A fetch over its quota may be delayed by this much even if its `max_wait` is shorter. Otherwise
+/// a client that ignores the throttle time would spin on empty responses.
+const MIN_FETCH_DELAY: Duration = Duration::from_millis(100);
+
+/// A user's quota in one direction.
+pub(in crate::service) struct Meter<'a> {
+    authorizer: &'a Authorizer,
+    user: &'a UserName,
+    direction: Direction,
+    /// Bytes per second, above 0.
+    rate: u64,
+}
+
+impl Caller {
+    /// Returns the time for which the caller should pause to be within its quota again, at most ten
+    /// seconds.
+    pub fn throttle_time(&self, direction: Direction) -> Duration {
+        let debt = self.meter(direction).map(|meter| meter.debt());
+        debt.unwrap_or_default().min(MAX_DELAY)
+    }
+
+    /// Returns the caller's quota, or `None` if it has none.
+    pub(in crate::service) fn meter(&self, direction: Direction) -> Option<Meter<'_>> {
+        let user = self.user()?;
+        let authorizer = self.listener.authorizer.as_deref()?;
+        let quota = authorizer.images.borrow().security.quota(user);
+        let rate = match direction {
+            Direction::Produce => quota.produce_bytes_per_second,
+            Direction::Fetch => quota.fetch_bytes_per_second,
+        };
+        Some(Meter {
+            authorizer,
+            user,
+            direction,
+            rate: rate?.max(1),
+        })
+    }
+}
+
+impl Meter<'_> {
+    /// Charges a produce, and waits until the user's earlier produces are paid for.
+    ///
+    /// If `delays_members` is true, a wait would also hold back a group member's heartbeats and
+    /// commits. The produce then waits only if its client has ignored the throttle time for so long
+    /// that the debt exceeds [`MAX_DELAY`].
+    pub(in crate::service) async fn admit_produce(&self, bytes: usize, delays_members: bool) {
+        let debt = self.charge(bytes);
+        let tolerated = if delays_members { MAX_DELAY } else { Duration::ZERO };
+        if debt > tolerated {
+            sleep(debt.min(MAX_DELAY)).await;
+        }
+    }
+
+    /// Waits until the user's earlier fetches are paid for, and limits `request` to a burst. The
+    /// wait is part of the request's `max_wait`, so it delays the requests behind it no more than a
+    /// fetch of an idle partition does. If the debt outlasts the wait, the request reads no
+    /// records.
+    pub(in crate::service) async fn admit_fetch<P>(&self, request: &mut FetchRequest<P>) {
+        let debt = self.debt();
+        let delay = debt.min(request.max_wait.clamp(MIN_FETCH_DELAY, MAX_DELAY));
+        if !delay.is_zero() {
+            sleep(delay).await;
+        }
+        request.max_wait = request.max_wait.saturating_sub(delay);
+        let burst_bytes = (BURST.as_secs_f64() * self.rate as f64) as usize;
+        request.max_bytes = request.max_bytes.min(burst_bytes.max(1));
+        if debt > delay {
+            request.max_wait = Duration::ZERO;
+            for fetch in request.partitions.iter_mut().flatten() {
+                fetch.max_bytes = 0;
+            }
+        }
+    }
+
+    /// Charges `bytes`, and returns the debt from before.
+    pub(in crate::service) fn charge(&self, bytes: usize) -> Duration {
+        let (buckets, now) = (&self.authorizer.buckets, Instant::now().into_std());
+        let (before, after) = buckets.charge((self.user, self.direction), bytes, self.rate, now);
+        let added = after.saturating_sub(before);
+        if !added.is_zero() {
+            self.authorizer
+                .metrics
+                .throttle_seconds
+                .inc_by(added.as_secs_f64());
+        }
+        before
+    }
+
+    fn debt(&self) -> Duration {
+        let now = Instant::now().into_std();
+        self.authorizer
+            .buckets
+            .debt(self.user, self.direction, self.rate, now)
+    }
+}

@@ -1,0 +1,134 @@
+//! A right that a call needs, and the sentence that refuses it.
+
+use std::net::IpAddr;
+
+use tidelog_cluster::security::{Operation, Resource, SecurityImage};
+use tidelog_types::printable::Printable;
+use tidelog_types::{ErrorCode, Refusal, UserName};
+
+/// A right that a call needs. `N` is a borrowed or an owned name.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub(in crate::service) enum Right<N> {
+    Topic(Operation, N),
+    Group(Operation, N),
+    Cluster(Operation),
+    /// DESCRIBE on every topic name with this prefix.
+    Pattern(N),
+    /// WRITE on any topic, or IDEMPOTENT_WRITE on the cluster.
+    ProducerId,
+    /// No rule is needed, but the caller must be a user.
+    Login,
+}
+
+impl<N> Right<N> {
+    fn map<'a, M>(&'a self, name: impl FnOnce(&'a N) -> M) -> Right<M> {
+        match self {
+            Self::Topic(operation, topic) => Right::Topic(*operation, name(topic)),
+            Self::Group(operation, group) => Right::Group(*operation, name(group)),
+            Self::Cluster(operation) => Right::Cluster(*operation),
+            Self::Pattern(prefix) => Right::Pattern(name(prefix)),
+            Self::ProducerId => Right::ProducerId,
+            Self::Login => Right::Login,
+        }
+    }
+}
+
+impl Right<Box<str>> {
+    pub(super) fn borrowed(&self) -> Right<&str> {
+        self.map(|name| &**name)
+    }
+}
+
+impl Right<&str> {
+    pub(in crate::service) fn owned(self) -> Right<Box<str>> {
+        self.map(|name| (*name).into())
+    }
+
+    /// True if the rules give this right to `user`.
+    pub(super) fn is_granted(
+        self,
+        security: &SecurityImage,
+        user: &UserName,
+        address: Option<IpAddr>,
+    ) -> bool {
+        let allows = |resource| security.allows(user, address, self.operation(), resource);
+        match self {
+            Self::Topic(_, topic) => allows(Resource::Topic(topic)),
+            Self::Group(_, group) => allows(Resource::Group(group)),
+            Self::Cluster(_) => allows(Resource::Cluster),
+            Self::Pattern(prefix) => security.allows_topic_prefix(user, address, Operation::Describe, prefix),
+            Self::ProducerId => {
+                allows(Resource::Cluster) || security.allows_any_topic(user, address, Operation::Write)
+            }
+            Self::Login => true,
+        }
+    }
+
+    pub(super) fn operation(self) -> Operation {
+        match self {
+            Self::Topic(operation, _) | Self::Group(operation, _) | Self::Cluster(operation) => operation,
+            Self::Pattern(_) | Self::Login => Operation::Describe,
+            Self::ProducerId => Operation::IdempotentWrite,
+        }
+    }
+
+    /// Returns the resource as the command line writes it.
+    pub(super) fn resource(self) -> String {
+        match self {
+            Self::Topic(_, topic) => format!("topic:{topic}"),
+            Self::Group(_, group) => format!("group:{}", Printable(group)),
+            Self::Pattern(prefix) => format!("topic:{prefix}*"),
+            Self::Cluster(_) | Self::ProducerId | Self::Login => "cluster".to_owned(),
+        }
+    }
+
+    /// Returns the resource as an argument that is safe to paste into a shell. A client chooses its
+    /// group id, so an id with unusual characters is replaced by a placeholder.
+    fn argument(self) -> String {
+        let is_plain = |c: char| c.is_ascii_alphanumeric() || "._-@/:".contains(c);
+        match self {
+            Self::Group(_, group) if !group.chars().all(is_plain) => "group:NAME".to_owned(),
+            Self::Pattern(_) => format!("'{}'", self.resource()),
+            _ => self.resource(),
+        }
+    }
+
+    /// Builds the refusal for a caller without this right. It depends on nothing but its arguments,
+    /// so it does not reveal whether the resource exists.
+    pub(in crate::service) fn refusal(self, user: Option<&UserName>) -> Refusal {
+        let code = match self {
+            Self::Topic(..) | Self::Pattern(_) => ErrorCode::TopicAuthorizationFailed,
+            Self::Group(..) => ErrorCode::GroupAuthorizationFailed,
+            Self::Cluster(_) | Self::ProducerId | Self::Login => ErrorCode::ClusterAuthorizationFailed,
+        };
+        Refusal::new(code, self.sentence(user))
+    }
+
+    pub(super) fn sentence(self, user: Option<&UserName>) -> String {
+        let (operation, resource) = (self.operation(), self.resource());
+        let Some(user) = user else {
+            return format!(
+                "a client that has not logged in lacks the right {operation} on {resource}; log in with a \
+                 certificate, a password or a token"
+            );
+        };
+        let lacks = match self {
+            Self::Login => return format!("there is no user {user}; create it: tidelog user create {user}"),
+            Self::ProducerId => {
+                return format!(
+                    "user {user} gets no producer id, because it lacks the right write on every topic; unless a \
+                     rule denies it, this gives it: tidelog acl add {user} write topic:NAME"
+                );
+            }
+            Self::Pattern(_) => ", which a subscription by this pattern needs",
+            Self::Topic(Operation::Describe, _) => ", which read and write include",
+            Self::Group(Operation::Describe, _) => ", which read includes",
+            _ => "",
+        };
+        format!(
+            "user {user} lacks the right {operation} on {resource}{lacks}; unless a rule denies it, this gives it: \
+             tidelog acl add {user} {operation} {}",
+            self.argument()
+        )
+    }
+}
