@@ -119,7 +119,7 @@ fn classify(error: &anyhow::Error) -> Exit {
 fn of_client(error: &tidelog_client::Error) -> Exit {
     match error.kind() {
         ErrorKind::Unreachable | ErrorKind::TimedOut => Exit::Unreachable,
-        ErrorKind::Denied => Exit::NotAllowed,
+        _ if error.is_denied() => Exit::NotAllowed,
         // `ForeignCluster` means that the addresses belong to a different cluster.
         ErrorKind::InvalidArgument | ErrorKind::ForeignCluster => Exit::Usage,
         ErrorKind::Refused(
@@ -200,6 +200,10 @@ mod tests {
             Exit::NotFound
         );
         assert_eq!(exit(ErrorKind::Denied), Exit::NotAllowed);
+        assert_eq!(
+            exit(ErrorKind::Refused(ErrorCode::GroupAuthorizationFailed)),
+            Exit::NotAllowed
+        );
         assert_eq!(exit(ErrorKind::ForeignCluster), Exit::Usage);
         assert_eq!(exit(ErrorKind::Refused(ErrorCode::InvalidConfig)), Exit::Failed);
     }

@@ -168,6 +168,20 @@ impl Error {
         }
     }
 
+    /// Returns true if the call failed because this client lacks a right or a valid login. The
+    /// message names what is missing.
+    pub fn is_denied(&self) -> bool {
+        matches!(
+            self.kind,
+            ErrorKind::Denied
+                | ErrorKind::Refused(
+                    ErrorCode::TopicAuthorizationFailed
+                        | ErrorCode::GroupAuthorizationFailed
+                        | ErrorCode::ClusterAuthorizationFailed
+                )
+        )
+    }
+
     /// Returns true if the record may have been written although the call failed. This happens if
     /// the request timed out after it was sent, or if the broker returned an error after appending
     /// the record. If false, the record is definitely not in the log.

@@ -174,6 +174,10 @@ impl Metadata {
         if let Some(Ok(entry)) = self.snapshot.borrow().topic(name) {
             return Ok(entry.clone());
         }
+        if self.snapshot.borrow().denial(name).is_some() {
+            // The right may have been given since.
+            self.refresh_topics([name.clone()], deadline).await?;
+        }
         self.want(name);
         let mut changes = self.subscribe();
         let mut refused = None;

@@ -265,7 +265,7 @@ pub struct TopicDescription {
     /// The explicitly set configs, by their Kafka names.
     pub configs: BTreeMap<String, String>,
     /// The effective value of every config, sorted by name; empty if the broker is too old to
-    /// report them.
+    /// report them, or if the caller lacks the right describe-configs.
     pub effective_configs: Vec<TopicConfig>,
     /// The partitions, in order.
     pub partitions: Vec<PartitionDescription>,

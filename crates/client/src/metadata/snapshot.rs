@@ -96,6 +96,12 @@ impl Snapshot {
         self.topics.get(name).map(|info| &info.entry)
     }
 
+    /// Returns the error if the brokers refuse to describe the topic to this client.
+    pub(crate) fn denial(&self, name: &TopicName) -> Option<&Error> {
+        let error = self.topic(name)?.as_ref().err()?;
+        error.is_denied().then_some(error)
+    }
+
     /// Returns the topic `name` if it has this id.
     pub(crate) fn entry(&self, name: &TopicName, id: TopicId) -> Option<&TopicEntry> {
         let entry = self.topic(name)?.as_ref().ok()?;
@@ -240,6 +246,9 @@ impl CachedTopic {
                 None
             }
             _ if index < self.index => None,
+            // A missing right is no sign of a deletion. The entry stays, so that requests still
+            // reach the leaders, which name the right that each request needs.
+            (Ok(_), Err(error)) if error.is_denied() => None,
             (_, info) => {
                 let since = self.unknown_since;
                 let before = std::mem::replace(self, Self::new(info, index));

@@ -91,6 +91,22 @@ fn lagging_response_does_not_restore_old_leader() {
 }
 
 #[test]
+fn lost_right_is_not_taken_for_deletion() {
+    let denied = || {
+        Error::new(
+            ErrorKind::Refused(ErrorCode::TopicAuthorizationFailed),
+            "no right",
+        )
+    };
+    let mut snapshot = Snapshot::default();
+    snapshot.merge(topic_response(9, Err(denied())));
+    assert_eq!(snapshot.denial(&name()), Some(&denied()));
+    snapshot.merge(answer(10, 1, 4));
+    snapshot.merge(topic_response(11, Err(denied())));
+    assert!(!snapshot.is_deleted(topic_id(0)) && snapshot.entry(&name(), topic_id(0)).is_some());
+}
+
+#[test]
 fn only_newer_leader_hint_is_applied() {
     let mut snapshot = Snapshot::default();
     snapshot.merge(answer(10, 1, 4));

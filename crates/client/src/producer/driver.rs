@@ -270,9 +270,14 @@ impl Driver {
             Err(error) => {
                 let error = error.context("no producer id");
                 tracing::debug!(%error, "asking again");
-                for partition in self.partitions.values_mut() {
-                    if partition.send_queue.needs_identity() {
+                for (id, partition) in &mut self.partitions {
+                    let needs_identity = partition.send_queue.needs_identity();
+                    if needs_identity {
                         partition.send_queue.note_error(&error);
+                    }
+                    if error.is_denied() && request.map_or(needs_identity, |(only, _)| only == *id) {
+                        partition.deny(&error);
+                        self.due.insert(*id);
                     }
                 }
                 self.context.identity_failures += 1;

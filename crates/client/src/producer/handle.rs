@@ -353,6 +353,10 @@ impl Producer {
         let metadata = &self.handle.client.inner.metadata;
         metadata.check_cluster()?;
         metadata.want(&name);
+        if let Some(denied) = metadata.snapshot().denial(&name) {
+            metadata.request_refresh();
+            return Err(denied.clone());
+        }
         let error = not_known_yet(name.as_str());
         let unknown_since = metadata.snapshot().unknown_since(&name);
         Err(match unknown_since {

@@ -256,6 +256,17 @@ impl Partition {
         context.set_timer(self.queue.id, &mut self.wake, None);
     }
 
+    /// Fails the records that wait for a producer id or epoch, because the broker denied it. Later
+    /// records are accepted, since the right may be given.
+    pub(crate) fn deny(&mut self, error: &Error) {
+        self.abort(error);
+        let error = error.clone().context(&self.queue.partition);
+        for batch in self.queue.expire(tokio::time::Instant::now()) {
+            batch.settler.settle(&Err(error.clone()));
+        }
+        self.queue.settled();
+    }
+
     /// Fails all unsettled batches.
     pub(crate) fn abort(&mut self, error: &Error) {
         for (batch, maybe_written) in self.send_queue.abort() {

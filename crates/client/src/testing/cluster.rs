@@ -224,6 +224,12 @@ impl FakeCluster {
             .change(|model| model.faults.next_commits.push_back(code));
     }
 
+    /// Sets whether producer ids and epochs are refused for a missing right.
+    pub(crate) fn deny_producer_ids(&self, denies: bool) {
+        self.model
+            .change(|model| model.faults.denies_producer_ids = denies);
+    }
+
     /// Refuses commits with a member epoch below `member_epoch` as stale.
     pub(crate) fn refuse_commits_before(&self, member_epoch: u32) {
         self.model

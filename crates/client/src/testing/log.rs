@@ -80,6 +80,13 @@ impl Log for Broker {
         request: Request<v1::InitProducerRequest>,
     ) -> Result<Response<v1::InitProducerResponse>, Status> {
         let request = request.into_inner();
+        if self.model.change(|model| model.faults.denies_producer_ids) {
+            let denied = tidelog_types::Refusal::new(ErrorCode::ClusterAuthorizationFailed, "no right");
+            return Ok(Response::new(v1::InitProducerResponse {
+                error: Some(denied.into()),
+                ..Default::default()
+            }));
+        }
         let (producer_id, producer_epoch) = match (request.producer_id, request.producer_epoch) {
             (Some(id), Some(epoch)) => (id, epoch + 1),
             _ => self.model.change(|model| {

@@ -122,6 +122,8 @@ pub(crate) struct Faults {
     pub(super) needs_keys: bool,
     /// True once held responses may be sent.
     pub(super) is_released: bool,
+    /// True while InitProducer is refused for a missing right.
+    pub(super) denies_producer_ids: bool,
     /// Error codes for the next commits.
     pub(super) next_commits: VecDeque<ErrorCode>,
     /// Commits of an older member epoch are refused as stale, however often they are tried.

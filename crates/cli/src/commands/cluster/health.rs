@@ -60,7 +60,7 @@ struct Readiness {
 pub(super) async fn run(flags: &Flags) -> Result<()> {
     let admin = flags.connect.admin().await?;
     let cluster = admin.describe_cluster().await?;
-    let figures = figures(&admin, &cluster).await;
+    let figures = figures(&admin, &cluster).await?;
     let troubles = troubles(&cluster, &figures);
     let healthy = troubles.is_empty();
     let shown = HealthOutput {

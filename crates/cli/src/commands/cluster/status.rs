@@ -12,6 +12,7 @@ use tidelog_client::{Admin, BrokerDescription, BrokerFigures, ClusterDescription
 
 use crate::args::ConnectFlags;
 use crate::output::{self, Columns, OutputFlag, OutputFormat, join, or_dash};
+use crate::report;
 use crate::staleness::refuse_stale;
 
 /// Timeout for the request that describes one broker. A broker that does not respond in time is
@@ -85,7 +86,13 @@ pub(super) type Figures = BTreeMap<u32, BrokerFigures>;
 pub(super) async fn run(flags: &Flags) -> Result<()> {
     let admin = flags.connect.admin().await?;
     let cluster = admin.describe_cluster().await?;
-    let figures = figures(&admin, &cluster).await;
+    let figures = figures(&admin, &cluster).await.unwrap_or_else(|denied| {
+        report!(
+            "tidelog: the brokers' own figures are left out: {}",
+            denied.message()
+        );
+        Figures::default()
+    });
     let answered_by = cluster.answered_by.clone();
     let shown = ShownCluster::new(cluster, &figures);
     output::show(flags.output.output, &shown, |wide| brokers(&shown, wide))?;
@@ -110,8 +117,9 @@ pub(super) fn troubles(figures: &Figures) -> Vec<String> {
     figures.iter().flat_map(reported).collect()
 }
 
-/// Requests each broker's description of itself. Brokers that do not respond are omitted.
-pub(super) async fn figures(admin: &Admin, cluster: &ClusterDescription) -> Figures {
+/// Requests each broker's description of itself. Brokers that do not respond are omitted. Fails
+/// only if the caller lacks the right.
+pub(super) async fn figures(admin: &Admin, cluster: &ClusterDescription) -> tidelog_client::Result<Figures> {
     let admin = admin.clone().timeout(FIGURES_TIMEOUT);
     let there = cluster
         .brokers
@@ -121,16 +129,22 @@ pub(super) async fn figures(admin: &Admin, cluster: &ClusterDescription) -> Figu
         let (admin, broker) = (admin.clone(), broker.clone());
         async move {
             let request = admin.describe_broker(&broker.address);
-            let reported = tokio::time::timeout(FIGURES_TIMEOUT, request).await.ok()?.ok()?;
+            let reported = tokio::time::timeout(FIGURES_TIMEOUT, request).await.ok()?;
+            let reported = match reported {
+                Ok(reported) => reported,
+                Err(error) => return error.is_denied().then_some(Err(error)),
+            };
             // A different broker may be using that address now.
-            (reported.broker_id == broker.broker_id).then_some((reported.broker_id, reported))
+            (reported.broker_id == broker.broker_id).then_some(Ok((reported.broker_id, reported)))
         }
     });
     futures::stream::iter(request)
         .buffer_unordered(MAX_CONCURRENT_REQUESTS)
         .filter_map(futures::future::ready)
-        .collect()
+        .collect::<Vec<_>>()
         .await
+        .into_iter()
+        .collect()
 }
 
 impl ShownCluster {

@@ -329,7 +329,11 @@ impl<'a> Run<'a> {
 
     /// Counts a failure. Returns it as the run's error if all further records would fail too.
     fn fail(&mut self, error: &Error) -> Result<()> {
-        if let Some(message) = self.tally.fail(error) {
+        let message = self.tally.fail(error);
+        if error.is_denied() {
+            return Err(error.clone().into());
+        }
+        if let Some(message) = message {
             report!(
                 "tidelog: a record was not acknowledged (others like it are counted): {}",
                 crate::exit::in_flags(&message)

@@ -12,6 +12,7 @@ use super::configs::without_effect;
 use super::retention::kept;
 use crate::args::ConnectFlags;
 use crate::output::{self, Columns, OutputFlag, join, or_dash};
+use crate::report;
 use crate::staleness::refuse_stale;
 use crate::suggest;
 
@@ -80,6 +81,12 @@ pub(super) async fn run(flags: &Flags) -> Result<()> {
         Err(error) => return Err(suggest::topic_error(&admin, &flags.name, error).await),
     };
     let answered_by = topic.answered_by.clone();
+    if topic.effective_configs.is_empty() {
+        report!(
+            "tidelog: the configs are left out: they need the right describe-configs on topic:{}",
+            topic.name
+        );
+    }
     let shown = ShownTopic::from(topic);
     output::show_all(flags.output.output, &shown, |_| {
         vec![summary(&shown), configs(&shown), partitions(&shown)]

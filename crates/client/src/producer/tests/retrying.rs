@@ -103,6 +103,25 @@ async fn sequence_gap_starts_new_producer_epoch() {
 }
 
 #[tokio::test]
+async fn denied_producer_id_or_epoch_fails_records_until_it_is_given() {
+    let cluster = FakeCluster::start(1, 1).await;
+    cluster.deny_producer_ids(true);
+    let producer = cluster.producer().await;
+    let code = async |value| producer.send(record(value)).await.err().map(|error| error.code());
+    assert_eq!(code("a").await, Some(Some(ErrorCode::ClusterAuthorizationFailed)));
+    cluster.deny_producer_ids(false);
+    assert_eq!(code("b").await, None);
+    // A refused batch leaves a gap in the sequence, so the next one needs a new epoch.
+    cluster.deny_producer_ids(true);
+    cluster.answer_next_produces([Reply::Refuse(ErrorCode::TopicAuthorizationFailed)]);
+    assert_eq!(code("c").await, Some(Some(ErrorCode::TopicAuthorizationFailed)));
+    assert_eq!(code("d").await, Some(Some(ErrorCode::ClusterAuthorizationFailed)));
+    cluster.deny_producer_ids(false);
+    assert_eq!(code("e").await, None);
+    assert_eq!(cluster.values(0), ["b", "e"]);
+}
+
+#[tokio::test]
 async fn timeout_reports_whether_record_may_be_written() {
     let cases = [
         (Reply::Silence, true),
