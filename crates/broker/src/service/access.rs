@@ -10,7 +10,7 @@
 
 mod quota;
 #[cfg(test)]
-pub(crate) mod tests;
+mod tests;
 
 use std::sync::Arc;
 

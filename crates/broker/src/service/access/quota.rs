@@ -106,3 +106,120 @@ impl Meter<'_> {
             .debt(self.user, self.direction, self.rate, now)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::cell::Cell;
+
+    use futures::future::join_all;
+    use tidelog_cluster::security::{Entry, Quota};
+    use tidelog_types::Offset;
+    use tokio::time::timeout;
+
+    use super::*;
+    use crate::config::SecurityMode;
+    use crate::partition::PartitionFetch;
+    use crate::service::access::tests::{Rig, user};
+
+    const RATE: usize = 100_000;
+    const SECOND: Duration = Duration::from_secs(1);
+
+    fn rig() -> Rig {
+        let rig = Rig::new(SecurityMode::Secure);
+        let quota = Quota {
+            produce_bytes_per_second: Some(RATE as u64),
+            fetch_bytes_per_second: Some(RATE as u64),
+        };
+        rig.set(Entry::Quota(Some(user("billing")), quota));
+        rig
+    }
+
+    fn fetch(max_wait: Duration) -> FetchRequest<()> {
+        let partition = PartitionFetch {
+            partition: (),
+            leader_epoch: None,
+            fetch_offset: Offset::ZERO,
+            max_bytes: 10 * RATE,
+        };
+        FetchRequest {
+            partitions: vec![Ok(partition)],
+            max_wait,
+            min_bytes: 1,
+            max_bytes: 10 * RATE,
+        }
+    }
+
+    /// Returns the bytes that a fetch reads from a partition that has plenty.
+    fn readable_bytes(request: &FetchRequest<()>) -> usize {
+        let partition = request.partitions[0].as_ref().unwrap();
+        partition.max_bytes.min(request.max_bytes)
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn producers_at_ten_times_the_rate_move_at_most_eleven_seconds_worth_in_ten() {
+        let (rig, moved) = (rig(), Cell::new(0));
+        let caller = rig.caller("billing");
+        let meter = caller.meter(Direction::Produce).unwrap();
+        let producers = (0..10).map(async |_| {
+            loop {
+                meter.admit_produce(RATE / 10, false).await;
+                moved.set(moved.get() + RATE / 10);
+                sleep(SECOND / 10).await;
+            }
+        });
+        let _ = timeout(10 * SECOND, join_all(producers)).await;
+        assert!((10 * RATE..=11 * RATE).contains(&moved.get()), "{moved:?}");
+        let throttled = rig.authorizer.metrics.throttle_seconds.get();
+        assert!((9.0..12.0).contains(&throttled), "{throttled}");
+        assert_eq!(caller.throttle_time(Direction::Fetch), Duration::ZERO);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn greedy_consumer_moves_at_most_eleven_seconds_worth_in_ten() {
+        for max_wait in [Duration::ZERO, SECOND / 5, 30 * SECOND] {
+            let (caller, mut moved) = (rig().caller("billing"), 0);
+            let meter = caller.meter(Direction::Fetch).unwrap();
+            let consumer = async {
+                loop {
+                    let mut request = fetch(max_wait);
+                    meter.admit_fetch(&mut request).await;
+                    meter.charge(readable_bytes(&request));
+                    moved += readable_bytes(&request);
+                }
+            };
+            let _ = timeout(10 * SECOND, consumer).await;
+            assert!((10 * RATE..=11 * RATE).contains(&moved), "{max_wait:?}: {moved}");
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn delay_is_bounded_and_spares_members() {
+        let caller = rig().caller("billing");
+        let meter = caller.meter(Direction::Produce).unwrap();
+        let delay = async |bytes, delays_members| {
+            let began = Instant::now();
+            meter.admit_produce(bytes, delays_members).await;
+            began.elapsed()
+        };
+        assert_eq!(delay(9 * RATE, true).await, Duration::ZERO);
+        assert_eq!(delay(40 * RATE, true).await, Duration::ZERO);
+        assert_eq!(caller.throttle_time(Direction::Produce), MAX_DELAY);
+        assert_eq!(delay(1, false).await, MAX_DELAY);
+        assert_eq!(delay(1, true).await, MAX_DELAY, "the throttle time was ignored");
+
+        let meter = caller.meter(Direction::Fetch).unwrap();
+        meter.charge(5 * RATE);
+        let (mut request, began) = (fetch(SECOND), Instant::now());
+        meter.admit_fetch(&mut request).await;
+        assert_eq!((began.elapsed(), request.max_wait), (SECOND, Duration::ZERO));
+        assert_eq!(readable_bytes(&request), 0);
+    }
+
+    #[test]
+    fn caller_without_quota_has_no_meter() {
+        let rig = rig();
+        for name in ["", "admin"] {
+            assert!(rig.caller(name).meter(Direction::Produce).is_none());
+        }
+    }
+}
