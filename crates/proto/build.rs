@@ -3,7 +3,11 @@
 use std::path::{Path, PathBuf};
 
 /// Messages that hold a secret. `src/secrets.rs` gives them a debug text without their fields.
-const WITH_SECRETS: [&str; 1] = [".tidelog.storage.v1.VerifierRecord"];
+const WITH_SECRETS: [&str; 3] = [
+    ".tidelog.v1.UserPassword",
+    ".tidelog.v1.IssuedSecret",
+    ".tidelog.storage.v1.VerifierRecord",
+];
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     let root = PathBuf::from(std::env::var("CARGO_MANIFEST_DIR")?).join("../../proto");

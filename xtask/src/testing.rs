@@ -148,6 +148,8 @@ fn built_apart(runner: Runner) -> Result<()> {
                 "tidelog-storage/mutants,tidelog-storage/failpoints",
             ),
             ("tidelog-group", "tidelog-group/mutants"),
+            ("tidelog-cluster", "tidelog-cluster/mutants"),
+            ("tidelog-broker", "tidelog-broker/mutants"),
             // These features match the earlier build, so dependencies are not recompiled.
             (PROGRAM, "tokio/test-util,rustix/param,rustix/pty"),
         ] {
@@ -157,7 +159,7 @@ fn built_apart(runner: Runner) -> Result<()> {
         tests
     };
     run(tests("crash"), "the crash points")?;
-    run(tests("mutant"), "the mutants of groups")
+    run(tests("mutant"), "the mutants within crates")
 }
 
 /// Returns the crates that differ from `commit`, including uncommitted changes, and all crates that

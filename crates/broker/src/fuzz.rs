@@ -18,6 +18,9 @@ pub fn target(data: &[u8]) {
     crate::grpc::log::fuzz::target(data);
     crate::service::plain::fuzz::target(data);
     replication(data);
+    if let Ok(request) = v1::AlterSecurityRequest::decode(data) {
+        let _ = crate::grpc::security::convert::requests(request.changes);
+    }
     if let Ok(error) = v1::Error::decode(data) {
         let error = Refusal::from(error);
         assert_eq!(Refusal::from(v1::Error::from(error.clone())), error);

@@ -19,7 +19,7 @@ pub(crate) enum Exit {
     Usage = 2,
     /// No broker responded in time.
     Unreachable = 3,
-    /// No such topic, group or partition.
+    /// No such topic, group, partition, user, token or rule.
     NotFound = 4,
     /// The cluster is unhealthy, or a verification failed.
     Unhealthy = 5,
@@ -123,7 +123,10 @@ fn of_client(error: &tidelog_client::Error) -> Exit {
         // `ForeignCluster` means that the addresses belong to a different cluster.
         ErrorKind::InvalidArgument | ErrorKind::ForeignCluster => Exit::Usage,
         ErrorKind::Refused(
-            ErrorCode::UnknownTopicOrPartition | ErrorCode::UnknownTopicId | ErrorCode::GroupIdNotFound,
+            ErrorCode::UnknownTopicOrPartition
+            | ErrorCode::UnknownTopicId
+            | ErrorCode::GroupIdNotFound
+            | ErrorCode::ResourceNotFound,
         ) => Exit::NotFound,
         ErrorKind::Refused(
             ErrorCode::RequestTimedOut

@@ -95,6 +95,10 @@ pub use tidelog_types::{
     TopicPartition,
 };
 
+pub use admin::security_types::{
+    AclNames, AclOperation, AclResource, AclRule, CreatedToken, IssuedSecret, MissingRight, Password,
+    PasswordReceipt, QuotaListing, QuotaRate, RevokedCertificate, SecurityReceipt, TokenListing, UserListing,
+};
 pub use admin::{
     Admin, BrokerDescription, BrokerFigures, BrokerStanding, ClusterDescription, CommittedOffset,
     ConfigChange, ConfigSource, CreatedTopic, DeletedListing, DeletedTopic, GroupCoordinator,

@@ -5,7 +5,7 @@ use std::time::Duration;
 use openraft::ServerState;
 use openraft::error::{ClientWriteError, RaftError};
 use thiserror::Error;
-use tidelog_cluster::{Command, FeatureLevel, Outcome, Proposal, level};
+use tidelog_cluster::{Command, FeatureLevel, MetadataIndex, Outcome, Proposal, level};
 use tidelog_proto::internal::v1 as pb;
 use tidelog_proto::internal::v1::metadata_client::MetadataClient;
 use tidelog_proto::internal::v1::propose_response::Result as Proposed;
@@ -77,6 +77,23 @@ impl Metadata {
             let why = "the metadata leader answered with something else; the brokers differ in version";
             ProposeError::Indeterminate(why.to_owned())
         })
+    }
+
+    /// Waits until `broker` has applied `index`. Returns `false` if it does not confirm that within
+    /// `timeout`.
+    pub async fn wait_for_index_at(&self, broker: BrokerId, index: MetadataIndex, timeout: Duration) -> bool {
+        let confirmed = async {
+            if broker == self.broker() {
+                return Some(self.wait_for_index(index).await);
+            }
+            let mut client = MetadataClient::new(self.peers().channel(broker, Lane::Control).ok()?);
+            let request = pb::AwaitAppliedRequest {
+                index: index.0,
+                timeout_ms: timeout.as_millis() as u32,
+            };
+            Some(client.await_applied(request).await.ok()?.into_inner().applied)
+        };
+        tokio::time::timeout(timeout, confirmed).await == Ok(Some(true))
     }
 
     /// Forwards a command to each of the other voters in turn, until it reaches the leader and gets

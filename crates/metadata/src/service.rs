@@ -396,4 +396,15 @@ impl metadata_server::Metadata for ProposeCalls {
         };
         Ok(Response::new(pb::ProposeResponse { result: Some(result) }))
     }
+
+    async fn await_applied(
+        &self,
+        request: Request<pb::AwaitAppliedRequest>,
+    ) -> Result<Response<pb::AwaitAppliedResponse>, Status> {
+        let pb::AwaitAppliedRequest { index, timeout_ms } = request.into_inner();
+        let timeout = Duration::from_millis(timeout_ms.into()).min(MAX_PROPOSE_TIMEOUT);
+        let (local, index) = (self.metadata.broker(), tidelog_cluster::MetadataIndex(index));
+        let applied = self.metadata.wait_for_index_at(local, index, timeout).await;
+        Ok(Response::new(pb::AwaitAppliedResponse { applied }))
+    }
 }

@@ -6,10 +6,14 @@ macro_rules! without_fields {
     ($($message:ty),*) => {
         $(impl fmt::Debug for $message {
             fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                f.debug_struct(stringify!($message)).finish_non_exhaustive()
+                f.debug_struct(stringify!($message).trim_start_matches("crate::")).finish_non_exhaustive()
             }
         })*
     };
 }
 
-without_fields!(crate::storage::v1::VerifierRecord);
+without_fields!(
+    crate::v1::UserPassword,
+    crate::v1::IssuedSecret,
+    crate::storage::v1::VerifierRecord
+);

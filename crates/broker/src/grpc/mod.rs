@@ -4,7 +4,7 @@
 //! The `refusals` module documents which errors become a gRPC status and which are part of the
 //! response.
 //!
-//! - [`log`], [`admin`], [`groups`]: the three services
+//! - [`log`], [`admin`], [`groups`], [`security`]: the services
 //! - [`callers`]: identifies the caller
 //! - `refusals`: encodes errors
 //! - [`other_brokers`]: requests that this broker sends to other brokers on behalf of clients
@@ -24,4 +24,5 @@ pub mod log;
 pub mod other_brokers;
 mod page;
 mod refusals;
+pub mod security;
 mod serve;

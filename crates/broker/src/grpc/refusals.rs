@@ -49,6 +49,7 @@ refusable! {
     CreateTopicResponse AlterTopicConfigsResponse AddPartitionsResponse
     DeleteTopicResponse RestoreTopicResponse
     CommitResponse OffsetsResponse ListGroupsResponse
+    AlterSecurityResponse ListSecurityResponse RefusedResponse
 }
 
 /// Builds the gRPC response from a request's result or refusal.

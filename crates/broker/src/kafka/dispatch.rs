@@ -10,8 +10,8 @@ use tidelog_kafka::{HELD_PER_BYTE, ProtocolError, Request, versions};
 use super::frames::MemoryGuard;
 use super::response::{PendingResponse, immediate, run_to_completion};
 use super::{
-    Call, cluster, commits, configs, consumer_heartbeat, fetch, group_admin, groups, members, offsets,
-    partitions, produce, producers, tools, topics, unsupported,
+    Call, acls, cluster, commits, configs, consumer_heartbeat, credentials, fetch, group_admin, groups,
+    members, offsets, partitions, produce, producers, quotas, tools, topics, unsupported,
 };
 
 /// Software name of the Sarama client. If FindCoordinator returns no transaction coordinator,
@@ -56,10 +56,10 @@ pub(super) async fn begin(call: Call, request: Request, held: &mut MemoryGuard) 
         ApiKey::IncrementalAlterConfigs => handle(call, request, configs::alter),
         ApiKey::SaslHandshake => handle(call, request, tools::sasl_handshake),
         ApiKey::SaslAuthenticate => handle(call, request, tools::sasl_authenticate),
-        ApiKey::DescribeAcls => handle(call, request, tools::describe_acls),
-        ApiKey::CreateAcls => handle(call, request, tools::create_acls),
-        ApiKey::DeleteAcls => handle(call, request, tools::delete_acls),
-        ApiKey::DescribeClientQuotas => handle(call, request, tools::describe_quotas),
+        ApiKey::DescribeAcls => handle(call, request, acls::describe),
+        ApiKey::CreateAcls => handle(call, request, acls::create),
+        ApiKey::DeleteAcls => handle(call, request, acls::delete),
+        ApiKey::DescribeClientQuotas => handle(call, request, quotas::describe),
         ApiKey::DescribeLogDirs => handle(call, request, tools::describe_disk),
         ApiKey::ListConfigResources => handle(call, request, tools::list_with_configs),
         ApiKey::DescribeQuorum => handle(call, request, tools::describe_quorum),
@@ -67,9 +67,9 @@ pub(super) async fn begin(call: Call, request: Request, held: &mut MemoryGuard) 
         ApiKey::ListPartitionReassignments => handle(call, request, partitions::list_reassignments),
         ApiKey::DescribeTopicPartitions => handle(call, request, partitions::describe),
         ApiKey::AlterPartitionReassignments => handle(call, request, unsupported::move_replicas),
-        ApiKey::AlterClientQuotas => handle(call, request, unsupported::alter_quotas),
-        ApiKey::DescribeUserScramCredentials => handle(call, request, unsupported::describe_users),
-        ApiKey::AlterUserScramCredentials => handle(call, request, unsupported::alter_users),
+        ApiKey::AlterClientQuotas => handle(call, request, quotas::alter),
+        ApiKey::DescribeUserScramCredentials => handle(call, request, credentials::describe),
+        ApiKey::AlterUserScramCredentials => handle(call, request, credentials::alter),
         ApiKey::UpdateFeatures => handle(call, request, unsupported::update_features),
         ApiKey::DescribeProducers => handle(call, request, producers::describe),
         ApiKey::ListTransactions => handle(call, request, unsupported::list_transactions),

@@ -16,17 +16,20 @@
 //! - [`consumer_heartbeat`]: KIP-848 groups
 //! - [`commits`], [`groups`]: committed offsets
 //! - [`topics`], [`partitions`], [`configs`], [`group_admin`]: administration
+//! - [`acls`], [`credentials`], [`quotas`]: administration of security
 //! - [`tools`]: other APIs that Kafka's tools use
 //! - [`authorized`]: authorized operations
 //! - [`producers`]: describes idempotent producers for tools
 //! - [`unsupported`]: features that Tidelog lacks
 
+mod acls;
 mod authorized;
 mod cluster;
 mod commits;
 mod configs;
 mod connection;
 mod consumer_heartbeat;
+mod credentials;
 mod dispatch;
 mod fetch;
 mod frames;
@@ -38,6 +41,7 @@ mod overtaking;
 mod partitions;
 mod produce;
 mod producers;
+mod quotas;
 mod response;
 mod rope;
 mod tools;
@@ -64,6 +68,7 @@ use crate::metrics::Metrics;
 use crate::service::authorizer::Direction;
 use crate::service::groups::GroupService;
 use crate::service::log::LogService;
+use crate::service::security::SecurityService;
 use crate::service::topics::TopicService;
 use crate::service::{Caller, DecodeResult, Listener, TopicRef};
 
@@ -75,6 +80,7 @@ pub(crate) struct KafkaApi {
     pub(crate) log: LogService,
     pub(crate) topics: TopicService,
     pub(crate) groups: GroupService,
+    pub(crate) security: SecurityService,
     pub(crate) listener: Listener,
     pub(crate) settings: KafkaSettings,
     pub(crate) metrics: Arc<Metrics>,
@@ -140,6 +146,12 @@ impl Call {
     /// Notes that heartbeats or commits use this connection, so that a quota does not stall it.
     fn note_member(&self) {
         self.connection.serves_member.store(true, Ordering::Relaxed);
+    }
+
+    /// Returns the error code and message of a result, which are 0 and none for a success.
+    fn outcome<T>(&self, result: &Result<T, Refusal>) -> (i16, Option<StrBytes>) {
+        let refusal = result.as_ref().err();
+        refusal.map_or((0, None), |refusal| self.code_and_message(refusal))
     }
 
     /// Returns the error code and the human-readable message of a refusal.

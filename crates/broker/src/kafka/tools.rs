@@ -1,10 +1,8 @@
-//! APIs that Kafka's own tools use besides topics and groups: SASL, ACLs, log directories and the
+//! APIs that Kafka's own tools use besides topics and groups: SASL, log directories and the
 //! metadata quorum.
 
 use std::collections::BTreeMap;
 
-use tidelog_kafka::messages::create_acls_response::AclCreationResult;
-use tidelog_kafka::messages::delete_acls_response::DeleteAclsFilterResult;
 use tidelog_kafka::messages::describe_log_dirs_response::{
     DescribeLogDirsPartition, DescribeLogDirsResult, DescribeLogDirsTopic,
 };
@@ -13,10 +11,8 @@ use tidelog_kafka::messages::describe_quorum_response::{
 };
 use tidelog_kafka::messages::list_config_resources_response::ConfigResource;
 use tidelog_kafka::messages::{
-    BrokerId as NodeId, CreateAclsRequest, CreateAclsResponse, DeleteAclsRequest, DeleteAclsResponse,
-    DescribeAclsRequest, DescribeAclsResponse, DescribeClientQuotasRequest, DescribeClientQuotasResponse,
-    DescribeLogDirsRequest, DescribeLogDirsResponse, DescribeQuorumRequest, DescribeQuorumResponse,
-    ListConfigResourcesRequest, ListConfigResourcesResponse, SaslAuthenticateRequest,
+    BrokerId as NodeId, DescribeLogDirsRequest, DescribeLogDirsResponse, DescribeQuorumRequest,
+    DescribeQuorumResponse, ListConfigResourcesRequest, ListConfigResourcesResponse, SaslAuthenticateRequest,
     SaslAuthenticateResponse, SaslHandshakeRequest, SaslHandshakeResponse, TopicName,
 };
 use tidelog_types::{BrokerId, ErrorCode, TopicPartition};
@@ -28,9 +24,7 @@ use crate::service::access::Operation;
 
 /// Kafka error codes that only this module uses.
 const ILLEGAL_SASL_STATE: i16 = 34;
-const SECURITY_DISABLED: i16 = 54;
 const NO_SASL: &str = "nobody has to say who they are at this listener: set security.protocol=PLAINTEXT";
-const NO_ACLS: &str = "there are no ACLs: nobody has to say who they are, and everybody may do everything";
 /// Kafka's topic name for the metadata log.
 const METADATA: &str = "__cluster_metadata";
 
@@ -44,31 +38,6 @@ pub(super) async fn sasl_authenticate(_: Call, _: SaslAuthenticateRequest) -> Sa
     SaslAuthenticateResponse::default()
         .with_error_code(ILLEGAL_SASL_STATE)
         .with_error_message(Some(text(NO_SASL)))
-}
-
-pub(super) async fn describe_acls(_: Call, _: DescribeAclsRequest) -> DescribeAclsResponse {
-    DescribeAclsResponse::default()
-        .with_error_code(SECURITY_DISABLED)
-        .with_error_message(Some(text(NO_ACLS)))
-}
-
-pub(super) async fn create_acls(_: Call, request: CreateAclsRequest) -> CreateAclsResponse {
-    let refused = AclCreationResult::default()
-        .with_error_code(SECURITY_DISABLED)
-        .with_error_message(Some(text(NO_ACLS)));
-    CreateAclsResponse::default().with_results(vec![refused; request.creations.len()])
-}
-
-pub(super) async fn delete_acls(_: Call, request: DeleteAclsRequest) -> DeleteAclsResponse {
-    let refused = DeleteAclsFilterResult::default()
-        .with_error_code(SECURITY_DISABLED)
-        .with_error_message(Some(text(NO_ACLS)));
-    DeleteAclsResponse::default().with_filter_results(vec![refused; request.filters.len()])
-}
-
-/// Tidelog has no quotas, so the list is empty.
-pub(super) async fn describe_quotas(_: Call, _: DescribeClientQuotasRequest) -> DescribeClientQuotasResponse {
-    DescribeClientQuotasResponse::default().with_entries(Some(Vec::new()))
 }
 
 /// DescribeLogDirs: reports the size of each partition on this broker.

@@ -10,6 +10,7 @@ use tidelog_metadata::peer::{IdentityCheck, is_from_broker};
 use tidelog_proto::v1::admin_server::AdminServer;
 use tidelog_proto::v1::groups_server::GroupsServer;
 use tidelog_proto::v1::log_server::{Log, LogServer};
+use tidelog_proto::v1::security_server::SecurityServer;
 use tidelog_types::limits::MAX_GRPC_MESSAGE_BYTES;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
@@ -38,6 +39,7 @@ use crate::grpc::for_brokers::OffsetsForBrokers;
 use crate::grpc::groups::GroupsApi;
 use crate::grpc::log::LogApi;
 use crate::grpc::other_brokers::Peers;
+use crate::grpc::security::SecurityApi;
 use crate::health::Health;
 use crate::http::StartProgress;
 use crate::kafka::{Kafka, KafkaApi};
@@ -51,6 +53,7 @@ use crate::service::authorizer::Authorizer;
 use crate::service::groups::GroupService;
 use crate::service::leaders::Leaders;
 use crate::service::log::LogService;
+use crate::service::security::SecurityService;
 use crate::service::topics::{TopicService, TopicSettings};
 use crate::ticks;
 
@@ -60,6 +63,7 @@ struct ForClients {
     log: LogService,
     topics: TopicService,
     groups: GroupService,
+    security: SecurityService,
 }
 
 /// The components that the listeners serve.
@@ -124,6 +128,11 @@ impl Services {
                 self.about.clone(),
             ),
             groups: GroupService::new(self.groups.clone(), Arc::new(move || images.image())),
+            security: SecurityService::new(
+                self.metadata.clone(),
+                Arc::clone(&self.authorizer),
+                self.settings.clock.clone(),
+            ),
         }
     }
 
@@ -170,7 +179,12 @@ impl Services {
             socket,
         } = clients;
         tracing::info!(listener = name, address, "serving Kafka's clients");
-        let ForClients { log, topics, groups } = services;
+        let ForClients {
+            log,
+            topics,
+            groups,
+            security,
+        } = services;
         let (caught_up, is_caught_up) = watch::channel(false);
         let registration = Arc::clone(&self.registration);
         let stop = self.stop_clients.clone();
@@ -184,6 +198,7 @@ impl Services {
             log,
             topics,
             groups,
+            security,
             listener: ListenerName::for_clients(&name, &self.authorizer),
             settings: self.kafka,
             metrics: Arc::clone(&self.metrics),
@@ -208,11 +223,13 @@ impl Services {
         let callers = Callers::clients(ListenerName::for_clients(&name, &self.authorizer));
         let log = LogApi::new(services.log, callers.clone(), self.stop_clients.clone());
         let admin = AdminApi::new(services.topics, callers.clone());
+        let security = SecurityApi::new(services.security, callers.clone());
         let groups = GroupsApi::new(services.groups, callers, self.tasks.clone());
         let (health_reporter, health) = tonic_health::server::health_reporter();
         let services = Routes::new(log_server(log))
             .add_service(AdminServer::new(admin))
             .add_service(GroupsServer::new(groups))
+            .add_service(SecurityServer::new(security))
             .add_service(health);
         let routes = with_fallback(with_reflection(services), hint, Status::unimplemented)
             .layer(InterceptorLayer::new(check))

@@ -18,6 +18,7 @@
 //! - [`served`]: waits until a new topic is served
 //! - [`leaders`]: queries local and remote partition leaders
 //! - [`groups`]: consumer groups
+//! - [`security`], [`security_requests`]: list and change users, tokens, rules and quotas
 //! - [`credentials`]: makes passwords and tokens
 //! - [`about`]: the broker's description of itself
 
@@ -37,6 +38,8 @@ pub mod offsets;
 pub mod plain;
 pub mod produce;
 pub(crate) mod producer_ids;
+pub mod security;
+pub mod security_requests;
 pub mod served;
 pub mod topic_ref;
 pub mod topics;

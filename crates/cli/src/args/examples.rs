@@ -114,6 +114,79 @@ const EXAMPLES: &[(&str, &str)] = &[
   tidelog cluster health --local --http 127.0.0.1:7173",
     ),
     (
+        "user create",
+        "  tidelog user create billing
+  tidelog user create billing --password-stdin
+  tidelog user create ada --no-password",
+    ),
+    (
+        "user password",
+        "  tidelog user password billing
+  tidelog user password billing --password-stdin",
+    ),
+    (
+        "user delete",
+        "  tidelog user delete billing
+  tidelog user delete billing ada --yes",
+    ),
+    (
+        "user list",
+        "  tidelog user list
+  tidelog user list -o json",
+    ),
+    (
+        "token create",
+        "  tidelog token create billing
+  tidelog token create billing --expires-in 30d --note 'nightly export'",
+    ),
+    (
+        "token list",
+        "  tidelog token list
+  tidelog token list billing -o json",
+    ),
+    (
+        "token revoke",
+        "  tidelog token revoke 3f9c2a71d04be856
+  tidelog token revoke 3f9c2a71d04be856 --yes",
+    ),
+    (
+        "acl add",
+        "  tidelog acl add billing write topic:orders
+  tidelog acl add billing read 'topic:orders-*' group:billing
+  tidelog acl add ada describe,describe-configs 'topic:*' cluster
+  tidelog acl add '*' all topic:salaries --deny --host 10.0.0.7",
+    ),
+    (
+        "acl remove",
+        "  tidelog acl remove billing write topic:orders
+  tidelog acl remove '*' all topic:salaries --deny --host 10.0.0.7",
+    ),
+    (
+        "acl list",
+        "  tidelog acl list
+  tidelog acl list billing -o json",
+    ),
+    (
+        "acl refused",
+        "  tidelog acl refused
+  tidelog acl refused -o wide",
+    ),
+    (
+        "quota set",
+        "  tidelog quota set billing --produce 10MiB --fetch 50MiB
+  tidelog quota set '*' --produce 1MiB",
+    ),
+    (
+        "quota remove",
+        "  tidelog quota remove billing
+  tidelog quota remove '*' --produce",
+    ),
+    (
+        "quota list",
+        "  tidelog quota list
+  tidelog quota list -o json",
+    ),
+    (
         "log dump",
         "  tidelog log dump /var/lib/tidelog
   tidelog log dump /var/lib/tidelog --records --format '%p/%o %k %v\\n'",

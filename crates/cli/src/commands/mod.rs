@@ -11,6 +11,7 @@ mod each;
 mod group;
 mod log;
 mod produce;
+mod security;
 mod server;
 mod topic;
 
@@ -43,6 +44,18 @@ pub(crate) enum Command {
     /// Look at the cluster
     #[command(subcommand)]
     Cluster(cluster::Command),
+    /// Create, list and delete users, and set their passwords
+    #[command(subcommand)]
+    User(security::user::Command),
+    /// Create, list and revoke tokens
+    #[command(subcommand)]
+    Token(security::token::Command),
+    /// Allow and deny operations, and see what was refused
+    #[command(subcommand)]
+    Acl(security::acl::Command),
+    /// Limit the byte rates of users
+    #[command(subcommand)]
+    Quota(security::quota::Command),
     /// Look into a data directory, without a broker
     #[command(subcommand)]
     Log(log::Command),
@@ -63,6 +76,10 @@ pub(crate) fn run(command: &Command) -> Result<()> {
         Command::Consume(flags) => consume::run(flags),
         Command::Group(command) => group::run(command),
         Command::Cluster(command) => cluster::run(command),
+        Command::User(command) => security::user::run(command),
+        Command::Token(command) => security::token::run(command),
+        Command::Acl(command) => security::acl::run(command),
+        Command::Quota(command) => security::quota::run(command),
         Command::Log(command) => log::run(command),
         Command::Bench(command) => bench::run(command),
         Command::Completions(flags) => completions::run(flags),

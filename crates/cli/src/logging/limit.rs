@@ -2,13 +2,14 @@
 //! second. When that second has passed, the number of suppressed lines is reported.
 //!
 //! Lines at the *debug* and *trace* levels are never suppressed, because a user who enables those
-//! levels wants every line.
+//! levels wants every line. Neither are the lines that record a change of security.
 
 use std::collections::HashMap;
 use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
+use tidelog_broker::service::security::AUDIT_TARGET;
 use tracing::callsite::Identifier;
 use tracing::field::{Field, Visit};
 use tracing::{Event, Level, Subscriber};
@@ -78,7 +79,7 @@ fn lock(call_sites: &Mutex<CallSites>) -> MutexGuard<'_, CallSites> {
 
 impl<S: Subscriber> Layer<S> for Limit {
     fn event_enabled(&self, event: &Event<'_>, _: Context<'_, S>) -> bool {
-        if *event.metadata().level() > Level::INFO {
+        if *event.metadata().level() > Level::INFO || event.metadata().target() == AUDIT_TARGET {
             return true;
         }
         let now = self.started.elapsed();
@@ -225,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn debug_lines_are_never_suppressed() {
+    fn debug_and_audit_lines_are_never_suppressed() {
         struct Count(Arc<Mutex<usize>>);
         impl<S: Subscriber> Layer<S> for Count {
             fn on_event(&self, _: &Event<'_>, _: Context<'_, S>) {
@@ -237,8 +238,9 @@ mod tests {
             .with(Count(Arc::clone(&count)))
             .with(Limit::new(|_| ()));
         tracing::subscriber::with_default(subscriber, || {
-            for _ in 0..100 {
+            for _ in 0..50 {
                 tracing::debug!("a detail");
+                tracing::info!(target: AUDIT_TARGET, "a change");
             }
             assert_eq!(*count.lock().unwrap(), 100);
             for _ in 0..100 {

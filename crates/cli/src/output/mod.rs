@@ -9,6 +9,7 @@ mod stdout;
 use std::io::{self, BufWriter, Write};
 
 use anyhow::{Context, Result};
+use jiff::Timestamp;
 use serde::Serialize;
 use tidelog_types::Printable;
 
@@ -113,6 +114,12 @@ fn named(error: io::Error) -> io::Error {
 /// Formats an optional value for a table cell, with "-" for `None`.
 pub(crate) fn or_dash<T: ToString>(value: Option<T>) -> String {
     value.map_or_else(|| "-".to_owned(), |value| value.to_string())
+}
+
+/// Formats a timestamp as RFC 3339, to the second.
+pub(crate) fn moment(ms: i64) -> String {
+    let moment = Timestamp::from_second(ms.div_euclid(1000));
+    moment.map_or_else(|_| ms.to_string(), |moment| moment.to_string())
 }
 
 /// Formats numbers for one table cell, separated by commas.

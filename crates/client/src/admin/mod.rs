@@ -1,7 +1,9 @@
-//! Admin: topics, groups, offsets and the cluster.
+//! Admin: topics, groups, offsets, security and the cluster.
 
 mod change;
 mod groups;
+mod security;
+pub(crate) mod security_types;
 mod types;
 
 use std::collections::BTreeMap;

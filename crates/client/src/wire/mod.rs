@@ -7,6 +7,7 @@ pub(crate) mod groups;
 pub(crate) mod log;
 pub(crate) mod metadata;
 pub(crate) mod produce;
+pub(crate) mod security;
 pub(crate) mod session;
 
 use std::error::Error as _;

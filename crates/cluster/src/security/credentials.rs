@@ -63,8 +63,8 @@ pub struct Verifier {
 impl Verifier {
     /// Allowed iteration counts. Matches Kafka.
     pub const ITERATIONS: RangeInclusive<u32> = 4096..=16_384;
-    /// Allowed sizes of a salt, in bytes.
-    pub const SALT_BYTES: RangeInclusive<usize> = 1..=256;
+    /// Allowed sizes of a salt, in bytes. With this limit, a full command fits the metadata log.
+    pub const SALT_BYTES: RangeInclusive<usize> = 1..=128;
 }
 
 /// Leaves out all bytes, because they allow guessing the password offline.

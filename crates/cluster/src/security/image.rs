@@ -123,6 +123,11 @@ impl SecurityImage {
         self.rules.after(after)
     }
 
+    /// True if exactly this rule exists.
+    pub fn has_rule(&self, rule: &Rule) -> bool {
+        self.rules.contains(rule)
+    }
+
     /// Iterates over the rules that name this user.
     pub fn rules_of<'a>(&'a self, user: &'a UserName) -> impl Iterator<Item = &'a Rule> {
         let from_first = self.rules(Some(&Rule::before_all_of(user)));

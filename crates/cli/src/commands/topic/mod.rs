@@ -13,11 +13,11 @@ mod trim;
 
 use anyhow::Result;
 use clap::Subcommand;
-use jiff::Timestamp;
 use tidelog_client::{TopicId, TopicKey};
 use uuid::Uuid;
 
 use super::{Effect, run_interruptible};
+use crate::output::moment;
 
 /// `tidelog topic …`
 #[derive(Debug, Subcommand)]
@@ -72,12 +72,6 @@ pub(crate) fn run(command: &Command) -> Result<()> {
 fn key(text: &str) -> TopicKey {
     let id = text.parse::<Uuid>().ok();
     id.map_or_else(|| text.into(), |id| TopicKey::Id(TopicId(id)))
-}
-
-/// Formats a timestamp as RFC 3339, to the second.
-fn moment(ms: i64) -> String {
-    let moment = Timestamp::from_second(ms.div_euclid(1000));
-    moment.map_or_else(|_| ms.to_string(), |moment| moment.to_string())
 }
 
 #[cfg(test)]

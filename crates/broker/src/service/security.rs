@@ -1,0 +1,254 @@
+//! Changes and lists users, tokens, rules, quotas and revoked certificates.
+//!
+//! This works in every security mode, so that an open cluster can be prepared. The module
+//! [`super::security_requests`] turns an operator's requests into edits of the metadata.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::join_all;
+use tidelog_cluster::command::AlterSecurity;
+use tidelog_cluster::security::{Edit, MAX_EDITS, Operation, SecurityImage, User};
+use tidelog_cluster::{MetadataIndex, proposal};
+use tidelog_metadata::{Metadata, ProposeError};
+use tidelog_types::{BrokerId, ErrorCode, Refusal, UserName};
+use tokio::sync::Semaphore;
+use tokio::time::Instant;
+
+use super::authorizer::{Authorizer, RefusedCall};
+use super::credentials::{self, Secret};
+use super::topics::MAX_CHANGE_WAIT;
+use super::{Caller, DecodeResult, refused_proposal};
+use crate::clock::WallClock;
+use crate::config::SecurityMode;
+
+/// Target of the log lines that record security changes. The log's rate limit exempts it.
+pub const AUDIT_TARGET: &str = "tidelog_broker::audit";
+/// Maximum wait for all live brokers to apply a committed change.
+const MAX_SPREAD_WAIT: Duration = Duration::from_secs(2);
+
+/// Serves clients' requests to list and change the security metadata. Cheap to clone.
+#[derive(Clone)]
+pub struct SecurityService {
+    metadata: Metadata,
+    authorizer: Arc<Authorizer>,
+    clock: WallClock,
+    /// Lets one new password be hashed at a time.
+    hashing: Arc<Semaphore>,
+}
+
+/// A part of the security metadata that has its own rights.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Scope {
+    /// Users, tokens, rules and revoked certificates.
+    Access,
+    Quotas,
+}
+
+/// Proof that a caller may change one scope. A handler obtains it before it decodes any value.
+#[derive(Clone, Copy)]
+pub struct Editor<'a> {
+    service: &'a SecurityService,
+    caller: &'a Caller,
+}
+
+/// A committed change.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Receipt {
+    pub index: MetadataIndex,
+    /// Live brokers that did not confirm the change in time.
+    pub lagging: Vec<BrokerId>,
+}
+
+impl SecurityService {
+    /// Creates the service of one broker.
+    pub fn new(metadata: Metadata, authorizer: Arc<Authorizer>, clock: WallClock) -> Self {
+        Self {
+            metadata,
+            authorizer,
+            clock,
+            hashing: Arc::new(Semaphore::new(1)),
+        }
+    }
+
+    /// True if this broker has no logins, and therefore applies no rules.
+    pub fn is_open(&self) -> bool {
+        self.authorizer.settings.mode == SecurityMode::Open
+    }
+
+    /// Returns the time by which tokens expire, in milliseconds since 1970.
+    pub fn now_ms(&self) -> i64 {
+        self.clock.stamp_ms()
+    }
+
+    /// Returns the security metadata, if the caller may see this scope of it.
+    pub fn view(&self, caller: &Caller, scope: Scope) -> Result<Arc<SecurityImage>, Refusal> {
+        caller.authorize_cluster(match scope {
+            Scope::Access => Operation::Describe,
+            Scope::Quotas => Operation::DescribeConfigs,
+        })?;
+        Ok(Arc::clone(&self.metadata.image().security))
+    }
+
+    /// Returns the calls that lacked a right at this broker, newest first.
+    pub fn refusals(&self, caller: &Caller) -> Result<Vec<RefusedCall>, Refusal> {
+        caller.authorize_cluster(Operation::Describe)?;
+        Ok(self.authorizer.refusals())
+    }
+
+    /// Returns an editor, if the caller may change all of these scopes. No scope means access.
+    pub fn editor<'a>(&'a self, caller: &'a Caller, scopes: &[Scope]) -> Result<Editor<'a>, Refusal> {
+        if scopes.is_empty() || scopes.contains(&Scope::Access) {
+            caller.authorize_cluster(Operation::Alter)?;
+        }
+        if scopes.contains(&Scope::Quotas) {
+            caller.authorize_cluster(Operation::AlterConfigs)?;
+        }
+        Ok(Editor {
+            service: self,
+            caller,
+        })
+    }
+
+    fn command(&self, edits: Vec<Edit>) -> AlterSecurity {
+        // Nothing expires until the cluster agrees on the time. A clock that is ahead would
+        // otherwise drop the revocation of a certificate that is still valid.
+        let now_ms = self.clock.expiry_ms().unwrap_or(0);
+        AlterSecurity { edits, now_ms }
+    }
+
+    /// Waits for every unfenced broker to apply `index`, and returns those that did not in time.
+    async fn spread(&self, index: MetadataIndex) -> Receipt {
+        let (image, local) = (self.metadata.image(), self.metadata.broker());
+        let brokers = image.brokers.values();
+        let live = brokers.filter(|broker| !broker.fenced || broker.id == local);
+        let waits = live.map(|broker| self.lags(broker.id, index));
+        let lagging: Vec<_> = join_all(waits).await.into_iter().flatten().collect();
+        if !lagging.is_empty() {
+            let brokers: Vec<_> = lagging.iter().map(|broker| broker.get()).collect();
+            tracing::warn!(?brokers, "some brokers have not confirmed a security change yet");
+        }
+        Receipt { index, lagging }
+    }
+
+    async fn lags(&self, broker: BrokerId, index: MetadataIndex) -> Option<BrokerId> {
+        let has_applied = self.metadata.wait_for_index_at(broker, index, MAX_SPREAD_WAIT);
+        (!has_applied.await).then_some(broker)
+    }
+}
+
+impl Editor<'_> {
+    /// Returns the security metadata as this broker knows it.
+    pub fn current(&self) -> Arc<SecurityImage> {
+        Arc::clone(&self.service.metadata.image().security)
+    }
+
+    /// Returns the time from which a new token's lifetime counts, in milliseconds since 1970.
+    pub(super) fn now_ms(&self) -> i64 {
+        self.service.now_ms()
+    }
+
+    /// True if this broker's configuration names the user as a super user.
+    pub(super) fn is_super_user(&self, user: &UserName) -> bool {
+        self.service.authorizer.settings.super_users.contains(user)
+    }
+
+    /// Derives a password's verifiers on the blocking pool.
+    pub(super) async fn hash(&self, password: Secret) -> Result<User, Refusal> {
+        let permit = Arc::clone(&self.service.hashing).acquire_owned().await;
+        let hashing = tokio::task::spawn_blocking(move || {
+            let _permit = permit;
+            credentials::derive_user(&password)
+        });
+        hashing.await.map_err(|_| stopping())
+    }
+
+    /// Applies all edits or none, and waits for the other brokers.
+    pub(super) async fn apply(&self, edits: Vec<Edit>, deadline: Instant) -> Result<Receipt, Refusal> {
+        let index = self.commit(edits, deadline).await?;
+        Ok(self.service.spread(index).await)
+    }
+
+    /// Applies groups of edits that succeed or fail separately, and returns one result for each.
+    /// Several groups share a command, so a limit that one of them reaches also refuses the others
+    /// in that command.
+    pub async fn apply_each(
+        &self,
+        groups: Vec<DecodeResult<Vec<Edit>>>,
+        validate_only: bool,
+    ) -> Vec<Result<(), Refusal>> {
+        let deadline = Instant::now() + MAX_CHANGE_WAIT;
+        let mut results = Vec::with_capacity(groups.len());
+        let mut batches: Vec<(Vec<usize>, Vec<Edit>)> = Vec::new();
+        for (position, group) in groups.into_iter().enumerate() {
+            results.push(group.and_then(|edits| {
+                edits.iter().try_for_each(Edit::validate)?;
+                for part in edits.chunks(MAX_EDITS) {
+                    match batches.last_mut() {
+                        Some((positions, batch)) if batch.len() + part.len() <= MAX_EDITS => {
+                            positions.push(position);
+                            batch.extend_from_slice(part);
+                        }
+                        _ => batches.push((vec![position], part.to_vec())),
+                    }
+                }
+                Ok(())
+            }));
+        }
+        let mut last_index = None;
+        for (positions, edits) in batches {
+            let result = if validate_only {
+                self.dry_run(edits)
+            } else {
+                let committed = self.commit(edits, deadline).await;
+                committed.map(|index| last_index = Some(index))
+            };
+            if let Err(refusal) = result {
+                for position in positions {
+                    results[position] = Err(refusal.clone());
+                }
+            }
+        }
+        if let Some(index) = last_index {
+            self.service.spread(index).await;
+        }
+        results
+    }
+
+    fn dry_run(&self, edits: Vec<Edit>) -> Result<(), Refusal> {
+        let image = self.service.metadata.image();
+        let proposal = proposal::alter_security(self.service.command(edits));
+        let (_, outcome) = tidelog_cluster::decide(&image, image.index, proposal.command());
+        outcome.result.map(drop)
+    }
+
+    /// Proposes one command and logs its edits. This runs in its own task, so that a caller cannot
+    /// avoid the log lines by disconnecting.
+    async fn commit(&self, edits: Vec<Edit>, deadline: Instant) -> Result<MetadataIndex, Refusal> {
+        edits.iter().try_for_each(Edit::validate)?;
+        let (metadata, caller) = (self.service.metadata.clone(), self.caller.to_string());
+        let proposal = proposal::alter_security(self.service.command(edits.clone()));
+        let committing = tokio::spawn(async move {
+            let within = deadline.saturating_duration_since(Instant::now());
+            let outcome = metadata.propose(proposal, within).await;
+            let verdict = match &outcome {
+                Ok(outcome) if outcome.result.is_ok() => Some("security changed"),
+                Ok(_) | Err(ProposeError::NoLeader(_)) => None,
+                Err(_) => Some("security may have changed: the outcome is unknown"),
+            };
+            if let Some(verdict) = verdict {
+                for edit in &edits {
+                    tracing::info!(target: AUDIT_TARGET, %caller, change = %edit, "{verdict}");
+                }
+            }
+            let outcome = outcome.map_err(refused_proposal)?;
+            outcome.result.map(|()| outcome.index)
+        });
+        committing.await.unwrap_or_else(|_| Err(stopping()))
+    }
+}
+
+fn stopping() -> Refusal {
+    let text = "the broker is stopping, and the change may or may not be applied: ask another broker";
+    Refusal::new(ErrorCode::RequestTimedOut, text)
+}

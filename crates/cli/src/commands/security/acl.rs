@@ -1,0 +1,189 @@
+//! `tidelog acl`
+
+use std::net::IpAddr;
+
+use anyhow::Result;
+use clap::{Args, Subcommand};
+use serde::Serialize;
+use tidelog_client::{AclNames, AclOperation, AclResource, AclRule};
+use tidelog_types::TopicName;
+
+use super::common::{CommonFlags, user_or_every};
+use super::refused;
+use crate::commands::{Effect, run_interruptible};
+use crate::exit::Failure;
+use crate::output::{self, Columns};
+
+/// `tidelog acl …`
+#[derive(Debug, Subcommand)]
+pub(crate) enum Command {
+    /// Allow or deny operations on topics, groups or the cluster
+    Add(RuleFlags),
+    /// Remove rules, written as they were added
+    Remove(RuleFlags),
+    /// List rules
+    List {
+        /// Only the rules that name this user, or '*'
+        #[arg(value_parser = user_or_every)]
+        user: Option<String>,
+        #[command(flatten)]
+        common: CommonFlags,
+    },
+    /// List the rights that callers lacked, and the commands that give them
+    Refused(CommonFlags),
+}
+
+/// Flags that name one rule for each operation and resource.
+#[derive(Debug, Args)]
+pub(crate) struct RuleFlags {
+    /// The user, or '*' for every user
+    #[arg(value_parser = user_or_every)]
+    user: String,
+    /// One or more of read, write, create, delete, alter, describe, describe-configs,
+    /// alter-configs, idempotent-write and all, separated by commas
+    #[arg(value_parser = operations)]
+    operations: Operations,
+    /// topic:NAME, group:NAME or cluster; 'topic:PREFIX*' for a prefix, 'topic:*' for all
+    #[arg(required = true, value_parser = resource)]
+    resources: Vec<AclResource>,
+    /// The rule denies, which wins over every rule that allows
+    #[arg(long)]
+    deny: bool,
+    /// The rule holds only for clients with this address
+    #[arg(long, value_name = "IP")]
+    host: Option<IpAddr>,
+    #[command(flatten)]
+    common: CommonFlags,
+}
+
+#[derive(Debug, Clone)]
+struct Operations(Vec<AclOperation>);
+
+#[derive(Serialize)]
+struct ShownRule {
+    user: String,
+    permission: &'static str,
+    operation: String,
+    resource: String,
+    host: Option<IpAddr>,
+}
+
+#[derive(Serialize)]
+struct ShownRules {
+    rules: Vec<ShownRule>,
+}
+
+impl From<&AclRule> for ShownRule {
+    fn from(rule: &AclRule) -> Self {
+        Self {
+            user: rule.user.clone(),
+            permission: if rule.deny { "deny" } else { "allow" },
+            operation: rule.operation.to_string(),
+            resource: rule.resource.to_string(),
+            host: rule.host,
+        }
+    }
+}
+
+/// Runs the subcommand.
+pub(crate) fn run(command: &Command) -> Result<()> {
+    match command {
+        Command::Add(flags) => {
+            check_topics(&flags.resources)?;
+            run_interruptible(Effect::Changes, change(flags, true))
+        }
+        Command::Remove(flags) => run_interruptible(Effect::Changes, change(flags, false)),
+        Command::List { user, common } => run_interruptible(Effect::Reads, list(user.as_deref(), common)),
+        Command::Refused(flags) => run_interruptible(Effect::Reads, refused::run(flags)),
+    }
+}
+
+fn operations(text: &str) -> Result<Operations, String> {
+    let parsed: Result<_, tidelog_client::Error> = text.split(',').map(str::parse).collect();
+    parsed.map(Operations).map_err(|error| error.message().to_owned())
+}
+
+fn resource(text: &str) -> Result<AclResource, String> {
+    text.parse::<AclResource>()
+        .map_err(|error| error.message().to_owned())
+}
+
+/// Refuses a name that no topic can have. A deny with a misplaced `*` would otherwise deny nothing.
+fn check_topics(resources: &[AclResource]) -> Result<(), Failure> {
+    for resource in resources {
+        if let AclResource::Topic(AclNames::Exact(name) | AclNames::Prefix(name)) = resource
+            && name.replace('.', "_").parse::<TopicName>().is_err()
+        {
+            return Err(Failure::usage(format!(
+                "{resource} matches no topic: use a-z, A-Z, 0-9, '.', '_' and '-', and a * only at the end"
+            )));
+        }
+    }
+    Ok(())
+}
+
+async fn change(flags: &RuleFlags, adds: bool) -> Result<()> {
+    let new_rule = if flags.deny { AclRule::deny } else { AclRule::allow };
+    let mut rules = Vec::new();
+    for resource in &flags.resources {
+        let rule = |operation: &AclOperation| new_rule(flags.user.clone(), *operation, resource.clone());
+        rules.extend(
+            flags
+                .operations
+                .0
+                .iter()
+                .map(|operation| rule(operation).host(flags.host)),
+        );
+    }
+    let shown = ShownRules {
+        rules: rules.iter().map(ShownRule::from).collect(),
+    };
+    let admin = flags.common.connect.admin().await?;
+    let (receipt, verb) = if adds {
+        (admin.add_acls(rules).await?, "added")
+    } else {
+        (admin.remove_acls(rules).await?, "removed")
+    };
+    let count = shown.rules.len();
+    let plural = if count == 1 { "" } else { "s" };
+    let sentence = format!("{count} rule{plural} {verb} for user {}", flags.user);
+    flags.common.done(shown, &sentence, None, &receipt)
+}
+
+async fn list(user: Option<&str>, flags: &CommonFlags) -> Result<()> {
+    let rules = flags.connect.admin().await?.list_acls(user).await?;
+    let shown: Vec<_> = rules.iter().map(ShownRule::from).collect();
+    output::show(flags.format(), &shown, |_| {
+        let mut columns = Columns::new(&["USER", "PERMISSION", "OPERATION", "RESOURCE", "HOST"]);
+        for rule in &shown {
+            let host = rule.host.map_or_else(|| "*".to_owned(), |host| host.to_string());
+            columns.row(
+                [
+                    &rule.user,
+                    rule.permission,
+                    &rule.operation,
+                    &rule.resource,
+                    &host,
+                ]
+                .map(str::to_owned),
+            );
+        }
+        columns
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn name_that_no_topic_can_have_is_refused() {
+        let is_valid = |text| check_topics(&[resource(text).unwrap()]).is_ok();
+        assert!(
+            ["topic:a.b", "topic:.*", "topic:*", "group:a*b"]
+                .into_iter()
+                .all(is_valid)
+        );
+        assert!(!["topic:*-eu", "topic:a,b", "topic:a**"].into_iter().any(is_valid));
+    }
+}

@@ -1,0 +1,140 @@
+//! `tidelog user`
+
+use std::io::{self, IsTerminal, Read};
+
+use anyhow::{Context, Result};
+use clap::{Args, Subcommand};
+use serde::Serialize;
+use tidelog_client::{Admin, IssuedSecret, Password};
+use tidelog_types::UserName;
+
+use super::common::{CommonFlags, warn};
+use crate::commands::delete::DeleteFlags;
+use crate::commands::each::Undo;
+use crate::commands::{Effect, run_interruptible};
+use crate::exit::Failure;
+use crate::output::{self, Columns};
+
+/// Maximum size of a password on standard input, in bytes. Brokers have a lower limit.
+const MAX_INPUT_BYTES: u64 = 4096;
+
+/// `tidelog user …`
+#[derive(Debug, Subcommand)]
+pub(crate) enum Command {
+    /// Create a user, and print its new password once
+    Create(PasswordFlags),
+    /// Replace a user's password, and print the new one once
+    Password(PasswordFlags),
+    /// Delete users with their tokens, rules and quotas; asks first on a terminal
+    Delete {
+        /// The users
+        #[arg(required = true)]
+        users: Vec<String>,
+        #[command(flatten)]
+        delete: DeleteFlags,
+    },
+    /// List users
+    List(CommonFlags),
+}
+
+/// Flags of the commands that set a password.
+#[derive(Debug, Args)]
+pub(crate) struct PasswordFlags {
+    /// 1 to 128 of a-z A-Z 0-9 . _ @ -
+    user: UserName,
+    /// Read a password of 12 to 255 bytes from standard input, instead of making a random one
+    #[arg(long)]
+    password_stdin: bool,
+    /// Give the user no password; it logs in by certificate or token
+    #[arg(long, conflicts_with = "password_stdin")]
+    no_password: bool,
+    #[command(flatten)]
+    common: CommonFlags,
+}
+
+#[derive(Serialize)]
+struct ShownPassword<'a> {
+    user: &'a str,
+    password: Option<&'a str>,
+}
+
+#[derive(Serialize)]
+struct ShownUser {
+    user: String,
+    mechanisms: Vec<String>,
+}
+
+/// Runs the subcommand.
+pub(crate) fn run(command: &Command) -> Result<()> {
+    match command {
+        Command::Create(flags) | Command::Password(flags) => {
+            let chosen = flags.password_stdin.then(read_password).transpose()?;
+            let is_new = matches!(command, Command::Create(_));
+            run_interruptible(Effect::Changes, set_password(flags, chosen.as_deref(), is_new))
+        }
+        Command::Delete { users, delete } => {
+            delete.confirm("user", users, "its tokens, rules and quota")?;
+            run_interruptible(Effect::Changes, delete.run("user", users, delete_user))
+        }
+        Command::List(flags) => run_interruptible(Effect::Reads, list(flags)),
+    }
+}
+
+fn read_password() -> Result<String> {
+    if io::stdin().is_terminal() {
+        let text = "a terminal would show the password: pipe it in, or redirect standard input from a file";
+        return Err(Failure::usage(text).into());
+    }
+    let mut text = String::new();
+    let read = io::stdin().take(MAX_INPUT_BYTES).read_to_string(&mut text);
+    read.context("cannot read the password from standard input")?;
+    Ok(text.trim_end_matches(['\r', '\n']).to_owned())
+}
+
+async fn set_password(flags: &PasswordFlags, chosen: Option<&str>, is_new: bool) -> Result<()> {
+    let password = match chosen {
+        Some(chosen) => Password::Chosen(chosen),
+        None if flags.no_password => Password::None,
+        None => Password::Random,
+    };
+    let (admin, user) = (flags.common.connect.admin().await?, flags.user.as_str());
+    let (changed, verb) = if is_new {
+        (admin.create_user(user, password).await?, "created")
+    } else {
+        (admin.set_password(user, password).await?, "changed")
+    };
+    let detail = match password {
+        Password::Random => "its new password is shown only this once",
+        Password::Chosen(_) => "it has the given password",
+        Password::None => "it has no password",
+    };
+    let secret = changed.password.as_ref();
+    let shown = ShownPassword {
+        user,
+        password: secret.map(IssuedSecret::expose),
+    };
+    let sentence = format!("user {user} {verb}; {detail}");
+    flags.common.done(shown, &sentence, secret, &changed.receipt)
+}
+
+async fn delete_user(admin: &Admin, user: &str) -> Result<Option<Undo>> {
+    warn(&admin.delete_user(user).await?);
+    Ok(None)
+}
+
+async fn list(flags: &CommonFlags) -> Result<()> {
+    let users = flags.connect.admin().await?.list_users().await?.into_iter();
+    let shown = users.map(|user| ShownUser {
+        user: user.name,
+        mechanisms: user.mechanisms,
+    });
+    let shown: Vec<_> = shown.collect();
+    output::show(flags.format(), &shown, |_| {
+        let mut columns = Columns::new(&["USER", "PASSWORD"]);
+        for user in &shown {
+            let mechanisms = (!user.mechanisms.is_empty()).then(|| user.mechanisms.join(","));
+            columns.row([user.user.clone(), output::or_dash(mechanisms)]);
+        }
+        columns
+    })
+}

@@ -1,0 +1,379 @@
+//! Argument and result types of the calls for users, tokens, rules and quotas.
+
+use std::fmt;
+use std::net::IpAddr;
+use std::str::FromStr;
+
+use crate::error::Error;
+
+/// The source of a user's password.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Password<'a> {
+    /// The broker makes a password of 128 random bits, and returns it once.
+    Random,
+    /// A password of 12 to 255 bytes. It is sent to the broker, so connect with TLS.
+    Chosen(&'a str),
+    /// No password. The user logs in by certificate or token.
+    None,
+}
+
+impl fmt::Debug for Password<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Random => "Random",
+            Self::Chosen(_) => "Chosen(<secret>)",
+            Self::None => "None",
+        })
+    }
+}
+
+/// A password or token that a broker made. Brokers keep only its hash, so it cannot be fetched
+/// again. The debug text does not show it.
+#[derive(Clone, PartialEq, Eq)]
+pub struct IssuedSecret(pub(crate) String);
+
+impl IssuedSecret {
+    /// Returns the password or token.
+    pub fn expose(&self) -> &str {
+        &self.0
+    }
+}
+
+impl fmt::Debug for IssuedSecret {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("<secret>")
+    }
+}
+
+/// A committed change of users, tokens, rules or quotas.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct SecurityReceipt {
+    /// Live brokers that did not confirm the change within two seconds. They apply it when they
+    /// catch up. All other live brokers have applied it.
+    pub lagging_brokers: Vec<u32>,
+    /// Names in new rules or quotas that are not users. They may be misspelt.
+    pub unknown_users: Vec<String>,
+}
+
+/// The result of creating a user or setting its password.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct PasswordReceipt {
+    /// The new password, if [`Password::Random`] was requested.
+    pub password: Option<IssuedSecret>,
+    /// The change's progress through the cluster.
+    pub receipt: SecurityReceipt,
+}
+
+/// A new token.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct CreatedToken {
+    /// The token itself.
+    pub token: IssuedSecret,
+    /// The token's id, user and end.
+    pub listing: TokenListing,
+    /// The change's progress through the cluster.
+    pub receipt: SecurityReceipt,
+}
+
+/// A user in a list.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct UserListing {
+    /// The user's name.
+    pub name: String,
+    /// The SCRAM mechanisms for which the user has a password, such as `SCRAM-SHA-512`.
+    pub mechanisms: Vec<String>,
+}
+
+/// A token in a list.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct TokenListing {
+    /// The id by which the token is revoked. It is no secret.
+    pub id: String,
+    /// The user as which the token logs in.
+    pub user: String,
+    /// The token's end, in milliseconds since 1970.
+    pub expires_ms: i64,
+    /// Free text for operators.
+    pub note: String,
+}
+
+/// A user's byte rates at each broker.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct QuotaListing {
+    /// The user's name, or `*` for the default of every user.
+    pub user: String,
+    /// The limit for producing, if one is set.
+    pub produce_bytes_per_second: Option<u64>,
+    /// The limit for fetching, if one is set.
+    pub fetch_bytes_per_second: Option<u64>,
+}
+
+/// One of a quota's two rates.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum QuotaRate {
+    /// Bytes that the user produces.
+    Produce,
+    /// Bytes that the user fetches.
+    Fetch,
+}
+
+/// A revoked certificate in a list.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct RevokedCertificate {
+    /// The SHA-256 of the certificate in DER.
+    pub digest: [u8; 32],
+    /// The end of the certificate's validity, in milliseconds since 1970.
+    pub expires_ms: i64,
+}
+
+macro_rules! operations {
+    ($($(#[$doc:meta])* $variant:ident = $code:literal, $name:literal;)*) => {
+        /// An action that needs a right, as in Kafka's ACLs. Its text form is lower case with
+        /// hyphens, such as `alter-configs`.
+        #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+        #[non_exhaustive]
+        pub enum AclOperation {
+            $($(#[$doc])* $variant = $code,)*
+        }
+
+        impl AclOperation {
+            pub(crate) const NAMES: &'static [(Self, &'static str)] = &[$((Self::$variant, $name)),*];
+        }
+
+        impl fmt::Display for AclOperation {
+            fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+                f.write_str(match self {
+                    $(Self::$variant => $name,)*
+                })
+            }
+        }
+    };
+}
+
+operations! {
+    /// Every operation.
+    All = 2, "all";
+    /// Fetch from a topic, or be a member of a group. Includes `Describe`.
+    Read = 3, "read";
+    /// Produce to a topic. Includes `Describe`.
+    Write = 4, "write";
+    /// Create or restore a topic.
+    Create = 5, "create";
+    /// Delete a topic, its records, or a group. Includes `Describe`.
+    Delete = 6, "delete";
+    /// Add partitions to a topic, or change the cluster's users and rules. Includes `Describe`.
+    Alter = 7, "alter";
+    /// See a resource and its offsets.
+    Describe = 8, "describe";
+    /// Kafka's right for brokers. Tidelog stores it, and never requires it.
+    ClusterAction = 9, "cluster-action";
+    /// See a topic's configs, or the cluster's quotas.
+    DescribeConfigs = 10, "describe-configs";
+    /// Change a topic's configs, or the cluster's quotas. Includes `DescribeConfigs`.
+    AlterConfigs = 11, "alter-configs";
+    /// Get a producer id. `Write` on any topic allows that too.
+    IdempotentWrite = 12, "idempotent-write";
+    /// Kafka's right for delegation tokens. Tidelog stores it, and never requires it.
+    CreateTokens = 13, "create-tokens";
+    /// Kafka's right for delegation tokens. Tidelog stores it, and never requires it.
+    DescribeTokens = 14, "describe-tokens";
+    /// Kafka's right for transactions. Tidelog stores it, and never requires it.
+    TwoPhaseCommit = 15, "two-phase-commit";
+}
+
+/// Also accepts Kafka's spellings, such as `ALTER_CONFIGS` and `AlterConfigs`.
+impl FromStr for AclOperation {
+    type Err = Error;
+
+    fn from_str(text: &str) -> Result<Self, Error> {
+        let letters = |text: &str| text.replace(['-', '_'], "").to_ascii_lowercase();
+        let found = Self::NAMES
+            .iter()
+            .find(|(_, name)| letters(name) == letters(text));
+        found.map(|(operation, _)| *operation).ok_or_else(|| {
+            Error::invalid(format!(
+                "{text:?} is no operation: use read, write, create, delete, alter, describe, describe-configs, \
+                 alter-configs, idempotent-write or all"
+            ))
+        })
+    }
+}
+
+/// The names that a rule covers.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum AclNames {
+    /// Every name.
+    All,
+    /// Exactly this name. As in Kafka, the name `*` means every name.
+    Exact(String),
+    /// Every name that starts with this text.
+    Prefix(String),
+}
+
+/// The resources that a rule covers. The text form is `topic:NAME`, `group:NAME`,
+/// `transactional-id:NAME` or `cluster`. A trailing `*` makes the name a prefix, and a trailing
+/// `\*` stands for a `*` that belongs to the name.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[non_exhaustive]
+pub enum AclResource {
+    /// Topics.
+    Topic(AclNames),
+    /// Consumer groups.
+    Group(AclNames),
+    /// The cluster.
+    Cluster,
+    /// Kafka's transactional ids. Tidelog stores such rules, and never needs them.
+    TransactionalId(AclNames),
+}
+
+impl FromStr for AclResource {
+    type Err = Error;
+
+    fn from_str(text: &str) -> Result<Self, Error> {
+        let names = |name: &str| match (name.strip_suffix("\\*"), name.strip_suffix('*')) {
+            (Some(stem), _) if !stem.is_empty() => AclNames::Exact(format!("{stem}*")),
+            (_, Some("")) => AclNames::All,
+            (_, Some(prefix)) => AclNames::Prefix(prefix.to_owned()),
+            _ => AclNames::Exact(name.to_owned()),
+        };
+        match text.split_once(':').filter(|(_, name)| !name.is_empty()) {
+            Some(("topic", name)) => Ok(Self::Topic(names(name))),
+            Some(("group", name)) => Ok(Self::Group(names(name))),
+            Some(("transactional-id", name)) => Ok(Self::TransactionalId(names(name))),
+            None if text == "cluster" => Ok(Self::Cluster),
+            _ => Err(Error::invalid(format!(
+                "{text:?} is no resource: write topic:NAME, group:NAME or cluster; a trailing * makes a prefix"
+            ))),
+        }
+    }
+}
+
+impl fmt::Display for AclResource {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (kind, names) = match self {
+            Self::Topic(names) => ("topic", names),
+            Self::Group(names) => ("group", names),
+            Self::TransactionalId(names) => ("transactional-id", names),
+            Self::Cluster => return f.write_str("cluster"),
+        };
+        match names {
+            AclNames::All => write!(f, "{kind}:*"),
+            AclNames::Prefix(prefix) => write!(f, "{kind}:{prefix}*"),
+            AclNames::Exact(name) => match name.strip_suffix('*').filter(|stem| !stem.is_empty()) {
+                Some(stem) => write!(f, "{kind}:{stem}\\*"),
+                None => write!(f, "{kind}:{name}"),
+            },
+        }
+    }
+}
+
+/// Allows or denies one operation. A deny wins over any allow.
+///
+/// ```
+/// use tidelog_client::{AclOperation, AclRule};
+///
+/// let rule = AclRule::allow("billing", AclOperation::Write, "topic:orders".parse()?);
+/// # Ok::<(), tidelog_client::Error>(())
+/// ```
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct AclRule {
+    /// The user's name, or `*` for every user.
+    pub user: String,
+    /// The operation that is allowed or denied.
+    pub operation: AclOperation,
+    /// The resources that the rule covers.
+    pub resource: AclResource,
+    /// True if the rule denies the operation.
+    pub deny: bool,
+    /// The client's address, or `None` for every address.
+    pub host: Option<IpAddr>,
+}
+
+impl AclRule {
+    /// Creates a rule that allows an operation from every address.
+    pub fn allow(user: impl Into<String>, operation: AclOperation, resource: AclResource) -> Self {
+        Self {
+            user: user.into(),
+            operation,
+            resource,
+            deny: false,
+            host: None,
+        }
+    }
+
+    /// Creates a rule that denies an operation from every address.
+    pub fn deny(user: impl Into<String>, operation: AclOperation, resource: AclResource) -> Self {
+        Self {
+            deny: true,
+            ..Self::allow(user, operation, resource)
+        }
+    }
+
+    /// Limits the rule to clients with this address.
+    #[must_use]
+    pub fn host(mut self, host: impl Into<Option<IpAddr>>) -> Self {
+        self.host = host.into();
+        self
+    }
+}
+
+/// A right that callers of one broker lacked. A migrating broker served them nevertheless.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct MissingRight {
+    /// The caller's name, or `None` if it did not log in.
+    pub user: Option<String>,
+    /// The operation that the caller needed.
+    pub operation: AclOperation,
+    /// `topic:NAME`, `topic:PREFIX*`, `group:NAME` or `cluster`. The caller chose the name.
+    pub resource: String,
+    /// The caller's address, if known.
+    pub host: Option<IpAddr>,
+    /// The caller's client id.
+    pub client_id: String,
+    /// Number of refusals.
+    pub count: u64,
+    /// Time of the latest refusal, in milliseconds since 1970.
+    pub last_ms: i64,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn resources_round_trip_through_text() {
+        for (text, resource) in [
+            ("cluster", AclResource::Cluster),
+            ("topic:*", AclResource::Topic(AclNames::All)),
+            (
+                "topic:orders",
+                AclResource::Topic(AclNames::Exact("orders".into())),
+            ),
+            ("group:a:b-*", AclResource::Group(AclNames::Prefix("a:b-".into()))),
+            ("group:a\\*", AclResource::Group(AclNames::Exact("a*".into()))),
+        ] {
+            assert_eq!(text.parse::<AclResource>().unwrap(), resource);
+            assert_eq!(resource.to_string(), text);
+        }
+        for bad in ["", "orders", "topic:", "topics:a", "cluster:a"] {
+            bad.parse::<AclResource>().unwrap_err();
+        }
+    }
+
+    #[test]
+    fn operations_parse_in_kafkas_spellings() {
+        for text in ["alter-configs", "ALTER_CONFIGS", "AlterConfigs"] {
+            assert_eq!(text.parse::<AclOperation>().unwrap(), AclOperation::AlterConfigs);
+        }
+        "produce".parse::<AclOperation>().unwrap_err();
+    }
+}
