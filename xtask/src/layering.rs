@@ -44,6 +44,8 @@ const NOT_FOR_CLIENTS: &[&str] = &[
     "tonic-reflection",
     "rocksdb",
     "openraft",
+    "x509-parser",
+    "rcgen",
 ];
 
 /// The workspace crates that each workspace crate may depend on.
@@ -59,6 +61,8 @@ const MAY_NAME: &[(&str, &[&str])] = &[
     ("tidelog-history", &["types"]),
     ("tidelog-log", &["types"]),
     ("tidelog-ports", &[]),
+    // Its tests enable its own features.
+    ("tidelog-tls", &["types", "tls"]),
     (
         "tidelog-sim",
         &[
@@ -78,7 +82,10 @@ const MAY_NAME: &[(&str, &[&str])] = &[
         "tidelog-storage",
         &["types", "log", "record", "proto", "rocksdb-build"],
     ),
-    ("tidelog-metadata", &["types", "cluster", "storage", "proto"]),
+    (
+        "tidelog-metadata",
+        &["types", "cluster", "storage", "proto", "tls"],
+    ),
     (
         "tidelog-broker",
         &[
@@ -93,6 +100,7 @@ const MAY_NAME: &[(&str, &[&str])] = &[
             "storage",
             "proto",
             "metadata",
+            "tls",
             // Used by the broker's tests.
             "ports",
         ],
@@ -100,17 +108,17 @@ const MAY_NAME: &[(&str, &[&str])] = &[
     // This crate and the next use `ports` for their tests.
     (
         "tidelog-client",
-        &["types", "producer", "record", "proto", "ports"],
+        &["types", "producer", "record", "proto", "tls", "ports"],
     ),
     (
         "tidelog",
         &[
-            "types", "record", "group", "log", "storage", "broker", "client", "ports",
+            "types", "record", "group", "log", "storage", "broker", "client", "tls", "ports",
         ],
     ),
     (
         "tidelog-tests",
-        &["types", "record", "proto", "client", "history", "ports"],
+        &["types", "record", "proto", "client", "history", "tls", "ports"],
     ),
     ("tidelog-xtask", &[]),
 ];

@@ -1,0 +1,268 @@
+//! A broker's certificate: checked when it is read, replaced while the broker runs, and used for
+//! both ends of its connections.
+
+mod check;
+
+use std::fmt;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use parking_lot::{Mutex, RwLock};
+use rustls::pki_types::ServerName;
+use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
+use rustls::sign::SingleCertAndKey;
+use rustls::{ClientConfig, ServerConfig};
+use tidelog_types::BrokerId;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
+use tokio::sync::watch;
+use tokio_rustls::TlsAcceptor;
+
+use self::check::ChainVerifier;
+use crate::certificate::{Certificate, Holder};
+use crate::client::{dialling_config, handshake};
+use crate::failure::TlsFailure;
+use crate::folder::{CERTIFICATE_FILE, CertsError, Folder, provider};
+use crate::stream::{ReadAhead, Stream};
+
+/// Longest sleep while waiting for a certificate to expire. The clock may be set meanwhile.
+const EXPIRY_CHECK_INTERVAL: Duration = Duration::from_mins(1);
+/// Time that a refused client gets to read the alert, and the most that it may still send.
+const LINGER: Duration = Duration::from_secs(1);
+const LINGER_BYTES: u64 = 64 * 1024;
+/// Minimum interval between log lines about failed handshakes with other brokers.
+const LOG_INTERVAL: Duration = Duration::from_secs(10);
+
+/// A function that returns true for the digest of a revoked certificate.
+pub type Revocations = Arc<dyn Fn(&[u8; 32]) -> bool + Send + Sync>;
+
+/// The certificate that a listener demands of its callers.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ClientAuth {
+    /// A certificate is verified if the caller shows one.
+    Optional,
+    /// The caller must show a broker's certificate that is not revoked.
+    Broker,
+}
+
+/// A broker's folder of certificates.
+pub struct BrokerCerts {
+    path: PathBuf,
+    broker: BrokerId,
+    /// The hosts that the broker advertises to clients.
+    hosts: Vec<String>,
+    current: RwLock<Arc<Configs>>,
+    revocations: watch::Sender<Revocations>,
+    logged: Mutex<Option<Instant>>,
+}
+
+/// The TLS configurations for one state of the folder.
+struct Configs {
+    folder: Folder,
+    certificate: Certificate,
+    for_clients: Arc<ServerConfig>,
+    for_peers: Arc<ServerConfig>,
+    dialling: Arc<ClientConfig>,
+}
+
+impl BrokerCerts {
+    /// Reads and checks the folder. The certificate must name `broker`, and be for all `hosts`.
+    pub fn load(path: &Path, broker: BrokerId, hosts: Vec<String>) -> Result<Self, CertsError> {
+        let configs = Configs::new(path, Folder::read(path)?, broker, &hosts)?;
+        Ok(Self {
+            path: path.to_owned(),
+            broker,
+            hosts,
+            current: RwLock::new(Arc::new(configs)),
+            revocations: watch::Sender::new(Arc::new(|_| false)),
+            logged: Mutex::default(),
+        })
+    }
+
+    /// Reads the folder again, which blocks. Returns true if new files are now in use. After an
+    /// error, the previous files stay in use.
+    pub fn reload(&self) -> Result<bool, CertsError> {
+        let folder = Folder::read(&self.path)?;
+        if folder == self.configs().folder {
+            return Ok(false);
+        }
+        *self.current.write() = Arc::new(Configs::new(&self.path, folder, self.broker, &self.hosts)?);
+        Ok(true)
+    }
+
+    /// Returns the certificate in use.
+    pub fn certificate(&self) -> Certificate {
+        self.configs().certificate.clone()
+    }
+
+    /// Replaces the list of revoked certificates.
+    pub fn set_revocations(&self, revocations: Revocations) {
+        self.revocations.send_replace(revocations);
+    }
+
+    /// Waits until a certificate is revoked or expires.
+    pub async fn invalidated(&self, certificate: &Certificate) {
+        let mut revocations = self.revocations.subscribe();
+        while let Ok(remaining @ 1..) = u64::try_from(certificate.remaining_ms()) {
+            let pause = Duration::from_millis(remaining).min(EXPIRY_CHECK_INTERVAL);
+            let revoked = revocations.wait_for(|is_revoked| is_revoked(&certificate.digest));
+            if tokio::time::timeout(pause, revoked).await.is_ok() {
+                return;
+            }
+        }
+    }
+
+    /// Performs the server's side of a handshake. Also returns the caller's certificate.
+    pub async fn accept(
+        &self,
+        socket: TcpStream,
+        auth: ClientAuth,
+    ) -> Result<(Stream, Option<Certificate>), TlsFailure> {
+        let config = match auth {
+            ClientAuth::Optional => Arc::clone(&self.configs().for_clients),
+            ClientAuth::Broker => Arc::clone(&self.configs().for_peers),
+        };
+        let stream = match TlsAcceptor::from(config)
+            .accept(ReadAhead::new(socket))
+            .into_fallible()
+            .await
+        {
+            Ok(stream) => Stream::encrypted(stream),
+            Err((error, io)) => {
+                linger(io.socket).await;
+                return Err(TlsFailure::of_handshake(&error));
+            }
+        };
+        let certificate = match auth {
+            ClientAuth::Optional => peer_certificate(&stream)?,
+            ClientAuth::Broker => Some(self.broker_certificate(&stream, None)?),
+        };
+        Ok((stream, certificate))
+    }
+
+    /// Encrypts a connection to the broker `to`, and returns its certificate. A broker is known by
+    /// the URI in its certificate, so it may be reached under any host name.
+    pub async fn connect(
+        &self,
+        to: BrokerId,
+        socket: TcpStream,
+    ) -> Result<(Stream, Certificate), TlsFailure> {
+        let address = socket.peer_addr().map_err(|_| TlsFailure::Hangup)?;
+        let config = Arc::clone(&self.configs().dialling);
+        let stream = handshake(config, ServerName::from(address.ip()), socket).await?;
+        let certificate = self.broker_certificate(&stream, Some(to))?;
+        Ok((stream, certificate))
+    }
+
+    /// Logs a failed handshake with another broker, at a limited rate.
+    pub fn log_failure(&self, broker: BrokerId, failure: &TlsFailure) {
+        let mut logged = self.logged.lock();
+        if logged.is_some_and(|at| at.elapsed() < LOG_INTERVAL) {
+            return;
+        }
+        *logged = Some(Instant::now());
+        match failure {
+            TlsFailure::Hangup => tracing::warn!(
+                "broker {broker} closed the connection during the TLS handshake; if it runs without --certs, give it \
+                 certificates, and run this broker with --allow-open-network until then"
+            ),
+            TlsFailure::Refusal(_) => tracing::warn!("cannot connect to broker {broker}: {failure}"),
+        }
+    }
+
+    fn broker_certificate(
+        &self,
+        stream: &Stream,
+        expected: Option<BrokerId>,
+    ) -> Result<Certificate, TlsFailure> {
+        let refusal = |text: String| {
+            Err(TlsFailure::Refusal(format!(
+                "the other side's certificate {text}"
+            )))
+        };
+        let Some(certificate) = peer_certificate(stream)? else {
+            return refusal("is missing".to_owned());
+        };
+        match (&certificate.holder, expected) {
+            (Some(Holder::Broker(id)), Some(expected)) if *id != expected => refusal(format!(
+                "names broker {id}, not broker {expected}; check the addresses in --cluster"
+            )),
+            (Some(Holder::Broker(id)), _) if self.revocations.borrow()(&certificate.digest) => refusal(
+                format!("is revoked; renew it with `tidelog cert DIR --broker {id}=HOST`"),
+            ),
+            (Some(Holder::Broker(_)), _) => Ok(certificate),
+            _ => refusal("is not a broker's; clients use a client listener".to_owned()),
+        }
+    }
+
+    fn configs(&self) -> Arc<Configs> {
+        Arc::clone(&self.current.read())
+    }
+}
+
+impl fmt::Debug for BrokerCerts {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("BrokerCerts")
+            .field("path", &self.path)
+            .finish_non_exhaustive()
+    }
+}
+
+impl Configs {
+    fn new(path: &Path, folder: Folder, broker: BrokerId, hosts: &[String]) -> Result<Self, CertsError> {
+        let Some(identity) = folder.identity()? else {
+            let problem = format!(
+                "there is no {CERTIFICATE_FILE}; name the broker's own folder, such as certs/broker-{broker}"
+            );
+            return Err(CertsError::new(path, problem));
+        };
+        let roots = folder.roots()?;
+        let verifier = || WebPkiClientVerifier::builder_with_provider(Arc::clone(&roots), provider());
+        let unusable = |error| CertsError::new(path, error);
+        let required = verifier().build().map_err(unusable)?;
+        let optional = verifier().allow_unauthenticated().build().map_err(unusable)?;
+        let chain = Arc::new(ChainVerifier::new(Arc::clone(&roots)));
+        check::key_permissions(path)?;
+        let certificate = check::certificate(&identity.cert, (&chain, &*required), broker, hosts)
+            .map_err(|problem| CertsError::new(&path.join(CERTIFICATE_FILE), problem))?;
+        let server = |verifier| {
+            let mut config = ServerConfig::builder_with_provider(provider())
+                .with_safe_default_protocol_versions()
+                .expect("the provider has cipher suites for the default versions")
+                .with_client_cert_verifier(verifier)
+                .with_cert_resolver(Arc::new(SingleCertAndKey::from(Arc::clone(&identity))));
+            config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
+            config.ignore_client_order = true;
+            // No session is resumed, because the client's certificate would not be verified again.
+            config.send_tls13_tickets = 0;
+            config.session_storage = Arc::new(NoServerSessionStorage {});
+            Arc::new(config)
+        };
+        Ok(Self {
+            certificate,
+            for_clients: server(optional),
+            for_peers: server(required),
+            dialling: dialling_config(&folder, chain)?,
+            folder,
+        })
+    }
+}
+
+fn peer_certificate(stream: &Stream) -> Result<Option<Certificate>, TlsFailure> {
+    let malformed = || TlsFailure::Refusal("the other side's certificate is malformed".to_owned());
+    stream
+        .peer_certificate()
+        .map(|der| Certificate::parse(der).ok_or_else(malformed))
+        .transpose()
+}
+
+/// Reads what a refused client still sends. Closing with unread bytes would reset the connection,
+/// and the client would lose the alert that gives the reason.
+async fn linger(mut socket: TcpStream) {
+    let drained = async {
+        socket.shutdown().await?;
+        tokio::io::copy(&mut socket.take(LINGER_BYTES), &mut tokio::io::sink()).await
+    };
+    let _ = tokio::time::timeout(LINGER, drained).await;
+}

@@ -1,0 +1,106 @@
+//! Dials a broker as a client.
+
+use std::fmt;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, PoisonError};
+
+use rustls::ClientConfig;
+use rustls::client::danger::ServerCertVerifier;
+use rustls::client::{Resumption, WebPkiServerVerifier};
+use rustls::pki_types::ServerName;
+use rustls::sign::SingleCertAndKey;
+use tokio::net::TcpStream;
+use tokio_rustls::TlsConnector;
+
+use crate::failure::TlsFailure;
+use crate::folder::{CertsError, Folder, provider};
+use crate::stream::{ReadAhead, Stream};
+
+/// A client's folder of certificates. It is read again for each new connection, so a renewed
+/// certificate needs no restart.
+pub struct ClientCerts {
+    path: PathBuf,
+    current: Mutex<(Folder, Arc<ClientConfig>)>,
+}
+
+impl ClientCerts {
+    /// Reads a folder with `ca.crt`, and optionally `tls.crt` and `tls.key`.
+    pub fn load(path: &Path) -> Result<Self, CertsError> {
+        let folder = Folder::read(path)?;
+        let config = config(path, &folder)?;
+        Ok(Self {
+            path: path.to_owned(),
+            current: Mutex::new((folder, config)),
+        })
+    }
+
+    /// Encrypts a connection. The broker's certificate must be for `host`.
+    pub async fn connect(self: &Arc<Self>, host: &str, socket: TcpStream) -> Result<Stream, TlsFailure> {
+        let host = host.trim_start_matches('[').trim_end_matches(']');
+        let name = ServerName::try_from(host.to_owned())
+            .map_err(|_| TlsFailure::Refusal(format!("no certificate can be for the host {host:?}")))?;
+        let certs = Arc::clone(self);
+        let config = tokio::task::spawn_blocking(move || certs.newest()).await;
+        handshake(config.map_err(|_| TlsFailure::Hangup)?, name, socket).await
+    }
+
+    /// Returns the configuration for the newest usable files. Files that are being replaced leave
+    /// the previous ones in use.
+    fn newest(&self) -> Arc<ClientConfig> {
+        let read = Folder::read(&self.path);
+        let mut current = self.current.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Ok(folder) = read
+            && folder != current.0
+            && let Ok(config) = config(&self.path, &folder)
+        {
+            *current = (folder, config);
+        }
+        Arc::clone(&current.1)
+    }
+}
+
+impl fmt::Debug for ClientCerts {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("ClientCerts")
+            .field("path", &self.path)
+            .finish_non_exhaustive()
+    }
+}
+
+fn config(path: &Path, folder: &Folder) -> Result<Arc<ClientConfig>, CertsError> {
+    let verifier = WebPkiServerVerifier::builder_with_provider(folder.roots()?, provider()).build();
+    dialling_config(folder, verifier.map_err(|error| CertsError::new(path, error))?)
+}
+
+/// Builds the configuration for HTTP/2 connections to a broker.
+pub(crate) fn dialling_config(
+    folder: &Folder,
+    verifier: Arc<dyn ServerCertVerifier>,
+) -> Result<Arc<ClientConfig>, CertsError> {
+    let builder = ClientConfig::builder_with_provider(provider())
+        .with_safe_default_protocol_versions()
+        .expect("the provider has cipher suites for the default versions")
+        .dangerous()
+        .with_custom_certificate_verifier(verifier);
+    let mut config = match folder.identity()? {
+        Some(identity) => builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(identity))),
+        None => builder.with_no_client_auth(),
+    };
+    config.alpn_protocols = vec![b"h2".to_vec()];
+    config.resumption = Resumption::disabled();
+    Ok(Arc::new(config))
+}
+
+pub(crate) async fn handshake(
+    config: Arc<ClientConfig>,
+    name: ServerName<'static>,
+    socket: TcpStream,
+) -> Result<Stream, TlsFailure> {
+    match TlsConnector::from(config)
+        .connect(name, ReadAhead::new(socket))
+        .await
+    {
+        Ok(stream) => Ok(Stream::encrypted(stream)),
+        Err(error) => Err(TlsFailure::of_handshake(&error)),
+    }
+}

@@ -1,0 +1,151 @@
+//! Reads a folder of certificates.
+
+use std::fmt::Display;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use rustls::RootCertStore;
+use rustls::crypto::CryptoProvider;
+use rustls::crypto::ring::cipher_suite;
+use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::sign::CertifiedKey;
+
+/// The file with the CA certificates to trust. It holds two while a CA is being replaced.
+pub const CA_FILE: &str = "ca.crt";
+/// The file with the holder's certificate, followed by any intermediate ones.
+pub const CERTIFICATE_FILE: &str = "tls.crt";
+/// The file with the holder's private key.
+pub const KEY_FILE: &str = "tls.key";
+
+/// A file or folder of certificates cannot be used.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{path}: {problem}")]
+pub struct CertsError {
+    /// The file or folder.
+    pub path: PathBuf,
+    /// The problem, and how to fix it.
+    pub problem: String,
+}
+
+impl CertsError {
+    pub(crate) fn new(path: &Path, problem: impl Display) -> Self {
+        Self {
+            path: path.to_owned(),
+            problem: problem.to_string(),
+        }
+    }
+}
+
+/// The contents of a folder, compared to notice a change.
+#[derive(PartialEq, Eq)]
+pub(crate) struct Folder {
+    path: PathBuf,
+    ca: Vec<u8>,
+    /// The certificate and its key. A client that logs in by password has neither.
+    identity: Option<(Vec<u8>, Vec<u8>)>,
+}
+
+impl Folder {
+    pub(crate) fn read(path: &Path) -> Result<Self, CertsError> {
+        if path.is_file() {
+            return Err(CertsError::new(
+                path,
+                format!("this is a file; name the folder that holds {CA_FILE}"),
+            ));
+        }
+        let required = |name: &str| {
+            let file = path.join(name);
+            std::fs::read(&file).map_err(|error| unreadable(&file, &error))
+        };
+        let has_identity = [CERTIFICATE_FILE, KEY_FILE]
+            .iter()
+            .any(|name| path.join(name).exists());
+        Ok(Self {
+            path: path.to_owned(),
+            ca: required(CA_FILE)?,
+            identity: if has_identity {
+                Some((required(CERTIFICATE_FILE)?, required(KEY_FILE)?))
+            } else {
+                None
+            },
+        })
+    }
+
+    pub(crate) fn roots(&self) -> Result<Arc<RootCertStore>, CertsError> {
+        let file = self.path.join(CA_FILE);
+        let mut roots = RootCertStore::empty();
+        for certificate in certificates(&file, &self.ca)? {
+            roots
+                .add(certificate)
+                .map_err(|error| CertsError::new(&file, format!("not a CA certificate: {error}")))?;
+        }
+        Ok(Arc::new(roots))
+    }
+
+    /// Returns the holder's certificate with its key, after checking that they belong together.
+    pub(crate) fn identity(&self) -> Result<Option<Arc<CertifiedKey>>, CertsError> {
+        let Some((chain, key)) = &self.identity else {
+            return Ok(None);
+        };
+        let chain = certificates(&self.path.join(CERTIFICATE_FILE), chain)?;
+        let file = self.path.join(KEY_FILE);
+        // The parser's error is dropped, because it may quote the key.
+        let key = PrivateKeyDer::from_pem_slice(key).map_err(|_| {
+            CertsError::new(
+                &file,
+                "this is not a complete, unencrypted private key in PEM format",
+            )
+        })?;
+        match CertifiedKey::from_der(chain, key, &provider()) {
+            Ok(identity) => Ok(Some(Arc::new(identity))),
+            Err(rustls::Error::InconsistentKeys(_)) => Err(CertsError::new(
+                &file,
+                format!(
+                    "this key does not belong to {CERTIFICATE_FILE}; copy both files from the same folder"
+                ),
+            )),
+            Err(error) => Err(CertsError::new(
+                &file,
+                format!("cannot be used with {CERTIFICATE_FILE}: {error}"),
+            )),
+        }
+    }
+}
+
+pub(crate) fn unreadable(file: &Path, error: &io::Error) -> CertsError {
+    let advice = match error.kind() {
+        io::ErrorKind::NotFound => "name a folder that `tidelog cert` made",
+        _ => "check its owner and permissions",
+    };
+    CertsError::new(file, format!("{error}; {advice}"))
+}
+
+/// Parses a PEM file with at least one certificate.
+pub(crate) fn certificates(file: &Path, pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, CertsError> {
+    // Editors on Windows put a byte order mark before the first line.
+    let pem = pem.strip_prefix(b"\xEF\xBB\xBF").unwrap_or(pem);
+    let all: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem).collect();
+    all.ok()
+        .filter(|all| !all.is_empty())
+        .ok_or_else(|| CertsError::new(file, "this is not a complete certificate in PEM format"))
+}
+
+/// Returns the cryptography to use. AES-128 comes first, because it is the fastest.
+pub(crate) fn provider() -> Arc<CryptoProvider> {
+    let fastest = [
+        cipher_suite::TLS13_AES_128_GCM_SHA256,
+        cipher_suite::TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256,
+        cipher_suite::TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256,
+    ];
+    #[expect(
+        deprecated,
+        reason = "ring has no post-quantum key exchange; see docs/decisions.md"
+    )]
+    let mut provider = rustls::crypto::ring::default_provider();
+    provider
+        .cipher_suites
+        .sort_by_key(|suite| !fastest.contains(suite));
+    Arc::new(provider)
+}

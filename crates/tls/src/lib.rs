@@ -1,0 +1,37 @@
+//! TLS for brokers and clients, and the certificates that name them.
+//!
+//! A cluster has one CA. A certificate names its holder in a URI, `tidelog://broker/1` or
+//! `tidelog://user/ada`, never in its subject. Each holder has a folder with `ca.crt`, `tls.crt`
+//! and `tls.key`, the names in a Kubernetes TLS secret.
+//!
+//! - `folder`: reads such a folder
+//! - `stream`: a connection, encrypted or not
+//! - `failure`: explains a failed handshake
+//! - `client`: dials a broker as a client
+//! - `certificate`, `broker`: a broker's side (feature `broker`)
+//! - `issue`: makes certificates (feature `issue`)
+
+#[cfg(feature = "broker")]
+mod broker;
+#[cfg(feature = "broker")]
+mod certificate;
+mod client;
+mod failure;
+mod folder;
+#[cfg(feature = "issue")]
+mod issue;
+mod stream;
+
+#[cfg(feature = "broker")]
+pub use broker::{BrokerCerts, ClientAuth, Revocations};
+#[cfg(feature = "broker")]
+pub use certificate::{Certificate, Holder};
+pub use client::ClientCerts;
+pub use failure::TlsFailure;
+pub use folder::{CA_FILE, CERTIFICATE_FILE, CertsError, KEY_FILE};
+#[cfg(feature = "issue")]
+pub use issue::{Authority, CA_KEY_FILE, PREVIOUS_FILE, Validity};
+pub use stream::Stream;
+
+#[cfg(test)]
+mod tests;
