@@ -1,6 +1,7 @@
 //! The client: one metadata cache and one set of connections, shared by its producers, consumers
 //! and admins.
 
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,6 +11,7 @@ use tokio::time::Instant;
 
 use crate::admin::Admin;
 use crate::connection::{Channel, Connections};
+use crate::connector::{Authorization, Credentials};
 use crate::coordinators::Coordinators;
 use crate::error::{Error, ErrorKind, Result};
 use crate::metadata::{HomeCluster, Metadata, TopicEntry};
@@ -53,6 +55,8 @@ pub struct ClientBuilder {
     bootstrap: Vec<String>,
     client_id: String,
     connect_timeout: Duration,
+    certs: Option<PathBuf>,
+    authorization: Option<Authorization>,
 }
 
 /// The state that the clones of a client share.
@@ -97,6 +101,8 @@ impl Client {
                 .collect(),
             client_id: "tidelog-client".to_owned(),
             connect_timeout: CONNECT_TIMEOUT,
+            certs: None,
+            authorization: None,
         }
     }
 
@@ -156,15 +162,42 @@ impl ClientBuilder {
         self
     }
 
+    /// Connects with TLS, using a folder that `tidelog cert` made. The folder needs `ca.crt`. If it
+    /// also has `tls.crt` and `tls.key`, they log the client in, unless a password or token is set.
+    /// The files are read again for each new connection.
+    #[must_use]
+    pub fn certs(mut self, folder: impl Into<PathBuf>) -> Self {
+        self.certs = Some(folder.into());
+        self
+    }
+
+    /// Logs in with a password. Unless the brokers are on this host, it needs
+    /// [`certs`](Self::certs).
+    #[must_use]
+    pub fn password(mut self, user: impl AsRef<str>, password: impl AsRef<str>) -> Self {
+        self.authorization = Some(Authorization::password(user.as_ref(), password.as_ref()));
+        self
+    }
+
+    /// Logs in with a token from `tidelog token create`. Unless the brokers are on this host, it
+    /// needs [`certs`](Self::certs).
+    #[must_use]
+    pub fn token(mut self, token: impl AsRef<str>) -> Self {
+        self.authorization = Some(Authorization::token(token.as_ref()));
+        self
+    }
+
     /// Connects to the cluster. Returns when one broker has responded, and fails if none responds
     /// in time. An invalid bootstrap address fails immediately with [`ErrorKind::InvalidArgument`].
+    /// A refused login or certificate fails with [`ErrorKind::Denied`].
     ///
     /// The client is then permanently bound to that broker's cluster. An address whose broker
     /// belongs to another cluster causes [`ErrorKind::ForeignCluster`], both in this call and in
     /// later ones.
     pub async fn connect(self) -> Result<Client> {
         let bootstrap = addresses(&self.bootstrap)?;
-        let connections = Arc::new(Connections::new(&self.client_id));
+        let credentials = Credentials::load(self.certs, self.authorization)?;
+        let connections = Arc::new(Connections::new(&self.client_id, credentials));
         let home = HomeCluster::new(Arc::clone(connections.cluster()));
         let bootstrap = bootstrap.iter().map(HostPort::to_string).collect();
         let reachability = Arc::clone(connections.reachability());

@@ -25,6 +25,7 @@ use tonic::Status;
 use tonic::codegen::{Service, http};
 use tonic::transport::Endpoint;
 
+use crate::connector::{Connector, Credentials, SecurityFailure};
 use crate::error::{Error, ErrorKind, Result};
 use crate::reachability::{Notice, Reachability};
 
@@ -46,6 +47,7 @@ const MAX_FRAME_BYTES: u32 = 1024 * 1024;
 #[derive(Debug)]
 pub(crate) struct Connections {
     user_agent: String,
+    credentials: Credentials,
     cluster: Arc<OnceLock<ClusterId>>,
     channels: Mutex<HashMap<String, Channel>>,
     reachability: Arc<Mutex<Reachability>>,
@@ -56,6 +58,8 @@ pub(crate) struct Connections {
 pub(crate) struct Channel {
     address: Arc<str>,
     inner: tonic::transport::Channel,
+    credentials: Credentials,
+    security_failure: SecurityFailure,
     cluster: Arc<OnceLock<ClusterId>>,
     reachability: Arc<Mutex<Reachability>>,
 }
@@ -68,11 +72,15 @@ pub(crate) struct NoResponse {
     call: String,
     waited: Duration,
     cause: tonic::transport::Error,
+    /// The reason why the connection could not be secured, if that is the cause.
+    pub(crate) security_failure: Option<String>,
+    is_encrypted: bool,
 }
 
 impl Connections {
-    pub(crate) fn new(client_id: &str) -> Self {
+    pub(crate) fn new(client_id: &str, credentials: Credentials) -> Self {
         Self {
+            credentials,
             user_agent: user_agent(client_id),
             cluster: Arc::default(),
             channels: Mutex::default(),
@@ -97,9 +105,20 @@ impl Connections {
         if let Some(channel) = channels.get(address) {
             return Ok(channel.clone());
         }
+        let (endpoint, security_failure) = (self.endpoint(address)?, SecurityFailure::default());
+        let inner = match &self.credentials {
+            Credentials {
+                certs: None,
+                header: None,
+            } => endpoint.connect_lazy(),
+            Credentials { certs, .. } => endpoint
+                .connect_with_connector_lazy(Connector::new(certs.clone(), Arc::clone(&security_failure))),
+        };
         let channel = Channel {
             address: address.into(),
-            inner: self.endpoint(address)?.connect_lazy(),
+            inner,
+            credentials: self.credentials.clone(),
+            security_failure,
             cluster: Arc::clone(&self.cluster),
             reachability: Arc::clone(&self.reachability),
         };
@@ -162,6 +181,8 @@ where
             address: Arc::clone(&self.address),
             call: "connecting".to_owned(),
             waited: Duration::ZERO,
+            security_failure: None,
+            is_encrypted: self.credentials.certs.is_some(),
             cause,
         };
         self.inner.poll_ready(context).map_err(unanswered)
@@ -173,6 +194,15 @@ where
         {
             request.headers_mut().insert(keys::CLUSTER_ID, id);
         }
+        if let Some(header) = &self.credentials.header {
+            request
+                .headers_mut()
+                .insert(http::header::AUTHORIZATION, header.clone());
+        }
+        let (security_failure, is_encrypted) = (
+            Arc::clone(&self.security_failure),
+            self.credentials.certs.is_some(),
+        );
         let call = call_name(request.uri().path());
         let began = Instant::now();
         self.reachability.lock().called(&self.address, began);
@@ -196,6 +226,8 @@ where
                         address,
                         call,
                         waited: now - began,
+                        security_failure: security_failure.lock().clone(),
+                        is_encrypted,
                         cause,
                     };
                     let root_cause = unanswered.root_cause();
@@ -230,6 +262,9 @@ fn wrong_peer_reason<B>(response: &http::Response<B>) -> Option<String> {
 impl NoResponse {
     /// Returns the innermost cause: "Connection refused" is more useful than "transport error".
     fn root_cause(&self) -> String {
+        if let Some(failure) = &self.security_failure {
+            return failure.clone();
+        }
         let mut cause: &dyn StdError = &self.cause;
         while let Some(deeper) = cause.source() {
             cause = deeper;
@@ -238,6 +273,15 @@ impl NoResponse {
             return format!("no answer within {:.1} s", self.waited.as_secs_f64());
         }
         cause.to_string()
+    }
+
+    /// True if a plain-text connection was accepted and then closed, as a secure broker does.
+    pub(crate) fn may_need_tls(&self) -> bool {
+        let cause = self.root_cause().to_lowercase();
+        !self.is_encrypted
+            && ["closed", "reset", "broken pipe"]
+                .iter()
+                .any(|word| cause.contains(word))
     }
 }
 
@@ -285,7 +329,7 @@ mod tests {
 
     #[tokio::test]
     async fn connection_is_shared_and_bad_address_is_reported() {
-        let connections = Connections::new("bill ing\n");
+        let connections = Connections::new("bill ing\n", Credentials::default());
         assert_eq!(connections.user_agent.split(' ').next(), Some("billing"));
         connections.to("localhost:7171").unwrap();
         connections.to("localhost:7171").unwrap();

@@ -30,7 +30,8 @@ pub enum ErrorKind {
     InvalidArgument,
     /// Data fails its checksum or does not parse: alert the cluster's operator. Not retriable.
     Corrupt,
-    /// This client is not permitted to make the call. Not retriable.
+    /// The login or a certificate was refused, or this client is not permitted to make the call. Not
+    /// retriable.
     Denied,
     /// The broker is older than the client and does not support this call. Not retriable.
     Unsupported,
@@ -61,6 +62,17 @@ pub struct Error {
     is_final: bool,
     /// True if the request was never sent, because nothing listened at the address.
     is_unsent: bool,
+    security_hint: Option<SecurityHint>,
+}
+
+/// The part that TLS may have in a failed connection.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum SecurityHint {
+    /// The connection could not be secured. Calls retry this, because a broker's certificate may be
+    /// renewed meanwhile.
+    Refusal,
+    /// A plain-text connection was closed.
+    MayNeedTls,
 }
 
 /// `Result` with this crate's [`Error`].
@@ -75,7 +87,23 @@ impl Error {
             maybe_written: false,
             is_final: false,
             is_unsent: false,
+            security_hint: None,
         }
+    }
+
+    #[must_use]
+    pub(crate) fn with_security_hint(mut self, hint: SecurityHint) -> Self {
+        self.security_hint = Some(hint);
+        self
+    }
+
+    pub(crate) fn security_hint(&self) -> Option<SecurityHint> {
+        self.security_hint
+    }
+
+    /// Returns true if the client's login or certificate, or the broker's, was refused.
+    pub(crate) fn is_login_refusal(&self) -> bool {
+        self.kind == ErrorKind::Denied || self.security_hint == Some(SecurityHint::Refusal)
     }
 
     /// Marks the request as never sent.

@@ -76,6 +76,7 @@ mod admin;
 mod backoff;
 mod client;
 mod connection;
+mod connector;
 mod consumer;
 mod coordinators;
 mod error;

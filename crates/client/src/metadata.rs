@@ -20,7 +20,7 @@ use tidelog_types::{BrokerId, ErrorCode, TopicId, TopicName, TopicPartition};
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
-use crate::error::{Error, ErrorKind, Result};
+use crate::error::{Error, ErrorKind, Result, SecurityHint};
 use crate::reachability::Reachability;
 
 pub(crate) use home::HomeCluster;
@@ -75,6 +75,8 @@ struct RefreshState {
     /// broker with stale metadata is not queried every time.
     turn: usize,
     last_error: Option<Error>,
+    /// The newest refusal of this client's login, and their number since the last response.
+    login_refusals: Option<(Error, usize)>,
 }
 
 impl Metadata {
@@ -146,6 +148,7 @@ impl Metadata {
     /// Merges the response to the request with the given number.
     fn answered(&self, request_number: u64, answer: MetadataResponse) {
         self.home.answered();
+        self.wanted.lock().login_refusals = None;
         self.change(|snapshot| {
             snapshot.request_number = snapshot.request_number.max(request_number);
             snapshot.merge(answer);
@@ -237,6 +240,7 @@ impl Metadata {
         let mut changes = self.subscribe();
         while changes.borrow_and_update().answers == 0 {
             self.check_cluster()?;
+            self.check_login()?;
             if tokio::time::timeout_at(deadline, changes.changed())
                 .await
                 .is_err()
@@ -301,9 +305,28 @@ impl Metadata {
         }
     }
 
+    /// Fails if the login was refused as many times in a row as there are bootstrap addresses.
+    fn check_login(&self) -> Result<()> {
+        match &self.wanted.lock().login_refusals {
+            Some((error, count)) if *count >= self.bootstrap.len() => {
+                Err(Error::new(ErrorKind::Denied, error.message()))
+            }
+            _ => Ok(()),
+        }
+    }
+
     /// Returns the error for a call to which no broker responded.
     pub(crate) fn unreachable(&self) -> Error {
+        if let Err(refusal) = self.check_login() {
+            return refusal;
+        }
         let cause = self.wanted.lock().last_error.clone();
+        let or_tls = match cause.as_ref().and_then(Error::security_hint) {
+            Some(SecurityHint::MayNeedTls) => {
+                "; a secure cluster needs TLS (TIDELOG_CERTS, or the builder's `certs`)"
+            }
+            _ => "",
+        };
         let cause = cause.map_or_else(
             || "no answer in time".to_owned(),
             |error| error.message().to_owned(),
@@ -311,7 +334,7 @@ impl Metadata {
         Error::new(
             ErrorKind::Unreachable,
             format!(
-                "no broker of {} could be reached: {cause}; check the bootstrap addresses, and that a broker runs there",
+                "no broker of {} could be reached: {cause}; check the bootstrap addresses, and that a broker runs there{or_tls}",
                 self.bootstrap.join(", ")
             ),
         )
@@ -389,7 +412,18 @@ impl Metadata {
             tracing::warn!(error = %foreign_error, "this client's cluster is gone from its addresses");
             self.change(|snapshot| snapshot.foreign_error = Some(foreign_error));
         }
-        self.wanted.lock().last_error = Some(error);
+        let is_refusal = error.is_login_refusal();
+        let mut wanted = self.wanted.lock();
+        if is_refusal {
+            let earlier = wanted.login_refusals.take().map_or(0, |(_, count)| count);
+            wanted.login_refusals = Some((error.clone(), earlier + 1));
+        }
+        wanted.last_error = Some(error);
+        drop(wanted);
+        if is_refusal {
+            // Wake `ready`.
+            self.snapshot.send_modify(|_| {});
+        }
     }
 
     /// Checks that all bootstrap addresses belong to the same cluster. Addresses of known brokers

@@ -1,5 +1,7 @@
 //! Connection flags, shared by every command that talks to brokers.
 
+use std::ffi::OsString;
+use std::path::Path;
 use std::time::Duration;
 
 use anyhow::Result;
@@ -7,6 +9,7 @@ use clap::Args;
 use tidelog_client::{Admin, Client};
 use tokio::net::TcpStream;
 
+use super::login::{CERTS, with_login};
 use crate::exit::{Exit, Failure};
 use crate::{interrupt, waiting};
 
@@ -36,6 +39,10 @@ pub(crate) struct ConnectFlags {
     /// Name of this client in the brokers' logs
     #[arg(long, value_name = "NAME", default_value = "tidelog-cli")]
     client_id: String,
+    /// Connect with TLS: a user's folder from `tidelog cert`, or one with only ca.crt and a login in
+    /// TIDELOG_TOKEN, or TIDELOG_USER and TIDELOG_PASSWORD
+    #[arg(long, value_name = "DIR", env = CERTS)]
+    certs: Option<OsString>,
 }
 
 impl ConnectFlags {
@@ -68,6 +75,7 @@ impl ConnectFlags {
         let client = Client::builder(addresses)
             .client_id(&self.client_id)
             .connect_timeout(self.timeout());
+        let client = with_login(client, self.certs.as_deref().map(Path::new))?;
         let what = || {
             let seconds = self.timeout().as_secs();
             format!(

@@ -3,6 +3,7 @@
 mod command;
 mod connect;
 mod examples;
+mod login;
 mod moment;
 mod names;
 

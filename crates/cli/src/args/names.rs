@@ -4,6 +4,7 @@
 //! names and shows no message.
 
 use std::ffi::{OsStr, OsString};
+use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Arg;
@@ -11,6 +12,7 @@ use clap_complete::engine::{ArgValueCompleter, CompletionCandidate};
 use tidelog_client::{Client, Result as ClientResult};
 
 use super::DEFAULT_BOOTSTRAP;
+use super::login::{CERTS, with_login};
 
 /// Timeout for fetching names while the user waits at the prompt.
 const NAMES_TIMEOUT: Duration = Duration::from_secs(1);
@@ -86,10 +88,10 @@ fn candidates(
     };
     let names = runtime.block_on(async {
         let request = async {
-            let client = Client::builder([bootstrap(std::env::args_os())])
-                .connect()
-                .await?;
-            fetch(client).await
+            let builder = Client::builder([bootstrap(std::env::args_os())]);
+            let certs = std::env::var_os(CERTS).map(PathBuf::from);
+            let client = with_login(builder, certs.as_deref())?.connect().await?;
+            anyhow::Ok(fetch(client).await?)
         };
         tokio::time::timeout(NAMES_TIMEOUT, request).await
     });

@@ -19,7 +19,7 @@ use tidelog_types::{BrokerId, ErrorCode, LeaderEpoch, PartitionIndex, Refusal, T
 use tonic::{Code, Request, Status};
 
 use crate::connection::NoResponse;
-use crate::error::{Error, ErrorKind, Result};
+use crate::error::{Error, ErrorKind, Result, SecurityHint};
 use crate::metadata::LeaderHint;
 
 /// Builds a unary request. The timeout is sent to the broker and also enforced locally.
@@ -62,7 +62,14 @@ pub(crate) fn status_error(status: &Status) -> Error {
         .source()
         .and_then(|source| source.downcast_ref::<NoResponse>())
     {
-        let error = Error::new(kind, unanswered.to_string());
+        if unanswered.security_failure.is_some() {
+            let error = Error::new(ErrorKind::Unreachable, unanswered.to_string());
+            return error.with_security_hint(SecurityHint::Refusal);
+        }
+        let mut error = Error::new(kind, unanswered.to_string());
+        if unanswered.may_need_tls() {
+            error = error.with_security_hint(SecurityHint::MayNeedTls);
+        }
         return if is_refused(status) { error.unsent() } else { error };
     }
     let cause = root_cause(status);

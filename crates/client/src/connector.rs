@@ -1,0 +1,181 @@
+//! Opens the connections of a client that uses TLS, a password or a token.
+
+use std::path::PathBuf;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use std::{fmt, io};
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD as BASE64;
+use futures::future::BoxFuture;
+use hyper_util::client::legacy::connect::HttpConnector;
+use hyper_util::rt::TokioIo;
+use parking_lot::Mutex;
+use tidelog_tls::{ClientCerts, Stream, TlsFailure};
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tonic::codegen::Service;
+use tonic::codegen::http::{HeaderValue, Uri};
+
+use crate::error::{Error, Result};
+
+/// The value of an `authorization` header. Its debug text does not show it.
+#[derive(Clone)]
+pub(crate) struct Authorization(String);
+
+impl Authorization {
+    pub(crate) fn password(user: &str, password: &str) -> Self {
+        Self(format!("Basic {}", BASE64.encode(format!("{user}:{password}"))))
+    }
+
+    pub(crate) fn token(token: &str) -> Self {
+        Self(format!("Bearer {}", token.trim()))
+    }
+}
+
+impl fmt::Debug for Authorization {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("(secret)")
+    }
+}
+
+/// A client's certificates and its password or token.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Credentials {
+    pub(crate) certs: Option<Arc<ClientCerts>>,
+    /// It is marked as sensitive, which hides it from debug text.
+    pub(crate) header: Option<HeaderValue>,
+}
+
+impl Credentials {
+    pub(crate) fn load(certs: Option<PathBuf>, authorization: Option<Authorization>) -> Result<Self> {
+        let certs = certs.map(|path| ClientCerts::load(&path)).transpose();
+        let header = authorization
+            .map(|value| HeaderValue::try_from(value.0))
+            .transpose();
+        let mut header = header
+            .map_err(|_| Error::invalid("the token has characters that no token has; copy it again"))?;
+        if let Some(header) = &mut header {
+            header.set_sensitive(true);
+        }
+        Ok(Self {
+            certs: certs
+                .map_err(|error| Error::invalid(error.to_string()))?
+                .map(Arc::new),
+            header,
+        })
+    }
+}
+
+/// The reason why the newest connection to an address could not be secured. HTTP/2 would report
+/// only that the connection closed.
+pub(crate) type SecurityFailure = Arc<Mutex<Option<String>>>;
+
+/// Dials one broker address.
+pub(crate) struct Connector {
+    http: HttpConnector,
+    certs: Option<Arc<ClientCerts>>,
+    failure: SecurityFailure,
+}
+
+impl Connector {
+    /// Without `certs`, only loopback addresses are dialled, so that no secret crosses a network in
+    /// plain text.
+    pub(crate) fn new(certs: Option<Arc<ClientCerts>>, failure: SecurityFailure) -> Self {
+        let mut http = HttpConnector::new();
+        http.set_nodelay(true);
+        Self { http, certs, failure }
+    }
+}
+
+impl Service<Uri> for Connector {
+    type Response = TokioIo<Connection>;
+    type Error = Box<dyn std::error::Error + Send + Sync>;
+    type Future = BoxFuture<'static, Result<Self::Response, Self::Error>>;
+
+    fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), Self::Error>> {
+        self.http.poll_ready(context).map_err(Into::into)
+    }
+
+    fn call(&mut self, address: Uri) -> Self::Future {
+        let connecting = self.http.call(address.clone());
+        let (certs, failure) = (self.certs.clone(), Arc::clone(&self.failure));
+        Box::pin(async move {
+            let socket = connecting
+                .await
+                .inspect_err(|_| *failure.lock() = None)?
+                .into_inner();
+            let stream = match certs {
+                Some(certs) => {
+                    let stream = certs.connect(address.host().unwrap_or_default(), socket).await;
+                    stream.map_err(|failure| (failure != TlsFailure::Hangup, failure.to_string()))
+                }
+                None if socket.peer_addr()?.ip().to_canonical().is_loopback() => Ok(Stream::plain(socket)),
+                None => Err((
+                    true,
+                    "a password or token goes to another host only over TLS; name the folder with the \
+                             cluster's ca.crt (TIDELOG_CERTS, or the builder's `certs`)"
+                        .to_owned(),
+                )),
+            };
+            // A hangup may be a broker that is just stopping, so it does not count as lasting.
+            *failure.lock() = stream
+                .as_ref()
+                .err()
+                .filter(|(is_lasting, _)| *is_lasting)
+                .map(|(_, text)| text.clone());
+            let stream = stream.map_err(|(_, text)| text)?;
+            Ok(TokioIo::new(Connection { stream, failure }))
+        })
+    }
+}
+
+/// A connection that records why the broker refused its certificate.
+pub(crate) struct Connection {
+    stream: Stream,
+    failure: SecurityFailure,
+}
+
+impl AsyncRead for Connection {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        into: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        let read = Pin::new(&mut self.stream).poll_read(context, into);
+        if let Poll::Ready(Err(error)) = &read {
+            *self.failure.lock() = TlsFailure::of_read(error).map(|failure| failure.to_string());
+        }
+        read
+    }
+}
+
+impl AsyncWrite for Connection {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.stream).poll_write(context, bytes)
+    }
+
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        slices: &[io::IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.stream).poll_write_vectored(context, slices)
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        self.stream.is_write_vectored()
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_flush(context)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_shutdown(context)
+    }
+}
