@@ -106,10 +106,10 @@ fn classify(error: &anyhow::Error) -> Exit {
     if let Some(failure) = error.downcast_ref::<Failure>() {
         return failure.exit;
     }
-    if let Some(start) = error.downcast_ref::<StartError>()
-        && start.is_unusable_directory()
-    {
-        return Exit::UnusableDirectory;
+    match error.downcast_ref::<StartError>() {
+        Some(start) if start.is_unusable_directory() => return Exit::UnusableDirectory,
+        Some(StartError::Certs(_)) => return Exit::Usage,
+        _ => {}
     }
     error
         .downcast_ref::<tidelog_client::Error>()

@@ -28,7 +28,7 @@ use crate::contact::LastContact;
 use crate::handle::Metadata;
 use crate::membership_change::admit;
 use crate::node_id::RaftNodeId;
-use crate::peer::{IdentityCheck, PeerRequest};
+use crate::peer::{CertifiedBroker, IdentityCheck, PeerRequest};
 use crate::propose::{LocalProposal, MAX_PROPOSE_TIMEOUT};
 use crate::raft_types::{LogId, Raft, Vote};
 
@@ -265,6 +265,13 @@ impl raft_server::Raft for RaftCalls {
 
     async fn join(&self, request: Request<pb::JoinRequest>) -> Result<Response<pb::JoinResponse>, Status> {
         let from = PeerRequest::of(&request)?.from;
+        // A new member receives all metadata, which includes the password verifiers.
+        if self.metadata.peers().has_certificate() && request.extensions().get::<CertifiedBroker>().is_none()
+        {
+            return Err(Status::permission_denied(format!(
+                "broker {from} needs a certificate to join this cluster: make one with `tidelog cert`, and start it with --certs"
+            )));
+        }
         let join = request.into_inner();
         let node = RaftNodeId(join.node_id);
         if node.broker() != Some(from) {

@@ -10,6 +10,7 @@ mod addresses;
 pub mod raw;
 mod validate;
 
+use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -18,7 +19,8 @@ use figment::providers::{Env, Format, Serialized, Toml};
 use figment::value::{Dict, Map, Value};
 use figment::{Figment, Metadata, Profile, Provider};
 use tidelog_cluster::DiskPace;
-use tidelog_types::{BrokerId, UserName};
+use tidelog_tls::{BrokerCerts, CertsError};
+use tidelog_types::{BrokerId, HostPort, UserName};
 
 pub use addresses::{ClientListener, InvalidAddress, Voter, parse_client_listener, parse_voters};
 use raw::RawConfig;
@@ -153,6 +155,10 @@ pub struct ConnectionLimits {
 pub struct ConnectionTimes {
     /// Time allowed between connecting and the first request.
     pub first_request: Duration,
+    /// Time allowed for a TLS handshake.
+    pub handshake: Duration,
+    /// Time allowed between connecting to a secure broker and logging in.
+    pub login: Duration,
     /// Time that a client connection may stay open with no request in flight.
     pub idle: Duration,
     /// Idle timeout at the HTTP listener. It runs until the next request's headers are complete.
@@ -169,6 +175,8 @@ impl Default for ConnectionTimes {
     fn default() -> Self {
         Self {
             first_request: Duration::from_secs(10),
+            handshake: Duration::from_secs(10),
+            login: Duration::from_secs(30),
             idle: Duration::from_mins(10),
             http_idle: Duration::from_mins(1),
             http_response: Duration::from_secs(30),
@@ -260,6 +268,23 @@ impl Config {
             effective,
             origins: origins(&figment, &raw)?,
         })
+    }
+
+    /// Returns the hosts that this broker advertises to clients, without duplicates.
+    pub fn advertised_hosts(&self) -> Vec<String> {
+        let listeners = self.client_listeners.iter().chain(&self.kafka_listeners);
+        let addresses = listeners.map(|listener| listener.advertise.as_ref().unwrap_or(&listener.bind));
+        let hosts: BTreeSet<String> = addresses
+            .filter_map(|address| HostPort::parse_bind(address).ok())
+            .map(|address| address.host().trim_matches(['[', ']']).to_owned())
+            .collect();
+        hosts.into_iter().collect()
+    }
+
+    /// Reads and checks the broker's certificates, if it has any.
+    pub fn load_certs(&self) -> Result<Option<BrokerCerts>, CertsError> {
+        let load = |path| BrokerCerts::load(path, self.broker_id, self.advertised_hosts());
+        self.security.certs.as_deref().map(load).transpose()
     }
 
     /// Default client port of the first broker of `tidelog dev`.

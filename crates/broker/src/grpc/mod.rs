@@ -21,6 +21,7 @@ pub mod deadline;
 pub mod for_brokers;
 pub mod groups;
 pub mod log;
+pub(crate) mod login;
 pub mod other_brokers;
 mod page;
 mod refusals;

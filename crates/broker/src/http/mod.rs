@@ -1,8 +1,9 @@
 //! The HTTP listener: `/livez`, `/readyz`, `/metrics`, `/metrics/detail`.
 //!
 //! It serves as soon as the broker's addresses are bound, and reports the broker's
-//! [`StartProgress`]. `guard` and `hosts` decide which requests are accepted.
+//! [`StartProgress`]. `guard`, `hosts` and `access` decide which requests are accepted.
 
+mod access;
 mod guard;
 mod hosts;
 
@@ -10,6 +11,7 @@ use std::sync::{Arc, OnceLock};
 
 use axum::Router;
 use axum::extract::{Request, State};
+use axum::http::request::Parts;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Json, Response};
 use axum::routing::get;
@@ -17,6 +19,8 @@ use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use serde::Serialize;
 
+use self::access::Access;
+use crate::config::SecurityMode;
 use crate::grpc::cluster_check::not_for_clients;
 use crate::health::Health;
 use crate::metrics::Detail;
@@ -33,6 +37,7 @@ pub trait MetricsSource: Send + Sync + 'static {
 pub struct StartProgress {
     step: Mutex<&'static str>,
     running: OnceLock<RunningBroker>,
+    pub(crate) access: Access,
 }
 
 struct RunningBroker {
@@ -42,8 +47,9 @@ struct RunningBroker {
 
 impl StartProgress {
     /// Begins at the given startup step, such as "opening the store".
-    pub fn starting(step: &'static str) -> Arc<Self> {
+    pub fn starting(step: &'static str, mode: SecurityMode) -> Arc<Self> {
         Arc::new(Self {
+            access: Access::new(mode),
             step: Mutex::new(step),
             running: OnceLock::new(),
         })
@@ -72,7 +78,10 @@ impl StartProgress {
             .map_or_else(Vec::new, |running| running.health.troubles())
     }
 
-    async fn metrics(&self, detail: Detail) -> Response {
+    async fn metrics(&self, detail: Detail, request: &Parts) -> Response {
+        if let Err(refusal) = self.access.check_metrics(request).await {
+            return refusal.into_response();
+        }
         let Some(running) = self.running.get() else {
             let text = format!("starting: {}\n", self.step.lock());
             return (StatusCode::SERVICE_UNAVAILABLE, text).into_response();
@@ -87,8 +96,11 @@ impl StartProgress {
 ///
 /// `sentence` describes the listener. It is returned for unknown paths and to gRPC clients.
 pub fn routes(progress: Arc<StartProgress>, hosts: Hosts, sentence: String) -> Router {
-    let metrics =
-        |detail| async move |State(progress): State<Arc<StartProgress>>| progress.metrics(detail).await;
+    let metrics = |detail| {
+        async move |State(progress): State<Arc<StartProgress>>, request: Parts| {
+            progress.metrics(detail, &request).await
+        }
+    };
     let routes = Router::new()
         .route("/livez", get(livez))
         .route("/readyz", get(readyz))
@@ -126,19 +138,24 @@ async fn livez() -> Json<Report> {
     })
 }
 
-async fn readyz(State(progress): State<Arc<StartProgress>>) -> Response {
+async fn readyz(State(progress): State<Arc<StartProgress>>, request: Parts) -> Response {
     let reasons = progress.unready_reasons();
     let (code, status) = if reasons.is_empty() {
         (StatusCode::OK, "ok")
     } else {
         (StatusCode::SERVICE_UNAVAILABLE, "not ready")
     };
+    let (reasons, troubles) = if progress.access.shows_reasons(&request).await {
+        (reasons, progress.troubles())
+    } else {
+        Default::default()
+    };
     (
         code,
         Json(Report {
             status,
             reasons,
-            troubles: progress.troubles(),
+            troubles,
         }),
     )
         .into_response()

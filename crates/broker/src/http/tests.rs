@@ -46,7 +46,7 @@ fn get_of(path: &str) -> axum::http::request::Builder {
 }
 
 async fn get_running(reasons: &[&str], path: &str) -> (u16, String) {
-    let progress = StartProgress::starting("opening the store");
+    let progress = StartProgress::starting("opening the store", SecurityMode::Open);
     let broker = Arc::new(Broker(reasons.iter().map(ToString::to_string).collect()));
     progress.set_running(broker.clone(), broker);
     let (status, _, body) = answer(progress, get_of(path)).await;
@@ -63,7 +63,7 @@ async fn readyz_returns_200_or_503_with_reasons() {
 
 #[tokio::test]
 async fn starting_broker_is_live_and_reports_step() {
-    let progress = StartProgress::starting("opening the store");
+    let progress = StartProgress::starting("opening the store", SecurityMode::Open);
     assert_eq!(answer(Arc::clone(&progress), get_of("/livez")).await.0, 200);
     let (status, _, body) = answer(Arc::clone(&progress), get_of("/readyz")).await;
     assert_eq!(status, 503);
@@ -121,7 +121,7 @@ async fn invalid_requests_are_refused() {
         ),
         (Request::head("/livez").header(host.0.clone(), host.1), 200),
     ] {
-        let progress = StartProgress::starting("opening the store");
+        let progress = StartProgress::starting("opening the store", SecurityMode::Open);
         let (got, headers, body) = answer(progress, request).await;
         assert_eq!(got, status, "{body}");
         assert_eq!(headers[header::X_CONTENT_TYPE_OPTIONS], "nosniff");

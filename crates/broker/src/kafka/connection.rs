@@ -13,19 +13,19 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Buf;
+use bytes::{Buf, Bytes};
 use tidelog_kafka::messages::ApiKey;
 use tidelog_kafka::{ProtocolError, Request, versions};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
-use tonic::transport::server::Connected;
 
 use super::dispatch::begin;
 use super::frames::{Frame, Frames, MemoryGuard, ReadError};
 use super::response::{PendingResponse, Response, immediate};
 use super::rope::Rope;
+use super::sasl::{Reply, Sasl};
 use super::{Call, Connection, KafkaApi};
 use crate::net::{ConnectionContext, InFlightGuard, Protocol};
 use crate::service::{Caller, Principal, client_id};
@@ -72,96 +72,158 @@ impl Kafka {
     async fn read<R: AsyncRead + Unpin>(
         &self,
         mut frames: Frames<R>,
-        mut caller: Arc<Caller>,
-        connection: &Arc<Connection>,
+        mut client: Client,
         queue: mpsc::Sender<QueuedRequest>,
         shutdown: &CancellationToken,
     ) -> Result<(), ReadError> {
+        // A client with a certificate may begin with a large request.
+        client.sasl.try_certificate();
         loop {
             let Ok(slot) = queue.reserve().await else {
                 return Ok(());
             };
-            let Some(frame) = shutdown.run_until_cancelled(frames.next()).await else {
+            let is_token = client.sasl.awaits_bare_token();
+            let next = async {
+                if is_token {
+                    frames.bare_token().await.map(Some)
+                } else {
+                    frames.next(client.sasl.is_stranger()).await
+                }
+            };
+            let Some(frame) = shutdown.run_until_cancelled(next).await else {
                 return Ok(());
             };
-            let Some(frame) = frame? else {
+            let Some(Frame {
+                bytes,
+                mut held,
+                in_flight,
+            }) = frame?
+            else {
                 return Err(io::Error::from(io::ErrorKind::ConnectionAborted).into());
             };
-            slot.send(self.take(frame, &mut caller, connection, shutdown).await);
+            let (pending, is_last) = if is_token {
+                queued(Box::pin(client.sasl.bare_token(&bytes)).await)
+            } else {
+                self.take(bytes, &mut held, &mut client, shutdown).await
+            };
+            slot.send(QueuedRequest {
+                pending,
+                held,
+                _in_flight: in_flight,
+            });
+            if is_last {
+                return Ok(());
+            }
         }
     }
 
+    /// Starts a request. Also returns true if no further request may be read.
     async fn take(
         &self,
-        frame: Frame,
-        caller: &mut Arc<Caller>,
-        connection: &Arc<Connection>,
+        frame: Bytes,
+        held: &mut MemoryGuard,
+        client: &mut Client,
         shutdown: &CancellationToken,
-    ) -> QueuedRequest {
-        let Frame {
-            bytes,
-            mut held,
-            in_flight,
-        } = frame;
-        let pending = match Request::read(bytes) {
-            // ApiVersions does not wait for the broker to finish starting, because kafka-python 2.0
-            // takes a delayed response as a sign of an old broker.
-            Ok(request)
-                if request.info.api.key != ApiKey::ApiVersions && !self.has_started(shutdown).await =>
-            {
-                immediate(Response::Close)
-            }
-            Ok(request) => {
-                let named = request.client_id.as_deref().unwrap_or_default();
-                if *caller.client_id != *named {
-                    Arc::make_mut(caller).client_id = client_id(named);
-                }
-                let call = Call {
-                    api: Arc::clone(&self.api),
-                    caller: Arc::clone(caller),
-                    connection: Arc::clone(connection),
-                    info: request.info,
-                };
-                begin(call, request, &mut held).await
-            }
+    ) -> (PendingResponse, bool) {
+        let request = match Request::read(frame) {
+            Ok(request) => request,
             Err(refused) => {
                 let response = match versions::unsupported_version_response(&refused) {
                     Some(answer) => Response::frame(answer),
-                    None => self.api.close_for(&refused, caller),
+                    None => self.api.close_for(&refused, &client.caller),
                 };
-                immediate(response)
+                return (immediate(response), false);
             }
         };
-        QueuedRequest {
-            pending,
-            held,
-            _in_flight: in_flight,
+        let key = request.info.api.key;
+        // ApiVersions does not wait for the broker to finish starting, because kafka-python 2.0
+        // takes a delayed response as a sign of an old broker.
+        if key != ApiKey::ApiVersions && !self.has_started(shutdown).await {
+            return (immediate(Response::Close), false);
+        }
+        let named = request.client_id.as_deref().unwrap_or_default();
+        if *client.caller.client_id != *named {
+            Arc::make_mut(&mut client.caller).client_id = client_id(named);
+        }
+        if !matches!(
+            key,
+            ApiKey::ApiVersions | ApiKey::SaslHandshake | ApiKey::SaslAuthenticate
+        ) && let Err(reason) = client.identify()
+        {
+            tracing::warn!(caller = %client.caller, "a connection is closed: {reason}");
+            return (immediate(Response::Close), true);
+        }
+        let call = Call {
+            api: Arc::clone(&self.api),
+            caller: Arc::clone(&client.caller),
+            connection: Arc::clone(&client.connection),
+            info: request.info,
+        };
+        match key {
+            ApiKey::SaslHandshake => queued(client.sasl.handshake(&call, request)),
+            ApiKey::SaslAuthenticate => queued(Box::pin(client.sasl.authenticate(&call, request)).await),
+            _ => (begin(call, request, held).await, false),
         }
     }
+}
+
+/// The state of a connection that its reader owns.
+struct Client {
+    caller: Arc<Caller>,
+    connection: Arc<Connection>,
+    sasl: Sasl,
+}
+
+impl Client {
+    /// Sets the caller's principal, or returns the reason for closing the connection.
+    fn identify(&mut self) -> Result<(), &'static str> {
+        self.sasl.try_certificate();
+        let principal = self.sasl.principal()?;
+        if self.caller.principal != principal {
+            Arc::make_mut(&mut self.caller).principal = principal;
+        }
+        Ok(())
+    }
+}
+
+fn queued(reply: Reply) -> (PendingResponse, bool) {
+    (immediate(reply.response), reply.is_last)
 }
 
 impl Protocol for Kafka {
     async fn serve(&self, context: ConnectionContext) {
         let ConnectionContext {
             io,
+            origin,
             usage,
             message_timeout,
             shutdown,
         } = context;
-        let remote = io.connect_info().remote_addr();
         let caller = Arc::new(Caller {
             listener: self.api.listener.clone(),
             principal: Principal::Anonymous,
             sees_internal_topics: false,
             client_id: "".into(),
-            address: remote.map(|remote| remote.ip()),
+            address: Some(origin.address.ip()),
         });
         let (reads, writes) = tokio::io::split(io);
         let (queue, waiting) = mpsc::channel(MAX_IN_FLIGHT);
+        let sasl = Sasl::new(
+            Arc::clone(&self.api.logins),
+            origin,
+            Arc::clone(&usage),
+            self.api.settings.max_session,
+        );
+        let invalidated = sasl.invalidated();
         let frames = Frames::new(reads, usage, message_timeout);
         let connection = Arc::<Connection>::default();
-        let read = self.read(frames, Arc::clone(&caller), &connection, queue, &shutdown);
-        let ended = {
+        let client = Client {
+            caller: Arc::clone(&caller),
+            connection: Arc::clone(&connection),
+            sasl,
+        };
+        let read = self.read(frames, client, queue, &shutdown);
+        let serving = async {
             let write = write(waiting, writes);
             tokio::pin!(write);
             tokio::select! {
@@ -171,6 +233,14 @@ impl Protocol for Kafka {
                 },
                 written = &mut write => written.map_err(ReadError::Io),
             }
+        };
+        let ended = tokio::select! {
+            biased;
+            () = invalidated => {
+                tracing::info!(%caller, "a connection is closed: its login was revoked or has expired");
+                Ok(())
+            }
+            ended = serving => ended,
         };
         // By now the pending requests have been dropped or moved to their own tasks, so none of
         // them still uses the connection's group members.
@@ -199,6 +269,7 @@ async fn write(mut queue: mpsc::Receiver<QueuedRequest>, mut io: impl AsyncWrite
                 // The response counts against the memory limit until the client has read it.
                 held.set(answer.remaining());
                 io.write_all_buf(&mut answer).await?;
+                io.flush().await?;
                 drop(permit);
             }
             Response::Nothing => {}

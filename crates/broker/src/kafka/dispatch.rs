@@ -54,8 +54,6 @@ pub(super) async fn begin(call: Call, request: Request, held: &mut MemoryGuard) 
         ApiKey::DescribeConfigs => handle(call, request, configs::describe),
         ApiKey::AlterConfigs => handle(call, request, configs::replace),
         ApiKey::IncrementalAlterConfigs => handle(call, request, configs::alter),
-        ApiKey::SaslHandshake => handle(call, request, tools::sasl_handshake),
-        ApiKey::SaslAuthenticate => handle(call, request, tools::sasl_authenticate),
         ApiKey::DescribeAcls => handle(call, request, acls::describe),
         ApiKey::CreateAcls => handle(call, request, acls::create),
         ApiKey::DeleteAcls => handle(call, request, acls::delete),
@@ -73,7 +71,7 @@ pub(super) async fn begin(call: Call, request: Request, held: &mut MemoryGuard) 
         ApiKey::UpdateFeatures => handle(call, request, unsupported::update_features),
         ApiKey::DescribeProducers => handle(call, request, producers::describe),
         ApiKey::ListTransactions => handle(call, request, unsupported::list_transactions),
-        // ApiVersions does not advertise the remaining APIs.
+        // The connection handles SASL itself, and ApiVersions does not advertise the other APIs.
         key => {
             let refused = ProtocolError::Unsupported {
                 key: key as i16,

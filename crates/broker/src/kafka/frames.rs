@@ -23,6 +23,8 @@ const READ_AHEAD: usize = 2048;
 const INITIAL_CAPACITY: usize = 64 * 1024;
 /// A full buffer grows by this factor, up to the request's length. Each step copies the buffer.
 const GROWTH: usize = 16;
+/// Maximum size of a frame before the client has logged in, in bytes.
+const MAX_LOGIN_FRAME_BYTES: usize = 64 * 1024;
 /// Size of the length prefix, which is not part of the frame.
 const LENGTH_BYTES: usize = 4;
 
@@ -82,31 +84,55 @@ impl<R: AsyncRead + Unpin> Frames<R> {
         }
     }
 
-    /// Reads the next frame. Returns `None` if the client has closed the connection.
-    pub(super) async fn next(&mut self) -> Result<Option<Frame>, ReadError> {
+    /// Reads the next frame. Returns `None` if the client has closed the connection. A client
+    /// that `is_stranger` may send only small frames.
+    pub(super) async fn next(&mut self, is_stranger: bool) -> Result<Option<Frame>, ReadError> {
         let mut head = [0; HEAD_BYTES];
         let received = self.io.read(&mut head).await?;
         if received == 0 {
             return Ok(None);
         }
         let frame_timeout = self.frame_timeout;
-        let rest = self.rest(head, received);
+        let rest = self.rest(head, received, is_stranger);
         timeout(frame_timeout, rest)
             .await
             .map_err(|_| ReadError::TimedOut)?
             .map(Some)
     }
 
-    async fn rest(&mut self, mut head: [u8; HEAD_BYTES], received: usize) -> Result<Frame, ReadError> {
+    /// Reads a SASL token that has a length prefix but no request header.
+    pub(super) async fn bare_token(&mut self) -> Result<Frame, ReadError> {
+        let frame_timeout = self.frame_timeout;
+        let reading = async {
+            let length = small(self.io.read_u32().await? as usize)?;
+            self.body(length, &[]).await
+        };
+        timeout(frame_timeout, reading)
+            .await
+            .map_err(|_| ReadError::TimedOut)?
+    }
+
+    async fn rest(
+        &mut self,
+        mut head: [u8; HEAD_BYTES],
+        received: usize,
+        is_stranger: bool,
+    ) -> Result<Frame, ReadError> {
         self.io.read_exact(&mut head[received..]).await?;
         let length = frame_bytes(head)?;
+        let length = if is_stranger { small(length)? } else { length };
+        self.body(length, &head[LENGTH_BYTES..]).await
+    }
+
+    /// Reads a frame of `length` bytes, of which `start` has been read.
+    async fn body(&mut self, length: usize, start: &[u8]) -> Result<Frame, ReadError> {
         let in_flight = self.usage.request();
         let mut held = MemoryGuard {
             usage: Arc::clone(&self.usage),
             bytes: 0,
         };
         let mut frame = Vec::with_capacity(length.min(INITIAL_CAPACITY));
-        frame.extend_from_slice(&head[LENGTH_BYTES..]);
+        frame.extend_from_slice(start);
         while frame.len() < length {
             let missing = length - frame.len();
             if frame.len() == frame.capacity() {
@@ -123,4 +149,14 @@ impl<R: AsyncRead + Unpin> Frames<R> {
             in_flight,
         })
     }
+}
+
+fn small(length: usize) -> Result<usize, ProtocolError> {
+    if length > MAX_LOGIN_FRAME_BYTES {
+        return Err(ProtocolError::Length {
+            bytes: length as i32,
+            max: MAX_LOGIN_FRAME_BYTES,
+        });
+    }
+    Ok(length)
 }

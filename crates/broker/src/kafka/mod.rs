@@ -7,6 +7,7 @@
 //! - [`connection`]: reads a connection's requests and writes the responses in the same order
 //! - [`frames`]: reads requests within size and time limits
 //! - [`rope`]: writes responses without copying
+//! - [`sasl`]: logins
 //! - [`dispatch`]: routes each API to its handler
 //! - [`response`]: the outcome of a request
 //! - [`cluster`]: discovery of brokers, topics and coordinators
@@ -44,6 +45,7 @@ mod producers;
 mod quotas;
 mod response;
 mod rope;
+mod sasl;
 mod tools;
 mod topics;
 mod unsupported;
@@ -68,6 +70,7 @@ use crate::metrics::Metrics;
 use crate::service::authorizer::Direction;
 use crate::service::groups::GroupService;
 use crate::service::log::LogService;
+use crate::service::login::Logins;
 use crate::service::security::SecurityService;
 use crate::service::topics::TopicService;
 use crate::service::{Caller, DecodeResult, Listener, TopicRef};
@@ -82,6 +85,7 @@ pub(crate) struct KafkaApi {
     pub(crate) groups: GroupService,
     pub(crate) security: SecurityService,
     pub(crate) listener: Listener,
+    pub(crate) logins: Arc<Logins>,
     pub(crate) settings: KafkaSettings,
     pub(crate) metrics: Arc<Metrics>,
     /// True once the broker has caught up with the metadata after its start.

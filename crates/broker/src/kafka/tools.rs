@@ -1,5 +1,5 @@
-//! APIs that Kafka's own tools use besides topics and groups: SASL, log directories and the
-//! metadata quorum.
+//! APIs that Kafka's own tools use besides topics and groups: log directories and the metadata
+//! quorum.
 
 use std::collections::BTreeMap;
 
@@ -12,8 +12,7 @@ use tidelog_kafka::messages::describe_quorum_response::{
 use tidelog_kafka::messages::list_config_resources_response::ConfigResource;
 use tidelog_kafka::messages::{
     BrokerId as NodeId, DescribeLogDirsRequest, DescribeLogDirsResponse, DescribeQuorumRequest,
-    DescribeQuorumResponse, ListConfigResourcesRequest, ListConfigResourcesResponse, SaslAuthenticateRequest,
-    SaslAuthenticateResponse, SaslHandshakeRequest, SaslHandshakeResponse, TopicName,
+    DescribeQuorumResponse, ListConfigResourcesRequest, ListConfigResourcesResponse, TopicName,
 };
 use tidelog_types::{BrokerId, ErrorCode, TopicPartition};
 
@@ -22,23 +21,8 @@ use super::configs::{BROKER, TOPIC};
 use super::{Call, text};
 use crate::service::access::Operation;
 
-/// Kafka error codes that only this module uses.
-const ILLEGAL_SASL_STATE: i16 = 34;
-const NO_SASL: &str = "nobody has to say who they are at this listener: set security.protocol=PLAINTEXT";
 /// Kafka's topic name for the metadata log.
 const METADATA: &str = "__cluster_metadata";
-
-/// Always refuses, because there is no SASL. Some clients send this request to find out whether
-/// they must authenticate.
-pub(super) async fn sasl_handshake(_: Call, _: SaslHandshakeRequest) -> SaslHandshakeResponse {
-    SaslHandshakeResponse::default().with_error_code(ILLEGAL_SASL_STATE)
-}
-
-pub(super) async fn sasl_authenticate(_: Call, _: SaslAuthenticateRequest) -> SaslAuthenticateResponse {
-    SaslAuthenticateResponse::default()
-        .with_error_code(ILLEGAL_SASL_STATE)
-        .with_error_message(Some(text(NO_SASL)))
-}
 
 /// DescribeLogDirs: reports the size of each partition on this broker.
 pub(super) async fn describe_disk(call: Call, request: DescribeLogDirsRequest) -> DescribeLogDirsResponse {

@@ -3,6 +3,7 @@
 mod connections;
 mod groups;
 mod kafka;
+mod logins;
 mod logs;
 
 use std::sync::atomic::AtomicU64;
@@ -18,6 +19,7 @@ pub(crate) use connections::ConnectionCounts;
 use connections::Connections;
 pub use groups::{GroupProgress, GroupStats};
 use kafka::RefusedRequests;
+pub use logins::LoginMetrics;
 pub use logs::{LogStat, LogStats};
 
 /// Level of detail of a scrape.
@@ -37,6 +39,7 @@ pub struct Metrics {
     /// Batches accepted from producers.
     pub produced_batches: Counter,
     pub produce_errors: Counter,
+    pub logins: LoginMetrics,
     /// Bytes of record batches sent to consumers.
     pub fetched_bytes: Counter,
     /// Checks that found a right missing.
@@ -149,6 +152,7 @@ impl Metrics {
         let gauges = Gauges::default();
         gauges.register(&mut registry);
         Self {
+            logins: LoginMetrics::new(&mut registry),
             produced_bytes,
             produced_batches,
             produce_errors,

@@ -1,14 +1,17 @@
 //! The lifecycle of one connection.
 
-use std::pin::pin;
+use std::net::SocketAddr;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::time::Duration;
 
+use tidelog_tls::Stream;
 use tokio::net::TcpStream;
 use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
 
 use super::deadlines::{Deadlines, TimeoutKind, Verdict};
+use super::encryption::{Encryption, Origin};
 use super::gate::{CloseGuard, Slot};
 use super::sniff::{ListenerHint, SniffedStream};
 use super::usage::Usage;
@@ -23,6 +26,7 @@ pub(crate) trait Protocol: Send + Sync + 'static {
 /// A connection, as passed to its protocol.
 pub(crate) struct ConnectionContext {
     pub(crate) io: SniffedStream,
+    pub(crate) origin: Arc<Origin>,
     /// Usage tracker to which the protocol must report each request.
     pub(crate) usage: Arc<Usage>,
     /// Time allowed for the rest of a partially received request.
@@ -37,6 +41,8 @@ pub(super) struct Connection {
     pub(super) slot: Slot,
     /// Signals that this connection has been evicted to make room for another connection.
     pub(super) evict: oneshot::Receiver<CloseGuard>,
+    pub(super) remote: SocketAddr,
+    pub(super) encryption: Option<Arc<Encryption>>,
     pub(super) counts: ConnectionCounts,
     pub(super) deadlines: Deadlines,
     /// Cancelled when the listener stops.
@@ -47,7 +53,7 @@ impl Connection {
     /// Serves requests until either side closes the connection.
     pub(super) async fn serve(self, protocol: &impl Protocol, io: TcpStream, hint: Arc<ListenerHint>) {
         let _open = self.counts.open();
-        let usage = Usage::new(self.slot);
+        let usage = Usage::new(self.slot, self.deadlines.login.is_some());
         let watchdog = Watchdog {
             usage: &usage,
             counts: &self.counts,
@@ -55,15 +61,49 @@ impl Connection {
             stop: &self.stop,
             shutdown: CancellationToken::new(),
         };
-        let context = ConnectionContext {
-            io: SniffedStream::new(io, hint),
-            usage: Arc::clone(&usage),
-            message_timeout: self.deadlines.message,
-            shutdown: watchdog.shutdown.clone(),
+        let serve = |io, origin| {
+            protocol.serve(ConnectionContext {
+                io,
+                origin,
+                usage: Arc::clone(&usage),
+                message_timeout: self.deadlines.message,
+                shutdown: watchdog.shutdown.clone(),
+            })
+        };
+        let serving = async {
+            let (io, origin) = match &self.encryption {
+                None => (
+                    SniffedStream::new(Stream::plain(io), hint),
+                    Origin::plain(self.remote),
+                ),
+                Some(encryption) => {
+                    let accepting =
+                        encryption.accept(io, self.remote, self.deadlines.handshake, &self.counts);
+                    let Some(Some((io, origin))) = watchdog.shutdown.run_until_cancelled(accepting).await
+                    else {
+                        return;
+                    };
+                    if encryption.refuses(&origin, &self.counts) {
+                        return SniffedStream::new(io, hint).refuse_plain_text().await;
+                    }
+                    (SniffedStream::new(io, hint), origin)
+                }
+            };
+            let origin = Arc::new(origin);
+            let invalidated = async {
+                match &self.encryption {
+                    Some(encryption) => encryption.invalidated(&origin).await,
+                    None => std::future::pending().await,
+                }
+            };
+            tokio::select! {
+                () = serve(io, Arc::clone(&origin)) => {}
+                () = invalidated => {}
+            }
         };
         // If this connection was evicted, a new connection is waiting for its slot. Dropping the
         // guard at the end of this function notifies that connection that the socket is closed.
-        let _gone = watchdog.run(protocol.serve(context), self.evict).await;
+        let _gone = watchdog.run(pin!(serving), self.evict).await;
         usage.slot().release();
     }
 }
@@ -82,11 +122,10 @@ impl Watchdog<'_> {
     /// eviction proceed.
     async fn run(
         &self,
-        serving: impl Future<Output = ()>,
+        mut serving: Pin<&mut impl Future<Output = ()>>,
         mut evict: oneshot::Receiver<CloseGuard>,
     ) -> Option<CloseGuard> {
-        let mut serving = pin!(serving);
-        let mut timer = pin!(tokio::time::sleep(self.deadlines.first_request));
+        let mut timer = pin!(tokio::time::sleep(self.deadlines.first_check()));
         let mut shutdown_at = None;
         loop {
             tokio::select! {
@@ -119,6 +158,7 @@ impl Watchdog<'_> {
     fn count_timeout(&self, late: TimeoutKind) {
         let reason = match late {
             TimeoutKind::Request => "no_request",
+            TimeoutKind::Login => "no_login",
             TimeoutKind::Response => "answer_not_taken",
             // Neither case counts as a refused connection. Closing an idle connection is normal,
             // and a connection that ignores a graceful shutdown was already counted when the

@@ -6,6 +6,7 @@
 //!   gracefully and closed. In HTTP/2 this uses GOAWAY, which loses no request in flight.
 //! - A partially received message must be completed within a timeout, or its request fails
 //!   ([`super::received`]).
+//! - At a secure broker, a client must also log in within a timeout, whatever else it sends.
 //! - A connection stays open while a request is in flight, which for a stream may be forever. A
 //!   listener can limit this with a response timeout.
 
@@ -16,6 +17,10 @@ use std::time::Duration;
 pub(crate) struct Deadlines {
     /// Time allowed between accepting the connection and its first request.
     pub(crate) first_request: Duration,
+    /// Time allowed for the TLS handshake, from its first byte.
+    pub(crate) handshake: Duration,
+    /// Time allowed between accepting the connection and its login. `None` if it needs no login.
+    pub(crate) login: Option<Duration>,
     /// Time allowed with no request in flight. `None` means no limit.
     pub(crate) idle: Option<Duration>,
     /// While requests are in flight, the maximum time that may pass without a request starting or
@@ -36,6 +41,8 @@ const RECHECK_INTERVAL: Duration = Duration::from_mins(1);
 pub(super) struct Activity {
     /// True if the connection has made a request.
     pub(super) requested: bool,
+    /// True if the connection needs a login and has none yet.
+    pub(super) awaits_login: bool,
     /// Number of requests in flight.
     pub(super) in_flight: usize,
     /// Last time a request started or ended.
@@ -60,6 +67,8 @@ pub(super) enum Verdict {
 pub(super) enum TimeoutKind {
     /// The client did not send its first request in time.
     Request,
+    /// The client did not log in in time.
+    Login,
     /// The client sent no further request within the idle timeout.
     Idle,
     /// The client did not read its response in time.
@@ -69,8 +78,25 @@ pub(super) enum TimeoutKind {
 }
 
 impl Deadlines {
+    /// Returns the age at which a new connection must first be checked.
+    pub(super) fn first_check(&self) -> Duration {
+        self.login
+            .map_or(self.first_request, |login| login.min(self.first_request))
+    }
+
     /// Returns the action for a connection with this activity and age.
     pub(super) fn check(&self, activity: Activity, age: Duration) -> Verdict {
+        match (
+            self.login.filter(|_| activity.awaits_login),
+            self.check_requests(activity, age),
+        ) {
+            (Some(login), _) if age >= login => Verdict::Close(TimeoutKind::Login),
+            (Some(login), Verdict::CheckAt(due)) => Verdict::CheckAt(due.min(login)),
+            (_, verdict) => verdict,
+        }
+    }
+
+    fn check_requests(&self, activity: Activity, age: Duration) -> Verdict {
         let (late, due) = match activity {
             Activity { in_flight: 1.., .. } => match self.response {
                 Some(response) => (TimeoutKind::Response, activity.changed + response),
@@ -91,7 +117,7 @@ impl Deadlines {
         match late {
             _ if age < due => Verdict::CheckAt(due),
             TimeoutKind::Request | TimeoutKind::Idle => Verdict::Shutdown(late),
-            TimeoutKind::Response | TimeoutKind::Shutdown => Verdict::Close(late),
+            TimeoutKind::Login | TimeoutKind::Response | TimeoutKind::Shutdown => Verdict::Close(late),
         }
     }
 }
@@ -105,12 +131,15 @@ mod tests {
     }
 
     const GRPC: Deadlines = Deadlines {
+        handshake: Duration::from_secs(10),
+        login: None,
         first_request: secs(10),
         idle: Some(secs(600)),
         response: None,
         message: secs(30),
     };
     const SILENT: Activity = Activity {
+        awaits_login: false,
         requested: false,
         in_flight: 0,
         changed: Duration::ZERO,
@@ -138,6 +167,7 @@ mod tests {
     #[test]
     fn stream_may_outlive_graceful_shutdown() {
         let fetching = Activity {
+            awaits_login: false,
             requested: true,
             in_flight: 1,
             changed: secs(3),
@@ -159,6 +189,7 @@ mod tests {
     #[test]
     fn idle_timeout_runs_from_last_response() {
         let idle = Activity {
+            awaits_login: false,
             requested: true,
             in_flight: 0,
             changed: secs(100),
@@ -180,6 +211,7 @@ mod tests {
             ..GRPC
         };
         let busy = Activity {
+            awaits_login: false,
             requested: true,
             in_flight: 1,
             changed: secs(5),
@@ -187,5 +219,29 @@ mod tests {
         };
         assert_eq!(http.check(busy, secs(34)), Verdict::CheckAt(secs(35)));
         assert_eq!(http.check(busy, secs(35)), Verdict::Close(TimeoutKind::Response));
+    }
+
+    #[test]
+    fn requests_do_not_extend_the_time_to_log_in() {
+        let limit = Duration::from_secs(30);
+        let secure = Deadlines {
+            login: Some(limit),
+            ..GRPC
+        };
+        let streaming = Activity {
+            requested: true,
+            in_flight: 1,
+            ..SILENT
+        };
+        let anonymous = Activity {
+            awaits_login: true,
+            ..streaming
+        };
+        assert_eq!(secure.check(anonymous, limit / 2), Verdict::CheckAt(limit));
+        assert_eq!(secure.check(anonymous, limit), Verdict::Close(TimeoutKind::Login));
+        assert_eq!(
+            secure.check(streaming, limit),
+            Verdict::CheckAt(limit + RECHECK_INTERVAL)
+        );
     }
 }

@@ -6,16 +6,13 @@ use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
 use super::admission::{Admission, Caps, ConnectionId, Full};
+use super::log_limiter::LogLimiter;
 use crate::metrics::ConnectionCounts;
-
-/// Minimum interval between log lines about refused connections.
-const LOG_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Held by an evicted connection until its socket is closed.
 pub(super) type CloseGuard = oneshot::Sender<()>;
@@ -26,12 +23,12 @@ pub(crate) struct Gate {
     /// Total size of all incomplete messages, in bytes.
     unfinished: AtomicUsize,
     max_unfinished: usize,
+    log_limiter: LogLimiter,
 }
 
 struct Inner {
     admission: Admission,
     open: HashMap<ConnectionId, OpenConnection>,
-    log_limiter: LogLimiter,
 }
 
 struct OpenConnection {
@@ -48,13 +45,6 @@ pub(super) struct ConnectionLoad {
     unfinished: AtomicUsize,
     /// Number of requests in flight on the connection.
     pub(super) in_flight: AtomicUsize,
-}
-
-/// Rate limiter for log lines. It counts the lines that it suppresses.
-#[derive(Default)]
-struct LogLimiter {
-    logged: Option<Instant>,
-    since: u64,
 }
 
 /// A connection's share of the connection limits, released on drop.
@@ -90,10 +80,10 @@ impl Gate {
         Arc::new(Self {
             unfinished: AtomicUsize::new(0),
             max_unfinished,
+            log_limiter: LogLimiter::default(),
             inner: Mutex::new(Inner {
                 admission: Admission::new(caps),
                 open: HashMap::new(),
-                log_limiter: LogLimiter::default(),
             }),
         })
     }
@@ -174,7 +164,7 @@ impl Gate {
     /// Counts a failed `accept`, and logs it at the same limited rate as refusals.
     pub(super) fn cannot_accept(&self, error: &io::Error, counts: &ConnectionCounts) {
         counts.refused("resources");
-        if self.inner.lock().log_limiter.due(Instant::now()).is_some() {
+        if self.log_limiter.due().is_some() {
             let listener = counts.listener();
             tracing::error!(listener, %error, "no connection can be taken; trying again");
         }
@@ -184,7 +174,7 @@ impl Gate {
     /// second.
     fn count_refusal(&self, reason: Reason, remote: IpAddr, counts: &ConnectionCounts) {
         counts.refused(reason.name());
-        let Some(others) = self.inner.lock().log_limiter.due(Instant::now()) else {
+        let Some(others) = self.log_limiter.due() else {
             return;
         };
         tracing::warn!(
@@ -195,18 +185,6 @@ impl Gate {
             "a connection was turned away, as were others since the last such line; \
              tidelog_connections_refused_total counts them"
         );
-    }
-}
-
-impl LogLimiter {
-    /// If another line may be logged, returns the number of events suppressed since the last one.
-    fn due(&mut self, now: Instant) -> Option<u64> {
-        if self.logged.is_some_and(|logged| now - logged < LOG_INTERVAL) {
-            self.since += 1;
-            return None;
-        }
-        self.logged = Some(now);
-        Some(std::mem::take(&mut self.since))
     }
 }
 
@@ -238,20 +216,5 @@ impl Slot {
 impl Drop for Slot {
     fn drop(&mut self) {
         self.release();
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn flood_is_logged_once_per_second() {
-        let mut log_limiter = LogLimiter::default();
-        let start = Instant::now();
-        let lines: Vec<u64> = (0..2_500)
-            .filter_map(|ms| log_limiter.due(start + Duration::from_millis(ms)))
-            .collect();
-        assert_eq!(lines, [0, 999, 999]);
     }
 }

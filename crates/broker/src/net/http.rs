@@ -10,16 +10,22 @@ use axum::{BoxError, Router};
 use bytes::Bytes;
 use h2::RecvStream;
 use hyper::body::{Body, Incoming};
+use hyper::http::Extensions;
 use hyper::service::service_fn;
 use hyper::{Request, Response};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
-use tidelog_metadata::peer::{CONNECTION_WINDOW_BYTES, MAX_FRAME_BYTES, STREAM_WINDOW_BYTES};
+use parking_lot::Mutex;
+use tidelog_metadata::peer::{
+    CONNECTION_WINDOW_BYTES, CertifiedBroker, MAX_FRAME_BYTES, STREAM_WINDOW_BYTES,
+};
 use tidelog_proto::framing::SplitPrefixBody;
+use tidelog_tls::Holder;
 use tonic::codegen::Service;
 use tonic::transport::server::Connected;
 
 use super::connection::{ConnectionContext, Protocol};
+use super::encryption::Origin;
 use super::http2;
 use super::inbound::inbound;
 use super::received::MeteredBody;
@@ -49,6 +55,14 @@ const FRAME_BUDGET_BYTES: usize = 64 * 1024 * 1024;
 const HTTP_STREAM_WINDOW_BYTES: u32 = 1024;
 const HTTP_CONNECTION_WINDOW_BYTES: u32 = 16 * 1024 * 1024;
 
+/// A request's connection. Every request carries it as an extension.
+pub(crate) struct HttpConnection {
+    pub(crate) origin: Arc<Origin>,
+    pub(crate) usage: Arc<Usage>,
+    /// Values that the routes keep from one request to the next.
+    pub(crate) state: Mutex<Extensions>,
+}
+
 /// One listener's HTTP server and routes.
 pub(crate) struct Http {
     server: Server,
@@ -73,12 +87,18 @@ impl Protocol for Http {
     async fn serve(&self, context: ConnectionContext) {
         let ConnectionContext {
             io,
+            origin,
             usage,
             message_timeout,
             shutdown,
         } = context;
         let ends = io.connect_info();
         let handler = Handler {
+            connection: Arc::new(HttpConnection {
+                origin,
+                usage: Arc::clone(&usage),
+                state: Mutex::default(),
+            }),
             routes: self.routes.clone(),
             usage,
             message_timeout,
@@ -125,6 +145,7 @@ fn split_body<B>(request: Request<B>) -> (Request<()>, B) {
 
 /// Handles the requests of one connection.
 struct Handler {
+    connection: Arc<HttpConnection>,
     routes: Router,
     usage: Arc<Usage>,
     message_timeout: Duration,
@@ -133,12 +154,17 @@ struct Handler {
 impl Handler {
     fn answer<B>(
         &self,
-        request: Request<B>,
+        mut request: Request<B>,
     ) -> impl Future<Output = Result<Response<ResponseBody>, Infallible>> + Send + use<B>
     where
         B: Body<Data = Bytes, Error: Into<BoxError>> + Send + Unpin + 'static,
     {
         let in_flight = self.usage.request();
+        let certificate = self.connection.origin.certificate.as_ref();
+        if let Some(Holder::Broker(id)) = certificate.and_then(|certificate| certificate.holder.as_ref()) {
+            request.extensions_mut().insert(CertifiedBroker(*id));
+        }
+        request.extensions_mut().insert(Arc::clone(&self.connection));
         let request =
             request.map(|body| MeteredBody::new(body, Arc::clone(&self.usage), self.message_timeout));
         let mut routes = self.routes.clone();

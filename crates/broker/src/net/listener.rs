@@ -10,6 +10,7 @@ use tokio_util::task::TaskTracker;
 
 use super::connection::{Connection, Protocol};
 use super::deadlines::Deadlines;
+use super::encryption::Encryption;
 use super::gate::Gate;
 use super::sniff::ListenerHint;
 use crate::metrics::ConnectionCounts;
@@ -21,6 +22,8 @@ const ACCEPT_BACKOFF: Duration = Duration::from_millis(50);
 pub(crate) struct Listener<P> {
     pub(crate) socket: TcpListener,
     pub(crate) hint: Arc<ListenerHint>,
+    /// `None` if the broker has no certificate.
+    pub(crate) encryption: Option<Arc<Encryption>>,
     pub(crate) gate: Arc<Gate>,
     pub(crate) counts: ConnectionCounts,
     pub(crate) deadlines: Deadlines,
@@ -56,6 +59,8 @@ impl<P: Protocol> Listener<P> {
             let connection = Connection {
                 slot,
                 evict,
+                remote,
+                encryption: self.encryption.clone(),
                 counts: self.counts.clone(),
                 deadlines: self.deadlines,
                 stop: stop.clone(),

@@ -6,6 +6,7 @@
 //! - [`admission`] decides which connections are admitted or evicted, and [`deadlines`] decides
 //!   which are closed for inactivity. Neither module uses sockets or clocks. [`gate`] applies the
 //!   admission rules to the sockets.
+//! - [`encryption`] performs the TLS handshake, and decides where plain text is allowed.
 //! - [`sniff`] inspects a connection's first bytes, and responds to clients that connected to the
 //!   wrong listener.
 //! - [`received`] counts the bytes of incomplete messages. [`usage`] records a connection's
@@ -18,17 +19,21 @@
 pub(crate) mod admission;
 mod connection;
 pub(crate) mod deadlines;
+mod encryption;
 mod gate;
 pub(crate) mod grpc_fallback;
 pub(crate) mod http;
 mod http2;
 mod inbound;
 mod listener;
+mod log_limiter;
 mod received;
 pub(crate) mod sniff;
 mod usage;
 
 pub(crate) use connection::{ConnectionContext, Protocol};
+pub(crate) use encryption::{Encryption, Origin, PlainText};
 pub(crate) use gate::Gate;
 pub(crate) use listener::Listener;
+pub(crate) use log_limiter::LogLimiter;
 pub(crate) use usage::{InFlightGuard, Usage};

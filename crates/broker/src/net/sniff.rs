@@ -6,8 +6,8 @@
 //! unreadable bytes, which does not point to the real mistake. So the first bytes of a connection
 //! are inspected before anything is written:
 //!
-//! 1. The bytes are peeked once, as soon as they arrive. They are not consumed, so the listener's
-//!    own protocol still reads them. A silent connection costs nothing extra and blocks nothing.
+//! 1. The bytes are inspected once, as soon as they arrive and are decrypted. The listener's own
+//!    protocol still reads them. A silent connection costs nothing extra and blocks nothing.
 //! 2. An HTTP/1 client at a gRPC listener gets a one-line explanation. A gRPC client at a Kafka
 //!    listener gets the explanation from a separate gRPC server. The Kafka protocol and TLS cannot
 //!    carry an explanation, so such connections are simply closed.
@@ -18,17 +18,20 @@ use std::fmt;
 use std::future::poll_fn;
 use std::io;
 use std::net::SocketAddr;
+use std::ops::Range;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll, ready};
 
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio::net::TcpStream;
+use tidelog_tls::Stream;
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
 use tonic::transport::server::{Connected, TcpConnectInfo};
 
 /// The first bytes of every HTTP/2 connection.
 const HTTP2_PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
+/// Number of bytes that are inspected.
+const FIRST_BYTES: usize = HTTP2_PREFACE.len();
 const HTTP1_METHODS: [&[u8]; 9] = [
     b"GET ",
     b"HEAD ",
@@ -146,26 +149,29 @@ impl ListenerHint {
         }
         let response = match kind {
             Kind::Http2 => return State::Admitted(kind),
-            Kind::Http1 => self.http1_response().into_bytes(),
+            Kind::Http1 => http1_response(&self.sentence),
             _ => Vec::new(),
         };
         State::Refused { response, written: 0 }
     }
-
-    fn http1_response(&self) -> String {
-        let text = format!("{}\n", self.sentence);
-        format!(
-            "HTTP/1.1 400 Bad Request\r\ncontent-type: text/plain; charset=utf-8\r\ncontent-length: {}\r\n\
-             connection: close\r\n\r\n{text}",
-            text.len()
-        )
-    }
 }
 
-/// A TCP stream whose first bytes are inspected.
+fn http1_response(sentence: &str) -> Vec<u8> {
+    let response = format!(
+        "HTTP/1.1 400 Bad Request\r\ncontent-type: text/plain; charset=utf-8\r\ncontent-length: {}\r\n\
+         connection: close\r\n\r\n{sentence}\n",
+        sentence.len() + 1
+    );
+    response.into_bytes()
+}
+
+/// A stream whose first bytes are inspected.
 pub(crate) struct SniffedStream {
-    io: TcpStream,
+    io: Stream,
     state: State,
+    first: [u8; FIRST_BYTES],
+    /// The part of `first` that the protocol has not read yet.
+    unread: Range<usize>,
 }
 
 enum State {
@@ -186,11 +192,25 @@ impl fmt::Debug for SniffedStream {
 }
 
 impl SniffedStream {
-    pub(super) fn new(io: TcpStream, hint: Arc<ListenerHint>) -> Self {
+    pub(super) fn new(io: Stream, hint: Arc<ListenerHint>) -> Self {
         Self {
             io,
             state: State::First(hint),
+            first: [0; FIRST_BYTES],
+            unread: 0..0,
         }
+    }
+
+    /// Closes a connection that should have used TLS. Only HTTP/1 gets an explanation. Other
+    /// clients would misread any bytes: Java's Kafka client takes them for a length to allocate.
+    pub(super) async fn refuse_plain_text(mut self) {
+        let length = self.io.read(&mut self.first).await.unwrap_or(0);
+        let response = match Kind::of(&self.first[..length]) {
+            Kind::Http1 => http1_response("this port needs TLS: use https://"),
+            _ => Vec::new(),
+        };
+        self.state = State::Refused { response, written: 0 };
+        let _ = self.read(&mut [0]).await;
     }
 
     /// Waits for the first bytes and returns true if the client uses HTTP/2.
@@ -203,9 +223,9 @@ impl SniffedStream {
     /// refusal has been written.
     fn poll_admitted(&mut self, context: &mut Context<'_>) -> Poll<io::Result<bool>> {
         if let State::First(hint) = &self.state {
-            let mut room = [0; 24];
-            let mut first = ReadBuf::new(&mut room);
-            ready!(self.io.poll_peek(context, &mut first))?;
+            let mut first = ReadBuf::new(&mut self.first);
+            ready!(Pin::new(&mut self.io).poll_read(context, &mut first))?;
+            self.unread = 0..first.filled().len();
             let kind = Kind::of(first.filled());
             // A connection that was closed without sending anything is not treated as a wrong
             // protocol.
@@ -214,7 +234,7 @@ impl SniffedStream {
             } else if hint.expects(kind) {
                 State::Admitted(kind)
             } else {
-                hint.on_unexpected(kind, self.io.peer_addr().ok())
+                hint.on_unexpected(kind, self.io.socket().peer_addr().ok())
             };
         }
         match &mut self.state {
@@ -223,6 +243,7 @@ impl SniffedStream {
                 while *written < response.len() {
                     *written += ready!(Pin::new(&mut self.io).poll_write(context, &response[*written..]))?;
                 }
+                ready!(Pin::new(&mut self.io).poll_flush(context))?;
                 Poll::Ready(Ok(false))
             }
         }
@@ -237,7 +258,13 @@ impl AsyncRead for SniffedStream {
         into: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         if matches!(self.state, State::Admitted(_)) || ready!(self.poll_admitted(context))? {
-            return Pin::new(&mut self.io).poll_read(context, into);
+            if self.unread.is_empty() {
+                return Pin::new(&mut self.io).poll_read(context, into);
+            }
+            let length = self.unread.len().min(into.remaining());
+            into.put_slice(&self.first[self.unread.start..][..length]);
+            self.unread.start += length;
+            return Poll::Ready(Ok(()));
         }
         // Drain the client's data, so that closing does not reset the connection before the client
         // has read the response.
@@ -290,14 +317,14 @@ impl Connected for SniffedStream {
     type ConnectInfo = TcpConnectInfo;
 
     fn connect_info(&self) -> TcpConnectInfo {
-        self.io.connect_info()
+        self.io.socket().connect_info()
     }
 }
 
 #[cfg(test)]
 mod tests {
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-    use tokio::net::TcpListener;
+    use tokio::net::{TcpListener, TcpStream};
 
     use super::*;
 
@@ -331,7 +358,7 @@ mod tests {
         let mut client = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
         let (io, _) = listener.accept().await.unwrap();
         let mut server = SniffedStream::new(
-            io,
+            Stream::plain(io),
             ListenerHint::new(serves, "this is the peer listener".to_owned()),
         );
         let served = async {

@@ -20,16 +20,19 @@ pub(crate) struct Usage {
     since: Instant,
     slot: Slot,
     requested: AtomicBool,
+    /// Until it is false, the connection is the first to be evicted, like one without a request.
+    awaits_login: AtomicBool,
     /// Last time a request started or ended, in milliseconds since the connection was accepted.
     changed_ms: AtomicU64,
 }
 
 impl Usage {
-    pub(super) fn new(slot: Slot) -> Arc<Self> {
+    pub(super) fn new(slot: Slot, needs_login: bool) -> Arc<Self> {
         Arc::new(Self {
             since: Instant::now(),
             slot,
             requested: AtomicBool::new(false),
+            awaits_login: AtomicBool::new(needs_login),
             changed_ms: AtomicU64::new(0),
         })
     }
@@ -48,6 +51,7 @@ impl Usage {
     pub(super) fn activity(&self, shutdown_at: Option<Duration>) -> Activity {
         Activity {
             requested: self.requested.load(Ordering::Acquire),
+            awaits_login: self.awaits_login.load(Ordering::Acquire),
             in_flight: self.in_flight().load(Ordering::Acquire),
             changed: Duration::from_millis(self.changed_ms.load(Ordering::Acquire)),
             shutdown_at,
@@ -58,10 +62,20 @@ impl Usage {
     pub(crate) fn request(self: &Arc<Self>) -> InFlightGuard {
         self.in_flight().fetch_add(1, Ordering::AcqRel);
         self.changed();
-        if !self.requested.load(Ordering::Acquire) && !self.requested.swap(true, Ordering::AcqRel) {
+        if !self.requested.load(Ordering::Acquire)
+            && !self.requested.swap(true, Ordering::AcqRel)
+            && !self.awaits_login.load(Ordering::Acquire)
+        {
             self.slot.requested();
         }
         InFlightGuard(Arc::clone(self))
+    }
+
+    /// Records that the client has logged in.
+    pub(crate) fn logged_in(&self) {
+        if self.awaits_login.swap(false, Ordering::AcqRel) {
+            self.slot.requested();
+        }
     }
 
     /// Records that a request's incomplete message changed size, in bytes.

@@ -4,7 +4,6 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use tidelog_cluster::ids::Listener as Advertised;
-use tidelog_types::BrokerId;
 use tokio::net::TcpListener;
 
 use super::{Addresses, StartError};
@@ -38,7 +37,7 @@ impl BoundListeners {
         let kafka = bind_all("Kafka listener", &config.kafka_listeners).await?;
         let (peer, peer_address) = bind("peer listener", &config.peer_bind).await?;
         let (http, http_address) = bind("HTTP listener", &config.http_bind).await?;
-        let hints = ListenerHints::of(config.broker_id, &clients, &kafka, &http_address);
+        let hints = ListenerHints::of(config, &clients, &kafka, &http_address);
         let bound = Self {
             clients,
             kafka,
@@ -115,7 +114,14 @@ pub(super) struct ListenerHints {
 }
 
 impl ListenerHints {
-    fn of(broker: BrokerId, clients: &[BoundClients], kafka: &[BoundClients], http: &str) -> Self {
+    fn of(config: &Config, clients: &[BoundClients], kafka: &[BoundClients], http: &str) -> Self {
+        let broker = config.broker_id;
+        let has_tls = config.security.certs.is_some();
+        let (but_not, over) = if has_tls {
+            (", not", "")
+        } else {
+            (" in plain text, neither TLS nor", " in plain text")
+        };
         let client = clients.first().map_or("none", |clients| clients.address.as_str());
         let kafka = kafka.first().map_or_else(
             || "there is no listener for Kafka's clients (--kafka-listen)".to_owned(),
@@ -130,14 +136,12 @@ impl ListenerHints {
         Self {
             client: ListenerHint::new(
                 ListenerKind::Grpc,
-                format!(
-                    "{client}, which speaks gRPC (tidelog.v1) in plain text, neither TLS nor Kafka's protocol; {others}"
-                ),
+                format!("{client}, which speaks gRPC (tidelog.v1){but_not} Kafka's protocol; {others}"),
             ),
             kafka: ListenerHint::new(
                 ListenerKind::Kafka,
                 format!(
-                    "{}, which speaks Kafka's protocol in plain text, neither TLS nor gRPC; {others}",
+                    "{}, which speaks Kafka's protocol{but_not} gRPC; {others}",
                     sentence("a Kafka listener")
                 ),
             ),
@@ -148,7 +152,7 @@ impl ListenerHints {
             http: ListenerHint::new(
                 ListenerKind::Http,
                 format!(
-                    "{plain}, which serves /livez, /readyz, /metrics and /metrics/detail in plain text; {others}"
+                    "{plain}, which serves /livez, /readyz, /metrics and /metrics/detail{over}; {others}"
                 ),
             ),
         }

@@ -5,13 +5,14 @@ use std::time::Duration;
 
 use axum::Router;
 use tidelog_metadata::peer::KEEP_ALIVE;
+use tidelog_tls::{BrokerCerts, ClientAuth};
 use tidelog_types::limits::MAX_GRPC_MESSAGE_BYTES;
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use super::bound::BoundListeners;
-use crate::config::{Config, ConnectionTimes};
+use crate::config::{Config, ConnectionTimes, SecurityMode};
 use crate::http::{self, Hosts, StartProgress};
 use crate::kafka::Kafka;
 use crate::metrics::Metrics;
@@ -19,7 +20,7 @@ use crate::net::deadlines::Deadlines;
 use crate::net::grpc_fallback::OrGrpc;
 use crate::net::http::{Http, grpc, http};
 use crate::net::sniff::ListenerHint;
-use crate::net::{Gate, Listener};
+use crate::net::{Encryption, Gate, Listener, LogLimiter, PlainText};
 use crate::open_files::OpenFiles;
 
 /// Time that a client connection may be silent before it is pinged.
@@ -36,21 +37,56 @@ pub(super) struct ListenerFactory {
     peers: Arc<Gate>,
     http: Arc<Gate>,
     times: ConnectionTimes,
+    mode: SecurityMode,
+    certs: Option<Arc<BrokerCerts>>,
     metrics: Arc<Metrics>,
     tasks: TaskTracker,
 }
 
 impl ListenerFactory {
-    pub(super) fn new(config: &Config, files: &OpenFiles, metrics: Arc<Metrics>, tasks: TaskTracker) -> Self {
+    pub(super) fn new(
+        config: &Config,
+        files: &OpenFiles,
+        certs: Option<Arc<BrokerCerts>>,
+        metrics: Arc<Metrics>,
+        tasks: TaskTracker,
+    ) -> Self {
         let unfinished = (config.memory_budget_bytes as usize).max(MIN_UNFINISHED_BYTES);
         Self {
             clients: Gate::new(files.clients, unfinished),
             peers: Gate::new(files.peers, unfinished),
             http: Gate::new(files.http, unfinished),
             times: config.connection_times,
+            mode: config.security.mode,
+            certs,
             metrics,
             tasks,
         }
+    }
+
+    /// Returns the timeouts of a client listener.
+    fn deadlines(&self) -> Deadlines {
+        Deadlines {
+            first_request: self.times.first_request,
+            handshake: self.times.handshake,
+            login: (self.mode == SecurityMode::Secure).then_some(self.times.login),
+            idle: Some(self.times.idle),
+            response: None,
+            message: self.times.message,
+        }
+    }
+
+    fn encryption(&self, client_auth: ClientAuth) -> Option<Arc<Encryption>> {
+        Some(Arc::new(Encryption {
+            certs: self.certs.clone()?,
+            client_auth,
+            plain_text: match (self.mode, client_auth) {
+                (SecurityMode::Secure, ClientAuth::Broker) => PlainText::Nowhere,
+                (SecurityMode::Secure, ClientAuth::Optional) => PlainText::Loopback,
+                (SecurityMode::Open | SecurityMode::Migrating, _) => PlainText::Everywhere,
+            },
+            log_limiter: LogLimiter::default(),
+        }))
     }
 
     fn listener<P>(
@@ -64,6 +100,7 @@ impl ListenerFactory {
         Listener {
             socket,
             hint,
+            encryption: self.encryption(ClientAuth::Optional),
             gate: Arc::clone(gate),
             counts: self.metrics.connections_of(name),
             deadlines,
@@ -79,12 +116,7 @@ impl ListenerFactory {
         hint: Arc<ListenerHint>,
         routes: Router,
     ) -> Listener<Http> {
-        let deadlines = Deadlines {
-            first_request: self.times.first_request,
-            idle: Some(self.times.idle),
-            response: None,
-            message: self.times.message,
-        };
+        let deadlines = self.deadlines();
         self.listener(
             name,
             (socket, hint),
@@ -107,9 +139,8 @@ impl ListenerFactory {
     ) -> Listener<OrGrpc<Kafka>> {
         let deadlines = Deadlines {
             first_request: self.times.idle,
-            idle: Some(self.times.idle),
             response: Some(self.times.idle),
-            message: self.times.message,
+            ..self.deadlines()
         };
         let protocol = OrGrpc {
             protocol,
@@ -125,18 +156,15 @@ impl ListenerFactory {
         routes: Router,
     ) -> Listener<Http> {
         let deadlines = Deadlines {
-            first_request: self.times.first_request,
+            login: None,
             idle: None,
-            response: None,
-            message: self.times.message,
+            ..self.deadlines()
         };
-        self.listener(
-            "peer",
-            (socket, hint),
-            &self.peers,
-            deadlines,
-            grpc(KEEP_ALIVE, routes),
-        )
+        let protocol = grpc(KEEP_ALIVE, routes);
+        Listener {
+            encryption: self.encryption(ClientAuth::Broker),
+            ..self.listener("peer", (socket, hint), &self.peers, deadlines, protocol)
+        }
     }
 
     /// Starts serving health and metrics. This is called before the store is opened, and serves
@@ -152,10 +180,11 @@ impl ListenerFactory {
         let sentence = bound.hints.http.sentence().to_owned();
         let routes = http::routes(progress, hosts(config), sentence);
         let deadlines = Deadlines {
-            first_request: self.times.first_request,
+            // Probes never log in.
+            login: None,
             idle: Some(self.times.http_idle),
             response: Some(self.times.http_response),
-            message: self.times.message,
+            ..self.deadlines()
         };
         let at = (socket, Arc::clone(&bound.hints.http));
         let protocol = http(self.times.http_idle, routes);

@@ -4,7 +4,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use axum::Router;
-use axum::middleware::from_fn;
+use axum::middleware::{from_fn, from_fn_with_state};
 use tidelog_metadata::Metadata;
 use tidelog_metadata::peer::{IdentityCheck, is_from_broker};
 use tidelog_proto::v1::admin_server::AdminServer;
@@ -27,19 +27,19 @@ use super::metrics_collector::MetricsCollector;
 use super::readiness;
 use super::reflection::with_reflection;
 use super::stall::StallReceiver;
-use crate::config::KafkaSettings;
+use crate::config::{KafkaSettings, SecurityMode};
 use crate::controller::{Controller, Registration};
 use crate::coordinator::ReplicaLog;
 use crate::group::Groups;
 use crate::grpc::admin::AdminApi;
 use crate::grpc::callers::Callers;
 use crate::grpc::cluster_check::{ClusterIdCheck, not_for_clients};
-use crate::grpc::deadline;
 use crate::grpc::for_brokers::OffsetsForBrokers;
 use crate::grpc::groups::GroupsApi;
 use crate::grpc::log::LogApi;
 use crate::grpc::other_brokers::Peers;
 use crate::grpc::security::SecurityApi;
+use crate::grpc::{deadline, login};
 use crate::health::Health;
 use crate::http::StartProgress;
 use crate::kafka::{Kafka, KafkaApi};
@@ -53,6 +53,7 @@ use crate::service::authorizer::Authorizer;
 use crate::service::groups::GroupService;
 use crate::service::leaders::Leaders;
 use crate::service::log::LogService;
+use crate::service::login::Logins;
 use crate::service::security::SecurityService;
 use crate::service::topics::{TopicService, TopicSettings};
 use crate::ticks;
@@ -64,6 +65,9 @@ struct ForClients {
     topics: TopicService,
     groups: GroupService,
     security: SecurityService,
+    logins: Arc<Logins>,
+    /// True once the broker has caught up with the metadata after its start.
+    is_caught_up: watch::Receiver<bool>,
 }
 
 /// The components that the listeners serve.
@@ -111,6 +115,7 @@ impl Services {
         for clients in bound.kafka {
             self.serve_kafka(clients, services.clone(), &bound.hints.kafka);
         }
+        self.progress.access.set_logins(services.logins);
         self.progress.set_running(
             Arc::clone(&self.health),
             Arc::new(self.metrics_collector(leaders)),
@@ -119,7 +124,22 @@ impl Services {
 
     fn for_clients(&self, log: LogService, leaders: Leaders) -> ForClients {
         let images = self.metadata.clone();
+        let (caught_up, is_caught_up) = watch::channel(false);
+        let registration = Arc::clone(&self.registration);
+        let stop = self.stop_clients.clone();
+        self.tasks.spawn(async move {
+            let caught_up_once = readiness::caught_up(&registration);
+            if stop.run_until_cancelled(caught_up_once).await.is_some() {
+                caught_up.send_replace(true);
+            }
+        });
         ForClients {
+            logins: Logins::new(
+                Arc::clone(&self.authorizer),
+                self.settings.clock.clone(),
+                is_caught_up.clone(),
+            ),
+            is_caught_up,
             log,
             topics: TopicService::new(
                 self.metadata.clone(),
@@ -184,16 +204,9 @@ impl Services {
             topics,
             groups,
             security,
+            logins,
+            is_caught_up,
         } = services;
-        let (caught_up, is_caught_up) = watch::channel(false);
-        let registration = Arc::clone(&self.registration);
-        let stop = self.stop_clients.clone();
-        self.tasks.spawn(async move {
-            let caught_up_once = readiness::caught_up(&registration);
-            if stop.run_until_cancelled(caught_up_once).await.is_some() {
-                caught_up.send_replace(true);
-            }
-        });
         let protocol = Kafka::new(KafkaApi {
             log,
             topics,
@@ -202,6 +215,7 @@ impl Services {
             listener: ListenerName::for_clients(&name, &self.authorizer),
             settings: self.kafka,
             metrics: Arc::clone(&self.metrics),
+            logins,
             is_caught_up,
             stop: self.stop_clients.clone(),
         });
@@ -218,6 +232,7 @@ impl Services {
             socket,
         } = clients;
         tracing::info!(listener = name, address, "serving clients");
+        let logins = services.logins;
         let peers = self.metadata.peers().clone();
         let check = ClusterIdCheck::new(peers, self.metadata.broker(), &address);
         let callers = Callers::clients(ListenerName::for_clients(&name, &self.authorizer));
@@ -231,9 +246,12 @@ impl Services {
             .add_service(GroupsServer::new(groups))
             .add_service(SecurityServer::new(security))
             .add_service(health);
-        let routes = with_fallback(with_reflection(services), hint, Status::unimplemented)
-            .layer(InterceptorLayer::new(check))
-            .layer(from_fn(deadline::enforce));
+        let mut routes = with_fallback(with_reflection(services), hint, Status::unimplemented)
+            .layer(InterceptorLayer::new(check));
+        if logins.mode() != SecurityMode::Open {
+            routes = routes.layer(from_fn_with_state(logins, login::require));
+        }
+        let routes = routes.layer(from_fn(deadline::enforce));
         let hint = Arc::clone(hint);
         let listener = self.listener_factory.for_clients(&name, socket, hint, routes);
         let stop = self.stop_clients.clone();

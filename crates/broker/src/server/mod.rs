@@ -15,6 +15,7 @@
 //!
 //! - `data_dir`: creates the private data directory
 //! - `bound`, `listener_factory`, `listeners`: binding, connection limits, and services
+//! - `certs`: renewed and revoked certificates
 //! - `hooks`: callbacks from the replicas to the broker
 //! - `follow`: the background tasks
 //! - `health`, `metrics_collector`: the data behind the HTTP listener
@@ -23,6 +24,7 @@
 
 mod addresses;
 mod bound;
+mod certs;
 mod data_dir;
 mod disk;
 mod follow;
@@ -42,10 +44,11 @@ use std::time::{Duration, Instant};
 use futures::future::join_all;
 use tidelog_group::{GroupConfig, Topics};
 use tidelog_log::StoreError;
-use tidelog_metadata::peer::PeerPool;
+use tidelog_metadata::peer::{PeerPool, PeerTls};
 use tidelog_metadata::{Metadata, MetadataConfig, RaftConfig};
 use tidelog_replica::Settings;
 use tidelog_storage::{OpenError, RocksOptions, RocksStore};
+use tidelog_tls::{BrokerCerts, CertsError};
 use tidelog_types::{DirectoryId, TopicName};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -55,7 +58,7 @@ use uuid::Uuid;
 pub use addresses::Addresses;
 
 use crate::clock::WallClock;
-use crate::config::Config;
+use crate::config::{Config, SecurityMode};
 use crate::controller::{Controller, ControllerConfig, Registration, RegistrationConfig};
 use crate::coordinator::ReplicaLog;
 use crate::group::{Groups, topics_of};
@@ -91,6 +94,9 @@ pub enum StartError {
     /// The data directory cannot be created.
     #[error("cannot use the data directory {path}: {source}; check --data-dir and its permissions")]
     DataDir { path: PathBuf, source: std::io::Error },
+    /// The certificates cannot be used.
+    #[error("security.certs: {0}")]
+    Certs(#[from] CertsError),
     /// The open file limit is too low for a broker.
     #[error(transparent)]
     OpenFiles(#[from] TooFewOpenFiles),
@@ -159,24 +165,43 @@ impl Server {
         let started = tokio::time::Instant::now();
         log_start(&config);
         let files = OpenFiles::of_this_process(&config)?;
+        let certs = config.load_certs()?.map(Arc::new);
         let stop = CancellationToken::new();
         let stop_if_it_fails = stop.clone().drop_guard();
         let stop_clients = stop.child_token();
         let tasks = TaskTracker::new();
         let metrics = Arc::new(Metrics::new());
-        let listener_factory = ListenerFactory::new(&config, &files, Arc::clone(&metrics), tasks.clone());
-        let progress = StartProgress::starting("opening the store");
+        let listener_factory = ListenerFactory::new(
+            &config,
+            &files,
+            certs.clone(),
+            Arc::clone(&metrics),
+            tasks.clone(),
+        );
+        let progress = StartProgress::starting("opening the store", config.security.mode);
         let StartupResources { bound, store, events } =
             StartupResources::open(&config, &files, &listener_factory, &progress, stop.clone()).await?;
         let addresses = bound.addresses();
         progress.set_step("opening the metadata");
-        let metadata = match start_metadata(&config, &store).await {
+        let metadata = match start_metadata(&config, &store, certs.clone()).await {
             Ok(metadata) => metadata,
             Err(error) => {
                 close_store(store).await;
                 return Err(error);
             }
         };
+        metrics
+            .logins
+            .open
+            .set((config.security.mode != SecurityMode::Secure).into());
+        if let Some(certs) = certs {
+            tasks.spawn(certs::follow_revocations(
+                Arc::clone(&certs),
+                metadata.subscribe(),
+                stop.clone(),
+            ));
+            tasks.spawn(certs::follow_files(certs, Arc::clone(&metrics), stop.clone()));
+        }
         let clock = WallClock::default();
         let controller = Controller::start(metadata.clone(), controller_config(&config), clock.clone());
         let (fatal, failure) = Fatal::new();
@@ -442,6 +467,7 @@ fn log_start(config: &Config) {
         data_dir = %config.data_dir.display(),
         memory_budget_bytes = config.memory_budget_bytes,
         voters = config.voters.len(),
+        security = ?config.security.mode,
         peer_address = config.peer_advertise,
         http_address = config.http_bind,
         "starting"
@@ -474,7 +500,11 @@ async fn open_store(
     Ok(blocking(move || RocksStore::open(&dir, options, events)).await??)
 }
 
-async fn start_metadata(config: &Config, store: &RocksStore) -> Result<Metadata, StartError> {
+async fn start_metadata(
+    config: &Config,
+    store: &RocksStore,
+    certs: Option<Arc<BrokerCerts>>,
+) -> Result<Metadata, StartError> {
     let voters = || {
         config
             .voters
@@ -496,7 +526,11 @@ async fn start_metadata(config: &Config, store: &RocksStore) -> Result<Metadata,
             ..RaftConfig::default()
         },
     };
-    let peers = PeerPool::new(config.broker_id, voters());
+    let tls = certs.map(|certs| PeerTls {
+        certs,
+        allows_plain_text: config.security.mode == SecurityMode::Migrating,
+    });
+    let peers = PeerPool::with_tls(config.broker_id, voters(), tls);
     Ok(Metadata::start(metadata, peers).await?)
 }
 

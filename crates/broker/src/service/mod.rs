@@ -11,6 +11,7 @@
 //!
 //! - [`caller`]: the caller's identity
 //! - [`access`], [`authorizer`]: rights and quotas
+//! - `login`: establishes the caller's identity
 //! - [`topic_ref`]: a request's reference to a topic, by name or id
 //! - [`log`]: record operations, implemented in [`produce`], [`fetch`], [`offsets`],
 //!   [`delete_records`] and [`init_producer`]
@@ -34,6 +35,7 @@ pub mod groups;
 pub mod init_producer;
 pub mod leaders;
 pub mod log;
+pub(crate) mod login;
 pub mod offsets;
 pub mod plain;
 pub mod produce;

@@ -7,7 +7,7 @@ use anyhow::{Context, Result};
 use clap::Args;
 use tidelog_broker::config::{Config, LoadedConfig, Sources};
 use tidelog_broker::open_files::raise_limit;
-use tidelog_broker::server::Server;
+use tidelog_broker::server::{Server, StartError};
 use tokio_util::sync::CancellationToken;
 use toml::Value;
 
@@ -51,7 +51,10 @@ pub(crate) struct Flags {
     /// The listener for health and metrics (listeners.http.bind)
     #[arg(long, value_name = "ADDRESS")]
     http_listen: Option<String>,
-    /// Let other hosts connect although there is no authentication (security.allow_open_network)
+    /// This broker's folder from `tidelog cert`: requires TLS and logins (security.certs)
+    #[arg(long, value_name = "DIR")]
+    certs: Option<String>,
+    /// Let other hosts connect without TLS or login, with every right (security.allow_open_network)
     #[arg(long)]
     allow_open_network: bool,
     /// The log filter, e.g. info,tidelog_broker=debug (log.filter)
@@ -97,6 +100,7 @@ impl Flags {
             ("cluster.voters", &self.cluster),
             ("listeners.http.bind", &self.http_listen),
             ("log.filter", &self.log),
+            ("security.certs", &self.certs),
         ];
         for (key, text) in texts {
             if let Some(text) = text {
@@ -120,6 +124,7 @@ pub(crate) fn run(flags: &Flags) -> Result<()> {
     }
     if flags.check_config {
         logging::filter(&loaded.config.log_filter)?;
+        loaded.config.load_certs().map_err(StartError::from)?;
         return origins(&loaded).print();
     }
     fail_stop::on_panic();

@@ -5,11 +5,14 @@
 
 use std::io;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioIo;
+use tidelog_tls::{BrokerCerts, Certificate, Stream, TlsFailure};
+use tidelog_types::BrokerId;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio_util::sync::CancellationToken;
@@ -22,20 +25,86 @@ const GRACE: Duration = Duration::from_millis(200);
 
 type ConnectFuture<T> = Pin<Box<dyn Future<Output = io::Result<T>> + Send>>;
 
+/// The TLS settings for connections to other brokers.
+#[derive(Debug, Clone)]
+pub struct PeerTls {
+    /// This broker's certificate, and the CA that it trusts.
+    pub certs: Arc<BrokerCerts>,
+    /// True if a broker that does not speak TLS is dialled again in plain text.
+    pub allows_plain_text: bool,
+}
+
 /// Opens connections to one broker. The host name is resolved on every dial.
+#[derive(Clone)]
 pub(super) struct Connector {
     http: HttpConnector,
+    to: BrokerId,
+    tls: Option<PeerTls>,
     /// Cancelling this token aborts every connection that this connector opened.
     given_up: CancellationToken,
 }
 
 impl Connector {
-    pub(super) fn new(given_up: CancellationToken) -> Self {
+    pub(super) fn new(to: BrokerId, tls: Option<PeerTls>, given_up: CancellationToken) -> Self {
         let mut http = HttpConnector::new();
         http.enforce_http(false);
         http.set_nodelay(true);
         http.set_connect_timeout(Some(super::CONNECT_TIMEOUT));
-        Self { http, given_up }
+        Self {
+            http,
+            to,
+            tls,
+            given_up,
+        }
+    }
+
+    async fn socket(&mut self, address: &Uri) -> io::Result<TcpStream> {
+        let connected = self.http.call(address.clone()).await.map_err(|error| {
+            let kind = refusal(&error).unwrap_or(io::ErrorKind::Other);
+            io::Error::new(kind, error)
+        });
+        Ok(connected?.into_inner())
+    }
+
+    /// Connects, and returns the other broker's certificate if the connection is encrypted.
+    async fn stream(&mut self, address: &Uri) -> io::Result<(Stream, Option<Certificate>)> {
+        let socket = self.socket(address).await?;
+        let Some(tls) = self.tls.clone() else {
+            return Ok((Stream::plain(socket), None));
+        };
+        match tls.certs.connect(self.to, socket).await {
+            Ok((stream, certificate)) => Ok((stream, Some(certificate))),
+            Err(TlsFailure::Hangup) if tls.allows_plain_text => {
+                Ok((Stream::plain(self.socket(address).await?), None))
+            }
+            Err(TlsFailure::Hangup) => {
+                // A broker that is dying also hangs up. A second dial shows that as a refusal.
+                self.socket(address).await?;
+                tls.certs.log_failure(self.to, &TlsFailure::Hangup);
+                Err(io::Error::other(TlsFailure::Hangup))
+            }
+            Err(failure) => {
+                tls.certs.log_failure(self.to, &failure);
+                Err(io::Error::other(failure))
+            }
+        }
+    }
+
+    /// Waits until a connection must be aborted, and returns the reason.
+    async fn abort_reason(self, certificate: Option<Certificate>) -> &'static str {
+        let invalidated = async {
+            match self.tls.as_ref().zip(certificate.as_ref()) {
+                Some((tls, certificate)) => tls.certs.invalidated(certificate).await,
+                None => std::future::pending().await,
+            }
+        };
+        tokio::select! {
+            () = invalidated => "the broker's certificate is revoked or has expired",
+            () = self.given_up.cancelled() => {
+                tokio::time::sleep(GRACE).await;
+                "the broker has registered from elsewhere since"
+            }
+        }
     }
 }
 
@@ -49,21 +118,11 @@ impl Service<Uri> for Connector {
     }
 
     fn call(&mut self, address: Uri) -> Self::Future {
-        let connecting = self.http.call(address);
-        let given_up = self.given_up.clone();
+        let mut connector = self.clone();
         Box::pin(async move {
-            let stream = connecting.await.map_err(|error| {
-                let kind = refusal(&error).unwrap_or(io::ErrorKind::Other);
-                io::Error::new(kind, error)
-            })?;
-            let ends = async move {
-                given_up.cancelled().await;
-                tokio::time::sleep(GRACE).await;
-            };
-            Ok(TokioIo::new(Connection {
-                stream: stream.into_inner(),
-                ends: Some(Box::pin(ends)),
-            }))
+            let (stream, certificate) = connector.stream(&address).await?;
+            let state = State::Open(Box::pin(connector.abort_reason(certificate)));
+            Ok(TokioIo::new(Connection { stream, state }))
         })
     }
 }
@@ -80,28 +139,30 @@ fn refusal(error: &(dyn std::error::Error + 'static)) -> Option<io::ErrorKind> {
     None
 }
 
-/// A TCP connection that fails after it is aborted.
+/// A connection that fails after it is aborted.
 pub(super) struct Connection {
-    stream: TcpStream,
-    /// Completes when the connection is aborted and the grace period has passed. `None` afterwards.
-    ends: Option<Pin<Box<dyn Future<Output = ()> + Send>>>,
+    stream: Stream,
+    state: State,
+}
+
+enum State {
+    /// The future completes when the connection is aborted.
+    Open(Pin<Box<dyn Future<Output = &'static str> + Send>>),
+    Aborted(&'static str),
 }
 
 impl Connection {
     /// Returns an error if the connection is aborted. Otherwise registers the task to be woken by
     /// the abort.
     fn check(&mut self, context: &mut Context<'_>) -> io::Result<()> {
-        if let Some(ends) = &mut self.ends
-            && ends.as_mut().poll(context).is_ready()
+        if let State::Open(abort) = &mut self.state
+            && let Poll::Ready(reason) = abort.as_mut().poll(context)
         {
-            self.ends = None;
+            self.state = State::Aborted(reason);
         }
-        match self.ends {
-            Some(_) => Ok(()),
-            None => Err(io::Error::new(
-                io::ErrorKind::ConnectionAborted,
-                "the broker has registered from elsewhere since",
-            )),
+        match self.state {
+            State::Open(_) => Ok(()),
+            State::Aborted(reason) => Err(io::Error::new(io::ErrorKind::ConnectionAborted, reason)),
         }
     }
 }

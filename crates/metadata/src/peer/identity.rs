@@ -3,7 +3,7 @@
 use std::sync::{Arc, OnceLock};
 
 use tidelog_proto::keys::{CLUSTER_ID, OTHER_CLUSTER};
-use tidelog_types::{BrokerId, ClusterId};
+use tidelog_types::{BrokerId, ClusterId, Mutant, mutant};
 use tonic::metadata::{MetadataMap, MetadataValue};
 use tonic::service::Interceptor;
 use tonic::{Request, Status};
@@ -59,7 +59,13 @@ impl PeerRequest {
     }
 }
 
-/// Refuses calls that are meant for another broker or come from another cluster.
+/// The broker that the certificate of a connection names. The peer listener adds this as an
+/// extension to every request that arrives over TLS.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct CertifiedBroker(pub BrokerId);
+
+/// Refuses calls that are meant for another broker, come from another cluster, or claim another
+/// sender than their certificate names.
 #[derive(Debug, Clone)]
 pub struct IdentityCheck {
     pub(super) cluster_id: Arc<OnceLock<ClusterId>>,
@@ -74,6 +80,14 @@ impl Interceptor for IdentityCheck {
     fn call(&mut self, mut request: Request<()>) -> Result<Request<()>, Status> {
         let metadata = request.metadata();
         let from = broker(metadata, FROM)?;
+        if let Some(CertifiedBroker(holder)) = request.extensions().get()
+            && *holder != from
+            && !mutant::is_on(Mutant::TrustUncertifiedPeer)
+        {
+            return Err(Status::permission_denied(format!(
+                "the call claims to come from broker {from}, but its certificate names broker {holder}"
+            )));
+        }
         let to = broker(metadata, TO)?;
         if to != self.me {
             return Err(Status::failed_precondition(format!(

@@ -32,8 +32,9 @@ use tonic::service::interceptor::InterceptedService;
 use tonic::transport::{Channel, Endpoint};
 
 use connection::Connector;
+pub use connection::PeerTls;
 pub(crate) use identity::is_of_other_cluster;
-pub use identity::{Identity, IdentityCheck, PeerRequest, is_from_broker};
+pub use identity::{CertifiedBroker, Identity, IdentityCheck, PeerRequest, is_from_broker};
 
 /// A channel to another broker that adds this broker's identity to every call.
 pub type PeerChannel = InterceptedService<Channel, Identity>;
@@ -83,6 +84,7 @@ pub struct PeerPool {
 #[derive(Debug)]
 struct Inner {
     me: BrokerId,
+    tls: Option<PeerTls>,
     cluster_id: Arc<OnceLock<ClusterId>>,
     peers: Mutex<BTreeMap<BrokerId, Peer>>,
     failed_calls: Mutex<FailedCalls>,
@@ -130,10 +132,20 @@ impl Peer {
 impl PeerPool {
     /// A pool of the broker `me`, which knows the addresses ("host:port") of `peers`.
     pub fn new(me: BrokerId, peers: impl IntoIterator<Item = (BrokerId, String)>) -> Self {
+        Self::with_tls(me, peers, None)
+    }
+
+    /// Creates a pool that dials with TLS, if `tls` is given.
+    pub fn with_tls(
+        me: BrokerId,
+        peers: impl IntoIterator<Item = (BrokerId, String)>,
+        tls: Option<PeerTls>,
+    ) -> Self {
         let peers = peers.into_iter().map(|(id, address)| (id, Peer::at(address)));
         Self {
             inner: Arc::new(Inner {
                 me,
+                tls,
                 cluster_id: Arc::new(OnceLock::new()),
                 peers: Mutex::new(peers.collect()),
                 failed_calls: Mutex::default(),
@@ -146,6 +158,11 @@ impl PeerPool {
     /// Returns the id of the local broker.
     pub fn me(&self) -> BrokerId {
         self.inner.me
+    }
+
+    /// True if this broker has a certificate.
+    pub(crate) fn has_certificate(&self) -> bool {
+        self.inner.tls.is_some()
     }
 
     /// Returns this broker's cluster id, once it is known.
@@ -255,7 +272,7 @@ impl PeerPool {
         let channel = if let Some(channel) = peer.channels.get(&lane) {
             channel.clone()
         } else {
-            let channel = connect(to, &peer.address, peer.given_up.clone())?;
+            let channel = self.connect(to, &peer.address, peer.given_up.clone())?;
             peer.channels.insert(lane, channel.clone());
             channel
         };
@@ -287,7 +304,7 @@ impl PeerPool {
         let dialled = {
             let peers = self.inner.peers.lock();
             let address = peers.get(&broker).map(|peer| peer.address.clone());
-            address.map(|address| connect(broker, &address, CancellationToken::new()))
+            address.map(|address| self.connect(broker, &address, CancellationToken::new()))
         };
         let Some(Ok(channel)) = dialled else {
             return Dial::Unclear;
@@ -324,6 +341,28 @@ impl PeerPool {
         std::future::pending::<()>().await;
     }
 
+    fn connect(
+        &self,
+        broker: BrokerId,
+        address: &str,
+        given_up: CancellationToken,
+    ) -> Result<Channel, PeerError> {
+        let endpoint =
+            Endpoint::from_shared(format!("http://{address}")).map_err(|_| PeerError::BadAddress {
+                broker,
+                address: address.to_owned(),
+            })?;
+        Ok(endpoint
+            .connect_timeout(CONNECT_TIMEOUT)
+            .http2_keep_alive_interval(KEEP_ALIVE)
+            .keep_alive_timeout(KEEP_ALIVE)
+            .keep_alive_while_idle(true)
+            .initial_stream_window_size(STREAM_WINDOW_BYTES)
+            .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
+            .max_frame_size(MAX_FRAME_BYTES)
+            .connect_with_connector_lazy(Connector::new(broker, self.inner.tls.clone(), given_up)))
+    }
+
     fn identity(&self, to: BrokerId) -> Identity {
         Identity {
             cluster_id: Arc::clone(&self.inner.cluster_id),
@@ -339,22 +378,6 @@ async fn ping(channel: PeerChannel) -> Result<(), tonic::Status> {
         Err(status) if status.code() != Code::Unimplemented => Err(status),
         _ => Ok(()),
     }
-}
-
-fn connect(broker: BrokerId, address: &str, given_up: CancellationToken) -> Result<Channel, PeerError> {
-    let endpoint = Endpoint::from_shared(format!("http://{address}")).map_err(|_| PeerError::BadAddress {
-        broker,
-        address: address.to_owned(),
-    })?;
-    Ok(endpoint
-        .connect_timeout(CONNECT_TIMEOUT)
-        .http2_keep_alive_interval(KEEP_ALIVE)
-        .keep_alive_timeout(KEEP_ALIVE)
-        .keep_alive_while_idle(true)
-        .initial_stream_window_size(STREAM_WINDOW_BYTES)
-        .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
-        .max_frame_size(MAX_FRAME_BYTES)
-        .connect_with_connector_lazy(Connector::new(given_up)))
 }
 
 /// True if a call failed because the connection was refused. The call was then not executed.

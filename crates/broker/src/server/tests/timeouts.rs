@@ -26,6 +26,7 @@ async fn start_with_short_timeouts(dir: &Path) -> Server {
         http_idle: SOON,
         http_response: 2 * SOON,
         message: SOON,
+        ..ConnectionTimes::default()
     };
     Server::start(config).await.unwrap()
 }

@@ -1,0 +1,100 @@
+//! Decides who may read the metrics and the reasons of a health check.
+
+use std::sync::{Arc, OnceLock};
+
+use axum::http::request::Parts;
+use axum::http::{StatusCode, header};
+use axum::response::{IntoResponse, Response};
+use tidelog_cluster::security::Operation;
+
+use crate::config::SecurityMode;
+use crate::header_login;
+use crate::net::http::HttpConnection;
+use crate::service::login::{LoginError, Logins};
+use crate::service::{Caller, Listener, Principal, client_id};
+
+/// The access rules of the HTTP listener, which serves before the broker knows its users.
+pub(crate) struct Access {
+    mode: SecurityMode,
+    logins: OnceLock<Arc<Logins>>,
+}
+
+/// A refused request's status and text.
+pub(super) struct HttpRefusal(StatusCode, String);
+
+impl Access {
+    pub(super) const fn new(mode: SecurityMode) -> Self {
+        Self {
+            mode,
+            logins: OnceLock::new(),
+        }
+    }
+
+    pub(crate) fn set_logins(&self, logins: Arc<Logins>) {
+        let _ = self.logins.set(logins);
+    }
+
+    /// Metrics need DESCRIBE on the cluster, because they name topics and groups.
+    pub(super) async fn check_metrics(&self, request: &Parts) -> Result<(), HttpRefusal> {
+        if self.mode == SecurityMode::Open {
+            return Ok(());
+        }
+        let allowed = self.caller(request).await?.authorize_cluster(Operation::Describe);
+        allowed.map_err(|refusal| HttpRefusal(StatusCode::FORBIDDEN, refusal.message))
+    }
+
+    /// True if a health check gets its reasons, which name brokers, addresses and paths.
+    pub(super) async fn shows_reasons(&self, request: &Parts) -> bool {
+        self.mode != SecurityMode::Secure
+            || connection(request).is_some_and(|connection| connection.origin.is_loopback())
+            || self
+                .caller(request)
+                .await
+                .is_ok_and(|caller| caller.may_describe_cluster())
+    }
+
+    async fn caller(&self, request: &Parts) -> Result<Caller, HttpRefusal> {
+        let Some((logins, connection)) = self.logins.get().zip(connection(request)) else {
+            return Err(HttpRefusal(
+                StatusCode::SERVICE_UNAVAILABLE,
+                LoginError::Starting.to_string(),
+            ));
+        };
+        let session = header_login::session(logins, connection, &request.headers)
+            .await
+            .map_err(|error| {
+                let status = if error.is_temporary() {
+                    StatusCode::SERVICE_UNAVAILABLE
+                } else {
+                    StatusCode::UNAUTHORIZED
+                };
+                HttpRefusal(status, error.to_string())
+            })?;
+        let agent = request
+            .headers
+            .get(header::USER_AGENT)
+            .and_then(|agent| agent.to_str().ok());
+        Ok(Caller {
+            listener: Listener::for_clients("http", &logins.authorizer),
+            principal: session.map_or(Principal::Anonymous, |session| {
+                Principal::User(session.login.user.clone())
+            }),
+            sees_internal_topics: true,
+            client_id: client_id(agent.unwrap_or_default()),
+            address: Some(connection.origin.address.ip()),
+        })
+    }
+}
+
+fn connection(request: &Parts) -> Option<&Arc<HttpConnection>> {
+    request.extensions.get()
+}
+
+impl IntoResponse for HttpRefusal {
+    fn into_response(self) -> Response {
+        let Self(status, text) = self;
+        let challenge = (status == StatusCode::UNAUTHORIZED)
+            .then_some([(header::WWW_AUTHENTICATE, "Basic realm=\"tidelog\"")]);
+        (status, challenge, format!("{text}\n")).into_response()
+    }
+}

@@ -1,0 +1,364 @@
+//! Logins by certificate, password or token, independent of the protocol.
+//!
+//! A [`Login`] remembers the credential that opened it. It stays valid only while the metadata on
+//! this broker still has that credential.
+
+mod passwords;
+pub(crate) mod scram;
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tidelog_cluster::security::{Digest, Mechanism, SecurityImage, Verifier};
+use tidelog_tls::{Certificate, Holder};
+use tidelog_types::{Mutant, Printable, UserName, mutant};
+use tokio::sync::watch;
+
+use self::passwords::Passwords;
+use self::scram::{ClientFirst, Exchange};
+use super::authorizer::Authorizer;
+use super::credentials::digest;
+use crate::clock::{WallClock, machine_ms};
+use crate::config::SecurityMode;
+
+/// Longest sleep while waiting for a login to expire. The clock may be set meanwhile.
+const EXPIRY_CHECK_INTERVAL: Duration = Duration::from_mins(1);
+
+/// The reason for refusing a login. The texts go to strangers, so they do not reveal whether a user
+/// exists.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum LoginError {
+    #[error("wrong user name or password")]
+    Password,
+    #[error("the token is wrong, revoked or expired; make a new one with `tidelog token create`")]
+    Token,
+    /// The caller has proved that it holds this certificate, so the text may be specific.
+    #[error("the client certificate {0}")]
+    Certificate(String),
+    #[error("the login is malformed: {0}")]
+    Malformed(&'static str),
+    #[error("too many passwords are being checked; try again")]
+    Busy,
+    #[error("this broker is starting and does not know its users yet; try again, or ask another")]
+    Starting,
+}
+
+impl LoginError {
+    /// True if the same login may succeed later.
+    pub(crate) const fn is_temporary(&self) -> bool {
+        matches!(self, Self::Busy | Self::Starting)
+    }
+}
+
+/// A user who has logged in.
+#[derive(Debug, Clone)]
+pub(crate) struct Login {
+    pub(crate) user: UserName,
+    credential: Credential,
+    /// The connection's certificate. Revoking it ends the login, whatever the credential is.
+    certificate: Option<Certificate>,
+}
+
+#[derive(Debug, Clone)]
+enum Credential {
+    Certificate,
+    Password(Mechanism, Verifier),
+    Token { digest: Digest, expires_ms: i64 },
+}
+
+/// The connection on which a login is attempted.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Attempt<'a> {
+    pub(crate) address: SocketAddr,
+    pub(crate) certificate: Option<&'a Certificate>,
+}
+
+/// Checks the logins of one broker.
+pub(crate) struct Logins {
+    pub(crate) authorizer: Arc<Authorizer>,
+    passwords: Passwords,
+    clock: WallClock,
+    /// True once the broker has caught up with the metadata after its start.
+    is_caught_up: watch::Receiver<bool>,
+}
+
+impl Logins {
+    pub(crate) fn new(
+        authorizer: Arc<Authorizer>,
+        clock: WallClock,
+        is_caught_up: watch::Receiver<bool>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            authorizer,
+            passwords: Passwords::new(),
+            clock,
+            is_caught_up,
+        })
+    }
+
+    pub(crate) fn mode(&self) -> SecurityMode {
+        self.authorizer.settings.mode
+    }
+
+    /// Logs in the user that the connection's certificate names.
+    pub(crate) fn by_certificate(&self, attempt: Attempt<'_>) -> Result<Login, LoginError> {
+        let refusal = |text: &str| Err(LoginError::Certificate(text.to_owned()));
+        let (name, result) = match attempt
+            .certificate
+            .and_then(|certificate| certificate.holder.as_ref())
+        {
+            Some(Holder::User(user)) => (user.as_str(), self.admit(user, Credential::Certificate, attempt)),
+            Some(Holder::Broker(_)) => (
+                "",
+                refusal("is a broker's; make a user's with `tidelog cert DIR --user NAME`"),
+            ),
+            None => ("", refusal("names no user: it needs the URI tidelog://user/NAME")),
+        };
+        self.record("certificate", name, attempt, result)
+    }
+
+    /// Logs in the owner of a token.
+    pub(crate) fn by_token(&self, token: &[u8], attempt: Attempt<'_>) -> Result<Login, LoginError> {
+        let result = self
+            .check_started()
+            .and_then(|()| self.find_token(token, attempt));
+        self.record("token", "", attempt, result)
+    }
+
+    /// Logs in a user by password. One of the user's tokens may stand for the password.
+    pub(crate) async fn by_password(
+        &self,
+        name: &str,
+        password: &[u8],
+        attempt: Attempt<'_>,
+    ) -> Result<Login, LoginError> {
+        self.check_started()?;
+        if let Ok(login) = self.find_token(password, attempt)
+            && login.user.as_str() == name
+        {
+            return self.record("token", name, attempt, Ok(login));
+        }
+        // SHA-256 is tried first, because its check is the cheaper one.
+        let found = [Mechanism::ScramSha256, Mechanism::ScramSha512]
+            .into_iter()
+            .find_map(|mechanism| Some((mechanism, self.verifier(name, mechanism)?)));
+        let (mechanism, verifier) = found.unwrap_or_else(|| {
+            (
+                Mechanism::ScramSha256,
+                self.passwords.decoy(name, Mechanism::ScramSha256),
+            )
+        });
+        let result = match self.passwords.check(mechanism, &verifier, password).await {
+            Some(true) => self.admit_password(name, mechanism, verifier, attempt),
+            Some(false) => Err(LoginError::Password),
+            None => Err(LoginError::Busy),
+        };
+        self.record("password", name, attempt, result)
+    }
+
+    /// Answers the first message of a SCRAM exchange. An unknown user gets a made-up salt, and
+    /// fails only at the end.
+    pub(crate) fn begin_scram(
+        &self,
+        mechanism: Mechanism,
+        message: &[u8],
+        attempt: Attempt<'_>,
+    ) -> Result<Exchange, LoginError> {
+        self.check_started()?;
+        let first = match ClientFirst::parse(message) {
+            Ok(first) => first,
+            Err(error) => return self.record("scram", "", attempt, Err(error.into())),
+        };
+        let verifier = self.verifier(&first.user, mechanism);
+        let verifier = verifier.unwrap_or_else(|| self.passwords.decoy(&first.user, mechanism));
+        Ok(Exchange::new(mechanism, first, verifier, &scram::nonce()))
+    }
+
+    /// Checks the final message of a SCRAM exchange. Also returns the server's final message.
+    pub(crate) fn finish_scram(
+        &self,
+        exchange: Exchange,
+        message: &[u8],
+        attempt: Attempt<'_>,
+    ) -> Result<(Login, String), LoginError> {
+        let result = exchange
+            .finish(message)
+            .map_err(LoginError::from)
+            .and_then(|signature| {
+                let login = self.admit_password(
+                    &exchange.user,
+                    exchange.mechanism,
+                    exchange.verifier.clone(),
+                    attempt,
+                )?;
+                Ok((login, signature))
+            });
+        self.record("scram", &exchange.user, attempt, result)
+    }
+
+    /// True if the login's user and credential still exist, and have not expired.
+    pub(crate) fn is_valid(&self, login: &Login) -> bool {
+        mutant::is_on(Mutant::KeepRevokedLogin) || self.check(login).is_ok()
+    }
+
+    /// Returns the time until a login expires, if it ever does.
+    pub(crate) fn remaining(&self, login: &Login) -> Option<Duration> {
+        let token = match login.credential {
+            Credential::Token { expires_ms, .. } => Some(expires_ms.saturating_sub(self.now_ms())),
+            _ => None,
+        };
+        let certificate = login.certificate.as_ref().map(Certificate::remaining_ms);
+        let ms = token.into_iter().chain(certificate).min()?;
+        Some(Duration::from_millis(ms.max(0).unsigned_abs()))
+    }
+
+    /// Waits until a login is no longer valid.
+    pub(crate) async fn invalidated(&self, login: &Login) {
+        let mut images = self.authorizer.images.clone();
+        loop {
+            let known = self.security();
+            if !self.is_valid(login) {
+                return;
+            }
+            let remaining = self.remaining(login).unwrap_or(EXPIRY_CHECK_INTERVAL);
+            let pause = remaining.clamp(Duration::from_millis(1), EXPIRY_CHECK_INTERVAL);
+            let changed = images.wait_for(|image| !Arc::ptr_eq(&image.security, &known));
+            if matches!(tokio::time::timeout(pause, changed).await, Ok(Err(_))) {
+                // The broker is stopping, and closes its connections in order.
+                return std::future::pending().await;
+            }
+        }
+    }
+
+    fn check(&self, login: &Login) -> Result<(), LoginError> {
+        let security = self.security();
+        if let Some(certificate) = &login.certificate {
+            let is_revoked = security.is_revoked(&Digest(certificate.digest));
+            if is_revoked || certificate.remaining_ms() <= 0 {
+                let state = if is_revoked { "is revoked" } else { "has expired" };
+                return Err(LoginError::Certificate(format!(
+                    "{state}; make a new one with `tidelog cert`"
+                )));
+            }
+        }
+        let user = security.user(&login.user);
+        match &login.credential {
+            // An administrator can look at a broker that cannot catch up.
+            Credential::Certificate if self.authorizer.settings.super_users.contains(&login.user) => Ok(()),
+            Credential::Certificate if mutant::is_on(Mutant::EmptyMeansOpen) && !security.has_users() => {
+                Ok(())
+            }
+            Credential::Certificate => {
+                self.check_started()?;
+                user.map(|_| ()).ok_or_else(|| {
+                    let name = &login.user;
+                    LoginError::Certificate(format!(
+                        "names {name}, who is not a user; run `tidelog user create {name}`"
+                    ))
+                })
+            }
+            Credential::Password(mechanism, verifier) => {
+                let is_current = user.and_then(|user| user.verifier(*mechanism)) == Some(verifier);
+                is_current.then_some(()).ok_or(LoginError::Password)
+            }
+            Credential::Token { digest, expires_ms } => {
+                let is_current = security.token(digest).is_some() && self.now_ms() < *expires_ms;
+                is_current.then_some(()).ok_or(LoginError::Token)
+            }
+        }
+    }
+
+    fn admit(
+        &self,
+        user: &UserName,
+        credential: Credential,
+        attempt: Attempt<'_>,
+    ) -> Result<Login, LoginError> {
+        let login = Login {
+            user: user.clone(),
+            credential,
+            certificate: attempt.certificate.cloned(),
+        };
+        self.check(&login).map(|()| login)
+    }
+
+    fn admit_password(
+        &self,
+        name: &str,
+        mechanism: Mechanism,
+        verifier: Verifier,
+        attempt: Attempt<'_>,
+    ) -> Result<Login, LoginError> {
+        let user = name.parse().map_err(|_| LoginError::Password)?;
+        self.admit(&user, Credential::Password(mechanism, verifier), attempt)
+    }
+
+    fn find_token(&self, secret: &[u8], attempt: Attempt<'_>) -> Result<Login, LoginError> {
+        let (security, digest) = (self.security(), digest(secret));
+        let token = security.token(&digest).ok_or(LoginError::Token)?;
+        self.admit(
+            &token.user,
+            Credential::Token {
+                digest,
+                expires_ms: token.expires_ms,
+            },
+            attempt,
+        )
+    }
+
+    fn verifier(&self, name: &str, mechanism: Mechanism) -> Option<Verifier> {
+        self.security()
+            .user(&name.parse().ok()?)?
+            .verifier(mechanism)
+            .cloned()
+    }
+
+    /// Refuses while the metadata may be stale. Clients would not retry after "wrong password".
+    fn check_started(&self) -> Result<(), LoginError> {
+        self.is_caught_up
+            .borrow()
+            .then_some(())
+            .ok_or(LoginError::Starting)
+    }
+
+    fn security(&self) -> Arc<SecurityImage> {
+        Arc::clone(&self.authorizer.images.borrow().security)
+    }
+
+    fn now_ms(&self) -> i64 {
+        self.clock.expiry_ms().unwrap_or_else(machine_ms)
+    }
+
+    /// Counts an attempt, and logs it if it failed.
+    fn record<T>(
+        &self,
+        method: &'static str,
+        name: &str,
+        attempt: Attempt<'_>,
+        result: Result<T, LoginError>,
+    ) -> Result<T, LoginError> {
+        if matches!(result, Err(LoginError::Starting)) {
+            return result;
+        }
+        self.authorizer.metrics.logins.count(method, result.is_ok());
+        if let Err(error) = &result {
+            // An unknown name is not logged, because it may be a password in the wrong field.
+            let is_known = name
+                .parse()
+                .is_ok_and(|name| self.security().user(&name).is_some());
+            let user = Printable(if is_known { name } else { "(unknown)" });
+            tracing::warn!(%user, method, remote = %attempt.address, "a login failed: {error}");
+        }
+        result
+    }
+}
+
+impl From<scram::ScramError> for LoginError {
+    fn from(error: scram::ScramError) -> Self {
+        match error {
+            scram::ScramError::Malformed(what) => Self::Malformed(what),
+            scram::ScramError::Refused => Self::Password,
+        }
+    }
+}
