@@ -139,7 +139,7 @@ mod tests {
     #[test]
     fn default_bootstrap_lists_all_dev_brokers() {
         let listens = |index| {
-            let config = Config::for_dev(index, 3, 7171, std::path::Path::new("d")).unwrap();
+            let config = Config::for_dev(index, 3, 7171, Path::new("d")).unwrap();
             config.client_listeners[0].bind.clone()
         };
         let all: Vec<String> = (0..3).map(listens).collect();

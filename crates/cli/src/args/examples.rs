@@ -14,6 +14,12 @@ const EXAMPLES: &[(&str, &str)] = &[
   tidelog server --config /etc/tidelog.toml --check-config",
     ),
     (
+        "cert",
+        "  tidelog cert certs --broker 1=alpha --broker 2=beta --broker 3=gamma,10.0.0.3 --user admin
+  tidelog cert certs
+  tidelog cert --revoke certs/billing/tls.crt --certs certs/admin",
+    ),
+    (
         "dev",
         "  tidelog dev
   tidelog dev --brokers 1 --port 9171 --data-dir /tmp/tidelog-dev",

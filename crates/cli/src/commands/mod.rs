@@ -1,6 +1,7 @@
 //! The commands, one per file.
 
 mod bench;
+mod cert;
 mod cluster;
 mod completions;
 mod confirm;
@@ -29,6 +30,8 @@ pub(crate) use completions::try_complete;
 pub(crate) enum Command {
     /// Run a broker
     Server(server::Flags),
+    /// Make, list and revoke the certificates of brokers and users
+    Cert(cert::Flags),
     /// Run a whole cluster in this process, for trying out
     Dev(dev::Flags),
     /// Create, list, describe and delete topics
@@ -70,6 +73,7 @@ pub(crate) enum Command {
 pub(crate) fn run(command: &Command) -> Result<()> {
     match command {
         Command::Server(flags) => server::run(flags),
+        Command::Cert(flags) => cert::run(flags),
         Command::Dev(flags) => dev::run(flags),
         Command::Topic(command) => topic::run(command),
         Command::Produce(flags) => produce::run(flags),
@@ -86,8 +90,7 @@ pub(crate) fn run(command: &Command) -> Result<()> {
     }
 }
 
-/// Sets the umask so that other users cannot read this process's files: records, metadata and, in
-/// future, keys.
+/// Sets the umask so that other users cannot read this process's files: records and metadata.
 pub(crate) fn keep_files_private() {
     rustix::process::umask(rustix::fs::Mode::RWXG | rustix::fs::Mode::RWXO);
 }

@@ -1,0 +1,210 @@
+//! `tidelog cert`: makes, lists and revokes certificates.
+
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, Result};
+use clap::Args;
+use jiff::Timestamp;
+use serde::Serialize;
+use tidelog_tls::{
+    Authority, CA_FILE, CA_KEY_FILE, CERTIFICATE_FILE, Certificate, CertsError, Holder, Validity,
+};
+use tidelog_types::{BrokerId, UserName};
+
+use super::{Effect, run_interruptible};
+use crate::args::ConnectFlags;
+use crate::exit::Failure;
+use crate::output::{self, Columns, OutputFlag};
+use crate::report;
+
+/// Flags of `tidelog cert`.
+#[derive(Debug, Args)]
+pub(crate) struct Flags {
+    /// The folder with the CA and a folder for each holder; listed if no holder is named
+    #[arg(value_name = "DIR", required_unless_present = "revoke")]
+    folder: Option<PathBuf>,
+    /// Make or renew a broker's certificate, for the names and IP addresses that clients use;
+    /// repeatable
+    #[arg(long, value_name = "ID=HOST[,HOST…]", value_parser = broker)]
+    broker: Vec<(BrokerId, Vec<String>)>,
+    /// Make or renew a user's certificate; repeatable
+    #[arg(long, value_name = "NAME")]
+    user: Vec<UserName>,
+    /// Days for which new certificates are valid
+    #[arg(long, value_name = "N", default_value_t = 365, value_parser = clap::value_parser!(u32).range(1..=3650))]
+    days: u32,
+    /// Keep the certificates that exist and have more than 30 days left
+    #[arg(long)]
+    if_needed: bool,
+    /// Make the running cluster refuse the certificate in this file from now on
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["broker", "user", "folder"])]
+    revoke: Option<PathBuf>,
+    #[command(flatten)]
+    output: OutputFlag,
+    #[command(flatten)]
+    connect: ConnectFlags,
+}
+
+/// With `--if-needed`, a certificate is renewed once it has less than this left.
+const RENEWAL_MS: i64 = 30 * 24 * 3_600_000;
+
+#[derive(Debug, Serialize)]
+struct ShownCertificate {
+    holder: String,
+    hosts: Vec<String>,
+    expires: String,
+    expired: bool,
+    folder: PathBuf,
+}
+
+fn broker(text: &str) -> Result<(BrokerId, Vec<String>), String> {
+    let usage = || "write the broker's id and its hosts, such as 1=alpha or 1=alpha,10.0.0.1".to_owned();
+    let (id, hosts) = text.split_once('=').ok_or_else(usage)?;
+    let id = id.parse().ok().and_then(BrokerId::new).ok_or_else(usage)?;
+    let hosts: Vec<String> = hosts
+        .split(',')
+        .map(|host| host.trim().trim_matches(['[', ']']).to_owned())
+        .collect();
+    match hosts.iter().find(|host| !Authority::is_host(host)) {
+        Some(host) => Err(format!(
+            "{host:?} is neither a host name nor an IP address; {}, without a port",
+            usage()
+        )),
+        None => Ok((id, hosts)),
+    }
+}
+
+/// Runs the command.
+pub(crate) fn run(flags: &Flags) -> Result<()> {
+    if let Some(file) = &flags.revoke {
+        return run_interruptible(Effect::Changes, revoke(file, &flags.connect));
+    }
+    let folder = flags.folder.as_deref().context("no folder is named")?;
+    let brokers = flags
+        .broker
+        .iter()
+        .map(|(id, hosts)| (Holder::Broker(*id), hosts.as_slice()));
+    let users = flags
+        .user
+        .iter()
+        .map(|name| (Holder::User(name.clone()), &[][..]));
+    let holders: Vec<_> = brokers.chain(users).collect();
+    let shown = if holders.is_empty() {
+        list(folder)?
+    } else {
+        issue(folder, &holders, flags).map_err(usage)?
+    };
+    output::show(flags.output.output, &shown, |_| columns(&shown))
+}
+
+fn issue(
+    folder: &Path,
+    holders: &[(Holder, &[String])],
+    flags: &Flags,
+) -> Result<Vec<ShownCertificate>, CertsError> {
+    let folders = holders
+        .iter()
+        .map(|(holder, _)| Authority::folder_of(folder, holder));
+    let folders: Vec<PathBuf> = folders.collect::<Result<_, _>>()?;
+    let is_new = !folder.join(CA_FILE).exists();
+    let authority = Authority::open_or_create(folder)?;
+    if is_new {
+        let key = folder.join(CA_KEY_FILE);
+        report!(
+            "made a new CA; keep {} off the brokers, since it can make any certificate",
+            key.display()
+        );
+    }
+    let mut shown = Vec::new();
+    for ((holder, hosts), own) in holders.iter().zip(folders) {
+        let suffices = Certificate::read(&own.join(CERTIFICATE_FILE)).is_ok_and(|known| {
+            known.remaining_ms() > RENEWAL_MS && hosts.iter().all(|host| known.hosts.contains(host))
+        });
+        if !(flags.if_needed && suffices && !is_new) {
+            authority.issue(holder, hosts, Validity::days(flags.days))?;
+        }
+        shown.push(show(&own, CERTIFICATE_FILE)?);
+    }
+    Ok(shown)
+}
+
+/// Lists the CA, and the certificates in the folder and directly below it.
+fn list(folder: &Path) -> Result<Vec<ShownCertificate>> {
+    if !folder.join(CA_FILE).exists() {
+        let folder = folder.display();
+        let text = format!(
+            "{folder} has no {CA_FILE}; make certificates with `tidelog cert {folder} --broker 1=HOST --user admin`"
+        );
+        return Err(Failure::usage(text).into());
+    }
+    let entries = std::fs::read_dir(folder).with_context(|| format!("reading {}", folder.display()))?;
+    let mut folders: Vec<PathBuf> = entries
+        .flatten()
+        .map(|entry| entry.path())
+        .chain([folder.to_owned()])
+        .collect();
+    folders.retain(|folder| folder.join(CERTIFICATE_FILE).exists());
+    folders.sort();
+    let ca = show(folder, CA_FILE).map(|ca| ShownCertificate {
+        holder: "CA".to_owned(),
+        ..ca
+    });
+    let all = [ca]
+        .into_iter()
+        .chain(folders.iter().map(|folder| show(folder, CERTIFICATE_FILE)));
+    Ok(all.collect::<Result<_, _>>().map_err(usage)?)
+}
+
+async fn revoke(file: &Path, connect: &ConnectFlags) -> Result<()> {
+    let certificate = Certificate::read(file).map_err(usage)?;
+    let Some(holder) = &certificate.holder else {
+        let text = format!(
+            "{} names no broker or user; name a holder's {CERTIFICATE_FILE}",
+            file.display()
+        );
+        return Err(Failure::usage(text).into());
+    };
+    if certificate.remaining_ms() <= 0 {
+        report!("this certificate of {holder} has expired, and is refused already");
+        return Ok(());
+    }
+    let admin = connect.admin().await?;
+    admin
+        .revoke_certificate(certificate.digest, certificate.expires_ms)
+        .await?;
+    report!("this certificate of {holder} is revoked");
+    Ok(())
+}
+
+fn show(folder: &Path, name: &str) -> Result<ShownCertificate, CertsError> {
+    let certificate = Certificate::read(&folder.join(name))?;
+    let expires = Timestamp::from_millisecond(certificate.expires_ms).unwrap_or(Timestamp::MAX);
+    Ok(ShownCertificate {
+        expired: certificate.remaining_ms() <= 0,
+        holder: output::or_dash(certificate.holder),
+        hosts: certificate.hosts,
+        expires: expires.to_string(),
+        folder: folder.to_owned(),
+    })
+}
+
+fn columns(certificates: &[ShownCertificate]) -> Columns {
+    let mut columns = Columns::new(&["HOLDER", "FOLDER", "EXPIRES", "HOSTS"]);
+    for shown in certificates {
+        columns.row([
+            shown.holder.clone(),
+            shown.folder.display().to_string(),
+            format!(
+                "{:.10}{}",
+                shown.expires,
+                if shown.expired { " (expired)" } else { "" }
+            ),
+            shown.hosts.join(","),
+        ]);
+    }
+    columns
+}
+
+fn usage(error: CertsError) -> Failure {
+    Failure::usage(error.to_string())
+}
