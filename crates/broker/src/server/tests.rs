@@ -1,7 +1,10 @@
 //! Tests of a whole in-process broker, over loopback.
 
 mod fetches;
+mod logins;
 mod pages;
+mod sasl;
+mod secure;
 mod starting;
 mod timeouts;
 mod topic_ids;
