@@ -11,7 +11,7 @@ use tidelog_tests::cluster::{Broker, Cluster};
 use tokio::time::{MissedTickBehavior, interval};
 use tokio_util::sync::CancellationToken;
 
-use super::{payload, small_brokers, used_bytes};
+use super::{live_bytes, payload, small_brokers, used_bytes};
 use crate::{plot, process};
 
 const EVENTS: &str = "events";
@@ -33,8 +33,9 @@ const SAMPLE_INTERVAL: Duration = Duration::from_secs(2);
 const POINTS: usize = 28;
 
 /// The sampled metrics, each summed over all brokers.
-const METRICS: [&str; 5] = [
+const METRICS: [&str; 6] = [
     "disk, MiB",
+    "retained, MiB",
     "memory, MiB",
     "open files",
     "files on disk",
@@ -91,6 +92,7 @@ async fn sample(cluster: &Cluster, time: Duration) -> Result<Vec<Sample>> {
         }
         samples.push([
             used_bytes(cluster)? as f64 / 1024.0 / 1024.0,
+            live_bytes(cluster)? as f64 / 1024.0 / 1024.0,
             process::pss_bytes(cluster)? as f64 / 1024.0 / 1024.0,
             open as f64,
             files as f64,
@@ -142,7 +144,8 @@ async fn write(client: &Client, stop: &CancellationToken) -> Result<()> {
     let producer = client.producer().build().await?;
     let value = payload(VALUE_BYTES);
     let mut pace = interval(PACE);
-    pace.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    // Missed records are made up for, so that a busy machine does not change the amount of data.
+    pace.set_missed_tick_behavior(MissedTickBehavior::Burst);
     for number in 0_u64.. {
         if stop.is_cancelled() {
             break;
