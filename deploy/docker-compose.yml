@@ -3,8 +3,8 @@
 #   cargo xtask image                                      build the image tidelog:local
 #   docker-compose up -d                                   in the root of the checkout (or: docker compose up -d)
 #
-# Nobody has to say who they are yet. So the ports are open to this host alone ("127.0.0.1:…"), and the containers' network lets in
-# only what you put there.
+# This cluster has no TLS and no logins; secure.yml has both. So the ports are open to this host alone ("127.0.0.1:…"), and the
+# containers' network lets in only what you put there.
 #
 # From the host: localhost:17171, localhost:17271, localhost:17371. From other containers of this network:
 # tidelog-1:7171, tidelog-2:7171, tidelog-3:7171. Kafka's clients use localhost:19092, localhost:19192, localhost:19292, and

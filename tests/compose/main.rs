@@ -6,6 +6,9 @@
 
 #![allow(clippy::unwrap_used, reason = "a test fails by it")]
 
+mod secure;
+
+use std::ffi::OsString;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
@@ -19,12 +22,7 @@ const TIMEOUT: Duration = Duration::from_secs(90);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn three_containers_form_cluster_and_survive_one_loss() -> Result<()> {
-    let Some(image) = std::env::var_os("TIDELOG_IMAGE") else {
-        eprintln!(
-            "SKIPPED: TIDELOG_IMAGE is not set, since no Docker engine answers here: the compose file was NOT tested"
-        );
-        return Ok(());
-    };
+    let Some(image) = image() else { return Ok(()) };
     let compose = Compose::up(&image)?;
     let started = Instant::now();
     compose.wait_healthy(&SERVICES, TIMEOUT).await?;
@@ -65,6 +63,16 @@ async fn three_containers_form_cluster_and_survive_one_loss() -> Result<()> {
     let codes = compose.stop(&SERVICES)?;
     ensure!(codes == ["0"; 3], "they ended with {codes:?}");
     compose.down()
+}
+
+fn image() -> Option<OsString> {
+    let image = std::env::var_os("TIDELOG_IMAGE");
+    if image.is_none() {
+        eprintln!(
+            "SKIPPED: TIDELOG_IMAGE is not set, since no Docker engine answers here: the compose file was NOT tested"
+        );
+    }
+    image
 }
 
 /// Checks that a broker does not run as root, can write only its data, keeps that data private, and

@@ -1,6 +1,7 @@
 //! A wrapper for `docker compose`, or the older `docker-compose`.
 
 use std::ffi::{OsStr, OsString};
+use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -23,15 +24,25 @@ pub struct Compose {
     file: PathBuf,
     project: String,
     image: OsString,
+    /// Held while the containers run, because all compose files publish the same ports.
+    _ports: File,
 }
 
 impl Compose {
     /// Starts the shipped compose file under a unique project name, from the path that the README
     /// uses.
     pub fn up(image: &OsStr) -> Result<Self> {
+        Self::up_from("docker-compose.yml", image)
+    }
+
+    /// Starts the compose file at this path in the repository.
+    pub fn up_from(file: &str, image: &OsStr) -> Result<Self> {
+        let ports = File::create(std::env::temp_dir().join("tidelog-compose.lock"))?;
+        ports.lock().context("waiting for another test's containers")?;
         let compose = Self {
+            _ports: ports,
             program: program()?,
-            file: Path::new(env!("CARGO_MANIFEST_DIR")).join("../docker-compose.yml"),
+            file: Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(file),
             project: format!("tidelog-test-{}", std::process::id()),
             image: image.to_owned(),
         };
@@ -79,6 +90,13 @@ impl Compose {
     pub fn exec(&self, service: &str, words: &[&str]) -> Result<String> {
         let output = self.run(&[&["exec", "-T", service], words].concat())?;
         Ok(text(&output))
+    }
+
+    /// Runs a service once with these arguments, and returns its output.
+    pub fn run_once(&self, service: &str, words: &[&str]) -> Result<String> {
+        Ok(text(
+            &self.run(&[&["run", "--rm", "-T", service], words].concat())?,
+        ))
     }
 
     /// Stops all services gracefully, and returns their exit codes.
