@@ -17,6 +17,8 @@
 //! - [`small_disk`]: small filesystems that fill up quickly
 //! - [`streams`]: standard streams that reject or block writes
 //! - [`scenario`]: loads and readers that several tests share
+//! - [`migration`]: makes an open cluster secure under load
+//! - [`secure`]: clusters with certificates and users
 //! - [`torture`]: a load and a nemesis, verified by the history checker
 //! - [`wait`]: conditions with a deadline
 
@@ -33,11 +35,13 @@ pub mod http2;
 pub mod kafka;
 pub mod ledger;
 pub mod links;
+pub mod migration;
 mod preload;
 pub mod program;
 pub mod python;
 pub mod replicas;
 pub mod scenario;
+pub mod secure;
 pub mod small_disk;
 pub mod streams;
 #[cfg(feature = "full")]

@@ -1,5 +1,6 @@
 //! The `tidelog` program as a user runs it against a cluster.
 
+use std::ffi::OsString;
 use std::io::Write;
 use std::path::PathBuf;
 use std::process::{Command, Output, Stdio};
@@ -20,6 +21,7 @@ pub fn examples() -> Result<PathBuf> {
 #[derive(Debug, Clone)]
 pub struct Program {
     bootstrap: String,
+    environment: Vec<(&'static str, OsString)>,
 }
 
 impl Program {
@@ -32,7 +34,15 @@ impl Program {
     pub fn at(bootstrap: &str) -> Self {
         Self {
             bootstrap: bootstrap.to_owned(),
+            environment: Vec::new(),
         }
+    }
+
+    /// Sets an environment variable for every command.
+    #[must_use]
+    pub fn with_env(mut self, name: &'static str, value: impl Into<OsString>) -> Self {
+        self.environment.push((name, value.into()));
+        self
     }
 
     /// Returns the command, so that the caller can modify it before running it.
@@ -41,6 +51,7 @@ impl Program {
         command
             .args(words)
             .env("TIDELOG_BOOTSTRAP", &self.bootstrap)
+            .envs(self.environment.iter().cloned())
             .stdin(Stdio::null());
         Ok(command)
     }

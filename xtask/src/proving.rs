@@ -54,8 +54,11 @@ pub(crate) struct JudgesArgs {
 #[derive(Args)]
 pub(crate) struct UpgradeArgs {
     /// The `tidelog` program of feature level 1 or 2, built from an earlier commit
-    #[arg(long, value_name = "PROGRAM", value_parser = absolute)]
-    from: PathBuf,
+    #[arg(long, value_name = "PROGRAM", value_parser = absolute, required_unless_present = "secure")]
+    from: Option<PathBuf>,
+    /// Make an open cluster secure, one broker at a time
+    #[arg(long)]
+    secure: bool,
     /// Passed on, e.g. --seconds 300
     #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
     rest: Vec<String>,
@@ -131,7 +134,10 @@ pub(crate) fn upgrade(args: &UpgradeArgs) -> Result<()> {
     prerequisites::for_build()?;
     let built = Binaries::for_tests()?;
     let mut upgrade = built.harness("upgrade")?;
-    upgrade.arg("--from").arg(&args.from).args(&args.rest);
+    if let Some(program) = &args.from {
+        upgrade.arg("--from").arg(program);
+    }
+    upgrade.args(args.secure.then_some("--secure")).args(&args.rest);
     run(upgrade, "the upgrade")
 }
 

@@ -1,7 +1,7 @@
 //! Tests a rolling upgrade under load. Three brokers of an earlier feature level are upgraded one
 //! at a time, rolled back, and upgraded again. Once the cluster has moved to the new level, the old
 //! program must refuse to start. In the end every record must be stored exactly once. Run by `cargo
-//! xtask upgrade --from PROGRAM`.
+//! xtask upgrade --from PROGRAM`. With `--secure`, an open cluster is made secure instead.
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -14,6 +14,7 @@ use parking_lot::Mutex;
 use tidelog_client::{ConfigChange, Error, ErrorCode};
 use tidelog_tests::cluster::{Broker, Cluster, READY};
 use tidelog_tests::ledger::Ledger;
+use tidelog_tests::migration::{self, MigrationReport};
 use tidelog_tests::scenario::{Member, Run, SharedLedger};
 use tidelog_tests::wait;
 
@@ -32,8 +33,11 @@ const NEW_CONFIG: (&str, &str) = ("compression.type", "zstd");
 #[derive(Parser)]
 struct Args {
     /// The `tidelog` program that the brokers ran before, of feature level 1 or 2
-    #[arg(long, value_name = "PROGRAM")]
-    from: PathBuf,
+    #[arg(long, value_name = "PROGRAM", required_unless_present = "secure")]
+    from: Option<PathBuf>,
+    /// Make an open cluster secure, one broker at a time
+    #[arg(long)]
+    secure: bool,
     /// Duration of the load, in seconds; the brokers must be upgraded by then
     #[arg(long, default_value_t = 60)]
     seconds: u64,
@@ -46,9 +50,23 @@ async fn main() -> ExitCode {
 
 async fn run() -> Result<()> {
     let args = Args::parse();
-    let old = args.from.canonicalize();
-    let old = old.with_context(|| format!("looking for {}", args.from.display()))?;
-    let old = Some(old.as_path());
+    let find = |path: &PathBuf| {
+        path.canonicalize()
+            .with_context(|| format!("looking for {}", path.display()))
+    };
+    let old = args.from.as_ref().map(find).transpose()?;
+    let old = old.as_deref();
+    if args.secure {
+        let MigrationReport {
+            records,
+            longest_wait,
+        } = migration::run(old).await?;
+        println!(
+            "the cluster is secure; {records} records were produced and read, none lost, none stored twice; replicas \
+             are equal; the slowest produce took {longest_wait:.2?}"
+        );
+        return Ok(());
+    }
     let new = None;
 
     let mut cluster = Cluster::prepare(BROKERS, false, &[])?;

@@ -50,14 +50,22 @@ enum Measurement {
         #[arg(long, default_value_t = 0)]
         retained_mib: u64,
         /// Instead, compare this program with another `tidelog` in alternating floods
-        #[arg(long, value_name = "PROGRAM", conflicts_with = "retained_mib")]
+        #[arg(
+            long,
+            value_name = "PROGRAM",
+            group = "compared",
+            conflicts_with = "retained_mib"
+        )]
         against: Option<PathBuf>,
+        /// Instead, compare a secure cluster with an open one in alternating floods
+        #[arg(long, group = "compared", conflicts_with = "retained_mib")]
+        tls: bool,
         /// Partition counts of those floods
         #[arg(
             long,
             value_delimiter = ',',
             default_value = "6,64,1000",
-            requires = "against"
+            requires = "compared"
         )]
         partitions: Vec<u32>,
         /// Record sizes of those floods, in bytes
@@ -65,7 +73,7 @@ enum Measurement {
             long,
             value_delimiter = ',',
             default_value = "100,1024,16384",
-            requires = "against"
+            requires = "compared"
         )]
         record_sizes: Vec<u32>,
     },
@@ -171,11 +179,14 @@ async fn run() -> Result<()> {
         }
         Measurement::Throughput {
             seconds,
-            against: Some(other),
+            against,
+            tls,
             partitions,
             record_sizes,
             ..
-        } => versions::measure(&other, seconds, &partitions, &record_sizes).await,
+        } if tls || against.is_some() => {
+            versions::measure(against.as_deref(), seconds, &partitions, &record_sizes).await
+        }
         Measurement::Kafka(options) => kafka::measure(&options).await,
         Measurement::Throughput {
             seconds,

@@ -7,6 +7,7 @@ use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 use tidelog_client::{Client, NewTopic};
 use tidelog_tests::cluster::{Cluster, binary};
+use tidelog_tests::secure;
 
 use crate::process;
 
@@ -87,7 +88,9 @@ fn line(figures: &Value) -> Result<String> {
 
 /// Runs `tidelog bench` and returns its JSON results.
 pub(crate) fn bench(cluster: &Cluster, words: &[&str]) -> Result<Value> {
+    let certs = Some(secure::certs(cluster).join(secure::ADMIN)).filter(|folder| folder.exists());
     let output = Command::new(binary()?)
+        .envs(certs.map(|folder| ("TIDELOG_CERTS", folder)))
         .arg("bench")
         .args(words)
         .args(["-o", "json", "--bootstrap", &cluster.bootstrap().join(",")])

@@ -1,12 +1,13 @@
-//! Compares this program with an earlier version under floods of several shapes. The versions
-//! alternate, each flood runs on a fresh cluster, and the same `tidelog bench` generates the load
-//! for both.
+//! Compares this program with an earlier version, or a secure cluster with an open one, under
+//! floods of several shapes. The two alternate, each flood runs on a fresh cluster, and the same
+//! `tidelog bench` generates the load for both.
 
 use std::path::Path;
 
 use anyhow::{Context, Result};
 use serde_json::Value;
 use tidelog_tests::cluster::{Cluster, READY};
+use tidelog_tests::secure;
 
 use crate::machine;
 use crate::process::{self, Usage};
@@ -16,17 +17,31 @@ use crate::throughput::bench;
 const BROKERS: u32 = 3;
 const ROUNDS: u32 = 3;
 
-/// Runs one flood for each combination of partition count and record size.
-pub(crate) async fn measure(other: &Path, seconds: u64, partitions: &[u32], sizes: &[u32]) -> Result<()> {
+/// Runs one flood for each combination of partition count and record size. Without `other`, a
+/// secure cluster is compared with an open one.
+pub(crate) async fn measure(
+    other: Option<&Path>,
+    seconds: u64,
+    partitions: &[u32],
+    sizes: &[u32],
+) -> Result<()> {
     let with_sizes = |&count| sizes.iter().map(move |&size| (count, size));
     let loads: Vec<_> = partitions.iter().flat_map(with_sizes).collect();
-    let mut table = Table::new(["this", "other"]);
+    let names = if other.is_some() {
+        ["this", "other"]
+    } else {
+        ["secure", "open"]
+    };
+    let mut table = Table::new(names);
     for _ in 0..ROUNDS {
         for &(partitions, record_bytes) in &loads {
-            for (name, program) in [("this", None), ("other", Some(other))] {
+            for (name, program) in names.into_iter().zip([None, other]) {
                 machine::fill_page_cache()?;
                 let mut cluster = Cluster::prepare(BROKERS, false, &[])?;
                 (1..=BROKERS).for_each(|id| cluster.broker(id).run_program(program));
+                if name == "secure" {
+                    secure::configure(&mut cluster)?;
+                }
                 cluster.start_all()?;
                 cluster.wait_ready(READY).await?;
                 for (what, figure) in flood(&cluster, seconds, partitions, record_bytes)? {
