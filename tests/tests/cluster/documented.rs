@@ -18,13 +18,14 @@ use tidelog_tests::program::examples;
 use tidelog_tests::{ports, python};
 
 /// The documents, in the order in which a newcomer reads them.
-const DOCUMENTS: [&str; 6] = [
+const DOCUMENTS: &[&str] = &[
     "README.md",
     "docs/kafka.md",
     "docs/grpc.md",
     "docs/topics.md",
     "docs/consumer-groups.md",
     "docs/operations.md",
+    "docs/security.md",
 ];
 
 /// Commands that are not run here, each with the place that tests it.
@@ -49,6 +50,15 @@ const ELSEWHERE: &[(&str, &str)] = &[
         "packages.rs, which runs the unit's command",
     ),
     ("docker-compose up -d", "tests/compose"),
+    ("docker-compose -f deploy/secure.yml up -d", "tests/compose"),
+    (
+        "docker-compose -f deploy/secure.yml run --rm admin topic list",
+        "tests/compose",
+    ),
+    (
+        "docker-compose -f deploy/secure.yml exec -T tidelog-1 cat /certs/ca.crt",
+        "tests/compose",
+    ),
 ];
 
 /// Timeout for the commands of one document, in seconds.
