@@ -3,6 +3,7 @@
 mod fetches;
 mod logins;
 mod pages;
+mod rights;
 mod sasl;
 mod secure;
 mod starting;

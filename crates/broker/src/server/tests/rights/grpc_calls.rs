@@ -1,0 +1,346 @@
+//! The rights of every gRPC method.
+
+use std::collections::BTreeSet;
+use std::fmt::Debug;
+
+use futures::{FutureExt as _, stream};
+use prost::Message as _;
+use tidelog_cluster::security::Operation::{
+    Alter, AlterConfigs, Create, Delete, Describe, DescribeConfigs, Read, Write,
+};
+use tidelog_proto::v1;
+use tidelog_proto::v1::security_change::Change;
+use tonic::{Code, Response, Status, Streaming};
+
+use super::rig::{commit, fetch, join, produce, to_topic};
+use super::walk::Need::{AnyWrite, Cluster, Group, GroupListed, Topic, TopicListed};
+use super::walk::{self, Need, Row, Target};
+
+fn row<R: Debug, F>(name: &str, needs: &[Need], call: impl Fn(Target) -> F + 'static) -> Row
+where
+    F: Future<Output = Result<Response<R>, Status>> + 'static,
+{
+    let shown = |result: Result<Response<R>, Status>| match result {
+        Ok(response) => format!("{:?}", response.into_inner()),
+        Err(status) if status.code() == Code::PermissionDenied => format!("code: 31, {}", status.message()),
+        Err(status) => panic!("{status}"),
+    };
+    Row {
+        name: name.to_owned(),
+        versions: 0..=0,
+        needs: needs.to_vec(),
+        call: Box::new(move |target| call(target).map(shown).boxed_local()),
+    }
+}
+
+/// Builds the row of a unary method. `$target` names the call's arguments within `$request`.
+macro_rules! unary {
+    ($name:literal, $needs:expr, $client:ident.$method:ident, |$target:ident| $request:expr) => {
+        row($name, &$needs, |$target: Target| async move {
+            $target.rig.user.$client().$method($request).await
+        })
+    };
+}
+
+/// Builds a message from some of its fields.
+macro_rules! message {
+    ($type:ident { $($field:ident: $value:expr),* }) => {
+        v1::$type { $($field: $value.into(),)* ..Default::default() }
+    };
+}
+
+/// Returns a stream's first response.
+async fn first<R>(opened: Result<Response<Streaming<R>>, Status>) -> Result<Response<Option<R>>, Status> {
+    opened?.into_inner().message().await.map(Response::new)
+}
+
+fn log_rows() -> Vec<Row> {
+    vec![
+        unary!("Log.Produce", [Topic(Write)], log.produce, |t| produce(
+            t.topic, 1
+        )),
+        row("Log.ProduceStream", &[Topic(Write)], async |t| {
+            first(
+                t.rig
+                    .user
+                    .log()
+                    .produce_stream(stream::iter([produce(t.topic, 1)]))
+                    .await,
+            )
+            .await
+        }),
+        unary!("Log.Fetch", [Topic(Read)], log.fetch, |t| fetch(t.topic, 0)),
+        row("Log.FetchStream", &[Topic(Read)], async |t| {
+            first(
+                t.rig
+                    .user
+                    .log()
+                    .fetch_stream(stream::iter([fetch(t.topic, 0)]))
+                    .await,
+            )
+            .await
+        }),
+        unary!("Log.ListOffsets", [Topic(Describe)], log.list_offsets, |t| {
+            let latest = v1::partition_offset_query::At::Latest(true);
+            let query = message!(PartitionOffsetQuery {
+                topic: t.topic,
+                at: latest
+            });
+            message!(ListOffsetsRequest { partitions: [query] })
+        }),
+        unary!("Log.DeleteRecords", [Topic(Delete)], log.delete_records, |t| {
+            message!(DeleteRecordsRequest {
+                partitions: [message!(PartitionDelete { topic: t.topic })]
+            })
+        }),
+        unary!("Log.InitProducer", [AnyWrite], log.init_producer, |t| {
+            v1::InitProducerRequest::default()
+        }),
+    ]
+}
+
+fn group_rows() -> Vec<Row> {
+    vec![
+        unary!(
+            "Groups.FindCoordinator",
+            [Group(Describe)],
+            groups.find_coordinator,
+            |t| {
+                v1::FindCoordinatorRequest {
+                    group_ids: vec![t.group.to_owned()],
+                }
+            }
+        ),
+        unary!("Groups.Commit", [Group(Read), Topic(Read)], groups.commit, |t| {
+            commit(t.group, &[t.topic], 1)
+        }),
+        unary!(
+            "Groups.Offsets",
+            [Group(Describe), Topic(Describe)],
+            groups.offsets,
+            |t| {
+                let partitions = message!(TopicPartitions {
+                    topic: t.topic,
+                    partitions: [0]
+                });
+                message!(OffsetsRequest {
+                    group_id: t.group,
+                    partitions: [partitions]
+                })
+            }
+        ),
+        unary!(
+            "Groups.Offsets",
+            [Group(Describe), TopicListed],
+            groups.offsets,
+            |t| message!(OffsetsRequest { group_id: t.group })
+        ),
+        unary!(
+            "Groups.Offsets",
+            [Group(Describe), TopicListed],
+            groups.offsets,
+            |t| {
+                let id = t.topic_id.as_bytes().to_vec();
+                let partitions = message!(TopicPartitions {
+                    topic_id: id,
+                    partitions: [0]
+                });
+                message!(OffsetsRequest {
+                    group_id: t.group,
+                    partitions: [partitions]
+                })
+            }
+        ),
+        unary!("Groups.List", [GroupListed], groups.list, |t| {
+            v1::ListGroupsRequest::default()
+        }),
+        unary!(
+            "Groups.Describe",
+            [Group(Describe), TopicListed],
+            groups.describe,
+            |t| message!(DescribeGroupRequest { group_id: t.group })
+        ),
+        unary!("Groups.Delete", [Group(Delete)], groups.delete, |t| {
+            v1::DeleteGroupRequest {
+                group_id: t.group.to_owned(),
+            }
+        }),
+        row("Groups.Session", &[Group(Read), Topic(Describe)], async |t| {
+            let requests = stream::iter([join(t.group, to_topic(t.topic))]);
+            first(t.rig.user.groups().session(requests).await).await
+        }),
+    ]
+}
+
+fn admin_rows() -> Vec<Row> {
+    vec![
+        unary!("Admin.Metadata", [Topic(Describe)], admin.metadata, |t| {
+            message!(MetadataRequest {
+                topics: [t.topic.to_owned()]
+            })
+        }),
+        unary!("Admin.Metadata", [TopicListed], admin.metadata, |t| message!(
+            MetadataRequest { all_topics: true }
+        )),
+        unary!("Admin.ListTopics", [TopicListed], admin.list_topics, |t| {
+            v1::ListTopicsRequest::default()
+        }),
+        unary!(
+            "Admin.DescribeTopic",
+            [Topic(Describe)],
+            admin.describe_topic,
+            |t| message!(DescribeTopicRequest { name: t.topic })
+        ),
+        unary!("Admin.CreateTopic", [Topic(Create)], admin.create_topic, |t| {
+            message!(CreateTopicRequest { name: t.topic })
+        }),
+        unary!("Admin.AddPartitions", [Topic(Alter)], admin.add_partitions, |t| {
+            message!(AddPartitionsRequest {
+                name: t.topic,
+                total: 2_u32
+            })
+        }),
+        unary!(
+            "Admin.AlterTopicConfigs",
+            [Topic(AlterConfigs)],
+            admin.alter_topic_configs,
+            |t| {
+                message!(AlterTopicConfigsRequest {
+                    name: t.topic,
+                    set: [("retention.ms".to_owned(), "9999999".to_owned())]
+                })
+            }
+        ),
+        unary!("Admin.DescribeCluster", [], admin.describe_cluster, |t| {
+            v1::DescribeClusterRequest {}
+        }),
+        unary!(
+            "Admin.DescribeBroker",
+            [Cluster(Describe)],
+            admin.describe_broker,
+            |t| v1::DescribeBrokerRequest {}
+        ),
+        unary!(
+            "Admin.UpdateFeatures",
+            [Cluster(Alter)],
+            admin.update_features,
+            |t| v1::UpdateFeaturesRequest {}
+        ),
+        unary!("Admin.DeleteTopic", [Topic(Delete)], admin.delete_topic, |t| {
+            message!(DeleteTopicRequest { name: t.topic })
+        }),
+        unary!("Admin.RestoreTopic", [Topic(Create)], admin.restore_topic, |t| {
+            message!(RestoreTopicRequest { name: t.topic })
+        }),
+    ]
+}
+
+fn security_rows() -> Vec<Row> {
+    fn alter(change: Change) -> v1::AlterSecurityRequest {
+        let change = v1::SecurityChange { change: Some(change) };
+        message!(AlterSecurityRequest { changes: [change] })
+    }
+    fn list(wanted: v1::SecurityKind) -> v1::ListSecurityRequest {
+        message!(ListSecurityRequest { kind: wanted })
+    }
+    vec![
+        unary!("Security.Alter", [Cluster(Alter)], security.alter, |t| {
+            alter(Change::CreateUser(message!(UserPassword {
+                user: "other",
+                no_password: true
+            })))
+        }),
+        unary!("Security.Alter", [Cluster(AlterConfigs)], security.alter, |t| {
+            alter(Change::SetQuota(message!(UserQuota {
+                user: "other",
+                fetch_bytes_per_second: 1
+            })))
+        }),
+        unary!("Security.List", [Cluster(Describe)], security.list, |t| list(
+            v1::SecurityKind::Tokens
+        )),
+        unary!("Security.List", [Cluster(DescribeConfigs)], security.list, |t| {
+            list(v1::SecurityKind::Quotas)
+        }),
+        unary!("Security.Refused", [Cluster(Describe)], security.refused, |t| {
+            v1::RefusedRequest {}
+        }),
+    ]
+}
+
+fn rows() -> Vec<Row> {
+    [log_rows(), group_rows(), admin_rows(), security_rows()]
+        .into_iter()
+        .flatten()
+        .collect()
+}
+
+/// The parts of a protobuf descriptor set that name the methods.
+#[derive(prost::Message)]
+struct Descriptors {
+    #[prost(message, repeated, tag = 1)]
+    files: Vec<File>,
+}
+
+#[derive(prost::Message)]
+struct File {
+    #[prost(string, tag = 2)]
+    package: String,
+    #[prost(message, repeated, tag = 6)]
+    services: Vec<Service>,
+}
+
+#[derive(prost::Message)]
+struct Service {
+    #[prost(string, tag = 1)]
+    name: String,
+    #[prost(message, repeated, tag = 2)]
+    methods: Vec<Method>,
+}
+
+#[derive(prost::Message)]
+struct Method {
+    #[prost(string, tag = 1)]
+    name: String,
+}
+
+#[test]
+fn sec1_every_grpc_method_has_a_row() {
+    let files = Descriptors::decode(tidelog_proto::FILE_DESCRIPTOR_SET)
+        .unwrap()
+        .files;
+    let files = files.iter().filter(|file| file.package == "tidelog.v1");
+    let methods = files.flat_map(|file| &file.services).flat_map(|service| {
+        let methods = service.methods.iter();
+        methods.map(|method| format!("{}.{}", service.name, method.name))
+    });
+    let in_table: BTreeSet<_> = rows().into_iter().map(|row| row.name).collect();
+    assert_eq!(in_table, methods.collect());
+}
+
+#[tokio::test]
+async fn sec1_grpc_methods_need_exactly_their_rights() {
+    walk::check(&rows()).await;
+}
+
+#[cfg(feature = "mutants")]
+#[tokio::test]
+async fn sec1_walk_catches_mutant_allow_by_default() {
+    use tidelog_types::mutant::{Mutant, switch_here};
+    let rig = super::rig::Rig::start().await;
+    switch_here(Some(Mutant::AllowByDefault));
+    let faults = walk::faults_without_rights(&rig, &log_rows()).await;
+    switch_here(None);
+    assert!(
+        faults
+            .iter()
+            .any(|fault| fault.starts_with("Log.Fetch 0 without")),
+        "{faults:?}"
+    );
+    assert!(
+        faults
+            .iter()
+            .any(|fault| fault.starts_with("refused calls changed")),
+        "{faults:?}"
+    );
+}
