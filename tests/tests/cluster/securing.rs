@@ -23,7 +23,7 @@ async fn each_mistake_gets_one_line_and_no_secret_is_logged() -> Result<()> {
     let cluster = secure::start(1, &["--log", "trace,h2=debug"]).await?;
     let (certs, admin) = (secure::certs(&cluster), secure::admin(&cluster));
     admin.ok(&["topic", "create", "t"])?;
-    let password = secure::create_user(&cluster, "ada", &[])?;
+    let password = secure::create_user(&cluster, "ada", &[("describe", "topic:t")])?;
     let token = admin.ok(&["token", "create", "ada"])?.trim().to_owned();
     let other = cluster.folder().join("other");
     admin.ok(&["cert", &other.display().to_string(), "--user", "admin"])?;

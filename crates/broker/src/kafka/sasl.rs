@@ -179,10 +179,7 @@ impl Sasl {
             Ok(request) => request,
             Err(closed) => return Reply::last(closed),
         };
-        let offered = MECHANISMS.iter().filter(|(_, mechanism)| {
-            self.logins.mode() != SecurityMode::Open
-                && (*mechanism != Mechanism::Plain || self.origin.is_private())
-        });
+        let offered = offered(self.logins.mode(), &self.origin);
         let response = SaslHandshakeResponse::default()
             .with_mechanisms(offered.clone().map(|(name, _)| text(name)).collect());
         let respond =
@@ -325,6 +322,16 @@ impl Sasl {
     }
 }
 
+/// Returns the mechanisms that a connection may use. PLAIN would show the password to the network.
+fn offered(
+    mode: SecurityMode,
+    origin: &Origin,
+) -> impl Iterator<Item = &'static (&'static str, Mechanism)> + Clone + use<> {
+    let is_private = origin.is_private();
+    let all = MECHANISMS.iter().filter(move |_| mode != SecurityMode::Open);
+    all.filter(move |(_, mechanism)| is_private || *mechanism != Mechanism::Plain)
+}
+
 const fn code(code: ErrorCode) -> i16 {
     code.number() as i16
 }
@@ -340,5 +347,32 @@ fn parse_plain(token: &[u8]) -> Result<(&str, &[u8]), LoginError> {
     match std::str::from_utf8(user) {
         Ok(name) if acting_as.is_empty() || acting_as == user => Ok((name, password)),
         _ => Err(LoginError::Password),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn plain_needs_tls_or_loopback() {
+        let names = |address: &str, is_encrypted| -> Vec<_> {
+            let origin = Origin {
+                address: address.parse().unwrap(),
+                is_encrypted,
+                certificate: None,
+            };
+            offered(SecurityMode::Migrating, &origin)
+                .map(|(name, _)| *name)
+                .collect()
+        };
+        assert_eq!(names("192.0.2.1:1", false), ["SCRAM-SHA-512", "SCRAM-SHA-256"]);
+        for (address, is_encrypted) in [
+            ("192.0.2.1:1", true),
+            ("127.0.0.1:1", false),
+            ("[::ffff:127.0.0.1]:1", false),
+        ] {
+            assert!(names(address, is_encrypted).contains(&"PLAIN"), "{address}");
+        }
     }
 }
