@@ -16,6 +16,8 @@ const MIN_FILES: u64 = 320;
 const MAX_CLIENTS: u64 = 10_000;
 /// Memory cost of an idle connection, in bytes. Connections may use a quarter of the memory budget.
 const CONNECTION_BYTES: u64 = 16 * 1024;
+/// Memory cost of an idle connection with TLS and a login, in bytes.
+const TLS_CONNECTION_BYTES: u64 = 40 * 1024;
 
 /// Raises this process's open file limit to the hard limit.
 ///
@@ -68,10 +70,20 @@ impl OpenFiles {
             return Err(TooFewOpenFiles { has, needs });
         }
         let limits = config.connection_limits;
-        Ok(Self::divide(has / brokers, limits, config.memory_budget_bytes))
+        let each_bytes = if config.security.certs.is_some() {
+            TLS_CONNECTION_BYTES
+        } else {
+            CONNECTION_BYTES
+        };
+        Ok(Self::divide(
+            has / brokers,
+            limits,
+            config.memory_budget_bytes / 4 / each_bytes,
+        ))
     }
 
-    fn divide(files: u64, limits: ConnectionLimits, memory_budget_bytes: u64) -> Self {
+    /// `affordable` is the number of client connections that the memory budget covers.
+    fn divide(files: u64, limits: ConnectionLimits, affordable: u64) -> Self {
         let part = |of: u64, min: u64, max: u64| (files / of).clamp(min, max);
         let store = part(4, 64, MAX_OPEN_FILES.into());
         // Two connections for each other broker in the largest supported cluster, plus a margin.
@@ -81,10 +93,7 @@ impl OpenFiles {
         // connections, and for moments when a database exceeds its share.
         let rest = part(5, 160, 1024);
         let left = files - store - peers - http - rest;
-        let wanted = limits.all.map_or_else(
-            || MAX_CLIENTS.min(memory_budget_bytes / 4 / CONNECTION_BYTES),
-            u64::from,
-        );
+        let wanted = limits.all.map_or_else(|| MAX_CLIENTS.min(affordable), u64::from);
         let clients = wanted.min(left);
         let half = |all: u64, max: u64| (all / 2).min(max) as usize;
         Self {
@@ -114,10 +123,10 @@ impl OpenFiles {
 mod tests {
     use super::*;
 
-    const BUDGET: u64 = 512 * 1024 * 1024;
+    const AFFORDABLE: u64 = 512 * 1024 * 1024 / 4 / CONNECTION_BYTES;
 
     fn divided(files: u64) -> OpenFiles {
-        OpenFiles::divide(files, ConnectionLimits::default(), BUDGET)
+        OpenFiles::divide(files, ConnectionLimits::default(), AFFORDABLE)
     }
 
     #[test]
@@ -145,9 +154,9 @@ mod tests {
             all: Some(15_000),
             per_address: Some(15_000),
         };
-        let clients = OpenFiles::divide(65_536, limits, BUDGET).clients;
+        let clients = OpenFiles::divide(65_536, limits, AFFORDABLE).clients;
         assert_eq!((clients.all, clients.per_address), (15_000, 15_000));
-        assert!(OpenFiles::divide(4_096, limits, BUDGET).clients.all < 4_096);
+        assert!(OpenFiles::divide(4_096, limits, AFFORDABLE).clients.all < 4_096);
     }
 
     #[test]
