@@ -18,7 +18,7 @@ use tidelog_kafka::messages::ApiKey;
 use tidelog_kafka::{ProtocolError, Request, versions};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio::sync::mpsc;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::dispatch::begin;
@@ -37,6 +37,10 @@ const MAX_IN_FLIGHT: usize = 64;
 /// is closed so that the client tries another broker. It is below the 2 s in total that
 /// kafka-python 2.0 spends on finding a broker.
 const STARTUP_WAIT: Duration = Duration::from_millis(1500);
+
+/// Time between the refusal of a login and the end of its connection. kafka-python 3.0
+/// drops a response that arrives together with the end, and then cannot report the reason.
+const CLOSE_DELAY: Duration = Duration::from_millis(250);
 
 /// A request in the response queue.
 struct QueuedRequest {
@@ -112,6 +116,7 @@ impl Kafka {
                 _in_flight: in_flight,
             });
             if is_last {
+                shutdown.run_until_cancelled(sleep(CLOSE_DELAY)).await;
                 return Ok(());
             }
         }
