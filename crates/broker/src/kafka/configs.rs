@@ -166,6 +166,7 @@ fn broker_configs(call: &Call) -> Vec<EffectiveConfig> {
         is_default: true,
     };
     let about = call.api.topics.about();
+    let max_session = call.api.settings.max_session.unwrap_or_default();
     vec![
         config("broker.id", about.broker.to_string()),
         config("node.id", about.broker.to_string()),
@@ -183,6 +184,7 @@ fn broker_configs(call: &Call) -> Vec<EffectiveConfig> {
             defaults.replication_factor.to_string(),
         ),
         config("num.partitions", defaults.partitions.to_string()),
+        config("connections.max.reauth.ms", max_session.as_millis().to_string()),
     ]
 }
 
