@@ -1,6 +1,8 @@
 """What every program needs that has nothing but grpcio and the .proto files: whom to ask, and when to ask again."""
 
 import argparse
+import base64
+import os
 import sys
 import tempfile
 import time
@@ -41,6 +43,27 @@ def generate(proto_dir: Path) -> None:
     sys.path.insert(0, out)
 
 
+def connect(address: str) -> grpc.Channel:
+    """Opens a channel, and logs in by the environment variables of the `tidelog` program.
+
+    TIDELOG_CERTS is a folder with ca.crt, and turns TLS on. The login is TIDELOG_TOKEN, or TIDELOG_USER with
+    TIDELOG_PASSWORD, or else the folder's tls.crt and tls.key.
+    """
+    if not os.environ.get("TIDELOG_CERTS"):
+        return grpc.insecure_channel(address)
+    ca, key, certificate = (Path(os.environ["TIDELOG_CERTS"], name) for name in ("ca.crt", "tls.key", "tls.crt"))
+    own = [key.read_bytes(), certificate.read_bytes()] if key.exists() else []
+    tls = grpc.ssl_channel_credentials(ca.read_bytes(), *own)
+    if token := os.environ.get("TIDELOG_TOKEN"):
+        header = f"Bearer {token}"
+    elif password := os.environ.get("TIDELOG_PASSWORD"):
+        header = "Basic " + base64.b64encode(f"{os.environ['TIDELOG_USER']}:{password}".encode()).decode()
+    else:
+        return grpc.secure_channel(address, tls)
+    login = grpc.metadata_call_credentials(lambda _, reply: reply([("authorization", header)], None))
+    return grpc.secure_channel(address, grpc.composite_channel_credentials(tls, login))
+
+
 class Cluster:
     """Channels to brokers, and who leads what."""
 
@@ -50,7 +73,7 @@ class Cluster:
 
     def channel(self, address: str) -> grpc.Channel:
         if address not in self.channels:
-            self.channels[address] = grpc.insecure_channel(address)
+            self.channels[address] = connect(address)
         return self.channels[address]
 
     def admin(self):

@@ -1,9 +1,10 @@
 //! A raw Kafka protocol client that sends any request in any version, and a group [`member`] that
 //! uses one of Kafka's own libraries. [`java`] fetches Apache Kafka's jars, and [`apache`] starts
-//! an Apache Kafka cluster.
+//! an Apache Kafka cluster. [`login`] has the logins that all libraries try at a secure cluster.
 
 pub mod apache;
 pub mod java;
+pub mod login;
 pub mod member;
 pub mod node;
 pub mod sources;
