@@ -2,7 +2,7 @@
 
 use anyhow::Result;
 use tidelog_tests::cluster::{Cluster, READY};
-use tidelog_tests::kafka;
+use tidelog_tests::{kafka, secure};
 
 /// The Kafka broker version from which the test suites derive their expectations.
 pub(crate) const KAFKA_VERSION: &str = "3.7.0";
@@ -18,7 +18,24 @@ pub(crate) enum UnknownTopics {
 
 /// Starts three brokers.
 pub(crate) async fn serve(unknown_topics: UnknownTopics) -> Result<Cluster> {
+    start(Cluster::prepare(3, false, &kafka::LISTEN)?, unknown_topics).await
+}
+
+/// Starts three secure brokers. Clients must log in again after `session_ms`, unless that is 0.
+pub(crate) async fn serve_secure(unknown_topics: UnknownTopics, session_ms: u64) -> Result<Cluster> {
     let mut cluster = Cluster::prepare(3, false, &kafka::LISTEN)?;
+    secure::configure(&mut cluster)?;
+    for id in 1..=3 {
+        let broker = cluster.broker(id);
+        broker.set_env(
+            "TIDELOG__KAFKA__CONNECTIONS_MAX_REAUTH_MS",
+            session_ms.to_string(),
+        );
+    }
+    start(cluster, unknown_topics).await
+}
+
+async fn start(mut cluster: Cluster, unknown_topics: UnknownTopics) -> Result<Cluster> {
     for id in 1..=3 {
         let broker = cluster.broker(id);
         if let UnknownTopics::AutoCreated(partitions) = unknown_topics {

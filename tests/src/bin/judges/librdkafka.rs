@@ -9,6 +9,7 @@ use anyhow::{Result, ensure};
 use futures::stream::{self, StreamExt as _};
 use tidelog_tests::cluster::{Cluster, binary};
 use tidelog_tests::kafka::{self, sources};
+use tidelog_tests::secure;
 use tokio::process::Command;
 
 use crate::brokers::{self, KAFKA_VERSION, UnknownTopics};
@@ -20,25 +21,71 @@ const CONCURRENCY: usize = 6;
 /// Timeout for one test. The longest has a hundred subtests that wait. Most hanging tests end
 /// sooner by themselves.
 const TIMEOUT: Duration = Duration::from_mins(30);
+/// The tests of ACLs skip themselves if they must log in, because they cannot pass their login to
+/// Kafka's tools. Our replacements have their own login, so this command turns that check off.
+const WITH_LOGINS: &str = r#"sed 's/return strcmp(sec, "plaintext");/return 0;/' test.c > edited
+    cmp -s edited test.c || cp edited test.c; make build"#;
+
+/// The cluster that a test needs.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Setup {
+    /// An open cluster that auto-creates topics, as most tests expect.
+    AutoCreate,
+    NoAutoCreate,
+    /// A secure cluster with short sessions, at which the test logs in as the super user.
+    SuperUser,
+    /// A secure cluster, at which the test logs in as a user that only a deny keeps out.
+    User,
+}
+
+impl Setup {
+    fn of(mode: &str) -> Self {
+        match mode {
+            "noautocreate" => Self::NoAutoCreate,
+            "superuser" => Self::SuperUser,
+            "user" => Self::User,
+            _ => Self::AutoCreate,
+        }
+    }
+
+    /// Starts the cluster. Also returns the settings with which a test logs in.
+    async fn start(self) -> Result<(Cluster, String)> {
+        let made = UnknownTopics::AutoCreated(4);
+        let (user, session_ms, rules): (_, _, &[_]) = match self {
+            Self::AutoCreate => return Ok((brokers::serve(made).await?, String::new())),
+            Self::NoAutoCreate => return Ok((brokers::serve(UnknownTopics::Refused).await?, String::new())),
+            Self::SuperUser => (secure::ADMIN, 10_000, &[]),
+            Self::User => ("ada", 0, &[("all", "topic:*"), ("all", "group:*")]),
+        };
+        let cluster = brokers::serve_secure(made, session_ms).await?;
+        let password = secure::create_user(&cluster, user, rules)?;
+        // This build has neither TLS nor SCRAM. Brokers take PLAIN in plain text from loopback.
+        let login = format!(
+            "security.protocol=sasl_plaintext\nsasl.mechanism=PLAIN\n\
+             sasl.username={user}\nsasl.password={password}\n"
+        );
+        Ok((cluster, login))
+    }
+}
 
 /// Downloads and builds the tests if necessary, and runs the listed ones.
 pub(crate) async fn judge(only: &[String]) -> Result<()> {
     let listed = list::read(LIST, only)?;
     let tests = sources::librdkafka().await?.join("tests");
+    sources::shell(&tests, WITH_LOGINS).await?;
     let mut failed = Vec::new();
-    // Most tests need a broker that auto-creates topics; some need one that does not.
-    for makes_topics in [true, false] {
-        let wanted = |one: &(u32, &ListedTest<'_>)| (one.1.mode != "noautocreate") == makes_topics;
+    for setup in [
+        Setup::AutoCreate,
+        Setup::NoAutoCreate,
+        Setup::SuperUser,
+        Setup::User,
+    ] {
+        let wanted = |one: &(u32, &ListedTest<'_>)| Setup::of(one.1.mode) == setup;
         let runs: Vec<_> = (1..).zip(&listed).filter(wanted).collect();
         if runs.is_empty() {
             continue;
         }
-        let unknown_topics = if makes_topics {
-            UnknownTopics::AutoCreated(4)
-        } else {
-            UnknownTopics::Refused
-        };
-        let cluster = brokers::serve(unknown_topics).await?;
+        let (cluster, login) = setup.start().await?;
         // Runs of the same test are sequential, because a test inspects all topics and groups with
         // its name.
         let is_of_same = |one: &(u32, &ListedTest<'_>), next: &(u32, &ListedTest<'_>)| {
@@ -47,7 +94,7 @@ pub(crate) async fn judge(only: &[String]) -> Result<()> {
         let judged = runs.chunk_by(is_of_same).map(async |parts| {
             let mut failed = Vec::new();
             for (seed, one) in parts {
-                failed.extend(run(&tests, &cluster, one, *seed).await?);
+                failed.extend(run(&tests, &cluster, &login, one, *seed).await?);
             }
             Ok::<_, anyhow::Error>(failed)
         });
@@ -68,14 +115,20 @@ pub(crate) async fn judge(only: &[String]) -> Result<()> {
 }
 
 /// Runs one test, and returns its name if it failed. `seed` must be unique, because topic names are
-/// derived from it.
-async fn run(tests: &Path, cluster: &Cluster, one: &ListedTest<'_>, seed: u32) -> Result<Option<String>> {
+/// derived from it. `login` has the settings for a secure cluster, and is empty for an open one.
+async fn run(
+    tests: &Path,
+    cluster: &Cluster,
+    login: &str,
+    one: &ListedTest<'_>,
+    seed: u32,
+) -> Result<Option<String>> {
     let (test, part) = one.test.split_once(':').unwrap_or((one.test, ""));
     let name = format!("{}-{}", one.test.replace(':', "-"), one.mode);
     let addresses = kafka::addresses(cluster)?;
     let config = cluster.folder().join(format!("{name}.conf"));
     // The tests' timeouts assume that the broker has the machine to itself.
-    let settings = format!("bootstrap.servers={addresses}\ntest.timeout.multiplier=3\n");
+    let settings = format!("bootstrap.servers={addresses}\ntest.timeout.multiplier=3\n{login}");
     std::fs::write(&config, settings)?;
     let log = tests.join(format!("{name}.log"));
     let output = File::create(&log)?;
@@ -102,7 +155,7 @@ async fn run(tests: &Path, cluster: &Cluster, one: &ListedTest<'_>, seed: u32) -
         .env("TEST_KAFKA_VERSION", version)
         .env("TEST_CONSUMER_GROUP_PROTOCOL", protocol)
         .env("TEST_SCENARIO", scenario)
-        // The tests call a Kafka tool. This folder has a replacement with the same name.
+        // The tests call Kafka's tools. This folder has replacements with the same names.
         .env("KAFKA_PATH", std::path::absolute("tests/judges")?)
         .env("BROKERS", &addresses)
         .env("TIDELOG_BIN", binary()?)
@@ -111,6 +164,9 @@ async fn run(tests: &Path, cluster: &Cluster, one: &ListedTest<'_>, seed: u32) -
         .stdout(output.try_clone()?)
         .stderr(output)
         .kill_on_drop(true);
+    if !login.is_empty() {
+        command.env("TIDELOG_CERTS", secure::certs(cluster).join(secure::ADMIN));
+    }
     if !part.is_empty() {
         command.env("SUBTESTS", part);
     }
