@@ -33,6 +33,8 @@ pub struct Options<'a> {
     pub nodes: u32,
     /// More lines for each node's `server.properties`. They override the defaults.
     pub properties: &'a [&'a str],
+    /// More listeners of a single node, such as `SSL://127.0.0.1:9093`.
+    pub listeners: &'a [&'a str],
     /// Options of each node's JVM. The default, [`QUICK`], is unfit for measurements.
     pub jvm: &'a [&'a str],
 }
@@ -50,6 +52,7 @@ impl Default for Options<'_> {
         Self {
             nodes: 1,
             properties: &[],
+            listeners: &[],
             jvm: QUICK,
         }
     }
@@ -72,7 +75,7 @@ impl ApacheKafka {
         let mut kafka = Self { nodes, folder };
         let count = kafka.nodes.len();
         for index in 0..count {
-            let properties = kafka.configure(&kafka.nodes[index], options.properties)?;
+            let properties = kafka.configure(&kafka.nodes[index], options)?;
             let node = &mut kafka.nodes[index];
             let mut format = class_path.java(QUICK);
             format.args(["kafka.tools.StorageTool", "format", "-t", CLUSTER_ID, "-c"]);
@@ -103,7 +106,7 @@ impl ApacheKafka {
     }
 
     /// Writes a node's properties file, and returns its path.
-    fn configure(&self, node: &Node, more: &[&str]) -> Result<PathBuf> {
+    fn configure(&self, node: &Node, options: Options<'_>) -> Result<PathBuf> {
         let voter = |node: &Node| format!("{}@127.0.0.1:{}", node.id, node.controller.get());
         let data = self.folder.path().join(format!("node-{}", node.id));
         let properties = format!(
@@ -111,7 +114,7 @@ impl ApacheKafka {
              node.id={id}\n\
              controller.quorum.voters={voters}\n\
              controller.listener.names=CONTROLLER\n\
-             listeners=PLAINTEXT://{address},CONTROLLER://127.0.0.1:{controller}\n\
+             listeners=PLAINTEXT://{address},CONTROLLER://127.0.0.1:{controller}{listeners}\n\
              log.dirs={data}\n\
              offsets.topic.replication.factor={replicas}\n\
              transaction.state.log.replication.factor={replicas}\n\
@@ -123,7 +126,8 @@ impl ApacheKafka {
             controller = node.controller.get(),
             data = data.display(),
             replicas = self.nodes.len().min(3),
-            more = more.join("\n"),
+            listeners = [&[""], options.listeners].concat().join(","),
+            more = options.properties.join("\n"),
         );
         let file = data.with_extension("properties");
         std::fs::write(&file, properties)?;

@@ -113,6 +113,11 @@ pub(crate) fn java(class_path: &ClassPath, folder: &Path) -> Command {
 
 /// Starts a single Kafka node whose groups form quickly, with the extra properties in `more`.
 pub(crate) async fn kafka(more: &[&str]) -> Result<ApacheKafka> {
+    kafka_with_listeners(more, &[]).await
+}
+
+/// Like [`kafka`], but the node has these listeners besides its own.
+pub(crate) async fn kafka_with_listeners(more: &[&str], listeners: &[&str]) -> Result<ApacheKafka> {
     let properties = [
         "auto.create.topics.enable=false",
         "offsets.topic.num.partitions=1",
@@ -123,6 +128,7 @@ pub(crate) async fn kafka(more: &[&str]) -> Result<ApacheKafka> {
     ];
     let options = Options {
         properties: &[&properties[..], more].concat(),
+        listeners,
         ..Options::default()
     };
     ApacheKafka::start(&ClassPath::kafka(&scratch()?)?, options).await

@@ -19,18 +19,22 @@ const RETRY_TIMEOUT: Duration = Duration::from_secs(15);
 const MAX_REFUSED: usize = 8;
 
 /// A line of the list, with the indented lines below it.
-struct Step<'a> {
+pub(crate) struct Step<'a> {
     mark: &'a str,
     text: &'a str,
     details: Vec<(&'a str, &'a str)>,
 }
 
 /// A cluster that the commands run against.
-struct Target<'a> {
-    name: &'a str,
-    servers: String,
-    /// The list mark for commands that this cluster refuses.
-    refusal: &'a str,
+pub(crate) struct Target {
+    pub(crate) name: &'static str,
+    pub(crate) servers: String,
+    /// The addresses for commands of the super user.
+    pub(crate) admin_servers: String,
+    /// The name and text of each file that the commands find in their folder.
+    pub(crate) files: Vec<(&'static str, String)>,
+    /// The list mark for commands that only this cluster refuses.
+    pub(crate) refusal: &'static str,
 }
 
 pub(crate) async fn judge(folder: &Path) -> Result<()> {
@@ -42,23 +46,15 @@ pub(crate) async fn judge(folder: &Path) -> Result<()> {
         "the list lets Tidelog refuse {refused} commands"
     );
     let cluster = brokers::serve_for_java(3).await?;
-    let target = Target {
-        name: "Tidelog",
-        servers: kafka::addresses(&cluster)?,
-        refusal: "-",
-    };
-    let on_tidelog = target.run(&steps, folder).await;
+    let target = Target::tidelog(kafka::addresses(&cluster)?);
+    let on_tidelog = target.run("kafka-tools", &steps, folder).await;
     drop(cluster);
     let kafka = jvm::kafka(&[]).await?;
-    let target = Target {
-        name: "Kafka",
-        servers: kafka.bootstrap(),
-        refusal: "~",
-    };
-    on_tidelog.and(target.run(&steps, folder).await)
+    let target = Target::kafka(kafka.bootstrap());
+    on_tidelog.and(target.run("kafka-tools", &steps, folder).await)
 }
 
-fn steps(list: &str) -> Result<Vec<Step<'_>>> {
+pub(crate) fn steps(list: &str) -> Result<Vec<Step<'_>>> {
     let mut steps = Vec::new();
     for line in list
         .lines()
@@ -70,7 +66,7 @@ fn steps(list: &str) -> Result<Vec<Step<'_>>> {
                 text,
                 details: Vec::new(),
             }),
-            Some(detail @ ("<" | "=" | "!" | "-" | "~", _)) => {
+            Some(detail @ ("<" | "=" | "!" | "-" | "~" | "x", _)) => {
                 steps
                     .last_mut()
                     .context("a check before any command")?
@@ -83,16 +79,42 @@ fn steps(list: &str) -> Result<Vec<Step<'_>>> {
     Ok(steps)
 }
 
-impl Target<'_> {
-    async fn run(&self, steps: &[Step<'_>], folder: &Path) -> Result<()> {
-        let path = folder.join(format!("kafka-tools-{}.log", self.name));
+impl Target {
+    pub(crate) fn tidelog(servers: String) -> Self {
+        Self {
+            name: "Tidelog",
+            servers,
+            admin_servers: String::new(),
+            files: Vec::new(),
+            refusal: "-",
+        }
+    }
+
+    pub(crate) fn kafka(servers: String) -> Self {
+        Self {
+            name: "Kafka",
+            refusal: "~",
+            ..Self::tidelog(servers)
+        }
+    }
+
+    /// Runs the steps of the list with this name, and writes their output to a file in `folder`.
+    pub(crate) async fn run(&self, list: &str, steps: &[Step<'_>], folder: &Path) -> Result<()> {
+        let path = folder.join(format!("{list}-{}.log", self.name));
         let mut log = File::create(&path)?;
         let files = tempfile::tempdir()?;
+        for (name, text) in &self.files {
+            std::fs::write(files.path().join(name), text)?;
+        }
+        let admin = format!(
+            "--bootstrap-server {} --command-config admin.properties",
+            self.admin_servers
+        );
         let mut tools = Tools::start(files.path())?;
         let (mut passed, mut refused, mut failed) = (0, 0, 0);
         for step in steps {
             let command = step.text.replace(" @", " --bootstrap-server SERVERS");
-            let command = command.replace("SERVERS", &self.servers);
+            let command = command.replace("SERVERS", &self.servers).replace("ADMIN", &admin);
             match step.mark {
                 ">" => {
                     let (name, text) = step.text.split_once(' ').context("a file without text")?;
@@ -100,7 +122,7 @@ impl Target<'_> {
                 }
                 "+" => drop(tools.ok(&command).await?),
                 _ => {
-                    let refusal = step.marked(self.refusal).next();
+                    let refusal = step.marked(self.refusal).chain(step.marked("x")).next();
                     let ended = step.run(&mut tools, &command, refusal).await?;
                     writeln!(log, "$ {}\n{}", step.text, ended.output)?;
                     match step.check(&ended, refusal) {
@@ -115,7 +137,7 @@ impl Target<'_> {
             }
         }
         let (name, path) = (self.name, path.display());
-        println!("kafka-tools on {name}: {passed} work, {refused} are refused as listed, see {path}");
+        println!("{list} on {name}: {passed} work, {refused} are refused as listed, see {path}");
         ensure!(failed == 0, "{failed} commands of Kafka's tools failed on {name}");
         Ok(())
     }

@@ -16,6 +16,7 @@ mod librdkafka;
 mod list;
 mod mirror_maker;
 mod node;
+mod security;
 
 use std::path::Path;
 use std::process::ExitCode;
@@ -63,6 +64,8 @@ enum Judge {
     KafkaTools,
     /// A move from Apache Kafka, as docs/moving-from-kafka.md describes it
     MirrorMaker,
+    /// Logins of Java, franz-go, sarama and kafkajs; users, ACLs and quotas by Kafka's tools
+    Security,
 }
 
 #[tokio::main]
@@ -114,6 +117,7 @@ impl Judge {
             Self::Java => java::judge(folder, only).await,
             Self::KafkaTools => kafka_tools::judge(folder).await,
             Self::MirrorMaker => mirror_maker::judge(folder).await,
+            Self::Security => security::judge(folder, only).await,
         }
     }
 

@@ -40,6 +40,7 @@ impl System {
         let options = Options {
             nodes: REPLICAS,
             properties: &[],
+            listeners: &[],
             jvm: JVM,
         };
         Ok(Self::Kafka(ApacheKafka::start(jars, options).await?))
