@@ -89,6 +89,7 @@ mod tests {
     use tidelog_types::{BrokerEpoch, BrokerId, DirectoryId, TopicId};
 
     use super::*;
+    use crate::codec::security::tests::{alter, edits};
     use crate::raft_types::StoredMembership;
 
     fn from_hex(line: &str) -> Vec<u8> {
@@ -98,7 +99,8 @@ mod tests {
             .collect()
     }
 
-    /// Returns a cluster with one broker, a live topic, a restorable topic and a purged topic.
+    /// Returns a cluster with one broker, security entries, and a live, a restorable and a purged
+    /// topic.
     fn state() -> SnapshotState {
         let broker = BrokerId::new(1).unwrap();
         let commands = [
@@ -118,6 +120,7 @@ mod tests {
             delete(3, false),
             create(4),
             delete(4, true),
+            alter(edits()),
         ];
         let mut image = ClusterImage::default();
         image.feature_level = tidelog_cluster::FeatureLevel::NEWEST;
@@ -156,6 +159,7 @@ mod tests {
     fn seeds() -> Vec<Vec<u8>> {
         let fixtures = [
             include_str!("../fixtures/commands-v1.hex"),
+            include_str!("../fixtures/security-v1.hex"),
             include_str!("../fixtures/value-v1.hex"),
             include_str!("../fixtures/node-v1.hex"),
         ];

@@ -26,6 +26,7 @@ const DOCUMENTS: &[&str] = &[
     "docs/consumer-groups.md",
     "docs/operations.md",
     "docs/security.md",
+    "docs/users.md",
 ];
 
 /// Commands that are not run here, each with the place that tests it.

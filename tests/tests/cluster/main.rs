@@ -31,3 +31,4 @@ mod starting;
 mod survival;
 mod topic_recreated;
 mod topics_change;
+mod users;

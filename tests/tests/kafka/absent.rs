@@ -1,23 +1,17 @@
 //! Features of Kafka that Tidelog lacks: a listing is empty, and a change is refused with a reason.
 
 use anyhow::{Result, bail, ensure};
-use kafka_protocol::messages::alter_client_quotas_request::{EntityData, EntryData};
 use kafka_protocol::messages::alter_partition_reassignments_request::{
     ReassignablePartition, ReassignableTopic,
 };
-use kafka_protocol::messages::alter_user_scram_credentials_request::ScramCredentialUpsertion;
-use kafka_protocol::messages::describe_user_scram_credentials_request::UserName;
 use kafka_protocol::messages::update_features_request::FeatureUpdateKey;
 use kafka_protocol::messages::{
-    AlterClientQuotasRequest, AlterPartitionReassignmentsRequest, AlterUserScramCredentialsRequest, ApiKey,
-    DescribeUserScramCredentialsRequest, ListTransactionsRequest, ProducerId, UpdateFeaturesRequest,
+    AlterPartitionReassignmentsRequest, ApiKey, ListTransactionsRequest, ProducerId, UpdateFeaturesRequest,
 };
-use kafka_protocol::protocol::StrBytes;
 use tidelog_tests::kafka::KafkaClient;
 
 /// Exercises one of these features' APIs in the given version.
 pub(crate) async fn exercise(client: &mut KafkaClient, key: ApiKey, version: i16) -> Result<()> {
-    let ada = StrBytes::from_static_str("ada");
     let (code, message, expected) = match key {
         ApiKey::AlterPartitionReassignments => {
             let topic = ReassignableTopic::default().with_partitions(vec![ReassignablePartition::default()]);
@@ -26,29 +20,6 @@ pub(crate) async fn exercise(client: &mut KafkaClient, key: ApiKey, version: i16
                 .partitions
                 .remove(0);
             (answer.error_code, answer.error_message, (39, "reassignments"))
-        }
-        ApiKey::AlterClientQuotas => {
-            let entity = EntityData::default().with_entity_name(Some(ada.clone()));
-            let entry = EntryData::default().with_entity(vec![entity]);
-            let request = AlterClientQuotasRequest::default().with_entries(vec![entry]);
-            let answer = client.call(version, &request).await?.entries.remove(0);
-            ensure!(answer.entity[0].entity_name == Some(ada), "{answer:?}");
-            (answer.error_code, answer.error_message, (42, "quotas"))
-        }
-        ApiKey::DescribeUserScramCredentials => {
-            let request = DescribeUserScramCredentialsRequest::default().with_users(None);
-            let all = client.call(version, &request).await?;
-            ensure!(all.error_code == 0 && all.results.is_empty(), "{all:?}");
-            let request = request.with_users(Some(vec![UserName::default().with_name(ada)]));
-            let answer = client.call(version, &request).await?.results.remove(0);
-            (answer.error_code, answer.error_message, (91, "SCRAM"))
-        }
-        ApiKey::AlterUserScramCredentials => {
-            let user = ScramCredentialUpsertion::default().with_name(ada.clone());
-            let request = AlterUserScramCredentialsRequest::default().with_upsertions(vec![user]);
-            let answer = client.call(version, &request).await?.results.remove(0);
-            ensure!(answer.user == ada, "{answer:?}");
-            (answer.error_code, answer.error_message, (33, "SCRAM"))
         }
         ApiKey::UpdateFeatures => {
             let kept = client.call(version, &group_version(1)).await?;

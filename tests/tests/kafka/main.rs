@@ -11,6 +11,7 @@ mod offsets;
 mod order;
 mod polled;
 mod produce;
+mod security;
 mod starting;
 mod tools;
 

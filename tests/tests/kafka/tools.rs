@@ -132,6 +132,11 @@ pub(crate) async fn exercise(client: &mut KafkaClient, key: ApiKey, version: i16
             let answer = client.call(version, &producers_of(&[9])).await?;
             (answer.topics[0].partitions[0].error_code, UNKNOWN_TOPIC)
         }
+        ApiKey::AlterClientQuotas
+        | ApiKey::DescribeUserScramCredentials
+        | ApiKey::AlterUserScramCredentials => {
+            return crate::security::exercise(client, key, version).await;
+        }
         _ => return absent::exercise(client, key, version).await,
     };
     ensure!(code.0 == code.1, "{key:?} {version}: {code:?}");

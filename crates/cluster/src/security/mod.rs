@@ -13,6 +13,8 @@ mod entry;
 mod image;
 mod rule;
 mod rules;
+#[cfg(test)]
+mod tests;
 
 pub use credentials::{Digest, Mechanism, Token, User, Verifier};
 pub use edit::Edit;

@@ -9,7 +9,7 @@ pub(crate) mod outcome;
 pub(crate) mod raft;
 pub(crate) mod record;
 pub(crate) mod rpc;
-mod security;
+pub(crate) mod security;
 
 #[cfg(test)]
 mod tests;

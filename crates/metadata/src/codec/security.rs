@@ -1,5 +1,8 @@
 //! Encoding of users, tokens, rules, quotas and revoked certificates.
 
+#[cfg(test)]
+pub(crate) mod tests;
+
 use std::sync::Arc;
 
 use bytes::Bytes;

@@ -190,6 +190,7 @@ fn outcomes_round_trip() {
             count: 1000,
         }),
         Ok(CommandOutput::PreferredLeadersElected { moved: 4 }),
+        Ok(CommandOutput::SecurityAltered),
     ];
     for result in results {
         let outcome = Outcome {

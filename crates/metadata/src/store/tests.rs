@@ -97,6 +97,50 @@ async fn vote_log_and_state_survive_reopening() {
     );
 }
 
+/// SEC6.
+#[tokio::test]
+async fn security_survives_reopening_and_snapshot() {
+    use tidelog_cluster::security::Edit;
+
+    use crate::codec::security::tests::{alter, edits};
+
+    let entry = |index, edits| Entry {
+        log_id: log_id(index),
+        payload: EntryPayload::Normal(EncodedCommand(command::to_bytes(&alter(edits)))),
+    };
+    let image = |stores: &Stores| stores.state.published().images.borrow().clone();
+    let (folder, other) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let deletion = vec![Edit::DeleteUser("ada".parse().unwrap())];
+    for (entries, rules) in [
+        (vec![name_cluster(0), entry(1, edits())], 2),
+        (vec![entry(2, deletion)], 1),
+    ] {
+        let mut stores = open(folder.path()).await.unwrap();
+        stores.log.save_vote(&Vote::new(3, 7)).await.unwrap();
+        stores.log.blocking_append(entries.clone()).await.unwrap();
+        stores.state.apply(entries).await.unwrap();
+        let applied = image(&stores);
+        assert_eq!(applied.security.rules(None).count(), rules);
+        drop(stores);
+        let mut stores = open(folder.path()).await.unwrap();
+        assert_eq!(image(&stores), applied);
+        let built = stores
+            .state
+            .get_snapshot_builder()
+            .await
+            .build_snapshot()
+            .await
+            .unwrap();
+        let mut follower = open(other.path()).await.unwrap();
+        follower
+            .state
+            .install_snapshot(&built.meta, built.snapshot)
+            .await
+            .unwrap();
+        assert_eq!(image(&follower), applied);
+    }
+}
+
 #[tokio::test]
 async fn snapshot_ahead_of_state_is_loaded_on_open() {
     let ahead = tempfile::tempdir().unwrap();

@@ -4,6 +4,7 @@ mod add_partitions;
 mod configs;
 mod deletion;
 mod random;
+mod security;
 
 use tidelog_types::{
     BrokerEpoch, BrokerId, ClusterId, DirectoryId, ErrorCode, LeaderEpoch, PartitionIndex,

@@ -1,0 +1,203 @@
+//! Changes to users, tokens, rules, quotas and revoked certificates.
+
+use std::sync::Arc;
+
+use tidelog_types::{ErrorCode, UserName};
+
+use crate::command::{AlterSecurity, Command};
+use crate::security::{
+    Digest, Edit, MAX_EDITS, MAX_RULES, Mechanism, Operation, Rate, Resource, Rule, Token, User, Verifier,
+};
+use crate::{Change, ClusterImage, FeatureLevel, MetadataIndex, decide, testing};
+
+/// Applies the edits, and returns the number of changes.
+fn alter(image: &mut ClusterImage, now_ms: i64, edits: &[Edit]) -> Result<usize, ErrorCode> {
+    let (index, edits) = (MetadataIndex(image.index.0 + 1), edits.to_vec());
+    let (changes, outcome) = decide(
+        image,
+        index,
+        &Command::AlterSecurity(AlterSecurity { edits, now_ms }),
+    );
+    image.replay(index, &changes);
+    outcome
+        .result
+        .map(|_| changes.len())
+        .map_err(|refusal| refusal.code)
+}
+
+fn name(text: &str) -> UserName {
+    text.parse().unwrap()
+}
+
+fn verifier(mechanism: Mechanism, salt: u8) -> Verifier {
+    Verifier {
+        salt: vec![salt; 16],
+        iterations: 4096,
+        stored_key: vec![1; mechanism.key_bytes()],
+        server_key: vec![2; mechanism.key_bytes()],
+    }
+}
+
+fn user(salt: u8) -> User {
+    User::default().with(
+        Mechanism::ScramSha256,
+        Some(verifier(Mechanism::ScramSha256, salt)),
+    )
+}
+
+fn rule(user: &str, topic: &str) -> Edit {
+    Edit::AddRule(Rule::allow(&name(user), Operation::Read, Resource::Topic(topic)))
+}
+
+/// Returns edits that give a user one entry of every kind. Two of them end at `number`.
+fn everything(text: &str, number: u8) -> Vec<Edit> {
+    let token = Token {
+        user: name(text),
+        expires_ms: number.into(),
+        note: String::new(),
+    };
+    vec![
+        Edit::CreateUser(name(text), user(number)),
+        Edit::AddToken(Digest([number; 32]), token),
+        rule(text, "orders"),
+        Edit::SetRate(Some(name(text)), Rate::Produce, Some(7)),
+        Edit::RevokeCertificate(Digest([number; 32]), number.into()),
+    ]
+}
+
+fn populated() -> ClusterImage {
+    let mut image = testing::image(1, &[]);
+    assert_eq!(alter(&mut image, 0, &everything("ada", 10)), Ok(5));
+    assert_eq!(alter(&mut image, 0, &everything("adam", 20)), Ok(5));
+    image
+}
+
+#[test]
+fn retried_command_changes_nothing() {
+    let mut image = populated();
+    let before = Arc::clone(&image.security);
+    assert_eq!(alter(&mut image, 0, &everything("ada", 10)), Ok(0));
+    assert!(Arc::ptr_eq(&before, &image.security));
+}
+
+#[test]
+fn refused_edit_undoes_the_whole_command() {
+    let mut image = populated();
+    let before = Arc::clone(&image.security);
+    let mut weak = verifier(Mechanism::ScramSha512, 1);
+    weak.iterations = 4095;
+    for (edit, code) in [
+        (
+            Edit::CreateUser(name("ada"), user(11)),
+            ErrorCode::DuplicateResource,
+        ),
+        (
+            Edit::SetPassword(name("bob"), user(11)),
+            ErrorCode::ResourceNotFound,
+        ),
+        (everything("bob", 30).remove(1), ErrorCode::ResourceNotFound),
+        (
+            Edit::SetVerifier(name("ada"), Mechanism::ScramSha512, weak),
+            ErrorCode::UnacceptableCredential,
+        ),
+        (rule("ada", ""), ErrorCode::InvalidRequest),
+        (
+            Edit::SetRate(None, Rate::Fetch, Some(0)),
+            ErrorCode::InvalidRequest,
+        ),
+    ] {
+        assert_eq!(alter(&mut image, 0, &[rule("ada", "other"), edit]), Err(code));
+        assert_eq!(image.security, before);
+    }
+}
+
+#[test]
+fn edit_of_one_verifier_or_rate_keeps_the_other() {
+    let (mut image, ada, long) = (populated(), name("ada"), Mechanism::ScramSha512);
+    let edits = [
+        Edit::SetVerifier(ada.clone(), long, verifier(long, 3)),
+        Edit::SetRate(None, Rate::Produce, Some(1)),
+        Edit::SetRate(None, Rate::Fetch, Some(2)),
+    ];
+    alter(&mut image, 0, &edits).unwrap();
+    assert_eq!(image.security.user(&ada).unwrap().verifiers().count(), 2);
+    let quota = image.security.quota(&ada);
+    assert_eq!(
+        (quota.rate(Rate::Produce), quota.rate(Rate::Fetch)),
+        (Some(7), Some(2))
+    );
+    alter(&mut image, 0, &[Edit::RemoveVerifier(ada.clone(), long)]).unwrap();
+    assert_eq!(image.security.user(&ada), Some(&user(10)));
+}
+
+#[test]
+fn deleted_user_takes_only_its_own_entries() {
+    let mut image = populated();
+    assert_eq!(alter(&mut image, 0, &[Edit::DeleteUser(name("ada"))]), Ok(4));
+    let mut expected = testing::image(1, &[]);
+    alter(&mut expected, 0, &everything("adam", 20)).unwrap();
+    alter(&mut expected, 0, &everything("ada", 10)[4..]).unwrap();
+    assert_eq!(image.security, expected.security);
+}
+
+#[test]
+fn expired_entries_go_with_next_change() {
+    let mut image = populated();
+    let (early, late) = (Digest([10; 32]), Digest([20; 32]));
+    assert_eq!(alter(&mut image, 10, &[Edit::RevokeCertificate(late, 1)]), Ok(0));
+    assert_eq!(alter(&mut image, 11, &[]), Ok(2));
+    let security = &image.security;
+    assert!(security.token(&early).is_none() && !security.is_revoked(&early));
+    assert!(security.token(&late).is_some() && security.is_revoked(&late));
+}
+
+#[test]
+fn rules_and_edits_are_limited() {
+    let mut image = testing::image(1, &[]);
+    let rules: Vec<_> = (0..=MAX_RULES)
+        .map(|number| rule("ada", &number.to_string()))
+        .collect();
+    assert_eq!(
+        alter(&mut image, 0, &rules[..=MAX_EDITS]),
+        Err(ErrorCode::InvalidRequest)
+    );
+    for edits in rules[1..].chunks(MAX_EDITS) {
+        alter(&mut image, 0, edits).unwrap();
+    }
+    assert_eq!(alter(&mut image, 0, &rules[..1]), Err(ErrorCode::PolicyViolation));
+    assert_eq!(alter(&mut image, 0, &rules[1..2]), Ok(0));
+    assert_eq!(
+        alter(&mut image, 0, &[Edit::DeleteUser(name("ada"))]),
+        Ok(MAX_RULES)
+    );
+}
+
+#[test]
+fn nothing_is_written_below_level_3() {
+    let mut image = testing::image(1, &[]);
+    image.replay(MetadataIndex(2), &[Change::FeatureLevel(FeatureLevel(2))]);
+    assert_eq!(
+        alter(&mut image, 0, &everything("ada", 10)),
+        Err(ErrorCode::UnsupportedVersion)
+    );
+}
+
+/// SEC6.
+fn snapshot_rebuilds_image() -> bool {
+    let (image, mut rebuilt) = (populated(), ClusterImage::default());
+    rebuilt.replay(image.index, &image.to_changes());
+    rebuilt == image
+}
+
+#[test]
+fn snapshot_keeps_every_kind_of_entry() {
+    assert!(snapshot_rebuilds_image());
+}
+
+#[cfg(feature = "mutants")]
+#[test]
+fn mutant_snapshot_without_rules_is_caught() {
+    use tidelog_types::mutant::{Mutant, switch_here};
+    switch_here(Some(Mutant::SnapshotForgetsRules));
+    assert!(!snapshot_rebuilds_image());
+}

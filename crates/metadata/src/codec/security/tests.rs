@@ -1,0 +1,135 @@
+//! The committed encodings of the security command and its records.
+
+use std::fmt::Write as _;
+
+use tidelog_cluster::security::{MAX_EDITS, Resource};
+use tidelog_cluster::{Change, ClusterImage, Command, FeatureLevel, MetadataIndex, decide};
+
+use super::*;
+use crate::codec::{self, Value, command, record};
+
+/// The command of `edits()`, then the records that it leaves, in hexadecimal, one per line. Never
+/// regenerate this file: a change that breaks it breaks existing clusters.
+const FIXTURE: &str = include_str!("../../../fixtures/security-v1.hex");
+
+fn verifier(mechanism: Mechanism) -> Verifier {
+    Verifier {
+        salt: vec![1; 4],
+        iterations: 4096,
+        stored_key: vec![2; mechanism.key_bytes()],
+        server_key: vec![3; mechanism.key_bytes()],
+    }
+}
+
+/// Returns edits of every kind, which leave entries of every kind.
+pub(crate) fn edits() -> Vec<Edit> {
+    let [ada, bob] = ["ada", "bob"].map(|text| name(text).unwrap());
+    let [short, long] = Mechanism::ALL;
+    let token = Token {
+        user: ada.clone(),
+        expires_ms: 99,
+        note: "export".to_owned(),
+    };
+    let allow = Rule::allow(&ada, Operation::Write, Resource::Topic("orders"));
+    let deny = Rule {
+        user: None,
+        pattern_type: PatternType::Prefixed,
+        permission: Permission::Deny,
+        host: "2001:db8::1".parse().ok(),
+        ..Rule::allow(&ada, Operation::All, Resource::Group("eu-"))
+    };
+    vec![
+        Edit::CreateUser(ada.clone(), User::default()),
+        Edit::SetPassword(ada.clone(), User::default().with(short, Some(verifier(short)))),
+        Edit::SetVerifier(ada.clone(), long, verifier(long)),
+        Edit::RemoveVerifier(bob.clone(), long),
+        Edit::DeleteUser(bob.clone()),
+        Edit::AddToken(Digest([4; 32]), token),
+        Edit::RevokeToken(Digest([5; 32])),
+        Edit::AddRule(allow),
+        Edit::AddRule(deny),
+        Edit::RemoveRule(Rule::allow(&bob, Operation::Alter, Resource::Cluster)),
+        Edit::SetRate(Some(ada), Rate::Produce, Some(1000)),
+        Edit::SetRate(None, Rate::Fetch, Some(2000)),
+        Edit::SetRate(Some(bob), Rate::Fetch, None),
+        Edit::RevokeCertificate(Digest([6; 32]), 98),
+    ]
+}
+
+pub(crate) fn alter(edits: Vec<Edit>) -> Command {
+    Command::AlterSecurity(AlterSecurity { edits, now_ms: 9 })
+}
+
+fn hex(bytes: &[u8]) -> String {
+    bytes.iter().fold(String::new(), |mut text, byte| {
+        write!(text, "{byte:02x}").unwrap();
+        text
+    })
+}
+
+#[test]
+fn command_and_records_keep_their_encoding() {
+    let (alter, mut image) = (alter(edits()), ClusterImage::default());
+    let bytes = command::to_bytes(&alter);
+    assert_eq!(command::from_bytes(&bytes).unwrap(), alter);
+    image.feature_level = FeatureLevel::NEWEST;
+    image.replay(MetadataIndex(1), &decide(&image, MetadataIndex(1), &alter).0);
+    let mut lines = vec![hex(&bytes)];
+    for change in image.to_changes() {
+        if matches!(change, Change::SecuritySet(_)) {
+            let message = record::to_message(&change);
+            lines.push(hex(&codec::encode(Value::Record(message.clone()))));
+            assert_eq!(
+                record::from_message(message).unwrap(),
+                record::StoredRecord::Change(change)
+            );
+        }
+    }
+    assert_eq!(lines, FIXTURE.lines().collect::<Vec<_>>());
+}
+
+#[test]
+fn rule_with_unknown_value_is_refused() {
+    let valid = rule_to(&Rule::allow(
+        &name("ada").unwrap(),
+        Operation::Read,
+        Resource::Cluster,
+    ));
+    let damages: [fn(&mut pb::RuleRecord); 4] = [
+        |rule| rule.permission = 1,
+        |rule| rule.operation = 16,
+        |rule| rule.host = "alpha".to_owned(),
+        |rule| rule.user = "*".to_owned(),
+    ];
+    for damage in damages {
+        let mut rule = valid.clone();
+        damage(&mut rule);
+        rule_from(rule).unwrap_err();
+    }
+}
+
+#[test]
+fn full_command_of_largest_edits_fits_the_log() {
+    let (user, long) = (
+        name(&"u".repeat(UserName::MAX_LEN)).unwrap(),
+        Mechanism::ScramSha512,
+    );
+    let mut salted = verifier(long);
+    salted.salt = vec![1; *Verifier::SALT_BYTES.end()];
+    let rule = Rule {
+        host: Some([0xffff; 8].into()),
+        ..Rule::allow(
+            &user,
+            Operation::Read,
+            Resource::Group(&"g".repeat(Rule::MAX_NAME_BYTES)),
+        )
+    };
+    for edit in [Edit::SetVerifier(user, long, salted), Edit::AddRule(rule)] {
+        let bytes = command::to_bytes(&alter(vec![edit; MAX_EDITS]));
+        assert!(
+            bytes.len() <= crate::propose::MAX_COMMAND_BYTES,
+            "{}",
+            bytes.len()
+        );
+    }
+}
