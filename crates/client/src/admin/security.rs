@@ -102,8 +102,8 @@ impl Admin {
         wire::refused(self.client.inner.connections.to(address)?, self.timeout).await
     }
 
-    /// Changes rates of a user's quota, or with `*` of the default. Each rate is in bytes per second
-    /// at each broker, and `None` removes it. A rate that is not named stays.
+    /// Changes rates of a user's quota, or with `*` of the default. Each rate is in bytes per
+    /// second at each broker, and `None` removes it. A rate that is not named stays.
     pub async fn set_quota(&self, user: &str, rates: &[(QuotaRate, Option<u64>)]) -> Result<SecurityReceipt> {
         if rates.iter().any(|(_, bytes)| *bytes == Some(0)) {
             return Err(Error::invalid(
@@ -135,7 +135,7 @@ impl Admin {
 
     async fn alter_security(&self, changes: &[Change]) -> Result<AlterResponse> {
         let mut tries = Retry::within(self.timeout);
-        // After an attempt with an unknown outcome, an entry may be missing because of that attempt.
+        // After an attempt with an unknown outcome, that attempt may have removed an entry.
         let mut is_unclear = false;
         loop {
             let channel = self.client.inner.any_channel()?;

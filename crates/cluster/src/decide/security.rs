@@ -152,12 +152,12 @@ impl Draft {
 
 /// Returns the refusal to create a user whose name is taken.
 pub fn user_exists(name: &UserName) -> Refusal {
-    let text = format!("user {name} exists already; `tidelog user password {name}` sets a new password");
+    let text = format!("user {name} exists already: choose another name, or set a new password for it");
     Refusal::new(ErrorCode::DuplicateResource, text)
 }
 
 /// Returns the refusal for a user that does not exist.
 pub fn no_such_user(name: &UserName) -> Refusal {
-    let text = format!("user {name} does not exist; `tidelog user list` shows the users");
+    let text = format!("user {name} does not exist: check the name, or create the user");
     Refusal::new(ErrorCode::ResourceNotFound, text)
 }

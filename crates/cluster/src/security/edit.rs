@@ -6,7 +6,7 @@ use tidelog_types::{ErrorCode, Refusal, UserName};
 
 use super::credentials::{Digest, Mechanism, Token, User, Verifier};
 use super::entry::Rate;
-use super::rule::{ResourceType, Rule};
+use super::rule::{PatternType, ResourceType, Rule};
 
 /// One requested change. Applying an edit twice has the effect of applying it once, so a proposal
 /// can be retried. Removing something that does not exist is therefore no error.
@@ -80,9 +80,10 @@ fn validate_rule(rule: &Rule) -> Result<(), String> {
             Rule::MAX_NAME_BYTES
         ));
     }
-    if rule.resource_type == ResourceType::Cluster && &*rule.name != Rule::CLUSTER_NAME {
+    let is_cluster_name = &*rule.name == Rule::CLUSTER_NAME && rule.pattern_type == PatternType::Literal;
+    if rule.resource_type == ResourceType::Cluster && !is_cluster_name {
         return Err(format!(
-            "the only valid name for the cluster resource is {}",
+            "the only valid name for the cluster resource is the literal {}",
             Rule::CLUSTER_NAME
         ));
     }

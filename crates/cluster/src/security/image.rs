@@ -85,7 +85,8 @@ impl SecurityImage {
     }
 
     /// True if the operation is allowed on every topic name that starts with `prefix`: one rule
-    /// allows it for all of them, and no rule denies it for any.
+    /// allows it for all of them, and no rule denies it for any. It may visit each of the user's
+    /// rules.
     pub fn allows_topic_prefix(
         &self,
         user: &UserName,

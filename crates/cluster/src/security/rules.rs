@@ -3,10 +3,11 @@
 //! The index leads from the user to the resource type, the name and the address. There it holds the
 //! allowed and the denied operations as two bit sets.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::hash::{BuildHasherDefault, Hash, Hasher};
 use std::net::IpAddr;
 use std::ops::BitOr;
-use std::ops::Bound::{Excluded, Included, Unbounded};
+use std::ops::Bound::{Excluded, Unbounded};
 use std::sync::Arc;
 
 use tidelog_types::UserName;
@@ -18,24 +19,53 @@ use super::rule::{Operation, PatternType, Permission, Resource, ResourceType, Ru
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(super) struct Rules {
     all: BTreeSet<Arc<Rule>>,
-    by_user: BTreeMap<UserName, Arc<ByType>>,
+    by_user: Table<UserName, Arc<ByType>>,
     for_every_user: Arc<ByType>,
 }
 
-type ByType = BTreeMap<ResourceType, ByName>;
+/// Indexed by the position in [`ResourceType::VARIANTS`].
+type ByType = [ByName; ResourceType::VARIANTS.len()];
+
+/// No result depends on the order of a table.
+type Table<K, V> = HashMap<K, V, BuildHasherDefault<WordHasher>>;
+
+/// A fast hasher without randomness. That is safe, because only administrators choose the keys.
+#[derive(Default)]
+struct WordHasher(u64);
+
+impl Hasher for WordHasher {
+    fn write(&mut self, bytes: &[u8]) {
+        let (words, rest) = bytes.as_chunks();
+        let rest = rest.iter().fold(0, |word, byte| word << 8 | u64::from(*byte));
+        for word in words.iter().copied().map(u64::from_le_bytes).chain([rest]) {
+            let product = u128::from(self.0 ^ word) * 0x9e37_79b9_7f4a_7c15;
+            self.0 = product as u64 ^ (product >> 64) as u64;
+        }
+    }
+
+    fn finish(&self) -> u64 {
+        self.0
+    }
+}
+
+const fn position(kind: ResourceType) -> usize {
+    kind as usize - ResourceType::Topic as usize
+}
 
 /// One user's rules for one resource type. Names are bytes, so that a prefix may end anywhere.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 struct ByName {
     any: ByHost,
-    literal: BTreeMap<Arc<[u8]>, ByHost>,
-    prefixed: BTreeMap<Arc<[u8]>, ByHost>,
+    literal: Table<Arc<[u8]>, ByHost>,
+    prefixed: Table<Arc<[u8]>, ByHost>,
+    /// The number of keys in `prefixed` of each length.
+    prefix_lengths: BTreeMap<usize, usize>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 struct ByHost {
     any: Operations,
-    exact: BTreeMap<IpAddr, Operations>,
+    exact: Table<IpAddr, Operations>,
 }
 
 /// The operations that some rules name, one bit for each code.
@@ -109,14 +139,20 @@ impl ByHost {
 
 impl ByName {
     fn set(&mut self, rule: &Rule, present: bool) {
-        let names = match rule.pattern_type {
-            PatternType::Literal if &*rule.name == Rule::ANY_NAME => return self.any.set(rule, present),
-            PatternType::Literal => &mut self.literal,
-            PatternType::Prefixed => &mut self.prefixed,
-        };
-        update(names, Arc::clone(&rule.name).into(), |hosts| {
+        let (name, change) = (Arc::clone(&rule.name).into(), |hosts: &mut ByHost| {
             hosts.set(rule, present)
         });
+        match rule.pattern_type {
+            PatternType::Literal if &*rule.name == Rule::ANY_NAME => change(&mut self.any),
+            PatternType::Literal => update(&mut self.literal, name, change),
+            PatternType::Prefixed => {
+                let before = self.prefixed.len();
+                update(&mut self.prefixed, name, change);
+                let count = self.prefix_lengths.entry(rule.name.len()).or_default();
+                *count = *count + self.prefixed.len() - before;
+                self.prefix_lengths.retain(|_, count| *count > 0);
+            }
+        }
     }
 
     /// Combines the rules that match exactly this name.
@@ -127,45 +163,29 @@ impl ByName {
 
     /// Combines the rules that match every name with this prefix.
     fn for_prefix(&self, prefix: &[u8], address: Option<IpAddr>) -> Operations {
-        let mut found = self.any.at(address);
+        let found = self.any.at(address);
         if mutant::is_on(Mutant::PrefixAnywhere) {
             let occurs = |key: &[u8]| prefix.windows(key.len()).any(|window| window == key);
             let matching = self.prefixed.iter().filter(|(key, _)| occurs(key));
-            return matching.fold(found, |found, (_, hosts)| found | hosts.at(address));
+            return found | combine(matching.map(|(_, hosts)| hosts.at(address)));
         }
-        // Every key that is a prefix of `rest` is also a prefix of the greatest key up to `rest`.
-        // So each step may shorten `rest` to the part that it shares with that key.
-        let mut rest = prefix;
-        while !rest.is_empty() {
-            let mut up_to_rest = self.prefixed.range::<[u8], _>((Unbounded, Included(rest)));
-            let Some((key, hosts)) = up_to_rest.next_back() else {
-                break;
-            };
-            let shared = key.iter().zip(rest).take_while(|(a, b)| a == b).count();
-            if shared == key.len() {
-                found = found | hosts.at(address);
-                rest = &rest[..shared.saturating_sub(1)];
-            } else {
-                rest = &rest[..shared];
-            }
-        }
-        found
+        let starts = self
+            .prefix_lengths
+            .keys()
+            .map_while(|length| prefix.get(..*length));
+        let matching = starts.filter_map(|start| self.prefixed.get(start));
+        found | combine(matching.map(|hosts| hosts.at(address)))
     }
 
-    /// Iterates over the literal and prefixed rules whose own name starts with `prefix`.
-    fn below<'a>(&'a self, prefix: &'a [u8]) -> impl Iterator<Item = &'a ByHost> {
-        [&self.literal, &self.prefixed]
-            .into_iter()
-            .flat_map(move |names| {
-                let from_prefix = names.range::<[u8], _>((Included(prefix), Unbounded));
-                let below = from_prefix.take_while(move |(name, _)| name.starts_with(prefix));
-                below.map(|(_, hosts)| hosts)
-            })
+    /// True if a literal or prefixed rule whose own name starts with `prefix` denies the operation.
+    fn denies_below(&self, prefix: &[u8], address: Option<IpAddr>, operation: Operation) -> bool {
+        let mut rules = self.literal.iter().chain(&self.prefixed);
+        rules.any(|(name, hosts)| hosts.at(address).has_deny(operation) && name.starts_with(prefix))
     }
 }
 
 /// Changes the value at `key`. Empty values are not kept, so equal rules give equal indexes.
-fn update<K: Ord, V: Default + PartialEq>(map: &mut BTreeMap<K, V>, key: K, change: impl FnOnce(&mut V)) {
+fn update<K: Hash + Eq, V: Default + PartialEq>(map: &mut Table<K, V>, key: K, change: impl FnOnce(&mut V)) {
     let mut value = map.remove(&key).unwrap_or_default();
     change(&mut value);
     if value != V::default() {
@@ -196,9 +216,7 @@ impl Rules {
             self.all.remove(rule);
         }
         let change = |types: &mut Arc<ByType>| {
-            update(Arc::make_mut(types), rule.resource_type, |names| {
-                names.set(rule, present)
-            });
+            Arc::make_mut(types)[position(rule.resource_type)].set(rule, present);
         };
         match &rule.user {
             Some(user) => update(&mut self.by_user, user.clone(), change),
@@ -208,8 +226,9 @@ impl Rules {
 
     /// Returns the user's own rules for a resource type, and the rules for every user.
     fn of(&self, user: &UserName, kind: ResourceType) -> impl Iterator<Item = &ByName> + Clone {
-        let own = self.by_user.get(user).and_then(|types| types.get(&kind));
-        own.into_iter().chain(self.for_every_user.get(&kind))
+        let own = self.by_user.get(user).into_iter();
+        own.chain([&self.for_every_user])
+            .map(move |types| &types[position(kind)])
     }
 
     pub(super) fn allow(
@@ -251,9 +270,11 @@ impl Rules {
         prefix: &str,
     ) -> bool {
         let (rules, prefix) = (self.of(user, ResourceType::Topic), prefix.as_bytes());
-        let mut below = rules.clone().flat_map(|names| names.below(prefix));
-        combine(rules.map(|names| names.for_prefix(prefix, address))).allow(operation)
-            && !below.any(|hosts| hosts.at(address).has_deny(operation))
+        let covering = combine(rules.clone().map(|names| names.for_prefix(prefix, address)));
+        covering.allow(operation)
+            && !rules
+                .into_iter()
+                .any(|names| names.denies_below(prefix, address, operation))
     }
 }
 
