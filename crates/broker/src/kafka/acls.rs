@@ -61,10 +61,10 @@ pub(super) async fn describe(call: Call, request: DescribeAclsRequest) -> Descri
 }
 
 fn by_resource(mut rules: Vec<&Rule>) -> Vec<DescribeAclsResource> {
-    fn resource<'a>(rule: &&'a Rule) -> (ResourceType, &'a str, PatternType) {
+    fn resource(rule: &Rule) -> (ResourceType, &str, PatternType) {
         (rule.resource_type, &rule.name, rule.pattern_type)
     }
-    rules.sort_by_key(resource);
+    rules.sort_by_key(|&rule| resource(rule));
     let describe = |rule: &&Rule| {
         AclDescription::default()
             .with_principal(principal(rule))

@@ -140,7 +140,7 @@ impl ByHost {
 impl ByName {
     fn set(&mut self, rule: &Rule, present: bool) {
         let (name, change) = (Arc::clone(&rule.name).into(), |hosts: &mut ByHost| {
-            hosts.set(rule, present)
+            hosts.set(rule, present);
         });
         match rule.pattern_type {
             PatternType::Literal if &*rule.name == Rule::ANY_NAME => change(&mut self.any),

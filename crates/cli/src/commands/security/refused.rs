@@ -51,7 +51,7 @@ pub(super) async fn run(flags: &CommonFlags) -> Result<()> {
         match response {
             Ok(found) => rights.extend(found.into_iter().map(|right| (broker, right))),
             Err(error) => {
-                failure = Some(error.context(format!("the refusals of broker {broker} are missing")))
+                failure = Some(error.context(format!("the refusals of broker {broker} are missing")));
             }
         }
     }
