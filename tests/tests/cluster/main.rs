@@ -23,6 +23,7 @@ mod packages;
 mod produce_consume;
 mod python;
 mod retention;
+mod rights;
 mod secure_clients;
 mod securing;
 mod shipped;
