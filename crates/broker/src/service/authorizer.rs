@@ -16,6 +16,7 @@ use parking_lot::Mutex;
 use tidelog_cluster::image::ClusterImage;
 use tidelog_types::UserName;
 use tidelog_types::mutant::{self, Mutant};
+use tidelog_types::printable::Printable;
 use tokio::sync::watch;
 
 use crate::config::{SecurityMode, SecuritySettings};
@@ -92,14 +93,15 @@ impl Authorizer {
         let Some((sentence, count)) = line else {
             return;
         };
+        let client_id = Printable(&client_id);
         let address = address.map(tracing::field::display);
         if self.settings.mode == SecurityMode::Secure {
-            tracing::warn!(count, address, ?client_id, "refused: {sentence}");
+            tracing::warn!(count, address, %client_id, "refused: {sentence}");
         } else {
             tracing::info!(
                 count,
                 address,
-                ?client_id,
+                %client_id,
                 "a secure broker would refuse: {sentence}"
             );
         }
