@@ -128,7 +128,7 @@ async fn session_ends_with_next_heartbeat_after_right_is_removed() {
 }
 
 #[tokio::test]
-async fn a15_session_refuses_wide_pattern_at_once_and_as_change() {
+async fn session_refuses_wide_pattern_at_once_and_as_change() {
     let rig = Rig::start().await;
     let everything = v1::Subscribe {
         topic_regex: Some(".*".to_owned()),
@@ -151,7 +151,7 @@ async fn a15_session_refuses_wide_pattern_at_once_and_as_change() {
 }
 
 #[tokio::test]
-async fn a15_kafka_member_is_checked_with_every_heartbeat() {
+async fn kafka_member_is_checked_with_every_heartbeat() {
     let rig = Rig::start().await;
     let [group, topic] = member_rules();
     let mut kafka = rig.kafka().await;

@@ -11,7 +11,7 @@ use super::kafka_calls::{alter_configs, consumer_join, metadata, replace_configs
 use super::rig::{GROUP, Rig, TOPIC, allow, commit, named};
 
 #[tokio::test]
-async fn a14_bad_config_value_is_examined_only_with_the_right() {
+async fn bad_config_value_is_examined_only_with_the_right() {
     let rig = Rig::start().await;
     let mut kafka = rig.kafka().await;
     for (operation, expected) in [(DescribeConfigs, 29), (AlterConfigs, 40)] {

@@ -151,7 +151,7 @@ fn target(rig: &Arc<Rig>) -> Target {
 }
 
 /// Makes each call once for each of its rights, with every right but that one. Returns the faults:
-/// a call that is not refused, that has an effect, or that shows whether its resource exists (A13).
+/// a call that is not refused, that has an effect, or that shows whether its resource exists.
 pub(super) async fn faults_without_rights(rig: &Arc<Rig>, rows: &[Row]) -> Vec<String> {
     let (before, existing, mut faults) = (state(rig).await, target(rig), Vec::new());
     for (row, need) in rows
