@@ -9,7 +9,7 @@ use rustls::{AlertDescription, CertificateError};
 pub enum TlsFailure {
     /// The other side closed the connection during the handshake.
     #[error(
-        "the connection was closed during the TLS handshake; if the broker runs without --certs, connect without certificates"
+        "the connection was closed during the TLS handshake; if the broker runs without --certs, connect without TIDELOG_CERTS, --certs or the builder's `certs`"
     )]
     Hangup,
     /// One side refused the other. The text gives the reason and the remedy.
@@ -60,7 +60,7 @@ fn explain(error: &rustls::Error) -> String {
         AlertReceived(
             Alert::UnknownCA | Alert::DecryptError | Alert::BadCertificate | Alert::CertificateUnknown,
         ) => {
-            "the other side does not trust this side's certificate; use one from this cluster's CA, and its ca.crt"
+            "the other side does not trust this side's certificate; both sides need this cluster's ca.crt, and certificates from its CA"
         }
         AlertReceived(Alert::CertificateRequired) => {
             "this listener needs a broker's certificate; clients use a client listener"

@@ -126,6 +126,12 @@ impl Authority {
             .map_err(|error| CertsError::new(&folder, error))?;
         make_folder(&folder)?;
         if let Ok(previous) = std::fs::read_to_string(folder.join(CERTIFICATE_FILE)) {
+            // An even older certificate may still be valid, and revoking it needs its file.
+            if let Ok(older) = std::fs::read_to_string(folder.join(PREVIOUS_FILE)) {
+                let mut files = (1..=u32::MAX).map(|number| folder.join(format!("replaced-{number}.crt")));
+                let free = files.find(|file| !file.exists());
+                write(&free.expect("a folder has fewer files"), &older, 0o644)?;
+            }
             write(&folder.join(PREVIOUS_FILE), &previous, 0o644)?;
         }
         write(&folder.join(CA_FILE), &self.trusted, 0o644)?;

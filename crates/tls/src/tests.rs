@@ -270,3 +270,20 @@ fn user_cannot_take_a_reserved_folder() {
         assert!(Authority::folder_of(Path::new("certs"), &user).is_err(), "{name}");
     }
 }
+
+#[test]
+fn every_replaced_certificate_is_kept() {
+    let ca = Ca::new();
+    let made =
+        [(); 4].map(|()| Certificate::read(&ca.issue(&ada(), Validity::days(1)).join(CERTIFICATE_FILE)));
+    let files = [
+        "replaced-1.crt",
+        "replaced-2.crt",
+        PREVIOUS_FILE,
+        CERTIFICATE_FILE,
+    ];
+    assert_eq!(
+        files.map(|name| Certificate::read(&ca.0.path().join("ada").join(name))),
+        made
+    );
+}

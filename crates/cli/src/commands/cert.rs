@@ -11,6 +11,7 @@ use tidelog_tls::{
 };
 use tidelog_types::{BrokerId, UserName};
 
+use super::confirm::{self, ConfirmFlag};
 use super::{Effect, run_interruptible};
 use crate::args::ConnectFlags;
 use crate::exit::Failure;
@@ -39,6 +40,8 @@ pub(crate) struct Flags {
     /// Make the running cluster refuse the certificate in this file from now on
     #[arg(long, value_name = "FILE", conflicts_with_all = ["broker", "user", "folder"])]
     revoke: Option<PathBuf>,
+    #[command(flatten)]
+    confirm: ConfirmFlag,
     #[command(flatten)]
     output: OutputFlag,
     #[command(flatten)]
@@ -77,7 +80,7 @@ fn broker(text: &str) -> Result<(BrokerId, Vec<String>), String> {
 /// Runs the command.
 pub(crate) fn run(flags: &Flags) -> Result<()> {
     if let Some(file) = &flags.revoke {
-        return run_interruptible(Effect::Changes, revoke(file, &flags.connect));
+        return run_interruptible(Effect::Changes, revoke(file, flags));
     }
     let folder = flags.folder.as_deref().context("no folder is named")?;
     let brokers = flags
@@ -155,7 +158,7 @@ fn list(folder: &Path) -> Result<Vec<ShownCertificate>> {
     Ok(all.collect::<Result<_, _>>().map_err(usage)?)
 }
 
-async fn revoke(file: &Path, connect: &ConnectFlags) -> Result<()> {
+async fn revoke(file: &Path, flags: &Flags) -> Result<()> {
     let certificate = Certificate::read(file).map_err(usage)?;
     let Some(holder) = &certificate.holder else {
         let text = format!(
@@ -168,7 +171,10 @@ async fn revoke(file: &Path, connect: &ConnectFlags) -> Result<()> {
         report!("this certificate of {holder} has expired, and is refused already");
         return Ok(());
     }
-    let admin = connect.admin().await?;
+    let admin = flags.connect.admin().await?;
+    let question =
+        format!("Revoke this certificate of {holder} for good? If it is in use, its holder is shut out.");
+    confirm::ask(flags.confirm, &question)?;
     admin
         .revoke_certificate(certificate.digest, certificate.expires_ms)
         .await?;
