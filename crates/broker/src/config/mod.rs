@@ -133,8 +133,8 @@ pub enum SecurityMode {
     /// No TLS and no logins. Every caller has full access.
     #[default]
     Open,
-    /// TLS and logins are optional. Every caller has full access, and calls that a secure broker
-    /// would refuse are listed.
+    /// TLS and logins are optional. Only changes to users and rules need a right. Other calls that
+    /// a secure broker would refuse are listed.
     Migrating,
     /// TLS and a login are required, and a caller may do only what a rule allows.
     Secure,

@@ -22,16 +22,23 @@ use crate::service::login::Logins;
 
 /// The standard health service answers everybody.
 const HEALTH: &str = "/grpc.health.v1.Health/";
+/// Maximum number of health calls in flight on a connection that has not logged in. A stranger's
+/// other calls are refused at once, or wait in the bounded queue of password checks.
+const MAX_CALLS_BEFORE_LOGIN: usize = 16;
 
 /// Runs a call as the user who has logged in, or refuses it.
 pub(crate) async fn require(State(logins): State<Arc<Logins>>, request: Request, next: Next) -> Response {
-    if request.uri().path().starts_with(HEALTH) {
-        return next.run(request).await;
-    }
     let (mut head, body) = request.into_parts();
     let Some(connection) = head.extensions.get::<Arc<HttpConnection>>() else {
         return Status::internal("a call arrived without its connection").into_http();
     };
+    if head.uri.path().starts_with(HEALTH) {
+        if connection.usage.in_flight_before_login() > Some(MAX_CALLS_BEFORE_LOGIN) {
+            return Status::unavailable("too many health calls at once on a connection without a login")
+                .into_http();
+        }
+        return next.run(Request::from_parts(head, body)).await;
+    }
     let session = match header_login::session(&logins, connection, &head.headers).await {
         Ok(Some(session)) => session,
         Ok(None) => return next.run(Request::from_parts(head, body)).await,

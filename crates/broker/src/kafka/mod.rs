@@ -7,7 +7,7 @@
 //! - [`connection`]: reads a connection's requests and writes the responses in the same order
 //! - [`frames`]: reads requests within size and time limits
 //! - [`rope`]: writes responses without copying
-//! - [`sasl`]: logins
+//! - [`sasl`]: the login of a connection
 //! - [`dispatch`]: routes each API to its handler
 //! - [`response`]: the outcome of a request
 //! - [`cluster`]: discovery of brokers, topics and coordinators

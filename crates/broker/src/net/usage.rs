@@ -71,6 +71,12 @@ impl Usage {
         InFlightGuard(Arc::clone(self))
     }
 
+    /// Returns the number of requests in flight, if the client must log in and has not done so.
+    pub(crate) fn in_flight_before_login(&self) -> Option<usize> {
+        let awaits_login = self.awaits_login.load(Ordering::Acquire);
+        awaits_login.then(|| self.in_flight().load(Ordering::Acquire))
+    }
+
     /// Records that the client has logged in.
     pub(crate) fn logged_in(&self) {
         if self.awaits_login.swap(false, Ordering::AcqRel) {

@@ -58,6 +58,9 @@ use crate::service::security::SecurityService;
 use crate::service::topics::{TopicService, TopicSettings};
 use crate::ticks;
 
+/// Maximum size of a health request, which needs no login, in bytes.
+const MAX_HEALTH_REQUEST_BYTES: usize = 1024;
+
 /// The services shared by all client listeners.
 #[derive(Clone)]
 struct ForClients {
@@ -245,7 +248,7 @@ impl Services {
             .add_service(AdminServer::new(admin))
             .add_service(GroupsServer::new(groups))
             .add_service(SecurityServer::new(security))
-            .add_service(health);
+            .add_service(health.max_decoding_message_size(MAX_HEALTH_REQUEST_BYTES));
         let mut routes = with_fallback(with_reflection(services), hint, Status::unimplemented)
             .layer(InterceptorLayer::new(check));
         if logins.mode() != SecurityMode::Open {

@@ -63,6 +63,18 @@ impl Caller {
         self.require(Right::Cluster(operation))
     }
 
+    /// Refuses a change to users, tokens, rules or quotas without this right on the cluster. A
+    /// migrating broker refuses it too, because the change would outlast the migration.
+    pub(super) fn authorize_security_change(&self, operation: Operation) -> Result<(), Refusal> {
+        let right = Right::Cluster(operation);
+        self.require(right)?;
+        if self.has(right) {
+            Ok(())
+        } else {
+            Err(right.refusal(self.user()))
+        }
+    }
+
     /// Refuses a caller that is no user, with CLUSTER_AUTHORIZATION_FAILED. This is the check for
     /// calls that need no rule.
     pub fn authorize_any_user(&self) -> Result<(), Refusal> {

@@ -99,10 +99,10 @@ impl SecurityService {
     /// Returns an editor, if the caller may change all of these scopes. No scope means access.
     pub fn editor<'a>(&'a self, caller: &'a Caller, scopes: &[Scope]) -> Result<Editor<'a>, Refusal> {
         if scopes.is_empty() || scopes.contains(&Scope::Access) {
-            caller.authorize_cluster(Operation::Alter)?;
+            caller.authorize_security_change(Operation::Alter)?;
         }
         if scopes.contains(&Scope::Quotas) {
-            caller.authorize_cluster(Operation::AlterConfigs)?;
+            caller.authorize_security_change(Operation::AlterConfigs)?;
         }
         Ok(Editor {
             service: self,

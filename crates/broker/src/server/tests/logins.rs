@@ -5,6 +5,7 @@ use std::time::SystemTime;
 use tidelog_proto::internal::v1::PingRequest;
 use tidelog_proto::internal::v1::raft_client::RaftClient;
 use tidelog_proto::v1::security_change::Change;
+use tidelog_proto::v1::security_client::SecurityClient;
 use tidelog_tls::{CERTIFICATE_FILE, Certificate, Holder, Validity};
 use tidelog_types::BrokerId;
 #[cfg(feature = "mutants")]
@@ -14,6 +15,8 @@ use tokio::net::TcpStream;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Streaming};
+use tonic_health::pb::HealthCheckRequest;
+use tonic_health::pb::health_client::HealthClient;
 
 use super::secure::{SecureBroker, authorized, basic, channel, describe, dial, issue, new_password, until};
 use super::*;
@@ -51,7 +54,7 @@ impl OpenStream {
         }
     }
 
-    async fn is_cut_off(mut self) {
+    async fn expect_cut_off(mut self) {
         let next = tokio::time::timeout(TIMEOUT, self.responses.message())
             .await
             .unwrap();
@@ -157,9 +160,9 @@ async fn streams_end_with_their_credential() {
     let by_certificate = OpenStream::new(&certified, None).await;
 
     broker.alter(Change::RevokeToken(id)).await;
-    join_all(by_token.into_iter().map(OpenStream::is_cut_off)).await;
+    join_all(by_token.into_iter().map(OpenStream::expect_cut_off)).await;
     revoke(&broker, &folder).await;
-    by_certificate.is_cut_off().await;
+    by_certificate.expect_cut_off().await;
     assert!(
         describe(&certified, Some(&password))
             .await
@@ -168,7 +171,7 @@ async fn streams_end_with_their_credential() {
     );
     assert_eq!(describe(&anonymous, Some(&password)).await.0, Code::Ok);
     broker.alter(Change::SetPassword(new_password("ada"))).await;
-    by_password.is_cut_off().await;
+    by_password.expect_cut_off().await;
     assert_eq!(
         describe(&anonymous, Some(&password)).await.0,
         Code::Unauthenticated
@@ -176,7 +179,7 @@ async fn streams_end_with_their_credential() {
 
     let renewed = OpenStream::new(&broker.channel(&broker.certify("ada")), None).await;
     broker.alter(Change::DeleteUser("ada".to_owned())).await;
-    renewed.is_cut_off().await;
+    renewed.expect_cut_off().await;
 }
 
 async fn revoked_token_is_refused_on_its_connection() -> bool {
@@ -213,7 +216,7 @@ async fn streams_end_when_token_or_certificate_expires() {
     };
     let folder = issue(&broker.folder, &Holder::User("ada".parse().unwrap()), short);
     let by_certificate = OpenStream::new(&broker.channel(&folder), None).await;
-    tokio::join!(by_token.is_cut_off(), by_certificate.is_cut_off());
+    tokio::join!(by_token.expect_cut_off(), by_certificate.expect_cut_off());
 }
 
 #[tokio::test]
@@ -360,4 +363,35 @@ async fn renewed_certificate_is_used_without_restart() {
             .contains(&line)
     })
     .await;
+}
+
+#[tokio::test]
+async fn stranger_holds_few_and_small_health_calls() {
+    let broker = SecureBroker::start().await;
+    let mut health = HealthClient::new(broker.channel(&broker.ca()));
+    let large = HealthCheckRequest {
+        service: "x".repeat(2048),
+    };
+    assert_eq!(health.check(large).await.unwrap_err().code(), Code::OutOfRange);
+    let mut watches = Vec::new();
+    for _ in 0..100 {
+        watches.extend(health.watch(HealthCheckRequest::default()).await);
+    }
+    assert_eq!(watches.len(), 16);
+}
+
+#[tokio::test]
+async fn migrating_broker_lets_no_stranger_make_credentials() {
+    let broker = SecureBroker::start_with(|config| config.security.mode = SecurityMode::Migrating).await;
+    let change = Some(Change::CreateUser(new_password("admin")));
+    let request = v1::AlterSecurityRequest {
+        changes: vec![v1::SecurityChange { change }],
+        ..Default::default()
+    };
+    let response = SecurityClient::new(connect(&broker.server).await)
+        .alter(request)
+        .await;
+    let code = response.unwrap().into_inner().error.map(|error| error.code);
+    assert_eq!(code, Some(ErrorCode::ClusterAuthorizationFailed.number()));
+    broker.create_user("admin").await;
 }
