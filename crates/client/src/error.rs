@@ -30,8 +30,8 @@ pub enum ErrorKind {
     InvalidArgument,
     /// Data fails its checksum or does not parse: alert the cluster's operator. Not retriable.
     Corrupt,
-    /// The login or a certificate was refused, or this client is not permitted to make the call. Not
-    /// retriable.
+    /// The login or a certificate was refused, or this client is not permitted to make the call.
+    /// Not retriable.
     Denied,
     /// The broker is older than the client and does not support this call. Not retriable.
     Unsupported,

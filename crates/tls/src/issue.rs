@@ -31,9 +31,9 @@ const LOCAL_HOSTS: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
 /// The period in which a certificate is valid.
 #[derive(Debug, Clone, Copy)]
 pub struct Validity {
-    /// Its start.
+    /// The first moment of validity.
     pub from: SystemTime,
-    /// Its end.
+    /// The last moment of validity.
     pub until: SystemTime,
 }
 

@@ -30,7 +30,7 @@ const TIMEOUT: Duration = Duration::from_mins(3);
 
 /// A secure cluster of three brokers, with one user who has few rights.
 pub struct Site {
-    /// The brokers.
+    /// The secure cluster that the clients log in to.
     pub cluster: Cluster,
     /// The password of [`USER`].
     pub password: String,

@@ -173,7 +173,7 @@ impl Sasl {
         }
     }
 
-    /// Handles SaslHandshake.
+    /// Begins an exchange by the mechanism that the client chose.
     pub(super) fn handshake(&mut self, call: &Call, request: Request) -> Reply {
         let request = match call.read::<SaslHandshakeRequest>(request) {
             Ok(request) => request,
@@ -202,7 +202,7 @@ impl Sasl {
         }
     }
 
-    /// Handles SaslAuthenticate.
+    /// Continues the exchange with the token in a SaslAuthenticate request.
     pub(super) async fn authenticate(&mut self, call: &Call, request: Request) -> Reply {
         let request = match call.read::<SaslAuthenticateRequest>(request) {
             Ok(request) => request,

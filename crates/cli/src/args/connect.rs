@@ -39,8 +39,8 @@ pub(crate) struct ConnectFlags {
     /// Name of this client in the brokers' logs
     #[arg(long, value_name = "NAME", default_value = "tidelog-cli")]
     client_id: String,
-    /// Connect with TLS: a user's folder from `tidelog cert`, or one with only ca.crt and a login in
-    /// TIDELOG_TOKEN, or TIDELOG_USER and TIDELOG_PASSWORD
+    /// Connect with TLS: a user's folder from `tidelog cert`, or one with only ca.crt and a login
+    /// in TIDELOG_TOKEN, or TIDELOG_USER and TIDELOG_PASSWORD
     #[arg(long, value_name = "DIR", env = CERTS)]
     certs: Option<OsString>,
 }

@@ -158,7 +158,7 @@ macro_rules! operations {
 }
 
 operations! {
-    /// Every operation.
+    /// Stands for every other operation.
     All = 2, "all";
     /// Fetch from a topic, or be a member of a group. Includes `Describe`.
     Read = 3, "read";
@@ -209,7 +209,7 @@ impl FromStr for AclOperation {
 /// The names that a rule covers.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum AclNames {
-    /// Every name.
+    /// Matches every name of its resource type.
     All,
     /// Exactly this name. As in Kafka, the name `*` means every name.
     Exact(String),
@@ -223,11 +223,11 @@ pub enum AclNames {
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[non_exhaustive]
 pub enum AclResource {
-    /// Topics.
+    /// The topics whose names match.
     Topic(AclNames),
-    /// Consumer groups.
+    /// The consumer groups whose ids match.
     Group(AclNames),
-    /// The cluster.
+    /// The cluster as a whole.
     Cluster,
     /// Kafka's transactional ids. Tidelog stores such rules, and never needs them.
     TransactionalId(AclNames),

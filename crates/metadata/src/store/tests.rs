@@ -97,7 +97,7 @@ async fn vote_log_and_state_survive_reopening() {
     );
 }
 
-/// SEC6.
+/// Users and rules survive restarts and snapshots (SEC6).
 #[tokio::test]
 async fn security_survives_reopening_and_snapshot() {
     use tidelog_cluster::security::Edit;

@@ -72,8 +72,8 @@ impl Passwords {
         Some(matches)
     }
 
-    /// Returns a verifier for an unknown user, which no password matches. Its salt looks like a real
-    /// one, and stays the same for a name while the broker runs.
+    /// Returns a verifier for an unknown user, which no password matches. Its salt looks like a
+    /// real one, and stays the same for a name while the broker runs.
     pub(super) fn decoy(&self, name: &str, mechanism: Mechanism) -> Verifier {
         let (purpose, key_bytes) = match mechanism {
             Mechanism::ScramSha256 => (b"decoy-256", 32),

@@ -182,7 +182,7 @@ fn nothing_is_written_below_level_3() {
     );
 }
 
-/// SEC6.
+/// Users and rules are equal on every broker at one index (SEC6).
 fn snapshot_rebuilds_image() -> bool {
     let (image, mut rebuilt) = (populated(), ClusterImage::default());
     rebuilt.replay(image.index, &image.to_changes());

@@ -13,11 +13,11 @@ use super::rig::{GROUP, Rig, TOPIC, allow};
 /// A right that a call needs, and the way in which its absence shows.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Need {
-    /// Error 29.
+    /// The error for a missing right on a topic.
     Topic(Operation),
-    /// Error 30.
+    /// The error for a missing right on a group.
     Group(Operation),
-    /// Error 31.
+    /// The error for a missing right on the cluster.
     Cluster(Operation),
     /// WRITE on any topic; error 31.
     AnyWrite,
