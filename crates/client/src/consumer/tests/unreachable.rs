@@ -20,6 +20,10 @@ struct Log(watch::Sender<String>);
 
 impl Log {
     fn capture() -> (Self, DefaultGuard) {
+        // With a single subscriber, tracing asks only the first thread that reaches a log line
+        // whether it is wanted, and keeps the answer. Other tests' threads must want it too.
+        let discard = tracing_subscriber::fmt().with_max_level(tracing::Level::WARN);
+        let _ = discard.with_writer(std::io::sink).try_init();
         let log = Self::default();
         let subscriber = tracing_subscriber::fmt()
             .with_max_level(tracing::Level::WARN)
