@@ -23,12 +23,12 @@ async fn each_mistake_gets_one_line_and_no_secret_is_logged() -> Result<()> {
     let cluster = secure::start(1, &["--log", "trace,h2=debug"]).await?;
     let (certs, admin) = (secure::certs(&cluster), secure::admin(&cluster));
     admin.ok(&["topic", "create", "t"])?;
-    let password = secure::create_user(&cluster, "ada", &[("describe", "topic:t")])?;
+    let password = secure::create_user(&cluster, "ada", &[("describe", "topic:t"), ("write", "topic:u")])?;
     let token = admin.ok(&["token", "create", "ada"])?.trim().to_owned();
     let other = cluster.folder().join("other");
     admin.ok(&["cert", &other.display().to_string(), "--user", "admin"])?;
 
-    let plain = Program::of(&cluster).with_env("TIDELOG_LOG", "debug");
+    let plain = Program::of(&cluster);
     let tls = plain.clone().with_env("TIDELOG_CERTS", &certs);
     let ada = |password: &str| {
         tls.clone()
@@ -38,9 +38,10 @@ async fn each_mistake_gets_one_line_and_no_secret_is_logged() -> Result<()> {
     let wrong = format!("{password}x");
     let mut printed = String::new();
     let mut fails = |program: &Program, code, words: &[&str]| {
-        let output = program.run_with_input(&["produce", "t"], "line\n")?;
-        printed += &String::from_utf8_lossy(&output.stderr);
-        refused(&output, code, words)
+        let produce = |program: &Program| program.run_with_input(&["produce", "t"], "line\n");
+        let verbose = produce(&program.clone().with_env("TIDELOG_LOG", "debug"))?;
+        printed += &String::from_utf8_lossy(&verbose.stderr);
+        refused(&produce(program)?, code, words)
     };
     fails(&plain, NOT_ALLOWED, &["needs a login", "TIDELOG_CERTS"])?;
     fails(&ada(&wrong), NOT_ALLOWED, &["wrong user name or password"])?;
