@@ -77,7 +77,7 @@ pub fn new_token() -> (Secret, Digest) {
     (token, digest)
 }
 
-/// Returns the SHA-256 hash of a token's text, or of a certificate in DER.
+/// Returns the SHA-256 hash of a secret, such as a token's text.
 pub fn digest(bytes: &[u8]) -> Digest {
     let hash = ring::digest::digest(&ring::digest::SHA256, bytes);
     Digest(hash.as_ref().try_into().expect("SHA-256 has 32 bytes"))

@@ -121,8 +121,9 @@ impl Admin {
         self.list_security(None).await
     }
 
-    /// Revokes a certificate. `digest` is the SHA-256 of its DER form. `expires_ms` is the end of
-    /// its validity in milliseconds since 1970, after which the cluster forgets it.
+    /// Revokes a certificate. `digest` is the SHA-256 of its signed part (`tbsCertificate`) in DER.
+    /// The usual fingerprint covers the signature too, and revokes nothing here. `expires_ms` is
+    /// the end of its validity in milliseconds since 1970, after which the cluster forgets it.
     pub async fn revoke_certificate(&self, digest: [u8; 32], expires_ms: i64) -> Result<SecurityReceipt> {
         let change = Change::revoke_certificate(digest, expires_ms);
         Ok(self.alter_security(&[change]).await?.receipt)

@@ -127,7 +127,7 @@ pub enum QuotaRate {
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct RevokedCertificate {
-    /// The SHA-256 of the certificate in DER.
+    /// The SHA-256 of the certificate's signed part (`tbsCertificate`) in DER.
     pub digest: [u8; 32],
     /// The end of the certificate's validity, in milliseconds since 1970.
     pub expires_ms: i64,

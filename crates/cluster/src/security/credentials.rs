@@ -102,7 +102,7 @@ impl User {
     }
 }
 
-/// The SHA-256 hash of a token or a certificate.
+/// The SHA-256 hash of a token, or of a certificate's signed part.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Digest(pub [u8; 32]);
 
