@@ -3,13 +3,14 @@
 use std::collections::{BTreeMap, HashMap};
 use std::net::IpAddr;
 use std::sync::Arc;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use tidelog_cluster::security::Operation;
 use tidelog_types::UserName;
 use tokio::time::Instant;
 
 use super::right::Right;
+use crate::clock::machine_ms;
 
 /// Maximum number of kinds of refused calls that a broker remembers.
 pub const MAX_REFUSALS: usize = 1_000;
@@ -91,10 +92,9 @@ impl Refusals {
         self.count += 1;
         let tally = self.tallies.entry(kind.clone()).or_default();
         self.by_age.remove(&tally.number);
-        let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH);
         *tally = Tally {
             count: tally.count + 1,
-            last_ms: since_epoch.map_or(0, |since| since.as_millis() as i64),
+            last_ms: machine_ms(),
             number: self.count,
         };
         self.by_age.insert(self.count, kind);
