@@ -19,6 +19,9 @@ use tonic::codegen::http::{HeaderValue, Uri};
 
 use crate::error::{Error, Result};
 
+const NEEDS_TLS: &str = "a password or token goes to another host only encrypted; name the folder with the \
+                         cluster's ca.crt (TIDELOG_CERTS, or the builder's `certs`)";
+
 /// The value of an `authorization` header. Its debug text does not show it.
 #[derive(Clone)]
 pub(crate) struct Authorization(String);
@@ -101,30 +104,19 @@ impl Service<Uri> for Connector {
         let connecting = self.http.call(address.clone());
         let (certs, failure) = (self.certs.clone(), Arc::clone(&self.failure));
         Box::pin(async move {
-            let socket = connecting
-                .await
-                .inspect_err(|_| *failure.lock() = None)?
-                .into_inner();
+            let connected = connecting.await.inspect_err(|_| *failure.lock() = None);
+            let socket = connected?.into_inner();
             let stream = match certs {
-                Some(certs) => {
-                    let stream = certs.connect(address.host().unwrap_or_default(), socket).await;
-                    stream.map_err(|failure| (failure != TlsFailure::Hangup, failure.to_string()))
-                }
+                Some(certs) => certs.connect(address.host().unwrap_or_default(), socket).await,
                 None if socket.peer_addr()?.ip().to_canonical().is_loopback() => Ok(Stream::plain(socket)),
-                None => Err((
-                    true,
-                    "a password or token goes to another host only over TLS; name the folder with the \
-                             cluster's ca.crt (TIDELOG_CERTS, or the builder's `certs`)"
-                        .to_owned(),
-                )),
+                None => Err(TlsFailure::Refusal(NEEDS_TLS.to_owned())),
             };
-            // A hangup may be a broker that is just stopping, so it does not count as lasting.
-            *failure.lock() = stream
-                .as_ref()
-                .err()
-                .filter(|(is_lasting, _)| *is_lasting)
-                .map(|(_, text)| text.clone());
-            let stream = stream.map_err(|(_, text)| text)?;
+            *failure.lock() = match &stream {
+                Err(refusal @ TlsFailure::Refusal(_)) => Some(refusal.to_string()),
+                // A hangup may be a broker that is just stopping, so it does not count as lasting.
+                Err(TlsFailure::Hangup) | Ok(_) => None,
+            };
+            let stream = stream?;
             Ok(TokioIo::new(Connection { stream, failure }))
         })
     }
