@@ -51,7 +51,7 @@ impl Validity {
 /// A CA, with the folder that holds it and its holders' folders.
 pub struct Authority {
     path: PathBuf,
-    /// The contents of `ca.crt`, whose first certificate is the issuer.
+    /// The contents of `ca.crt`, among whose certificates is the issuer.
     trusted: String,
     issuer: Issuer<'static, KeyPair>,
 }

@@ -1,5 +1,5 @@
-//! The peer listener trusts the broker id that a caller claims, because there is no authentication
-//! yet. But it refuses to let one caller act on behalf of another broker.
+//! An open broker trusts the broker id that a caller claims at its peer listener. But it refuses to
+//! let one caller act on behalf of another broker.
 
 use anyhow::{Context, Result, ensure};
 use tidelog_client::Client;
