@@ -72,6 +72,12 @@ pub(crate) fn openraft_lease(heartbeat: Duration) -> Duration {
     heartbeat + Duration::from_millis(2)
 }
 
+/// Returns the longest gap between two messages of a healthy leader. openraft sends a heartbeat
+/// only at a tick, and it ticks every one and a half heartbeat intervals.
+pub(crate) fn openraft_tick(heartbeat: Duration) -> Duration {
+    heartbeat * 3 / 2
+}
+
 impl Default for RaftConfig {
     fn default() -> Self {
         Self {

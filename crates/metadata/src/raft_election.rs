@@ -6,12 +6,12 @@
 //! it. A pre-vote is harmless, so the node repeats it until a message from a leader arrives. A
 //! pre-vote starts in three cases:
 //!
-//! 1. The leader may have failed. A follower dials its leader after one and a half heartbeat
-//!    intervals of silence, or when its connection to the leader breaks. If the dial is refused,
-//!    the leader is dead, and other voters whose dials are refused will support a candidate. The
-//!    follower then starts the pre-vote after a short random delay, so that two followers seldom
-//!    collide. After any other dial result, the follower waits for the leader's lease to expire.
-//!    Unless the leader closed its connection, the follower also waits for an election timeout.
+//! 1. The leader may have failed. A follower dials its leader after two heartbeat intervals of
+//!    silence, or when its connection to the leader breaks. If the dial is refused, the leader is
+//!    dead, and other voters whose dials are refused will support a candidate. The follower then
+//!    starts the pre-vote after a short random delay, so that two followers seldom collide. After
+//!    any other dial result, the follower waits for the leader's lease to expire. Unless the leader
+//!    closed its connection, the follower also waits for an election timeout.
 //! 2. A voter has restarted. It starts a pre-vote immediately. If there is a leader, the pre-vote
 //!    fails.
 //! 3. An election has failed, so the node knows no leader. It waits for an election timeout, and
@@ -117,9 +117,10 @@ impl Elections {
         self.pre_voter.peers.dial(leader, DIAL_TIMEOUT).await
     }
 
-    /// Returns the length of silence after which the leader is suspected.
+    /// Returns the length of silence after which the leader is suspected. It leaves a margin,
+    /// because each suspicion costs a connection, and with TLS a handshake.
     fn quiet(&self) -> Duration {
-        self.timings.heartbeat * 3 / 2
+        crate::config::openraft_tick(self.timings.heartbeat) + self.timings.heartbeat / 2
     }
 
     /// Waits until the leader may have failed. Returns true if a connection to it broke.
