@@ -8,11 +8,12 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use parking_lot::{Mutex, RwLock};
-use rustls::pki_types::ServerName;
+use parking_lot::Mutex;
+use rustls::pki_types::{ServerName, UnixTime};
+use rustls::server::danger::ClientCertVerifier;
 use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
 use rustls::sign::SingleCertAndKey;
-use rustls::{ClientConfig, ServerConfig};
+use rustls::{CertificateError, ClientConfig, Error, ServerConfig};
 use tidelog_types::BrokerId;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -52,29 +53,33 @@ pub struct BrokerCerts {
     broker: BrokerId,
     /// The hosts that the broker advertises to clients.
     hosts: Vec<String>,
-    current: RwLock<Arc<Configs>>,
+    current: watch::Sender<Arc<Configs>>,
     revocations: watch::Sender<Revocations>,
     logged: Mutex<Option<Instant>>,
 }
 
 /// The TLS configurations for one state of the folder.
 struct Configs {
+    /// Counts the states of the folder.
+    generation: u64,
     folder: Folder,
     certificate: Certificate,
     for_clients: Arc<ServerConfig>,
     for_peers: Arc<ServerConfig>,
     dialling: Arc<ClientConfig>,
+    /// Verifies the chain of a user or a broker.
+    verifier: Arc<dyn ClientCertVerifier>,
 }
 
 impl BrokerCerts {
     /// Reads and checks the folder. The certificate must name `broker`, and be for all `hosts`.
     pub fn load(path: &Path, broker: BrokerId, hosts: Vec<String>) -> Result<Self, CertsError> {
-        let configs = Configs::new(path, Folder::read(path)?, broker, &hosts)?;
+        let configs = Configs::new(path, Folder::read(path)?, broker, &hosts, 0)?;
         Ok(Self {
             path: path.to_owned(),
             broker,
             hosts,
-            current: RwLock::new(Arc::new(configs)),
+            current: watch::Sender::new(Arc::new(configs)),
             revocations: watch::Sender::new(Arc::new(|_| false)),
             logged: Mutex::default(),
         })
@@ -84,10 +89,12 @@ impl BrokerCerts {
     /// error, the previous files stay in use.
     pub fn reload(&self) -> Result<bool, CertsError> {
         let folder = Folder::read(&self.path)?;
-        if folder == self.configs().folder {
+        let known = self.configs();
+        if folder == known.folder {
             return Ok(false);
         }
-        *self.current.write() = Arc::new(Configs::new(&self.path, folder, self.broker, &self.hosts)?);
+        let configs = Configs::new(&self.path, folder, self.broker, &self.hosts, known.generation + 1)?;
+        self.current.send_replace(Arc::new(configs));
         Ok(true)
     }
 
@@ -101,8 +108,32 @@ impl BrokerCerts {
         self.revocations.send_replace(revocations);
     }
 
-    /// Waits until a certificate is revoked or expires.
+    /// Waits until a certificate is revoked, expires or loses its CA.
     pub async fn invalidated(&self, certificate: &Certificate) {
+        tokio::select! {
+            () = self.revoked_or_expired(certificate) => {}
+            () = self.distrusted(certificate) => {}
+        }
+    }
+
+    /// Waits until the CA of a connection's certificate is removed from `ca.crt`.
+    pub async fn distrusted(&self, certificate: &Certificate) {
+        let mut current = self.current.subscribe();
+        // The files may have changed during the handshake, so the first look is not skipped.
+        let mut checked = certificate.trusted_at;
+        loop {
+            let configs = Arc::clone(&current.borrow_and_update());
+            if checked != configs.generation && configs.distrusts(certificate) {
+                return;
+            }
+            checked = configs.generation;
+            drop(configs);
+            // The sender lives as long as `self`.
+            let _ = current.changed().await;
+        }
+    }
+
+    async fn revoked_or_expired(&self, certificate: &Certificate) {
         let mut revocations = self.revocations.subscribe();
         while let Ok(remaining @ 1..) = u64::try_from(certificate.remaining_ms()) {
             let pause = Duration::from_millis(remaining).min(EXPIRY_CHECK_INTERVAL);
@@ -119,9 +150,10 @@ impl BrokerCerts {
         socket: TcpStream,
         auth: ClientAuth,
     ) -> Result<(Stream, Option<Certificate>), TlsFailure> {
+        let configs = self.configs();
         let config = match auth {
-            ClientAuth::Optional => Arc::clone(&self.configs().for_clients),
-            ClientAuth::Broker => Arc::clone(&self.configs().for_peers),
+            ClientAuth::Optional => Arc::clone(&configs.for_clients),
+            ClientAuth::Broker => Arc::clone(&configs.for_peers),
         };
         let stream = match TlsAcceptor::from(config)
             .accept(ReadAhead::new(socket))
@@ -134,9 +166,10 @@ impl BrokerCerts {
                 return Err(TlsFailure::of_handshake(&error));
             }
         };
+        let shown = configs.peer_certificate(&stream)?;
         let certificate = match auth {
-            ClientAuth::Optional => peer_certificate(&stream)?,
-            ClientAuth::Broker => Some(self.broker_certificate(&stream, None)?),
+            ClientAuth::Optional => shown,
+            ClientAuth::Broker => Some(self.broker_certificate(shown, None)?),
         };
         Ok((stream, certificate))
     }
@@ -149,9 +182,10 @@ impl BrokerCerts {
         socket: TcpStream,
     ) -> Result<(Stream, Certificate), TlsFailure> {
         let address = socket.peer_addr().map_err(|_| TlsFailure::Hangup)?;
-        let config = Arc::clone(&self.configs().dialling);
+        let configs = self.configs();
+        let config = Arc::clone(&configs.dialling);
         let stream = handshake(config, ServerName::from(address.ip()), socket).await?;
-        let certificate = self.broker_certificate(&stream, Some(to))?;
+        let certificate = self.broker_certificate(configs.peer_certificate(&stream)?, Some(to))?;
         Ok((stream, certificate))
     }
 
@@ -173,7 +207,7 @@ impl BrokerCerts {
 
     fn broker_certificate(
         &self,
-        stream: &Stream,
+        shown: Option<Certificate>,
         expected: Option<BrokerId>,
     ) -> Result<Certificate, TlsFailure> {
         let refusal = |text: String| {
@@ -181,7 +215,7 @@ impl BrokerCerts {
                 "the other side's certificate {text}"
             )))
         };
-        let Some(certificate) = peer_certificate(stream)? else {
+        let Some(certificate) = shown else {
             return refusal("is missing".to_owned());
         };
         match (&certificate.holder, expected) {
@@ -197,7 +231,7 @@ impl BrokerCerts {
     }
 
     fn configs(&self) -> Arc<Configs> {
-        Arc::clone(&self.current.read())
+        Arc::clone(&self.current.borrow())
     }
 }
 
@@ -210,7 +244,13 @@ impl fmt::Debug for BrokerCerts {
 }
 
 impl Configs {
-    fn new(path: &Path, folder: Folder, broker: BrokerId, hosts: &[String]) -> Result<Self, CertsError> {
+    fn new(
+        path: &Path,
+        folder: Folder,
+        broker: BrokerId,
+        hosts: &[String],
+        generation: u64,
+    ) -> Result<Self, CertsError> {
         let Some(identity) = folder.identity()? else {
             let problem = format!(
                 "there is no {CERTIFICATE_FILE}; name the broker's own folder, such as certs/broker-{broker}"
@@ -240,21 +280,40 @@ impl Configs {
             Arc::new(config)
         };
         Ok(Self {
+            generation,
             certificate,
             for_clients: server(optional),
-            for_peers: server(required),
+            for_peers: server(Arc::clone(&required)),
+            verifier: required,
             dialling: dialling_config(&folder, chain)?,
             folder,
         })
     }
-}
 
-fn peer_certificate(stream: &Stream) -> Result<Option<Certificate>, TlsFailure> {
-    let malformed = || TlsFailure::Refusal("the other side's certificate is malformed".to_owned());
-    stream
-        .peer_certificate()
-        .map(|der| Certificate::parse(der).ok_or_else(malformed))
-        .transpose()
+    /// Returns the certificate of a handshake that used these configurations.
+    fn peer_certificate(&self, stream: &Stream) -> Result<Option<Certificate>, TlsFailure> {
+        let Some(chain @ [own, ..]) = stream.peer_chain() else {
+            return Ok(None);
+        };
+        let malformed = || TlsFailure::Refusal("the other side's certificate is malformed".to_owned());
+        let mut certificate = Certificate::parse(own).ok_or_else(malformed)?;
+        (certificate.chain, certificate.trusted_at) = (chain.into(), self.generation);
+        Ok(Some(certificate))
+    }
+
+    /// True if none of these CAs has signed the certificate. Its dates are checked elsewhere.
+    fn distrusts(&self, certificate: &Certificate) -> bool {
+        certificate
+            .chain
+            .split_first()
+            .is_some_and(|(own, intermediates)| {
+                matches!(
+                    self.verifier.verify_client_cert(own, intermediates, UnixTime::now()),
+                    Err(Error::InvalidCertificate(bad))
+                        if !matches!(bad, CertificateError::Expired | CertificateError::ExpiredContext { .. })
+                )
+            })
+    }
 }
 
 /// Reads what a refused client still sends. Closing with unread bytes would reset the connection,

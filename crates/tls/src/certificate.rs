@@ -3,8 +3,10 @@
 use std::fmt;
 use std::net::IpAddr;
 use std::path::Path;
+use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use rustls::pki_types::CertificateDer;
 use tidelog_types::{BrokerId, UserName};
 use x509_parser::prelude::{FromDer, GeneralName, X509Certificate};
 
@@ -62,6 +64,10 @@ pub struct Certificate {
     pub digest: [u8; 32],
     /// The end of its validity, in milliseconds since the Unix epoch.
     pub expires_ms: i64,
+    /// The chain that a connection showed, to verify it again when the CAs change.
+    pub(crate) chain: Arc<[CertificateDer<'static>]>,
+    /// The state of the broker's folder against which the handshake verified that chain.
+    pub(crate) trusted_at: u64,
 }
 
 impl Certificate {
@@ -93,6 +99,8 @@ impl Certificate {
             hosts,
             digest: digest.as_ref().try_into().ok()?,
             expires_ms: parsed.validity().not_after.timestamp().saturating_mul(1000),
+            chain: Arc::default(),
+            trusted_at: 0,
         })
     }
 

@@ -53,12 +53,12 @@ impl Stream {
         matches!(self.0, Inner::Tls(_))
     }
 
-    /// Returns the other side's certificate, which the handshake has verified.
+    /// Returns the other side's certificates, which the handshake has verified.
     #[cfg(feature = "broker")]
-    pub(crate) fn peer_certificate(&self) -> Option<&[u8]> {
+    pub(crate) fn peer_chain(&self) -> Option<&[rustls::pki_types::CertificateDer<'static>]> {
         match &self.0 {
             Inner::Plain(_) => None,
-            Inner::Tls(stream) => Some(stream.get_ref().1.peer_certificates()?.first()?),
+            Inner::Tls(stream) => stream.get_ref().1.peer_certificates(),
         }
     }
 }

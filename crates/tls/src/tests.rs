@@ -287,3 +287,42 @@ fn every_replaced_certificate_is_kept() {
         made
     );
 }
+
+#[tokio::test]
+async fn certificate_is_distrusted_only_when_its_ca_is_removed() {
+    let (old, new) = (Ca::new(), Ca::new());
+    let own = new.issue(&Holder::Broker(id(1)), Validity::days(1));
+    let users = [&old, &new].map(|ca| ca.issue(&ada(), Validity::days(1)));
+    let trusted = [&old, &new].map(|ca| std::fs::read_to_string(ca.0.path().join(CA_FILE)).unwrap());
+    for folder in users.iter().chain([&own]) {
+        std::fs::write(folder.join(CA_FILE), trusted.concat()).unwrap();
+    }
+    let broker = load(&own, 1).unwrap();
+    let mut shown = Vec::new();
+    for folder in &users {
+        let ((client, server), certs) = (sockets().await, Arc::new(ClientCerts::load(folder).unwrap()));
+        let (_, accepted) = tokio::join!(
+            certs.connect("alpha", client),
+            broker.accept(server, ClientAuth::Optional)
+        );
+        shown.push(accepted.unwrap().1.unwrap());
+    }
+    let ends = async |certificate| {
+        let waiting = tokio::time::timeout(Duration::ZERO, broker.distrusted(certificate));
+        waiting.await.is_ok()
+    };
+    assert_eq!((ends(&shown[0]).await, ends(&shown[1]).await), (false, false));
+    std::fs::write(own.join(CA_FILE), &trusted[1]).unwrap();
+    assert!(broker.reload().unwrap());
+    assert_eq!((ends(&shown[0]).await, ends(&shown[1]).await), (true, false));
+}
+
+#[test]
+fn keys_are_p256() {
+    let ca = Ca::new();
+    let user = ca.issue(&ada(), Validity::days(1));
+    for file in [ca.0.path().join(CA_KEY_FILE), user.join(KEY_FILE)] {
+        let key = rcgen::KeyPair::from_pem(&std::fs::read_to_string(file).unwrap()).unwrap();
+        assert_eq!(key.algorithm(), &rcgen::PKCS_ECDSA_P256_SHA256);
+    }
+}

@@ -115,12 +115,13 @@ impl Encryption {
         !is_allowed
     }
 
-    /// Waits until the certificate of a calling broker is revoked or expires. For clients, the
-    /// login does this, because it can give them the reason.
+    /// Waits until the caller's certificate no longer counts. If a client's is revoked or expires,
+    /// its login ends instead, because that can give it the reason.
     pub(super) async fn invalidated(&self, origin: &Origin) {
         match (&origin.certificate, self.client_auth) {
             (Some(certificate), ClientAuth::Broker) => Box::pin(self.certs.invalidated(certificate)).await,
-            _ => std::future::pending().await,
+            (Some(certificate), ClientAuth::Optional) => Box::pin(self.certs.distrusted(certificate)).await,
+            (None, _) => std::future::pending().await,
         }
     }
 

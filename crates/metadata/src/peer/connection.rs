@@ -99,7 +99,7 @@ impl Connector {
             }
         };
         tokio::select! {
-            () = invalidated => "the broker's certificate is revoked or has expired",
+            () = invalidated => "the broker's certificate is revoked, has expired or has lost its CA",
             () = self.given_up.cancelled() => {
                 tokio::time::sleep(GRACE).await;
                 "the broker has registered from elsewhere since"
