@@ -16,9 +16,7 @@ use hyper::{Request, Response};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
 use parking_lot::Mutex;
-use tidelog_metadata::peer::{
-    CONNECTION_WINDOW_BYTES, CertifiedBroker, MAX_FRAME_BYTES, STREAM_WINDOW_BYTES,
-};
+use tidelog_metadata::peer::{CertifiedBroker, MAX_FRAME_BYTES, STREAM_WINDOW_BYTES};
 use tidelog_proto::framing::SplitPrefixBody;
 use tidelog_tls::Holder;
 use tonic::codegen::Service;
@@ -114,7 +112,15 @@ impl Protocol for Http {
                         ahead,
                     )
                 };
-                let served = http2::serve(server, io, *keep_alive, &shutdown, answer).await;
+                let served = http2::serve(
+                    server,
+                    io,
+                    *keep_alive,
+                    &shutdown,
+                    handler.usage.admitted(),
+                    answer,
+                )
+                .await;
                 served.map_err(Into::into)
             }
             Server::Web(server) => {
@@ -188,7 +194,6 @@ pub(super) fn grpc_server() -> h2::server::Builder {
     let mut server = h2::server::Builder::new();
     server
         .initial_window_size(STREAM_WINDOW_BYTES)
-        .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
         .max_frame_size(MAX_FRAME_BYTES)
         .data_frame_budget(FRAME_BUDGET_BYTES)
         .max_concurrent_streams(MAX_STREAMS)

@@ -16,6 +16,7 @@ use h2::server::{Builder, SendResponse};
 use h2::{Ping, PingPong, Reason, RecvStream, SendStream};
 use hyper::body::Body;
 use hyper::{Request, Response};
+use tidelog_metadata::peer::CONNECTION_WINDOW_BYTES;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_util::sync::CancellationToken;
 
@@ -25,6 +26,9 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(20);
 /// Serves a connection until it ends. Once `shutdown` is cancelled, no more requests are accepted,
 /// and the connection ends when the accepted requests have finished.
 ///
+/// Until `admitted` completes, the client has only HTTP/2's initial window of 64 KiB. That bounds
+/// the unread data of a stranger.
+///
 /// `handle` is called for each request, in order. It returns two futures: one yields the response,
 /// and the other is background work that is polled until the response has been sent.
 pub(super) async fn serve<A, B, C>(
@@ -32,6 +36,7 @@ pub(super) async fn serve<A, B, C>(
     io: impl AsyncRead + AsyncWrite + Unpin,
     keep_alive: Duration,
     shutdown: &CancellationToken,
+    admitted: impl Future<Output = ()>,
     handle: impl Fn(Request<RecvStream>) -> (A, C),
 ) -> Result<(), h2::Error>
 where
@@ -41,7 +46,7 @@ where
 {
     let mut connection = server.handshake(io).await?;
     let mut silence = pin!(silence(connection.ping_pong(), keep_alive));
-    let mut is_closing = false;
+    let (mut admitted, mut is_admitted, mut is_closing) = (pin!(admitted), false, false);
     loop {
         tokio::select! {
             accepted = connection.accept() => {
@@ -53,6 +58,10 @@ where
                         tracing::debug!(%error, "an answer was not taken");
                     }
                 });
+            }
+            () = admitted.as_mut(), if !is_admitted => {
+                is_admitted = true;
+                connection.set_target_window_size(CONNECTION_WINDOW_BYTES);
             }
             () = shutdown.cancelled(), if !is_closing => {
                 is_closing = true;
@@ -188,7 +197,10 @@ mod tests {
 
     /// Serves one connection. `/slow` reads its body only after a notification, and responds with
     /// the byte count. All other paths respond immediately.
-    fn start(io: tokio::io::DuplexStream) -> Arc<Notify> {
+    fn start(
+        io: tokio::io::DuplexStream,
+        admitted: impl Future<Output = ()> + Send + 'static,
+    ) -> Arc<Notify> {
         let read = Arc::new(Notify::new());
         let resume = Arc::clone(&read);
         tokio::spawn(async move {
@@ -211,7 +223,7 @@ mod tests {
                 (pending, ahead)
             };
             let shutdown = CancellationToken::new();
-            serve(&grpc_server(), io, TIMEOUT, &shutdown, handle)
+            serve(&grpc_server(), io, TIMEOUT, &shutdown, admitted, handle)
                 .await
                 .unwrap();
         });
@@ -227,7 +239,7 @@ mod tests {
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     async fn fast_small_message_sender_is_throttled_by_window() {
         let (near, far) = tokio::io::duplex(1024 * 1024);
-        let read = start(far);
+        let read = start(far, async {});
         let (mut client, connection) = h2::client::handshake(near).await.unwrap();
         tokio::spawn(connection);
         let mut send_request = async |path: &str, ends| {
@@ -267,5 +279,22 @@ mod tests {
             .unwrap();
         stream.send_data(Bytes::from_static(b"."), true).unwrap();
         assert_eq!(text(handle).await, (sent + 1).to_string());
+    }
+
+    #[tokio::test]
+    async fn stranger_has_only_the_initial_window() {
+        let ((near, far), login) = (tokio::io::duplex(1024 * 1024), CancellationToken::new());
+        start(far, login.clone().cancelled_owned());
+        let (mut client, connection) = h2::client::handshake(near).await.unwrap();
+        tokio::spawn(connection);
+        let request = |path| Request::post(format!("http://broker{path}")).body(()).unwrap();
+        // The broker's settings and window updates come before this response.
+        text(client.send_request(request("/first"), true).unwrap().0).await;
+        let (_response, mut stream) = client.send_request(request("/slow"), false).unwrap();
+        stream.reserve_capacity(1024 * 1024);
+        let mut more = async || timeout(TIMEOUT, poll_fn(|context| stream.poll_capacity(context))).await;
+        assert_eq!(more().await.unwrap().unwrap().unwrap(), 65_535);
+        login.cancel();
+        assert!(more().await.unwrap().unwrap().unwrap() > 65_535);
     }
 }

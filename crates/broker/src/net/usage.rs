@@ -10,6 +10,7 @@ use std::time::Duration;
 use axum::body::Body;
 use bytes::Bytes;
 use hyper::body::{Frame, SizeHint};
+use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use super::deadlines::Activity;
@@ -22,6 +23,7 @@ pub(crate) struct Usage {
     requested: AtomicBool,
     /// Until it is false, the connection is the first to be evicted, like one without a request.
     awaits_login: AtomicBool,
+    login: Notify,
     /// Last time a request started or ended, in milliseconds since the connection was accepted.
     changed_ms: AtomicU64,
 }
@@ -33,6 +35,7 @@ impl Usage {
             slot,
             requested: AtomicBool::new(false),
             awaits_login: AtomicBool::new(needs_login),
+            login: Notify::new(),
             changed_ms: AtomicU64::new(0),
         })
     }
@@ -81,6 +84,14 @@ impl Usage {
     pub(crate) fn logged_in(&self) {
         if self.awaits_login.swap(false, Ordering::AcqRel) {
             self.slot.requested();
+            self.login.notify_one();
+        }
+    }
+
+    /// Waits until the client has logged in, if it must. Only one task may wait.
+    pub(super) async fn admitted(&self) {
+        if self.awaits_login.load(Ordering::Acquire) {
+            self.login.notified().await;
         }
     }
 
