@@ -193,7 +193,15 @@ impl Sasl {
                 Reply::then_continue(respond(code(ErrorCode::IllegalSaslState)))
             }
             _ if self.step.is_some() => Reply::last(respond(code(ErrorCode::IllegalSaslState))),
-            None => Reply::last(respond(code(ErrorCode::UnsupportedSaslMechanism))),
+            None => {
+                let names: Vec<_> = offered.map(|(name, _)| *name).collect();
+                tracing::warn!(
+                    remote = %self.origin.address,
+                    "a login failed: its SASL mechanism is not offered on this connection; use one of {}",
+                    names.join(", ")
+                );
+                Reply::last(respond(code(ErrorCode::UnsupportedSaslMechanism)))
+            }
             Some((_, mechanism)) => {
                 self.step = Some(Step::First(*mechanism));
                 self.has_bare_tokens = call.version() == 0;

@@ -149,7 +149,10 @@ impl Logins {
                 self.passwords.decoy(name, Mechanism::ScramSha256),
             )
         });
-        let result = match self.passwords.check(mechanism, &verifier, password).await {
+        let checking = self
+            .passwords
+            .check(mechanism, &verifier, password, attempt.address.ip());
+        let result = match checking.await {
             Some(true) => self.admit_password(name, mechanism, verifier, attempt),
             Some(false) => Err(LoginError::Password),
             None => Err(LoginError::Busy),

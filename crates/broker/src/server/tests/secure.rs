@@ -22,6 +22,22 @@ pub(super) struct SecureBroker {
     pub(super) folder: TempDir,
 }
 
+/// RocksDB aborts a process that ends while a database is still closing on another thread.
+impl Drop for SecureBroker {
+    fn drop(&mut self) {
+        let Server { metadata, store, .. } = &self.server;
+        let close = || {
+            let runtime = tokio::runtime::Builder::new_current_thread()
+                .enable_time()
+                .build();
+            runtime.unwrap().block_on(metadata.shutdown());
+            // A test may have broken the store on purpose.
+            let _ = store.close();
+        };
+        std::thread::scope(|scope| drop(scope.spawn(close)));
+    }
+}
+
 impl SecureBroker {
     pub(super) async fn start() -> Self {
         Self::start_with(|_| {}).await
