@@ -93,7 +93,7 @@ mod wire;
 pub use tidelog_record::{Compression, HeaderIter, HeaderView, Headers};
 pub use tidelog_types::{
     BrokerId, ClusterId, DirectoryId, ErrorCode, InvalidName, PartitionIndex, Refusal, TopicId, TopicName,
-    TopicPartition,
+    TopicPartition, UnknownOperation,
 };
 
 pub use admin::security_types::{

@@ -14,6 +14,7 @@
 //! - [`partition`]: a partition's registration in cluster metadata
 //! - [`printable`]: escaping of untrusted text for logs and terminals
 //! - [`error_code`]: Kafka's error codes, by name and number
+//! - [`operation`]: the operations in access rules
 //! - [`limits`]: limits shared by several crates
 //! - [`mutant`]: rules that tests break on purpose
 //! - [`crash`]: points at which tests kill a process
@@ -32,6 +33,7 @@ mod murmur2;
 pub mod mutant;
 pub mod names;
 pub mod offset;
+pub mod operation;
 pub mod partition;
 pub mod printable;
 mod topic_id_check;
@@ -51,6 +53,7 @@ pub use murmur2::{coordinator_partition, murmur2, partition_for_key};
 pub use mutant::Mutant;
 pub use names::{GroupId, InvalidName, InvalidUserName, TopicName, UserName};
 pub use offset::{BrokerEpoch, LeaderEpoch, Offset, PartitionEpoch, ProducerEpoch, Sequence};
+pub use operation::{AclOperation, UnknownOperation};
 pub use partition::PartitionRegistration;
 pub use printable::Printable;
 pub use topic_id_check::check_topic_id;

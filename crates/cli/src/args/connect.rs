@@ -75,7 +75,7 @@ impl ConnectFlags {
         let client = Client::builder(addresses)
             .client_id(&self.client_id)
             .connect_timeout(self.timeout());
-        let client = with_login(client, self.certs.as_deref().map(Path::new))?;
+        let client = with_login(client, self.certs())?;
         let what = || {
             let seconds = self.timeout().as_secs();
             format!(
@@ -89,6 +89,11 @@ impl ConnectFlags {
     /// Connects and returns an admin client. Each call has the same timeout as connecting.
     pub(crate) async fn admin(&self) -> Result<Admin> {
         Ok(self.client().await?.admin().timeout(self.timeout()))
+    }
+
+    /// Returns the value of --certs.
+    pub(crate) fn certs(&self) -> Option<&Path> {
+        self.certs.as_deref().map(Path::new)
     }
 
     /// Returns the value of --timeout, or the default.

@@ -1,5 +1,7 @@
 //! `tidelog cert`: makes, lists and revokes certificates.
 
+mod revocation;
+
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
@@ -11,7 +13,7 @@ use tidelog_tls::{
 };
 use tidelog_types::{BrokerId, UserName};
 
-use super::confirm::{self, ConfirmFlag};
+use super::confirm::ConfirmFlag;
 use super::{Effect, run_interruptible};
 use crate::args::ConnectFlags;
 use crate::exit::Failure;
@@ -22,7 +24,7 @@ use crate::report;
 #[derive(Debug, Args)]
 pub(crate) struct Flags {
     /// The folder with the CA and a folder for each holder; listed if no holder is named
-    #[arg(value_name = "DIR", required_unless_present = "revoke")]
+    #[arg(value_name = "DIR", required_unless_present_any = ["revoke", "revoked"])]
     folder: Option<PathBuf>,
     /// Make or renew a broker's certificate, for the names and IP addresses that clients use;
     /// repeatable
@@ -40,6 +42,9 @@ pub(crate) struct Flags {
     /// Make the running cluster refuse the certificate in this file from now on
     #[arg(long, value_name = "FILE", conflicts_with_all = ["broker", "user", "folder"])]
     revoke: Option<PathBuf>,
+    /// List the certificates that the running cluster refuses, with their files in DIR
+    #[arg(long, conflicts_with_all = ["broker", "user", "revoke"])]
+    revoked: bool,
     #[command(flatten)]
     confirm: ConfirmFlag,
     #[command(flatten)]
@@ -80,7 +85,10 @@ fn broker(text: &str) -> Result<(BrokerId, Vec<String>), String> {
 /// Runs the command.
 pub(crate) fn run(flags: &Flags) -> Result<()> {
     if let Some(file) = &flags.revoke {
-        return run_interruptible(Effect::Changes, revoke(file, flags));
+        return run_interruptible(Effect::Changes, revocation::revoke(file, flags));
+    }
+    if flags.revoked {
+        return run_interruptible(Effect::Reads, revocation::list(flags));
     }
     let folder = flags.folder.as_deref().context("no folder is named")?;
     let brokers = flags
@@ -156,30 +164,6 @@ fn list(folder: &Path) -> Result<Vec<ShownCertificate>> {
         .into_iter()
         .chain(folders.iter().map(|folder| show(folder, CERTIFICATE_FILE)));
     Ok(all.collect::<Result<_, _>>().map_err(usage)?)
-}
-
-async fn revoke(file: &Path, flags: &Flags) -> Result<()> {
-    let certificate = Certificate::read(file).map_err(usage)?;
-    let Some(holder) = &certificate.holder else {
-        let text = format!(
-            "{} names no broker or user; name a holder's {CERTIFICATE_FILE}",
-            file.display()
-        );
-        return Err(Failure::usage(text).into());
-    };
-    if certificate.remaining_ms() <= 0 {
-        report!("this certificate of {holder} has expired, and is refused already");
-        return Ok(());
-    }
-    let admin = flags.connect.admin().await?;
-    let question =
-        format!("Revoke this certificate of {holder} for good? If it is in use, its holder is shut out.");
-    confirm::ask(flags.confirm, &question)?;
-    admin
-        .revoke_certificate(certificate.digest, certificate.expires_ms)
-        .await?;
-    report!("this certificate of {holder} is revoked");
-    Ok(())
 }
 
 fn show(folder: &Path, name: &str) -> Result<ShownCertificate, CertsError> {

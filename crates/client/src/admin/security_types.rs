@@ -4,6 +4,8 @@ use std::fmt;
 use std::net::IpAddr;
 use std::str::FromStr;
 
+pub use tidelog_types::AclOperation;
+
 use crate::error::Error;
 
 /// The source of a user's password.
@@ -131,79 +133,6 @@ pub struct RevokedCertificate {
     pub digest: [u8; 32],
     /// The end of the certificate's validity, in milliseconds since 1970.
     pub expires_ms: i64,
-}
-
-macro_rules! operations {
-    ($($(#[$doc:meta])* $variant:ident = $code:literal, $name:literal;)*) => {
-        /// An action that needs a right, as in Kafka's ACLs. Its text form is lower case with
-        /// hyphens, such as `alter-configs`.
-        #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-        #[non_exhaustive]
-        pub enum AclOperation {
-            $($(#[$doc])* $variant = $code,)*
-        }
-
-        impl AclOperation {
-            pub(crate) const NAMES: &'static [(Self, &'static str)] = &[$((Self::$variant, $name)),*];
-        }
-
-        impl fmt::Display for AclOperation {
-            fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                f.write_str(match self {
-                    $(Self::$variant => $name,)*
-                })
-            }
-        }
-    };
-}
-
-operations! {
-    /// Stands for every other operation.
-    All = 2, "all";
-    /// Fetch from a topic, or be a member of a group. Includes `Describe`.
-    Read = 3, "read";
-    /// Produce to a topic. Includes `Describe`.
-    Write = 4, "write";
-    /// Create or restore a topic.
-    Create = 5, "create";
-    /// Delete a topic, its records, or a group. Includes `Describe`.
-    Delete = 6, "delete";
-    /// Add partitions to a topic, or change the cluster's users and rules. Includes `Describe`.
-    Alter = 7, "alter";
-    /// See a resource and its offsets.
-    Describe = 8, "describe";
-    /// Kafka's right for brokers. Tidelog stores it, and never requires it.
-    ClusterAction = 9, "cluster-action";
-    /// See a topic's configs, or the cluster's quotas.
-    DescribeConfigs = 10, "describe-configs";
-    /// Change a topic's configs, or the cluster's quotas. Includes `DescribeConfigs`.
-    AlterConfigs = 11, "alter-configs";
-    /// Get a producer id. `Write` on any topic allows that too.
-    IdempotentWrite = 12, "idempotent-write";
-    /// Kafka's right for delegation tokens. Tidelog stores it, and never requires it.
-    CreateTokens = 13, "create-tokens";
-    /// Kafka's right for delegation tokens. Tidelog stores it, and never requires it.
-    DescribeTokens = 14, "describe-tokens";
-    /// Kafka's right for transactions. Tidelog stores it, and never requires it.
-    TwoPhaseCommit = 15, "two-phase-commit";
-}
-
-/// Also accepts Kafka's spellings, such as `ALTER_CONFIGS` and `AlterConfigs`.
-impl FromStr for AclOperation {
-    type Err = Error;
-
-    fn from_str(text: &str) -> Result<Self, Error> {
-        let letters = |text: &str| text.replace(['-', '_'], "").to_ascii_lowercase();
-        let found = Self::NAMES
-            .iter()
-            .find(|(_, name)| letters(name) == letters(text));
-        found.map(|(operation, _)| *operation).ok_or_else(|| {
-            Error::invalid(format!(
-                "{text:?} is no operation: use read, write, create, delete, alter, describe, describe-configs, \
-                 alter-configs, idempotent-write or all"
-            ))
-        })
-    }
 }
 
 /// The names that a rule covers.
@@ -367,13 +296,5 @@ mod tests {
         for bad in ["", "orders", "topic:", "topics:a", "cluster:a"] {
             bad.parse::<AclResource>().unwrap_err();
         }
-    }
-
-    #[test]
-    fn operations_parse_in_kafkas_spellings() {
-        for text in ["alter-configs", "ALTER_CONFIGS", "AlterConfigs"] {
-            assert_eq!(text.parse::<AclOperation>().unwrap(), AclOperation::AlterConfigs);
-        }
-        "produce".parse::<AclOperation>().unwrap_err();
     }
 }

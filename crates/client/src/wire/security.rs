@@ -234,9 +234,7 @@ fn token_from(token: v1::TokenSummary) -> TokenListing {
 }
 
 fn operation_from(code: i32) -> Result<AclOperation> {
-    let mut operations = AclOperation::NAMES.iter().map(|(operation, _)| *operation);
-    let found = operations.find(|operation| *operation as i32 == code);
-    found.ok_or_else(|| malformed("an operation"))
+    AclOperation::from_code(code).ok_or_else(|| malformed("an operation"))
 }
 
 fn rule_to(rule: AclRule) -> v1::AccessRule {

@@ -4,6 +4,7 @@ use std::fmt;
 use std::net::IpAddr;
 use std::sync::Arc;
 
+pub use tidelog_types::AclOperation as Operation;
 use tidelog_types::UserName;
 
 /// Declares an enum whose variants have Kafka's code and a name for the command line.
@@ -46,27 +47,6 @@ macro_rules! coded {
             }
         }
     };
-}
-
-coded! {
-    /// An action that needs a right.
-    Operation {
-        /// In a rule, this stands for every operation.
-        All = 2, "all";
-        Read = 3, "read";
-        Write = 4, "write";
-        Create = 5, "create";
-        Delete = 6, "delete";
-        Alter = 7, "alter";
-        Describe = 8, "describe";
-        ClusterAction = 9, "cluster-action";
-        DescribeConfigs = 10, "describe-configs";
-        AlterConfigs = 11, "alter-configs";
-        IdempotentWrite = 12, "idempotent-write";
-        CreateTokens = 13, "create-tokens";
-        DescribeTokens = 14, "describe-tokens";
-        TwoPhaseCommit = 15, "two-phase-commit";
-    }
 }
 
 coded! {

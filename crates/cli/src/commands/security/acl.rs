@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use anyhow::Result;
 use clap::{Args, Subcommand};
 use serde::Serialize;
-use tidelog_client::{AclNames, AclOperation, AclResource, AclRule};
+use tidelog_client::{AclNames, AclOperation, AclResource, AclRule, UnknownOperation};
 use tidelog_types::TopicName;
 
 use super::common::{CommonFlags, user_or_every};
@@ -90,6 +90,7 @@ pub(crate) fn run(command: &Command) -> Result<()> {
     match command {
         Command::Add(flags) => {
             check_topics(&flags.resources)?;
+            check_operations(&flags.operations.0, &flags.resources)?;
             run_interruptible(Effect::Changes, change(flags, true))
         }
         Command::Remove(flags) => run_interruptible(Effect::Changes, change(flags, false)),
@@ -99,8 +100,8 @@ pub(crate) fn run(command: &Command) -> Result<()> {
 }
 
 fn operations(text: &str) -> Result<Operations, String> {
-    let parsed: Result<_, tidelog_client::Error> = text.split(',').map(str::parse).collect();
-    parsed.map(Operations).map_err(|error| error.message().to_owned())
+    let parsed: Result<_, UnknownOperation> = text.split(',').map(str::parse).collect();
+    parsed.map(Operations).map_err(|error| error.to_string())
 }
 
 fn resource(text: &str) -> Result<AclResource, String> {
@@ -117,6 +118,51 @@ fn check_topics(resources: &[AclResource]) -> Result<(), Failure> {
             return Err(Failure::usage(format!(
                 "{resource} matches no topic: use a-z, A-Z, 0-9, '.', '_' and '-', and a * only at the end"
             )));
+        }
+    }
+    Ok(())
+}
+
+/// Refuses a resource on which none of the operations exists, as `kafka-acls` does. `read cluster`
+/// would otherwise look like a right to read everything.
+fn check_operations(operations: &[AclOperation], resources: &[AclResource]) -> Result<(), Failure> {
+    use AclOperation::{
+        All, Alter, AlterConfigs, ClusterAction, Create, Delete, Describe, DescribeConfigs, IdempotentWrite,
+        Read, Write,
+    };
+    for resource in resources {
+        let known: &[_] = match resource {
+            AclResource::Topic(_) => &[
+                Read,
+                Write,
+                Create,
+                Delete,
+                Alter,
+                Describe,
+                DescribeConfigs,
+                AlterConfigs,
+                All,
+            ],
+            AclResource::Group(_) => &[Read, Delete, Describe, DescribeConfigs, AlterConfigs, All],
+            AclResource::Cluster => &[
+                Create,
+                Alter,
+                Describe,
+                DescribeConfigs,
+                AlterConfigs,
+                IdempotentWrite,
+                ClusterAction,
+                All,
+            ],
+            _ => continue,
+        };
+        if !operations.iter().any(|operation| known.contains(operation)) {
+            let names: Vec<_> = known.iter().map(ToString::to_string).collect();
+            let text = format!(
+                "this rule would have no effect on {resource}, whose operations are {}",
+                names.join(", ")
+            );
+            return Err(Failure::usage(text));
         }
     }
     Ok(())
@@ -185,5 +231,13 @@ mod tests {
                 .all(is_valid)
         );
         assert!(!["topic:*-eu", "topic:a,b", "topic:a**"].into_iter().any(is_valid));
+    }
+
+    #[test]
+    fn resource_needs_one_of_its_operations() {
+        let is_valid =
+            |names, text| check_operations(&operations(names).unwrap().0, &[resource(text).unwrap()]).is_ok();
+        assert!(is_valid("read,write", "group:g") && is_valid("all", "cluster"));
+        assert!(!is_valid("write", "group:g") && !is_valid("read", "cluster"));
     }
 }

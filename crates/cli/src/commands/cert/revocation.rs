@@ -1,0 +1,109 @@
+//! `tidelog cert --revoke` and `--revoked`
+
+use std::path::{Path, PathBuf};
+
+use anyhow::Result;
+use serde::Serialize;
+use tidelog_client::RevokedCertificate;
+use tidelog_tls::{CERTIFICATE_FILE, Certificate, PREVIOUS_FILE};
+
+use super::{Flags, usage};
+use crate::commands::confirm;
+use crate::exit::Failure;
+use crate::output::{self, Columns};
+use crate::report;
+
+#[derive(Serialize)]
+struct ShownRevocation {
+    digest: String,
+    expires: String,
+    /// The cluster stores only digests, so these two are known only from a file.
+    holder: Option<String>,
+    file: Option<PathBuf>,
+}
+
+pub(super) async fn revoke(file: &Path, flags: &Flags) -> Result<()> {
+    let certificate = Certificate::read(file).map_err(usage)?;
+    let Some(holder) = &certificate.holder else {
+        let text = format!(
+            "{} names no broker or user; name a holder's {CERTIFICATE_FILE}",
+            file.display()
+        );
+        return Err(Failure::usage(text).into());
+    };
+    if certificate.remaining_ms() <= 0 {
+        report!("this certificate of {holder} has expired, and is refused already");
+        return Ok(());
+    }
+    let own = flags
+        .connect
+        .certs()
+        .and_then(|folder| Certificate::read(&folder.join(CERTIFICATE_FILE)).ok());
+    if own.is_some_and(|own| own.digest == certificate.digest) {
+        let text = format!(
+            "this command logs in with that certificate of {holder}; renew it first with `tidelog cert`, then \
+             revoke {PREVIOUS_FILE}"
+        );
+        return Err(Failure::usage(text).into());
+    }
+    let admin = flags.connect.admin().await?;
+    let question =
+        format!("Revoke this certificate of {holder} for good? If it is in use, its holder is shut out.");
+    confirm::ask(flags.confirm, &question)?;
+    admin
+        .revoke_certificate(certificate.digest, certificate.expires_ms)
+        .await?;
+    report!("this certificate of {holder} is revoked");
+    Ok(())
+}
+
+pub(super) async fn list(flags: &Flags) -> Result<()> {
+    let revoked = flags.connect.admin().await?.list_revoked_certificates().await?;
+    let files = flags
+        .folder
+        .as_deref()
+        .map(certificates_below)
+        .unwrap_or_default();
+    let show = |revoked: &RevokedCertificate| {
+        let found = files.iter().find(|(_, known)| known.digest == revoked.digest);
+        ShownRevocation {
+            digest: revoked.digest.map(|byte| format!("{byte:02x}")).concat(),
+            expires: output::moment(revoked.expires_ms),
+            holder: found.and_then(|(_, known)| known.holder.as_ref().map(ToString::to_string)),
+            file: found.map(|(file, _)| file.clone()),
+        }
+    };
+    let shown: Vec<_> = revoked.iter().map(show).collect();
+    output::show(flags.output.output, &shown, |_| {
+        let mut columns = Columns::new(&["DIGEST", "EXPIRES", "HOLDER", "FILE"]);
+        for shown in &shown {
+            columns.row([
+                format!("{:.16}", shown.digest),
+                shown.expires.clone(),
+                output::or_dash(shown.holder.as_ref()),
+                output::or_dash(shown.file.as_ref().map(|file| file.display())),
+            ]);
+        }
+        columns
+    })
+}
+
+/// Reads the certificates in the holders' folders. Unreadable ones are left out.
+fn certificates_below(folder: &Path) -> Vec<(PathBuf, Certificate)> {
+    let entries = |folder: PathBuf| {
+        std::fs::read_dir(folder)
+            .into_iter()
+            .flatten()
+            .flatten()
+            .map(|entry| entry.path())
+    };
+    entries(folder.to_owned())
+        .flat_map(entries)
+        .filter(|file| file.extension().is_some_and(|extension| extension == "crt"))
+        .filter_map(|file| {
+            Certificate::read(&file)
+                .ok()
+                .map(|certificate| (file, certificate))
+        })
+        .collect()
+}
