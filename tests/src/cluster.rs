@@ -297,8 +297,13 @@ impl Broker {
 
     /// Sets an environment variable for the broker's next starts.
     pub fn set_env(&mut self, name: &str, value: impl Into<OsString>) {
-        self.environment.retain(|(known, _)| known != name);
+        self.remove_env(name);
         self.environment.push((name.to_owned(), value.into()));
+    }
+
+    /// Removes an environment variable for the broker's next starts.
+    pub fn remove_env(&mut self, name: &str) {
+        self.environment.retain(|(known, _)| known != name);
     }
 
     /// Enables a Kafka listener on a fixed port for the broker's next starts.
@@ -450,10 +455,15 @@ impl Drop for Cluster {
 
 /// Sends a GET request over HTTP/1.0. Returns the status and the body.
 pub fn http_get(address: &str, path: &str) -> Result<(u16, String)> {
+    http_get_with(address, path, "")
+}
+
+/// Like [`http_get`], with more header lines. Each ends with CR LF.
+pub fn http_get_with(address: &str, path: &str, headers: &str) -> Result<(u16, String)> {
     let timeout = Duration::from_secs(2);
     let mut stream = TcpStream::connect_timeout(&address.parse()?, timeout)?;
     stream.set_read_timeout(Some(timeout))?;
-    write!(stream, "GET {path} HTTP/1.0\r\nHost: {address}\r\n\r\n")?;
+    write!(stream, "GET {path} HTTP/1.0\r\nHost: {address}\r\n{headers}\r\n")?;
     let mut answer = String::new();
     stream.read_to_string(&mut answer)?;
     let (head, body) = answer

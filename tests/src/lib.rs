@@ -11,6 +11,7 @@
 //! - [`ledger`]: tracks acknowledged, stored and read rows
 //! - [`group`]: group members as processes, and their event logs
 //! - [`kafka`]: a raw Kafka protocol client, and members that use Kafka's own libraries
+//! - [`floods`]: handshakes and wrong passwords at a steady rate
 //! - [`http2`]: frames that no client library sends
 //! - [`links`]: proxies between brokers, which can cut each direction separately
 //! - [`replicas`]: compares the brokers' logs on disk
@@ -28,6 +29,8 @@ pub mod compose;
 pub mod disks;
 pub mod documented;
 pub mod flights;
+#[cfg(feature = "full")]
+pub mod floods;
 #[cfg(feature = "full")]
 pub mod group;
 pub mod http2;

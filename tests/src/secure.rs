@@ -14,6 +14,8 @@ pub const ADMIN: &str = "admin";
 /// A broker's policy towards its callers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Mode {
+    /// The broker has no certificate.
+    Open,
     /// TLS and logins are optional.
     Migrating,
     /// TLS and a login are required. Clients on loopback may still use plain text.
@@ -58,9 +60,13 @@ pub fn cert(cluster: &Cluster, words: &[&str]) -> Result<()> {
 
 /// Sets a broker's mode for its next starts.
 pub fn set_mode(cluster: &mut Cluster, id: u32, mode: Mode) {
+    const CERTS: &str = "TIDELOG__SECURITY__CERTS";
     let folder = certs(cluster).join(format!("broker-{id}"));
     let broker = cluster.broker(id);
-    broker.set_env("TIDELOG__SECURITY__CERTS", folder);
+    match mode {
+        Mode::Open => broker.remove_env(CERTS),
+        Mode::Migrating | Mode::Secure => broker.set_env(CERTS, folder),
+    }
     broker.set_env(
         "TIDELOG__SECURITY__ALLOW_OPEN_NETWORK",
         (mode == Mode::Migrating).to_string(),

@@ -19,6 +19,7 @@ Before a member commits, and when it has given partitions up, it waits for a lin
     gave-up PARTITION...
 """
 
+import json
 import os
 import queue
 import sys
@@ -31,6 +32,8 @@ DELIVERY_TIMEOUT_S = 60
 COMMIT_INTERVAL_S = 0.7
 # That brokers come and go is no news here.
 QUIET = {"log_level": 2}
+# Further settings of librdkafka, as a JSON object.
+LOGIN = json.loads(os.environ.get("KAFKA_LOGIN", "{}"))
 NUMBER_BYTES = 8
 
 
@@ -73,6 +76,7 @@ def send(told, bootstrap, topic):
             "bootstrap.servers": bootstrap,
             "enable.idempotence": True,
             **QUIET,
+            **LOGIN,
             "delivery.timeout.ms": DELIVERY_TIMEOUT_S * 1000,
             "error_cb": stop_if_fatal,
         }
@@ -104,6 +108,7 @@ def consumer_of(bootstrap, group, **settings):
             "group.id": group,
             "enable.auto.commit": False,
             **QUIET,
+            **LOGIN,
             "error_cb": stop_if_fatal,
             **{name.replace("_", "."): value for name, value in settings.items()},
         }

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use anyhow::Result;
 use clap::Parser;
 use tidelog_tests::torture::nemesis::Fault;
+use tidelog_tests::torture::security::Security;
 use tidelog_tests::torture::{self, ByKind, Kind, Plan, Report};
 
 #[derive(Parser)]
@@ -23,6 +24,9 @@ struct Args {
     /// Only this kind of fault
     #[arg(long, value_enum)]
     only: Option<Fault>,
+    /// The brokers' security
+    #[arg(long, value_enum, default_value = "open")]
+    security: Security,
 }
 
 fn minutes(text: &str) -> Result<f64, String> {
@@ -50,6 +54,7 @@ async fn run() -> Result<()> {
         seed,
         keep: args.keep,
         only: args.only,
+        security: args.security,
     })
     .await?;
     print(&report, began.elapsed());
@@ -65,6 +70,9 @@ fn print(report: &Report, took: Duration) {
     println!("  handed to the group  {}", by_client(&report.delivered));
     println!("  with keys, compacted {}", report.keyed);
     println!("  changes of a topic   {}", by_kind(&report.changes));
+    if !report.security_changes.is_empty() {
+        println!("  changes of security  {}", by_kind(&report.security_changes));
+    }
     println!(
         "  slowest to acknowledge again after healing  {:.2} s",
         report.slowest_recovery.as_secs_f64()

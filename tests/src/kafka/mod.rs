@@ -13,9 +13,12 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use bytes::{BufMut, Bytes, BytesMut};
-use kafka_protocol::messages::{ApiKey, RequestHeader, ResponseHeader};
+use kafka_protocol::messages::{
+    ApiKey, RequestHeader, ResponseHeader, SaslAuthenticateRequest, SaslHandshakeRequest,
+};
 use kafka_protocol::protocol::{Decodable, Encodable, Request, StrBytes};
 use serde_json::Value;
+use tidelog_tls::Stream;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
@@ -43,7 +46,7 @@ pub fn addresses(cluster: &Cluster) -> Result<String> {
 
 /// A connection to one broker. Responses are read in order of arrival.
 pub struct KafkaClient {
-    io: TcpStream,
+    io: Stream,
     correlation_id: i32,
 }
 
@@ -59,10 +62,26 @@ impl KafkaClient {
     pub async fn connect(address: &str) -> Result<Self> {
         let io = TcpStream::connect(address).await?;
         io.set_nodelay(true)?;
-        Ok(Self {
+        Ok(Self::on(Stream::plain(io)))
+    }
+
+    /// Uses an established connection.
+    pub const fn on(io: Stream) -> Self {
+        Self {
             io,
             correlation_id: 0,
-        })
+        }
+    }
+
+    /// Logs in by SASL PLAIN. Returns the broker's error code.
+    pub async fn log_in(&mut self, user: &str, password: &str) -> Result<i16> {
+        let handshake = SaslHandshakeRequest::default().with_mechanism(StrBytes::from_static_str("PLAIN"));
+        let token =
+            SaslAuthenticateRequest::default().with_auth_bytes(format!("\0{user}\0{password}").into());
+        match self.call(1, &handshake).await?.error_code {
+            0 => Ok(self.call(1, &token).await?.error_code),
+            code => Ok(code),
+        }
     }
 
     /// Sends a request, and waits for its response.
@@ -94,7 +113,8 @@ impl KafkaClient {
 
     /// Sends arbitrary bytes.
     pub async fn send_raw(&mut self, bytes: &[u8]) -> Result<()> {
-        Ok(self.io.write_all(bytes).await?)
+        self.io.write_all(bytes).await?;
+        Ok(self.io.flush().await?)
     }
 
     /// Reads the next response, which must belong to the request `sent`.

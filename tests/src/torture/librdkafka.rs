@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use std::process::Stdio;
 
 use anyhow::{Context, Result, ensure};
+use serde_json::Value;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader, Lines};
 use tokio::process::{Child, ChildStdin, ChildStdout, Command};
 
@@ -18,6 +19,8 @@ use crate::{kafka, python};
 pub struct Librdkafka {
     python: PathBuf,
     brokers: String,
+    /// The settings with which it logs in.
+    login: Value,
 }
 
 /// The standard input of a librdkafka process.
@@ -31,10 +34,11 @@ pub struct ProcessOutput {
 
 impl Librdkafka {
     /// Creates a launcher for a running cluster with Kafka listeners.
-    pub fn with(cluster: &Cluster) -> Result<Self> {
+    pub fn with(cluster: &Cluster, login: Value) -> Result<Self> {
         Ok(Self {
             python: python::with_kafka_libraries(&python::scratch()?, "requirements.txt")?,
             brokers: kafka::addresses(cluster)?,
+            login,
         })
     }
 
@@ -44,6 +48,7 @@ impl Librdkafka {
             .arg(python::kafka_programs().join("recorded.py"))
             .args([role, &self.brokers, TOPIC])
             .args(words)
+            .env("KAFKA_LOGIN", self.login.to_string())
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .kill_on_drop(true)

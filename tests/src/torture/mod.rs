@@ -14,11 +14,15 @@
 //! 4. [`settle`] heals all faults, waits until the cluster recovers, reads every partition to its
 //!    end, lets the group finish, and compares the replicas byte by byte.
 //!
+//! With [`security`], brokers change their mode as they restart, or users, rights and certificates
+//! change all the while.
+//!
 //! State that clients cannot see (ISR, high watermarks, epochs) is checked by the simulation
 //! instead.
 
 pub mod changes;
 pub mod expected;
+mod guests;
 pub mod keys;
 pub mod librdkafka;
 pub mod members;
@@ -26,6 +30,7 @@ pub mod nemesis;
 pub mod readers;
 pub mod recorder;
 mod rollback;
+pub mod security;
 pub mod senders;
 pub mod settle;
 
@@ -34,6 +39,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
+use futures::FutureExt;
+use futures::future::select_all;
 use rand::SeedableRng;
 use rand::rngs::StdRng;
 use tidelog_client::{Client, NewTopic, TopicPartition};
@@ -50,6 +57,7 @@ use members::Members;
 use nemesis::{Fault, Nemesis};
 use readers::Readers;
 use recorder::Recorder;
+use security::{Churn, Security};
 use senders::Senders;
 
 /// The topic under load.
@@ -71,6 +79,7 @@ pub struct Plan {
     pub keep: bool,
     /// The only kind of fault to inject; `None` for all kinds.
     pub only: Option<Fault>,
+    pub security: Security,
 }
 
 /// The clients that generate the load.
@@ -129,6 +138,8 @@ pub struct Report {
     pub keyed: u64,
     /// Number of changes to the constantly changing topic, by kind.
     pub changes: Vec<(&'static str, usize)>,
+    /// Number of changes to users, rights and certificates, by kind.
+    pub security_changes: Vec<(&'static str, usize)>,
     /// The longest time that a partition took to acknowledge a record sent after a fault was
     /// healed.
     pub slowest_recovery: Duration,
@@ -140,6 +151,7 @@ pub struct Report {
 pub async fn run(plan: Plan) -> Result<Report> {
     let prepare = |cluster: &mut Cluster| {
         (1..=BROKERS).try_for_each(|id| cluster.broker(id).serve_kafka())?;
+        plan.security.prepare(cluster)?;
         let syncs = SlowDisks::under(cluster)?;
         Ok((nemesis::give_a_small_disk(cluster)?, syncs))
     };
@@ -147,15 +159,8 @@ pub async fn run(plan: Plan) -> Result<Report> {
     if plan.keep {
         disk.keep();
     }
-    let client = Client::builder(cluster.bootstrap())
-        .client_id("torture")
-        .connect()
-        .await?;
+    let (client, clients) = plan.security.connect(&cluster).await?;
     let topic = create_topic(&client).await?;
-    let clients = Clients {
-        tidelog: client.clone(),
-        librdkafka: Librdkafka::with(&cluster)?,
-    };
     let recorder = Recorder::new();
     let stop = CancellationToken::new();
     let mut random = StdRng::seed_from_u64(plan.seed);
@@ -165,7 +170,9 @@ pub async fn run(plan: Plan) -> Result<Report> {
     let mut changes = Changes::start(&client, plan.seed, &stop).await?;
     let readers = Readers::start(&clients, &topic, &recorder, plan.seed, &stop);
     let mut members = Members::start(&clients, &topic, &recorder);
-    let mut nemesis = Nemesis::new(cluster, links, (disk, syncs), Arc::clone(senders.recovery()));
+    let mut churn = Churn::start(plan.security, &cluster, &client, &stop).await?;
+    let recovery = Arc::clone(senders.recovery());
+    let mut nemesis = Nemesis::new(cluster, links, (disk, syncs), recovery, plan.security);
     let end = Instant::now() + plan.faults_for;
     while Instant::now() < end {
         tokio::select! {
@@ -173,7 +180,7 @@ pub async fn run(plan: Plan) -> Result<Report> {
                 let folder = nemesis.keep();
                 anyhow::bail!("{reason}\nthe brokers' data and logs are in {}", folder.display());
             }
-            error = changes.failed() => {
+            (error, ..) = select_all([changes.failed().boxed_local(), churn.failed().boxed_local()]) => {
                 let folder = nemesis.keep();
                 return Err(error.context(format!("the brokers' data and logs are in {}", folder.display())));
             }
@@ -192,6 +199,7 @@ pub async fn run(plan: Plan) -> Result<Report> {
         senders,
         keys,
         changes,
+        churn,
         readers,
         members,
         stop,

@@ -14,6 +14,7 @@ use tidelog_client::Client;
 
 use super::BROKERS;
 use super::rollback::Rollback;
+use super::security::Security;
 use super::senders::Recovery;
 use crate::cluster::{Cluster, READY};
 use crate::disks::SlowDisks;
@@ -147,6 +148,7 @@ pub struct Nemesis {
     recovery: Arc<Recovery>,
     counts: BTreeMap<Fault, usize>,
     syncs: SlowDisks,
+    security: Security,
 }
 
 impl Nemesis {
@@ -157,6 +159,7 @@ impl Nemesis {
         links: Links,
         (disk, syncs): (SmallDisk, SlowDisks),
         recovery: Arc<Recovery>,
+        security: Security,
     ) -> Self {
         Self {
             cluster,
@@ -165,6 +168,7 @@ impl Nemesis {
             counts: BTreeMap::new(),
             disk,
             syncs,
+            security,
         }
     }
 
@@ -189,6 +193,7 @@ impl Nemesis {
             rollback.restore()?;
         }
         tokio::time::sleep(away).await;
+        self.security.choose_modes(&mut self.cluster, random);
         self.heal().await?;
         self.recovery.start();
         if let Some(rollback) = rollback {

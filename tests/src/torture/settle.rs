@@ -18,6 +18,7 @@ use super::members::{GROUP, Members, record_committed_offsets};
 use super::nemesis::Nemesis;
 use super::readers::Readers;
 use super::recorder::Recorder;
+use super::security::Churn;
 use super::senders::{Recovery, Senders, number_of};
 use super::{BROKERS, PARTITIONS, Report, TOPIC, Topic};
 use crate::cluster::Broker;
@@ -44,6 +45,8 @@ pub struct ActiveRun {
     pub keys: Keys,
     /// The topic that changes.
     pub changes: Changes,
+    /// The changes of users, rights and certificates.
+    pub churn: Churn,
     pub readers: Readers,
     /// Members of the group.
     pub members: Members,
@@ -85,6 +88,7 @@ impl ActiveRun {
         self.stop.cancel();
         self.senders.done().await?;
         self.readers.done().await?;
+        let security_changes = self.churn.settle().await?;
         let keyed = self.keys.check(&self.client).await?;
         let dirs = self.nemesis.cluster().brokers().iter().map(Broker::data_dir);
         let changes = self.changes.settle(&dirs.collect::<Vec<_>>()).await?;
@@ -115,6 +119,7 @@ impl ActiveRun {
             delivered: self.members.delivered(),
             keyed,
             changes,
+            security_changes,
             slowest_recovery: recovery.slowest(),
             batches_compared,
         })

@@ -1,5 +1,6 @@
 //! Secure clusters as their operator sees them: the way there, the errors, and revoking a broker.
 
+use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
@@ -141,4 +142,112 @@ async fn revoked_broker_is_shut_out_until_its_certificate_is_renewed() -> Result
     secure::cert(&cluster, &[&format!("--broker={leader}=localhost")])?;
     cluster.wait_ready(READY + TIMEOUT).await?;
     in_sync(&client, "t", 3, TIMEOUT).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn revocations_are_listed_and_spare_the_own_certificate() -> Result<()> {
+    let cluster = secure::start(1, &[]).await?;
+    let (certs, admin) = (secure::certs(&cluster), secure::admin(&cluster));
+    let file = |name: &str| certs.join("admin").join(name).display().to_string();
+    refused(
+        &admin.run(&["cert", "--revoke", &file("tls.crt")])?,
+        USAGE,
+        &["renew it first"],
+    )?;
+    secure::cert(&cluster, &["--user=admin"])?;
+    admin.ok(&["cert", "--revoke", &file("previous.crt")])?;
+    let listed = admin.json(&["cert", &certs.display().to_string(), "--revoked", "-o", "json"])?;
+    ensure!(
+        listed[0]["holder"] == "user admin" && listed[0]["file"] == file("previous.crt").as_str(),
+        "{listed}"
+    );
+    ensure!(listed[1].is_null());
+    Ok(())
+}
+
+/// Follows the steps in `docs/security.md`.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn ca_is_replaced_without_a_restart() -> Result<()> {
+    const HOLDERS: [&str; 4] = ["broker-1", "broker-2", "broker-3", "admin"];
+    let cluster = secure::start(3, &[]).await?;
+    let (old, new) = (secure::certs(&cluster), cluster.folder().join("new"));
+    secure::cert(&cluster, &["--user=ada"])?;
+    secure::create_user(&cluster, "ada", &[("all", "topic:t")])?;
+    let brokers = [
+        "--broker=1=localhost",
+        "--broker=2=localhost",
+        "--broker=3=localhost",
+    ];
+    Program::of(&cluster).ok(&[
+        &["cert", &new.display().to_string(), "--user=admin"][..],
+        &brokers,
+    ]
+    .concat())?;
+    let trusted = [
+        std::fs::read_to_string(old.join("ca.crt"))?,
+        std::fs::read_to_string(new.join("ca.crt"))?,
+    ];
+    let client = secure::client(&cluster, secure::ADMIN).connect().await?;
+    client
+        .admin()
+        .create_topic(NewTopic::new("t").partitions(3))
+        .await?;
+    let producer = client.producer().build().await?;
+    let has_loaded = async |times: usize| {
+        wait::until("the brokers to read their folders", TIMEOUT, async || {
+            for broker in cluster.brokers() {
+                let lines = broker.log_lines()?;
+                let loaded = lines
+                    .iter()
+                    .filter(|line| line.to_string().contains("new certificates are in use"));
+                ensure!(loaded.count() >= times, "broker {}", broker.id);
+            }
+            Ok(())
+        })
+        .await?;
+        for partition in 0..3 {
+            producer
+                .send(Record::to("t").partition(partition).value("x"))
+                .await?;
+        }
+        anyhow::Ok(())
+    };
+
+    for holder in HOLDERS.iter().chain(&["ada"]) {
+        replace(&old.join(holder).join("ca.crt"), trusted.concat().as_bytes())?;
+    }
+    has_loaded(1).await?;
+    for (holder, name) in HOLDERS
+        .iter()
+        .flat_map(|holder| [(holder, "tls.key"), (holder, "tls.crt")])
+    {
+        std::fs::rename(new.join(holder).join(name), old.join(holder).join(name))?;
+    }
+    has_loaded(2).await?;
+    let left_behind = secure::client(&cluster, "ada")
+        .connect()
+        .await?
+        .admin()
+        .timeout(Duration::from_secs(5));
+    for broker in cluster.brokers() {
+        // Opens a connection to each broker. The answer does not matter.
+        let _ = left_behind.describe_broker(&broker.client_address()).await;
+    }
+    left_behind.describe_topic("t").await?;
+    for holder in HOLDERS {
+        replace(&old.join(holder).join("ca.crt"), trusted[1].as_bytes())?;
+    }
+    has_loaded(3).await?;
+    ensure!(
+        left_behind.describe_topic("t").await.is_err(),
+        "the old CA's connection still serves"
+    );
+    in_sync(&client, "t", 3, TIMEOUT).await
+}
+
+/// Replaces a file in one step.
+fn replace(file: &Path, bytes: &[u8]) -> Result<()> {
+    let partial = file.with_extension("partial");
+    std::fs::write(&partial, bytes)?;
+    Ok(std::fs::rename(partial, file)?)
 }

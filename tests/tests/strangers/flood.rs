@@ -69,7 +69,7 @@ async fn flood(target: SocketAddr, payload: Vec<u8>, opened: Arc<AtomicU64>, sto
 }
 
 /// Raises this process's open-file limit to its maximum, and returns that limit.
-fn raise_own_limit() -> Result<u64> {
+pub(super) fn raise_own_limit() -> Result<u64> {
     let Rlimit { maximum, .. } = getrlimit(Resource::Nofile);
     let raised = Rlimit {
         current: maximum,

@@ -7,6 +7,7 @@
 //! - `frames`: abusive HTTP/2
 //! - `peers`: callers that impersonate another broker
 //! - `requests`: abusive HTTP/1
+//! - `secure`: floods of a secure broker, and secrets in plain text
 
 #![allow(clippy::unwrap_used, reason = "a test fails by it")]
 
@@ -14,6 +15,7 @@ mod flood;
 mod frames;
 mod peers;
 mod requests;
+mod secure;
 mod slow;
 
 use std::sync::Arc;
@@ -42,7 +44,10 @@ struct HonestClient {
 impl HonestClient {
     /// Creates a topic, and starts producing to it.
     async fn first(cluster: &Cluster) -> Result<Self> {
-        let client = Client::builder(cluster.bootstrap()).connect().await?;
+        Self::first_of(cluster, Client::builder(cluster.bootstrap()).connect().await?).await
+    }
+
+    async fn first_of(cluster: &Cluster, client: Client) -> Result<Self> {
         let replicas = cluster.brokers().len() as u32;
         let topic = NewTopic::new(TOPIC).partitions(replicas);
         client

@@ -12,6 +12,7 @@ mod pace;
 mod partitions;
 mod plot;
 mod process;
+mod security;
 mod space;
 mod table;
 mod throughput;
@@ -76,6 +77,9 @@ enum Measurement {
             requires = "compared"
         )]
         record_sizes: Vec<u32>,
+        /// How many times each of those floods runs
+        #[arg(long, default_value_t = 3, requires = "compared")]
+        rounds: u32,
     },
     /// Tidelog compared with Apache Kafka: throughput by client, latency, CPU, memory, bytes
     /// written
@@ -126,6 +130,8 @@ enum Measurement {
         #[arg(long, default_value_t = 20)]
         idle_seconds: u64,
     },
+    /// The memory of idle TLS connections, and how floods and a throttled user affect others
+    Security,
     /// How soon new coordinators serve 500 groups with 10 million commits
     Offsets,
     /// Commit latency while the coordinator snapshots its state to trim its log
@@ -183,9 +189,10 @@ async fn run() -> Result<()> {
             tls,
             partitions,
             record_sizes,
+            rounds,
             ..
         } if tls || against.is_some() => {
-            versions::measure(against.as_deref(), seconds, &partitions, &record_sizes).await
+            versions::measure(against.as_deref(), (seconds, rounds), &partitions, &record_sizes).await
         }
         Measurement::Kafka(options) => kafka::measure(&options).await,
         Measurement::Throughput {
@@ -202,6 +209,7 @@ async fn run() -> Result<()> {
             idle_seconds,
         } => partitions::measure(partitions, idle_seconds).await,
         Measurement::Kills(options) => kills::measure(&options).await,
+        Measurement::Security => security::measure().await,
         Measurement::Offsets => groups::loading::measure().await,
         Measurement::Snapshots => groups::snapshots::measure().await,
         Measurement::Retention => space::cut::measure().await,

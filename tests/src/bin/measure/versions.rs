@@ -15,13 +15,12 @@ use crate::table::Table;
 use crate::throughput::bench;
 
 const BROKERS: u32 = 3;
-const ROUNDS: u32 = 3;
 
 /// Runs one flood for each combination of partition count and record size. Without `other`, a
 /// secure cluster is compared with an open one.
 pub(crate) async fn measure(
     other: Option<&Path>,
-    seconds: u64,
+    (seconds, rounds): (u64, u32),
     partitions: &[u32],
     sizes: &[u32],
 ) -> Result<()> {
@@ -33,7 +32,7 @@ pub(crate) async fn measure(
         ["secure", "open"]
     };
     let mut table = Table::new(names);
-    for _ in 0..ROUNDS {
+    for _ in 0..rounds {
         for &(partitions, record_bytes) in &loads {
             for (name, program) in names.into_iter().zip([None, other]) {
                 machine::fill_page_cache()?;
