@@ -32,12 +32,9 @@ impl Flood {
         Ok(Self::start(per_second, move || {
             let hello = Arc::clone(&hello);
             async move {
-                begin_handshake(target, &hello)
-                    .await?
-                    .read_u8()
-                    .await
-                    .map(drop)
-                    .map_err(Into::into)
+                // The broker may close the connection instead.
+                let _ = begin_handshake(target, &hello).await?.read_u8().await;
+                Ok(())
             }
         }))
     }

@@ -7,6 +7,7 @@ use std::time::Duration;
 use tidelog_tls::{BrokerCerts, Certificate, ClientAuth, Stream, TlsFailure};
 use tokio::net::TcpStream;
 
+use super::handshake_rate::HandshakeRate;
 use super::log_limiter::LogLimiter;
 use crate::metrics::ConnectionCounts;
 
@@ -28,6 +29,7 @@ pub(crate) struct Encryption {
     pub(crate) certs: Arc<BrokerCerts>,
     pub(crate) client_auth: ClientAuth,
     pub(crate) plain_text: PlainText,
+    pub(crate) rate: HandshakeRate,
     pub(crate) log_limiter: LogLimiter,
 }
 
@@ -75,6 +77,18 @@ impl Encryption {
         }
         if first != [HANDSHAKE_RECORD] {
             return Some((Stream::plain(socket), Origin::plain(address)));
+        }
+        let Some(wait) = self.rate.book(address.ip(), tokio::time::Instant::now()) else {
+            counts.refused("handshakes");
+            self.log(
+                counts,
+                address,
+                "its address begins more than 200 TLS handshakes a second; reuse connections",
+            );
+            return None;
+        };
+        if !wait.is_zero() {
+            tokio::time::sleep(wait).await;
         }
         // The handshake's state is large, so it must not be part of every connection's future.
         let handshake = Box::pin(self.certs.accept(socket, self.client_auth));

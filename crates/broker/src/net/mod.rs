@@ -7,6 +7,7 @@
 //!   which are closed for inactivity. Neither module uses sockets or clocks. [`gate`] applies the
 //!   admission rules to the sockets.
 //! - [`encryption`] performs the TLS handshake, and decides where plain text is allowed.
+//!   [`handshake_rate`] paces the handshakes.
 //! - [`sniff`] inspects a connection's first bytes, and responds to clients that connected to the
 //!   wrong listener.
 //! - [`received`] counts the bytes of incomplete messages. [`usage`] records a connection's
@@ -22,6 +23,7 @@ pub(crate) mod deadlines;
 mod encryption;
 mod gate;
 pub(crate) mod grpc_fallback;
+mod handshake_rate;
 pub(crate) mod http;
 mod http2;
 mod inbound;
@@ -34,6 +36,7 @@ mod usage;
 pub(crate) use connection::{ConnectionContext, Protocol};
 pub(crate) use encryption::{Encryption, Origin, PlainText};
 pub(crate) use gate::Gate;
+pub(crate) use handshake_rate::HandshakeRate;
 pub(crate) use listener::Listener;
 pub(crate) use log_limiter::LogLimiter;
 pub(crate) use usage::{InFlightGuard, Usage};

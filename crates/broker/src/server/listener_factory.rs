@@ -20,7 +20,7 @@ use crate::net::deadlines::Deadlines;
 use crate::net::grpc_fallback::OrGrpc;
 use crate::net::http::{Http, grpc, http};
 use crate::net::sniff::ListenerHint;
-use crate::net::{Encryption, Gate, Listener, LogLimiter, PlainText};
+use crate::net::{Encryption, Gate, HandshakeRate, Listener, LogLimiter, PlainText};
 use crate::open_files::OpenFiles;
 
 /// Time that a client connection may be silent before it is pinged.
@@ -85,6 +85,7 @@ impl ListenerFactory {
                 (SecurityMode::Secure, ClientAuth::Optional) => PlainText::Loopback,
                 (SecurityMode::Open | SecurityMode::Migrating, _) => PlainText::Everywhere,
             },
+            rate: HandshakeRate::default(),
             log_limiter: LogLimiter::default(),
         }))
     }

@@ -20,7 +20,7 @@ use crate::space::payload;
 use crate::table::Table;
 use crate::{pace, process};
 
-const CONNECTIONS: usize = 10_000;
+const CONNECTIONS: usize = 4_000;
 const ROUNDS: usize = 3;
 const TIME: Duration = Duration::from_secs(10);
 /// The throttled user's quota in bytes per second. It tries to send ten times as much.
@@ -63,6 +63,15 @@ pub(crate) async fn measure() -> Result<()> {
             ("heartbeat", heartbeats),
         ])
     };
+    // A real flood takes no CPU from the broker's host, so this one gets only what is left.
+    let elsewhere = tokio::runtime::Builder::new_multi_thread()
+        .worker_threads(1)
+        .on_thread_start(|| {
+            rustix::process::setpriority_process(None, 19).expect("a priority may be lowered")
+        })
+        .enable_all()
+        .build()?;
+    let (grpc, kafka) = (broker.client_address().parse()?, address.parse()?);
     let mut table = Table::new(["beside it", "alone"]);
     for _ in 0..ROUNDS {
         let alone = probe().await?;
@@ -73,12 +82,18 @@ pub(crate) async fn measure() -> Result<()> {
                 table.note(&line, "alone", pace::p99(alone));
             }
         };
-        let flood = Flood::handshakes(broker.client_address().parse()?, &certs, 2_000).await?;
+        let certs = certs.clone();
+        let flood = elsewhere
+            .spawn(async move { Flood::handshakes(grpc, &certs, 2_000).await })
+            .await??;
         note("2,000 handshakes a second", probe().await?);
-        println!("{} handshakes were answered in {TIME:?}", flood.done());
+        println!("{} handshakes were answered or refused in {TIME:?}", flood.done());
         drop(flood);
-        let flood = Flood::wrong_passwords(address.parse()?, "ada", 1_000);
+        let flood = elsewhere
+            .spawn(async move { Flood::wrong_passwords(kafka, "ada", 1_000) })
+            .await?;
         note("1,000 wrong passwords a second", probe().await?);
+        println!("{} passwords were tried in {TIME:?}", flood.done());
         drop(flood);
         let (beside, bytes) = tokio::try_join!(probe(), exceed_quota(&ada))?;
         note("a user at ten times its quota", beside);
@@ -87,6 +102,7 @@ pub(crate) async fn measure() -> Result<()> {
             bytes as f64 / QUOTA as f64
         );
     }
+    elsewhere.shutdown_background();
     println!("{table}");
     Ok(())
 }

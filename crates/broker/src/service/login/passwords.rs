@@ -9,6 +9,7 @@
 use std::collections::{HashMap, HashSet};
 use std::net::IpAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
 use parking_lot::Mutex;
 use ring::hmac;
@@ -24,6 +25,9 @@ const MAX_RUNNING: usize = 2;
 const MAX_ADMITTED: usize = 64;
 /// The share of one network, so that its flood leaves room for the others.
 const MAX_ADMITTED_PER_NETWORK: usize = 16;
+/// Time for which a wrong password keeps its place. This bounds the guesses per second, and with
+/// them the CPU time that strangers take from other clients.
+const FAILURE_COST: Duration = Duration::from_secs(2);
 /// Maximum number of remembered passwords. Beyond it, all are forgotten.
 const MAX_REMEMBERED: usize = 20_000;
 
@@ -32,15 +36,17 @@ pub(super) struct Passwords {
     remembered: Mutex<HashSet<Vec<u8>>>,
     running: Arc<Semaphore>,
     /// Number of checks that run or wait, by their caller's network.
-    admitted: Mutex<HashMap<Network, usize>>,
+    admitted: Places,
 }
 
-/// A place in the queue of checks, released on drop.
-struct Place<'a>(&'a Passwords, Network);
+type Places = Arc<Mutex<HashMap<Network, usize>>>;
 
-impl Drop for Place<'_> {
+/// A place in the queue of checks, released on drop.
+struct Place(Places, Network);
+
+impl Drop for Place {
     fn drop(&mut self) {
-        self.0.admitted.lock().retain(|network, count| {
+        self.0.lock().retain(|network, count| {
             *count -= usize::from(*network == self.1);
             *count > 0
         });
@@ -53,7 +59,7 @@ impl Passwords {
             key: hmac::Key::new(hmac::HMAC_SHA512, &random::<32>()),
             remembered: Mutex::default(),
             running: Arc::new(Semaphore::new(MAX_RUNNING)),
-            admitted: Mutex::default(),
+            admitted: Places::default(),
         }
     }
 
@@ -73,7 +79,7 @@ impl Passwords {
         if self.remembered.lock().contains(&tag) {
             return Some(true);
         }
-        let _place = self.admit(Network::of(from))?;
+        let place = self.admit(Network::of(from))?;
         let running = Arc::clone(&self.running).acquire_owned().await.ok()?;
         if self.remembered.lock().contains(&tag) {
             return Some(true);
@@ -83,7 +89,14 @@ impl Passwords {
             // The permit must last as long as the work, also if the caller goes away.
             let _running = running;
             let derived = derive_verifier(mechanism, &password, &verifier.salt, verifier.iterations);
-            is_equal(&derived.stored_key, &verifier.stored_key)
+            let matches = is_equal(&derived.stored_key, &verifier.stored_key);
+            if !matches {
+                tokio::spawn(async move {
+                    tokio::time::sleep(FAILURE_COST).await;
+                    drop(place);
+                });
+            }
+            matches
         });
         let matches = checking.await.ok()?;
         if matches {
@@ -111,14 +124,14 @@ impl Passwords {
         }
     }
 
-    fn admit(&self, network: Network) -> Option<Place<'_>> {
+    fn admit(&self, network: Network) -> Option<Place> {
         let mut admitted = self.admitted.lock();
         let own = admitted.get(&network).copied().unwrap_or_default();
         if own >= MAX_ADMITTED_PER_NETWORK || admitted.values().sum::<usize>() >= MAX_ADMITTED {
             return None;
         }
         admitted.insert(network, own + 1);
-        Some(Place(self, network))
+        Some(Place(Arc::clone(&self.admitted), network))
     }
 
     fn tag(&self, purpose: &[u8], parts: &[&[u8]]) -> Vec<u8> {
@@ -143,7 +156,7 @@ mod tests {
         IpAddr::from([10, 0, 0, number as u8])
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn full_queue_admits_a_remembered_password_only_from_its_address() {
         let passwords = Passwords::new();
         let verifier = derive_verifier(SHA_256, b"right", b"salt", 1);
@@ -161,7 +174,9 @@ mod tests {
         drop(busy);
         let results = futures::future::join_all(flood).await;
         assert!(results.iter().all(|result| *result == Some(false)));
-        assert!(passwords.admitted.lock().is_empty());
+        assert_eq!(check(b"right", host(1)).await, None);
+        tokio::time::sleep(2 * FAILURE_COST).await;
+        assert_eq!(check(b"right", host(1)).await, Some(true));
     }
 
     #[test]
