@@ -88,7 +88,11 @@ impl Security {
             let password = secure::create_user(
                 cluster,
                 USER,
-                &[("all", "topic:torture"), ("all", "group:torture")],
+                &[
+                    ("all", "topic:torture"),
+                    ("all", "group:torture"),
+                    ("describe", "group:none"),
+                ],
             )?;
             let login = json!({
                 "security.protocol": "sasl_ssl",
