@@ -4,8 +4,12 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use tidelog_client::{NewTopic, Record};
-use tidelog_tests::cluster::{Cluster, READY};
+use kafka_protocol::messages::DeleteAclsRequest;
+use kafka_protocol::messages::delete_acls_request::DeleteAclsFilter;
+use tidelog_client::{AclOperation, AclRule, NewTopic, Password, Record};
+use tidelog_tests::cluster::{Cluster, READY, http_get};
+use tidelog_tests::kafka::{self, KafkaClient};
+use tidelog_tests::links::start_prepared;
 use tidelog_tests::program::{Program, refused};
 use tidelog_tests::scenario::in_sync;
 use tidelog_tests::{migration, secure, wait};
@@ -250,4 +254,57 @@ fn replace(file: &Path, bytes: &[u8]) -> Result<()> {
     let partial = file.with_extension("partial");
     std::fs::write(&partial, bytes)?;
     Ok(std::fs::rename(partial, file)?)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn cut_off_broker_denies_nothing_that_it_may_have_missed() -> Result<()> {
+    let prepare = |cluster: &mut Cluster| {
+        cluster.broker(3).serve_kafka()?;
+        secure::configure(cluster)
+    };
+    let (cluster, links, ()) = start_prepared(3, false, prepare).await?;
+    let operator = secure::create_user(&cluster, "operator", &[("alter", "cluster")])?;
+    let cut_off = &cluster.brokers()[2];
+    links.cut([(1, 3), (2, 3), (3, 1), (3, 2)]);
+    wait::until("broker 3 to notice", TIMEOUT, async || {
+        ensure!(http_get(&cut_off.http_address(), "/readyz")?.0 == 503);
+        Ok(())
+    })
+    .await?;
+    let admin = secure::client(&cluster, secure::ADMIN)
+        .connect()
+        .await?
+        .admin()
+        .timeout(TIMEOUT);
+    admin
+        .set_password("operator", Password::Chosen("a newer password"))
+        .await?;
+    admin
+        .add_acls([AclRule::allow("ada", AclOperation::Read, "topic:t".parse()?)])
+        .await?;
+
+    let mut client = KafkaClient::connect(&kafka::address(cut_off)?).await?;
+    let login = client.log_in("operator", "a newer password").await;
+    ensure!(
+        login.is_err(),
+        "it answers {login:?} instead of closing, so the client would give up"
+    );
+    let mut client = KafkaClient::connect(&kafka::address(cut_off)?).await?;
+    ensure!(client.log_in("operator", &operator).await? == 0);
+    let of_ada = DeleteAclsFilter::default()
+        .with_resource_type_filter(1)
+        .with_resource_name_filter(None)
+        .with_pattern_type_filter(1)
+        .with_principal_filter(Some("User:ada".into()))
+        .with_host_filter(None)
+        .with_operation(1)
+        .with_permission_type(1);
+    let deleted = client
+        .call(1, &DeleteAclsRequest::default().with_filters(vec![of_ada]))
+        .await?;
+    ensure!(
+        deleted.filter_results[0].error_code == 41,
+        "the rule is there, but: {deleted:?}"
+    );
+    Ok(())
 }

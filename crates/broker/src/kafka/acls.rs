@@ -111,14 +111,23 @@ pub(super) async fn delete(call: Call, request: DeleteAclsRequest) -> DeleteAcls
             .with_error_code(code)
             .with_error_message(message)
     };
-    let editor = match editor(&call) {
-        Ok(editor) => editor,
+    let prepared = async {
+        let editor = editor(&call)?;
+        Ok((
+            editor,
+            editor
+                .latest()
+                .await
+                .map_err(|refusal| call.code_and_message(&refusal))?,
+        ))
+    };
+    let (editor, security) = match prepared.await {
+        Ok(prepared) => prepared,
         Err(failure) => {
             return DeleteAclsResponse::default()
                 .with_filter_results(vec![result(failure); request.filters.len()]);
         }
     };
-    let security = editor.current();
     let (mut found, mut room) = (Vec::new(), MAX_RULES);
     for filter in &request.filters {
         found.push(matching(&security, filter).and_then(|rules| {

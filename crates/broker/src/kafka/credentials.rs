@@ -111,9 +111,12 @@ pub(super) async fn alter(
             .upsertions
             .push(upsertion);
     }
-    let outcomes = match call.api.security.editor(&call.caller, &[Scope::Access]) {
-        Ok(editor) => {
-            let security = editor.current();
+    let prepared = async {
+        let editor = call.api.security.editor(&call.caller, &[Scope::Access])?;
+        Ok::<_, Refusal>((editor, editor.latest().await?))
+    };
+    let outcomes = match prepared.await {
+        Ok((editor, security)) => {
             let groups = users
                 .iter()
                 .map(|(name, changes)| edits(&security, name, changes));

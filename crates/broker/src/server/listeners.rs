@@ -141,6 +141,7 @@ impl Services {
                 Arc::clone(&self.authorizer),
                 self.settings.clock.clone(),
                 is_caught_up.clone(),
+                Arc::clone(&self.health),
             ),
             is_caught_up,
             log,

@@ -21,6 +21,7 @@ use super::authorizer::Authorizer;
 use super::credentials::digest;
 use crate::clock::{WallClock, machine_ms};
 use crate::config::SecurityMode;
+use crate::health::Health;
 
 /// Longest sleep while waiting for a login to expire. The clock may be set meanwhile.
 const EXPIRY_CHECK_INTERVAL: Duration = Duration::from_mins(1);
@@ -42,12 +43,16 @@ pub(crate) enum LoginError {
     Busy,
     #[error("this broker is starting and does not know its users yet; try again, or ask another")]
     Starting,
+    #[error(
+        "this broker is out of touch with its cluster and may not know this login yet; try again, or ask another"
+    )]
+    OutOfTouch,
 }
 
 impl LoginError {
     /// True if the same login may succeed later.
     pub(crate) const fn is_temporary(&self) -> bool {
-        matches!(self, Self::Busy | Self::Starting)
+        matches!(self, Self::Busy | Self::Starting | Self::OutOfTouch)
     }
 }
 
@@ -81,6 +86,7 @@ pub(crate) struct Logins {
     clock: WallClock,
     /// True once the broker has caught up with the metadata after its start.
     is_caught_up: watch::Receiver<bool>,
+    health: Arc<dyn Health>,
 }
 
 impl Logins {
@@ -88,12 +94,14 @@ impl Logins {
         authorizer: Arc<Authorizer>,
         clock: WallClock,
         is_caught_up: watch::Receiver<bool>,
+        health: Arc<dyn Health>,
     ) -> Arc<Self> {
         Arc::new(Self {
             authorizer,
             passwords: Passwords::new(),
             clock,
             is_caught_up,
+            health,
         })
     }
 
@@ -353,7 +361,15 @@ impl Logins {
             let user = Printable(if is_known { name } else { "(unknown)" });
             tracing::warn!(%user, method, remote = %attempt.address, "a login failed: {error}");
         }
-        result
+        // Clients give up after a refusal, so only a broker with current metadata may refuse.
+        result.map_err(|error| match error {
+            LoginError::Password | LoginError::Token | LoginError::Certificate(_)
+                if !self.health.unready_reasons().is_empty() =>
+            {
+                LoginError::OutOfTouch
+            }
+            error => error,
+        })
     }
 }
 

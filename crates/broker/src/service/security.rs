@@ -27,6 +27,9 @@ pub const AUDIT_TARGET: &str = "tidelog_broker::audit";
 /// Maximum wait for all live brokers to apply a committed change.
 const MAX_SPREAD_WAIT: Duration = Duration::from_secs(2);
 
+/// Maximum wait for this broker to learn the newest changes.
+const MAX_CATCH_UP_WAIT: Duration = Duration::from_secs(5);
+
 /// Serves clients' requests to list and change the security metadata. Cheap to clone.
 #[derive(Clone)]
 pub struct SecurityService {
@@ -139,8 +142,31 @@ impl SecurityService {
 
 impl Editor<'_> {
     /// Returns the security metadata as this broker knows it.
-    pub fn current(&self) -> Arc<SecurityImage> {
+    pub(super) fn current(&self) -> Arc<SecurityImage> {
         Arc::clone(&self.service.metadata.image().security)
+    }
+
+    /// Returns the security metadata with every change that was committed before this call. A
+    /// removal must be planned on it: a broker that lags would find nothing to remove.
+    pub async fn latest(&self) -> Result<Arc<SecurityImage>, Refusal> {
+        let deadline = Instant::now() + MAX_CATCH_UP_WAIT;
+        let lags = || {
+            let text =
+                "this broker is behind with the metadata, so nothing was changed: try again, or ask another";
+            Refusal::new(ErrorCode::NotController, text)
+        };
+        // A command without edits changes nothing, and has an index.
+        let index = self
+            .commit(Vec::new(), deadline)
+            .await
+            .map_err(|refusal| match refusal.code {
+                ErrorCode::RequestTimedOut => lags(),
+                _ => refusal,
+            })?;
+        match tokio::time::timeout_at(deadline, self.service.metadata.wait_for_index(index)).await {
+            Ok(true) => Ok(self.current()),
+            Ok(false) | Err(_) => Err(lags()),
+        }
     }
 
     /// Returns the time from which a new token's lifetime counts, in milliseconds since 1970.

@@ -79,7 +79,18 @@ pub async fn alter(
 ) -> Result<AlterResult, Refusal> {
     let deadline = Instant::now() + within;
     check_counts(&requests)?;
-    let current = editor.current();
+    let depends_on_current = |request: &ChangeRequest| {
+        use ChangeRequest::{CreateUser, DeleteUser, RemoveRule, RevokeToken};
+        matches!(
+            request,
+            CreateUser(..) | DeleteUser(_) | RemoveRule(_) | RevokeToken(_)
+        )
+    };
+    let current = if requests.iter().any(depends_on_current) {
+        editor.latest().await?
+    } else {
+        editor.current()
+    };
     let mut plan = Plan {
         editor,
         current: &current,

@@ -67,7 +67,7 @@ pub(crate) async fn measure() -> Result<()> {
     let elsewhere = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(1)
         .on_thread_start(|| {
-            rustix::process::setpriority_process(None, 19).expect("a priority may be lowered")
+            rustix::process::setpriority_process(None, 19).expect("a priority may be lowered");
         })
         .enable_all()
         .build()?;
