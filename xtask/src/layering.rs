@@ -110,10 +110,13 @@ const MAY_NAME: &[(&str, &[&str])] = &[
         "tidelog-client",
         &["types", "producer", "record", "proto", "tls", "ports"],
     ),
+    ("tidelog-toolkit", &["client"]),
+    ("tidelog-console", &["types", "client", "toolkit"]),
     (
         "tidelog",
         &[
-            "types", "record", "group", "log", "storage", "broker", "client", "tls", "ports",
+            "toolkit", "console", "types", "record", "group", "log", "storage", "broker", "client", "tls",
+            "ports",
         ],
     ),
     (

@@ -29,6 +29,21 @@ const BUILD: &[Need] = &[
 
 const TESTS: &[Need] = &[
     Need {
+        what: "Chromium",
+        packages: &["chromium", "fonts-dejavu-core"],
+        present: || runs("chromium"),
+    },
+    Need {
+        what: "Node.js with npm",
+        packages: &["nodejs", "npm"],
+        present: || runs("node") && runs("npm"),
+    },
+    Need {
+        what: "curl",
+        packages: &["curl"],
+        present: || runs("curl"),
+    },
+    Need {
         what: "kcat",
         packages: &["kcat"],
         present: || runs("kcat"),

@@ -1,25 +1,9 @@
 //! Detects responses from a broker whose metadata may be out of date.
 
-use std::time::Duration;
-
 use tidelog_client::BrokerStanding;
+pub(crate) use tidelog_toolkit::verdict::stale;
 
 use crate::exit::{Exit, Failure};
-
-/// Returns the reason why a response may be out of date, if there is one.
-pub(crate) fn stale(answered_by: Option<&BrokerStanding>) -> Option<String> {
-    let standing = answered_by.filter(|standing| standing.stale)?;
-    let broker = standing.broker_id;
-    let since = match standing.since_contact {
-        Some(since) => format!("has had no contact with a metadata leader for {}", rounded(since)),
-        None => "has no contact with a metadata leader".to_owned(),
-    };
-    let reasons = match standing.unready_reasons.as_slice() {
-        [] => String::new(),
-        reasons => format!(" ({})", reasons.join("; ")),
-    };
-    Some(format!("broker {broker}, which answered, {since}{reasons}"))
-}
 
 /// Returns an error if the responding broker's metadata may be out of date. Commands call this
 /// after printing the response.
@@ -33,15 +17,10 @@ pub(crate) fn refuse_stale(answered_by: Option<&BrokerStanding>) -> Result<(), F
     Err(Failure::new(Exit::Unhealthy, text))
 }
 
-fn rounded(since: Duration) -> String {
-    match since.as_secs() {
-        0 => format!("{} ms", since.as_millis()),
-        seconds => format!("{seconds} s"),
-    }
-}
-
 #[cfg(test)]
 pub(crate) mod tests {
+    use std::time::Duration;
+
     use super::*;
 
     pub(crate) fn standing(stale: bool, since: Option<Duration>) -> BrokerStanding {

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use tidelog_tls::Identity;
 use tidelog_types::{BrokerId, ClusterId, HostPort, TopicId, TopicName, TopicPartition};
 use tokio::task::AbortHandle;
 use tokio::time::Instant;
@@ -55,7 +56,7 @@ pub struct ClientBuilder {
     bootstrap: Vec<String>,
     client_id: String,
     connect_timeout: Duration,
-    certs: Option<PathBuf>,
+    certs: Option<(PathBuf, Identity)>,
     authorization: Option<Authorization>,
 }
 
@@ -167,7 +168,14 @@ impl ClientBuilder {
     /// The files are read again for each new connection.
     #[must_use]
     pub fn certs(mut self, folder: impl Into<PathBuf>) -> Self {
-        self.certs = Some(folder.into());
+        self.certs = Some((folder.into(), Identity::Shown));
+        self
+    }
+
+    /// Like [`certs`](Self::certs), but reads only `ca.crt`, and shows no certificate.
+    #[must_use]
+    pub fn ca(mut self, folder: impl Into<PathBuf>) -> Self {
+        self.certs = Some((folder.into(), Identity::Withheld));
         self
     }
 

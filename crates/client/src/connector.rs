@@ -12,7 +12,7 @@ use futures::future::BoxFuture;
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
-use tidelog_tls::{ClientCerts, Stream, TlsFailure};
+use tidelog_tls::{ClientCerts, Identity, Stream, TlsFailure};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tonic::codegen::Service;
 use tonic::codegen::http::{HeaderValue, Uri};
@@ -51,8 +51,13 @@ pub(crate) struct Credentials {
 }
 
 impl Credentials {
-    pub(crate) fn load(certs: Option<PathBuf>, authorization: Option<Authorization>) -> Result<Self> {
-        let certs = certs.map(|path| ClientCerts::load(&path)).transpose();
+    pub(crate) fn load(
+        certs: Option<(PathBuf, Identity)>,
+        authorization: Option<Authorization>,
+    ) -> Result<Self> {
+        let certs = certs
+            .map(|(path, identity)| ClientCerts::load_with(&path, identity))
+            .transpose();
         let header = authorization
             .map(|value| HeaderValue::try_from(value.0))
             .transpose();

@@ -157,7 +157,6 @@ pub(crate) async fn request<W: LeaderOperation>(
         for answer in request_once(client, open.clone(), left).await {
             match answer.outcome {
                 Ok(value) => {
-                    open.retain(|query| query.partition != answer.partition);
                     done.insert(answer.partition, value);
                 }
                 Err(refusal) if refusal.error.is_retriable() => failure = Some(refusal.error),
@@ -165,6 +164,7 @@ pub(crate) async fn request<W: LeaderOperation>(
             }
         }
         let Some(failure) = failure else { return Ok(done) };
+        open.retain(|query| !done.contains_key(&query.partition));
         let wake = Instant::now() + pause.next().unwrap_or(crate::backoff::LONGEST);
         if wake >= deadline {
             return Err(failure.final_if_unknown_topic());

@@ -96,6 +96,8 @@ pub use tidelog_types::{
     TopicPartition, UnknownOperation,
 };
 
+pub use admin::load::{BrokerLoad, GroupLoad, HistoryQuery, LoadHistory, TopicLag, TopicLoad};
+pub use admin::read::{Excerpt, ExcerptBatch};
 pub use admin::security_types::{
     AclNames, AclOperation, AclResource, AclRule, CreatedToken, IssuedSecret, MissingRight, Password,
     PasswordReceipt, QuotaListing, QuotaRate, RevokedCertificate, SecurityReceipt, TokenListing, UserListing,

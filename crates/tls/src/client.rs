@@ -13,23 +13,30 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
 use crate::failure::TlsFailure;
-use crate::folder::{CertsError, Folder, provider};
+use crate::folder::{CertsError, Folder, Identity, provider};
 use crate::stream::{ReadAhead, Stream};
 
 /// A client's folder of certificates. It is read again for each new connection, so a renewed
 /// certificate needs no restart.
 pub struct ClientCerts {
     path: PathBuf,
+    identity: Identity,
     current: Mutex<(Folder, Arc<ClientConfig>)>,
 }
 
 impl ClientCerts {
     /// Reads a folder with `ca.crt`, and optionally `tls.crt` and `tls.key`.
     pub fn load(path: &Path) -> Result<Self, CertsError> {
-        let folder = Folder::read(path)?;
+        Self::load_with(path, Identity::Shown)
+    }
+
+    /// Like [`Self::load`], but may leave the holder's files alone.
+    pub fn load_with(path: &Path, identity: Identity) -> Result<Self, CertsError> {
+        let folder = Folder::read_with(path, identity)?;
         let config = config(path, &folder)?;
         Ok(Self {
             path: path.to_owned(),
+            identity,
             current: Mutex::new((folder, config)),
         })
     }
@@ -47,7 +54,7 @@ impl ClientCerts {
     /// Returns the configuration for the newest usable files. Files that are being replaced leave
     /// the previous ones in use.
     fn newest(&self) -> Arc<ClientConfig> {
-        let read = Folder::read(&self.path);
+        let read = Folder::read_with(&self.path, self.identity);
         let mut current = self.current.lock().unwrap_or_else(PoisonError::into_inner);
         if let Ok(folder) = read
             && folder != current.0

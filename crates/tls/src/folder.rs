@@ -38,6 +38,15 @@ impl CertsError {
     }
 }
 
+/// Whether the certificate in a folder is used.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Identity {
+    /// It is shown to brokers, if there is one.
+    Shown,
+    /// Only the CA is read.
+    Withheld,
+}
+
 /// The contents of a folder, compared to notice a change.
 #[derive(PartialEq, Eq)]
 pub(crate) struct Folder {
@@ -48,7 +57,12 @@ pub(crate) struct Folder {
 }
 
 impl Folder {
+    #[cfg(feature = "broker")]
     pub(crate) fn read(path: &Path) -> Result<Self, CertsError> {
+        Self::read_with(path, Identity::Shown)
+    }
+
+    pub(crate) fn read_with(path: &Path, identity: Identity) -> Result<Self, CertsError> {
         if path.is_file() {
             return Err(CertsError::new(
                 path,
@@ -65,7 +79,7 @@ impl Folder {
         Ok(Self {
             path: path.to_owned(),
             ca: required(CA_FILE)?,
-            identity: if has_identity {
+            identity: if has_identity && identity == Identity::Shown {
                 Some((required(CERTIFICATE_FILE)?, required(KEY_FILE)?))
             } else {
                 None

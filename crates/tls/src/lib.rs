@@ -28,7 +28,7 @@ pub use broker::{BrokerCerts, ClientAuth, Revocations};
 pub use certificate::{Certificate, Holder};
 pub use client::ClientCerts;
 pub use failure::TlsFailure;
-pub use folder::{CA_FILE, CERTIFICATE_FILE, CertsError, KEY_FILE};
+pub use folder::{CA_FILE, CERTIFICATE_FILE, CertsError, Identity, KEY_FILE};
 #[cfg(feature = "issue")]
 pub use issue::{Authority, CA_KEY_FILE, PREVIOUS_FILE, Validity};
 pub use stream::Stream;

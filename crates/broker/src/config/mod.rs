@@ -89,6 +89,8 @@ pub struct Config {
     /// Host names that the HTTP listener accepts in the `Host` header, in addition to the host
     /// names that appear elsewhere in the configuration.
     pub http_allowed_hosts: Vec<String>,
+    /// Whether the HTTP listener serves the web console and its API.
+    pub console: ConsoleMode,
     /// Settings for TLS, logins and rights.
     pub security: SecuritySettings,
     /// Limits on the number of client connections.
@@ -112,6 +114,15 @@ pub struct Config {
     /// Version that the broker reports. Defaults to the release; the embedding program may set a
     /// more detailed one.
     pub version: String,
+}
+
+/// The use of the web console and its API.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ConsoleMode {
+    On,
+    /// Every change is refused, also publishing.
+    ReadOnly,
+    Off,
 }
 
 /// Settings for TLS, logins and rights.

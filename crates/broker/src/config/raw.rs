@@ -145,7 +145,7 @@ impl Default for Peer {
     }
 }
 
-/// `[listeners.http]`: health and metrics.
+/// `[listeners.http]`: health, metrics and the console.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Http {
@@ -155,6 +155,8 @@ pub struct Http {
     /// configuration keys are always accepted.
     #[serde(deserialize_with = "text_or_list")]
     pub allowed_hosts: Vec<String>,
+    /// The web console and the HTTP API: "auto", "on", "read-only" or "off".
+    pub console: String,
 }
 
 impl Default for Http {
@@ -162,6 +164,7 @@ impl Default for Http {
         Self {
             bind: "127.0.0.1:7173".to_owned(),
             allowed_hosts: Vec::new(),
+            console: "auto".to_owned(),
         }
     }
 }

@@ -256,3 +256,29 @@ fn two_listeners_on_one_port_are_refused() {
     ])
     .unwrap();
 }
+
+#[test]
+fn console_is_off_where_it_would_open_the_records() {
+    let mode = |flags: &[(&str, &str)]| {
+        let mut sources = minimal();
+        sources
+            .flags
+            .extend(flags.iter().map(|(key, value)| flag(key, value)));
+        sources
+            .flags
+            .push(("security.allow_open_network".to_owned(), true.into()));
+        Config::load(&sources).map(|loaded| loaded.config.console).ok()
+    };
+    let (http, clients) = (
+        ("listeners.http.bind", "0.0.0.0:7173"),
+        ("listeners.client", "0.0.0.0:7171@h:7171"),
+    );
+    assert_eq!(mode(&[]), Some(ConsoleMode::On));
+    assert_eq!(mode(&[http]), Some(ConsoleMode::Off));
+    assert_eq!(mode(&[http, clients]), Some(ConsoleMode::On));
+    assert_eq!(
+        mode(&[http, ("listeners.http.console", "read-only")]),
+        Some(ConsoleMode::ReadOnly)
+    );
+    assert_eq!(mode(&[("listeners.http.console", "yes")]), None);
+}

@@ -9,8 +9,8 @@ use tidelog_types::{BrokerId, limits};
 use super::addresses::{check_advertised, check_bind, check_host, is_loopback, is_unspecified, parse_voters};
 use super::raw::RawConfig;
 use super::{
-    ClientListener, Config, ConfigError, ConnectionLimits, ConnectionTimes, GroupTimes, KafkaSettings,
-    RaftTimes, ReplicationTimes, SecurityMode, SecuritySettings, TopicDefaults, Voter,
+    ClientListener, Config, ConfigError, ConnectionLimits, ConnectionTimes, ConsoleMode, GroupTimes,
+    KafkaSettings, RaftTimes, ReplicationTimes, SecurityMode, SecuritySettings, TopicDefaults, Voter,
 };
 
 /// Minimum memory budget, in bytes.
@@ -80,7 +80,9 @@ pub(super) fn validate(raw: &RawConfig) -> Result<Config, ConfigError> {
     }
     let (client_listeners, kafka_listeners) = client_listeners(raw)?;
     check_port_conflicts(raw)?;
+    let security = security(raw)?;
     Ok(Config {
+        console: console(raw, &client_listeners, security.mode)?,
         broker_id,
         data_dir: raw.broker.data_dir.clone().into(),
         memory_budget_bytes,
@@ -99,7 +101,7 @@ pub(super) fn validate(raw: &RawConfig) -> Result<Config, ConfigError> {
         peer_advertise,
         http_bind: raw.listeners.http.bind.clone(),
         http_allowed_hosts: allowed_hosts(raw)?,
-        security: security(raw)?,
+        security,
         connection_limits: connection_limits(raw)?,
         connection_times: ConnectionTimes::default(),
         brokers_in_process: 1,
@@ -252,6 +254,29 @@ fn security(raw: &RawConfig) -> Result<SecuritySettings, ConfigError> {
             .map_err(|error| invalid("security.super_users", error))?,
         open_network: reachable.is_some() && mode != SecurityMode::Secure,
     })
+}
+
+/// By default the console gives no host access to records that it lacked: it is off if only the
+/// HTTP listener is open to other hosts, as for a metrics scraper.
+fn console(
+    raw: &RawConfig,
+    clients: &[ClientListener],
+    mode: SecurityMode,
+) -> Result<ConsoleMode, ConfigError> {
+    let http = &raw.listeners.http;
+    let would_open = mode != SecurityMode::Secure
+        && !is_loopback(&http.bind)
+        && clients.iter().all(|listener| is_loopback(&listener.bind));
+    match http.console.as_str() {
+        "auto" if would_open => Ok(ConsoleMode::Off),
+        "auto" | "on" => Ok(ConsoleMode::On),
+        "read-only" => Ok(ConsoleMode::ReadOnly),
+        "off" => Ok(ConsoleMode::Off),
+        other => Err(invalid(
+            "listeners.http.console",
+            format!("{other:?} is none of auto, on, read-only and off"),
+        )),
+    }
 }
 
 fn allowed_hosts(raw: &RawConfig) -> Result<Vec<String>, ConfigError> {

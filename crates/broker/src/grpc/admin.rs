@@ -1,7 +1,9 @@
 //! The Admin service: topics and the cluster.
 
 mod encode;
+mod load;
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use tidelog_cluster::image::{ClusterImage, MetadataIndex};
@@ -16,7 +18,9 @@ use super::callers::Callers;
 use super::deadline;
 use super::page::Page;
 use super::refusals::{denied, invalid_token, malformed, respond};
+use crate::metrics::history::Span;
 use crate::service::access::Operation;
+use crate::service::load::LoadService;
 use crate::service::topics::{
     ConfigChanges, MAX_CHANGE_WAIT, MAX_CREATE_WAIT, NewPartitions, NewTopic, TopicService,
 };
@@ -26,13 +30,18 @@ use crate::service::{Caller, TopicRef};
 #[derive(Clone)]
 pub struct AdminApi {
     service: TopicService,
+    load: Arc<LoadService>,
     callers: Callers,
 }
 
 impl AdminApi {
     /// Creates the service for one listener.
-    pub fn new(service: TopicService, callers: Callers) -> Self {
-        Self { service, callers }
+    pub fn new(service: TopicService, load: Arc<LoadService>, callers: Callers) -> Self {
+        Self {
+            service,
+            load,
+            callers,
+        }
     }
 
     async fn do_metadata(
@@ -396,6 +405,28 @@ impl Admin for AdminApi {
         let caller = self.callers.of(&request);
         caller.authorize_cluster(Operation::Describe).map_err(denied)?;
         Ok(Response::new(encode::about(self.service.about())))
+    }
+
+    async fn describe_load(
+        &self,
+        request: Request<v1::DescribeLoadRequest>,
+    ) -> Result<Response<v1::DescribeLoadResponse>, Status> {
+        let caller = self.callers.of(&request);
+        let load = self.load.describe(&caller).await.map_err(denied)?;
+        Ok(Response::new(load::page(&caller, load, request.into_inner())))
+    }
+
+    async fn describe_history(
+        &self,
+        request: Request<v1::DescribeHistoryRequest>,
+    ) -> Result<Response<v1::DescribeHistoryResponse>, Status> {
+        let (caller, request) = (self.callers.of(&request), request.into_inner());
+        let span = if request.day { Span::Day } else { Span::Hour };
+        match self.load.history(&caller, span, &request.topics, &request.groups) {
+            Ok(history) => Ok(Response::new(load::history(history))),
+            Err(refusal) if refusal.code == ErrorCode::InvalidRequest => Err(malformed(refusal.message)),
+            Err(refusal) => Err(denied(refusal)),
+        }
     }
 }
 

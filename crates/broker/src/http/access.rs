@@ -10,28 +10,33 @@ use tidelog_cluster::security::Operation;
 use crate::config::SecurityMode;
 use crate::header_login;
 use crate::net::http::HttpConnection;
-use crate::service::login::{LoginError, Logins};
+use crate::service::login::{Login, LoginError, Logins};
+use crate::service::security::SecurityService;
 use crate::service::{Caller, Listener, Principal, client_id};
 
 /// The access rules of the HTTP listener, which serves before the broker knows its users.
 pub(crate) struct Access {
-    mode: SecurityMode,
-    logins: OnceLock<Arc<Logins>>,
+    pub(super) mode: SecurityMode,
+    services: OnceLock<(Arc<Logins>, SecurityService)>,
 }
 
 /// A refused request's status and text.
-pub(super) struct HttpRefusal(StatusCode, String);
+pub(super) struct HttpRefusal(pub(super) StatusCode, pub(super) String);
 
 impl Access {
     pub(super) const fn new(mode: SecurityMode) -> Self {
         Self {
             mode,
-            logins: OnceLock::new(),
+            services: OnceLock::new(),
         }
     }
 
-    pub(crate) fn set_logins(&self, logins: Arc<Logins>) {
-        let _ = self.logins.set(logins);
+    pub(crate) fn set_services(&self, logins: Arc<Logins>, security: SecurityService) {
+        let _ = self.services.set((logins, security));
+    }
+
+    pub(super) fn services(&self) -> Option<&(Arc<Logins>, SecurityService)> {
+        self.services.get()
     }
 
     /// Metrics need DESCRIBE on the cluster, because they name topics and groups.
@@ -39,7 +44,11 @@ impl Access {
         if self.mode == SecurityMode::Open {
             return Ok(());
         }
-        let allowed = self.caller(request).await?.authorize_cluster(Operation::Describe);
+        let allowed = self
+            .caller(request)
+            .await?
+            .0
+            .authorize_cluster(Operation::Describe);
         allowed.map_err(|refusal| HttpRefusal(StatusCode::FORBIDDEN, refusal.message))
     }
 
@@ -50,11 +59,12 @@ impl Access {
             || self
                 .caller(request)
                 .await
-                .is_ok_and(|caller| caller.may_describe_cluster())
+                .is_ok_and(|(caller, _)| caller.may_describe_cluster())
     }
 
-    async fn caller(&self, request: &Parts) -> Result<Caller, HttpRefusal> {
-        let Some((logins, connection)) = self.logins.get().zip(connection(request)) else {
+    /// Returns the sender of a request, and its login if it has one.
+    pub(super) async fn caller(&self, request: &Parts) -> Result<(Caller, Option<Login>), HttpRefusal> {
+        let Some(((logins, _), connection)) = self.services.get().zip(connection(request)) else {
             return Err(HttpRefusal(
                 StatusCode::SERVICE_UNAVAILABLE,
                 LoginError::Starting.to_string(),
@@ -74,15 +84,17 @@ impl Access {
             .headers
             .get(header::USER_AGENT)
             .and_then(|agent| agent.to_str().ok());
-        Ok(Caller {
+        let login = session.map(|session| session.login.clone());
+        let caller = Caller {
             listener: Listener::for_clients("http", &logins.authorizer),
-            principal: session.map_or(Principal::Anonymous, |session| {
-                Principal::User(session.login.user.clone())
-            }),
+            principal: login
+                .as_ref()
+                .map_or(Principal::Anonymous, |login| Principal::User(login.user.clone())),
             sees_internal_topics: true,
             client_id: client_id(agent.unwrap_or_default()),
             address: Some(connection.origin.address.ip()),
-        })
+        };
+        Ok((caller, login))
     }
 }
 

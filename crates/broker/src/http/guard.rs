@@ -13,13 +13,17 @@ use super::hosts::Hosts;
 
 /// Maximum length of path and query, in bytes.
 const MAX_URI_BYTES: usize = 2 * 1024;
+/// Maximum length in the console's API, whose cursors hold an offset for each partition.
+const MAX_API_URI_BYTES: usize = 12 * 1024;
+/// The paths of that API, which checks its methods and bodies itself.
+pub(super) const API: &str = "/api/";
 /// Maximum `Content-Length` of a request, in bytes. The body is never read.
 const MAX_BODY_BYTES: u64 = 64 * 1024;
 /// Timeout for producing a response.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// This listener serves no web pages, so browsers must not execute, frame, cache or share its
-/// responses.
+/// Browsers must not execute, frame, cache or share a response. The console's page sets its own
+/// policy and caching.
 const HEADERS: [(HeaderName, &str); 5] = [
     (
         header::CONTENT_SECURITY_POLICY,
@@ -41,6 +45,7 @@ pub(super) fn guarding(routes: Router, hosts: Hosts) -> Router {
     routes.layer(from_fn(move |request: Request, next: Next| {
         let hosts = Arc::clone(&hosts);
         async move {
+            let is_api = request.uri().path().starts_with(API);
             let mut response = match check(&request, &hosts) {
                 Ok(()) => tokio::time::timeout(RESPONSE_TIMEOUT, next.run(request))
                     .await
@@ -49,14 +54,15 @@ pub(super) fn guarding(routes: Router, hosts: Hosts) -> Router {
                     }),
                 Err(refusal) => refusal.into_response(),
             };
-            if response.status() == StatusCode::METHOD_NOT_ALLOWED {
+            if response.status() == StatusCode::METHOD_NOT_ALLOWED && !is_api {
                 let allowed = HeaderValue::from_static("GET, HEAD");
                 response.headers_mut().insert(header::ALLOW, allowed);
             }
             for (name, value) in HEADERS {
                 response
                     .headers_mut()
-                    .insert(name, HeaderValue::from_static(value));
+                    .entry(name)
+                    .or_insert(HeaderValue::from_static(value));
             }
             response
         }
@@ -66,11 +72,18 @@ pub(super) fn guarding(routes: Router, hosts: Hosts) -> Router {
 fn check(request: &Request, hosts: &Hosts) -> Result<(), (StatusCode, String)> {
     let refuse = |code: StatusCode, text: &str| Err((code, text.to_owned()));
     hosts.check(request.uri(), request.headers())?;
-    let target = request.uri().path_and_query();
-    if target.is_some_and(|target| target.as_str().len() > MAX_URI_BYTES) {
-        return refuse(StatusCode::URI_TOO_LONG, "the path is longer than 2 KiB\n");
+    let (target, is_api) = (
+        request.uri().path_and_query(),
+        request.uri().path().starts_with(API),
+    );
+    let max_bytes = if is_api { MAX_API_URI_BYTES } else { MAX_URI_BYTES };
+    if target.is_some_and(|target| target.as_str().len() > max_bytes) {
+        return refuse(
+            StatusCode::URI_TOO_LONG,
+            &format!("the path is longer than {} KiB\n", max_bytes / 1024),
+        );
     }
-    if is_grpc(request) {
+    if is_api || is_grpc(request) {
         return Ok(());
     }
     if request.method() != Method::GET && request.method() != Method::HEAD {

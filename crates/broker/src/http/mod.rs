@@ -1,9 +1,10 @@
-//! The HTTP listener: `/livez`, `/readyz`, `/metrics`, `/metrics/detail`.
+//! The HTTP listener: `/livez`, `/readyz`, `/metrics`, `/metrics/detail`, and a console.
 //!
 //! It serves as soon as the broker's addresses are bound, and reports the broker's
 //! [`StartProgress`]. `guard`, `hosts` and `access` decide which requests are accepted.
 
 mod access;
+mod console;
 mod guard;
 mod hosts;
 
@@ -24,6 +25,7 @@ use crate::config::SecurityMode;
 use crate::grpc::cluster_check::not_for_clients;
 use crate::health::Health;
 use crate::metrics::Detail;
+pub use console::{ConsoleFactory, serve_alone};
 pub use hosts::Hosts;
 
 /// Source of the broker's metrics.
@@ -95,7 +97,12 @@ impl StartProgress {
 /// Builds the listener's routes.
 ///
 /// `sentence` describes the listener. It is returned for unknown paths and to gRPC clients.
-pub fn routes(progress: Arc<StartProgress>, hosts: Hosts, sentence: String) -> Router {
+pub fn routes(
+    progress: Arc<StartProgress>,
+    hosts: Hosts,
+    sentence: String,
+    console: Option<Router>,
+) -> Router {
     let metrics = |detail| {
         async move |State(progress): State<Arc<StartProgress>>, request: Parts| {
             progress.metrics(detail, &request).await
@@ -106,8 +113,12 @@ pub fn routes(progress: Arc<StartProgress>, hosts: Hosts, sentence: String) -> R
         .route("/readyz", get(readyz))
         .route("/metrics", get(metrics(Detail::Topics)))
         .route("/metrics/detail", get(metrics(Detail::Partitions)))
-        .with_state(progress)
+        .with_state(Arc::clone(&progress))
         .fallback(async move |request: Request| not_found(&request, &sentence));
+    let routes = match console {
+        Some(console) => console::mount(routes, console, progress),
+        None => routes,
+    };
     guard::guarding(routes, hosts)
 }
 

@@ -29,7 +29,7 @@ async fn answer(
     request: axum::http::request::Builder,
 ) -> (u16, HeaderMap, String) {
     let sentence = "this is the HTTP listener of broker 7".to_owned();
-    let mut routes = routes(progress, Hosts::default(), sentence);
+    let mut routes = routes(progress, Hosts::default(), sentence, None);
     let request = request.body(Body::empty()).unwrap();
     let answer = Service::<Request>::call(&mut routes, request).await.unwrap();
     let (head, body) = answer.into_parts();

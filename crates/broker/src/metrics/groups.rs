@@ -92,6 +92,25 @@ impl GroupStats {
         offsets.map(|(partition, _)| partition.topic.clone()).collect()
     }
 
+    /// Returns each group's lag by topic.
+    pub fn lags(&self) -> impl Iterator<Item = (&GroupId, BTreeMap<&TopicName, GroupLag>)> {
+        self.groups
+            .iter()
+            .map(|group| (&group.group, self.lags_of(group)))
+    }
+
+    fn lags_of<'a>(&self, group: &'a GroupProgress) -> BTreeMap<&'a TopicName, GroupLag> {
+        let mut sums: BTreeMap<&TopicName, GroupLag> = BTreeMap::new();
+        for (partition, offset) in &group.offsets {
+            if let Some(behind) = self.behind(partition, *offset) {
+                let sum = sums.entry(&partition.topic).or_default();
+                sum.lag += behind.lag;
+                sum.lost += behind.lost;
+            }
+        }
+        sums
+    }
+
     /// Renders the metrics as text, without the EOF marker.
     pub fn expose(&self, detail: Detail) -> String {
         let mut registry = Registry::with_prefix("tidelog");
@@ -118,15 +137,7 @@ impl GroupStats {
         );
         for group in &self.groups {
             set(&members, vec![label(&group.group)], group.members as u64);
-            let mut sums: BTreeMap<&TopicName, GroupLag> = BTreeMap::new();
-            for (partition, offset) in &group.offsets {
-                if let Some(behind) = self.behind(partition, *offset) {
-                    let sum = sums.entry(&partition.topic).or_default();
-                    sum.lag += behind.lag;
-                    sum.lost += behind.lost;
-                }
-            }
-            for (topic, behind) in sums {
+            for (topic, behind) in self.lags_of(group) {
                 let labels = vec![label(&group.group), ("topic", topic.to_string())];
                 set(&lags, labels.clone(), behind.lag);
                 set(&lost, labels, behind.lost);
@@ -186,11 +197,11 @@ impl GroupStats {
 
 /// A consumer group's lag, in records.
 #[derive(Debug, Clone, Copy, Default)]
-struct GroupLag {
+pub struct GroupLag {
     /// Records that the group has yet to read.
-    lag: u64,
+    pub lag: u64,
     /// Records that were deleted before the group read them.
-    lost: u64,
+    pub lost: u64,
 }
 
 fn series(registry: &mut Registry, name: &str, help: &str) -> Series {

@@ -2,6 +2,7 @@
 
 mod connections;
 mod groups;
+pub mod history;
 mod kafka;
 mod logins;
 mod logs;
@@ -17,7 +18,7 @@ use prometheus_client::registry::Registry;
 
 pub(crate) use connections::ConnectionCounts;
 use connections::Connections;
-pub use groups::{GroupProgress, GroupStats};
+pub use groups::{GroupLag, GroupProgress, GroupStats};
 use kafka::RefusedRequests;
 pub use logins::LoginMetrics;
 pub use logs::{LogStat, LogStats};

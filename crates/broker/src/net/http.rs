@@ -47,10 +47,9 @@ const MAX_ERROR_RESETS: usize = 256;
 /// several times the overhead that can build up between two polls of the tasks that read those
 /// frames.
 const FRAME_BUDGET_BYTES: usize = 64 * 1024 * 1024;
-/// HTTP/2 flow control windows of a listener that never reads request bodies, in bytes. The stream
-/// window is tiny, so that the unread frames of a stream stay far below the frame overhead limit,
-/// which follows from the connection window.
-const HTTP_STREAM_WINDOW_BYTES: u32 = 1024;
+/// HTTP/2 flow control windows of the HTTP listener, in bytes. The stream window bounds the unread
+/// data of a request. The limit on the overhead of small frames follows from the connection window.
+const HTTP_STREAM_WINDOW_BYTES: u32 = 32 * 1024;
 const HTTP_CONNECTION_WINDOW_BYTES: u32 = 16 * 1024 * 1024;
 
 /// A request's connection. Every request carries it as an extension.

@@ -13,7 +13,7 @@ use tokio_util::task::TaskTracker;
 
 use super::bound::BoundListeners;
 use crate::config::{Config, ConnectionTimes, SecurityMode};
-use crate::http::{self, Hosts, StartProgress};
+use crate::http::{self, ConsoleFactory, Hosts, StartProgress};
 use crate::kafka::Kafka;
 use crate::metrics::Metrics;
 use crate::net::deadlines::Deadlines;
@@ -175,11 +175,14 @@ impl ListenerFactory {
         config: &Config,
         bound: &BoundListeners,
         socket: TcpListener,
-        progress: Arc<StartProgress>,
+        (progress, console): (Arc<StartProgress>, Option<ConsoleFactory>),
         stop: CancellationToken,
     ) {
         let sentence = bound.hints.http.sentence().to_owned();
-        let routes = http::routes(progress, hosts(config), sentence);
+        let console = console
+            .zip(bound.clients.first())
+            .map(|(console, clients)| console(&clients.address));
+        let routes = http::routes(progress, hosts(config), sentence, console);
         let deadlines = Deadlines {
             // Probes never log in.
             login: None,

@@ -52,6 +52,7 @@ use crate::service::about::AboutBroker;
 use crate::service::authorizer::Authorizer;
 use crate::service::groups::GroupService;
 use crate::service::leaders::Leaders;
+use crate::service::load::LoadService;
 use crate::service::log::LogService;
 use crate::service::login::Logins;
 use crate::service::security::SecurityService;
@@ -68,6 +69,7 @@ struct ForClients {
     topics: TopicService,
     groups: GroupService,
     security: SecurityService,
+    load: Arc<LoadService>,
     logins: Arc<Logins>,
     /// True once the broker has caught up with the metadata after its start.
     is_caught_up: watch::Receiver<bool>,
@@ -111,17 +113,19 @@ impl Services {
         let others = Peers(self.metadata.peers().clone());
         let leaders = Leaders::new(local, log.clone(), Arc::new(others));
         self.serve_peers(&bound.hints.peer, bound.peer, log.clone());
-        let services = self.for_clients(log, leaders.clone());
+        let services = self.for_clients(log, leaders);
         for clients in bound.clients {
             self.serve_clients(clients, services.clone(), &bound.hints.client);
         }
         for clients in bound.kafka {
             self.serve_kafka(clients, services.clone(), &bound.hints.kafka);
         }
-        self.progress.access.set_logins(services.logins);
+        self.progress
+            .access
+            .set_services(services.logins, services.security);
         self.progress.set_running(
             Arc::clone(&self.health),
-            Arc::new(self.metrics_collector(leaders)),
+            Arc::new(self.metrics_collector(services.load)),
         );
     }
 
@@ -136,7 +140,17 @@ impl Services {
                 caught_up.send_replace(true);
             }
         });
+        let load = LoadService::new(
+            self.metadata.clone(),
+            Arc::clone(&self.replicas),
+            self.groups.clone(),
+            leaders.clone(),
+            Arc::clone(&self.metrics),
+        );
+        self.tasks
+            .spawn(Arc::clone(&load).record(self.stop_clients.clone()));
         ForClients {
+            load,
             logins: Logins::new(
                 Arc::clone(&self.authorizer),
                 self.settings.clock.clone(),
@@ -160,16 +174,14 @@ impl Services {
         }
     }
 
-    fn metrics_collector(&self, leaders: Leaders) -> MetricsCollector {
+    fn metrics_collector(&self, load: Arc<LoadService>) -> MetricsCollector {
         MetricsCollector {
             metadata: self.metadata.clone(),
             replicas: Arc::clone(&self.replicas),
             metrics: Arc::clone(&self.metrics),
             disk: self.disk.clone(),
             hanging: self.hanging.clone(),
-            groups: self.groups.clone(),
-            leaders,
-            cache: tokio::sync::Mutex::default(),
+            load,
         }
     }
 
@@ -210,6 +222,7 @@ impl Services {
             security,
             logins,
             is_caught_up,
+            ..
         } = services;
         let protocol = Kafka::new(KafkaApi {
             log,
@@ -241,7 +254,7 @@ impl Services {
         let check = ClusterIdCheck::new(peers, self.metadata.broker(), &address);
         let callers = Callers::clients(ListenerName::for_clients(&name, &self.authorizer));
         let log = LogApi::new(services.log, callers.clone(), self.stop_clients.clone());
-        let admin = AdminApi::new(services.topics, callers.clone());
+        let admin = AdminApi::new(services.topics, services.load, callers.clone());
         let security = SecurityApi::new(services.security, callers.clone());
         let groups = GroupsApi::new(services.groups, callers, self.tasks.clone());
         let (health_reporter, health) = tonic_health::server::health_reporter();

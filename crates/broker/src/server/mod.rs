@@ -63,7 +63,7 @@ use crate::controller::{Controller, ControllerConfig, Registration, Registration
 use crate::coordinator::ReplicaLog;
 use crate::group::{Groups, topics_of};
 use crate::health::Health;
-use crate::http::StartProgress;
+use crate::http::{ConsoleFactory, StartProgress};
 use crate::metrics::Metrics;
 use crate::open_files::{OpenFiles, TooFewOpenFiles};
 use crate::partition::{Hooks, Limits, ReplicaManager, StoreEvents};
@@ -160,8 +160,13 @@ pub struct Server {
 }
 
 impl Server {
-    /// Starts a broker on the current tokio runtime.
+    /// Starts a broker without a console on the current tokio runtime.
     pub async fn start(config: Config) -> Result<Self, StartError> {
+        Self::start_with(config, None).await
+    }
+
+    /// Starts a broker whose HTTP listener also serves a console.
+    pub async fn start_with(config: Config, console: Option<ConsoleFactory>) -> Result<Self, StartError> {
         let started = tokio::time::Instant::now();
         log_start(&config);
         let files = OpenFiles::of_this_process(&config)?;
@@ -179,8 +184,14 @@ impl Server {
             tasks.clone(),
         );
         let progress = StartProgress::starting("opening the store", config.security.mode);
-        let StartupResources { bound, store, events } =
-            StartupResources::open(&config, &files, &listener_factory, &progress, stop.clone()).await?;
+        let StartupResources { bound, store, events } = StartupResources::open(
+            &config,
+            &files,
+            &listener_factory,
+            (&progress, console),
+            stop.clone(),
+        )
+        .await?;
         let addresses = bound.addresses();
         progress.set_step("opening the metadata");
         let metadata = match start_metadata(&config, &store, certs.clone()).await {
@@ -442,12 +453,12 @@ impl StartupResources {
         config: &Config,
         files: &OpenFiles,
         listener_factory: &ListenerFactory,
-        progress: &Arc<StartProgress>,
+        (progress, console): (&Arc<StartProgress>, Option<ConsoleFactory>),
         stop: CancellationToken,
     ) -> Result<Self, StartError> {
         data_dir::make(&config.data_dir)?;
         let (bound, http) = BoundListeners::bind(config).await?;
-        listener_factory.serve_http(config, &bound, http, Arc::clone(progress), stop);
+        listener_factory.serve_http(config, &bound, http, (Arc::clone(progress), console), stop);
         let events = StoreEvents::new();
         let store = open_store(config, files, Arc::clone(&events)).await?;
         let written = bound.addresses().write(&config.data_dir);

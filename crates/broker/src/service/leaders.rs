@@ -8,7 +8,7 @@ use std::time::Duration;
 use futures::future::{BoxFuture, join_all};
 use tidelog_cluster::image::TopicImage;
 use tidelog_types::limits::MAX_PARTITIONS_PER_REQUEST;
-use tidelog_types::{BrokerId, Offset, PartitionIndex, Refusal};
+use tidelog_types::{BrokerId, Offset, PartitionIndex, Refusal, TopicPartition};
 
 use super::log::LogService;
 use super::offsets::PartitionOffsetQuery;
@@ -82,15 +82,53 @@ impl Leaders {
         }
         let requests = by_leader.iter().flat_map(|(leader, partitions)| {
             let parts = partitions.chunks(PARTITIONS_PER_REQUEST);
-            parts.map(|part| self.bounds_at(*leader, topic, part))
+            parts.map(|part| {
+                self.bounds_at(
+                    *leader,
+                    part.iter().map(|partition| (&**topic, *partition)).collect(),
+                )
+            })
         });
         let mut bounds = vec![None; topic.partitions.len()];
         for (partition, found) in join_all(requests).await.into_iter().flatten() {
-            if let Some(slot) = bounds.get_mut(partition.0 as usize) {
+            if let Some(slot) = bounds.get_mut(partition.partition.0 as usize) {
                 *slot = Some(found);
             }
         }
         bounds
+    }
+
+    /// Returns the readable offsets of the partitions of many topics, with one request to each
+    /// leader. The partitions of a leader that does not respond `within` that time are left out.
+    pub async fn readable(
+        &self,
+        topics: &[Arc<TopicImage>],
+        within: Duration,
+    ) -> BTreeMap<TopicPartition, Range<Offset>> {
+        let mut by_leader: BTreeMap<BrokerId, Vec<(&TopicImage, PartitionIndex)>> = BTreeMap::new();
+        for topic in topics {
+            for (partition, registration) in topic.iter() {
+                if let Some(leader) = registration.leader {
+                    by_leader
+                        .entry(leader)
+                        .or_default()
+                        .push((topic, partition.partition));
+                }
+            }
+        }
+        let mut requests = Vec::new();
+        for (leader, partitions) in &by_leader {
+            for part in partitions.chunks(PARTITIONS_PER_REQUEST) {
+                requests.push(tokio::time::timeout(
+                    within,
+                    self.bounds_at(*leader, part.to_vec()),
+                ));
+            }
+        }
+        let found = join_all(requests).await.into_iter().flatten().flatten();
+        found
+            .map(|(partition, bounds)| (partition, bounds.log_start..bounds.high_watermark))
+            .collect()
     }
 
     /// Waits until `leader` can return the latest offset of each of `partitions`. Returns false if
@@ -116,14 +154,16 @@ impl Leaders {
     async fn bounds_at(
         &self,
         leader: BrokerId,
-        topic: &TopicImage,
-        partitions: &[PartitionIndex],
-    ) -> Vec<(PartitionIndex, LogBounds)> {
-        let queries = partitions.iter().flat_map(|partition| {
+        partitions: Vec<(&TopicImage, PartitionIndex)>,
+    ) -> Vec<(TopicPartition, LogBounds)> {
+        let queries = partitions.iter().flat_map(|(topic, partition)| {
             [OffsetQuery::Earliest, OffsetQuery::Latest].map(|at| query(topic, *partition, at))
         });
         let answers = self.query_leader(leader, queries.collect(), Duration::ZERO).await;
-        let bounds = |(partition, pair): (&PartitionIndex, &[Result<QueriedOffset, Refusal>])| {
+        let bounds = |(&(topic, partition), pair): (
+            &(&TopicImage, PartitionIndex),
+            &[Result<QueriedOffset, Refusal>],
+        )| {
             let [Ok(earliest), Ok(latest)] = pair else {
                 return None;
             };
@@ -132,7 +172,8 @@ impl Leaders {
                 high_watermark: latest.offset,
                 size_bytes: latest.size_bytes,
             };
-            Some((*partition, bounds))
+            let topic = topic.name.clone();
+            Some((TopicPartition { topic, partition }, bounds))
         };
         let answers = answers.unwrap_or_default();
         partitions

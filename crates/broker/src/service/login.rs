@@ -3,6 +3,7 @@
 //! A [`Login`] remembers the credential that opened it. It stays valid only while the metadata on
 //! this broker still has that credential.
 
+pub(crate) mod derived;
 mod passwords;
 pub(crate) mod scram;
 
@@ -213,6 +214,17 @@ impl Logins {
         mutant::is_on(Mutant::KeepRevokedLogin) || self.check(login).is_ok()
     }
 
+    /// True if a rule that applies to the user names an address.
+    pub(crate) fn depends_on_address(&self, user: &UserName) -> bool {
+        let security = self.security();
+        // The rules for every user sort first.
+        let common = security.rules(None).take_while(|rule| rule.user.is_none());
+        !self.authorizer.settings.super_users.contains(user)
+            && common
+                .chain(security.rules_of(user))
+                .any(|rule| rule.host.is_some())
+    }
+
     /// Returns the time until a login expires, if it ever does.
     pub(crate) fn remaining(&self, login: &Login) -> Option<Duration> {
         let token = match login.credential {
@@ -274,7 +286,10 @@ impl Logins {
                 is_current.then_some(()).ok_or(LoginError::Password)
             }
             Credential::Token { digest, expires_ms } => {
-                let is_current = security.token(digest).is_some() && self.now_ms() < *expires_ms;
+                let token = security
+                    .token(digest)
+                    .filter(|token| !derived::is_orphaned(token, &security));
+                let is_current = token.is_some() && self.now_ms() < *expires_ms;
                 is_current.then_some(()).ok_or(LoginError::Token)
             }
         }

@@ -21,6 +21,7 @@
 //! - [`groups`]: consumer groups
 //! - [`security`], [`security_requests`]: list and change users, tokens, rules and quotas
 //! - [`credentials`]: makes passwords and tokens
+//! - [`load`]: sizes, rates and lag, with their history
 //! - [`about`]: the broker's description of itself
 
 pub mod about;
@@ -34,6 +35,7 @@ pub mod fetch;
 pub mod groups;
 pub mod init_producer;
 pub mod leaders;
+pub mod load;
 pub mod log;
 pub(crate) mod login;
 pub mod offsets;

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use tidelog_cluster::command::AlterSecurity;
-use tidelog_cluster::security::{Edit, MAX_EDITS, Operation, SecurityImage, User};
+use tidelog_cluster::security::{Digest, Edit, MAX_EDITS, Operation, SecurityImage, Token, User};
 use tidelog_cluster::{MetadataIndex, proposal};
 use tidelog_metadata::{Metadata, ProposeError};
 use tidelog_types::{BrokerId, ErrorCode, Refusal, UserName};
@@ -17,6 +17,8 @@ use tokio::time::Instant;
 
 use super::authorizer::{Authorizer, RefusedCall};
 use super::credentials::{self, Secret};
+use super::login::Login;
+use super::login::derived::is_derived;
 use super::topics::MAX_CHANGE_WAIT;
 use super::{Caller, DecodeResult, refused_proposal};
 use crate::clock::WallClock;
@@ -29,6 +31,10 @@ const MAX_SPREAD_WAIT: Duration = Duration::from_secs(2);
 
 /// Maximum wait for this broker to learn the newest changes.
 const MAX_CATCH_UP_WAIT: Duration = Duration::from_secs(5);
+
+/// Lifetime of the token of a console login, and the most such tokens of one user.
+const LOGIN_LIFETIME: Duration = Duration::from_hours(12);
+const MAX_LOGINS: usize = 16;
 
 /// Serves clients' requests to list and change the security metadata. Cheap to clone.
 #[derive(Clone)]
@@ -111,6 +117,75 @@ impl SecurityService {
             service: self,
             caller,
         })
+    }
+
+    /// Gives a user a token for its own password or certificate, which needs no right. Returns the
+    /// token and its end. The user's oldest such tokens make room.
+    pub(crate) async fn log_in(&self, caller: &Caller, login: &Login) -> Result<(Secret, i64), Refusal> {
+        let refusal = || {
+            Refusal::new(
+                ErrorCode::InvalidRequest,
+                "log in with a password or a certificate, not with a token",
+            )
+        };
+        let end_ms = self.now_ms() + LOGIN_LIFETIME.as_millis() as i64;
+        let token = Token {
+            user: login.user.clone(),
+            expires_ms: login
+                .certificate_expires_ms()
+                .map_or(end_ms, |expires_ms| expires_ms.min(end_ms)),
+            note: login.note().ok_or_else(refusal)?,
+        };
+        let editor = Editor {
+            service: self,
+            caller,
+        };
+        let current = editor.current();
+        let end_of = |digest: &Digest| {
+            current
+                .token(digest)
+                .filter(|token| is_derived(token))
+                .map(|token| (token.expires_ms, *digest))
+        };
+        let mut earlier: Vec<_> = current.tokens_of(&login.user).filter_map(end_of).collect();
+        earlier.sort_unstable();
+        let mut edits: Vec<_> = earlier
+            .into_iter()
+            .rev()
+            .skip(MAX_LOGINS - 1)
+            .take(MAX_LOGINS)
+            .map(|(_, digest)| Edit::RevokeToken(digest))
+            .collect();
+        // A super user with a certificate need not exist, but the owner of a token must.
+        edits.extend(
+            current
+                .user(&login.user)
+                .is_none()
+                .then(|| Edit::CreateUser(login.user.clone(), User::default()))
+                .filter(|_| editor.is_super_user(&login.user)),
+        );
+        let ((secret, digest), expires_ms) = (credentials::new_token(), token.expires_ms);
+        edits.push(Edit::AddToken(digest, token));
+        editor.apply(edits, Instant::now() + MAX_CHANGE_WAIT).await?;
+        Ok((secret, expires_ms))
+    }
+
+    /// Revokes the caller's token, if it came from [`Self::log_in`].
+    pub(crate) async fn log_out(&self, caller: &Caller, login: &Login) -> Result<(), Refusal> {
+        let editor = Editor {
+            service: self,
+            caller,
+        };
+        let Some(digest) = login
+            .token()
+            .filter(|digest| editor.current().token(digest).is_some_and(is_derived))
+        else {
+            return Ok(());
+        };
+        editor
+            .apply(vec![Edit::RevokeToken(digest)], Instant::now() + MAX_CHANGE_WAIT)
+            .await
+            .map(drop)
     }
 
     fn command(&self, edits: Vec<Edit>) -> AlterSecurity {

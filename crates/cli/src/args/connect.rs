@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::Result;
 use clap::Args;
-use tidelog_client::{Admin, Client};
+use tidelog_client::{Admin, Client, ClientBuilder};
 use tokio::net::TcpStream;
 
 use super::login::{CERTS, with_login};
@@ -65,8 +65,8 @@ impl ConnectFlags {
         Ok(client)
     }
 
-    /// Connects to the cluster. The client itself logs unreachable addresses and the reasons.
-    async fn connect(&self) -> Result<Client> {
+    /// Returns the settings of a client with these flags and the environment's login.
+    pub(crate) async fn builder(&self) -> Result<ClientBuilder> {
         let addresses = if self.bootstrap == DEFAULT_BOOTSTRAP {
             listening(DEFAULT_BOOTSTRAP).await
         } else {
@@ -75,7 +75,12 @@ impl ConnectFlags {
         let client = Client::builder(addresses)
             .client_id(&self.client_id)
             .connect_timeout(self.timeout());
-        let client = with_login(client, self.certs())?;
+        with_login(client, self.certs())
+    }
+
+    /// Connects to the cluster. The client itself logs unreachable addresses and the reasons.
+    async fn connect(&self) -> Result<Client> {
+        let client = self.builder().await?;
         let what = || {
             let seconds = self.timeout().as_secs();
             format!(

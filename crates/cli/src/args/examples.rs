@@ -25,6 +25,11 @@ const EXAMPLES: &[(&str, &str)] = &[
   tidelog dev --brokers 1 --port 9171 --data-dir /tmp/tidelog-dev",
     ),
     (
+        "console",
+        "  tidelog console --bootstrap alpha:7171
+  tidelog console --certs certs/admin --read-only --port 8080",
+    ),
+    (
         "topic create",
         "  tidelog topic create orders --partitions 6 --replication-factor 3
   tidelog topic create orders -p 6 -c max.message.bytes=4194304 --if-not-exists",

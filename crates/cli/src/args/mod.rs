@@ -4,12 +4,11 @@ mod command;
 mod connect;
 mod examples;
 mod login;
-mod moment;
 mod names;
 
 pub(crate) use command::{command, parse};
 pub(crate) use connect::{ConnectFlags, DEFAULT_BOOTSTRAP};
-pub(crate) use moment::{MOMENT_SYNTAX, is_in_seconds, looks_like_moment, moment};
+pub(crate) use tidelog_toolkit::moment::{MOMENT_SYNTAX, is_in_seconds, looks_like_moment, moment};
 
 /// The release number, plus the git revision if it was known at build time.
 pub(crate) const VERSION: &str = env!("TIDELOG_VERSION");

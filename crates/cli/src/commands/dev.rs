@@ -128,7 +128,8 @@ async fn start_all(configs: Vec<Config>) -> Result<Vec<Server>> {
 
 async fn start(config: Config) -> Result<Server> {
     let id = config.broker_id;
-    match Server::start(config).await {
+    let console = super::console::of_broker(&config);
+    match Server::start_with(config, console).await {
         Err(StartError::Bind { address, source, .. }) if source.kind() == std::io::ErrorKind::AddrInUse => {
             Err(anyhow::anyhow!(
                 "starting broker {id}: cannot listen on {address}: {source}; if `tidelog dev` runs already, use \
@@ -173,6 +174,11 @@ impl Banner<'_> {
                 addresses.http
             ));
         }
+        lines.extend(
+            addresses
+                .first()
+                .map(|first| format!("  console   http://{}", first.http)),
+        );
         let dir = self.dir.display();
         lines.push(if self.is_temporary {
             format!("  data      in {dir}, which goes away when it stops; --data-dir keeps it")
@@ -218,6 +224,7 @@ mod tests {
         let kept = text(true, false);
         for expected in [
             "broker 2  clients 127.0.0.1:7271  Kafka's clients 127.0.0.1:9192  peers 127.0.0.1:7272  HTTP (health, metrics) 127.0.0.1:7273",
+            "console   http://127.0.0.1:7173",
             "rm -r /data",
             "find it by themselves",
             "kill 42",

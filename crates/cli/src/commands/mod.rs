@@ -5,6 +5,7 @@ mod cert;
 mod cluster;
 mod completions;
 mod confirm;
+mod console;
 mod consume;
 mod delete;
 mod dev;
@@ -34,6 +35,8 @@ pub(crate) enum Command {
     Cert(cert::Flags),
     /// Run a whole cluster in this process, for trying out
     Dev(dev::Flags),
+    /// Serve the web console on this host, for a cluster whose HTTP ports are closed to you
+    Console(console::Flags),
     /// Create, list, describe and delete topics
     #[command(subcommand)]
     Topic(topic::Command),
@@ -75,6 +78,7 @@ pub(crate) fn run(command: &Command) -> Result<()> {
         Command::Server(flags) => server::run(flags),
         Command::Cert(flags) => cert::run(flags),
         Command::Dev(flags) => dev::run(flags),
+        Command::Console(flags) => console::run(flags),
         Command::Topic(command) => topic::run(command),
         Command::Produce(flags) => produce::run(flags),
         Command::Consume(flags) => consume::run(flags),

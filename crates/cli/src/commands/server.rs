@@ -140,7 +140,8 @@ pub(crate) fn run(flags: &Flags) -> Result<()> {
 async fn serve(config: Config, stay_when_unusable: bool) -> Result<()> {
     let signalled = interrupt::listen()?;
     let id = config.broker_id;
-    let started = Server::start(config).await;
+    let console = super::console::of_broker(&config);
+    let started = Server::start_with(config, console).await;
     let server = match started.with_context(|| format!("starting broker {id}")) {
         Ok(server) => server,
         Err(error) => {

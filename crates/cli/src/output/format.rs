@@ -128,8 +128,20 @@ impl FromStr for Format {
 #[cfg(test)]
 mod tests {
     use super::super::ShownHeader;
-    use super::super::record::tests::record;
     use super::*;
+
+    fn record<'a>(key: Option<&'a [u8]>, value: Option<&'a [u8]>) -> ShownRecord<'a> {
+        ShownRecord {
+            topic: "flights",
+            partition: 3,
+            offset: 41,
+            leader_epoch: 2,
+            timestamp_ms: 1_700_000_000_000,
+            key,
+            value,
+            headers: Vec::new(),
+        }
+    }
 
     fn format(text: &str, record: &ShownRecord<'_>) -> Vec<u8> {
         let mut out = Vec::new();

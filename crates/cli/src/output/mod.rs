@@ -3,7 +3,6 @@
 mod columns;
 mod flag;
 mod format;
-mod record;
 mod stdout;
 
 use std::io::{self, BufWriter, Write};
@@ -16,8 +15,8 @@ use tidelog_types::Printable;
 pub(crate) use columns::Columns;
 pub(crate) use flag::{OutputFlag, OutputFormat};
 pub(crate) use format::{Format, HELP as FORMAT_HELP};
-pub(crate) use record::{ShownHeader, ShownRecord};
 pub(crate) use stdout::Stdout;
+pub(crate) use tidelog_toolkit::record_output::{ShownHeader, ShownRecord};
 
 /// Shows one result on standard output.
 pub(crate) fn show<T: Serialize>(

@@ -2,6 +2,8 @@
 
 mod change;
 mod groups;
+pub(crate) mod load;
+pub(crate) mod read;
 mod security;
 pub(crate) mod security_types;
 mod types;

@@ -107,6 +107,8 @@ impl Admin for Broker {
         alter_topic_configs(AlterTopicConfigsRequest) -> AlterTopicConfigsResponse;
         list_topics(ListTopicsRequest) -> ListTopicsResponse;
         describe_broker(DescribeBrokerRequest) -> DescribeBrokerResponse;
+        describe_load(DescribeLoadRequest) -> DescribeLoadResponse;
+        describe_history(DescribeHistoryRequest) -> DescribeHistoryResponse;
         update_features(UpdateFeaturesRequest) -> UpdateFeaturesResponse;
     }
 }

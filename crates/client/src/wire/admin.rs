@@ -16,7 +16,7 @@ use crate::admin::{
 use crate::connection::Channel;
 use crate::error::Result;
 
-fn client(channel: Channel) -> AdminClient<Channel> {
+pub(super) fn client(channel: Channel) -> AdminClient<Channel> {
     AdminClient::new(channel).max_decoding_message_size(tidelog_types::limits::MAX_GRPC_MESSAGE_BYTES)
 }
 

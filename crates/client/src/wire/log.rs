@@ -106,3 +106,43 @@ impl LeaderOperation for DeleteBefore {
         response.partitions.into_iter().map(item).collect()
     }
 }
+
+/// Operation that fetches once, without waiting.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct ReadAt {
+    pub(crate) offset: u64,
+    pub(crate) max_bytes: u32,
+}
+
+impl LeaderOperation for ReadAt {
+    /// The log start offset, and the batches.
+    type Output = (u64, Vec<bytes::Bytes>);
+
+    async fn request(
+        channel: Channel,
+        queries: Vec<PartitionQuery<Self>>,
+        within: Duration,
+    ) -> Result<Vec<PartitionResult<Self::Output>>> {
+        let wanted = |query: PartitionQuery<Self>| v1::PartitionFetch {
+            topic: query.partition.topic.into(),
+            partition: query.partition.partition.0,
+            topic_id: query.topic_id.map(id_bytes),
+            leader_epoch: query.leader_epoch.map(|epoch| epoch.0),
+            fetch_offset: query.operation.offset,
+            max_bytes: query.operation.max_bytes,
+        };
+        let message = v1::FetchRequest {
+            partitions: queries.into_iter().map(wanted).collect(),
+            ..Default::default()
+        };
+        let answer = client(channel).fetch(request(message, within)).await;
+        let response = answer.map_err(|status| status_error(&status))?.into_inner();
+        let item = |item: v1::PartitionFetched| {
+            Ok(PartitionResult {
+                partition: topic_partition(&item.topic, item.partition)?,
+                outcome: refused(item.error).map(|()| (item.log_start_offset, item.batches)),
+            })
+        };
+        response.partitions.into_iter().map(item).collect()
+    }
+}

@@ -4,6 +4,7 @@
 pub(crate) mod admin;
 pub(crate) mod fetch;
 pub(crate) mod groups;
+pub(crate) mod load;
 pub(crate) mod log;
 pub(crate) mod metadata;
 pub(crate) mod produce;

@@ -6,13 +6,13 @@ use anyhow::Result;
 use clap::Args;
 use serde::{Deserialize, Serialize};
 use tidelog_client::ClusterDescription;
+use tidelog_toolkit::verdict::{Severity, findings};
 
-use super::status::{self, Figures, figures};
+use super::status::{Figures, figures};
 use crate::args::ConnectFlags;
 use crate::exit::{Exit, Failure};
 use crate::output::{self, OutputFlag, OutputFormat};
 use crate::probe;
-use crate::staleness::stale;
 
 /// Timeout for each step of the local health check. The container health check allows two seconds
 /// in total.
@@ -117,30 +117,10 @@ pub(super) fn local(flags: &Flags) -> Result<()> {
 
 /// Returns the reasons why the cluster is unhealthy.
 fn troubles(cluster: &ClusterDescription, figures: &Figures) -> Vec<String> {
-    if let Some(why) = stale(cluster.answered_by.as_ref()) {
-        // The broker's metadata is stale, so the rest of its response is not checked.
-        return vec![why];
-    }
-    let mut troubles = Vec::new();
-    if cluster.metadata_leader.is_none() {
-        troubles.push("nobody leads the metadata".to_owned());
-    }
-    for broker in cluster.brokers.iter().filter(|broker| !broker.alive) {
-        troubles.push(format!("broker {} is dead", broker.broker_id));
-    }
-    for voter in &cluster.missing_voters {
-        troubles.push(format!("broker {voter} has not registered yet"));
-    }
-    let counts = [
-        ("offline", cluster.offline),
-        ("under min.insync.replicas", cluster.under_min_isr),
-        ("under-replicated", cluster.under_replicated),
-    ];
-    for (what, count) in counts.into_iter().filter(|(_, count)| *count > 0) {
-        troubles.push(format!("{count} partition(s) {what}"));
-    }
-    troubles.extend(status::troubles(figures));
-    troubles
+    let errors = findings(cluster, figures)
+        .into_iter()
+        .filter(|finding| finding.severity == Severity::Error);
+    errors.map(|finding| finding.brief).collect()
 }
 
 #[cfg(test)]

@@ -2,7 +2,7 @@
 
 use clap::Args;
 use regex::bytes::Regex;
-use tidelog_client::ConsumedRecord;
+use tidelog_toolkit::filter::{Filter, split_header};
 
 /// Flags that select the records to show. All of them must match.
 #[derive(Debug, Args)]
@@ -19,37 +19,17 @@ pub(super) struct FilterFlags {
 }
 
 fn of_header(text: &str) -> Result<(String, Regex), String> {
-    let (name, regex) = text
-        .split_once('=')
-        .filter(|(name, _)| !name.is_empty())
-        .ok_or_else(|| format!("{text:?} is not NAME=REGEX"))?;
+    let (name, regex) = split_header(text)?;
     let regex = Regex::new(regex).map_err(|error| error.to_string())?;
     Ok((name.to_owned(), regex))
 }
 
 impl FilterFlags {
-    /// True if no filter is set.
-    pub(super) fn is_empty(&self) -> bool {
-        self.filter.is_empty() && self.filter_key.is_empty() && self.filter_header.is_empty()
-    }
-
-    /// True if the record passes all filters. A null key or value matches nothing.
-    pub(super) fn matches(&self, record: &ConsumedRecord) -> bool {
-        let all = |filters: &[Regex], bytes: Option<&[u8]>| {
-            filters
-                .iter()
-                .all(|filter| bytes.is_some_and(|bytes| filter.is_match(bytes)))
-        };
-        let header = |name: &str, filter: &Regex| {
-            record.headers.iter().any(|header| {
-                header.key == name.as_bytes() && header.value.is_some_and(|value| filter.is_match(value))
-            })
-        };
-        all(&self.filter, record.value.as_deref())
-            && all(&self.filter_key, record.key.as_deref())
-            && self
-                .filter_header
-                .iter()
-                .all(|(name, filter)| header(name, filter))
+    pub(super) fn to_filter(&self) -> Filter {
+        Filter {
+            value: self.filter.clone(),
+            key: self.filter_key.clone(),
+            header: self.filter_header.clone(),
+        }
     }
 }

@@ -4,8 +4,8 @@ use std::str::FromStr;
 
 use anyhow::Result;
 use tidelog_client::{OffsetAt, OffsetReset, StartAt};
+use tidelog_toolkit::position::Position;
 
-use crate::args::{MOMENT_SYNTAX, looks_like_moment, moment};
 use crate::exit::Failure;
 
 /// The position at which reading starts.
@@ -24,14 +24,12 @@ impl FromStr for From {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        match text {
-            "beginning" | "earliest" => Ok(Self::Beginning),
-            "latest" | "end" => Ok(Self::Latest),
-            _ if looks_like_moment(text) => moment(text).map(Self::Timestamp),
-            _ => text.parse().map(Self::Offset).map_err(|_| {
-                format!("{text:?} is neither an offset nor a moment: write beginning, latest, an offset such as 42, {MOMENT_SYNTAX}")
-            }),
-        }
+        Ok(match text.parse()? {
+            Position::Beginning => Self::Beginning,
+            Position::End => Self::Latest,
+            Position::Offset(offset) => Self::Offset(offset),
+            Position::Time(timestamp_ms) => Self::Timestamp(timestamp_ms),
+        })
     }
 }
 

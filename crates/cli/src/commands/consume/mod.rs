@@ -127,7 +127,7 @@ async fn consume(flags: &Flags, signalled: CancellationToken) -> Result<()> {
     let reading = ConsumeLoop {
         consumer,
         printer: Printer::new(flags.output, flags.format.clone()),
-        filter: &flags.filter,
+        filter: flags.filter.to_filter(),
         stop: Stop {
             until: flags.until.filter(|_| ends.is_none()).map(|moment_ms| Until {
                 moment_ms,

@@ -6,7 +6,7 @@ use anyhow::Result;
 use tidelog_client::ConsumedRecord;
 
 use super::RecordFormat;
-use crate::output::{Format, ShownHeader, ShownRecord, Stdout, write_json_line};
+use crate::output::{Format, ShownRecord, Stdout, write_json_line};
 
 /// Maximum number of records buffered before a flush.
 pub(super) const MAX_UNFLUSHED: usize = 1_000;
@@ -34,8 +34,8 @@ impl Printer {
     pub(super) fn print(&mut self, record: &ConsumedRecord) -> Result<()> {
         let value = record.value.as_deref().unwrap_or_default();
         match (&self.format, self.output) {
-            (Some(format), _) => format.write(&shown(record), &mut self.buffer)?,
-            (None, RecordFormat::Json) => write_json_line(&mut self.buffer, &shown(record))?,
+            (Some(format), _) => format.write(&ShownRecord::from(record), &mut self.buffer)?,
+            (None, RecordFormat::Json) => write_json_line(&mut self.buffer, &ShownRecord::from(record))?,
             (None, RecordFormat::Raw) => self.buffer.write_all(value)?,
             (None, RecordFormat::Text) => {
                 self.buffer.write_all(value)?;
@@ -57,25 +57,5 @@ impl Printer {
             self.buffer = self.out.write(std::mem::take(&mut self.buffer)).await?;
         }
         Ok(())
-    }
-}
-
-fn shown(record: &ConsumedRecord) -> ShownRecord<'_> {
-    ShownRecord {
-        topic: record.topic.as_str(),
-        partition: record.partition,
-        offset: record.offset,
-        leader_epoch: record.leader_epoch,
-        timestamp_ms: record.timestamp_ms,
-        key: record.key.as_deref(),
-        value: record.value.as_deref(),
-        headers: record
-            .headers
-            .iter()
-            .map(|header| ShownHeader {
-                key: header.key,
-                value: header.value,
-            })
-            .collect(),
     }
 }

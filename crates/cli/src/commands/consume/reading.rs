@@ -6,10 +6,10 @@ use std::time::Duration;
 use anyhow::Result;
 use futures::FutureExt;
 use tidelog_client::{ConsumedRecord, Consumer, OffsetAt, TopicPartition};
+use tidelog_toolkit::filter::Filter;
 use tokio_util::sync::CancellationToken;
 
 use super::ends::{Ends, EndsQuery};
-use super::filter::FilterFlags;
 use super::idle::Idle;
 use super::printer::{MAX_UNFLUSHED, Printer};
 use crate::exit::{Exit, Failure, is_broken_pipe};
@@ -27,7 +27,7 @@ const CLOSE: Duration = Duration::from_secs(30);
 pub(super) struct ConsumeLoop<'a> {
     pub(super) consumer: Consumer,
     pub(super) printer: Printer,
-    pub(super) filter: &'a FilterFlags,
+    pub(super) filter: Filter,
     pub(super) stop: Stop<'a>,
     /// Number of records that may still be shown.
     pub(super) left: u64,

@@ -7,8 +7,8 @@ use anyhow::Result;
 use clap::Args;
 use serde::Serialize;
 use tidelog_client::{GroupCoordinator, GroupDescription, TopicPartition};
+use tidelog_toolkit::lag::{lag, partitions_of, readable};
 
-use super::readable::{partitions_of, readable};
 use crate::args::ConnectFlags;
 use crate::output::{self, Columns, OutputFlag, or_dash};
 use crate::suggest;
@@ -152,10 +152,9 @@ pub(super) fn progress(
         ShownOffset {
             committed,
             end: readable.map(|readable| readable.end),
-            // Deleted records do not count as lag.
             lag: committed
                 .zip(readable)
-                .map(|(committed, readable)| readable.end.saturating_sub(committed.max(readable.start))),
+                .map(|(committed, readable)| lag(committed, readable)),
             topic: partition.topic.to_string(),
             partition: partition.partition.0,
         }

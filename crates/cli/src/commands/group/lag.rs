@@ -7,9 +7,9 @@ use anyhow::Result;
 use clap::Args;
 use serde::Serialize;
 use tidelog_client::{Admin, ErrorCode, GroupDescription, TopicPartition};
+use tidelog_toolkit::lag::{partitions_of, readable};
 
 use super::describe::{ShownOffset, progress};
-use super::readable::{partitions_of, readable};
 use crate::args::ConnectFlags;
 use crate::output::{self, Columns, OutputFlag, or_dash};
 use crate::staleness::refuse_stale;

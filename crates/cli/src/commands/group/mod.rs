@@ -4,7 +4,6 @@ mod delete;
 mod describe;
 mod lag;
 mod list;
-mod readable;
 mod reset;
 
 use anyhow::Result;

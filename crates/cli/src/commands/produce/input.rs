@@ -4,7 +4,8 @@ use bytes::Bytes;
 use clap::{Args, ValueEnum};
 use tidelog_client::{Header, Record};
 
-use super::json::JsonRecord;
+use tidelog_toolkit::record_input::JsonRecord;
+
 use super::line::InvalidRecord;
 use super::lines::Framing;
 use crate::args::{is_in_seconds, moment};
@@ -111,15 +112,7 @@ impl InputFlags {
 }
 
 fn of_json(topic: &str, line: &[u8]) -> Result<Record, InvalidRecord> {
-    let parsed = JsonRecord::parse(line)?;
-    Ok(Record {
-        partition: parsed.partition,
-        key: parsed.key,
-        value: parsed.value,
-        headers: parsed.headers,
-        timestamp_ms: parsed.timestamp_ms,
-        ..Record::to(topic)
-    })
+    Ok(JsonRecord::parse(line)?.to(topic))
 }
 
 /// Splits a line at the first delimiter. Without a delimiter, the whole line is the second part.

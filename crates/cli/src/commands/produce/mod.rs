@@ -3,7 +3,6 @@
 mod acks;
 mod encoding;
 mod input;
-mod json;
 mod line;
 mod lines;
 mod run;

@@ -214,6 +214,12 @@ fn admin_rows() -> Vec<Row> {
         unary!("Admin.DescribeCluster", [], admin.describe_cluster, |t| {
             v1::DescribeClusterRequest {}
         }),
+        unary!("Admin.DescribeLoad", [], admin.describe_load, |t| {
+            v1::DescribeLoadRequest::default()
+        }),
+        unary!("Admin.DescribeHistory", [], admin.describe_history, |t| {
+            v1::DescribeHistoryRequest::default()
+        }),
         unary!(
             "Admin.DescribeBroker",
             [Cluster(Describe)],

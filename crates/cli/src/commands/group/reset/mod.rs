@@ -1,6 +1,5 @@
 //! `tidelog group reset-offsets`
 
-mod plan;
 mod scope;
 mod target;
 
@@ -9,11 +8,11 @@ use std::collections::BTreeMap;
 use anyhow::Result;
 use clap::Args;
 use serde::Serialize;
-use tidelog_client::{Admin, Client, ErrorCode, OffsetAt, TopicPartition};
+use tidelog_client::{Admin, Client, ErrorCode, TopicPartition};
+use tidelog_toolkit::reset::{NewOffset, PartitionOffsets, look_up, plan};
 
-use plan::{NewOffset, PartitionOffsets, plan};
 use scope::Scope;
-use target::{Target, TargetFlags};
+use target::TargetFlags;
 
 use crate::args::ConnectFlags;
 use crate::exit::{Exit, Failure};
@@ -139,32 +138,6 @@ async fn chosen(
         return Err(Failure::new(Exit::NotFound, message).into());
     }
     Ok(chosen)
-}
-
-async fn look_up(
-    admin: &Admin,
-    partitions: &[TopicPartition],
-    committed: &BTreeMap<TopicPartition, u64>,
-    target: Target,
-) -> Result<BTreeMap<TopicPartition, PartitionOffsets>> {
-    let list_offsets =
-        |at| admin.list_offsets(partitions.iter().map(move |partition| (partition.clone(), at)));
-    let starts = list_offsets(OffsetAt::Earliest).await?;
-    let by_time = match target {
-        Target::Time(timestamp_ms) => list_offsets(OffsetAt::Timestamp(timestamp_ms)).await?,
-        _ => BTreeMap::new(),
-    };
-    let ends = list_offsets(OffsetAt::Latest).await?;
-    let known = |(partition, end): (TopicPartition, tidelog_client::PartitionOffset)| {
-        let known = PartitionOffsets {
-            committed: committed.get(&partition).copied(),
-            start: starts.get(&partition).map_or(0, |start| start.offset),
-            end: end.offset,
-            by_time: by_time.get(&partition).map(|found| found.offset),
-        };
-        (partition, known)
-    };
-    Ok(ends.into_iter().map(known).collect())
 }
 
 fn show(

@@ -1,20 +1,10 @@
 //! The five mutually exclusive flags that choose the target of an offset reset.
 
 use clap::Args;
+use tidelog_toolkit::reset::Target;
 
 use crate::args::moment;
 use crate::exit::Failure;
-
-/// The position to which a group is reset.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Target {
-    Earliest,
-    Latest,
-    Offset(u64),
-    /// A time in milliseconds since 1970.
-    Time(i64),
-    Shift(i64),
-}
 
 /// The target flags. Exactly one must be given.
 #[derive(Debug, Clone, Args)]

@@ -5,7 +5,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use futures::StreamExt;
-use tidelog_client::{Admin, GroupDescription, OffsetAt, TopicPartition};
+use tidelog_client::{Admin, GroupDescription, OffsetAt, PartitionOffset, TopicPartition};
 
 /// Timeout for looking up one partition.
 const TIMEOUT: Duration = Duration::from_secs(2);
@@ -14,11 +14,26 @@ const MAX_CONCURRENT_REQUESTS: usize = 64;
 
 /// Looks up the readable offset range of each partition. A partition whose lookup fails is omitted,
 /// because its topic may have been deleted.
-pub(super) async fn readable(
+pub async fn readable(
     admin: &Admin,
     partitions: impl IntoIterator<Item = TopicPartition>,
 ) -> BTreeMap<TopicPartition, Range<u64>> {
     let admin = admin.clone().timeout(TIMEOUT);
+    let partitions: Vec<_> = partitions.into_iter().collect();
+    let all = |at| {
+        admin.list_offsets(
+            partitions
+                .iter()
+                .map(|partition| (partition.clone(), at))
+                .collect::<Vec<_>>(),
+        )
+    };
+    if let Ok((starts, ends)) = futures::try_join!(all(OffsetAt::Earliest), all(OffsetAt::Latest)) {
+        let range = |((partition, start), end): ((_, PartitionOffset), PartitionOffset)| {
+            (partition, start.offset..end.offset)
+        };
+        return starts.into_iter().zip(ends.into_values()).map(range).collect();
+    }
     let lookups = partitions.into_iter().map(|partition| {
         let admin = admin.clone();
         async move {
@@ -26,7 +41,7 @@ pub(super) async fn readable(
                 let found = admin.list_offsets([(partition.clone(), at)]).await.ok()?;
                 found.get(&partition).map(|found| found.offset)
             };
-            let (start, end) = tokio::join!(list_offset(OffsetAt::Earliest), list_offset(OffsetAt::Latest));
+            let (start, end) = futures::join!(list_offset(OffsetAt::Earliest), list_offset(OffsetAt::Latest));
             let readable = start?..end?;
             Some((partition, readable))
         }
@@ -35,9 +50,14 @@ pub(super) async fn readable(
     found.filter_map(futures::future::ready).collect().await
 }
 
+/// Returns the number of records that a group has yet to read. Deleted records do not count.
+pub fn lag(committed: u64, readable: &Range<u64>) -> u64 {
+    readable.end.saturating_sub(committed.max(readable.start))
+}
+
 /// Returns the sorted list of partitions that have a committed offset or are assigned to a member
 /// of the group.
-pub(super) fn partitions_of(group: &GroupDescription) -> Vec<TopicPartition> {
+pub fn partitions_of(group: &GroupDescription) -> Vec<TopicPartition> {
     let committed = group.offsets.iter().map(|offset| &offset.partition);
     let owned = group.members.iter().flat_map(|member| &member.assigned);
     let mut all: Vec<TopicPartition> = committed.chain(owned).cloned().collect();

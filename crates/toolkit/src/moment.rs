@@ -14,7 +14,7 @@ use jiff::tz::TimeZone;
 use jiff::{Span, Timestamp};
 
 /// Description of the time syntax, for `--help` and error messages.
-pub(crate) const MOMENT_SYNTAX: &str =
+pub const MOMENT_SYNTAX: &str =
     "@2026-11-30T14:00Z, @2026-11-30, @ and seconds or milliseconds since 1970, or -1h for an hour ago";
 
 /// Numbers in this range are interpreted as seconds since 1970, which covers September 2001 to the
@@ -23,18 +23,18 @@ const SECONDS: std::ops::Range<i64> = 1_000_000_000..100_000_000_000;
 
 /// True if `number`, which should be a timestamp in milliseconds since 1970, is so small that it is
 /// probably in seconds.
-pub(crate) fn is_in_seconds(number: i64) -> bool {
+pub fn is_in_seconds(number: i64) -> bool {
     SECONDS.contains(&number)
 }
 
 /// Parses a point in time into milliseconds since 1970.
-pub(crate) fn moment(text: &str) -> Result<i64, String> {
+pub fn moment(text: &str) -> Result<i64, String> {
     at(text, Timestamp::now())
 }
 
 /// True if the text looks like an attempt to write a point in time. If parsing then fails, the
 /// error should explain the time syntax.
-pub(crate) fn looks_like_moment(text: &str) -> bool {
+pub fn looks_like_moment(text: &str) -> bool {
     let unmarked = text.strip_prefix('@').unwrap_or(text);
     let unsigned = unmarked.trim_start_matches(['-', '+']);
     let number = unsigned.parse::<u64>().is_ok();
@@ -96,7 +96,7 @@ fn not_a_moment(text: &str, number: i64) -> String {
 mod tests {
     use super::*;
 
-    /// 2026-11-30T14:00:00Z.
+    /// The tests run at 2026-11-30T14:00:00Z.
     const NOW_MS: i64 = 1_796_047_200_000;
     const HOUR_MS: i64 = 3_600_000;
 

@@ -5,30 +5,53 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use serde::Serialize;
 use serde::ser::{SerializeMap, Serializer};
+use tidelog_client::ConsumedRecord;
 
 /// A record to show, borrowed from wherever it was read.
 #[derive(Debug, Clone)]
-pub(crate) struct ShownRecord<'a> {
+pub struct ShownRecord<'a> {
     /// The topic's name, or its id if the name is unknown.
-    pub(crate) topic: &'a str,
-    pub(crate) partition: u32,
-    pub(crate) offset: u64,
+    pub topic: &'a str,
+    pub partition: u32,
+    pub offset: u64,
     /// Epoch of the leader that appended the record.
-    pub(crate) leader_epoch: u32,
+    pub leader_epoch: u32,
     /// Milliseconds since 1970.
-    pub(crate) timestamp_ms: i64,
-    pub(crate) key: Option<&'a [u8]>,
-    pub(crate) value: Option<&'a [u8]>,
+    pub timestamp_ms: i64,
+    pub key: Option<&'a [u8]>,
+    pub value: Option<&'a [u8]>,
     /// The headers, in order.
-    pub(crate) headers: Vec<ShownHeader<'a>>,
+    pub headers: Vec<ShownHeader<'a>>,
 }
 
 /// A header to show.
 #[derive(Debug, Clone)]
-pub(crate) struct ShownHeader<'a> {
+pub struct ShownHeader<'a> {
     /// The key. A faulty producer may have written arbitrary bytes here.
-    pub(crate) key: &'a [u8],
-    pub(crate) value: Option<&'a [u8]>,
+    pub key: &'a [u8],
+    pub value: Option<&'a [u8]>,
+}
+
+impl<'a> From<&'a ConsumedRecord> for ShownRecord<'a> {
+    fn from(record: &'a ConsumedRecord) -> Self {
+        Self {
+            topic: record.topic.as_str(),
+            partition: record.partition,
+            offset: record.offset,
+            leader_epoch: record.leader_epoch,
+            timestamp_ms: record.timestamp_ms,
+            key: record.key.as_deref(),
+            value: record.value.as_deref(),
+            headers: record
+                .headers
+                .iter()
+                .map(|header| ShownHeader {
+                    key: header.key,
+                    value: header.value,
+                })
+                .collect(),
+        }
+    }
 }
 
 /// Writes a `name` entry with text or null, or a `name_base64` entry for bytes that are not UTF-8.
@@ -49,7 +72,7 @@ const VALUE: [&str; 2] = ["value", "value_base64"];
 
 impl Serialize for ShownRecord<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let mut map = serializer.serialize_map(Some(7))?;
+        let mut map = serializer.serialize_map(None)?;
         map.serialize_entry("topic", self.topic)?;
         map.serialize_entry("partition", &self.partition)?;
         map.serialize_entry("offset", &self.offset)?;
@@ -71,11 +94,11 @@ impl Serialize for ShownHeader<'_> {
 }
 
 #[cfg(test)]
-pub(crate) mod tests {
+mod tests {
     use super::*;
 
     /// Builds a record of topic `flights`, partition 3, offset 41.
-    pub(crate) fn record<'a>(key: Option<&'a [u8]>, value: Option<&'a [u8]>) -> ShownRecord<'a> {
+    fn record<'a>(key: Option<&'a [u8]>, value: Option<&'a [u8]>) -> ShownRecord<'a> {
         ShownRecord {
             topic: "flights",
             partition: 3,

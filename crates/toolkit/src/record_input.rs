@@ -7,20 +7,36 @@ use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use serde::de::{Error, IgnoredAny, MapAccess, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer};
-use tidelog_client::Header;
+use tidelog_client::{Header, Record};
 
-use super::line::InvalidRecord;
-use crate::args::{is_in_seconds, moment};
+use crate::moment::{is_in_seconds, moment};
+
+/// Error for input that is not a valid record.
+#[derive(Debug)]
+pub struct InvalidRecord {
+    pub why: String,
+    /// Number of lines between the record's first line and the line with the error.
+    pub after: u64,
+}
+
+impl<T: Into<String>> From<T> for InvalidRecord {
+    fn from(why: T) -> Self {
+        Self {
+            why: why.into(),
+            after: 0,
+        }
+    }
+}
 
 /// A record parsed from JSON. The fields `topic` and `offset` are accepted but not used for
 /// producing.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(super) struct JsonRecord {
-    pub(super) partition: Option<u32>,
-    pub(super) timestamp_ms: Option<i64>,
-    pub(super) key: Option<Bytes>,
-    pub(super) value: Option<Bytes>,
-    pub(super) headers: Vec<Header>,
+pub struct JsonRecord {
+    pub partition: Option<u32>,
+    pub timestamp_ms: Option<i64>,
+    pub key: Option<Bytes>,
+    pub value: Option<Bytes>,
+    pub headers: Vec<Header>,
 }
 
 /// The fields of a JSON input record. Unknown fields are an error, because otherwise a misspelt
@@ -168,8 +184,20 @@ impl Line {
 }
 
 impl JsonRecord {
+    /// Returns the record for a topic.
+    pub fn to(self, topic: &str) -> Record {
+        Record {
+            partition: self.partition,
+            key: self.key,
+            value: self.value,
+            headers: self.headers,
+            timestamp_ms: self.timestamp_ms,
+            ..Record::to(topic)
+        }
+    }
+
     /// Parses one JSON value.
-    pub(super) fn parse(line: &[u8]) -> Result<Self, InvalidRecord> {
+    pub fn parse(line: &[u8]) -> Result<Self, InvalidRecord> {
         let line: Line = serde_json::from_slice(line).map_err(|error| misread(&error))?;
         let timestamp_ms = line.timestamp_ms()?;
         let header = |header: LineHeader| {
@@ -213,7 +241,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::output::{ShownHeader, ShownRecord};
+    use crate::record_output::{ShownHeader, ShownRecord};
 
     type OptionalBytes = Option<Vec<u8>>;
 

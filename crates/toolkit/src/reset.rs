@@ -1,34 +1,70 @@
-//! Computes the new offset of each partition, without I/O.
+//! Computes the offsets to which a group is reset.
 
 use std::collections::BTreeMap;
 
-use tidelog_client::TopicPartition;
+use tidelog_client::{Admin, OffsetAt, TopicPartition};
 
-use super::target::Target;
+/// The position to which a group is reset.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Target {
+    Earliest,
+    Latest,
+    Offset(u64),
+    /// A time in milliseconds since 1970.
+    Time(i64),
+    Shift(i64),
+}
 
 /// The offsets of a partition from which its new offset is computed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct PartitionOffsets {
-    pub(super) committed: Option<u64>,
+pub struct PartitionOffsets {
+    pub committed: Option<u64>,
     /// The log start offset.
-    pub(super) start: u64,
+    pub start: u64,
     /// The high watermark.
-    pub(super) end: u64,
+    pub end: u64,
     /// For a reset by time, the first offset at or after that time.
-    pub(super) by_time: Option<u64>,
+    pub by_time: Option<u64>,
 }
 
 /// An offset to commit.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct NewOffset {
-    pub(super) offset: u64,
+pub struct NewOffset {
+    pub offset: u64,
     /// An explanation, if the offset differs from the requested one.
-    pub(super) note: Option<String>,
+    pub note: Option<String>,
+}
+
+/// Asks the partitions' leaders for the offsets that [`plan`] needs.
+pub async fn look_up(
+    admin: &Admin,
+    partitions: &[TopicPartition],
+    committed: &BTreeMap<TopicPartition, u64>,
+    target: Target,
+) -> tidelog_client::Result<BTreeMap<TopicPartition, PartitionOffsets>> {
+    let list_offsets =
+        |at| admin.list_offsets(partitions.iter().map(move |partition| (partition.clone(), at)));
+    let starts = list_offsets(OffsetAt::Earliest).await?;
+    let by_time = match target {
+        Target::Time(timestamp_ms) => list_offsets(OffsetAt::Timestamp(timestamp_ms)).await?,
+        _ => BTreeMap::new(),
+    };
+    let ends = list_offsets(OffsetAt::Latest).await?;
+    let known = |(partition, end): (TopicPartition, tidelog_client::PartitionOffset)| {
+        let known = PartitionOffsets {
+            committed: committed.get(&partition).copied(),
+            start: starts.get(&partition).map_or(0, |start| start.offset),
+            end: end.offset,
+            by_time: by_time.get(&partition).map(|found| found.offset),
+        };
+        (partition, known)
+    };
+    Ok(ends.into_iter().map(known).collect())
 }
 
 /// Computes the offset to commit for each partition. Fails if the offset of any partition cannot be
 /// computed.
-pub(super) fn plan(
+pub fn plan(
     target: Target,
     partitions: &BTreeMap<TopicPartition, PartitionOffsets>,
 ) -> Result<BTreeMap<TopicPartition, NewOffset>, String> {
@@ -56,7 +92,7 @@ fn wanted(target: Target, partition: &TopicPartition, known: &PartitionOffsets) 
         Target::Time(_) => known.by_time.unwrap_or(known.end).into(),
         Target::Shift(by) => {
             let committed = known.committed.ok_or_else(|| {
-                format!("nothing is committed for {partition}, so that there is nothing to shift: use another flag, or leave it out with --topic")
+                format!("nothing is committed for {partition}, so there is nothing to shift: choose another target, or leave the partition out")
             })?;
             i128::from(committed) + i128::from(by)
         }

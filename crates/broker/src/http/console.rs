@@ -1,0 +1,163 @@
+//! Mounts a console on the HTTP listener, and decides who gets through to its API.
+//!
+//! The console is an ordinary client that passes on each caller's password or token, so the brokers
+//! judge the rights. Logins are still checked here first, where the caller's address is known.
+
+use std::io;
+use std::sync::Arc;
+
+use axum::extract::{Request, State};
+use axum::http::request::Parts;
+use axum::http::{Method, StatusCode, header};
+use axum::middleware::{Next, from_fn_with_state};
+use axum::response::{IntoResponse, Redirect, Response};
+use axum::routing::{any_service, get};
+use axum::{Json, Router};
+use serde_json::json;
+use tidelog_types::{ErrorCode, Refusal};
+use tokio::net::TcpListener;
+
+use super::access::HttpRefusal;
+use super::guard::{self, API};
+use super::{Hosts, StartProgress};
+use crate::config::SecurityMode;
+use crate::service::login::Login;
+
+const LOGIN: &str = "/api/v1/login";
+const LOGOUT: &str = "/api/v1/logout";
+
+/// Makes the routes below `/ui` and `/api`, given the address of a client listener. A request that
+/// reaches them has its user's `UserName` as an extension, if it has a user.
+pub type ConsoleFactory = Box<dyn FnOnce(&str) -> Router + Send>;
+
+pub(super) fn mount(routes: Router, console: Router, progress: Arc<StartProgress>) -> Router {
+    // The page's routes are public, and `admit` lets them pass.
+    let console = Router::new()
+        .fallback_service(console)
+        .layer(from_fn_with_state(progress, admit));
+    with_console(routes, console)
+}
+
+fn with_console(routes: Router, console: Router) -> Router {
+    let forward = || any_service(console.clone());
+    routes
+        .route("/", get(async || Redirect::temporary("ui/")))
+        .route("/ui", get(async || Redirect::temporary("ui/")))
+        .route("/ui/", forward())
+        .route("/ui/{*file}", forward())
+        .route("/api/{*call}", forward())
+}
+
+/// Serves a console without a broker, to callers that name this host.
+pub async fn serve_alone(socket: TcpListener, console: Router) -> io::Result<()> {
+    axum::serve(
+        socket,
+        guard::guarding(with_console(Router::new(), console), Hosts::default()),
+    )
+    .await
+}
+
+async fn admit(State(progress): State<Arc<StartProgress>>, request: Request, next: Next) -> Response {
+    let (mut head, body) = request.into_parts();
+    if head.uri.path().starts_with(API) {
+        match intercept(&progress, &mut head).await {
+            Ok(None) => {}
+            Ok(Some(response)) => return response,
+            Err(refusal) => return refusal.into_response(),
+        }
+    }
+    next.run(Request::from_parts(head, body)).await
+}
+
+/// Checks a request to the API. Returns the response if it is a login or a logout.
+async fn intercept(progress: &StartProgress, head: &mut Parts) -> Result<Option<Response>, ApiRefusal> {
+    let Some((logins, security)) = progress.access.services() else {
+        let text = format!("this broker is starting: {}", progress.step.lock());
+        return Err(ApiRefusal(
+            StatusCode::SERVICE_UNAVAILABLE,
+            Refusal::new(ErrorCode::LeaderNotAvailable, text),
+        ));
+    };
+    if progress.access.mode == SecurityMode::Open {
+        return Ok(None);
+    }
+    let (caller, Some(login)) = progress.access.caller(head).await? else {
+        return Ok(None);
+    };
+    if logins.depends_on_address(&login.user) {
+        let text = format!(
+            "a rule for user {} names an address, and brokers would see this broker's instead of yours; run \
+             `tidelog console` on your own host",
+            login.user
+        );
+        return Err(ApiRefusal(
+            StatusCode::FORBIDDEN,
+            Refusal::new(ErrorCode::ClusterAuthorizationFailed, text),
+        ));
+    }
+    // A foreign page cannot send JSON without the browser asking first, which is never granted.
+    let is_json = head
+        .headers
+        .get(header::CONTENT_TYPE)
+        .is_some_and(|kind| kind.as_bytes().starts_with(b"application/json"));
+    let unavailable = |refusal: Refusal| {
+        let status = if refusal.code.is_retriable() {
+            StatusCode::SERVICE_UNAVAILABLE
+        } else {
+            StatusCode::BAD_REQUEST
+        };
+        ApiRefusal(status, refusal)
+    };
+    match head.uri.path() {
+        LOGIN if is_json && head.method == Method::POST => {
+            let (token, expires_ms) = security.log_in(&caller, &login).await.map_err(unavailable)?;
+            let issued = json!({"user": login.user, "token": token.expose(), "expires": expires_ms});
+            Ok(Some(Json(issued).into_response()))
+        }
+        LOGOUT if is_json && head.method == Method::POST => {
+            security.log_out(&caller, &login).await.map_err(unavailable)?;
+            Ok(Some(Json(json!({})).into_response()))
+        }
+        _ => {
+            pass_on(head, login)?;
+            Ok(None)
+        }
+    }
+}
+
+fn pass_on(head: &mut Parts, login: Login) -> Result<(), ApiRefusal> {
+    if !head.headers.contains_key(header::AUTHORIZATION) {
+        let text = format!(
+            "a certificate cannot be passed on to other brokers: POST {LOGIN}, and send its token as Bearer"
+        );
+        return Err(HttpRefusal(StatusCode::UNAUTHORIZED, text).into());
+    }
+    head.extensions.insert(login.user);
+    Ok(())
+}
+
+/// A refusal in the form of the API's errors.
+struct ApiRefusal(StatusCode, Refusal);
+
+impl From<HttpRefusal> for ApiRefusal {
+    fn from(HttpRefusal(status, text): HttpRefusal) -> Self {
+        let code = match status {
+            StatusCode::UNAUTHORIZED => ErrorCode::SaslAuthenticationFailed,
+            _ => ErrorCode::LeaderNotAvailable,
+        };
+        Self(status, Refusal::new(code, text))
+    }
+}
+
+impl IntoResponse for ApiRefusal {
+    fn into_response(self) -> Response {
+        let Self(status, Refusal { code, message, .. }) = self;
+        // For `Basic`, a browser would open a dialog of its own.
+        let challenge =
+            (status == StatusCode::UNAUTHORIZED).then_some([(header::WWW_AUTHENTICATE, "Bearer")]);
+        let retriable = status == StatusCode::SERVICE_UNAVAILABLE;
+        let error =
+            json!({"code": code.number(), "name": code.name(), "message": message, "retriable": retriable});
+        (status, challenge, Json(json!({ "error": error }))).into_response()
+    }
+}

@@ -1,0 +1,339 @@
+//! The load of this broker: sizes and rates of the partitions that it leads, the lag of the groups
+//! that it coordinates, and the history of both.
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tidelog_cluster::image::ClusterImage;
+use tidelog_group::GroupSummary;
+use tidelog_metadata::Metadata;
+use tidelog_types::{BrokerId, ErrorCode, GroupId, Offset, Refusal, TopicId, TopicIdPartition, TopicName};
+use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
+
+use super::Caller;
+use super::access::Operation;
+use super::leaders::Leaders;
+use crate::clock::machine_ms;
+use crate::coordinator::ReplicaLog;
+use crate::group::Groups;
+use crate::metrics::history::{Axis, History, STEP, Span, Subject};
+use crate::metrics::{GroupLag, GroupStats, Metrics};
+use crate::partition::ReplicaManager;
+use crate::ticks;
+
+/// Time for which the groups' figures are cached.
+const CACHE_TTL: Duration = Duration::from_secs(1);
+/// Timeout for querying leaders. The partitions of a leader that does not respond are omitted.
+const QUERY_TIMEOUT: Duration = Duration::from_secs(1);
+/// Shortest time over which a rate is taken, once the broker has run that long.
+const MIN_RATE_TIME: Duration = Duration::from_secs(10);
+/// Maximum number of topics, and of groups, in a request for history.
+const MAX_SUBJECTS: usize = 1_000;
+/// Maximum number of groups that are listed.
+const MAX_GROUPS: usize = 100_000;
+
+/// Reports this broker's load.
+pub struct LoadService {
+    metadata: Metadata,
+    replicas: Arc<ReplicaManager>,
+    groups: Groups<ReplicaLog>,
+    leaders: Leaders,
+    metrics: Arc<Metrics>,
+    /// The lock lets only one caller collect at a time.
+    group_stats: tokio::sync::Mutex<Option<(Instant, Arc<GroupStats>)>>,
+    past: Mutex<Past>,
+}
+
+#[derive(Default)]
+struct Past {
+    history: History,
+    /// The last two samples, the older one first.
+    samples: [Option<Arc<Sample>>; 2],
+    down_since_ms: BTreeMap<BrokerId, i64>,
+}
+
+/// The counters at one moment.
+struct Sample {
+    at: Instant,
+    /// The high watermark of each replica that has records, or `None` for a follower. A partition
+    /// that changed its leader has no rate, because the other broker counts the same records.
+    ends: HashMap<TopicIdPartition, Option<Offset>>,
+    produced_bytes: u64,
+    fetched_bytes: u64,
+}
+
+/// The sums over the partitions of one topic that this broker leads.
+#[derive(Debug, Clone, Copy, Default, PartialEq)]
+pub struct TopicLoad {
+    pub size_bytes: u64,
+    /// End offsets less start offsets.
+    pub offsets: u64,
+    pub records_per_second: f64,
+}
+
+/// A group with its lag.
+pub struct GroupLoad {
+    pub summary: GroupSummary,
+    pub topics: Vec<(TopicName, GroupLag)>,
+    /// The start of the lag's growth in milliseconds since 1970, and its rise per second.
+    pub growth: Option<(i64, f64)>,
+}
+
+/// The load that one caller may see.
+pub struct Load {
+    pub broker: BrokerId,
+    pub topics: BTreeMap<TopicName, TopicLoad>,
+    /// Sorted by id. `None` while a coordinator is loading.
+    pub groups: Option<Vec<GroupLoad>>,
+    pub down_since_ms: BTreeMap<BrokerId, i64>,
+}
+
+/// The series that one caller asked for. Those that it may not see are empty.
+pub struct Histories {
+    pub axis: Axis,
+    pub topics: Vec<Vec<f32>>,
+    pub groups: Vec<Vec<f32>>,
+    pub produced: Vec<f32>,
+    pub fetched: Vec<f32>,
+}
+
+impl LoadService {
+    /// Creates the service. [`Self::record`] must run for it to have rates and a history.
+    pub fn new(
+        metadata: Metadata,
+        replicas: Arc<ReplicaManager>,
+        groups: Groups<ReplicaLog>,
+        leaders: Leaders,
+        metrics: Arc<Metrics>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            metadata,
+            replicas,
+            groups,
+            leaders,
+            metrics,
+            group_stats: tokio::sync::Mutex::default(),
+            past: Mutex::default(),
+        })
+    }
+
+    /// Returns the current load.
+    pub async fn describe(&self, caller: &Caller) -> Result<Load, Refusal> {
+        caller.authorize_any_user()?;
+        let (image, baseline) = (self.metadata.image(), self.baseline());
+        let visible = |(id, load)| {
+            let name = &image.topic(id)?.name;
+            caller
+                .may(Operation::Describe, name)
+                .then(|| (name.clone(), load))
+        };
+        let topics = self
+            .topics(baseline.as_deref())
+            .into_iter()
+            .filter_map(visible)
+            .collect();
+        let summaries = self.groups.list(None, MAX_GROUPS).await.ok();
+        let stats = self.group_stats().await;
+        let mut lags: HashMap<_, _> = stats.lags().collect();
+        let past = self.past.lock();
+        let group = |summary: GroupSummary| {
+            let all = lags.remove(&summary.group).unwrap_or_default();
+            let total: u64 = all.values().map(|topic| topic.lag).sum();
+            let visible = all.iter().filter(|(topic, _)| caller.may_know(topic));
+            let topics: Vec<_> = visible.map(|(topic, lag)| ((*topic).clone(), *lag)).collect();
+            let growth = past
+                .history
+                .growth(&Subject::Group(summary.group.clone()), total as f32);
+            GroupLoad {
+                growth: growth.filter(|_| topics.len() == all.len()),
+                summary,
+                topics,
+            }
+        };
+        let may_see = |summary: &GroupSummary| caller.may_on_group(Operation::Describe, &summary.group);
+        Ok(Load {
+            broker: self.metadata.broker(),
+            topics,
+            groups: summaries.map(|all| all.into_iter().filter(may_see).map(group).collect()),
+            down_since_ms: past.down_since_ms.clone(),
+        })
+    }
+
+    /// Returns the history of these topics and groups, and of the broker's traffic.
+    pub fn history(
+        &self,
+        caller: &Caller,
+        span: Span,
+        topics: &[String],
+        groups: &[String],
+    ) -> Result<Histories, Refusal> {
+        caller.authorize_any_user()?;
+        if topics.len().max(groups.len()) > MAX_SUBJECTS {
+            let text = format!(
+                "ask for the history of at most {MAX_SUBJECTS} topics and {MAX_SUBJECTS} groups at once"
+            );
+            return Err(Refusal::new(ErrorCode::InvalidRequest, text));
+        }
+        let (image, past) = (self.metadata.image(), self.past.lock());
+        let values = |subject: Option<Subject>| {
+            subject.map_or_else(Vec::new, |subject| past.history.values(&subject, span))
+        };
+        let topic = |name: &String| {
+            let name = name
+                .parse()
+                .ok()
+                .filter(|name| caller.may(Operation::Describe, name))?;
+            Some(Subject::Topic(image.topic_by_name(&name)?.id))
+        };
+        let group = |id: &String| {
+            id.parse::<GroupId>()
+                .ok()
+                .filter(|id| caller.may_on_group(Operation::Describe, id))
+                .map(Subject::Group)
+        };
+        let traffic = |subject| values(caller.may_describe_cluster().then_some(subject));
+        Ok(Histories {
+            axis: past.history.axis(span),
+            topics: topics.iter().map(topic).map(values).collect(),
+            groups: groups.iter().map(group).map(values).collect(),
+            produced: traffic(Subject::Produced),
+            fetched: traffic(Subject::Fetched),
+        })
+    }
+
+    /// Returns the offsets of this broker's groups, with the bounds of their partitions.
+    pub async fn group_stats(&self) -> Arc<GroupStats> {
+        let mut cache = self.group_stats.lock().await;
+        if let Some((_, stats)) = cache.as_ref().filter(|(at, _)| at.elapsed() < CACHE_TTL) {
+            return Arc::clone(stats);
+        }
+        let (mut stats, image) = (self.groups.stats().await, self.metadata.image());
+        let topics: Vec<_> = stats
+            .topics()
+            .iter()
+            .filter_map(|name| image.topic_by_name(name).cloned())
+            .collect();
+        stats.readable = self.leaders.readable(&topics, QUERY_TIMEOUT).await;
+        Arc::clone(&cache.insert((Instant::now(), Arc::new(stats))).1)
+    }
+
+    /// Takes samples and notes the deaths of brokers, until `stop` is cancelled.
+    pub async fn record(self: Arc<Self>, stop: CancellationToken) {
+        let sampling = async {
+            let mut ticks = ticks::every(STEP);
+            loop {
+                self.take_sample().await;
+                ticks.tick().await;
+            }
+        };
+        let watching = async {
+            let mut images = self.metadata.subscribe();
+            let mut known = Arc::clone(&images.borrow_and_update());
+            while images.changed().await.is_ok() {
+                let image = Arc::clone(&images.borrow_and_update());
+                self.note_deaths(&known, &image);
+                known = image;
+            }
+        };
+        stop.run_until_cancelled(futures::future::join(sampling, watching))
+            .await;
+    }
+
+    fn note_deaths(&self, before: &ClusterImage, now: &ClusterImage) {
+        let is_alive =
+            |image: &ClusterImage, id: &BrokerId| image.brokers.get(id).is_some_and(|broker| !broker.fenced);
+        let down = &mut self.past.lock().down_since_ms;
+        down.retain(|id, _| !is_alive(now, id));
+        // A broker that is catching up sees old deaths.
+        if is_alive(before, &self.metadata.broker()) {
+            let died = now
+                .brokers
+                .keys()
+                .filter(|id| is_alive(before, id) && !is_alive(now, id));
+            down.extend(died.map(|id| (*id, machine_ms())));
+        }
+    }
+
+    async fn take_sample(&self) {
+        let previous = self.past.lock().samples[1].clone();
+        let topics = self.topics(previous.as_deref());
+        let ends = self.replicas.partitions().into_iter().filter_map(|partition| {
+            let status = partition.status();
+            (status.log_end > Offset::ZERO)
+                .then(|| (partition.id(), status.is_leader.then_some(status.high_watermark)))
+        });
+        let sample = Arc::new(Sample {
+            at: Instant::now(),
+            ends: ends.collect(),
+            produced_bytes: self.metrics.produced_bytes.get(),
+            fetched_bytes: self.metrics.fetched_bytes.get(),
+        });
+        let now_ms = machine_ms();
+        self.past.lock().samples = [previous.clone(), Some(Arc::clone(&sample))];
+        let Some(previous) = previous else { return };
+        let stats = self.group_stats().await;
+        let seconds = (sample.at - previous.at).as_secs_f32().max(1.0);
+        let traffic = [
+            (
+                Subject::Produced,
+                (sample.produced_bytes - previous.produced_bytes) as f32 / seconds,
+            ),
+            (
+                Subject::Fetched,
+                (sample.fetched_bytes - previous.fetched_bytes) as f32 / seconds,
+            ),
+        ];
+        let lags = stats.lags().map(|(group, topics)| {
+            (
+                Subject::Group(group.clone()),
+                topics.values().map(|topic| topic.lag as f32).sum(),
+            )
+        });
+        let rates = topics
+            .into_iter()
+            .map(|(id, load)| (Subject::Topic(id), load.records_per_second as f32));
+        self.past
+            .lock()
+            .history
+            .add(now_ms, traffic.into_iter().chain(lags).chain(rates));
+    }
+
+    /// Returns the sample from which current rates are counted.
+    fn baseline(&self) -> Option<Arc<Sample>> {
+        let [older, newer] = self.past.lock().samples.clone();
+        newer
+            .clone()
+            .filter(|newer| newer.at.elapsed() >= MIN_RATE_TIME)
+            .or(older)
+            .or(newer)
+    }
+
+    /// Walks the partitions that this broker leads. Those that never had a record are left out.
+    fn topics(&self, baseline: Option<&Sample>) -> HashMap<TopicId, TopicLoad> {
+        let mut topics: HashMap<TopicId, TopicLoad> = HashMap::new();
+        let seconds = baseline.map_or(1.0, |sample| sample.at.elapsed().as_secs_f64().max(1.0));
+        for partition in self.replicas.partitions() {
+            let status = partition.status();
+            if !status.is_leader || status.high_watermark == Offset::ZERO {
+                continue;
+            }
+            let end = status.high_watermark.0;
+            let earlier = baseline.and_then(|sample| {
+                sample
+                    .ends
+                    .get(&partition.id())
+                    .copied()
+                    .unwrap_or(Some(status.log_start))
+            });
+            let load = topics.entry(partition.id().topic_id).or_default();
+            load.size_bytes += partition.size_bytes();
+            load.offsets += end.saturating_sub(status.log_start.0);
+            load.records_per_second +=
+                earlier.map_or(0, |earlier| end.saturating_sub(earlier.0)) as f64 / seconds;
+        }
+        topics
+    }
+}

@@ -1,0 +1,72 @@
+//! Admin.DescribeLoad and Admin.DescribeHistory.
+
+use std::time::Duration;
+
+use tidelog_proto::v1;
+
+use super::admin::client;
+use super::{request, status_error};
+use crate::admin::load::{BrokerLoad, GroupLoad, HistoryQuery, LoadHistory, TopicLag, TopicLoad};
+use crate::connection::Channel;
+use crate::error::Result;
+
+/// Fetches all pages of a broker's load. Each has the timeout.
+pub(crate) async fn load(channel: Channel, timeout: Duration) -> Result<BrokerLoad> {
+    let (mut load, mut token) = (BrokerLoad::default(), String::new());
+    loop {
+        let page = Some(v1::PageRequest { size: 0, token });
+        let result = client(channel.clone())
+            .describe_load(request(v1::DescribeLoadRequest { page }, timeout))
+            .await;
+        let response = result.map_err(|status| status_error(&status))?.into_inner();
+        load.broker_id = response.broker_id;
+        load.groups_loading |= response.groups_loading;
+        load.may_describe_cluster = response.may_describe_cluster;
+        load.down_since_ms.extend(response.down_since_ms);
+        load.topics
+            .extend(response.topics.into_iter().map(|topic| TopicLoad {
+                name: topic.name,
+                size_bytes: topic.size_bytes,
+                offsets: topic.offsets,
+                records_per_second: topic.records_per_second,
+            }));
+        load.groups.extend(response.groups.into_iter().map(group));
+        token = response.next_token;
+        if token.is_empty() {
+            return Ok(load);
+        }
+    }
+}
+
+fn group(group: v1::GroupLoad) -> GroupLoad {
+    let lag = |v1::TopicLag { topic, lag, lost }| TopicLag { topic, lag, lost };
+    GroupLoad {
+        group_id: group.group_id,
+        state: group.state,
+        members: group.members,
+        topics: group.topics.into_iter().map(lag).collect(),
+        grows_since_ms: group.grows_since_ms,
+        growth_per_second: group.growth_per_second,
+    }
+}
+
+pub(crate) async fn history(channel: Channel, query: HistoryQuery, timeout: Duration) -> Result<LoadHistory> {
+    let HistoryQuery { day, topics, groups } = query;
+    let result = client(channel)
+        .describe_history(request(
+            v1::DescribeHistoryRequest { day, topics, groups },
+            timeout,
+        ))
+        .await;
+    let response = result.map_err(|status| status_error(&status))?.into_inner();
+    let values = |all: Vec<v1::Series>| all.into_iter().map(|series| series.values).collect();
+    Ok(LoadHistory {
+        last_ms: response.last_ms,
+        step: Duration::from_millis(response.step_ms.into()),
+        length: response.length as usize,
+        topics: values(response.topics),
+        groups: values(response.groups),
+        produced: response.produced.unwrap_or_default().values,
+        fetched: response.fetched.unwrap_or_default().values,
+    })
+}

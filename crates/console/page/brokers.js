@@ -1,0 +1,32 @@
+// Are the machines well, and equally loaded?
+
+import { chart, span } from './chart.js';
+import { h, quiet } from './dom.js';
+import { missing, table } from './table.js';
+import { bytes, clock, count, duration } from './text.js';
+
+export const traffic = (page, history) => history.may_describe_cluster && chart(page, 'Traffic',
+  [['written', history.produced_bytes_per_second], ['read', history.fetched_bytes_per_second]], { unit: (number) => `${bytes(number)}/s` });
+
+const state = (broker) => (broker.alive
+  ? ['alive', broker.leads_metadata && ', leads the metadata', broker.slow_disk && h('span', { class: 'warn' }, ', slow disk')]
+  : h('span', { class: 'bad' }, 'down', broker.down_since && ` since ${clock(broker.down_since)}`));
+
+const disk = ({ disk_used_bytes: used, disk_free_bytes: free }) => (free === null ? quiet('–') : [
+  h('div', { class: 'disk' }, h('span', { css: { width: `${((100 * used) / (used + free || 1)).toFixed(1)}%` } })), quiet(`${bytes(free)} free`),
+]);
+
+export const brokers = (page) => ({
+  load: () => Promise.all([page.get(['brokers']), page.get(['history', 'cluster'], span(page))]),
+  draw: ([data, history]) => [
+    h('h1', {}, 'Brokers'),
+    missing(data),
+    table('Brokers', [['Broker'], ['State'], ['Disk'], ['Leaders', 'n'], ['Replicas', 'n wide'], ['Uptime', 'n wide'], ['Version', 'wide']],
+      data.brokers.map((one) => [
+        [one.id, h('span', { class: 'quiet wide' }, ` at ${one.address}`)], state(one), disk(one), count(one.leaders), count(one.replicas),
+        one.uptime_ms === null ? '–' : duration(one.uptime_ms), one.version ?? '–',
+      ])),
+    data.may_describe_cluster ? traffic(page, history) : h('p', { class: 'quiet' }, 'Disks and traffic need a right. An administrator can give it: ',
+      h('code', {}, 'tidelog acl add USER describe cluster')),
+  ],
+});

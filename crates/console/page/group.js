@@ -1,0 +1,101 @@
+// Why is this group slow, and who reads what?
+
+import { call } from './api.js';
+import { chart, span } from './chart.js';
+import { button, choice, form, h, link, quiet } from './dom.js';
+import { lag, longTable } from './table.js';
+import { clock, count, counted, duration, localInput, sentence } from './text.js';
+
+const TARGETS = [['time', 'a time'], ['beginning', 'the beginning'], ['end', 'the end'], ['offset', 'an offset'], ['back', 'so many records back']];
+
+const who = (member) => `${member.client_id || member.id} at ${member.host}`;
+
+const summary = (data) => {
+  const slowest = data.members.reduce((a, b) => (b.lag > a.lag ? b : a), data.members[0]);
+  const owned = data.members.reduce((sum, member) => sum + member.partitions, 0);
+  const growth = data.grows_since ? ` and grows by ${count(Math.max(1, data.growth_per_second))} each second since ${clock(data.grows_since)}` : '';
+  return [
+    data.lag ? `The lag is ${counted(data.lag, 'record')}${growth}.` : data.partitions.some((one) => one.lag === 0) ? 'The group has no lag.' : 'The lag is not known.',
+    data.oldest_unread && `The oldest unread record is ${duration(Date.now() - data.oldest_unread)} old.`,
+    slowest ? `${counted(data.members.length, 'member')} ${data.members.length === 1 ? 'reads' : 'read'} ${counted(owned, 'partition')}.` : 'It has no members, so nothing is read.',
+    slowest?.lag > 0 && `Furthest behind is ${who(slowest)}, with ${counted(slowest.lag, 'record')}.`,
+  ].filter(Boolean).join(' ');
+};
+
+const resetting = (page, name) => {
+  let target = 'time', preview = null, problem = '';
+  const anHourAgo = localInput(Date.now() - 36e5);
+  const request = async (body) => {
+    try {
+      problem = '';
+      return await call('POST', ['groups', name, 'offsets'], { body });
+    } catch (error) {
+      problem = sentence(error.message);
+      return null;
+    }
+  };
+  const show = async ({ amount }) => {
+    const value = target === 'time' ? '@' + new Date(amount.value).toISOString() : Number(amount?.value);
+    const body = target === 'back' ? { shift_by: -value } : { to: amount ? value : target };
+    const planned = await request({ ...body, preview: true });
+    preview = planned && { ...planned, body };
+    page.redraw();
+  };
+  const reset = async () => {
+    const done = await request(preview.body);
+    preview = null;
+    if (done) page.say(`The offsets of ${counted(done.partitions.length, 'partition')} were reset.`);
+    page.refresh();
+  };
+  const forget = () => {
+    preview = null;
+    page.redraw();
+  };
+  const moved = (one) => (one.before ?? one.committed) - one.committed;
+  const outcome = () => {
+    const [again, skipped] = [1, -1].map((sign) => preview.partitions.reduce((sum, one) => sum + Math.max(0, sign * moved(one)), 0));
+    const verb = (number) => `${counted(number, 'record')} ${number === 1 ? 'is' : 'are'}`;
+    return [(again || !skipped) && `${verb(again)} read again`, skipped && `${verb(skipped)} skipped`].filter(Boolean).join(', ');
+  };
+  return (members) => [
+    h('h2', {}, 'Reset offsets'),
+    h('p', { class: 'quiet' }, 'A reset is possible while the group has no members. The preview works at any time.'),
+    form({ class: 'bar' }, show,
+      choice('To', TARGETS, target, (chosen) => {
+        target = chosen;
+        forget();
+      }),
+      !['beginning', 'end'].includes(target) && h('input', {
+        id: target, name: 'amount', required: true, oninput: forget,
+        ...(target === 'time' ? { type: 'datetime-local', 'aria-label': 'Time', value: anHourAgo } : { type: 'number', min: 0, 'aria-label': target === 'back' ? 'Records' : 'Offset' }),
+      }),
+      h('button', {}, 'Preview')),
+    h('p', { class: 'bad', role: 'alert' }, problem),
+    preview && [
+      longTable(page, 'Preview', [['Partition'], ['Committed offset', 'n'], ['New offset', 'n'], ['Lag afterwards', 'n']], preview.partitions,
+        (one) => [`${one.topic} ${one.partition}`, count(one.before), count(one.committed), count(one.lag)], { tabindex: 0, role: 'region', 'aria-label': 'New offsets' }),
+      page.mayChange && h('div', { class: 'bar' },
+        button(`Reset ${counted(preview.partitions.length, 'partition')}: ${outcome()}`, reset, { class: 'main', disabled: members.length > 0, css: { height: 'auto' } }),
+        members.length > 0 && quiet(`Stop ${members.length > 1 ? `all ${members.length} members` : `the member ${who(members[0])}`} first.`)),
+    ],
+  ];
+};
+
+export const group = (page, name) => {
+  const reset = resetting(page, name);
+  return {
+    load: () => Promise.all([page.get(['groups', name]), page.get(['history', 'groups', name], span(page))]),
+    draw([data, history]) {
+      const members = new Map(data.members.map((member) => [member.id, who(member)]));
+      const next = (one) => (one.lag ? link(['topics', one.topic, one.partition, Math.max(one.committed, one.start)], count(one.committed)) : count(one.committed));
+      return [
+        h('h1', {}, name),
+        h('p', {}, summary(data)),
+        h('div', {}, chart(page, 'Lag', [['records behind', history.lag]], { now: data.lag })),
+        longTable(page, 'Partitions of the group', [['Partition'], ['Member', 'wide'], ['Committed offset', 'n'], ['End offset', 'n wide'], ['Lag', 'n']], data.partitions,
+          (one) => [link(['topics', one.topic], `${one.topic} ${one.partition}`), quiet(members.get(one.member) ?? 'none'), next(one), count(one.end), lag(one.lag)]),
+        reset(data.members),
+      ];
+    },
+  };
+};

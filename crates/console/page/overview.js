@@ -1,0 +1,45 @@
+// Is everything well? If not, what do I do?
+
+import { traffic } from './brokers.js';
+import { span } from './chart.js';
+import { button, h, link } from './dom.js';
+import { lag, missing, table } from './table.js';
+import { bytes, clock, counted, rate } from './text.js';
+import { createTopic } from './topics.js';
+
+const finding = ({ severity, title, since, effect, action, group }) => h('section', { class: severity === 'error' ? 'finding' : 'finding w' },
+  h('h2', {}, group ? link(['groups', group], title) : title, since && ` since ${clock(since)}`), h('p', {}, effect), h('p', {}, action));
+
+// Replicas that a dead broker holds are a part of that finding, and no second thing to do.
+const merged = (findings) => {
+  const down = findings.find(({ name, since }) => name === 'BrokerDown' && since), behind = down && findings.find(({ name }) => name === 'UnderReplicated');
+  return findings.filter((one) => one !== behind).map((one) => (behind && one === down ? { ...one, effect: `${one.effect} ${behind.title}. ${behind.effect}` } : one));
+};
+
+const short = (title, columns, rows) => h('section', {}, h('h2', {}, title),
+  rows.length ? table(title, [[columns[0]], [columns[1], 'n']], rows) : h('p', { class: 'quiet' }, 'None yet.'));
+
+export const overview = (page) => ({
+  load: () => Promise.all([page.get(['overview']), page.get(['history', 'cluster'], span(page))]),
+  draw([data, history]) {
+    if (!data.topics && !data.findings.length) {
+      return history.may_describe_cluster ? [
+        h('h1', {}, 'The cluster is ready and has no topics.'),
+        h('p', {}, `Create the first one ${page.mayChange ? 'here, or ' : ''}from a shell:`),
+        h('p', {}, h('code', {}, 'tidelog topic create orders --partitions 6')),
+        page.mayChange && button('New topic', () => createTopic(page), { class: 'main' }),
+      ] : [h('h1', {}, data.verdict), h('p', {}, 'There is no topic that you may see.')];
+    }
+    return [
+      h('h1', { 'aria-live': 'polite' }, data.verdict),
+      h('p', { class: 'quiet' }, `${counted(data.brokers, 'broker')}, ${counted(data.topics, 'topic')}, ${counted(data.groups, 'group')}.`),
+      missing(data),
+      h('div', {}, merged(data.findings).map(finding)),
+      h('div', {}, traffic(page, history)),
+      h('div', { class: 'three' },
+        short('Busiest topics', ['Topic', 'Records/s'], data.busiest_topics.map((one) => [link(['topics', one.name], one.name), rate(one.records_per_second)])),
+        short('Largest lag', ['Group', 'Records'], data.largest_lag.map((one) => [link(['groups', one.name], one.name), lag(one.lag)])),
+        short('Fullest disks', ['Broker', 'Free'], data.fullest_disks.map((one) => [`${one.id} at ${one.address}`, bytes(one.disk_free_bytes)]))),
+    ];
+  },
+});

@@ -1,0 +1,82 @@
+// What is in this topic? The frame, and the tabs other than the records.
+
+import { call } from './api.js';
+import { chart, span } from './chart.js';
+import { button, field, h, href, link, quiet } from './dom.js';
+import { single } from './record.js';
+import { records } from './records.js';
+import { dialog, lag, longTable, table } from './table.js';
+import { bytes, clock, count, counted, duration, rate, sentence } from './text.js';
+
+const TABS = [['', 'Records'], ['partitions', 'Partitions'], ['groups', 'Groups'], ['configs', 'Configs']];
+
+const facts = (data) => {
+  const config = (name) => data.configs.find((one) => one.name === name)?.value;
+  const policy = config('cleanup.policy') ?? '', retention = Number(config('retention.ms'));
+  return [
+    `${counted(data.partitions.length, 'partition')} with ${counted(data.partitions[0].replicas.length, 'replica')}${data.partitions.length > 1 ? ' each' : ''}`,
+    data.records !== null && counted(data.records, 'record'),
+    data.size_bytes !== null && bytes(data.size_bytes),
+    `${rate(data.records_per_second)} records/s`,
+    policy.includes('compact') && 'compacted',
+    policy.includes('delete') && (retention < 0 ? 'kept without a time limit' : `kept for ${duration(retention)}`),
+  ].filter(Boolean).map((fact) => fact.replace(/(?<=\d) /g, '\xa0')).join(' · ');
+};
+
+const partitions = (page, name) => (data) => [
+  h('div', {}, chart(page, 'Records a second', [['written', data.history.records_per_second]], { unit: rate })),
+  longTable(page, 'Partitions', [['Partition'], ['Leader'], ['In sync'], ['First offset', 'n wide'], ['End offset', 'n'], ['Size', 'n wide']], data.partitions, (one) => [
+    h('a', { href: href(['topics', name], { partition: one.partition }) }, `Partition ${one.partition}`),
+    one.leader ?? h('span', { class: 'bad' }, 'none'),
+    [one.isr.join(', '), one.isr.length < one.replicas.length && h('span', { class: 'warn' }, ` of ${one.replicas.join(', ')}`)],
+    count(one.start), count(one.end), bytes(one.size_bytes),
+  ]),
+];
+
+const groups = (page) => (data) => (data.groups.length
+  ? longTable(page, 'Consumer groups', [['Group'], ['Lag in this topic', 'n'], ['Members', 'n'], ['State', 'wide']], data.groups,
+    (one) => [link(['groups', one.name], one.name), lag(one.lag), count(one.members), quiet(one.state)])
+  : h('p', { class: 'bar quiet' }, 'No group has committed an offset in this topic.'));
+
+const configs = (page, name) => {
+  const path = ['topics', name];
+  const change = (config) => dialog(`Change ${config.name}`, 'Save', async ({ value }) => {
+    await call('PATCH', path, { body: { configs: { [config.name]: value.value.trim() || null } } });
+    page.refresh();
+  }, field('Value, or empty for the default', { name: 'value', value: config.value }),
+  /^(retention|cleanup)/.test(config.name) && h('p', { class: 'warn' }, 'A change can delete records for good.'));
+  const undo = (id) => call('POST', [...path, 'restore'], { body: { id } })
+    .then(() => page.go(path, `${name} is back, with its records.`), (error) => page.go(['topics'], sentence(error.message)));
+  const remove = (data) => {
+    const delay = Number(data.configs.find((one) => one.name === 'delete.delay.ms')?.value);
+    dialog(`Delete ${name}?`, 'Delete the topic', async () => {
+      const { id, restorable_until: until } = await call('DELETE', path);
+      page.go(['topics'], `${name} was deleted. `, until && [`It can be restored until ${clock(until)}. `, button('Undo', () => undo(id), { class: 'link' })]);
+    }, h('p', {}, `Its producers and consumers will fail. ${delay > 0 ? `You can undo this for ${duration(delay)}.` : 'It may not be possible to undo this.'}`));
+  };
+  return (data) => [
+    data.configs.length ? table('Configs', [['Config'], ['Value'], ['Source', 'wide'], ...(page.mayChange ? [['Action', 'n']] : [])], data.configs.map((one) => [
+      one.name.split(/(?<=\.)/).map((part) => [part, h('wbr', {})]), h('span', { class: 'mono', css: { overflowWrap: 'anywhere' } }, one.value), one.default ? quiet('default') : 'this topic',
+      ...(page.mayChange ? [button('Change', () => change(one), { class: 'link', 'aria-label': `Change ${one.name}` })] : []),
+    ])) : h('p', { class: 'bar' }, 'You may not see the configs. An administrator can allow it: ', h('code', {}, `tidelog acl add USER describe-configs topic:${name}`)),
+    page.mayChange && h('div', { class: 'bar' }, button('Delete topic', () => remove(data))),
+  ];
+};
+
+export const topic = (page, name, tab = '', offset) => {
+  const other = new Map(Object.entries({ partitions, groups, configs })).get(tab);
+  const draw = offset ? single(page, name, tab, offset) : (other ?? records)(page, name);
+  return {
+    async load() {
+      const [data, history] = await Promise.all([page.get(['topics', name]), tab === 'partitions' && page.get(['history', 'topics', name], span(page))]);
+      return { ...data, history };
+    },
+    draw: (data) => [
+      h('h1', {}, name),
+      h('p', { class: 'quiet full' }, facts(data)),
+      h('nav', { class: 'tabs', 'aria-label': 'This topic' }, TABS.map(([path, text]) =>
+        h('a', { href: href(['topics', name, ...(path ? [path] : [])]), 'aria-current': path === (other ? tab : '') && 'page' }, text))),
+      draw(data),
+    ],
+  };
+};

@@ -1,0 +1,112 @@
+//! The API's errors: an HTTP status, and Kafka's error code with a sentence.
+
+use axum::Json;
+use axum::http::StatusCode;
+use axum::response::{IntoResponse, Response};
+use serde_json::{Value, json};
+use tidelog_client::{Error, ErrorCode, ErrorKind};
+
+/// A refused or failed request.
+#[derive(Debug)]
+pub(crate) struct ApiError {
+    pub(super) status: StatusCode,
+    code: ErrorCode,
+    message: String,
+    /// A further field of the error's object.
+    detail: Option<(&'static str, Value)>,
+}
+
+impl ApiError {
+    pub(super) fn new(status: StatusCode, code: ErrorCode, message: impl Into<String>) -> Self {
+        Self {
+            status,
+            code,
+            message: message.into(),
+            detail: None,
+        }
+    }
+
+    pub(crate) fn invalid(message: impl Into<String>) -> Self {
+        Self::new(StatusCode::BAD_REQUEST, ErrorCode::InvalidRequest, message)
+    }
+
+    pub(crate) fn forbidden(message: &str) -> Self {
+        Self::new(StatusCode::FORBIDDEN, ErrorCode::PolicyViolation, message)
+    }
+
+    pub(crate) fn not_found(code: ErrorCode, message: String) -> Self {
+        Self::new(StatusCode::NOT_FOUND, code, message)
+    }
+
+    pub(crate) fn unavailable(message: impl Into<String>) -> Self {
+        Self::new(
+            StatusCode::SERVICE_UNAVAILABLE,
+            ErrorCode::LeaderNotAvailable,
+            message,
+        )
+    }
+
+    pub(crate) fn with_status(self, status: StatusCode) -> Self {
+        Self { status, ..self }
+    }
+
+    pub(super) fn with_detail(self, name: &'static str, value: impl Into<Value>) -> Self {
+        Self {
+            detail: Some((name, value.into())),
+            ..self
+        }
+    }
+
+    pub(super) fn to_json(&self) -> Value {
+        let mut error = json!({
+            "code": self.code.number(),
+            "name": self.code.name(),
+            "message": self.message,
+            "retriable": matches!(self.status, StatusCode::SERVICE_UNAVAILABLE | StatusCode::GATEWAY_TIMEOUT),
+        });
+        if let Some((name, value)) = &self.detail {
+            error[name] = value.clone();
+        }
+        json!({ "error": error })
+    }
+}
+
+impl From<Error> for ApiError {
+    fn from(error: Error) -> Self {
+        use ErrorCode as Code;
+        let code = match error.kind() {
+            ErrorKind::Refused(code) => code,
+            ErrorKind::Denied => Code::SaslAuthenticationFailed,
+            ErrorKind::TimedOut => Code::RequestTimedOut,
+            ErrorKind::Corrupt => Code::CorruptMessage,
+            ErrorKind::InvalidArgument => Code::InvalidRequest,
+            ErrorKind::Unsupported => Code::UnsupportedVersion,
+            _ => Code::LeaderNotAvailable,
+        };
+        let status = match code {
+            _ if error.maybe_written() => StatusCode::GATEWAY_TIMEOUT,
+            Code::SaslAuthenticationFailed => StatusCode::UNAUTHORIZED,
+            _ if error.is_denied() => StatusCode::FORBIDDEN,
+            Code::UnknownTopicOrPartition | Code::UnknownTopicId | Code::GroupIdNotFound => {
+                StatusCode::NOT_FOUND
+            }
+            Code::TopicAlreadyExists | Code::NonEmptyGroup | Code::UnknownMemberId => StatusCode::CONFLICT,
+            Code::MessageTooLarge => StatusCode::PAYLOAD_TOO_LARGE,
+            Code::CorruptMessage => StatusCode::BAD_GATEWAY,
+            // Records were deleted while they were read. The next request starts after them.
+            Code::OffsetOutOfRange => StatusCode::SERVICE_UNAVAILABLE,
+            code if code.is_retriable() => StatusCode::SERVICE_UNAVAILABLE,
+            _ => StatusCode::BAD_REQUEST,
+        };
+        Self {
+            detail: error.maybe_written().then(|| ("maybe_written", true.into())),
+            ..Self::new(status, code, error.message())
+        }
+    }
+}
+
+impl IntoResponse for ApiError {
+    fn into_response(self) -> Response {
+        (self.status, Json(self.to_json())).into_response()
+    }
+}

@@ -1,0 +1,200 @@
+//! Lists and describes consumer groups.
+
+use std::collections::BTreeMap;
+
+use axum::Json;
+use futures::future::join_all;
+use serde::Serialize;
+use serde_json::json;
+use tidelog_client::{ErrorCode, GroupDescription, HistoryQuery, TopicId, TopicPartition};
+use tidelog_toolkit::lag::{lag, partitions_of, readable};
+use tidelog_toolkit::suggest::near;
+
+use super::input::{PathParts, Query};
+use super::{Answer, ApiError};
+use crate::history::{Histories, tenths};
+use crate::sessions::Session;
+use crate::snapshot::{BROKER_TIMEOUT, lag_of};
+
+/// Number of the most lagging partitions in which the oldest unread record is looked up.
+const OLDEST_LOOKUPS: usize = 3;
+
+pub(super) async fn list(session: Session, query: Query) -> Answer {
+    let listing = query.listing(&["name", "lag", "members"])?;
+    let snapshot = session.snapshot().await?;
+    let all = snapshot.groups.iter().map(|group| (group, lag_of(group)));
+    let (rows, total) = listing.apply(
+        all,
+        |(group, _)| &group.group_id,
+        |(group, lag)| match listing.sort {
+            "lag" => *lag as f64,
+            _ => group.members.into(),
+        },
+    );
+    let groups = rows.iter().map(|(group, _)| group.group_id.clone()).collect();
+    let histories = Histories::fetch(
+        &session.admin(),
+        &snapshot,
+        HistoryQuery {
+            groups,
+            ..HistoryQuery::default()
+        },
+    )
+    .await;
+    let rows = rows.iter().enumerate().map(|(at, (group, lag))| {
+        json!({
+            "name": group.group_id,
+            "state": group.state,
+            "members": group.members,
+            "lag": lag,
+            "last_hour": histories.sum(|history| history.groups.get(at)).outline(),
+        })
+    });
+    Ok(Json(
+        json!({"groups": rows.collect::<Vec<_>>(), "total": total, "brokers_missing": snapshot.brokers_missing}),
+    ))
+}
+
+#[derive(Serialize)]
+struct Progress<'a> {
+    #[serde(flatten)]
+    partition: TopicPartition,
+    #[serde(skip)]
+    topic_id: Option<TopicId>,
+    member: Option<&'a str>,
+    committed: Option<u64>,
+    start: Option<u64>,
+    end: Option<u64>,
+    lag: Option<u64>,
+}
+
+/// Describes a group. If it does not exist, the error suggests a similar name.
+pub(super) async fn find(session: &Session, name: &str) -> Result<GroupDescription, ApiError> {
+    match session.admin().describe_group(name).await {
+        Err(error) if error.code() == Some(ErrorCode::GroupIdNotFound) => {
+            let snapshot = session.snapshot().await?;
+            let similar = near(name, snapshot.groups.iter().map(|group| group.group_id.as_str()));
+            let hint = similar
+                .filter(|similar| *similar != name)
+                .map(|similar| format!("; did you mean {similar}?"))
+                .unwrap_or_default();
+            Err(ApiError::not_found(
+                ErrorCode::GroupIdNotFound,
+                format!("there is no group {name}{hint}"),
+            ))
+        }
+        result => Ok(result?),
+    }
+}
+
+pub(super) async fn describe(session: Session, PathParts(name): PathParts<String>, query: Query) -> Answer {
+    query.allow(&[])?;
+    let (group, snapshot) = tokio::try_join!(find(&session, &name), session.snapshot())?;
+    let bounds = readable(&session.admin(), partitions_of(&group)).await;
+    let committed: BTreeMap<_, _> = group
+        .offsets
+        .iter()
+        .map(|offset| (&offset.partition, offset))
+        .collect();
+    let owners = group.members.iter().flat_map(|member| {
+        member
+            .assigned
+            .iter()
+            .map(|partition| (partition, member.member_id.as_str()))
+    });
+    let owners: BTreeMap<_, _> = owners.collect();
+    let progress = |partition: TopicPartition| {
+        let (commit, bounds) = (committed.get(&partition), bounds.get(&partition));
+        Progress {
+            topic_id: commit.and_then(|commit| commit.topic_id),
+            member: owners.get(&partition).copied(),
+            committed: commit.map(|commit| commit.offset),
+            start: bounds.map(|bounds| bounds.start),
+            end: bounds.map(|bounds| bounds.end),
+            lag: commit
+                .zip(bounds)
+                .map(|(commit, bounds)| lag(commit.offset, bounds)),
+            partition,
+        }
+    };
+    let partitions: Vec<_> = partitions_of(&group).into_iter().map(progress).collect();
+    let mut lags: BTreeMap<Option<&str>, u64> = BTreeMap::new();
+    for partition in &partitions {
+        *lags.entry(partition.member).or_default() += partition.lag.unwrap_or(0);
+    }
+    let members = group.members.iter().map(|member| {
+        json!({
+            "id": member.member_id,
+            "client_id": member.client_id,
+            "host": member.client_host,
+            "partitions": member.assigned.len(),
+            "lag": lags.get(&Some(member.member_id.as_str())).unwrap_or(&0),
+        })
+    });
+    let members: Vec<_> = members.collect();
+    let load = snapshot.groups.iter().find(|load| load.group_id == name);
+    let oldest_unread = oldest_unread(&session, &partitions).await;
+    Ok(Json(json!({
+        "name": group.group_id,
+        "state": group.state,
+        "lag": lags.values().sum::<u64>(),
+        "grows_since": load.and_then(|load| load.grows_since_ms),
+        "growth_per_second": load.map_or(0.0, |load| tenths(load.growth_per_second)),
+        "oldest_unread": oldest_unread,
+        "members": members,
+        "partitions": partitions,
+    })))
+}
+
+/// Returns the timestamp of the oldest unread record in the most lagging partitions, if the caller
+/// may read them.
+async fn oldest_unread(session: &Session, partitions: &[Progress<'_>]) -> Option<i64> {
+    let mut lagging: Vec<_> = partitions
+        .iter()
+        .filter(|partition| partition.lag > Some(0))
+        .collect();
+    lagging.sort_by_key(|partition| std::cmp::Reverse(partition.lag));
+    let (admin, mut lookups) = (&session.client.admin().timeout(BROKER_TIMEOUT), Vec::new());
+    for progress in lagging.into_iter().take(OLDEST_LOOKUPS) {
+        lookups.push(async move {
+            let next = progress.committed.max(progress.start)?;
+            let batch = admin
+                .read(&progress.partition, progress.topic_id?, next, 1)
+                .await
+                .ok()?
+                .next()?
+                .ok()?;
+            batch
+                .records
+                .iter()
+                .find(|record| record.offset >= next)
+                .map(|record| record.timestamp_ms)
+        });
+    }
+    join_all(lookups)
+        .await
+        .into_iter()
+        .flatten()
+        .filter(|ms| *ms >= 0)
+        .min()
+}
+
+pub(super) async fn history(session: Session, PathParts(name): PathParts<String>, query: Query) -> Answer {
+    let (day, snapshot) = (query.is_day()?, session.snapshot().await?);
+    if !snapshot.groups.iter().any(|group| group.group_id == name) {
+        find(&session, &name).await?;
+    }
+    let histories = Histories::fetch(
+        &session.admin(),
+        &snapshot,
+        HistoryQuery {
+            day,
+            topics: Vec::new(),
+            groups: vec![name],
+        },
+    )
+    .await;
+    Ok(Json(
+        json!({"lag": histories.lag(snapshot.cluster.brokers.len())}),
+    ))
+}

@@ -1,0 +1,107 @@
+//! One record: as JSON, its value as bytes, and which groups have read it.
+
+use axum::Json;
+use axum::http::header;
+use axum::response::{IntoResponse, Response};
+use futures::future::join_all;
+use serde_json::json;
+use tidelog_client::{ConsumedRecord, ErrorCode};
+use tidelog_toolkit::record_output::ShownRecord;
+
+use super::input::PathParts;
+use super::records::TopicSource;
+use super::{Answer, ApiError};
+use crate::records::lane::record_at;
+use crate::sessions::Session;
+
+/// Maximum number of groups whose offsets are looked up for one record.
+const MAX_GROUPS: usize = 32;
+
+/// A topic, a partition and an offset.
+type Place = (String, u32, u64);
+
+pub(super) async fn describe(
+    session: Session,
+    PathParts(place): PathParts<Place>,
+) -> Result<Response, ApiError> {
+    Ok(Json(ShownRecord::from(&read(&session, place).await?)).into_response())
+}
+
+/// A browser must save these bytes, and never show them as a page of this origin.
+pub(super) async fn value(
+    session: Session,
+    PathParts(place): PathParts<Place>,
+) -> Result<Response, ApiError> {
+    let record = read(&session, place).await?;
+    let name = format!(
+        "attachment; filename=\"{}-{}-{}\"",
+        record.topic, record.partition, record.offset
+    );
+    let Some(value) = record.value else {
+        return Ok(axum::http::StatusCode::NO_CONTENT.into_response());
+    };
+    Ok((
+        [
+            (header::CONTENT_TYPE, "application/octet-stream"),
+            (header::CONTENT_DISPOSITION, &name),
+        ],
+        value,
+    )
+        .into_response())
+}
+
+/// Judges by the committed offsets of the groups that have committed anything in the topic.
+pub(super) async fn groups(
+    session: Session,
+    PathParts((topic, partition, offset)): PathParts<Place>,
+) -> Answer {
+    let (snapshot, admin, topic) = (session.snapshot().await?, &session.admin(), &topic);
+    let mut readers: Vec<_> = snapshot.readers(topic).collect();
+    readers.sort_by_key(|(_, lag)| std::cmp::Reverse(*lag));
+    let mut lookups = Vec::new();
+    for (group, _) in readers.iter().take(MAX_GROUPS) {
+        lookups.push(async move {
+            let commits = admin.group_offsets(&group.group_id).await.ok()?;
+            let has_read = commits.iter().any(|commit| {
+                (commit.partition.topic.as_str(), commit.partition.partition.0) == (topic, partition)
+                    && commit.offset > offset
+            });
+            Some(json!({"name": group.group_id, "has_read": has_read}))
+        });
+    }
+    let groups: Vec<_> = join_all(lookups).await.into_iter().flatten().collect();
+    Ok(Json(json!({"groups": groups, "total": readers.len()})))
+}
+
+async fn read(session: &Session, (name, partition, offset): Place) -> Result<ConsumedRecord, ApiError> {
+    let topic = session.topic(&name).await?;
+    let source = TopicSource::new(session, &topic, None)?;
+    let bounds = super::records::partition(&topic, partition)?;
+    let Some((start, end)) = bounds.log_start.zip(bounds.high_watermark) else {
+        return Err(ApiError::unavailable(format!(
+            "partition {partition} has no leader that answers"
+        )));
+    };
+    let gone = |text| ApiError::not_found(ErrorCode::OffsetOutOfRange, text);
+    if offset >= end {
+        return Err(gone(format!(
+            "offset {offset} has not been written yet; partition {partition} ends before {end}"
+        )));
+    }
+    if offset < start {
+        let deleted = gone(format!(
+            "offset {offset} was deleted; partition {partition} begins at {start}"
+        ));
+        return Err(if start < end {
+            deleted.with_detail("start", start)
+        } else {
+            deleted
+        });
+    }
+    let record = record_at(&source, partition, offset).await?;
+    record.ok_or_else(|| {
+        gone(format!(
+            "offset {offset} holds no record: compaction has removed it"
+        ))
+    })
+}

@@ -1,0 +1,247 @@
+//! Lists, describes and changes topics.
+
+use std::collections::BTreeMap;
+
+use axum::Json;
+use serde::Deserialize;
+use serde_json::{Value, json};
+use tidelog_client::{
+    ConfigChange, ConfigSource, HistoryQuery, NewTopic, PartitionDescription, TopicId, TopicKey,
+};
+use tidelog_toolkit::suggest::near;
+
+use super::input::{MAX_ROWS, Object, PathParts, Query};
+use super::{Answer, ApiError};
+use crate::history::{Histories, tenths};
+use crate::sessions::Session;
+
+pub(super) async fn list(session: Session, query: Query) -> Answer {
+    let listing = query.listing(&["name", "rate", "size", "partitions", "lag"])?;
+    let snapshot = session.snapshot().await?;
+    let all = snapshot
+        .topics
+        .iter()
+        .map(|topic| (topic, snapshot.topic(&topic.name)));
+    let (rows, total) = listing.apply(
+        all,
+        |(topic, _)| &topic.name,
+        |(topic, figures)| match listing.sort {
+            "rate" => figures.records_per_second,
+            "size" => figures.size_bytes as f64,
+            "lag" => figures.lag as f64,
+            _ => topic.partitions.into(),
+        },
+    );
+    let topics = rows.iter().map(|(topic, _)| topic.name.clone()).collect();
+    let histories = Histories::fetch(
+        &session.admin(),
+        &snapshot,
+        HistoryQuery {
+            topics,
+            ..HistoryQuery::default()
+        },
+    )
+    .await;
+    let rows = rows.iter().enumerate().map(|(at, (topic, figures))| {
+        json!({
+            "name": topic.name,
+            "partitions": topic.partitions,
+            "size_bytes": figures.size_bytes,
+            "records_per_second": tenths(figures.records_per_second),
+            "lag": figures.lag,
+            "last_hour": histories.sum(|history| history.topics.get(at)).outline(),
+        })
+    });
+    let similar = (total == 0)
+        .then(|| {
+            near(
+                &listing.find,
+                snapshot.topics.iter().map(|topic| topic.name.as_str()),
+            )
+        })
+        .flatten();
+    Ok(Json(
+        json!({"topics": rows.collect::<Vec<_>>(), "total": total, "similar": similar, "brokers_missing": snapshot.brokers_missing}),
+    ))
+}
+
+pub(super) async fn describe(session: Session, PathParts(name): PathParts<String>, query: Query) -> Answer {
+    query.allow(&[])?;
+    let (topic, snapshot) = tokio::try_join!(session.topic(&name), session.snapshot())?;
+    let sum = |figure: fn(&PartitionDescription) -> Option<u64>| {
+        topic.partitions.iter().map(figure).sum::<Option<u64>>()
+    };
+    let policy = topic
+        .effective_configs
+        .iter()
+        .find(|config| config.name == "cleanup.policy");
+    let offsets = sum(|partition| Some(partition.high_watermark?.saturating_sub(partition.log_start?)));
+    let partitions = topic.partitions.iter().map(|partition| {
+        json!({
+            "partition": partition.partition,
+            "leader": partition.leader,
+            "replicas": partition.replicas,
+            "isr": partition.isr,
+            "start": partition.log_start,
+            "end": partition.high_watermark,
+            "size_bytes": partition.size_bytes,
+        })
+    });
+    let configs = topic.effective_configs.iter().map(|config| json!({"name": config.name, "value": config.value, "default": config.source == ConfigSource::Default}));
+    let mut readers: Vec<_> = snapshot.readers(&name).collect();
+    readers.sort_by_key(|(_, lag)| std::cmp::Reverse(*lag));
+    let groups = readers.iter().take(MAX_ROWS).map(|(group, lag)| json!({"name": group.group_id, "state": group.state, "members": group.members, "lag": lag}));
+    Ok(Json(json!({
+        "name": topic.name,
+        "id": topic.topic_id,
+        "size_bytes": sum(|partition| partition.size_bytes),
+        // Compaction leaves offsets without records.
+        "records": offsets.filter(|_| policy.is_some_and(|policy| !policy.value.contains("compact"))),
+        "records_per_second": tenths(snapshot.topic(&name).records_per_second),
+        "partitions": partitions.collect::<Vec<_>>(),
+        "configs": configs.collect::<Vec<_>>(),
+        "groups": groups.collect::<Vec<_>>(),
+        "brokers_missing": snapshot.brokers_missing,
+    })))
+}
+
+pub(super) async fn history(session: Session, PathParts(name): PathParts<String>, query: Query) -> Answer {
+    let (day, snapshot) = (query.is_day()?, session.snapshot().await?);
+    if snapshot
+        .topics
+        .binary_search_by(|topic| topic.name.cmp(&name))
+        .is_err()
+    {
+        session.topic(&name).await?;
+    }
+    let histories = Histories::fetch(
+        &session.admin(),
+        &snapshot,
+        HistoryQuery {
+            day,
+            topics: vec![name],
+            groups: Vec::new(),
+        },
+    )
+    .await;
+    Ok(Json(
+        json!({"records_per_second": histories.sum(|history| history.topics.first())}),
+    ))
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Creation {
+    name: String,
+    partitions: Option<u32>,
+    replication_factor: Option<u32>,
+    #[serde(default)]
+    configs: BTreeMap<String, Value>,
+}
+
+/// Returns a config's value as text, or `None` for null.
+fn config_text(value: Value) -> Option<String> {
+    match value {
+        Value::Null => None,
+        Value::String(text) => Some(text),
+        other => Some(other.to_string()),
+    }
+}
+
+pub(super) async fn create(session: Session, Object(creation): Object<Creation>) -> Answer {
+    if creation.partitions == Some(0) || creation.replication_factor == Some(0) {
+        return Err(ApiError::invalid(
+            "a topic needs at least one partition and one replica; leave a number out for its default",
+        ));
+    }
+    let mut topic = NewTopic::new(&creation.name);
+    topic = creation.partitions.into_iter().fold(topic, NewTopic::partitions);
+    topic = creation
+        .replication_factor
+        .into_iter()
+        .fold(topic, NewTopic::replication_factor);
+    for (name, value) in creation
+        .configs
+        .into_iter()
+        .filter_map(|(name, value)| Some((name, config_text(value)?)))
+    {
+        topic = topic.config(name, value);
+    }
+    let created = session
+        .change(async move |admin| admin.create_topic(topic).await)
+        .await?;
+    Ok(Json(json!({
+        "name": creation.name,
+        "id": created.topic_id,
+        "partitions": created.partitions,
+        "replication_factor": created.replication_factor,
+    })))
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Alteration {
+    /// Null returns a config to its default.
+    configs: Option<BTreeMap<String, Value>>,
+    partitions: Option<u32>,
+}
+
+pub(super) async fn alter(
+    session: Session,
+    PathParts(name): PathParts<String>,
+    Object(alteration): Object<Alteration>,
+) -> Answer {
+    let topic = name.clone();
+    match (alteration.configs, alteration.partitions) {
+        (Some(configs), None) => {
+            let change =
+                configs.into_iter().fold(
+                    ConfigChange::default(),
+                    |change, (name, value)| match config_text(value) {
+                        Some(value) => change.set(name, value),
+                        None => change.remove(name),
+                    },
+                );
+            session
+                .change(async move |admin| admin.alter_topic_configs(&topic, change).await)
+                .await?;
+        }
+        (None, Some(total)) => {
+            session
+                .change(async move |admin| admin.add_partitions(&topic, total).await)
+                .await?;
+        }
+        _ => return Err(ApiError::invalid("send either configs or partitions")),
+    }
+    Ok(Json(json!({ "name": name })))
+}
+
+pub(super) async fn delete(session: Session, PathParts(name): PathParts<String>, query: Query) -> Answer {
+    query.allow(&[])?;
+    let key = TopicKey::Name(name.clone());
+    let deleted = session
+        .change(async move |admin| admin.delete_topic(key).await)
+        .await?;
+    Ok(Json(
+        json!({"name": name, "id": deleted.topic_id, "restorable_until": deleted.restorable_until_ms}),
+    ))
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Restoration {
+    /// Chooses among several deleted topics of one name.
+    id: Option<TopicId>,
+}
+
+pub(super) async fn restore(
+    session: Session,
+    PathParts(name): PathParts<String>,
+    Object(restoration): Object<Restoration>,
+) -> Answer {
+    let key = restoration.id.map_or(TopicKey::Name(name), TopicKey::Id);
+    let name = session
+        .change(async move |admin| admin.restore_topic(key, None).await)
+        .await?;
+    Ok(Json(json!({ "name": name })))
+}

@@ -1,0 +1,79 @@
+//! Keeps the pages of other sites from using the API through a visitor's browser, and enforces
+//! read-only.
+
+use std::sync::Arc;
+
+use axum::extract::{Request, State};
+use axum::http::uri::Authority;
+use axum::http::{Method, StatusCode, Uri, header};
+use axum::middleware::Next;
+use axum::response::Response;
+
+use crate::Settings;
+use crate::api::{ApiError, Console};
+
+pub(crate) async fn check(
+    State(console): State<Arc<Console>>,
+    request: Request,
+    next: Next,
+) -> Result<Response, ApiError> {
+    judge(&console.settings, &request)?;
+    Ok(next.run(request).await)
+}
+
+fn judge(settings: &Settings, request: &Request) -> Result<(), ApiError> {
+    let text = |name: &str| {
+        request
+            .headers()
+            .get(name)
+            .map(|value| value.to_str().unwrap_or_default())
+    };
+    let foreign = || ApiError::forbidden("only the console's own page may call this API from a browser");
+    if text("sec-fetch-site").is_some_and(|site| !matches!(site, "same-origin" | "none")) {
+        return Err(foreign());
+    }
+    if matches!(*request.method(), Method::GET | Method::HEAD) {
+        return Ok(());
+    }
+    if let Some(origin) = text("origin") {
+        let origin: Uri = origin.parse().map_err(|_| foreign())?;
+        let asked = text("host").or_else(|| request.uri().authority().map(Authority::as_str));
+        let is_own = origin
+            .authority()
+            .filter(|_| origin.scheme().is_some())
+            .is_some_and(|origin| {
+                asked.is_some_and(|asked| origin.as_str().eq_ignore_ascii_case(asked))
+                    || settings
+                        .allowed_hosts
+                        .iter()
+                        .any(|host| origin.host().eq_ignore_ascii_case(host))
+            });
+        if !is_own {
+            return Err(foreign());
+        }
+    }
+    // A browser asks before it sends this type or a DELETE to another site, and is refused.
+    let kind = text(header::CONTENT_TYPE.as_str()).and_then(|kind| kind.split(';').next());
+    if request.method() != Method::DELETE
+        && !kind.is_some_and(|kind| kind.trim().eq_ignore_ascii_case("application/json"))
+    {
+        let text = "a change needs the header Content-Type: application/json; with curl, use --json";
+        return Err(ApiError::invalid(text).with_status(StatusCode::UNSUPPORTED_MEDIA_TYPE));
+    }
+    // The offsets' handler checks this itself, because a preview changes nothing.
+    let is_offsets = request
+        .uri()
+        .path()
+        .strip_prefix("/api/v1/groups/")
+        .is_some_and(|rest| rest.ends_with("/offsets"));
+    if is_offsets { Ok(()) } else { may_change(settings) }
+}
+
+pub(crate) fn may_change(settings: &Settings) -> Result<(), ApiError> {
+    if settings.is_read_only {
+        return Err(ApiError::forbidden(
+            "this console is read-only; use the command line, or another broker's console",
+        ));
+    }
+    Ok(())
+}

@@ -1,0 +1,27 @@
+//! The web console and the HTTP API behind it.
+//!
+//! The console is an ordinary client of the cluster, so any broker or a laptop can serve it. It
+//! keeps no state that a request depends on, so any broker can answer the next one.
+//!
+//! - `routes`: puts the page and the API together, and runs the API on one thread of low priority
+//! - `files`: the page, which is plain JavaScript in the folder `page`
+//! - `guard`: keeps other sites out, and enforces read-only
+//! - `sessions`: one client for each login
+//! - `snapshot`, `history`: the cluster's figures, now and in the past
+//! - `records`: reads and searches a topic in the order of time
+//! - `api`: one file for each kind of resource
+
+#![warn(missing_docs)]
+
+mod api;
+mod files;
+mod guard;
+mod history;
+mod records;
+mod routes;
+mod sessions;
+mod settings;
+mod snapshot;
+
+pub use routes::routes;
+pub use settings::{Audience, Logins, Settings};

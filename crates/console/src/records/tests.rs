@@ -1,0 +1,178 @@
+//! Pages through logs in memory, and compares the result with a plain sort.
+
+use std::ops::Range;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use bytes::Bytes;
+use proptest::prelude::*;
+use tidelog_client::{Headers, TopicId};
+
+use super::lane::Lane;
+use super::merge::{Budget, merge};
+use super::*;
+
+/// The smallest budget, with which a request stops as early as it may.
+const NONE: Budget = Budget {
+    time: Duration::ZERO,
+    bytes: 0,
+};
+
+fn topic_id(byte: u8) -> TopicId {
+    TopicId::from_slice(&[byte; 16]).unwrap()
+}
+
+#[derive(Default)]
+struct Logs {
+    partitions: Vec<Vec<ExcerptBatch>>,
+    read_bytes: AtomicU64,
+}
+
+impl Logs {
+    /// Appends a batch after a gap of offsets. Each record has a timestamp and a value.
+    fn append(&mut self, partition: usize, gap: u64, size_bytes: usize, records: &[(i64, &'static str)]) {
+        self.partitions
+            .resize(self.partitions.len().max(partition + 1), Vec::new());
+        let start = self.partitions[partition]
+            .last()
+            .map_or(0, |last| last.offsets.end)
+            + gap;
+        let record = |(offset, (timestamp_ms, value)): (u64, &(i64, &'static str))| ConsumedRecord {
+            topic: "t".parse().unwrap(),
+            topic_id: topic_id(1),
+            partition: partition as u32,
+            offset,
+            leader_epoch: 0,
+            timestamp_ms: *timestamp_ms,
+            key: None,
+            value: Some(Bytes::from(*value)),
+            headers: Headers::default(),
+        };
+        let offsets = start..start + records.len() as u64;
+        let records = offsets.clone().zip(records).map(record).collect();
+        self.partitions[partition].push(ExcerptBatch {
+            offsets,
+            size_bytes,
+            records,
+        });
+    }
+
+    /// Requests one page after another, each with new lanes, and returns all timestamps.
+    fn page_through(&self, order: Order, word: &str, limit: usize) -> Vec<i64> {
+        let wanted = Selection {
+            order,
+            filter: Filter {
+                value: vec![word.parse().unwrap()],
+                ..Filter::default()
+            },
+            limit,
+            render: |record| record.timestamp_ms.to_be_bytes().to_vec(),
+        };
+        let whole = |log: &Vec<ExcerptBatch>| 0..log.last().map_or(0, |last| last.offsets.end);
+        let (mut rests, mut all): (Vec<Range<u64>>, _) =
+            (self.partitions.iter().map(whole).collect(), Vec::new());
+        let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
+        while rests.iter().any(|rest| !rest.is_empty()) {
+            let mut lanes: Vec<_> = (0..)
+                .zip(&rests)
+                .map(|(partition, rest)| Lane::new(partition, rest.clone(), 2, 100))
+                .collect();
+            let page = runtime.block_on(merge(self, &mut lanes, &wanted, NONE)).unwrap();
+            assert!(page.records.len() <= limit);
+            all.extend(
+                page.records
+                    .into_iter()
+                    .map(|json| i64::from_be_bytes(json.try_into().unwrap())),
+            );
+            let after: Vec<_> = lanes.iter().map(|lane| lane.rest(order)).collect();
+            assert_ne!(after, rests, "the request made no progress");
+            rests = after;
+        }
+        all
+    }
+}
+
+impl Source for Logs {
+    async fn read(
+        &self,
+        partition: u32,
+        offset: u64,
+        max_bytes: u32,
+    ) -> Result<impl Iterator<Item = Result<ExcerptBatch>> + Send> {
+        let mut bytes = 0;
+        let later = self.partitions[partition as usize]
+            .iter()
+            .filter(move |batch| batch.offsets.end > offset);
+        Ok(later.map_while(move |batch| {
+            let fits = bytes == 0 || bytes + batch.size_bytes <= max_bytes as usize;
+            bytes += batch.size_bytes;
+            self.read_bytes
+                .fetch_add(batch.size_bytes as u64 * u64::from(fits), Ordering::Relaxed);
+            fits.then(|| Ok(batch.clone()))
+        }))
+    }
+}
+
+proptest! {
+    #[test]
+    fn pages_hold_every_match_once_in_the_order_of_time(
+        batches in prop::collection::vec(
+            (0_usize..5, prop_oneof![5 => Just(0), 1 => 0_u64..5_000], prop_oneof![100_usize..9_000, Just(9_000_000)], prop::collection::vec(any::<bool>(), 1..12)),
+            0..60,
+        ),
+        limit in 1_usize..20,
+        word in prop::sample::select(vec!["", "hit"]),
+    ) {
+        let (mut logs, mut expected, mut clock) = (Logs::default(), Vec::new(), 0..);
+        for (partition, gap, size_bytes, hits) in batches {
+            let records: Vec<_> = hits.into_iter().zip(&mut clock).map(|(hit, ms)| (ms, if hit { "hit" } else { "miss" })).collect();
+            expected.extend(records.iter().filter(|(_, value)| value.contains(word)).map(|(ms, _)| *ms));
+            logs.append(partition, gap, size_bytes, &records);
+        }
+        prop_assert_eq!(&logs.page_through(Order::OldestFirst, word, limit), &expected);
+        expected.reverse();
+        prop_assert_eq!(logs.page_through(Order::NewestFirst, word, limit), expected);
+    }
+
+    #[test]
+    fn cursor_round_trips_and_no_text_panics(places: cursor::Cursor, text in "AQEB[A-Za-z0-9_-]{0,40}") {
+        let encoded = cursor::encode(topic_id(1), &places);
+        prop_assert_eq!(cursor::decode(topic_id(1), &encoded), Ok(places));
+        prop_assert!(cursor::decode(topic_id(2), &encoded).is_err());
+        let _ = cursor::decode(topic_id(1), &text);
+    }
+}
+
+#[test]
+fn offsets_keep_their_order_when_timestamps_do_not() {
+    let mut logs = Logs::default();
+    logs.append(0, 0, 100, &[(9, "a"), (1, "a"), (i64::MIN, "a"), (5, "a")]);
+    assert_eq!(logs.page_through(Order::NewestFirst, "", 2), [5, i64::MIN, 1, 9]);
+}
+
+#[tokio::test]
+async fn search_backwards_reads_each_byte_about_once() {
+    let mut logs = Logs::default();
+    for number in 0..2_000 {
+        logs.append(number % 3, 0, 100_000, &[(number as i64, "miss"); 100]);
+    }
+    let wanted = Selection {
+        order: Order::NewestFirst,
+        filter: Filter {
+            value: vec!["hit".parse().unwrap()],
+            ..Filter::default()
+        },
+        limit: 50,
+        render: |_| Vec::new(),
+    };
+    let mut lanes: Vec<_> = (0..3)
+        .map(|partition| Lane::new(partition, 0..66_600, 18, 1_000))
+        .collect();
+    let all = Budget {
+        time: Duration::from_hours(1),
+        bytes: u64::MAX,
+    };
+    merge(&logs, &mut lanes, &wanted, all).await.unwrap();
+    assert!(lanes.iter().all(|lane| lane.rest(wanted.order).is_empty()));
+    assert!(logs.read_bytes.into_inner() < 220_000_000);
+}

@@ -1,0 +1,95 @@
+//! Puts the page and the API together.
+//!
+//! All work of the API runs on one thread of low priority, so that a broker's producers come first.
+//! That thread starts with the first request.
+
+use std::sync::{Arc, OnceLock};
+
+use axum::Router;
+use axum::extract::Request;
+use axum::middleware::{from_fn_with_state, map_request};
+use axum::response::{IntoResponse, Response};
+use axum::routing::any;
+use tidelog_types::UserName;
+use tokio::runtime::{Builder, Runtime};
+use tokio_util::task::AbortOnDropHandle;
+use tower_service::Service;
+
+use crate::api::{self, ApiError, Console};
+use crate::sessions::Sessions;
+use crate::{Settings, files, guard};
+
+/// The thread's niceness.
+const NICE: i32 = 10;
+
+/// Returns the routes below `/ui/` and `/api/`.
+pub fn routes(settings: Settings) -> Router {
+    let console = Arc::new(Console::new(settings));
+    let api = api::routes()
+        .layer(from_fn_with_state(Arc::clone(&console), guard::check))
+        .with_state(Arc::clone(&console));
+    let worker = Arc::new(Worker {
+        sessions: Arc::clone(&console.sessions),
+        runtime: OnceLock::new(),
+    });
+    let pages = files::routes().fallback(any(async move |request| worker.answer(api, request).await));
+    Router::new()
+        .fallback_service(pages)
+        .layer(map_request(async |request| as_if_unrouted(request)))
+}
+
+/// Drops the path parameters of the router that mounts the console, which handlers would mistake
+/// for their own.
+fn as_if_unrouted(mut request: Request) -> Request {
+    let user = request.extensions_mut().remove::<UserName>();
+    request.extensions_mut().clear();
+    if let Some(user) = user {
+        request.extensions_mut().insert(user);
+    }
+    request
+}
+
+struct Worker {
+    sessions: Arc<Sessions>,
+    runtime: OnceLock<std::io::Result<Runtime>>,
+}
+
+impl Worker {
+    /// The work ends when its caller goes away.
+    async fn answer(&self, mut api: Router, request: Request) -> Response {
+        let runtime = match self.runtime.get_or_init(|| self.start()) {
+            Ok(runtime) => runtime,
+            Err(error) => {
+                return ApiError::unavailable(format!("the console has no thread: {error}")).into_response();
+            }
+        };
+        match AbortOnDropHandle::new(runtime.spawn(async move { api.call(request).await })).await {
+            Ok(Ok(response)) => response,
+            Err(_) => ApiError::unavailable("the console is stopping").into_response(),
+        }
+    }
+
+    fn start(&self) -> std::io::Result<Runtime> {
+        let runtime = Builder::new_multi_thread()
+            .worker_threads(1)
+            .max_blocking_threads(4)
+            .thread_name("tidelog-console")
+            .on_thread_start(|| {
+                // On Linux this affects only the calling thread. The console also works without it.
+                let _ = rustix::process::setpriority_process(None, NICE);
+            })
+            .enable_all()
+            .build()?;
+        runtime.spawn(Arc::clone(&self.sessions).tidy());
+        Ok(runtime)
+    }
+}
+
+impl Drop for Worker {
+    fn drop(&mut self) {
+        // Joining the thread would block, which is not allowed on another runtime's thread.
+        if let Some(Ok(runtime)) = self.runtime.take() {
+            runtime.shutdown_background();
+        }
+    }
+}

@@ -1,0 +1,168 @@
+//! One client for each login, with what is cached for it.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::extract::FromRequestParts;
+use axum::http::request::Parts;
+use axum::http::{HeaderValue, header};
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD as BASE64;
+use parking_lot::Mutex;
+use tidelog_client::{Admin, Client, ClientBuilder, ErrorCode, TopicDescription};
+use tidelog_toolkit::suggest::near;
+use tokio::sync::OnceCell;
+use tokio::time::Instant;
+
+use crate::api::{ApiError, Console, Publisher};
+use crate::snapshot::{Snapshot, Snapshots};
+use crate::{Logins, Settings};
+
+/// Maximum number of clients. The one that has been idle longest makes room.
+const MAX_SESSIONS: usize = 64;
+/// Idle time after which a client is closed, and after which its snapshot is dropped.
+const IDLE: Duration = Duration::from_mins(5);
+const SNAPSHOT_IDLE: Duration = Duration::from_mins(1);
+/// A client follows every topic that it has ever used, so it is replaced at this age.
+const MAX_AGE: Duration = Duration::from_hours(1);
+/// Timeouts for a question and for a change. The HTTP listener allows 30 s.
+pub(crate) const READ_TIMEOUT: Duration = Duration::from_secs(5);
+pub(crate) const CHANGE_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// The clients of one console, by `Authorization` header.
+#[derive(Default)]
+pub(crate) struct Sessions(Mutex<HashMap<Option<HeaderValue>, Entry>>);
+
+struct Entry {
+    state: Arc<OnceCell<Session>>,
+    created: Instant,
+    used: Instant,
+}
+
+/// The client of one login. Cheap to clone.
+#[derive(Clone)]
+pub(crate) struct Session {
+    pub(crate) client: Client,
+    pub(crate) snapshots: Arc<Snapshots>,
+    pub(crate) publisher: Arc<Publisher>,
+}
+
+impl Sessions {
+    async fn get(
+        &self,
+        settings: &Settings,
+        authorization: Option<&HeaderValue>,
+    ) -> Result<Session, ApiError> {
+        let (authorization, builder) = match (&settings.logins, authorization) {
+            (Logins::PerRequest { ca }, Some(value)) => (
+                Some(value.clone()),
+                with_login(settings.client.clone().ca(ca), value)?,
+            ),
+            _ => (None, settings.client.clone()),
+        };
+        let state = self.entry(authorization);
+        let connect = || async {
+            Ok::<_, ApiError>(Session {
+                client: builder.connect_timeout(READ_TIMEOUT).connect().await?,
+                snapshots: Arc::default(),
+                publisher: Arc::default(),
+            })
+        };
+        state.get_or_try_init(connect).await.cloned()
+    }
+
+    fn entry(&self, key: Option<HeaderValue>) -> Arc<OnceCell<Session>> {
+        let (mut all, now) = (self.0.lock(), Instant::now());
+        if all.len() >= MAX_SESSIONS && !all.contains_key(&key) {
+            let oldest = all.values().map(|entry| entry.used).min();
+            all.retain(|_, entry| Some(entry.used) != oldest);
+        }
+        let entry = all.entry(key).or_insert_with(|| Entry {
+            state: Arc::default(),
+            created: now,
+            used: now,
+        });
+        entry.used = now;
+        Arc::clone(&entry.state)
+    }
+
+    /// Frees what has not been used for a while. Never returns.
+    pub(crate) async fn tidy(self: Arc<Self>) {
+        loop {
+            tokio::time::sleep(SNAPSHOT_IDLE / 2).await;
+            self.0.lock().retain(|_, entry| {
+                if let Some(session) = entry.state.get().filter(|_| entry.used.elapsed() > SNAPSHOT_IDLE) {
+                    session.snapshots.forget();
+                }
+                entry.used.elapsed() < IDLE && entry.created.elapsed() < MAX_AGE
+            });
+        }
+    }
+}
+
+fn with_login(builder: ClientBuilder, header: &HeaderValue) -> Result<ClientBuilder, ApiError> {
+    let parse = || {
+        let (scheme, rest) = header.to_str().ok()?.split_once(' ')?;
+        if scheme.eq_ignore_ascii_case("bearer") {
+            return Some(builder.token(rest));
+        }
+        let decoded = String::from_utf8(BASE64.decode(rest.trim()).ok()?).ok()?;
+        let (user, password) = decoded.split_once(':')?;
+        Some(builder.password(user, password))
+    };
+    parse().ok_or_else(|| {
+        ApiError::invalid("the Authorization header is neither `Bearer TOKEN` nor `Basic` with UTF-8")
+    })
+}
+
+impl FromRequestParts<Arc<Console>> for Session {
+    type Rejection = ApiError;
+
+    async fn from_request_parts(head: &mut Parts, console: &Arc<Console>) -> Result<Self, ApiError> {
+        console
+            .sessions
+            .get(&console.settings, head.headers.get(header::AUTHORIZATION))
+            .await
+    }
+}
+
+impl Session {
+    /// Returns an admin for questions.
+    pub(crate) fn admin(&self) -> Admin {
+        self.client.admin().timeout(READ_TIMEOUT)
+    }
+
+    /// Makes a change, after which the cached figures are out of date.
+    pub(crate) async fn change<T, F>(&self, call: impl FnOnce(Admin) -> F) -> Result<T, ApiError>
+    where
+        F: Future<Output = tidelog_client::Result<T>>,
+    {
+        let result = call(self.client.admin().timeout(CHANGE_TIMEOUT)).await;
+        self.snapshots.forget();
+        Ok(result?)
+    }
+
+    pub(crate) async fn snapshot(&self) -> Result<Arc<Snapshot>, ApiError> {
+        Ok(self.snapshots.get(&self.admin()).await?)
+    }
+
+    /// Describes a topic. If it does not exist, the error suggests a similar name.
+    pub(crate) async fn topic(&self, name: &str) -> Result<TopicDescription, ApiError> {
+        match self.admin().describe_topic(name).await {
+            Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => {
+                let snapshot = self.snapshot().await?;
+                let similar = near(name, snapshot.topics.iter().map(|topic| topic.name.as_str()));
+                let hint = similar
+                    .filter(|similar| *similar != name)
+                    .map(|similar| format!("; did you mean {similar}?"))
+                    .unwrap_or_default();
+                Err(ApiError::not_found(
+                    ErrorCode::UnknownTopicOrPartition,
+                    format!("there is no topic {name}{hint}"),
+                ))
+            }
+            result => Ok(result?),
+        }
+    }
+}

@@ -1,0 +1,244 @@
+//! One picture of the cluster for all lists. It is made on demand, with one round of requests to
+//! each broker.
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::join_all;
+use parking_lot::Mutex;
+use tidelog_client::{
+    Admin, BrokerDescription, BrokerFigures, BrokerLoad, ClusterDescription, GroupLoad, Result, TopicListing,
+};
+use tidelog_toolkit::verdict::{self, Figures, HealthFinding, counted};
+use tokio::time::Instant;
+
+/// Age up to which a snapshot is used again.
+const MAX_AGE: Duration = Duration::from_secs(2);
+/// Time that each broker gets for its figures. A broker may itself wait a second for another.
+pub(crate) const BROKER_TIMEOUT: Duration = Duration::from_millis(1500);
+/// A growing lag is a finding from this many records.
+const NOTABLE_LAG: u64 = 1_000;
+/// Maximum number of findings about groups.
+const MAX_GROUP_FINDINGS: usize = 5;
+
+/// The cluster as one user may see it.
+pub(crate) struct Snapshot {
+    pub(crate) cluster: ClusterDescription,
+    /// Sorted by name, without the internal ones.
+    pub(crate) topics: Arc<Vec<TopicListing>>,
+    loads: HashMap<String, TopicFigures>,
+    /// Sorted by id.
+    pub(crate) groups: Vec<GroupLoad>,
+    pub(crate) figures: Figures,
+    /// Live brokers whose figures are missing.
+    pub(crate) brokers_missing: Vec<u32>,
+    pub(crate) may_describe_cluster: bool,
+    pub(crate) down_since_ms: BTreeMap<u32, i64>,
+    /// True if the metadata was the same in the previous snapshot, so that even a broker that lags
+    /// has listed the current topics.
+    is_settled: bool,
+    made: Instant,
+}
+
+/// A topic's figures, summed over the brokers.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct TopicFigures {
+    pub(crate) size_bytes: u64,
+    pub(crate) records_per_second: f64,
+    /// The largest lag of any group.
+    pub(crate) lag: u64,
+}
+
+/// The newest snapshot of one login.
+#[derive(Default)]
+pub(crate) struct Snapshots {
+    /// The snapshot, and the number of times that it was declared out of date.
+    newest: Mutex<(Option<Arc<Snapshot>>, u64)>,
+    making: tokio::sync::Mutex<()>,
+}
+
+impl Snapshots {
+    pub(crate) async fn get(&self, admin: &Admin) -> Result<Arc<Snapshot>> {
+        let _making = self.making.lock().await;
+        let (previous, forgotten) = self.newest.lock().clone();
+        if let Some(fresh) = previous
+            .clone()
+            .filter(|previous| previous.made.elapsed() < MAX_AGE)
+        {
+            return Ok(fresh);
+        }
+        let made = Arc::new(Snapshot::make(admin, previous.as_deref()).await?);
+        let mut newest = self.newest.lock();
+        if newest.1 == forgotten {
+            newest.0 = Some(Arc::clone(&made));
+        }
+        Ok(made)
+    }
+
+    pub(crate) fn forget(&self) {
+        let mut newest = self.newest.lock();
+        *newest = (None, newest.1 + 1);
+    }
+}
+
+impl Snapshot {
+    async fn make(admin: &Admin, previous: Option<&Self>) -> Result<Self> {
+        let cluster = admin.describe_cluster().await?;
+        let unchanged = previous.filter(|previous| previous.cluster.metadata_index == cluster.metadata_index);
+        let topics = async {
+            match unchanged.filter(|previous| previous.is_settled) {
+                Some(previous) => Ok(Arc::clone(&previous.topics)),
+                None => admin
+                    .list_topics(false)
+                    .await
+                    .map(|listed| Arc::new(listed.topics)),
+            }
+        };
+        let live: Vec<_> = cluster
+            .brokers
+            .iter()
+            .filter(|broker| broker.alive)
+            .cloned()
+            .collect();
+        let (topics, answers) = tokio::join!(topics, join_all(live.iter().map(|broker| ask(admin, broker))));
+        let mut snapshot = Self {
+            cluster,
+            topics: topics?,
+            loads: HashMap::new(),
+            groups: Vec::new(),
+            figures: Figures::new(),
+            brokers_missing: Vec::new(),
+            may_describe_cluster: false,
+            down_since_ms: BTreeMap::new(),
+            is_settled: unchanged.is_some(),
+            made: Instant::now(),
+        };
+        for (broker, answer) in live.iter().zip(answers) {
+            if answer.as_ref().is_none_or(|(load, _)| load.groups_loading) {
+                snapshot.brokers_missing.push(broker.broker_id);
+            }
+            if let Some((load, figures)) = answer {
+                snapshot
+                    .figures
+                    .extend(figures.map(|figures| (broker.broker_id, figures)));
+                snapshot.add(load);
+            }
+        }
+        snapshot.groups.sort_by(|a, b| a.group_id.cmp(&b.group_id));
+        snapshot.groups.dedup_by(|a, b| a.group_id == b.group_id);
+        Ok(snapshot)
+    }
+
+    fn add(&mut self, load: BrokerLoad) {
+        self.may_describe_cluster |= load.may_describe_cluster;
+        self.down_since_ms.extend(load.down_since_ms);
+        for topic in load.topics {
+            let sum = self.loads.entry(topic.name).or_default();
+            sum.size_bytes += topic.size_bytes;
+            sum.records_per_second += topic.records_per_second;
+        }
+        for topic in load
+            .groups
+            .iter()
+            .flat_map(|group| &group.topics)
+            .filter(|topic| topic.lag > 0)
+        {
+            let largest = &mut self.loads.entry(topic.topic.clone()).or_default().lag;
+            *largest = topic.lag.max(*largest);
+        }
+        self.groups.extend(load.groups);
+    }
+
+    pub(crate) fn topic(&self, name: &str) -> TopicFigures {
+        self.loads.get(name).copied().unwrap_or_default()
+    }
+
+    /// Returns the groups that have committed in a topic, with their lag in it.
+    pub(crate) fn readers<'a>(&'a self, topic: &'a str) -> impl Iterator<Item = (&'a GroupLoad, u64)> {
+        self.groups
+            .iter()
+            .filter_map(move |group| Some((group, group.topics.iter().find(|read| read.topic == topic)?.lag)))
+    }
+
+    /// Returns the findings about the cluster, and then those about the groups with the most lag.
+    pub(crate) fn findings(&self) -> Vec<HealthFinding> {
+        let mut found = verdict::findings(&self.cluster, &self.figures);
+        for finding in found.iter_mut().filter(|finding| finding.name == "BrokerDown") {
+            finding.since = finding.broker.and_then(|id| self.down_since_ms.get(&id).copied());
+        }
+        let mut groups: Vec<_> = self.groups.iter().collect();
+        groups.sort_by_key(|group| std::cmp::Reverse(lag_of(group)));
+        found.extend(
+            groups
+                .into_iter()
+                .filter_map(group_finding)
+                .take(MAX_GROUP_FINDINGS),
+        );
+        found
+    }
+}
+
+/// Returns a group's lag in all its topics.
+pub(crate) fn lag_of(group: &GroupLoad) -> u64 {
+    group.topics.iter().map(|topic| topic.lag).sum()
+}
+
+async fn ask(admin: &Admin, broker: &BrokerDescription) -> Option<(BrokerLoad, Option<BrokerFigures>)> {
+    let admin = admin.clone().timeout(BROKER_TIMEOUT);
+    let asking = async {
+        let load = admin
+            .describe_load(&broker.address)
+            .await
+            .ok()
+            .filter(|load| load.broker_id == broker.broker_id)?;
+        // A call without the right would be logged as a refusal, every few seconds.
+        let figures = if load.may_describe_cluster {
+            admin.describe_broker(&broker.address).await.ok()
+        } else {
+            None
+        };
+        Some((load, figures))
+    };
+    tokio::time::timeout(BROKER_TIMEOUT, asking).await.ok().flatten()
+}
+
+fn group_finding(group: &GroupLoad) -> Option<HealthFinding> {
+    let (id, lag) = (&group.group_id, lag_of(group));
+    let finding = if let Some(lossy) = group.topics.iter().find(|topic| topic.lost > 0) {
+        HealthFinding::warning(
+            "GroupLostRecords",
+            format!("Group {id} has missed records"),
+            format!(
+                "Topic {} deleted {} before the group read them.",
+                lossy.topic,
+                counted(lossy.lost, "record")
+            ),
+            "Keep the topic's records longer, or read sooner. Delete the group if it is no longer used.",
+        )
+    } else {
+        let since = group.grows_since_ms.filter(|_| lag >= NOTABLE_LAG)?;
+        let action = match group.members {
+            0 => "It has no members: start its program, or delete the group.",
+            _ => "Find the slow member on the group's page, or start more members.",
+        };
+        let effect = format!(
+            "It is {} behind, and {:.0} more each second.",
+            counted(lag, "record"),
+            group.growth_per_second.max(1.0)
+        );
+        HealthFinding {
+            since: Some(since),
+            ..HealthFinding::warning(
+                "GroupFallsBehind",
+                format!("The lag of {id} grows"),
+                effect,
+                action,
+            )
+        }
+    };
+    Some(HealthFinding {
+        group: Some(id.clone()),
+        ..finding
+    })
+}

@@ -1,0 +1,19 @@
+//! The syntax and the rules that the command line and the console share, so that both take the same
+//! words and give the same answers.
+//!
+//! - [`moment`], [`position`]: points in time, and places in a partition
+//! - [`record_output`], [`record_input`]: a record as JSON
+//! - [`filter`]: selects records by regular expressions
+//! - [`lag`], [`reset`]: a group's progress, and the offsets to which it is reset
+//! - [`verdict`]: decides whether a cluster is well
+//! - [`suggest`]: finds the name that was probably meant
+
+pub mod filter;
+pub mod lag;
+pub mod moment;
+pub mod position;
+pub mod record_input;
+pub mod record_output;
+pub mod reset;
+pub mod suggest;
+pub mod verdict;

@@ -1,0 +1,370 @@
+//! Decides whether a cluster is well. The console's overview and `tidelog cluster health` both show
+//! these findings. A broker's own troubles and reasons are those of its `/readyz`.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use serde::Serialize;
+use tidelog_client::{BrokerFigures, BrokerStanding, ClusterDescription};
+
+/// Each broker's description of itself, by id.
+pub type Figures = BTreeMap<u32, BrokerFigures>;
+
+/// Only errors make a cluster unhealthy.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Severity {
+    Error,
+    Warning,
+}
+
+/// One thing that needs attention.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct HealthFinding {
+    /// The kind of finding, such as `BrokerDown`.
+    pub name: &'static str,
+    pub severity: Severity,
+    pub title: String,
+    /// The consequence for users, in sentences.
+    pub effect: String,
+    /// The next step for an operator, in sentences.
+    pub action: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub broker: Option<u32>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub group: Option<String>,
+    /// The time at which it began, in milliseconds since 1970.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub since: Option<i64>,
+    /// The finding as part of a line, for the command line.
+    #[serde(skip)]
+    pub brief: String,
+}
+
+impl HealthFinding {
+    /// Creates a finding that leaves the cluster healthy.
+    pub fn warning(
+        name: &'static str,
+        title: String,
+        effect: impl Into<String>,
+        action: impl Into<String>,
+    ) -> Self {
+        Self {
+            name,
+            severity: Severity::Warning,
+            brief: title.clone(),
+            title,
+            effect: effect.into(),
+            action: action.into(),
+            broker: None,
+            group: None,
+            since: None,
+        }
+    }
+
+    fn error(self, brief: String) -> Self {
+        Self {
+            severity: Severity::Error,
+            brief,
+            ..self
+        }
+    }
+
+    fn of_broker(self, broker: u32) -> Self {
+        Self {
+            broker: Some(broker),
+            ..self
+        }
+    }
+}
+
+const MAJORITY: &str = "Check that a majority of the voters run and reach each other.";
+
+/// Returns all that needs attention, errors first.
+pub fn findings(cluster: &ClusterDescription, figures: &Figures) -> Vec<HealthFinding> {
+    if let Some((why, standing)) = stale(cluster.answered_by.as_ref()).zip(cluster.answered_by.as_ref()) {
+        // The rest of that broker's response may be out of date, so it is not judged.
+        let title = format!("Broker {} has lost contact with its cluster", standing.broker_id);
+        let effect = format!("Topics and brokers cannot change, and partitions stop being served: {why}.");
+        return vec![
+            HealthFinding::warning("NoMetadataLeader", title, effect, MAJORITY)
+                .error(why)
+                .of_broker(standing.broker_id),
+        ];
+    }
+    let mut found = Vec::new();
+    if cluster.metadata_leader.is_none() {
+        let (title, effect) = (
+            "No broker leads the metadata",
+            "Topics cannot change, and no partition gets a new leader.",
+        );
+        found.push(
+            HealthFinding::warning("NoMetadataLeader", title.to_owned(), effect, MAJORITY)
+                .error("nobody leads the metadata".to_owned()),
+        );
+    }
+    found.extend(absent_brokers(cluster));
+    found.extend(partitions(cluster));
+    for (id, broker) in figures {
+        found.extend(broker.troubles.iter().map(|trouble| {
+            let action =
+                "Free space on its disk: delete or trim a topic, shorten a retention, or enlarge the disk.";
+            HealthFinding::warning(
+                "DiskFillsUp",
+                format!("Broker {id} refuses requests"),
+                sentence(trouble),
+                action,
+            )
+            .error(format!("broker {id}: {trouble}"))
+            .of_broker(*id)
+        }));
+    }
+    found.extend(ailing_brokers(cluster, figures));
+    found
+}
+
+fn absent_brokers(cluster: &ClusterDescription) -> impl Iterator<Item = HealthFinding> {
+    let dead = cluster.brokers.iter().filter(|broker| !broker.alive).map(|broker| {
+        let id = broker.broker_id;
+        let effect = match cluster.offline {
+            0 => "Other brokers lead its partitions now.",
+            _ => "Some partitions may have no other replica that can lead them.",
+        };
+        let action = "Start it again. If it stops at once, the last line of its log says why. If it runs, check its network.";
+        HealthFinding::warning("BrokerDown", format!("Broker {id} is down"), effect, action).error(format!("broker {id} is dead")).of_broker(id)
+    });
+    dead.chain(cluster.missing_voters.iter().map(|id| {
+        let (effect, action) = (
+            "It holds no partitions until it does.",
+            "Start it, with the same cluster.voters as the others.",
+        );
+        HealthFinding::warning(
+            "BrokerDown",
+            format!("Broker {id} has not joined yet"),
+            effect,
+            action,
+        )
+        .error(format!("broker {id} has not registered yet"))
+        .of_broker(*id)
+    }))
+}
+
+fn partitions(cluster: &ClusterDescription) -> impl Iterator<Item = HealthFinding> {
+    let action = if cluster.brokers.iter().all(|broker| broker.alive) {
+        "Replicas catch up by themselves. If this lasts, check the brokers' disks and network."
+    } else {
+        "This ends when the brokers are back and have caught up."
+    };
+    let kinds = [
+        (
+            "PartitionsOffline",
+            cluster.offline,
+            "offline",
+            "no leader",
+            "Their records can be neither read nor written.",
+        ),
+        (
+            "UnderMinIsr",
+            cluster.under_min_isr,
+            "under min.insync.replicas",
+            "too few replicas in sync",
+            "Producers are refused, so that no acknowledged record can be lost.",
+        ),
+        (
+            "UnderReplicated",
+            cluster.under_replicated,
+            "under-replicated",
+            "a replica that is not in sync",
+            "If another broker fails, writing may stop.",
+        ),
+    ];
+    kinds
+        .into_iter()
+        .filter(|(_, count, ..)| *count > 0)
+        .map(move |(name, count, brief, lack, effect)| {
+            let title = format!(
+                "{} {} {lack}",
+                counted(count.into(), "partition"),
+                if count == 1 { "has" } else { "have" }
+            );
+            HealthFinding::warning(name, title, effect, action).error(format!("{count} partition(s) {brief}"))
+        })
+}
+
+fn ailing_brokers(cluster: &ClusterDescription, figures: &Figures) -> Vec<HealthFinding> {
+    let mut found = Vec::new();
+    for broker in cluster.brokers.iter().filter(|broker| broker.alive) {
+        let id = broker.broker_id;
+        if broker.slow_disk {
+            let effect = "It leads only partitions that no other broker can lead.";
+            let title = format!("The disk of broker {id} is slow");
+            found.push(
+                HealthFinding::warning(
+                    "DiskSick",
+                    title,
+                    effect,
+                    "Check the disk, and what else uses it.",
+                )
+                .of_broker(id),
+            );
+        }
+        let Some(own) = figures.get(&id) else { continue };
+        if let Some(standing) = own
+            .standing
+            .as_ref()
+            .filter(|standing| !standing.unready_reasons.is_empty())
+        {
+            let effect = sentence(&standing.unready_reasons.join("; "));
+            found.push(
+                HealthFinding::warning(
+                    "BrokerDown",
+                    format!("Broker {id} is not ready"),
+                    effect,
+                    "Wait, or look into its log.",
+                )
+                .of_broker(id),
+            );
+        }
+    }
+    found
+}
+
+/// Returns the worst that is true of the cluster, in one or two sentences.
+pub fn headline(cluster: &ClusterDescription, findings: &[HealthFinding]) -> String {
+    if let Some(standing) = cluster.answered_by.as_ref().filter(|standing| standing.stale) {
+        return format!(
+            "Broker {} is cut off. What it shows may be out of date.",
+            standing.broker_id
+        );
+    }
+    let partitions = |count: u32| counted(count.into(), "partition");
+    match cluster {
+        ClusterDescription {
+            offline: count @ 1.., ..
+        } => format!("{} can be neither read nor written.", partitions(*count)),
+        ClusterDescription {
+            under_min_isr: count @ 1..,
+            ..
+        } => format!("{} cannot be written.", partitions(*count)),
+        ClusterDescription {
+            under_replicated: 1..,
+            ..
+        } => "All data is available, with fewer replicas.".to_owned(),
+        _ if findings.is_empty() => "All is well.".to_owned(),
+        _ => format!(
+            "All data is available. {} to do.",
+            counted(findings.len() as u64, "thing")
+        ),
+    }
+}
+
+/// Formats a count with its noun, such as "1,204 records".
+pub fn counted(count: u64, noun: &str) -> String {
+    let mut digits = count.to_string();
+    for at in (1..digits.len()).rev().skip(2).step_by(3) {
+        digits.insert(at, ',');
+    }
+    format!("{digits} {noun}{}", if count == 1 { "" } else { "s" })
+}
+
+fn sentence(text: &str) -> String {
+    let mut letters = text.chars();
+    letters
+        .next()
+        .into_iter()
+        .flat_map(char::to_uppercase)
+        .chain(letters)
+        .chain(['.'])
+        .collect()
+}
+
+/// Returns the reason why a response may be out of date, if there is one.
+pub fn stale(answered_by: Option<&BrokerStanding>) -> Option<String> {
+    let standing = answered_by.filter(|standing| standing.stale)?;
+    let broker = standing.broker_id;
+    let since = match standing.since_contact {
+        Some(since) => format!("has had no contact with a metadata leader for {}", rounded(since)),
+        None => "has no contact with a metadata leader".to_owned(),
+    };
+    let reasons = match standing.unready_reasons.as_slice() {
+        [] => String::new(),
+        reasons => format!(" ({})", reasons.join("; ")),
+    };
+    Some(format!("broker {broker}, which answered, {since}{reasons}"))
+}
+
+fn rounded(since: Duration) -> String {
+    match since.as_secs() {
+        0 => format!("{} ms", since.as_millis()),
+        seconds => format!("{seconds} s"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tidelog_client::BrokerDescription;
+
+    use super::*;
+
+    fn cluster() -> ClusterDescription {
+        let broker = |broker_id| BrokerDescription {
+            broker_id,
+            alive: true,
+            address: String::new(),
+            directory_id: None,
+            broker_epoch: 1,
+            voter: true,
+            leaders: 2,
+            replicas: 6,
+            slow_disk: false,
+        };
+        ClusterDescription {
+            cluster_id: None,
+            metadata_leader: Some(1),
+            metadata_term: 1,
+            metadata_index: 9,
+            brokers: (1..=3).map(broker).collect(),
+            under_replicated: 0,
+            under_min_isr: 0,
+            offline: 0,
+            answered_by: None,
+            missing_voters: Vec::new(),
+            feature_level: 3,
+        }
+    }
+
+    #[test]
+    fn headline_is_the_worst_that_is_true() {
+        let mut cluster = cluster();
+        let mut after = |change: fn(&mut ClusterDescription)| {
+            change(&mut cluster);
+            headline(&cluster, &findings(&cluster, &Figures::new()))
+        };
+        assert_eq!(after(|_| {}), "All is well.");
+        assert_eq!(
+            after(|cluster| cluster.brokers[2].slow_disk = true),
+            "All data is available. 1 thing to do."
+        );
+        assert_eq!(
+            after(|cluster| cluster.under_replicated = 41),
+            "All data is available, with fewer replicas."
+        );
+        assert_eq!(
+            after(|cluster| cluster.under_min_isr = 1_041),
+            "1,041 partitions cannot be written."
+        );
+        assert_eq!(
+            after(|cluster| cluster.offline = 1),
+            "1 partition can be neither read nor written."
+        );
+    }
+
+    #[test]
+    fn counts_have_separators() {
+        let texts = [0, 999, 1_000, 100_000, 1_234_567].map(|count| counted(count, "x"));
+        assert_eq!(
+            texts,
+            ["0 xs", "999 xs", "1,000 xs", "100,000 xs", "1,234,567 xs"]
+        );
+    }
+}
