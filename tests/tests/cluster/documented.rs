@@ -22,6 +22,8 @@ const DOCUMENTS: &[&str] = &[
     "README.md",
     "docs/kafka.md",
     "docs/grpc.md",
+    "docs/console.md",
+    "docs/http.md",
     "docs/topics.md",
     "docs/consumer-groups.md",
     "docs/operations.md",

@@ -5,6 +5,7 @@ mod administration;
 mod bad_input;
 mod command_line;
 mod compaction;
+mod console;
 mod damage;
 mod delete_records;
 mod documented;

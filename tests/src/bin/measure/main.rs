@@ -1,6 +1,7 @@
 //! The measurements of `docs/performance.md`, run against real broker processes. Run by `cargo
 //! xtask measure WHAT`; `--help` lists the measurements.
 
+mod console;
 mod failover;
 mod footprint;
 mod groups;
@@ -132,6 +133,8 @@ enum Measurement {
     },
     /// The memory of idle TLS connections, and how floods and a throttled user affect others
     Security,
+    /// How fast the console's screens load with many topics, and how a search affects producers
+    Console(console::Options),
     /// How soon new coordinators serve 500 groups with 10 million commits
     Offsets,
     /// Commit latency while the coordinator snapshots its state to trim its log
@@ -210,6 +213,7 @@ async fn run() -> Result<()> {
         } => partitions::measure(partitions, idle_seconds).await,
         Measurement::Kills(options) => kills::measure(&options).await,
         Measurement::Security => security::measure().await,
+        Measurement::Console(options) => console::measure(&options).await,
         Measurement::Offsets => groups::loading::measure().await,
         Measurement::Snapshots => groups::snapshots::measure().await,
         Measurement::Retention => space::cut::measure().await,

@@ -1,0 +1,113 @@
+// Publishing, configs, deletion and undo, and who must not change anything. Broker 2 is read-only,
+// and broker 3 has no console.
+
+import assert from 'node:assert/strict';
+import { once } from 'node:events';
+import { createServer } from 'node:http';
+import { api, audit, consume, finish, open, press, produce, sees, site, tidelog, type } from './kit.mjs';
+
+tidelog('topic create orders -p 1');
+produce('orders', [{ key_base64: '/w==', value: 'a\r\nb', headers: [{ key: 'h', value: null }] }]);
+const page = await open('#/topics/orders');
+let offset = 0;
+const publish = async (fill) => {
+  await fill();
+  await press(page, 'button', 'Publish one record');
+  await sees(page, `Published as offset ${++offset} of`);
+};
+const fresh = () => press(page, 'button', 'Publish');
+await publish(async () => {
+  await press(page, 'button', /\d\d:\d\d:\d\d/);
+  await press(page, 'button', 'Publish again');
+});
+await publish(fresh);
+await publish(async () => {
+  await fresh();
+  await press(page, 'checkbox', 'Null instead of a value');
+});
+await publish(async () => {
+  await fresh();
+  await type(page, 'Key, or', ' ü ');
+  await type(page, 'Value, sent', ' {"a": 1}\n');
+  await type(page, 'Headers', 'type: Order: placed');
+  await audit(page, 'publish');
+});
+const stored = () => consume('orders').map(({ topic, partition, offset, timestamp, ...rest }) => rest);
+const original = { key_base64: '/w==', value: 'a\r\nb', headers: [{ key: 'h', value: null }] };
+const expected = [original, original, { key: null, value: '', headers: [] }, { key: null, value: null, headers: [] },
+  { key: ' ü ', value: ' {"a": 1}\n', headers: [{ key: 'type', value: 'Order: placed' }] }];
+assert.deepEqual(stored(), expected);
+
+await press(page, 'link', 'Configs');
+await press(page, 'button', 'Change retention.ms');
+await type(page, 'Value, or empty', 'soon\n');
+await sees(page, /retention.ms.*soon|soon.*retention.ms/i);
+await type(page, 'Value, or empty', '172800000\n');
+await sees(page, 'kept for 2 days');
+await audit(page, 'configs');
+await press(page, 'button', 'Delete topic');
+await press(page, 'button', 'Delete the topic');
+await sees(page, 'orders was deleted.');
+await sees(page, 'There are no topics yet.');
+await press(page, 'button', 'Undo');
+await sees(page, 'orders is back');
+assert.deepEqual(stored(), expected);
+
+// A page of another port of this host can neither publish nor start a search.
+const server = createServer((_, response) => response.end('<!doctype html>')).listen(0, '127.0.0.1');
+await once(server, 'listening');
+const foreign = await open(`http://127.0.0.1:${server.address().port}/`), statuses = [];
+foreign.on('response', (response) => statuses.push(response.status()));
+await foreign.evaluate(async (address) => {
+  const body = '{"value":"forged"}';
+  for (const request of [{ method: 'POST', body, mode: 'no-cors' }, { method: 'POST', body, headers: { 'content-type': 'application/json' } }, { method: 'DELETE' }, { mode: 'no-cors' }]) {
+    await fetch(address, request).catch(() => {});
+  }
+}, `http://${site.http[0]}/api/v1/topics/orders/records`);
+assert(statuses.every((status) => status === 403), String(statuses));
+const record = { body: { value: 'forged' } }, status = async (path, options) => (await api(path, options)).status;
+assert.equal(await status('topics/orders/records', { ...record, headers: { origin: 'http://127.0.0.1:1' } }), 403);
+assert.equal(await status('topics/orders/records', { ...record, headers: { origin: 'null' } }), 403);
+assert.equal(await status('topics/orders/records', { ...record, headers: { 'content-type': 'text/plain' } }), 415);
+assert.equal(await status('topics/orders/records?filter=a', { headers: { 'sec-fetch-site': 'same-site' } }), 403);
+
+for (const [method, path, body] of [
+  ['POST', 'topics/orders/records', record.body], ['POST', 'topics', { name: 'new' }], ['PATCH', 'topics/orders', { partitions: 2 }],
+  ['DELETE', 'topics/orders'], ['POST', 'topics/orders/restore'], ['POST', 'groups/g/offsets', { topic: 'orders', to: 'end' }],
+]) assert.match((await api(path, { broker: 2, method, body })).error.message, /read-only/);
+assert.equal(await status('groups/g/offsets', { broker: 2, body: { topic: 'orders', to: 'end', preview: true } }), 200);
+const readOnly = await open(`http://${site.http[1]}/ui/#/topics/orders`);
+await sees(readOnly, '{"a": 1}');
+assert.equal(await readOnly.getByRole('button', { name: 'Publish' }).count(), 0);
+assert.equal(await status('topics', { broker: 3 }), 404);
+assert.deepEqual(stored(), expected);
+
+// Mistakes get a status and a sentence.
+for (const [path, options, code, text] of [
+  ['topics/ordrs', {}, 404, 'did you mean orders?'],
+  ['topics/ordrs/records', record, 404, 'did you mean orders?'],
+  ['topics/orders/records?limt=1', {}, 400, 'did you mean limit?'],
+  ['topics/orders/records?filter=(', {}, 400, 'unclosed group'],
+  ['topics/orders/records?after=x', {}, 400, 'no cursor'],
+  ['topics/orders/records?partition=9', {}, 404, 'no partition 9'],
+  ['topics/orders/records/0/99', {}, 404, 'not been written'],
+  ['topics/orders/records', { body: '{"value":"a"}{"valeu":"b"}' }, 400, 'record 2'],
+  ['topics/orders/records', { body: { value: 'x'.repeat(2_000_000) } }, 413, 'bytes'],
+  ['topics', { body: { name: 'orders' } }, 409, 'orders'],
+  ['topics', { method: 'PUT' }, 405, 'takes no PUT'],
+  ['groups/g/offsets', { body: { topic: 'orders', to: 0, preveiw: true } }, 400, 'preveiw'],
+]) {
+  const answer = await api(path, options);
+  assert(answer.status === code && answer.error.message.includes(text), `${path}: ${answer.status} ${answer.text}`);
+}
+assert.deepEqual(stored(), expected);
+
+// A script waits for a record, commits it, and continues after it.
+const waiting = api(`topics/orders/records?wait=20s&after=${(await api('topics/orders/records')).after}`);
+assert.equal((await api('topics/orders/records', { body: { value: 'awaited' } })).offset, 5);
+const { records, after } = await waiting;
+assert.deepEqual(records.map(({ value }) => value), ['awaited']);
+assert.equal(await status('groups/mailer/offsets', { body: { topic: 'orders', after } }), 200);
+produce('orders', [{ value: 'next' }]);
+assert.deepEqual((await api('topics/orders/records?group=mailer')).records.map(({ value }) => value), ['next']);
+await finish();
