@@ -4,7 +4,7 @@
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { createServer } from 'node:http';
-import { api, audit, consume, finish, open, press, produce, sees, site, tidelog, type } from './kit.mjs';
+import { api, audit, consume, finish, open, press, produce, sees, site, tabTo, tidelog, type } from './kit.mjs';
 
 tidelog('topic create orders -p 1');
 produce('orders', [{ key_base64: '/w==', value: 'a\r\nb', headers: [{ key: 'h', value: null }] }]);
@@ -51,6 +51,12 @@ await sees(page, 'orders was deleted.');
 await sees(page, 'There are no topics yet.');
 await press(page, 'button', 'Undo');
 await sees(page, 'orders is back');
+const { id } = await api('topics/orders', { method: 'DELETE' });
+assert.match((await api('topics/orders/records', { body: '{}{}{}{}' })).error.message, /there is no topic orders/);
+assert.match((await api('topics/other/restore', { body: { id } })).error.message, /belongs to topic orders/);
+await press(page, 'link', 'Topics');
+await press(page, 'button', 'Restore orders');
+await sees(page, 'orders is back');
 assert.deepEqual(stored(), expected);
 
 // A page of another port of this host can neither publish nor start a search.
@@ -94,6 +100,12 @@ for (const [path, options, code, text] of [
   ['topics/orders/records', { body: '{"value":"a"}{"valeu":"b"}' }, 400, 'record 2'],
   ['topics/orders/records', { body: { value: 'x'.repeat(2_000_000) } }, 413, 'bytes'],
   ['topics', { body: { name: 'orders' } }, 409, 'orders'],
+  ['topics/orders/records', { body: '{"value":"a"}{"partition":9}' }, 404, 'no partition 9'],
+  ['topics/orders/records', { body: { value: { id: 1 } } }, 400, 'JSON goes into a string'],
+  ['topics/ordrs/records/0/0/groups', {}, 404, 'did you mean orders?'],
+  ['topics/orders/records/0/0?x=1', {}, 400, 'takes none'],
+  ['topics', { body: ['list', 1, 1] }, 400, 'JSON object'],
+  ['overview', { headers: { origin: 'http://127.0.0.1:1' } }, 403, 'own page'],
   ['topics', { method: 'PUT' }, 405, 'takes no PUT'],
   ['groups/g/offsets', { body: { topic: 'orders', to: 0, preveiw: true } }, 400, 'preveiw'],
 ]) {
@@ -110,4 +122,23 @@ assert.deepEqual(records.map(({ value }) => value), ['awaited']);
 assert.equal(await status('groups/mailer/offsets', { body: { topic: 'orders', after } }), 200);
 produce('orders', [{ value: 'next' }]);
 assert.deepEqual((await api('topics/orders/records?group=mailer')).records.map(({ value }) => value), ['next']);
+
+// A cursor never moves back, and keeps the partitions that were not read.
+tidelog('topic create pair -p 2');
+produce('pair', [{ partition: 0 }, { partition: 1 }]);
+const end = (await api('topics/pair/records')).after;
+for (const query of ['until=-1h', 'partition=0']) assert.equal((await api(`topics/pair/records?after=${end}&${query}`)).after, end, query);
+const beyond = (await api('topics/pair/records?from=100')).after;
+produce('pair', [{ partition: 0 }]);
+assert.deepEqual((await api(`topics/pair/records?after=${beyond}`)).records, []);
+
+// A group's page names the partitions that its lag leaves out, and can reset them too.
+await api('groups/half/offsets', { body: { topic: 'pair', after: (await api('topics/pair/records?partition=0')).after } });
+await page.goto(`http://${site.http[0]}/ui/#/groups/half`);
+await sees(page, 'This leaves out 1 partition of pair');
+await (await tabTo(page.locator('select').first())).press('ArrowDown');
+await (await tabTo(page.locator('select').last())).press('ArrowDown');
+await press(page, 'button', 'Preview');
+await press(page, 'button', /^Reset 2 partitions/);
+await sees(page, 'The lag is 3 records');
 await finish();

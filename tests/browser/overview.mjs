@@ -48,7 +48,7 @@ await sees(page, 'Not read yet by shipping. Read by inventory.');
 const trickle = setInterval(() => api('topics/orders/records', { body: { value: 'trickle' } }), 250);
 await press(page, 'link', 'Groups');
 await press(page, 'link', 'shipping');
-await sees(page, /and grows by \d+ each second since/, 150_000);
+await sees(page, /and (grows by \d+ each second|has grown) since/, 150_000);
 clearInterval(trickle);
 const line = page.getByRole('slider'), keyboard = await tabTo(line);
 const reading = async () => Number((await line.getAttribute('aria-valuetext')).split(' ').at(-1).replace(',', ''));

@@ -29,7 +29,7 @@ assert.deepEqual(await values(page), Array.from({ length: 100 }, (_, at) => orde
 
 // A search finds a key, and the copied link opens the same record in another browser.
 await page.keyboard.press('/');
-await page.keyboard.type('key:ada header.type:orderplaced\n');
+await page.keyboard.type('19.90 key: ada /"NUMBER":7,/i header.type:"orderplaced" event\n');
 await sees(page, 'Searched all 120 records. 1 found.');
 await press(page, 'button', /\d\d:\d\d:\d\d/);
 await sees(page, '"id": 9007199254740993');

@@ -41,7 +41,7 @@ const header = (section) => h('header', {},
     return h('a', { href: href([path]), 'aria-current': path === section && 'page' }, name);
   })),
   session && quiet(h('span', { class: 'wide' }, [
-    session.broker && `broker ${session.broker}`, session.audience === 'this_host' && 'open to this host', session.read_only && 'read-only', session.user,
+    session.broker && `broker ${session.broker}`, session.audience === 'this_host' && 'reachable only from this host', session.read_only && 'read-only', session.user,
   ].filter(Boolean).join(', ')), session.user && [' ', button('Log out', logOut, { class: 'link' })]));
 
 // Returns the headline and the explanation of a failure to load.

@@ -23,9 +23,8 @@ export const chart = (page, title, series, { unit = count, now } = {}) => {
   const length = all[0].length, end = now === undefined ? last : known.length ? last + step : Date.now();
   if (length < 2) return [heading, h('p', { class: 'quiet' }, `There are too few values for a chart. One is added every ${isDay ? '12 minutes' : '30 seconds'}.`)];
 
-  // A young cluster's chart is stretched, so that its few values can be seen.
-  const slots = Math.max(length, 11), top = Math.max(...all.flat()), middle = isMirrored ? HEIGHT / 2 : HEIGHT;
-  const x = (at) => (((slots - length + at) / (slots - 1)) * WIDTH).toFixed(1);
+  const top = Math.max(...all.flat()), middle = isMirrored ? HEIGHT / 2 : HEIGHT;
+  const x = (at) => ((at / (length - 1)) * WIDTH).toFixed(1);
   const y = (value, isBelow) => (middle + (isBelow ? 0.94 : -0.94) * middle * (value / (top || 1))).toFixed(1);
   const at = Math.min(page.chartAt ?? length - 1, length - 1);
   const reading = `${hour(Math.min(Date.now(), end - (length - 1 - at) * step))}: ` + series.map(([name], one) => `${name} ${unit(all[one][at])}`).join(', ');
@@ -48,13 +47,13 @@ export const chart = (page, title, series, { unit = count, now } = {}) => {
       },
       onpointermove: (event) => {
         const box = event.currentTarget.getBoundingClientRect();
-        point(Math.round(((event.clientX - box.left) / box.width) * (slots - 1)) - slots + length);
+        point(Math.round(((event.clientX - box.left) / box.width) * (length - 1)));
       },
     }, s('svg', { viewBox: `0 0 ${WIDTH} ${HEIGHT}`, preserveAspectRatio: 'none', height: HEIGHT, 'aria-hidden': 'true' },
       s('line', { class: 'axis', x1: 0, x2: WIDTH, y1: middle, y2: middle }), paths,
       page.chartAt !== undefined && s('line', { class: 'cur', x1: x(at), x2: x(at), y1: 0, y2: HEIGHT }))),
-    h('div', { class: 'ticks', 'aria-hidden': 'true' }, [4, 3, 2, 1].map((back) => h('span', {}, hour(end - ((slots - 1) * step * back) / 4))), h('span', {}, 'now')),
-    h('figcaption', {}, series.map(([name], one) => h('span', {}, h('i', { class: one ? 'key b' : 'key' }), name)),
+    h('div', { class: 'ticks', 'aria-hidden': 'true' }, (length < POINTS ? [4] : [4, 3, 2, 1]).map((back) => h('span', {}, hour(end - ((length - 1) * step * back) / 4))), h('span', {}, 'now')),
+    h('figcaption', {}, series.map(([name], one) => h('span', {}, h('i', { class: one ? 'key b' : 'key' }), name, isMirrored && (one ? ', below' : ', above'))),
       h('span', {}, `highest ${unit(top)}`), h('span', {}, page.chartAt !== undefined && reading)))];
 };
 

@@ -13,9 +13,10 @@ const who = (member) => `${member.client_id || member.id} at ${member.host}`;
 const summary = (data) => {
   const slowest = data.members.reduce((a, b) => (b.lag > a.lag ? b : a), data.members[0]);
   const owned = data.members.reduce((sum, member) => sum + member.partitions, 0);
-  const growth = data.grows_since ? ` and grows by ${count(Math.max(1, data.growth_per_second))} each second since ${clock(data.grows_since)}` : '';
+  const growth = data.grows_since ? ` and ${data.growth_per_second < 1 ? 'has grown' : `grows by ${count(data.growth_per_second)} each second`} since ${clock(data.grows_since)}` : '';
   return [
     data.lag ? `The lag is ${counted(data.lag, 'record')}${growth}.` : data.partitions.some((one) => one.lag === 0) ? 'The group has no lag.' : 'The lag is not known.',
+    ...data.uncommitted.slice(0, 3).map((one) => `This leaves out ${counted(one.partitions, 'partition')} of ${one.topic} without a committed offset.`),
     data.oldest_unread && `The oldest unread record is ${duration(Date.now() - data.oldest_unread)} old.`,
     slowest ? `${counted(data.members.length, 'member')} ${data.members.length === 1 ? 'reads' : 'read'} ${counted(owned, 'partition')}.` : 'It has no members, so nothing is read.',
     slowest?.lag > 0 && `Furthest behind is ${who(slowest)}, with ${counted(slowest.lag, 'record')}.`,
@@ -23,7 +24,7 @@ const summary = (data) => {
 };
 
 const resetting = (page, name) => {
-  let target = 'time', preview = null, problem = '';
+  let target = 'time', topic = '', preview = null, problem = '';
   const anHourAgo = localInput(Date.now() - 36e5);
   const request = async (body) => {
     try {
@@ -36,7 +37,7 @@ const resetting = (page, name) => {
   };
   const show = async ({ amount }) => {
     const value = target === 'time' ? '@' + new Date(amount.value).toISOString() : Number(amount?.value);
-    const body = target === 'back' ? { shift_by: -value } : { to: amount ? value : target };
+    const body = { topic: topic || undefined, ...(target === 'back' ? { shift_by: -value } : { to: amount ? value : target }) };
     const planned = await request({ ...body, preview: true });
     preview = planned && { ...planned, body };
     page.redraw();
@@ -44,6 +45,7 @@ const resetting = (page, name) => {
   const reset = async () => {
     const done = await request(preview.body);
     preview = null;
+    if (done) topic = '';
     if (done) page.say(`The offsets of ${counted(done.partitions.length, 'partition')} were reset.`);
     page.refresh();
   };
@@ -57,7 +59,7 @@ const resetting = (page, name) => {
     const verb = (number) => `${counted(number, 'record')} ${number === 1 ? 'is' : 'are'}`;
     return [(again || !skipped) && `${verb(again)} read again`, skipped && `${verb(skipped)} skipped`].filter(Boolean).join(', ');
   };
-  return (members) => [
+  return ({ members, uncommitted }) => [
     h('h2', {}, 'Reset offsets'),
     h('p', { class: 'quiet' }, 'A reset is possible while the group has no members. The preview works at any time.'),
     form({ class: 'bar' }, show,
@@ -68,6 +70,10 @@ const resetting = (page, name) => {
       !['beginning', 'end'].includes(target) && h('input', {
         id: target, name: 'amount', required: true, oninput: forget,
         ...(target === 'time' ? { type: 'datetime-local', 'aria-label': 'Time', value: anHourAgo } : { type: 'number', min: 0, 'aria-label': target === 'back' ? 'Records' : 'Offset' }),
+      }),
+      uncommitted.length > 0 && choice('In', [['', 'partitions with an offset'], ...uncommitted.map((one) => [one.topic, `all of ${one.topic}`])], topic, (chosen) => {
+        topic = chosen;
+        forget();
       }),
       h('button', {}, 'Preview')),
     h('p', { class: 'bad', role: 'alert' }, problem),
@@ -94,7 +100,7 @@ export const group = (page, name) => {
         h('div', {}, chart(page, 'Lag', [['records behind', history.lag]], { now: data.lag })),
         longTable(page, 'Partitions of the group', [['Partition'], ['Member', 'wide'], ['Committed offset', 'n'], ['End offset', 'n wide'], ['Lag', 'n']], data.partitions,
           (one) => [link(['topics', one.topic], `${one.topic} ${one.partition}`), quiet(members.get(one.member) ?? 'none'), next(one), count(one.end), lag(one.lag)]),
-        reset(data.members),
+        reset(data),
       ];
     },
   };

@@ -60,7 +60,7 @@ export const detail = (page, topic, partition, offset) => {
   return () => {
     if (error) return h('p', {}, sentence(error.message), error.start !== undefined && [' ', link(['topics', topic, partition, error.start], `Open offset ${error.start}`)]);
     if (!record) return h('p', { class: 'quiet' }, 'Reading the record.');
-    const headers = record.headers.slice(0, MAX_HEADERS).map((header) => [part(header, 'key', 300), part(header, 'value', 4096)]);
+    const headers = record.headers.slice(0, MAX_HEADERS).map((header) => ['Header', [part(header, 'key', 300), ': ', part(header, 'value', 4096)]]);
     const lines = [['Place', `partition ${partition}, offset ${count(record.offset)}`], ['Timestamp', utc(record.timestamp)], ['Key', part(record, 'key', 4096)], ...headers];
     return [
       h('dl', { class: 'mono' }, lines.map(([name, text]) => [h('dt', {}, name), h('dd', {}, text)])),

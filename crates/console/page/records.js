@@ -9,23 +9,21 @@ import { clock, count, counted, localInput, sentence } from './text.js';
 const STEP = 50, MAX_ROWS = 1000, FOLLOW_MS = 1000, MAX_PARTITIONS = 1000;
 const STARTS = [['', 'newest'], ['beginning', 'oldest'], ['time', 'a time'], ['offset', 'an offset']];
 
-// Words are looked for as they are, in any case. Between slashes stands a regular expression.
+// Each word or quoted phrase must occur, in any case. Between slashes stands a regular expression.
 const filters = (find = '') => {
-  const pattern = (text) => text.match(/^\/(.+)\/$/)?.[1] ?? '(?i)' + text.replace(/[\\.+*?()|[\]{}^$]/g, '\\$&');
-  const found = { filter_key: [], filter_header: [] };
-  const rest = find.replace(/(?<=^|\s)(?:key|header\.([^\s:=]+)):(\S+)/g, (_, header, text) => {
-    if (header) found.filter_header.push(`${header}=${pattern(text)}`);
-    else found.filter_key.push(pattern(text));
-    return '';
-  }).trim();
-  return { ...found, filter: rest && pattern(rest) };
+  const found = { filter: [], filter_key: [], filter_header: [] };
+  for (const [, key, header, phrase, regex, flag, word] of find.matchAll(/(?:(key): *|header\.([^\s:=]+): *)?(?:"([^"]+)"(?!\S)|\/(.+?)\/(i?)(?!\S)|(\S+))/g)) {
+    const pattern = (regex && !flag ? '' : '(?i)') + (regex ?? (phrase ?? word).replace(/[\\.+*?()|[\]{}^$]/g, '\\$&'));
+    found[header ? 'filter_header' : key ? 'filter_key' : 'filter'].push(header ? `${header}=${pattern}` : pattern);
+  }
+  return found;
 };
 
 export const records = (page, topic) => {
   const path = ['topics', topic, 'records'], { query } = page;
   let start = /^\d+$/.test(query.from) ? 'offset' : query.from?.[0] === '@' ? 'time' : query.from ?? '';
   // The state of the newest listing. A response for an earlier one is dropped.
-  let list, lastCount, open = null, isFollowing = false;
+  let list, lastCount, id, open = null, isFollowing = false;
   const wish = () => ({ ...filters(query.find), partition: query.partition, preview: true });
 
   const load = async () => {
@@ -124,7 +122,7 @@ export const records = (page, topic) => {
       lastCount = data.records;
       return data.partitions.some((one) => one.end > 0) ? 'No records: all have expired or were deleted.' : 'No records yet.';
     }
-    if (answer && !answer.more) return `Searched all ${counted(searched, 'record')}. ${rows.length ? `${count(rows.length)} found.` : 'None matches.'}`;
+    if (answer && !answer.more) return `Searched all ${counted(searched, 'record')}. ${rows.length ? `${count(rows.length)} found.` : `None matches.${/key:|header\./.test(query.find) ? '' : ' For a key, write key: first.'}`}`;
     const total = searched + (answer?.remaining ?? 0), reached = answer?.searched.reached;
     return [
       h('progress', { max: total || 1, value: searched, 'aria-label': 'Searched' }),
@@ -138,7 +136,7 @@ export const records = (page, topic) => {
       h('td', { class: 'wide n' }, record.partition),
       h('td', { class: 'wide n' }, link(['topics', topic, record.partition, record.offset], count(record.offset))),
       h('td', { class: 'k' }, part(record, 'key', 300)),
-      h('td', { class: 'v' }, part(record, 'value', 300))),
+      h('td', { class: 'v', onclick: () => getSelection().isCollapsed && toggle(record) }, part(record, 'value', 300))),
     open?.record === record && h('tr', { class: 'open' }, h('td', { colspan: 5 }, open.draw())),
   ];
   const footer = () => list.rows.length > 0 && !query.find && !isFollowing && (!list.answer.more ? `${counted(list.rows.length, 'record')}, and no more.`
@@ -146,7 +144,13 @@ export const records = (page, topic) => {
 
   begin();
   follow();
+  // Another topic may have taken the name.
+  const watch = (data) => {
+    if (id && id !== data.id) setTimeout(begin, 0, {});
+    id = data.id;
+  };
   return (data) => [
+    watch(data),
     controls(data),
     h('p', { class: 'full', role: 'status' }, progress(data)),
     h('p', { class: 'warn' }, list.answer?.partitions_missing && `The records of partition ${list.answer.partitions_missing.join(', ')} are missing: no leader answers.`),

@@ -6,7 +6,8 @@ import { button, field, h, href, link, quiet } from './dom.js';
 import { single } from './record.js';
 import { records } from './records.js';
 import { dialog, lag, longTable, table } from './table.js';
-import { bytes, clock, count, counted, duration, rate, sentence } from './text.js';
+import { bytes, clock, count, counted, duration, rate } from './text.js';
+import { restore } from './topics.js';
 
 const TABS = [['', 'Records'], ['partitions', 'Partitions'], ['groups', 'Groups'], ['configs', 'Configs']];
 
@@ -45,18 +46,16 @@ const configs = (page, name) => {
     page.refresh();
   }, field('Value, or empty for the default', { name: 'value', value: config.value }),
   /^(retention|cleanup)/.test(config.name) && h('p', { class: 'warn' }, 'A change can delete records for good.'));
-  const undo = (id) => call('POST', [...path, 'restore'], { body: { id } })
-    .then(() => page.go(path, `${name} is back, with its records.`), (error) => page.go(['topics'], sentence(error.message)));
   const remove = (data) => {
     const delay = Number(data.configs.find((one) => one.name === 'delete.delay.ms')?.value);
     dialog(`Delete ${name}?`, 'Delete the topic', async () => {
       const { id, restorable_until: until } = await call('DELETE', path);
-      page.go(['topics'], `${name} was deleted. `, until && [`It can be restored until ${clock(until)}. `, button('Undo', () => undo(id), { class: 'link' })]);
+      page.go(['topics'], `${name} was deleted. `, until && [`It can be restored until ${clock(until)}. `, button('Undo', () => restore(page, name, id), { class: 'link' })]);
     }, h('p', {}, `Its producers and consumers will fail. ${delay > 0 ? `You can undo this for ${duration(delay)}.` : 'It may not be possible to undo this.'}`));
   };
   return (data) => [
     data.configs.length ? table('Configs', [['Config'], ['Value'], ['Source', 'wide'], ...(page.mayChange ? [['Action', 'n']] : [])], data.configs.map((one) => [
-      one.name.split(/(?<=\.)/).map((part) => [part, h('wbr', {})]), h('span', { class: 'mono', css: { overflowWrap: 'anywhere' } }, one.value), one.default ? quiet('default') : 'this topic',
+      one.name.split(/(?<=\.)/).map((part) => [part, h('wbr', {})]), h('span', { class: 'mono', css: { overflowWrap: 'anywhere' } }, one.value), one.default ? quiet('default') : 'stored with the topic',
       ...(page.mayChange ? [button('Change', () => change(one), { class: 'link', 'aria-label': `Change ${one.name}` })] : []),
     ])) : h('p', { class: 'bar' }, 'You may not see the configs. An administrator can allow it: ', h('code', {}, `tidelog acl add USER describe-configs topic:${name}`)),
     page.mayChange && h('div', { class: 'bar' }, button('Delete topic', () => remove(data))),

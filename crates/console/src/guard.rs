@@ -32,9 +32,6 @@ fn judge(settings: &Settings, request: &Request) -> Result<(), ApiError> {
     if text("sec-fetch-site").is_some_and(|site| !matches!(site, "same-origin" | "none")) {
         return Err(foreign());
     }
-    if matches!(*request.method(), Method::GET | Method::HEAD) {
-        return Ok(());
-    }
     if let Some(origin) = text("origin") {
         let origin: Uri = origin.parse().map_err(|_| foreign())?;
         let asked = text("host").or_else(|| request.uri().authority().map(Authority::as_str));
@@ -51,6 +48,9 @@ fn judge(settings: &Settings, request: &Request) -> Result<(), ApiError> {
         if !is_own {
             return Err(foreign());
         }
+    }
+    if matches!(*request.method(), Method::GET | Method::HEAD) {
+        return Ok(());
     }
     // A browser asks before it sends this type or a DELETE to another site, and is refused.
     let kind = text(header::CONTENT_TYPE.as_str()).and_then(|kind| kind.split(';').next());

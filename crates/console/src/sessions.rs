@@ -140,6 +140,7 @@ impl Session {
     {
         let result = call(self.client.admin().timeout(CHANGE_TIMEOUT)).await;
         self.snapshots.forget();
+        self.publisher.forget_topics();
         Ok(result?)
     }
 

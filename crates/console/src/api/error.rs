@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use tidelog_client::{Error, ErrorCode, ErrorKind};
 
 /// A refused or failed request.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct ApiError {
     pub(super) status: StatusCode,
     code: ErrorCode,

@@ -132,6 +132,15 @@ pub(super) async fn describe(session: Session, PathParts(name): PathParts<String
         })
     });
     let members: Vec<_> = members.collect();
+    let mut counts: BTreeMap<&str, u32> = BTreeMap::new();
+    for progress in partitions.iter().filter(|progress| progress.committed.is_some()) {
+        *counts.entry(progress.partition.topic.as_str()).or_default() += 1;
+    }
+    let uncommitted = snapshot.topics.iter().filter_map(|topic| {
+        let left = topic.partitions.checked_sub(*counts.get(topic.name.as_str())?)?;
+        (left > 0).then(|| json!({"topic": topic.name, "partitions": left}))
+    });
+    let uncommitted: Vec<_> = uncommitted.collect();
     let load = snapshot.groups.iter().find(|load| load.group_id == name);
     let oldest_unread = oldest_unread(&session, &partitions).await;
     Ok(Json(json!({
@@ -141,6 +150,7 @@ pub(super) async fn describe(session: Session, PathParts(name): PathParts<String
         "grows_since": load.and_then(|load| load.grows_since_ms),
         "growth_per_second": load.map_or(0.0, |load| tenths(load.growth_per_second)),
         "oldest_unread": oldest_unread,
+        "uncommitted": uncommitted,
         "members": members,
         "partitions": partitions,
     })))

@@ -192,6 +192,9 @@ impl<T: DeserializeOwned, S: Send + Sync> FromRequest<S> for Object<T> {
         }
         let bytes = body(request.into_body(), MAX_BODY_BYTES).await?;
         let text = if bytes.is_empty() { b"{}" } else { &bytes[..] };
+        if !text.trim_ascii_start().starts_with(b"{") {
+            return Err(ApiError::invalid("the body must be a JSON object"));
+        }
         serde_json::from_slice(text)
             .map(Self)
             .map_err(|error| ApiError::invalid(format!("the body is not understood: {error}")))

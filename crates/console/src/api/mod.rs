@@ -70,6 +70,7 @@ pub(crate) fn routes() -> Router<Arc<Console>> {
             "/api/v1/topics/{topic}",
             get(topics::describe).patch(topics::alter).delete(topics::delete),
         )
+        .route("/api/v1/deleted-topics", get(topics::deleted))
         .route("/api/v1/topics/{topic}/restore", post(topics::restore))
         .route(
             "/api/v1/topics/{topic}/records",

@@ -73,7 +73,7 @@ pub(super) async fn set(
     };
     if !change.preview && !members.is_empty() {
         let text = format!(
-            "group {name} has {}, which would go on where they are: stop them first",
+            "group {name} has {}, and members overwrite its offsets: stop them first",
             counted(members.len() as u64, "member")
         );
         return Err(ApiError::new(

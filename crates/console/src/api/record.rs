@@ -8,7 +8,7 @@ use serde_json::json;
 use tidelog_client::{ConsumedRecord, ErrorCode};
 use tidelog_toolkit::record_output::ShownRecord;
 
-use super::input::PathParts;
+use super::input::{PathParts, Query};
 use super::records::TopicSource;
 use super::{Answer, ApiError};
 use crate::records::lane::record_at;
@@ -23,7 +23,9 @@ type Place = (String, u32, u64);
 pub(super) async fn describe(
     session: Session,
     PathParts(place): PathParts<Place>,
+    query: Query,
 ) -> Result<Response, ApiError> {
+    query.allow(&[])?;
     Ok(Json(ShownRecord::from(&read(&session, place).await?)).into_response())
 }
 
@@ -31,7 +33,9 @@ pub(super) async fn describe(
 pub(super) async fn value(
     session: Session,
     PathParts(place): PathParts<Place>,
+    query: Query,
 ) -> Result<Response, ApiError> {
+    query.allow(&[])?;
     let record = read(&session, place).await?;
     let name = format!(
         "attachment; filename=\"{}-{}-{}\"",
@@ -54,7 +58,10 @@ pub(super) async fn value(
 pub(super) async fn groups(
     session: Session,
     PathParts((topic, partition, offset)): PathParts<Place>,
+    query: Query,
 ) -> Answer {
+    query.allow(&[])?;
+    super::records::partition(&session.topic(&topic).await?, partition)?;
     let (snapshot, admin, topic) = (session.snapshot().await?, &session.admin(), &topic);
     let mut readers: Vec<_> = snapshot.readers(topic).collect();
     readers.sort_by_key(|(_, lag)| std::cmp::Reverse(*lag));

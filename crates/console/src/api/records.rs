@@ -134,6 +134,7 @@ pub(super) async fn list(
 ) -> Result<Response, ApiError> {
     let mut wish = Wish::read(&query)?;
     let (deadline, is_search) = (Instant::now() + wish.wait, !wish.wanted.filter.is_empty());
+    let (mut searched_records, mut searched_bytes) = (0, 0);
     loop {
         let turns = if is_search {
             &console.pace.searches
@@ -152,17 +153,21 @@ pub(super) async fn list(
             cursor::encode(source.id, &after),
         );
         let remaining = count(scan.lanes.iter().map(|lane| lane.rest(wish.wanted.order)));
+        searched_records += count(scan.planned.iter().cloned()) - remaining;
+        searched_bytes += page.read_bytes;
         if page.records.is_empty() && remaining == 0 && Instant::now() + POLL < deadline {
-            wish.start = Start::After(after);
+            // A time that no record has reached yet is not a place in the log.
+            if searched_records > 0 || !matches!(wish.start, Start::At(Position::Time(_))) {
+                wish.start = Start::After(after);
+            }
             tokio::time::sleep(POLL).await;
             continue;
         }
         let mut rest =
             json!({"before": before, "after": after, "more": remaining > 0, "remaining": remaining});
         if is_search {
-            let records = count(scan.planned.iter().cloned()) - remaining;
             rest["searched"] =
-                json!({"records": records, "bytes": page.read_bytes, "reached": page.reached_ms});
+                json!({"records": searched_records, "bytes": searched_bytes, "reached": page.reached_ms});
         }
         if !scan.missing.is_empty() {
             rest["partitions_missing"] = json!(scan.missing);
@@ -192,8 +197,9 @@ struct Scan {
     lanes: Vec<Lane>,
     /// The offsets of each lane before it is read.
     planned: Vec<Range<u64>>,
-    /// Partitions without a leader that answers, and their places in the request's cursor.
+    /// Partitions without a leader that answers.
     missing: Vec<u32>,
+    /// The request's cursor, which still holds for the partitions that are not read.
     unmoved: Cursor,
 }
 
@@ -268,23 +274,20 @@ impl Scan {
                 before.as_ref().map(|before| *before.get(partition).unwrap_or(&0)),
                 until.get(partition).copied(),
             ];
-            let end = ends
-                .into_iter()
-                .flatten()
-                .fold(offsets.end, u64::min)
-                .max(offsets.start);
-            lower
-                .get(partition)
-                .copied()
-                .unwrap_or(0)
-                .clamp(offsets.start, end)..end
+            let end = ends.into_iter().flatten().fold(offsets.end, u64::min);
+            // A start beyond the end stays, so that a cursor never moves back.
+            let start = lower.get(partition).copied().unwrap_or(0).max(offsets.start);
+            start..end.max(start)
         };
         let mut unmoved = if wish.wanted.order == Order::NewestFirst {
             before.clone().unwrap_or_else(|| lower.clone())
         } else {
             lower.clone()
         };
-        unmoved.retain(|partition, _| missing.contains(partition));
+        if matches!(wish.start, Start::Group(_)) {
+            // A group may have committed in more partitions than a cursor can hold.
+            unmoved.retain(|partition, _| missing.contains(partition));
+        }
         Ok(Self {
             lanes: readable
                 .iter()

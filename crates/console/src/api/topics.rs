@@ -227,6 +227,17 @@ pub(super) async fn delete(session: Session, PathParts(name): PathParts<String>,
     ))
 }
 
+/// Lists the topics that can be restored, the last deleted first.
+pub(super) async fn deleted(session: Session, query: Query) -> Answer {
+    query.allow(&["limit"])?;
+    let mut topics = session.admin().list_deleted_topics().await?;
+    topics.sort_by_key(|topic| std::cmp::Reverse(topic.deleted_ms));
+    let rows = topics.iter().take(query.limit(100)?).map(|topic| json!({"name": topic.name, "id": topic.topic_id, "restorable_until": topic.restorable_until_ms}));
+    Ok(Json(
+        json!({"topics": rows.collect::<Vec<_>>(), "total": topics.len()}),
+    ))
+}
+
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Restoration {
@@ -239,6 +250,18 @@ pub(super) async fn restore(
     PathParts(name): PathParts<String>,
     Object(restoration): Object<Restoration>,
 ) -> Answer {
+    if let Some(id) = restoration.id {
+        let deleted = session.admin().list_deleted_topics().await?;
+        if let Some(other) = deleted
+            .iter()
+            .find(|topic| topic.topic_id == id && topic.name != name)
+        {
+            return Err(ApiError::invalid(format!(
+                "this id belongs to topic {}",
+                other.name
+            )));
+        }
+    }
     let key = restoration.id.map_or(TopicKey::Name(name), TopicKey::Id);
     let name = session
         .change(async move |admin| admin.restore_topic(key, None).await)

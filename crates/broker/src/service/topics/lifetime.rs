@@ -168,7 +168,7 @@ impl TopicService {
         if found.is_compacted() && !new.force {
             let text = format!(
                 "topic {} is compacted, and with more partitions keys go to others: the last record of such a key stays \
-                 readable where it is, beside newer ones elsewhere; who can live with that says so by force",
+                 readable where it is, beside newer ones elsewhere; to add them anyway, use the command line's --force",
                 found.name
             );
             return Err(Refusal::new(ErrorCode::PolicyViolation, text));

@@ -142,6 +142,6 @@ fn regex(text: &str) -> Result<Regex, ApiError> {
             .last()
             .unwrap_or_default()
             .trim_start_matches("error: ");
-        ApiError::invalid(format!("a filter is no usable regular expression: {why}"))
+        ApiError::invalid(format!("a filter is not a valid regular expression: {why}"))
     })
 }
