@@ -99,7 +99,15 @@ async fn screens(options: &Options) -> Result<()> {
         Table::new(["brokers asked", "cached"]),
     );
     let overview = get(&http, "overview")?;
-    println!("{} topics, {} groups", overview["topics"], overview["groups"]);
+    println!(
+        "{} topics, {} groups, at {http}",
+        overview["topics"], overview["groups"]
+    );
+    let matching = (0..options.topics).filter(|number| number.to_string().starts_with("77"));
+    ensure!(
+        get(&http, "topics?find=-77")?["total"] == matching.count(),
+        "a search by name finds other topics"
+    );
     for _ in 0..options.rounds {
         for (screen, paths) in SCREENS {
             tokio::time::sleep(CACHE_AGE).await;
@@ -157,10 +165,17 @@ async fn searches(options: &Options) -> Result<()> {
             "produce",
             "large",
             "--keep",
+            "--seconds",
+            "3600",
             "-n",
             &(options.gib << 20).to_string(),
         ],
     )?;
+    let stored = get(&http, "topics/large")?["records"].clone();
+    ensure!(
+        stored == (options.gib << 20) + 1,
+        "the topic has {stored} records"
+    );
     pace::prepare(&client, 3).await?;
     let began = Instant::now();
     search(&http, &AtomicBool::new(false))?;
@@ -170,8 +185,9 @@ async fn searches(options: &Options) -> Result<()> {
         began.elapsed()
     );
     let mut table = Table::new(["beside a search", "alone"]);
-    for _ in 0..options.rounds {
-        for case in ["beside a search", "alone"] {
+    // The floods come last, because freeing their space would delay the paced records.
+    for is_flood in [false, true] {
+        for case in (0..options.rounds).flat_map(|_| ["beside a search", "alone"]) {
             machine::write_back();
             let stop = Arc::new(AtomicBool::new(case == "alone"));
             let (http, stopped) = (http.clone(), Arc::clone(&stop));
@@ -181,25 +197,20 @@ async fn searches(options: &Options) -> Result<()> {
                 }
                 anyhow::Ok(())
             });
-            let took = pace::run(client.clone(), Duration::from_secs(SECONDS)).await?;
-            table.note("p99 ms at 1,000 records a second", case, pace::p99(&took));
-            let flood = bench(
-                &cluster,
-                &[
-                    "produce",
-                    "flood",
-                    "--keep",
-                    "-p",
-                    "6",
-                    "--seconds",
-                    &SECONDS.to_string(),
-                ],
-            )?;
-            table.note(
-                "MB/s of a flood",
-                case,
-                flood["mb_per_second"].as_f64().context("a rate")?,
-            );
+            if is_flood {
+                let flood = bench(
+                    &cluster,
+                    &["produce", "flood", "-p", "6", "--seconds", &SECONDS.to_string()],
+                )?;
+                table.note(
+                    "MB/s of a flood",
+                    case,
+                    flood["mb_per_second"].as_f64().context("a rate")?,
+                );
+            } else {
+                let took = pace::run(client.clone(), Duration::from_secs(SECONDS)).await?;
+                table.note("p99 ms at 1,000 records a second", case, pace::p99(&took));
+            }
             stop.store(true, Ordering::Relaxed);
             searching.join().ok().context("the search panicked")??;
         }
