@@ -37,7 +37,7 @@ pub(crate) struct Publisher {
 }
 
 impl Publisher {
-    /// Fails unless a partition exists. A producer would wait for it to appear, once for each record.
+    /// Fails unless a partition exists. A producer would wait for it, once for each record.
     async fn check(&self, session: &Session, topic: &str, partition: u32) -> Result<(), ApiError> {
         self.known
             .lock()
