@@ -169,10 +169,10 @@ async fn dialling_broker_checks_id_and_revocation() {
             two.accept(server, ClientAuth::Broker)
         );
         dialled
-            .map(|(_, certificate)| certificate)
+            .map(|(_, certificate)| certificate.digest)
             .map_err(|failure| failure.to_string())
     };
-    assert_eq!(connect(2).await, Ok(two.certificate()));
+    assert_eq!(connect(2).await, Ok(two.certificate().digest));
     assert!(
         connect(3)
             .await
