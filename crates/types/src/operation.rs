@@ -58,6 +58,36 @@ operations! {
 }
 
 impl AclOperation {
+    /// The operations that exist on a topic, apart from `All`.
+    pub const OF_TOPIC: &'static [Self] = &[
+        Self::Read,
+        Self::Write,
+        Self::Create,
+        Self::Delete,
+        Self::Alter,
+        Self::Describe,
+        Self::DescribeConfigs,
+        Self::AlterConfigs,
+    ];
+    /// The operations that exist on a group, apart from `All`.
+    pub const OF_GROUP: &'static [Self] = &[
+        Self::Read,
+        Self::Delete,
+        Self::Describe,
+        Self::DescribeConfigs,
+        Self::AlterConfigs,
+    ];
+    /// The operations that exist on the cluster, apart from `All`.
+    pub const OF_CLUSTER: &'static [Self] = &[
+        Self::Create,
+        Self::Alter,
+        Self::Describe,
+        Self::DescribeConfigs,
+        Self::AlterConfigs,
+        Self::IdempotentWrite,
+        Self::ClusterAction,
+    ];
+
     /// Returns the code in Kafka's protocol.
     pub const fn code(self) -> i8 {
         self as i8

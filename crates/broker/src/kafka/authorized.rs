@@ -4,41 +4,21 @@
 use tidelog_types::TopicName;
 
 use crate::service::Caller;
-use crate::service::access::Operation::{
-    self, Alter, AlterConfigs, ClusterAction, Create, Delete, Describe, DescribeConfigs, IdempotentWrite,
-    Read, Write,
-};
+use crate::service::access::Operation::{self, Delete, Describe, Read};
 
 /// Value of the authorized-operations field when the client did not request it.
 const OMITTED: i32 = i32::MIN;
 
 pub(super) fn topic(is_requested: bool, caller: &Caller, topic: &TopicName) -> i32 {
-    let all = [
-        Read,
-        Write,
-        Create,
-        Delete,
-        Alter,
-        Describe,
-        DescribeConfigs,
-        AlterConfigs,
-    ];
-    bit_field(is_requested, &all, |operation| caller.may(operation, topic))
+    bit_field(is_requested, Operation::OF_TOPIC, |operation| {
+        caller.may(operation, topic)
+    })
 }
 
 /// Returns the authorized operations on the cluster. As in Kafka, a caller that may not describe
 /// the cluster is shown none.
 pub(super) fn cluster(is_requested: bool, caller: &Caller) -> i32 {
-    let all = [
-        Create,
-        Alter,
-        Describe,
-        ClusterAction,
-        DescribeConfigs,
-        AlterConfigs,
-        IdempotentWrite,
-    ];
-    bit_field(is_requested, &all, |operation| {
+    bit_field(is_requested, Operation::OF_CLUSTER, |operation| {
         caller.may_describe_cluster() && caller.may_on_cluster(operation)
     })
 }

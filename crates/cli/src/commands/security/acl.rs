@@ -126,36 +126,14 @@ fn check_topics(resources: &[AclResource]) -> Result<(), Failure> {
 /// Refuses a resource on which none of the operations exists, as `kafka-acls` does. `read cluster`
 /// would otherwise look like a right to read everything.
 fn check_operations(operations: &[AclOperation], resources: &[AclResource]) -> Result<(), Failure> {
-    use AclOperation::{
-        All, Alter, AlterConfigs, ClusterAction, Create, Delete, Describe, DescribeConfigs, IdempotentWrite,
-        Read, Write,
-    };
     for resource in resources {
-        let known: &[_] = match resource {
-            AclResource::Topic(_) => &[
-                Read,
-                Write,
-                Create,
-                Delete,
-                Alter,
-                Describe,
-                DescribeConfigs,
-                AlterConfigs,
-                All,
-            ],
-            AclResource::Group(_) => &[Read, Delete, Describe, DescribeConfigs, AlterConfigs, All],
-            AclResource::Cluster => &[
-                Create,
-                Alter,
-                Describe,
-                DescribeConfigs,
-                AlterConfigs,
-                IdempotentWrite,
-                ClusterAction,
-                All,
-            ],
+        let specific = match resource {
+            AclResource::Topic(_) => AclOperation::OF_TOPIC,
+            AclResource::Group(_) => AclOperation::OF_GROUP,
+            AclResource::Cluster => AclOperation::OF_CLUSTER,
             _ => continue,
         };
+        let known = [specific, &[AclOperation::All]].concat();
         if !operations.iter().any(|operation| known.contains(operation)) {
             let names: Vec<_> = known.iter().map(ToString::to_string).collect();
             let text = format!(
