@@ -119,13 +119,10 @@ impl Leaders {
         let mut requests = Vec::new();
         for (leader, partitions) in &by_leader {
             for part in partitions.chunks(PARTITIONS_PER_REQUEST) {
-                requests.push(tokio::time::timeout(
-                    within,
-                    self.bounds_at(*leader, part.to_vec()),
-                ));
+                requests.push(self.bounds_at(*leader, part.to_vec()));
             }
         }
-        let found = join_all(requests).await.into_iter().flatten().flatten();
+        let found = collect_in_time(requests, within).await.into_iter().flatten();
         found
             .map(|(partition, bounds)| (partition, bounds.log_start..bounds.high_watermark))
             .collect()
@@ -207,6 +204,14 @@ impl Leaders {
     }
 }
 
+/// Runs the queries at once, and returns the results that arrive `within` that time.
+async fn collect_in_time<T>(queries: Vec<impl Future<Output = T>>, within: Duration) -> Vec<T> {
+    let limited = queries
+        .into_iter()
+        .map(|query| tokio::time::timeout(within, query));
+    join_all(limited).await.into_iter().flatten().collect()
+}
+
 fn query(topic: &TopicImage, partition: PartitionIndex, at: OffsetQuery) -> PartitionOffsetQuery {
     PartitionOffsetQuery {
         topic: TopicRef::Named {
@@ -216,5 +221,33 @@ fn query(topic: &TopicImage, partition: PartitionIndex, at: OffsetQuery) -> Part
         partition,
         leader_epoch: None,
         at,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::time::Instant;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn unresponsive_leader_does_not_block_other_queries() {
+        let query = |number: usize| async move {
+            if number == 3 {
+                std::future::pending::<()>().await;
+            }
+            number
+        };
+        let began = Instant::now();
+        assert_eq!(
+            collect_in_time((0..40).map(query).collect(), TIMEOUT).await.len(),
+            39
+        );
+        assert_eq!(began.elapsed(), TIMEOUT);
+        assert_eq!(
+            collect_in_time((0..3).map(query).collect(), TIMEOUT).await.len(),
+            3
+        );
+        assert_eq!(began.elapsed(), TIMEOUT, "nothing is waited for in vain");
     }
 }
